@@ -4,11 +4,14 @@ mod demo;
 mod group;
 mod key;
 mod lock;
+mod projection;
 mod proof;
 mod proxy;
 mod saga;
+mod schema;
 mod service;
 mod stream;
+mod subject;
 mod tx;
 
 use std::{path::PathBuf, time::SystemTime};
@@ -21,11 +24,14 @@ pub use self::{
     group::{Group, GroupCommand},
     key::{Key, KeyCommand, OneKey},
     lock::{Guarded, Lock, LockCommand, RunLocked},
+    projection::{Projection, ProjectionCommand},
     proof::{Check, Lab, Sim, What},
     proxy::Proxy,
     saga::{Saga, SagaCommand},
+    schema::{Schema, SchemaCommand},
     service::{CheckCommand, CheckKey, CheckService, Checks},
-    stream::{Append, Change, Stream, StreamCommand, Which},
+    stream::{Append, Change, Import, Stream, StreamCommand, Which},
+    subject::{Subject, SubjectCommand},
     tx::{Edit, Told, Tx, TxCommand, Wait, Whom},
 };
 use crate::exit::{Exit, Failure};
@@ -63,10 +69,16 @@ pub enum Command {
     Proxy(Proxy),
     /// Inspect idempotency keys, and release those that are stuck.
     Key(Key),
-    /// Append, read and follow events, and close or delete their streams.
+    /// Append, read, follow, import and export events, and close or delete their streams.
     Stream(Stream),
     /// Inspect consumer groups, and have events tried again that failed.
     Group(Group),
+    /// Check and register the schemas of events.
+    Schema(Schema),
+    /// Show how far read models are behind the events.
+    Projection(Projection),
+    /// Forget the personal data of a person in all events.
+    Subject(Subject),
     /// List and check the databases, services and shards that take part.
     Resource(Resource),
     /// Simulate: run larger models at random, with faults of every kind.

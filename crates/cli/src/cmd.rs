@@ -9,13 +9,16 @@ pub mod group;
 pub mod key;
 pub mod lab;
 pub mod lock;
+pub mod projection;
 pub mod proxy;
 pub mod resource;
 pub mod saga;
+pub mod schema;
 pub mod serve;
 pub mod shard;
 pub mod sim;
 pub mod stream;
+pub mod subject;
 mod ticker;
 pub mod tx;
 

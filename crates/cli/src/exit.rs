@@ -58,15 +58,33 @@ impl Failure {
         Self { exit, code: None, message: message.into(), cure: String::new() }
     }
 
+    /// The failure of a change. If its result is not known, it says so, and how to find out.
+    pub fn of_change(error: Error, whether: &str, again: &str) -> Self {
+        match error {
+            Error::NoAnswer { .. } => {
+                let message = format!("it is not known whether {whether}: {error}");
+                Self::new(Exit::Unknown, message).cure(again)
+            }
+            error => error.into(),
+        }
+    }
+
     pub fn cure(mut self, cure: impl Into<String>) -> Self {
         self.cure = cure.into();
         self
     }
 }
 
+/// Codes that are neither a wrong request nor a bug: the answer is no.
+const NO: [&str; 4] =
+    ["events_conflict", "schema_changed", "schema_incompatible", "subject_key_lost"];
+
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         let exit = match &error {
+            Error::BadRequest(problem) | Error::Broken(problem) if NO.contains(&&*problem.code) => {
+                Exit::No
+            }
             Error::Setup(_) | Error::BadRequest(_) => Exit::Usage,
             Error::Refused(_) => Exit::Refused,
             Error::NotFound(_) => Exit::NotFound,

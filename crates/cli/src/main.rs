@@ -65,6 +65,9 @@ fn run(command: Command, output: &Output) -> Result<Exit, Failure> {
             Command::Key(args) => cmd::key::run(args, output).await,
             Command::Stream(args) => cmd::stream::run(args, output).await,
             Command::Group(args) => cmd::group::run(args, output).await,
+            Command::Schema(args) => cmd::schema::run(args, output).await,
+            Command::Projection(args) => cmd::projection::run(args, output).await,
+            Command::Subject(args) => cmd::subject::run(args, output).await,
             Command::Resource(args) => cmd::resource::run(args, output).await,
             Command::Sim(args) => cmd::sim::run(args, output),
             Command::Check(Checks { other: Some(CheckCommand::Service(args)), .. }) => {

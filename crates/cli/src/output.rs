@@ -85,7 +85,7 @@ pub fn clean(text: &str) -> String {
 
 /// Makes JSON fit into one line, without changing its meaning: control characters are escaped.
 /// Outside of strings, JSON has only those that are spaces.
-fn in_line(json: &str) -> String {
+pub fn in_line(json: &str) -> String {
     let mut line = String::with_capacity(json.len());
     for c in json.chars() {
         match c {

@@ -20,6 +20,7 @@ mod protocol;
 mod proxy;
 mod services;
 mod stops;
+mod subjects;
 mod table;
 mod world;
 

@@ -30,6 +30,13 @@ impl Node {
         self.child = serve(&self.directory, self.url.strip_prefix("http://").unwrap()).0;
     }
 
+    /// Writes a file beside its data, and returns its path.
+    pub fn file(&self, name: &str, content: impl AsRef<[u8]>) -> String {
+        let path = self.directory.path().join(name);
+        std::fs::write(&path, content).unwrap();
+        path.to_str().unwrap().into()
+    }
+
     /// Runs a command against it: its exit code, stdout and stderr.
     pub fn run(&self, args: &[&str]) -> (i32, String, String) {
         ended(handfast(args).env("HANDFAST_SERVER", &self.url).output().unwrap())

@@ -18,19 +18,19 @@ use serde_json::{Value, json};
 use crate::{ended, handfast, live::Node};
 
 impl Node {
-    fn stream(&self, args: &[&str]) -> (i32, String, String) {
+    pub fn stream(&self, args: &[&str]) -> (i32, String, String) {
         self.run(&[&["stream"], args].concat())
     }
 
     /// What a command prints if it succeeds.
-    fn done(&self, args: &[&str]) -> String {
+    pub fn done(&self, args: &[&str]) -> String {
         let (code, out, err) = self.stream(args);
         assert_eq!((code, err.as_str()), (0, ""), "{args:?}: {out}");
         out
     }
 
     /// The events that it has, as the command prints them.
-    fn events(&self, args: &[&str]) -> Vec<StoredEvent> {
+    pub fn events(&self, args: &[&str]) -> Vec<StoredEvent> {
         let out = self.done(&[&["read", "--json"], args].concat());
         out.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }

@@ -23,7 +23,12 @@
 //! ```
 
 mod follow;
+mod progress;
+mod schema;
 mod sse;
+mod subject;
+
+use std::time::Duration;
 
 use futures_util::{
     StreamExt as _, TryStreamExt as _,
@@ -67,6 +72,28 @@ impl NewEvent {
     pub fn tag(mut self, tag: impl Into<String>) -> Self {
         self.tags.push(tag.into());
         self
+    }
+
+    /// Adds personal data, which can be read until its subject is [forgotten](Handfast::forget).
+    ///
+    /// # Errors
+    /// The data cannot be written as JSON.
+    pub fn personal(
+        mut self,
+        subject: impl Into<String>,
+        data: &impl Serialize,
+    ) -> Result<Self, serde_json::Error> {
+        self.personal.insert(subject.into(), RawJson::of(data)?);
+        Ok(self)
+    }
+}
+
+/// To append an event to another store, where it gets another position and time.
+impl From<StoredEvent> for NewEvent {
+    fn from(event: StoredEvent) -> Self {
+        let StoredEvent { stream, event_type, id, tags, data, metadata, .. } = event;
+        let StoredEvent { schema_version, personal, .. } = event;
+        Self { stream, event_type, id, tags, data, metadata, schema_version, personal }
     }
 }
 
@@ -118,7 +145,19 @@ impl Handfast {
     /// # Errors
     /// They could not be read.
     pub async fn read_events(&self, filter: &EventFilter) -> Result<EventPage, Error> {
-        self.link.read(path_of_events(filter)).await
+        let wait = Duration::from_millis(filter.wait_ms.unwrap_or(0));
+        let call = self.link.call_within(Method::GET, path_of_events(filter), None, wait).await;
+        self.link.parsed(call)
+    }
+
+    /// The position of the last event; 0 if there is none.
+    ///
+    /// # Errors
+    /// The node could not be asked.
+    pub async fn last_position(&self) -> Result<u64, Error> {
+        // No event is so late.
+        let filter = EventFilter { since_ms: Some(u64::MAX), limit: Some(1), ..Default::default() };
+        Ok(self.read_events(&filter).await?.next)
     }
 
     /// The events of all streams that are there now, in their order, page by page.
@@ -168,12 +207,14 @@ impl Handfast {
     /// # Errors
     /// [`Error::NotFound`]: no event was ever appended to it.
     pub async fn read_stream(&self, stream: &str, read: &ReadStream) -> Result<StreamPage, Error> {
-        let ReadStream { from, limit, backwards } = read;
+        let ReadStream { from, limit, backwards, upcast } = read;
+        let upcast = (!upcast.is_latest()).then(|| upcast.to_string());
         let (from, limit) = (from.map(|n| n.to_string()), limit.map(|n| n.to_string()));
         let query = query([
             ("from", from.as_deref()),
             ("limit", limit.as_deref()),
             ("backwards", backwards.then_some("true")),
+            ("upcast", upcast.as_deref()),
         ]);
         self.link.read(format!("/v1/streams/{}{query}", escape(stream))).await
     }
@@ -263,8 +304,10 @@ fn one_by_one(
 }
 
 fn path_of_events(filter: &EventFilter) -> String {
-    let EventFilter { after, since_ms, prefix, types, tags, query: queries, limit, follow } =
+    let EventFilter { after, since_ms, prefix, types, tags, query: queries, limit, follow, .. } =
         filter;
+    let upcast = (!filter.upcast.is_latest()).then(|| filter.upcast.to_string());
+    let wait_ms = filter.wait_ms.map(|ms| ms.to_string());
     let [after, since_ms, limit] = [*after, *since_ms, limit.map(|limit| limit as u64)]
         .map(|number| number.map(|number| number.to_string()));
     // A query can have names with commas, and lists cannot. The node refuses both together.
@@ -285,6 +328,8 @@ fn path_of_events(filter: &EventFilter) -> String {
         ("query", Some(queries.as_str()).filter(|text| given(text))),
         ("limit", limit.as_deref()),
         ("follow", follow.then_some("true")),
+        ("wait_ms", wait_ms.as_deref()),
+        ("upcast", upcast.as_deref()),
     ]);
     format!("/v1/events{query}")
 }

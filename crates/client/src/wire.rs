@@ -16,8 +16,13 @@ mod not_null;
 #[cfg(feature = "openapi")]
 mod openapi;
 mod operate;
+mod projection;
+mod raw_json;
 mod saga;
+mod schema;
 mod service;
+mod snapshot;
+mod subject;
 mod transaction;
 mod work;
 
@@ -28,8 +33,13 @@ pub use key::*;
 pub use lock::*;
 use not_null::not_null;
 pub use operate::*;
+pub use projection::*;
+pub use raw_json::*;
 pub use saga::*;
+pub use schema::*;
 pub use service::*;
+pub use snapshot::*;
+pub use subject::*;
 pub use transaction::*;
 pub use work::*;
 

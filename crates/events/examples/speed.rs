@@ -126,7 +126,7 @@ impl Orders {
             event_type: format!("OrderEvent{}", self.random() % 20),
             tags: vec![format!("customer:{}", self.random() % 100_000), format!("order:{order}")],
             data: format!("{{\"text\":\"{}\"}}", "x".repeat(200)).into_bytes(),
-            metadata: Vec::new(),
+            ..Event::default()
         }
     }
 }

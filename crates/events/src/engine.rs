@@ -143,6 +143,11 @@ impl Engine {
         self.shared.failure()
     }
 
+    /// Whether events that were cut from a stream may still be on disk.
+    pub fn is_deleting(&self, stream: &str) -> bool {
+        self.shared.cuts.get().iter().any(|cut| cut.stream == stream)
+    }
+
     /// Finishes what was submitted, and leaves little work for the next opening.
     ///
     /// # Errors

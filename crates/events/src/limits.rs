@@ -9,7 +9,7 @@ use crate::{
 
 /// Longest name of a stream, a type, a tag, a lock or a branch, and longest id, in bytes.
 pub const NAME_BYTES_MAX: usize = 256;
-/// Most bytes of an event: its data and its metadata.
+/// Most bytes of an event: its data, its metadata and what is sealed.
 pub const EVENT_BYTES_MAX: usize = 1 << 20;
 /// Most events in an append.
 pub const EVENTS_MAX: usize = 1_000;
@@ -53,7 +53,11 @@ pub fn check(command: &Command) -> Result<usize, Invalid> {
     }
 }
 
-fn check_append(Append { checks, events, changes }: &Append) -> Result<usize, Invalid> {
+/// As [`check`], for an append.
+///
+/// # Errors
+/// The first limit that it breaks.
+pub fn check_append(Append { checks, events, changes }: &Append) -> Result<usize, Invalid> {
     most("checks", checks.len(), CHECKS_MAX)?;
     most("events", events.len(), EVENTS_MAX)?;
     most("changes", changes.len(), CHECKS_MAX)?;
@@ -102,7 +106,7 @@ fn check_event(event: &Event, index: usize) -> Result<usize, Invalid> {
     for tag in &event.tags {
         bytes += named("tags", tag)?;
     }
-    let content = event.data.len() + event.metadata.len();
+    let content = event.data.len() + event.metadata.len() + event.sealed.len();
     if content > EVENT_BYTES_MAX {
         let why = format!("has {content} bytes with its metadata, more than {EVENT_BYTES_MAX}");
         return Err(Invalid { field: format!("events[{index}].data"), why });
@@ -137,7 +141,11 @@ fn most(field: &str, count: usize, max: usize) -> Result<(), Invalid> {
     Err(Invalid { field: field.into(), why: format!("has {count} entries, at most {max} can be") })
 }
 
-fn name(field: &str, text: &str) -> Result<usize, Invalid> {
+/// Checks a name, and returns about how many bytes it needs.
+///
+/// # Errors
+/// It is empty, too long, or has a control character.
+pub fn name(field: &str, text: &str) -> Result<usize, Invalid> {
     match fault_of_name(text) {
         Some(why) => Err(Invalid { field: field.into(), why }),
         None => Ok(text.len() + NUMBER),

@@ -9,7 +9,8 @@
 //! | 5 | a prepared branch | name, time, checks, changes; its events follow, with position 0 |
 //! | 6 | the end of a branch | name, position of its first event, versions; or 0 if rolled back |
 //!
-//! Numbers have variable length; texts and bytes have their length before them.
+//! Numbers have variable length; texts and bytes have their length before them. An event that has
+//! a schema version or sealed bytes ends with both.
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -92,6 +93,10 @@ pub fn event(event: &Event, position: Position, version: Version, at_ms: u64, to
     put_all(&event.tags, to);
     put(&event.data, to);
     put(&event.metadata, to);
+    if event.schema > 0 || !event.sealed.is_empty() {
+        varint::write(event.schema.into(), to);
+        put(&event.sealed, to);
+    }
 }
 
 /// Writes an event that was prepared, with its place. False if `payload` is none.
@@ -196,6 +201,8 @@ pub fn read(payload: &[u8]) -> Option<Record<'_>> {
             tags: list(from, text)?,
             data: bytes(from)?,
             metadata: bytes(from)?,
+            schema: if from.is_empty() { 0 } else { varint::read(from)?.try_into().ok()? },
+            sealed: if from.is_empty() { &[] } else { bytes(from)? },
         }),
         DELETED => Record::Deleted {
             position: varint::read(from)?,

@@ -161,6 +161,10 @@ pub struct Event {
     pub data: Vec<u8>,
     /// More bytes, about the event itself.
     pub metadata: Vec<u8>,
+    /// The version of the schema that `data` was checked with; 0 if there was none.
+    pub schema: u32,
+    /// Encrypted bytes. They differ each time, so they do not count when an append is repeated.
+    pub sealed: Vec<u8>,
 }
 
 /// An event that was appended.
@@ -184,6 +188,10 @@ pub struct Recorded<'a> {
     pub data: &'a [u8],
     /// As in [`Event`].
     pub metadata: &'a [u8],
+    /// As in [`Event`].
+    pub schema: u32,
+    /// As in [`Event`].
+    pub sealed: &'a [u8],
 }
 
 /// A condition of an append.

@@ -43,7 +43,7 @@ struct Stored {
 
 impl Stored {
     fn recorded(&self, position: Position) -> Recorded<'_> {
-        let Event { stream, id, event_type, tags, data, metadata } = &self.event;
+        let Event { stream, id, event_type, tags, data, metadata, schema, sealed } = &self.event;
         Recorded {
             position,
             version: self.version,
@@ -54,6 +54,8 @@ impl Stored {
             tags: tags.iter().map(String::as_str).collect(),
             data,
             metadata,
+            schema: *schema,
+            sealed,
         }
     }
 }

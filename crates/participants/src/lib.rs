@@ -14,6 +14,7 @@ mod refusal;
 mod secret;
 pub mod service;
 mod sql;
+pub mod table;
 pub mod tls;
 
 use std::{

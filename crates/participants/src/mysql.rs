@@ -18,6 +18,7 @@ mod numbers;
 mod proof;
 mod sessions;
 mod statements;
+pub(crate) mod table;
 mod tokens;
 mod values;
 mod waits;

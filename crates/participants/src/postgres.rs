@@ -12,6 +12,7 @@ mod marker;
 mod pool;
 mod session;
 mod statements;
+pub(crate) mod table;
 mod text;
 mod values;
 mod waits;

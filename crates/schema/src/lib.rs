@@ -53,6 +53,8 @@ mod step;
 mod version;
 
 pub use data::Pointer;
-pub use schema::{SHOWN_MAX, Schema, parts, shortened};
+pub use schema::{QUICK_STEPS_MAX, SHOWN_MAX, Schema, parts, shortened};
 pub use step::{Step, Type};
-pub use version::{Compatibility, Incompatible, Refused, VERSIONS_MAX, Version, Versions};
+pub use version::{
+    Compatibility, Declared, Incompatible, Refused, VERSIONS_MAX, Version, Versions,
+};

@@ -17,7 +17,7 @@ pub const SHOWN_MAX: usize = 300;
 const MESSAGES_MAX: usize = 20;
 /// The maximum number of steps of a check that runs at once, on the thread that serves the request.
 /// For each byte of the data, a check takes at most one step for each part of the schema.
-const QUICK_STEPS_MAX: usize = 1_000_000;
+pub const QUICK_STEPS_MAX: usize = 1_000_000;
 /// The maximum number of steps of a check that collects errors. Each error may need some hundred
 /// bytes.
 const GATHERED_STEPS_MAX: usize = 50_000;
@@ -53,7 +53,7 @@ impl Retrieve for Nothing {
 /// `format` is checked. References (`$ref`) are refused.
 pub struct Schema {
     validator: Validator,
-    parts: Parts,
+    pub(crate) parts: Parts,
 }
 
 impl Schema {

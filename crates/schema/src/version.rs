@@ -1,6 +1,6 @@
 //! The versions of an event type's data.
 
-use std::{borrow::Cow, fmt};
+use std::{borrow::Cow, fmt, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -14,6 +14,51 @@ use crate::{
 /// The maximum number of versions of an event type. A new version is compared with all of them.
 pub const VERSIONS_MAX: usize = 100;
 
+/// All versions of an event type, as a file or a request declares them.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct Declared {
+    /// The type of the events.
+    #[serde(rename = "type")]
+    pub event_type: String,
+    /// How versions are checked that do not say it themselves.
+    #[serde(default)]
+    pub compatibility: Compatibility,
+    /// The versions, from version 1.
+    pub versions: Vec<Version>,
+}
+
+impl Declared {
+    /// The versions that are known, and those that are new here. Each new one has its
+    /// compatibility.
+    ///
+    /// # Errors
+    /// A known version is declared otherwise, or a new one is refused.
+    pub fn after(&self, known: &Versions) -> Result<Versions, Refused> {
+        if self.versions.is_empty() {
+            return Err(Refused::Invalid("`versions` is empty: give at least one".into()));
+        }
+        // Readers name types in lists with commas.
+        if self.event_type.contains(',') {
+            return Err(Refused::Invalid("a `type` with a comma cannot have a schema".into()));
+        }
+        let mut both = known.all().zip(&self.versions);
+        if let Some(index) = both.position(|(known, declared)| !known.is_same(declared)) {
+            return Err(Refused::Changed(index + 1));
+        }
+        let mut versions = known.clone();
+        for (number, version) in (1..).zip(&self.versions).skip(known.last()) {
+            let mut version = version.clone();
+            let compatibility = *version.compatibility.get_or_insert(self.compatibility);
+            versions.take(version, compatibility).map_err(|refused| match refused {
+                Refused::Invalid(why) => Refused::Invalid(format!("version {number}: {why}")),
+                other => other,
+            })?;
+        }
+        Ok(versions)
+    }
+}
+
 /// One version, as it is declared and stored.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
@@ -23,6 +68,17 @@ pub struct Version {
     /// Turns data of the version before into data of this one, when it is read.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub upcast: Vec<Step>,
+    /// How it is checked against the versions before it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compatibility: Option<Compatibility>,
+}
+
+impl Version {
+    /// Whether both have the same schema and steps, however they were written.
+    fn is_same(&self, other: &Self) -> bool {
+        let steps = |version: &Self| serde_json::to_value(&version.upcast).ok();
+        self.schema == other.schema && steps(self) == steps(other)
+    }
 }
 
 /// What a new version must be able to read, and who must be able to read its data. The names are
@@ -55,6 +111,11 @@ pub enum Compatibility {
 }
 
 impl Compatibility {
+    /// Whether the version `reader` must read stored events of the version `writer`.
+    pub fn must_read(self, writer: usize, reader: usize) -> bool {
+        self.is_backward() && (self.is_transitive() || writer + 1 >= reader)
+    }
+
     fn is_backward(self) -> bool {
         !matches!(self, Self::None | Self::Forward | Self::ForwardTransitive)
     }
@@ -74,6 +135,9 @@ pub enum Refused {
     /// The declaration itself is wrong.
     #[error("{0}")]
     Invalid(String),
+    /// This version exists with other content.
+    #[error("version {0} is registered with another schema or other steps")]
+    Changed(usize),
     /// A version cannot read the data of another one, or it is not proved that it can. There is at
     /// most one entry for each earlier version and direction.
     #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
@@ -117,8 +181,8 @@ impl fmt::Display for Incompatible {
 }
 
 /// All versions of an event type's data, compiled. The first one is version 1.
-#[derive(Default)]
-pub struct Versions(Vec<(Version, Schema)>);
+#[derive(Clone, Default)]
+pub struct Versions(Vec<(Version, Arc<Schema>)>);
 
 impl Versions {
     /// Compiles versions that were taken before.
@@ -128,7 +192,7 @@ impl Versions {
     pub fn stored(versions: impl IntoIterator<Item = Version>) -> Result<Self, String> {
         let compiled = versions.into_iter().map(|version| {
             let schema = Schema::stored(&version.schema)?;
-            Ok((version, schema))
+            Ok((version, Arc::new(schema)))
         });
         compiled.collect::<Result<_, String>>().map(Self)
     }
@@ -165,7 +229,7 @@ impl Versions {
                 "the first version has nothing to upcast: leave out `upcast`".into(),
             ));
         }
-        self.0.push((version, schema));
+        self.0.push((version, Arc::new(schema)));
         let refused = self.incompatible(compatibility);
         match refused.is_empty() {
             true => Ok(self.last()),
@@ -174,6 +238,26 @@ impl Versions {
                 Err(Refused::Incompatible(refused))
             }
         }
+    }
+
+    /// Whether data of the version `writer` is also data of the earlier version `reader`, because
+    /// that was proved when they were taken, and no step has moved its fields.
+    pub fn is_also(&self, writer: usize, reader: usize) -> bool {
+        let is_forward = |version: &Version| {
+            let only_adds = version.upcast.iter().all(|step| matches!(step, Step::Default { .. }));
+            only_adds && version.compatibility.is_some_and(Compatibility::is_forward)
+        };
+        writer <= self.last() && self.all().take(writer).skip(reader).all(is_forward)
+    }
+
+    /// The size of all schemas, which limits their memory.
+    pub fn parts(&self) -> usize {
+        self.0.iter().map(|(_, schema)| schema.parts.all).sum()
+    }
+
+    /// The most steps that a check with a version takes for each byte of the data.
+    pub fn cost(&self, version: usize) -> usize {
+        self.0.get(version.wrapping_sub(1)).map_or(0, |(_, schema)| schema.parts.steps)
     }
 
     /// Checks data of a new event against a version. A missing version accepts nothing.

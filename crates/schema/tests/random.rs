@@ -295,7 +295,7 @@ fn check(random: &mut Random, old: &Value, new: &Value, steps: Value, seen: &mut
                 }
             }
         }
-        Err(Refused::Invalid(why)) => panic!("{why}\n{pair}"),
+        Err(why @ (Refused::Invalid(_) | Refused::Changed(_))) => panic!("{why}\n{pair}"),
         Err(Refused::Incompatible(found)) => match &found[0].example {
             Some(example) => {
                 seen.with_example += 1;

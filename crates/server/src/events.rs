@@ -1,5 +1,6 @@
 //! The event store: facts in one order.
 
+mod admit;
 mod change;
 mod checks;
 mod depth;
@@ -10,7 +11,10 @@ mod parts;
 mod recent;
 mod refusal;
 mod service;
+mod side;
 mod text;
+
+use std::time::Duration;
 
 use axum::{
     Extension,
@@ -22,14 +26,20 @@ use handfast_client::wire;
 use handfast_events::{
     Store,
     limits::APPEND_BYTES_MAX,
-    store::{Change, Command, Version},
+    store::{Change, Version},
 };
+use tokio::time::timeout;
 
-pub(crate) use self::participant::{EVENTS, EventStore, checked};
 pub use self::service::{Closed, Events};
 use self::{
     change::change,
     checks::{Begin, bad_query},
+};
+pub(crate) use self::{
+    participant::{EVENTS, EventStore, checked},
+    recent::flow,
+    side::SideStore,
+    text::Writer,
 };
 use crate::http::{
     Problem,
@@ -46,6 +56,8 @@ use crate::http::{
 
 /// Longest body of an append: the largest one that the store takes, and the names of its fields.
 const BODY_BYTES_MAX: usize = APPEND_BYTES_MAX + (1 << 20);
+/// Longest wait for an event, in milliseconds.
+const WAIT_MS_MAX: u64 = 60_000;
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 
 /// The routes, and the roles that they need. Their state needs only the event store.
@@ -93,17 +105,13 @@ async fn append(
 ) -> Result<Json<wire::AppendedEvents>, Problem> {
     let Bound(bound) = request.extensions().get().copied().unwrap_or(Bound(0));
     request.extensions_mut().insert(Bound(bound.max(BODY_BYTES_MAX)));
-    let (append, parts) = checks::append(body::json(request).await?)?;
-    if append.events.is_empty() {
+    let asked: wire::AppendEvents = body::json(request).await?;
+    if asked.events.is_empty() {
         return Err(Problem::new(&codes::BAD_EVENTS, "`events` has no events"));
     }
-    match events.carry_out(Command::Append(append)).await {
-        Ok(receipt) => {
-            handfast_runtime::stop_point::reach("before_event_reply");
-            Ok(Json(parts.appended(receipt)))
-        }
-        Err(refusal) => Err(refusal::refused(refusal, &parts)),
-    }
+    let appended = events.append(asked).await?;
+    handfast_runtime::stop_point::reach("before_event_reply");
+    Ok(Json(appended))
 }
 
 /// Reads the events of all streams, in the order in which they were appended.
@@ -124,10 +132,14 @@ async fn read(
     Asked(filter): Asked<wire::EventFilter>,
 ) -> Result<Response, Problem> {
     let (follows, limit) = (filter.follow || wants_stream(&headers), filter.limit);
+    let (wait_ms, writer) = (filter.wait_ms, events.writer(filter.upcast.clone())?);
     let (mut begin, filter) = checks::filter(filter)?;
     if !follows {
         let limit = checks::limit(limit)?;
-        let page = events.read(move |store| pages::all(store, begin, &filter, limit));
+        if let Some(wait_ms) = wait_ms {
+            wait(&events, &place, begin, wait_ms).await?;
+        }
+        let page = events.read(move |store| pages::all(store, &writer, begin, &filter, limit));
         return Ok(json(page.await??));
     }
     if limit.is_some() {
@@ -140,7 +152,21 @@ async fn read(
         };
         begin = Begin::After(position);
     }
-    follow::follow(events, place, begin, filter).await
+    follow::follow(events, place, begin, filter, writer).await
+}
+
+/// Waits for an event, if the reader has all that are there.
+async fn wait(events: &Events, place: &Place, begin: Begin, wait_ms: u64) -> Result<(), Problem> {
+    let (Begin::After(after), ..=WAIT_MS_MAX) = (begin, wait_ms) else {
+        return bad_query(format!("`wait_ms` is at most {WAIT_MS_MAX}, and not for `since_ms`"));
+    };
+    if events.store()?.last_position() == after {
+        place.wait()?;
+        // However it ends, the page is the answer.
+        let _ = timeout(Duration::from_millis(wait_ms), events.reached(after + 1)).await;
+        place.check_alone().await?;
+    }
+    Ok(())
 }
 
 fn wants_stream(headers: &HeaderMap) -> bool {
@@ -191,7 +217,8 @@ async fn read_stream(
     Asked(asked): Asked<wire::ReadStream>,
 ) -> Result<Response, Problem> {
     let limit = checks::limit(asked.limit)?;
-    Ok(json(events.read(move |store| pages::stream(store, name, asked, limit)).await??))
+    let writer = events.writer(asked.upcast.clone())?;
+    Ok(json(events.read(move |store| pages::stream(store, &writer, name, asked, limit)).await??))
 }
 
 /// Passes `POST /v1/streams/{stream}:verb` to the handler of the verb.

@@ -21,9 +21,11 @@ use crate::{
     keys::{self, Keys},
     locks::{self, Locks},
     node::{Node, NodeSettings, StartError},
-    peers, resources,
+    peers,
+    projections::{self, Projections},
+    resources,
     sagas::{self, Sagas},
-    system,
+    schemas, snapshots, subjects, system,
     transactions::{self, checks::Rules},
 };
 
@@ -44,8 +46,21 @@ macro_rules! features {
     };
 }
 
-const ALL: [Feature; 9] =
-    features![transactions, sagas, locks, keys, events, groups, resources, peers, system];
+const ALL: [Feature; 13] = features![
+    transactions,
+    sagas,
+    locks,
+    keys,
+    events,
+    groups,
+    schemas,
+    subjects,
+    snapshots,
+    projections,
+    resources,
+    peers,
+    system
+];
 
 /// What the features of a running node keep: its logs, and the threads and tasks that work on them.
 #[derive(Clone)]
@@ -57,6 +72,7 @@ pub struct Services {
     pub(crate) keys: Keys,
     pub(crate) events: Events,
     pub(crate) groups: Groups,
+    pub(crate) projections: Arc<Projections>,
 }
 
 /// What the handlers of all features share.
@@ -130,7 +146,8 @@ impl Services {
             retention,
             on_broken: Box::new(on_broken),
         })?;
-        Ok(Self { node, sagas: Arc::new(sagas), locks, keys, events, groups })
+        let projections = Arc::new(Projections::open(&config.data_dir));
+        Ok(Self { node, sagas: Arc::new(sagas), locks, keys, events, groups, projections })
     }
 
     /// The whole API of the node.
@@ -160,6 +177,7 @@ impl Services {
         self.keys.register(&mut registry);
         self.events.register(&mut registry).await;
         self.groups.register(&mut registry).await;
+        self.projections.register(&self.events, &mut registry).await;
         self.node.metrics(&registry).await
     }
 }

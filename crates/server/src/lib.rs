@@ -6,8 +6,12 @@ mod groups;
 pub mod keys;
 pub mod locks;
 mod peers;
+mod projections;
 mod resources;
 pub mod sagas;
+mod schemas;
+mod snapshots;
+mod subjects;
 mod system;
 pub mod transactions;
 

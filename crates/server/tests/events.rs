@@ -2,7 +2,9 @@
 
 pub mod damage;
 mod followers;
+mod personal;
 mod refusals;
+mod schemas;
 
 use axum::{
     body::{Body, to_bytes},

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::SystemTime};
 
 use clap::{Args, Subcommand};
-use handfast_client::wire::Expect;
+use handfast_client::wire::{Expect, Upcast};
 use serde_json::Value;
 
 use super::{Node, since};
@@ -46,6 +46,16 @@ pub enum StreamCommand {
     },
     /// Print events as they are appended, until Ctrl-C. Connects again if the node was away.
     Watch(Which),
+    /// Begin new streams from a table or a JSON Lines file. Run it again to go on after a failure.
+    Import(Import),
+    /// Write the events that are there now as JSON Lines, as `import` takes them.
+    Export {
+        #[command(flatten)]
+        which: Which,
+        /// The file, which appears only when it is complete; stdout by default.
+        #[arg(long, short, value_name = "FILE")]
+        output: Option<PathBuf>,
+    },
     /// Close a stream: it takes no events from now on. Cannot be undone.
     Close(Change),
     /// Delete the events of a stream before a version. Cannot be undone.
@@ -84,6 +94,44 @@ pub struct Which {
     /// such as 2h.
     #[arg(long, value_name = "TIME", value_parser = since, conflicts_with = "after")]
     pub since: Option<SystemTime>,
+    /// The versions of schemas: latest, none, or such as OrderPaid:2. Default: none for `export`,
+    /// otherwise latest.
+    #[arg(long, value_name = "VERSIONS")]
+    pub upcast: Option<Upcast>,
+}
+
+#[derive(Args)]
+pub struct Import {
+    /// JSON Lines: events, or rows if --stream is given; `-` for stdin.
+    #[arg(required_unless_present = "table", conflicts_with = "table")]
+    pub file: Option<PathBuf>,
+    /// A table or view, such as customer or shop.customer.
+    #[arg(long, requires_all = ["from", "stream"])]
+    pub table: Option<String>,
+    /// Its database: postgres://…, mysql://…, a SQLite file, or a resource in --config.
+    #[arg(long, value_name = "DATABASE", requires = "table")]
+    pub from: Option<String>,
+    /// A node's settings, with the address, password and TLS settings of the resource.
+    #[arg(long, value_name = "FILE", requires = "from")]
+    pub config: Option<PathBuf>,
+    /// The stream of each row, with columns in braces, such as 'customer-{id}'.
+    #[arg(long, value_name = "PATTERN", requires = "event_type")]
+    pub stream: Option<String>,
+    /// The type of the event that each row becomes, such as CustomerImported.
+    #[arg(long = "type", value_name = "TYPE", requires = "stream")]
+    pub event_type: Option<String>,
+    /// A tag of each row, such as 'country:{country}'; repeatable.
+    #[arg(long = "tag", value_name = "PATTERN", requires = "stream")]
+    pub tags: Vec<String>,
+    /// Columns with personal data, such as name,email. They are sealed.
+    #[arg(long, value_name = "COLUMNS", value_delimiter = ',', requires = "stream")]
+    pub personal: Vec<String>,
+    /// The subject of the personal data; by default, the name of the stream.
+    #[arg(long, value_name = "PATTERN", requires = "personal")]
+    pub subject: Option<String>,
+    /// Leave out rows whose streams have other events already, instead of stopping there.
+    #[arg(long, requires = "stream")]
+    pub skip_existing: bool,
 }
 
 #[derive(Args)]
@@ -100,6 +148,12 @@ pub struct Append {
     /// Data about the event itself, such as who caused it.
     #[arg(long, value_name = "JSON|@FILE")]
     pub metadata: Option<String>,
+    /// Personal data by subject, such as {"customer-7": {"name": "Ada"}}. It is sealed.
+    #[arg(long, value_name = "JSON|@FILE", conflicts_with = "file")]
+    pub personal: Option<String>,
+    /// The version of the type's schema that the data is written in; the latest by default.
+    #[arg(long, value_name = "VERSION", conflicts_with = "file")]
+    pub schema_version: Option<u32>,
     /// What the event is about, such as customer:7; repeatable.
     #[arg(long = "tag", value_name = "TAG")]
     pub tags: Vec<String>,

@@ -1,13 +1,18 @@
 //! `handfast stream`: events and their streams.
 
 mod append;
+mod export;
+mod import;
+mod lines;
 mod page;
+mod row;
+mod table;
 
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::TryStreamExt as _;
 use handfast_client::{
-    Error, Events, Handfast,
+    Events, Handfast,
     wire::{ChangeStream, CutStream, EventFilter, ReadStream, StreamFilter, StreamList},
 };
 
@@ -20,6 +25,10 @@ use crate::{
 
 /// Most streams or events on a page.
 const PAGE: usize = 1_000;
+/// The events of a file are sent in batches of about so many bytes.
+const BATCH_BYTES: usize = 512 << 10;
+/// The timeout of a batch. It is long enough for a restart of the node.
+const PATIENCE: Duration = Duration::from_secs(30);
 
 pub async fn run(Stream { node, command }: Stream, output: &Output) -> Result<Exit, Failure> {
     let hf = client(&node)?;
@@ -33,42 +42,46 @@ pub async fn run(Stream { node, command }: Stream, output: &Output) -> Result<Ex
             let filter = EventFilter { limit: page, ..which.filter() };
             let selects = !filter.types.is_empty() || !filter.tags.is_empty();
             let events = match &which.stream {
-                Some(stream) if !selects && filter.after.or(filter.since_ms).is_none() => {
-                    hf.events_of(stream, ReadStream { from, backwards, limit: page })
-                }
+                Some(stream) if !selects && filter.after.or(filter.since_ms).is_none() => hf
+                    .events_of(
+                        stream,
+                        ReadStream { from, backwards, limit: page, upcast: filter.upcast },
+                    ),
                 _ => hf.events(filter),
             };
             print(events, &which, limit, output).await?;
         }
         StreamCommand::Watch(which) => watch(&hf, &which, output).await?,
+        StreamCommand::Import(import) => {
+            output.data(&import::run(&hf.with_timeout(PATIENCE), &import).await?, page::imported);
+        }
+        StreamCommand::Export { which, output: file } => {
+            let (count, last) = export::run(&hf.with_timeout(PATIENCE), &which, file).await?;
+            output.talk(&format!("{count} events exported, up to position {last}"));
+        }
         StreamCommand::Close(Change { stream, expect }) => {
-            let closed =
-                hf.close_stream(&stream, &ChangeStream { expect }).await.map_err(refused)?;
+            let closed = hf.close_stream(&stream, &ChangeStream { expect }).await?;
             output.data(&closed, page::stream);
         }
         StreamCommand::Cut { change: Change { stream, expect }, before } => {
-            let cut =
-                hf.cut_stream(&stream, &CutStream { before, expect }).await.map_err(refused)?;
+            let cut = hf.cut_stream(&stream, &CutStream { before, expect }).await?;
             output.data(&cut, page::stream);
         }
         StreamCommand::Delete(Change { stream, expect }) => {
-            let deleted =
-                hf.delete_stream(&stream, &ChangeStream { expect }).await.map_err(refused)?;
+            let deleted = hf.delete_stream(&stream, &ChangeStream { expect }).await?;
             output.data(&deleted, page::stream);
         }
     }
     Ok(Exit::Ok)
 }
 
-/// The failure of a change. If the stream is not as expected, the answer is no.
-fn refused(error: Error) -> Failure {
-    let is_conflict = error.problem().is_some_and(|problem| problem.code == "events_conflict");
-    let failure = Failure::from(error);
-    if is_conflict { Failure { exit: Exit::No, ..failure } } else { failure }
-}
-
 impl Which {
-    /// The filter of the API. It knows no single stream, so [`print()`] looks at the whole name.
+    /// Whether a stream that passes the filter is wanted.
+    fn has(&self, stream: &str) -> bool {
+        self.stream.as_ref().is_none_or(|wanted| wanted == stream)
+    }
+
+    /// The filter of the API. It knows no single stream, so [`Which::has`] looks at the whole name.
     fn filter(&self) -> EventFilter {
         let since = self.since.map(|at| at.duration_since(UNIX_EPOCH).unwrap_or_default());
         EventFilter {
@@ -77,6 +90,7 @@ impl Which {
             prefix: self.stream.clone().or(self.prefix.clone()).unwrap_or_default(),
             types: self.types.clone(),
             tags: self.tags.clone(),
+            upcast: self.upcast.clone().unwrap_or_default(),
             ..EventFilter::default()
         }
     }
@@ -123,7 +137,7 @@ async fn print(
     while left > 0
         && let Some(event) = events.try_next().await?
     {
-        if which.stream.as_ref().is_none_or(|stream| *stream == event.stream) {
+        if which.has(&event.stream) {
             output.line(&event, page::event)?;
             left -= 1;
         }

@@ -49,7 +49,7 @@ enum Ended {
 
 impl Follower {
     pub fn new(link: Link, filter: EventFilter) -> Self {
-        let filter = EventFilter { follow: true, limit: None, ..filter };
+        let filter = EventFilter { follow: true, limit: None, wait_ms: None, ..filter };
         Self { link, filter, connection: None, pause: Duration::ZERO }
     }
 

@@ -32,7 +32,7 @@ use crate::{
     http::jitter,
     lock::{clock, new_owner},
     transaction::ms,
-    wire::{EventFailed, EventsDone, TakeEvents, TakenEvent, TakenEvents},
+    wire::{EventFailed, EventsDone, TakeEvents, TakenEvent, TakenEvents, Upcast},
 };
 
 /// How long one request waits for events. Some proxies cut requests after a minute or sooner.
@@ -50,6 +50,7 @@ pub struct Worker {
     batch: usize,
     parallel: usize,
     lease: Duration,
+    upcast: Upcast,
 }
 
 /// What became of an event.
@@ -74,7 +75,14 @@ struct Run<F> {
 impl Worker {
     pub(super) fn new(group: Group, name: String) -> Self {
         let name = if name.is_empty() { new_owner() } else { name };
-        Self { group, name, batch: 100, parallel: 16, lease: Duration::from_secs(30) }
+        Self {
+            group,
+            name,
+            batch: 100,
+            parallel: 16,
+            lease: Duration::from_secs(30),
+            upcast: Upcast::Latest,
+        }
     }
 
     /// Most events that it takes at once: 1 to 1000, default 100.
@@ -93,6 +101,12 @@ impl Worker {
     /// its leases, so a handler may take longer.
     pub fn lease(mut self, lease: Duration) -> Self {
         self.lease = lease;
+        self
+    }
+
+    /// The versions of schemas that the handler is written for. Default: the latest.
+    pub fn upcast(mut self, upcast: Upcast) -> Self {
+        self.upcast = upcast;
         self
     }
 
@@ -167,6 +181,7 @@ impl Worker {
     /// Takes events. Without `wait`, it makes one attempt.
     async fn ask(&self, request: String, wait: Duration) -> Result<TakenEvents, Error> {
         let take = TakeEvents {
+            upcast: self.upcast.clone(),
             worker: self.name.clone(),
             limit: Some(self.batch),
             wait_ms: Some(ms(wait)),

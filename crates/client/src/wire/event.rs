@@ -1,14 +1,13 @@
 //! Types for the event store.
 
-use std::{collections::BTreeMap, fmt};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
-use serde_json::value::{RawValue, to_raw_value};
 
 #[cfg(feature = "openapi")]
 use utoipa::ToSchema;
 
-use super::{Fence, not_null};
+use super::{Fence, RawJson, Upcast, not_null};
 
 /// Appends events, if all checks hold: all of it happens, or nothing.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -54,6 +53,13 @@ pub struct NewEvent {
     /// More JSON, about the event itself, such as who caused it.
     #[serde(default, skip_serializing_if = "RawJson::is_null")]
     pub metadata: RawJson,
+    /// If the type has a schema: the version that `data` is written in. Default: the latest.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub schema_version: Option<u32>,
+    /// Personal data by subject, such as `{"customer-7": {"name": "Ada"}}`: at most 32 subjects.
+    /// Each value is encrypted with the key of its subject.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub personal: BTreeMap<String, RawJson>,
 }
 
 /// How a stream must be: `"none"`, `"exists"`, `"any"`, or the version of its last event.
@@ -194,12 +200,18 @@ pub struct StoredEvent {
     /// What it is about.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tags: Vec<String>,
-    /// Its data, as they were written.
+    /// Its data, as they were written unless they are upcast.
     #[serde(default)]
     pub data: RawJson,
     /// More data, about the event itself.
     #[serde(default, skip_serializing_if = "RawJson::is_null")]
     pub metadata: RawJson,
+    /// If the type has a schema: the version that `data` has here.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schema_version: Option<u32>,
+    /// Personal data by subject. It is `null` for a subject that was forgotten.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub personal: BTreeMap<String, RawJson>,
 }
 
 /// The state of a stream.
@@ -251,6 +263,14 @@ pub struct EventFilter {
     /// Answers with server-sent events, and goes on with events as they are appended.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follow: bool,
+    /// How long to wait if nothing was appended after `after`: at most 60000. Default 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wait_ms: Option<u64>,
+    /// To which version of its schema the data of an event is upcast: `latest` (default), `none`,
+    /// or versions of types, such as `OrderPaid:2,OrderSent:1`.
+    #[serde(default, skip_serializing_if = "Upcast::is_latest")]
+    #[cfg_attr(feature = "openapi", param(value_type = String))]
+    pub upcast: Upcast,
 }
 
 /// A page of events of all streams, in their order.
@@ -306,6 +326,11 @@ pub struct ReadStream {
     /// Newest events first.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub backwards: bool,
+    /// To which version of its schema the data of an event is upcast: `latest` (default), `none`,
+    /// or versions of types, such as `OrderPaid:2,OrderSent:1`.
+    #[serde(default, skip_serializing_if = "Upcast::is_latest")]
+    #[cfg_attr(feature = "openapi", param(value_type = String))]
+    pub upcast: Upcast,
 }
 
 /// A page of events of one stream.
@@ -380,81 +405,6 @@ mod json_text {
         serde_json::from_str(&text).map_err(|why| {
             D::Error::custom(format!("{why}: it is JSON such as [{{\"types\": [\"OrderPaid\"]}}]"))
         })
-    }
-}
-
-/// JSON that is kept as it was written, with all digits of its numbers.
-#[derive(Clone)]
-pub struct RawJson(Box<RawValue>);
-
-impl RawJson {
-    /// Any value as JSON.
-    ///
-    /// # Errors
-    /// It cannot be written as JSON.
-    pub fn of(value: &impl Serialize) -> Result<Self, serde_json::Error> {
-        to_raw_value(value).map(Self)
-    }
-
-    /// Reads the value.
-    ///
-    /// # Errors
-    /// It is no such value.
-    pub fn read<'a, T: Deserialize<'a>>(&'a self) -> Result<T, serde_json::Error> {
-        serde_json::from_str(self.text())
-    }
-
-    /// The JSON.
-    pub fn text(&self) -> &str {
-        self.0.get()
-    }
-
-    /// The JSON, without a copy.
-    pub fn into_text(self) -> Box<str> {
-        self.0.into()
-    }
-
-    /// Whether it is `null`, as if it were absent.
-    pub fn is_null(&self) -> bool {
-        self.text() == "null"
-    }
-}
-
-impl TryFrom<String> for RawJson {
-    type Error = serde_json::Error;
-
-    fn try_from(json: String) -> Result<Self, serde_json::Error> {
-        RawValue::from_string(json).map(Self)
-    }
-}
-
-impl Default for RawJson {
-    fn default() -> Self {
-        Self(RawValue::NULL.to_owned())
-    }
-}
-
-impl PartialEq for RawJson {
-    fn eq(&self, other: &Self) -> bool {
-        self.text() == other.text()
-    }
-}
-
-impl fmt::Debug for RawJson {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.text())
-    }
-}
-
-impl Serialize for RawJson {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        self.0.serialize(to)
-    }
-}
-
-impl<'de> Deserialize<'de> for RawJson {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        Box::deserialize(from).map(Self)
     }
 }
 

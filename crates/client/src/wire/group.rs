@@ -8,7 +8,7 @@ use utoipa::{
     openapi::{ObjectBuilder, OneOfBuilder, RefOr, Schema, Type},
 };
 
-use super::{StoredEvent, not_null};
+use super::{StoredEvent, Upcast, not_null};
 
 /// What a consumer group is for: which events its workers get, and in which order. It cannot be
 /// changed later.
@@ -266,6 +266,11 @@ pub struct TakeEvents {
     /// sent again, and gets the same events. If absent, they wait until the lease is over.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub request: Option<String>,
+    /// To which version of its schema the data of an event is upcast: `latest` (default), `none`,
+    /// or versions of types, such as `OrderPaid:2,OrderSent:1`.
+    #[serde(default, skip_serializing_if = "Upcast::is_latest")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub upcast: Upcast,
 }
 
 /// Events to handle. Those with the same key must be handled one after the other, in their order.

@@ -60,6 +60,8 @@ fn events_come_back_as_they_were(stores: &mut dyn Opener) {
             tags: strings(&texts[..index]),
             data: (0..=255).cycle().take(index * 700).collect(),
             metadata: text.as_bytes().to_vec(),
+            schema: text.len() as u32 % 3,
+            sealed: text.bytes().skip(2).collect(),
         })
         .collect();
     stores.reopened(&mut |store| drop(append(store, events.clone())), &mut |store| {
@@ -74,6 +76,8 @@ fn events_come_back_as_they_were(stores: &mut dyn Opener) {
                     tags: strings(&there.tags),
                     data: there.data.into(),
                     metadata: there.metadata.into(),
+                    schema: there.schema,
+                    sealed: there.sealed.into(),
                 });
                 std::ops::ControlFlow::Continue(())
             });

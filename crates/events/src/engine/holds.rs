@@ -65,7 +65,7 @@ impl Holds {
     /// Adds a branch.
     pub fn add(&mut self, branch: &str, at: Address, at_ms: u64, mut append: Append) {
         for event in &mut append.events {
-            (event.data, event.metadata) = (Vec::new(), Vec::new());
+            (event.data, event.metadata, event.sealed) = Default::default();
             if let Some(id) = &event.id {
                 self.ids.insert(id.clone(), branch.into());
             }

@@ -36,8 +36,12 @@ pub(super) async fn change(
         Err(Refusal::Conflict(conflicts)) if deletes && is_deleted(&conflicts, expect) => {}
         Err(refusal) => return Err(refused(refusal, &parts)),
     }
-    let found = name.clone();
+    let (found, owner) = (name.clone(), events.clone());
     let read = move |store: &_| {
+        // It was computed from the deleted events.
+        if deletes && let Err(error) = owner.snapshots().remove(&found) {
+            tracing::warn!(%error, stream = found, "a snapshot was not removed");
+        }
         Store::read_stream(store, &found, From::Up(1), 0, &mut |_| {
             unreachable!("it reads no events")
         })

@@ -8,18 +8,28 @@ use handfast_events::{
 };
 
 use super::{depth::check_readable, parts::Parts};
-use crate::http::{Problem, codes};
+use crate::{
+    http::{Problem, codes},
+    subjects::Personal,
+};
 
 /// Most entries of a page.
 const LIMIT_MAX: usize = 1_000;
 const LIMIT_DEFAULT: usize = 100;
+/// Most subjects of an event.
+const SUBJECTS_MAX: usize = 32;
 
-/// Reads an append. With it goes what is needed to name its parts in an answer.
+/// An append, the personal data of its events by their indexes, and what is needed to name its
+/// parts in an answer.
+type Read = (Append, Vec<(usize, Personal)>, Parts);
+
+/// Reads an append.
 ///
 /// # Errors
 /// The first thing that cannot be used.
-pub(crate) fn append(asked: wire::AppendEvents) -> Result<(Append, Parts), Invalid> {
-    let wire::AppendEvents { events, expect, checks, fence } = asked;
+pub(crate) fn append(asked: wire::AppendEvents) -> Result<Read, Invalid> {
+    let wire::AppendEvents { mut events, expect, checks, fence } = asked;
+    let personal = personal(&mut events)?;
     let given = checks.len();
     let mut checks: Vec<_> = checks.into_iter().map(check).collect();
     if let Some(expect) = expect {
@@ -42,7 +52,34 @@ pub(crate) fn append(asked: wire::AppendEvents) -> Result<(Append, Parts), Inval
     let events = events.into_iter().enumerate().map(|(index, event)| self::event(index, event));
     let events = events.collect::<Result<Vec<_>, _>>()?;
     let parts = Parts::new(given, &checks, &events);
-    Ok((Append { checks, events, changes: Vec::new() }, parts))
+    Ok((Append { checks, events, changes: Vec::new() }, personal, parts))
+}
+
+/// Takes the personal data out of events.
+fn personal(events: &mut [wire::NewEvent]) -> Result<Vec<(usize, Personal)>, Invalid> {
+    let mut all = Vec::new();
+    for (index, event) in events.iter_mut().enumerate() {
+        if event.personal.is_empty() {
+            continue;
+        }
+        let field = format!("events[{index}].personal");
+        if event.personal.len() > SUBJECTS_MAX {
+            return invalid(field, format!("has more than {SUBJECTS_MAX} subjects"));
+        }
+        for (subject, data) in &event.personal {
+            if let Err(Invalid { why, .. }) = limits::name("", subject) {
+                return invalid(field, format!("has a subject whose name {why}"));
+            }
+            // `{"name": "Ada"}` would make `name` a subject, which nobody ever forgets.
+            if !data.is_null() && !data.text().starts_with('{') {
+                let example = r#"{"customer-7": {"name": "Ada"}}"#;
+                return invalid(field, format!("needs an object for each subject: {example}"));
+            }
+            check_readable(data.text()).or_else(|why| invalid(&field, why))?;
+        }
+        all.push((index, std::mem::take(&mut event.personal)));
+    }
+    Ok(all)
 }
 
 fn invalid<T>(field: impl Into<String>, why: impl Into<String>) -> Result<T, Invalid> {
@@ -50,7 +87,10 @@ fn invalid<T>(field: impl Into<String>, why: impl Into<String>) -> Result<T, Inv
 }
 
 fn event(index: usize, event: wire::NewEvent) -> Result<Event, Invalid> {
-    let wire::NewEvent { stream, event_type, id, tags, data, metadata } = event;
+    let wire::NewEvent { stream, event_type, id, tags, data, metadata, schema_version, .. } = event;
+    if schema_version == Some(0) {
+        return invalid(format!("events[{index}].schema_version"), "is 0; the first version is 1");
+    }
     // Most clients and proxies change paths with such a segment, so nobody could read the stream.
     if matches!(&*stream, "." | "..") {
         return invalid(format!("events[{index}].stream"), format!("cannot be `{stream}`"));
@@ -63,7 +103,8 @@ fn event(index: usize, event: wire::NewEvent) -> Result<Event, Invalid> {
         },
     };
     let (data, metadata) = (json("data", data)?, json("metadata", metadata)?);
-    Ok(Event { stream, id, event_type, tags, data, metadata })
+    let schema = schema_version.unwrap_or(0);
+    Ok(Event { stream, id, event_type, tags, data, metadata, schema, sealed: Vec::new() })
 }
 
 fn check(check: EventCheck) -> Check {

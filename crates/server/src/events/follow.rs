@@ -21,8 +21,8 @@ use super::{
     Events,
     checks::Begin,
     pages,
-    recent::{CHUNK, CHUNK_BYTES, Chunk, flow},
-    text,
+    recent::{CHUNK, CHUNK_BYTES, Chunk},
+    text::{self, Writer},
 };
 use crate::http::{Problem, codes, door::Place};
 
@@ -35,6 +35,7 @@ const SILENCE: Duration = Duration::from_secs(5);
 struct Follower {
     seat: Seat,
     filter: Filter,
+    writer: Writer,
     /// The position up to which it has read.
     at: Position,
     /// Changes with each event.
@@ -60,6 +61,7 @@ pub(super) async fn follow(
     place: Place,
     begin: Begin,
     filter: Filter,
+    writer: Writer,
 ) -> Result<Response, Problem> {
     place.wait()?;
     let ending = events.ending();
@@ -72,7 +74,7 @@ pub(super) async fn follow(
     let at = seat.0.read(move |store| pages::position(store, begin)).await??;
     // The first one says at once where it begins.
     let due = Instant::now();
-    let follower = Follower { seat, filter, at, last, ending, due, place };
+    let follower = Follower { seat, filter, writer, at, last, ending, due, place };
     let body = stream::unfold(Some(follower), async |follower| {
         let mut follower = follower?;
         match follower.next().await {
@@ -105,7 +107,10 @@ impl Follower {
             self.place.check_alone().await?;
             let is_behind = *self.last.borrow_and_update() > self.at;
             if is_behind {
-                let Chunk { text, last } = match self.seat.0.recent().after(self.at, &self.filter) {
+                // The text that followers share has the latest versions.
+                let recent = Some(self.seat.0.recent()).filter(|_| self.writer.upcast.is_latest());
+                let shared = recent.and_then(|recent| recent.after(self.at, &self.filter));
+                let Chunk { text, last } = match shared {
                     Some(chunk) => chunk,
                     None => self.read().await?,
                 };
@@ -132,17 +137,22 @@ impl Follower {
     async fn read(&self) -> Result<Chunk, Problem> {
         // It is never closed.
         let _turn = self.seat.0.recent().turns.acquire().await;
-        let (at, filter) = (self.at, self.filter.clone());
-        self.seat.0.read(move |store| chunk(store, at, &filter)).await?
+        let (at, filter, writer) = (self.at, self.filter.clone(), self.writer.clone());
+        self.seat.0.read(move |store| chunk(store, &writer, at, &filter)).await?
     }
 }
 
-fn chunk(store: &Engine, after: Position, filter: &Filter) -> Result<Chunk, Problem> {
-    let mut text = Vec::new();
+fn chunk(
+    store: &Engine,
+    writer: &Writer,
+    after: Position,
+    filter: &Filter,
+) -> Result<Chunk, Problem> {
+    let mut text = writer.text();
     let last = store.read(after, filter, CHUNK, &mut |event| {
-        text::sent(&event, &mut text);
-        flow(text.len() < CHUNK_BYTES)
+        text.sent(&event);
+        text.up_to(CHUNK_BYTES)
     })?;
     // Without spare capacity.
-    Ok(Chunk { text: text.into_boxed_slice().into(), last })
+    Ok(Chunk { text: text.end()?.into_boxed_slice().into(), last })
 }

@@ -1,17 +1,18 @@
 //! Pages of events, as JSON.
 
+use std::ops::ControlFlow;
+
 use handfast_client::wire;
 use handfast_events::{
     Engine, Store,
     query::Filter,
-    store::{From, Position, Version},
+    store::{From, Position, Recorded, Version},
 };
 
 use super::{
     checks::Begin,
     parts::state,
-    recent::flow,
-    text::{self, field},
+    text::{Text, Writer, field},
 };
 use crate::http::{Problem, codes};
 
@@ -34,20 +35,22 @@ pub(super) fn position(store: &Engine, begin: Begin) -> Result<Position, Problem
 /// A page of events of all streams: a [`wire::EventPage`].
 pub(super) fn all(
     store: &Engine,
+    writer: &Writer,
     begin: Begin,
     filter: &Filter,
     limit: usize,
 ) -> Result<Vec<u8>, Problem> {
     let after = position(store, begin)?;
-    let mut page = Page::begin();
-    let next = store.read(after, filter, limit, &mut |event| flow(page.add(&event)))?;
-    field("],\"next\":", &next, &mut page.text);
-    Ok(page.end())
+    let mut page = Page::begin(writer);
+    let next = store.read(after, filter, limit, &mut |event| page.add(&event))?;
+    field("],\"next\":", &next, &mut page.text.bytes);
+    page.end()
 }
 
 /// A page of events of one stream: a [`wire::StreamPage`].
 pub(super) fn stream(
     store: &Engine,
+    writer: &Writer,
     name: String,
     asked: wire::ReadStream,
     limit: usize,
@@ -56,10 +59,10 @@ pub(super) fn stream(
         true => From::Down(asked.from.unwrap_or(Version::MAX)),
         false => From::Up(asked.from.unwrap_or(1)),
     };
-    let (mut page, mut last) = (Page::begin(), None);
+    let (mut page, mut last) = (Page::begin(writer), None);
     let stream = store.read_stream(&name, from, limit, &mut |event| {
         last = Some(event.version);
-        flow(page.add(&event))
+        page.add(&event)
     })?;
     if stream.last == 0 {
         return Err(no_such_stream(&name));
@@ -68,11 +71,11 @@ pub(super) fn stream(
         true => last.filter(|last| *last > stream.first).map(|last| last - 1),
         false => last.filter(|last| *last < stream.last).map(|last| last + 1),
     };
-    field("],\"stream\":", &state(name, stream), &mut page.text);
+    field("],\"stream\":", &state(name, stream), &mut page.text.bytes);
     if let Some(next) = next {
-        field(",\"next\":", &next, &mut page.text);
+        field(",\"next\":", &next, &mut page.text.bytes);
     }
-    Ok(page.end())
+    page.end()
 }
 
 pub(super) fn no_such_stream(name: &str) -> Problem {
@@ -80,27 +83,29 @@ pub(super) fn no_such_stream(name: &str) -> Problem {
 }
 
 /// A page that is being written.
-struct Page {
-    text: Vec<u8>,
+struct Page<'a> {
+    text: Text<'a>,
     is_empty: bool,
 }
 
-impl Page {
-    fn begin() -> Self {
-        Self { text: b"{\"events\":[".into(), is_empty: true }
+impl<'a> Page<'a> {
+    fn begin(writer: &'a Writer) -> Self {
+        let mut text = writer.text();
+        text.bytes.extend(b"{\"events\":[");
+        Self { text, is_empty: true }
     }
 
-    /// Adds an event. False if the page ends with it.
-    fn add(&mut self, event: &handfast_events::store::Recorded<'_>) -> bool {
+    /// Adds an event. The page may end with it.
+    fn add(&mut self, event: &Recorded<'_>) -> ControlFlow<()> {
         if !std::mem::take(&mut self.is_empty) {
-            self.text.push(b',');
+            self.text.bytes.push(b',');
         }
-        text::event(event, &mut self.text);
-        self.text.len() < PAGE_BYTES
+        self.text.event(event);
+        self.text.up_to(PAGE_BYTES)
     }
 
-    fn end(mut self) -> Vec<u8> {
-        self.text.push(b'}');
-        self.text
+    fn end(mut self) -> Result<Vec<u8>, Problem> {
+        self.text.bytes.push(b'}');
+        self.text.end()
     }
 }

@@ -58,7 +58,7 @@ struct Waiting<'a> {
 pub(crate) fn checked(wanted: AppendEvents) -> Result<Work, limits::Invalid> {
     let text = serde_json::to_string(&wanted).expect("its keys are texts");
     let of_expect = format!("checks[{}].stream", wanted.checks.len());
-    match limits::check(&Command::Append(checks::append(wanted)?.0)) {
+    match limits::check_append(&checks::append(wanted)?.0) {
         Ok(_) => Ok(Work::Events(text)),
         // `expect` is a check of the events' stream.
         Err(wrong) if wrong.field == of_expect => {
@@ -78,12 +78,15 @@ impl EventStore {
             let why = "this resource is the event store: it takes `events`";
             return Prepared::no(refusal("wrong_work", Cause::Request, why));
         };
-        let wanted = serde_json::from_str(&text).map_err(|error| error.to_string());
-        let append =
-            wanted.and_then(|wanted| checks::append(wanted).map_err(|why| why.to_string()));
-        match append {
+        let wanted = match serde_json::from_str(&text) {
+            Ok(wanted) => wanted,
+            Err(why) => {
+                return Prepared::no(refusal("bad_events", Cause::Request, why.to_string()));
+            }
+        };
+        match self.events.admitted(wanted).await {
             Ok(asked) => self.prepare_append(&branch, asked, within.min(WAIT)).await,
-            Err(why) => Prepared::no(refusal("bad_events", Cause::Request, why)),
+            Err(problem) => Prepared::no(problem.refusal()),
         }
     }
 

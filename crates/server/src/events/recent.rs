@@ -16,12 +16,13 @@ use axum::body::Bytes;
 use handfast_events::{
     Engine, Store,
     query::Filter,
-    store::{Position, ReadError, Recorded},
+    store::{Position, Recorded},
 };
 use handfast_log::LogError;
 use tokio::sync::{Semaphore, watch};
 
-use super::text;
+use super::text::Writer;
+use crate::http::Problem;
 
 /// Most events, and about the most bytes, that are read at once for followers. Each one that does
 /// not read its answer holds so much.
@@ -81,6 +82,7 @@ pub(super) struct Chunk {
 /// Begins to read what is appended. `on_broken` is called if the store fails.
 pub(super) fn start(
     store: &Arc<Engine>,
+    writer: Writer,
     on_broken: impl FnOnce(&LogError) + Send + 'static,
 ) -> Arc<Recent> {
     // One message is enough: it says that there is something new.
@@ -100,7 +102,7 @@ pub(super) fn start(
             if let Some(error) = store.failure() {
                 return on_broken(&error);
             }
-            reading.read(&store);
+            reading.read(&store, &writer);
         }
     });
     recent
@@ -143,11 +145,11 @@ impl Recent {
     }
 
     /// Reads what is new.
-    fn read(&self, store: &Engine) {
+    fn read(&self, store: &Engine, writer: &Writer) {
         while self.followers() > 0 {
             let forgotten = self.kept().forgotten;
             let after = *self.last.borrow();
-            let Ok(batch) = Batch::read(store, after) else {
+            let Ok(batch) = Batch::read(store, writer, after) else {
                 // Followers meet the damage when they read the store themselves.
                 return self.move_to(store.last_position());
             };
@@ -171,7 +173,7 @@ impl Recent {
         }
     }
 
-    /// Forgets the events, because some of them may be deleted. Followers read the store instead.
+    /// Forgets the events, because they may read otherwise now. Followers read the store instead.
     pub(super) fn forget(&self) {
         let mut kept = self.kept();
         kept.batches.clear();
@@ -195,22 +197,22 @@ impl Recent {
 }
 
 impl Batch {
-    fn read(store: &Engine, after: Position) -> Result<Self, ReadError> {
-        let (mut text, mut events) = (Vec::new(), Vec::new());
+    fn read(store: &Engine, writer: &Writer, after: Position) -> Result<Self, Problem> {
+        let (mut text, mut events) = (writer.text(), Vec::new());
         let mut visit = |event: Recorded<'_>| {
-            text::sent(&event, &mut text);
+            text.sent(&event);
             events.push(Event {
                 position: event.position,
-                end: text.len(),
+                end: text.bytes.len(),
                 stream: event.stream.into(),
                 event_type: event.event_type.into(),
                 tags: event.tags.iter().map(|tag| (*tag).into()).collect(),
             });
-            flow(text.len() < CHUNK_BYTES)
+            text.up_to(CHUNK_BYTES)
         };
         let last = store.read(after, &Filter::default(), CHUNK, &mut visit)?;
         // Without spare capacity.
-        Ok(Self { after, last, text: text.into_boxed_slice().into(), events })
+        Ok(Self { after, last, text: text.end()?.into_boxed_slice().into(), events })
     }
 
     /// The text of the events after a position that pass the filter.
@@ -235,6 +237,6 @@ impl Batch {
 }
 
 /// Goes on, or ends a page.
-pub(super) fn flow(goes_on: bool) -> ControlFlow<()> {
+pub(crate) fn flow(goes_on: bool) -> ControlFlow<()> {
     if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
 }

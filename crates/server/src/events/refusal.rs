@@ -56,6 +56,13 @@ impl From<ReadError> for Problem {
     }
 }
 
+/// For appends of the node itself, which have no parts to name.
+impl From<Refusal> for Problem {
+    fn from(refusal: Refusal) -> Self {
+        refused(refusal, &Parts::new(0, &[], &[]))
+    }
+}
+
 /// Why an append was not carried out.
 pub(super) fn refused(refusal: Refusal, parts: &Parts) -> Problem {
     let detail = refusal.to_string();

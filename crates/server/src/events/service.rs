@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use handfast_client::wire::Upcast;
 use handfast_events::{
     Engine, Store,
     limits::Invalid,
@@ -27,7 +28,11 @@ use tokio::{
     task::{block_in_place, spawn_blocking},
 };
 
-use super::recent::{self, Recent};
+use super::{
+    Writer,
+    recent::{self, Recent},
+};
+use crate::{http::Problem, schemas, snapshots::Snapshots, subjects::Subjects};
 
 /// The directory of the store within the data directory.
 const DIR: &str = "events";
@@ -45,6 +50,9 @@ struct Shared {
     /// How many commands are under way.
     running: AtomicUsize,
     done: Arc<Done>,
+    /// For readers that want the latest versions.
+    writer: Writer,
+    snapshots: Snapshots,
     /// Whether followers must end.
     ending: watch::Sender<bool>,
 }
@@ -101,13 +109,20 @@ impl Events {
             cause: error.to_string().into(),
         };
         let file = dir.clone();
-        let recent = recent::start(&engine, move |error| on_broken(failed(file, error)));
+        let registry = Arc::new(schemas::Registry::open(&dir)?);
+        let subjects = Arc::new(Subjects::open(data_dir)?);
+        let snapshots = Snapshots::new(data_dir, Arc::clone(&subjects));
+        let writer = Writer { registry, subjects, upcast: Upcast::Latest };
+        let recent =
+            recent::start(&engine, writer.clone(), move |error| on_broken(failed(file, error)));
         let (appends, events, conflicts) = <(Counter, Counter, Counter)>::default();
         Ok(Self(Arc::new(Shared {
             dir,
             engine: Mutex::new(Some(engine)),
             running: AtomicUsize::new(0),
             done: Arc::new(Done { recent, appended: Notify::new(), appends, events, conflicts }),
+            writer,
+            snapshots,
             ending: watch::Sender::new(false),
         })))
     }
@@ -124,7 +139,7 @@ impl Events {
     ///
     /// # Errors
     /// It is closed.
-    pub(super) async fn read<T: Send + 'static>(
+    pub(crate) async fn read<T: Send + 'static>(
         &self,
         read: impl FnOnce(&Engine) -> T + Send + 'static,
     ) -> Result<T, Closed> {
@@ -197,6 +212,29 @@ impl Events {
         }
     }
 
+    pub(crate) fn schemas(&self) -> &schemas::Registry {
+        &self.0.writer.registry
+    }
+
+    pub(crate) fn subjects(&self) -> &Subjects {
+        &self.0.writer.subjects
+    }
+
+    pub(crate) fn snapshots(&self) -> &Snapshots {
+        &self.0.snapshots
+    }
+
+    /// Writes events for a reader that wants these versions, which must exist.
+    pub(crate) fn writer(&self, upcast: Upcast) -> Result<Writer, Problem> {
+        self.schemas().now().check_upcast(&upcast)?;
+        Ok(Writer { upcast, ..self.0.writer.clone() })
+    }
+
+    /// Stored events read otherwise from now on: a schema is new, or a subject is forgotten.
+    pub(crate) fn refresh(&self) {
+        self.recent().forget();
+    }
+
     pub(super) fn recent(&self) -> &Arc<Recent> {
         &self.0.done.recent
     }
@@ -224,7 +262,14 @@ impl Events {
             }
             tokio::time::sleep(READERS_WAIT).await;
         };
-        if let Ok(Err(error)) = spawn_blocking(|| engine.close()).await {
+        // Whoever uses one of these holds the engine, too.
+        let Writer { registry, subjects, .. } = self.0.writer.clone();
+        let close = move || {
+            registry.close();
+            subjects.close();
+            engine.close()
+        };
+        if let Ok(Err(error)) = spawn_blocking(close).await {
             tracing::warn!(%error, "the next start has to read more of the event store");
         }
     }

@@ -3,53 +3,107 @@
 //! Their data is JSON already, and is copied as it was written. So a page is text that is written
 //! once, without a tree of values and without a copy of each event.
 
-use std::io::Write as _;
+use std::{io::Write as _, ops::ControlFlow, sync::Arc};
 
+use handfast_client::wire::Upcast;
 use handfast_events::store::Recorded;
 use serde::Serialize;
 
-/// Adds an event as a [`StoredEvent`](handfast_client::wire::StoredEvent).
-pub(super) fn event(event: &Recorded<'_>, to: &mut Vec<u8>) {
-    let Recorded { position, version, at_ms, stream, id, event_type, tags, data, metadata } = event;
-    field("{\"position\":", position, to);
-    field(",\"stream\":", stream, to);
-    field(",\"version\":", version, to);
-    field(",\"at_ms\":", at_ms, to);
-    field(",\"type\":", event_type, to);
-    if let Some(id) = id {
-        field(",\"id\":", id, to);
+use crate::{
+    http::Problem,
+    schemas::{Registry, Schemas},
+    subjects::Subjects,
+};
+
+/// Writes events as a reader gets them: upcast, and with their personal data.
+#[derive(Clone)]
+pub(crate) struct Writer {
+    pub(super) registry: Arc<Registry>,
+    pub(super) subjects: Arc<Subjects>,
+    pub(super) upcast: Upcast,
+}
+
+/// The text of events that are read together.
+pub(crate) struct Text<'a> {
+    pub(super) bytes: Vec<u8>,
+    writer: &'a Writer,
+    schemas: Arc<Schemas>,
+    failure: Option<Problem>,
+}
+
+impl Writer {
+    /// Begins a text.
+    pub(crate) fn text(&self) -> Text<'_> {
+        Text { bytes: Vec::new(), writer: self, schemas: self.registry.now(), failure: None }
     }
-    if !tags.is_empty() {
-        field(",\"tags\":", tags, to);
+}
+
+impl Text<'_> {
+    /// Adds an event as a [`StoredEvent`](handfast_client::wire::StoredEvent). This may block.
+    pub(crate) fn event(&mut self, event: &Recorded<'_>) {
+        let Recorded { position, version, at_ms, stream, id, event_type, tags, .. } = event;
+        let to = &mut self.bytes;
+        field("{\"position\":", position, to);
+        field(",\"stream\":", stream, to);
+        field(",\"version\":", version, to);
+        field(",\"at_ms\":", at_ms, to);
+        field(",\"type\":", event_type, to);
+        if let Some(id) = id {
+            field(",\"id\":", id, to);
+        }
+        if !tags.is_empty() {
+            field(",\"tags\":", tags, to);
+        }
+        let (data, schema) = self.schemas.upcast(event, &self.writer.upcast);
+        to.extend(b",\"data\":");
+        // Null is stored as nothing.
+        to.extend(if data.is_empty() { b"null" } else { &*data });
+        if !event.metadata.is_empty() {
+            to.extend(b",\"metadata\":");
+            to.extend(event.metadata);
+        }
+        if schema > 0 {
+            field(",\"schema_version\":", &schema, to);
+        }
+        if !event.sealed.is_empty() {
+            match self.writer.subjects.unseal(event) {
+                Ok(personal) => field(",\"personal\":", &personal, to),
+                Err(problem) => self.failure = Some(problem),
+            }
+        }
+        to.push(b'}');
     }
-    to.extend(b",\"data\":");
-    // Null is stored as nothing.
-    to.extend(if data.is_empty() { b"null" } else { *data });
-    if !metadata.is_empty() {
-        to.extend(b",\"metadata\":");
-        to.extend(*metadata);
+
+    /// Adds an event as a server-sent event.
+    pub(super) fn sent(&mut self, event: &Recorded<'_>) {
+        let _ = write!(self.bytes, "id: {}\ndata: ", event.position);
+        let from = self.bytes.len();
+        self.event(event);
+        // A line ends the field. In JSON, line breaks are only between values, where any space will
+        // do.
+        for byte in &mut self.bytes[from..] {
+            if matches!(byte, b'\n' | b'\r') {
+                *byte = b' ';
+            }
+        }
+        self.bytes.extend(b"\n\n");
     }
-    to.push(b'}');
+
+    /// Whether to read on, for a text of about so many bytes.
+    pub(super) fn up_to(&self, bytes: usize) -> ControlFlow<()> {
+        super::flow(self.failure.is_none() && self.bytes.len() < bytes)
+    }
+
+    /// The text, unless an event could not be written.
+    pub(crate) fn end(self) -> Result<Vec<u8>, Problem> {
+        self.failure.map_or(Ok(self.bytes), Err)
+    }
 }
 
 /// Adds a value, with what is before it.
 pub(super) fn field(before: &str, value: &impl Serialize, to: &mut Vec<u8>) {
     to.extend(before.as_bytes());
     serde_json::to_writer(to, value).expect("writing to memory does not fail");
-}
-
-/// Adds an event as a server-sent event.
-pub(super) fn sent(recorded: &Recorded<'_>, to: &mut Vec<u8>) {
-    let _ = write!(to, "id: {}\ndata: ", recorded.position);
-    let from = to.len();
-    event(recorded, to);
-    // A line ends the field. In JSON, line breaks are only between values, where any space will do.
-    for byte in &mut to[from..] {
-        if matches!(byte, b'\n' | b'\r') {
-            *byte = b' ';
-        }
-    }
-    to.extend(b"\n\n");
 }
 
 /// A server-sent event without data: how far its reader has come.

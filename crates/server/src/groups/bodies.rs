@@ -2,11 +2,16 @@
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
-use handfast_client::wire::{RawJson, StoredEvent};
+use handfast_client::wire::StoredEvent;
 use handfast_events::{
     Engine, Store as _,
     query::Filter,
     store::{Position, ReadError, Recorded},
+};
+
+use crate::{
+    events::Writer,
+    http::{Problem, codes},
 };
 
 /// Events that are not wanted are read along if there are at most so many in between.
@@ -15,8 +20,9 @@ const GAP_MAX: Position = 32;
 /// Reads the events at these positions, which are in order. Deleted ones are left out.
 pub(super) fn read(
     store: &Engine,
+    writer: &Writer,
     positions: &[Position],
-) -> Result<BTreeMap<Position, StoredEvent>, ReadError> {
+) -> Result<BTreeMap<Position, StoredEvent>, Problem> {
     let mut found = BTreeMap::new();
     let is_near = |a: &Position, b: &Position| b - a <= GAP_MAX;
     for near in positions.chunk_by(is_near) {
@@ -26,7 +32,7 @@ pub(super) fn read(
             let limit = usize::try_from(last - after).unwrap_or(usize::MAX);
             let read = store.read(after, &Filter::default(), limit, &mut |event| {
                 if near.binary_search(&event.position).is_ok() {
-                    found.insert(event.position, stored(&event));
+                    found.insert(event.position, stored(&event, writer));
                 }
                 match event.position < *last {
                     true => ControlFlow::Continue(()),
@@ -39,28 +45,16 @@ pub(super) fn read(
                 Ok(to) => to,
                 // Other damaged events hold nobody up.
                 Err(ReadError::Damaged { next: Some(next), .. }) if !is_wanted(next) => next - 1,
-                Err(error) => return Err(error),
+                Err(error) => return Err(error.into()),
             };
         }
     }
-    Ok(found)
+    found.into_iter().map(|(position, event)| Ok((position, event?))).collect()
 }
 
-fn stored(event: &Recorded<'_>) -> StoredEvent {
-    // The store has only JSON, and nothing instead of null.
-    let json = |bytes: &[u8]| {
-        let text = String::from_utf8_lossy(bytes).into_owned();
-        RawJson::try_from(text).unwrap_or_default()
-    };
-    StoredEvent {
-        position: event.position,
-        stream: event.stream.into(),
-        version: event.version,
-        at_ms: event.at_ms,
-        event_type: event.event_type.into(),
-        id: event.id.map(Into::into),
-        tags: event.tags.iter().map(|tag| (*tag).into()).collect(),
-        data: json(event.data),
-        metadata: json(event.metadata),
-    }
+fn stored(event: &Recorded<'_>, writer: &Writer) -> Result<StoredEvent, Problem> {
+    let mut text = writer.text();
+    text.event(event);
+    let read = serde_json::from_slice(&text.end()?);
+    read.map_err(|why| Problem::new(&codes::BUG_HERE, why.to_string()))
 }

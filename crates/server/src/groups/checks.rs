@@ -115,7 +115,7 @@ fn retry(GroupRetry { attempts, first_ms, cap_ms, then }: GroupRetry) -> Checked
 
 /// Checks the request of a worker for events. `last` is the last position of the store.
 pub(super) fn take(take: TakeEvents, now: Now, last: Position) -> Checked<Waiting> {
-    let TakeEvents { worker, limit, wait_ms, lease_ms, request } = take;
+    let TakeEvents { worker, limit, wait_ms, lease_ms, request, .. } = take;
     let limit = limit.unwrap_or(EVENTS_DEFAULT);
     if !(1..=EVENTS_MAX).contains(&limit) {
         return wrong(format!("`limit` is {limit}; the range is 1 to {EVENTS_MAX}"));

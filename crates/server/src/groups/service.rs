@@ -24,7 +24,7 @@ use tokio::{runtime::Handle, sync::Semaphore, task::spawn_blocking};
 use super::{bodies, checks, view};
 use crate::{
     Partition,
-    events::Events,
+    events::{Events, Writer},
     http::{Problem, codes},
     machines::{Answered, Machines, NotAsked},
     stop_point,
@@ -145,6 +145,7 @@ impl Groups {
         name: &Arc<str>,
         take: wire::TakeEvents,
     ) -> Result<TakenEvents, Problem> {
+        let writer = self.0.events.writer(take.upcast.clone())?;
         let waiting = checks::take(take, self.0.machines.now(), self.last()?)?;
         loop {
             let waiting = waiting.clone();
@@ -160,7 +161,7 @@ impl Groups {
                 Answer::Nothing => return Ok(TakenEvents::default()),
                 other => return Err(view::refused(name, other)),
             };
-            let events = self.bodies(name, lease, events).await?;
+            let events = self.bodies(name, lease, events, writer.clone()).await?;
             if !events.is_empty() {
                 self.0.given.inc_by(events.len() as u64);
                 return Ok(TakenEvents { lease: Some(lease.to_string()), lease_ms, events });
@@ -175,17 +176,18 @@ impl Groups {
         name: &Arc<str>,
         lease: u64,
         events: BTreeMap<Position, Given>,
+        writer: Writer,
     ) -> Result<Vec<TakenEvent>, Problem> {
         let store = self.0.events.store()?;
         let positions: Vec<Position> = events.keys().copied().collect();
-        let read = spawn_blocking(move || bodies::read(&store, &positions)).await;
+        let read = spawn_blocking(move || bodies::read(&store, &writer, &positions)).await;
         let mut found = match read {
             Ok(Ok(found)) => found,
             Ok(Err(error)) => {
                 let back = Ask::Done { lease, events: Some(Vec::new()), is_last: true };
                 self.ask(name, back).await?;
-                tracing::error!(group = &**name, %error, "events could not be read");
-                return Err(error.into());
+                tracing::error!(group = &**name, error = error.line(), "events could not be read");
+                return Err(error);
             }
             Err(_) => return Err(NotAsked::Unknown.into()),
         };

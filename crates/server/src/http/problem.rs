@@ -5,7 +5,10 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use handfast_client::wire;
-use handfast_core::limits::REASON_BYTES_MAX;
+use handfast_core::{
+    limits::REASON_BYTES_MAX,
+    vote::{Cause, Refusal},
+};
 
 use super::{
     auth::Denied,
@@ -94,6 +97,13 @@ impl Problem {
             Some(branch) => format!("branch {branch}: {detail}"),
             None => detail.clone(),
         }
+    }
+
+    /// The problem as the reason why a branch votes no.
+    pub fn refusal(&self) -> Refusal {
+        let cause = if self.0.status < 500 { Cause::Request } else { Cause::Passing };
+        let code = if cause == Cause::Request { &self.0.code } else { "unreachable" };
+        handfast_participants::refusal(code, cause, self.line())
     }
 
     /// The problem as JSON, for an answer that has begun already.

@@ -13,7 +13,7 @@ use super::{event, one};
 use crate::{requests::World, services::AMPLE};
 
 /// What a follower hears.
-struct Follower {
+pub struct Follower {
     body: BodyDataStream,
     text: String,
 }
@@ -27,7 +27,7 @@ struct Heard {
 }
 
 impl Follower {
-    async fn begin(world: &World, query: &str, last: Option<&str>) -> Self {
+    pub async fn begin(world: &World, query: &str, last: Option<&str>) -> Self {
         let mut request = Request::get(format!("/v1/events?{query}"));
         if !query.contains("follow") {
             request = request.header(header::ACCEPT, "application/json, text/event-stream;q=0.5");
@@ -63,6 +63,16 @@ impl Follower {
             }
         }
         Some(Heard { id, event, data })
+    }
+
+    /// The next event.
+    pub async fn event(&mut self) -> Json {
+        loop {
+            let Heard { data, .. } = self.next().await.expect("it has not ended");
+            if !data.is_null() {
+                return data;
+            }
+        }
     }
 
     /// The positions of the next events.

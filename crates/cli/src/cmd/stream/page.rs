@@ -2,7 +2,7 @@
 
 use handfast_client::wire::{AppendedEvents, StoredEvent, StreamList, StreamState};
 
-use super::append::Sent;
+use super::{append::Sent, import::Imported};
 use crate::output::{clean, table, utc};
 
 pub fn list(page: &StreamList) -> String {
@@ -34,8 +34,12 @@ pub fn stream(stream: &StreamState) -> String {
 pub fn event(event: &StoredEvent) -> String {
     let StoredEvent { position, stream, version, at_ms, event_type, tags, data, .. } = event;
     let tags: String = tags.iter().map(|tag| format!("  {tag}")).collect();
+    let personal = event.personal.iter().map(|(subject, data)| {
+        format!("  {subject}={}", if data.is_null() { "(forgotten)" } else { data.text() })
+    });
+    let personal: String = personal.collect();
     let (at, data) = (utc(*at_ms), data.text());
-    format!("{position}  {at}  {stream} {version}  {event_type}  {data}{tags}")
+    format!("{position}  {at}  {stream} {version}  {event_type}  {data}{personal}{tags}")
 }
 
 pub fn appended(appended: &AppendedEvents) -> String {
@@ -54,4 +58,15 @@ pub fn sent(sent: &Sent) -> String {
              {position}"
         ),
     }
+}
+
+pub fn imported(Imported { appended, repeated, skipped }: &Imported) -> String {
+    let mut text = format!("{appended} events appended");
+    if *repeated > 0 {
+        text += &format!(", {repeated} were there already");
+    }
+    if *skipped > 0 {
+        text += &format!(", {skipped} rows skipped because their streams have other events");
+    }
+    text
 }

@@ -11,6 +11,37 @@ codes! {
         "The store never had so many events. The position is from another store, or the directory \
          `events` was replaced; a reader that went on from there would miss events."
         "Read from the beginning, with `after=0`.";
+    NO_SUCH_SCHEMA "no_such_schema" 404 "No such schema"
+        "The event type has no schema, or not this version."
+        "Register it with `handfast schema add`; `handfast schema ls` lists those that are there.";
+    NO_SUCH_SUBJECT "no_such_subject" 404 "No such subject"
+        "The node has no key for a subject of this name, and has never destroyed one."
+        "Use the name that events have in `personal`.";
+    NO_SUCH_SNAPSHOT "no_such_snapshot" 404 "No such snapshot"
+        "The stream has no snapshot that can be used."
+        "Compute the state from the events.";
+    NO_SUCH_PROJECTION "no_such_projection" 404 "No such projection"
+        "No projection of this name has reported its progress."
+        "Use a name from `handfast projection ls`.";
+    SCHEMA_INCOMPATIBLE "schema_incompatible" 409 "The schema is not compatible"
+        "A new version cannot read data that it must read, or an old one cannot read its data. The \
+         message names the field, with a stored event or an example. Nothing was registered."
+        "Change the schema, or add `upcast` steps that turn old data into new data.";
+    SCHEMA_CHANGED "schema_changed" 409 "A registered version cannot be changed"
+        "Events may have been written in this version. Nothing was registered."
+        "Leave the version as `handfast schema show` prints it, and add another one after it.";
+    BAD_SCHEMA "bad_schema" 422 "The schema cannot be used"
+        "It is not a valid JSON Schema, a step is wrong, or a limit is reached."
+        "Change it as the message says.";
+    SCHEMA_MISMATCH "schema_mismatch" 422 "An event does not fit its schema"
+        "The data does not fit the version in `schema_version`, or the latest one if that is \
+         absent. Nothing was appended."
+        "Correct the data, or name the version that it is written in.";
+    SUBJECT_KEY_LOST "subject_key_lost" 500 "Personal data cannot be decrypted"
+        "The key of a subject is not there, though it was never forgotten. The directory \
+         `subjects` is missing, or older than the events."
+        "Put back the directory `subjects`. To give the data up, run `handfast subject forget \
+         NAME --anyway`.";
     EVENTS_CONFLICT "events_conflict" 409 "The events were not appended: a check failed"
         "A stream is not as expected, or there is an event that must not be there; `failed_checks` \
          lists all conditions that were not met. Nothing was appended."

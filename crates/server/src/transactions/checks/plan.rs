@@ -80,6 +80,12 @@ pub(super) fn planned(
     input: &str,
 ) -> Result<Planned, Problem> {
     let branch = &branches[at];
+    if branch.events.iter().flatten().any(|event| !event.personal.is_empty()) {
+        let detail = "`personal` cannot be used in a transaction with services or an input, or in \
+                      an open one: the log keeps its request, where it could not be forgotten";
+        let cure = "Append the personal data before the transaction, in an event of its own.";
+        return Err(Problem::new(&codes::BAD_EVENTS, detail).cure(cure));
+    }
     let kind = match kind(branch) {
         BranchKind::Prepare => Kind::Prepare,
         BranchKind::Step => Kind::Step,

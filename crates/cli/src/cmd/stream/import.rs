@@ -1,0 +1,174 @@
+//! `handfast stream import`.
+//!
+//! The *n*th event for a stream expects that the stream has *n* − 1 events, and its id is made from
+//! *n* and its content. So an import never adds to a stream that others have written to, and it can
+//! be run again, also with its rows in another order.
+
+use std::collections::{BTreeMap, HashMap};
+
+use handfast_client::{
+    Error, Handfast,
+    wire::{AppendEvents, EventCheck, Expect, NewEvent, StreamCheck},
+};
+use serde::Serialize;
+use sha2::{Digest as _, Sha256};
+
+use super::{
+    BATCH_BYTES, PAGE,
+    lines::{self, Lines},
+    page, row,
+    table::Table,
+};
+use crate::{
+    args::Import,
+    exit::{Exit, Failure},
+};
+
+/// What became of the lines or rows.
+#[derive(Default, Serialize)]
+pub struct Imported {
+    pub appended: usize,
+    /// By an earlier run.
+    pub repeated: usize,
+    pub skipped: usize,
+}
+
+enum Source {
+    File(Lines),
+    Table(Table),
+}
+
+struct Entry {
+    event: NewEvent,
+    /// The number of events before it in its stream.
+    before: u64,
+    /// Such as `line 7`.
+    place: String,
+}
+
+struct Run<'a> {
+    hf: &'a Handfast,
+    import: &'a Import,
+    source: Source,
+    /// The number of events of each stream so far, by the hash of its name.
+    streams: HashMap<[u8; 16], u64>,
+    imported: Imported,
+}
+
+pub async fn run(hf: &Handfast, import: &Import) -> Result<Imported, Failure> {
+    if import.stream.as_ref().is_some_and(|pattern| !pattern.contains('{')) {
+        return Err(wrong("--stream needs the key of a row, such as 'customer-{id}'".into()));
+    }
+    let source = match (&import.file, &import.table, &import.from) {
+        (Some(file), ..) => Source::File(Lines::open(file)?),
+        (_, Some(table), Some(from)) => Source::Table(
+            Table::open(table.clone(), from, import.config.as_deref()).map_err(wrong)?,
+        ),
+        _ => unreachable!("clap requires a file or a table"),
+    };
+    let mut run =
+        Run { hf, import, source, streams: HashMap::new(), imported: Imported::default() };
+    match run.all().await {
+        Ok(()) => Ok(run.imported),
+        Err(failure) if run.imported.appended == 0 => Err(failure),
+        Err(failure) => {
+            let so_far = page::imported(&run.imported);
+            Err(Failure {
+                message: format!("{}\n{so_far} before that; another run goes on", failure.message),
+                exit: if failure.exit == Exit::Unknown { Exit::Unknown } else { Exit::No },
+                ..failure
+            })
+        }
+    }
+}
+
+impl Run<'_> {
+    async fn all(&mut self) -> Result<(), Failure> {
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        loop {
+            let (text, place) = match &mut self.source {
+                Source::File(lines) => (lines.next(), format!("line {}", lines.number)),
+                Source::Table(table) => (table.next().await, format!("row {}", table.number)),
+            };
+            let Some(text) = text.map_err(wrong)? else { return self.append(&batch).await };
+            let read = self.read(&text).map_err(|why| wrong(format!("{place}: {why}")));
+            batch.push(read.map(|(event, before)| Entry { event, before, place })?);
+            bytes += text.len();
+            if batch.len() == PAGE || bytes >= BATCH_BYTES {
+                self.append(&batch).await?;
+                (batch, bytes) = (Vec::new(), 0);
+            }
+        }
+    }
+
+    /// The event, and how many are before it in its stream.
+    fn read(&mut self, text: &str) -> Result<(NewEvent, u64), String> {
+        if !text.trim_start().starts_with('{') {
+            return Err("it is not a JSON object: JSON Lines has one object on each line".into());
+        }
+        let mut event = match &self.import.stream {
+            Some(stream) => row::event(self.import, stream, text)?,
+            None => lines::event(text).map_err(|why| why + "; rows need --stream and --type")?,
+        };
+        let NewEvent { stream, event_type, tags, data, id, .. } = &mut event;
+        let count = self.streams.entry(hash(&stream)).or_default();
+        let before = std::mem::replace(count, *count + 1);
+        if before > 0 && self.import.stream.is_some() {
+            return Err(format!("an earlier row has stream `{stream}` too: use a unique key"));
+        }
+        // Without personal data, which could be guessed from a hash.
+        let content = || u128::from_be_bytes(hash(&(stream, before, event_type, tags, data)));
+        id.get_or_insert_with(|| format!("import:{:032x}", content()));
+        Ok((event, before))
+    }
+
+    /// A batch that is refused is sent in halves. That separates new events from those of an
+    /// earlier run, and finds the one that is wrong.
+    async fn append(&mut self, batch: &[Entry]) -> Result<(), Failure> {
+        let mut parts = vec![batch];
+        while let Some(part @ [first, ..]) = parts.pop() {
+            let error = match self.hf.append_events(&mut request(part)).await {
+                Ok(done) => {
+                    let Imported { appended, repeated, .. } = &mut self.imported;
+                    *(if done.repeated { repeated } else { appended }) += part.len();
+                    continue;
+                }
+                Err(error) => error,
+            };
+            let exists = error.problem().is_some_and(|problem| problem.code == "events_conflict");
+            if part.len() > 1 && matches!(error, Error::BadRequest(_)) {
+                let (earlier, later) = part.split_at(part.len() / 2);
+                parts.extend([later, earlier]);
+            } else if exists && self.import.skip_existing {
+                self.imported.skipped += 1;
+            } else {
+                let mut failure = Failure::of_change(error, "it was appended", "the same command");
+                failure.message = format!("{}: {}", first.place, failure.message);
+                let cure = "an import only begins streams: leave such rows out with \
+                            --skip-existing, or add events with `stream append --file`";
+                return Err(if exists { failure.cure(cure) } else { failure });
+            }
+        }
+        Ok(())
+    }
+}
+
+fn request(entries: &[Entry]) -> AppendEvents {
+    // The first entry of each stream stays.
+    let streams: BTreeMap<_, _> =
+        entries.iter().rev().map(|one| (&one.event.stream, one.before)).collect();
+    let checks = streams.into_iter().map(|(stream, before)| {
+        EventCheck::Stream(StreamCheck { stream: stream.clone(), expect: Expect::Version(before) })
+    });
+    let events = entries.iter().map(|entry| entry.event.clone()).collect();
+    AppendEvents { events, checks: checks.collect(), ..AppendEvents::default() }
+}
+
+fn hash(value: &impl Serialize) -> [u8; 16] {
+    let json = serde_json::to_vec(value).expect("it has no maps");
+    *Sha256::digest(json).first_chunk().expect("it has 32 bytes")
+}
+
+fn wrong(why: String) -> Failure {
+    Failure::new(Exit::Usage, why)
+}

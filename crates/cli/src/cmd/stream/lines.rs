@@ -1,0 +1,77 @@
+//! Reads JSON Lines files.
+
+use std::{
+    fs::File,
+    io::{self, BufRead, BufReader, Cursor, Read as _},
+    path::Path,
+};
+
+use handfast_client::wire::{NewEvent, StoredEvent};
+
+use crate::exit::{Exit, Failure};
+
+/// The longest line. A node takes no event that is as long.
+const LINE_BYTES_MAX: usize = 8 << 20;
+
+/// The lines of a file.
+pub struct Lines {
+    reader: Box<dyn BufRead + Send>,
+    /// The number of the last line that was read.
+    pub number: u64,
+}
+
+impl Lines {
+    pub fn open(file: &Path) -> Result<Self, Failure> {
+        let failed = |why: String| {
+            Failure::new(Exit::Usage, format!("failed to read {}: {why}", file.display()))
+        };
+        let mut reader: Box<dyn BufRead + Send> = match file.as_os_str() == "-" {
+            true => Box::new(BufReader::new(io::stdin())),
+            false => Box::new(BufReader::new(File::open(file).map_err(|e| failed(e.to_string()))?)),
+        };
+        let start = reader.fill_buf().map_err(|e| failed(e.to_string()))?;
+        if start.starts_with(&[0xef, 0xbb, 0xbf]) {
+            reader.consume(3);
+        } else if start.starts_with(&[0xff, 0xfe]) || start.starts_with(&[0xfe, 0xff]) {
+            // UTF-16. Such files are rare, and short enough to be read as a whole.
+            let mut bytes = Vec::new();
+            reader.read_to_end(&mut bytes).map_err(|e| failed(e.to_string()))?;
+            let text = handfast_saga::text(&bytes).map_err(failed)?.into_owned();
+            reader = Box::new(Cursor::new(text));
+        }
+        Ok(Self { reader, number: 0 })
+    }
+
+    /// The next line that is not empty.
+    pub fn next(&mut self) -> Result<Option<String>, String> {
+        loop {
+            let mut line = Vec::new();
+            let limit = LINE_BYTES_MAX as u64 + 1;
+            let read = self.reader.by_ref().take(limit).read_until(b'\n', &mut line);
+            if read.map_err(|e| format!("failed to read line {}: {e}", self.number + 1))? == 0 {
+                return Ok(None);
+            }
+            self.number += 1;
+            if line.len() > LINE_BYTES_MAX {
+                return Err(format!("line {} is longer than {LINE_BYTES_MAX} bytes", self.number));
+            }
+            let text = String::from_utf8(line)
+                .map_err(|_| format!("line {}: it is not UTF-8", self.number))?;
+            if !text.trim().is_empty() {
+                return Ok(Some(text));
+            }
+        }
+    }
+}
+
+/// Reads a new event, or one as it was read from a store.
+pub fn event(line: &str) -> Result<NewEvent, String> {
+    let stored = || handfast_saga::request::<StoredEvent>(line).map(NewEvent::from);
+    // Errors take long to make, so exports are recognised first.
+    if line.starts_with("{\"position\":")
+        && let Ok(event) = stored()
+    {
+        return Ok(event);
+    }
+    handfast_saga::request(line).or_else(|error| stored().map_err(|_| error.why))
+}

@@ -1,0 +1,95 @@
+//! `stream import` and `export` against a real node and real databases.
+
+use mysql_async::prelude::Queryable as _;
+
+use crate::live::Node;
+
+const ROWS: [&str; 5] = ["import", "--stream", "c-{id}", "--type", "Imported"];
+
+fn import(node: &Node, rows: &str, flags: &[&str]) -> (i32, String, String) {
+    node.stream(&[&ROWS[..], &[&node.file("rows.jsonl", rows)], flags].concat())
+}
+
+#[test]
+fn an_import_goes_on_after_a_failure_and_doubles_nothing() {
+    let node = Node::start();
+    let rows: Vec<_> = (0..1_500).map(|id| format!("{{\"id\": {id}}}\r\n")).collect();
+    let (code, _, err) = import(&node, &(rows[..1_200].concat() + "{\"id\": null}"), &[]);
+    assert!(code == 1 && err.contains("line 1201") && err.contains("1000 events"), "{err}");
+    let moved = ["\u{feff}", &rows[700..].concat(), "\n", &rows[..700].concat()].concat();
+    assert_eq!(import(&node, &moved, &[]).1, "500 events appended, 1000 were there already\n");
+    assert_eq!(node.events(&[]).len(), 1_500);
+
+    let changed = "{\"id\": 7, \"new\": true}\n{\"id\": \"x\"}";
+    let (code, _, err) = import(&node, changed, &[]);
+    assert!(code == 1 && err.contains("line 1") && err.contains("c-7"), "{err}");
+    assert!(import(&node, changed, &["--skip-existing"]).1.contains("1 rows skipped"));
+    for (rows, flags, why) in [
+        ("{\"id\": -1}\n{\"id\": -1}", &[][..], "unique key"),
+        ("id,name\n1,Ada", &[], "JSON Lines"),
+        ("{\"id\": -1, \"name\": 1}", &["--personal", "nmae"], "no column `nmae`"),
+        ("{\"id\": -1}", &["--personal", "id"], "never be forgotten"),
+    ] {
+        let (code, _, err) = import(&node, rows, flags);
+        assert!(code == 2 && err.contains(why), "{err}");
+    }
+    assert_eq!(node.events(&[]).len(), 1_501);
+}
+
+#[test]
+fn an_export_is_imported_as_it_was() {
+    let (from, to) = (Node::start(), Node::start());
+    let rows = "{\"id\": 1, \"sum\": 1.10, \"name\": \"Ada\"}\n{\"id\": 2, \"name\": \"Eve\"}";
+    assert_eq!(import(&from, rows, &["--personal", "name", "--tag", "id:{id}"]).0, 0);
+    from.done(&["append", "c-1", "Moved", "--data", "12345678901234567890123"]);
+    assert_eq!(from.run(&["subject", "forget", "c-2", "--reason", "asked"]).0, 0);
+    let file = from.file("export.jsonl", "old");
+    assert_eq!(from.stream(&["export", "-o", &file]).2, "4 events exported, up to position 4\n");
+    assert_eq!(to.done(&["import", &file]), "4 events appended\n");
+    assert_eq!(to.done(&["import", &file]), "0 events appended, 4 were there already\n");
+    let [before, after] = [&from, &to].map(|node| {
+        Vec::from_iter(node.events(&[]).into_iter().map(handfast_client::wire::NewEvent::from))
+    });
+    assert_eq!(before, after);
+    let text = to.done(&["read"]);
+    assert!(text.contains(r#"{"id":1,"sum":1.10}  c-1={"name":"Ada"}  id:1"#), "{text}");
+    assert!(text.contains("c-2=(forgotten)"), "{text}");
+}
+
+#[tokio::test]
+async fn tables_of_all_databases_give_the_same_events() {
+    let urls = ["POSTGRES", "MYSQL"].map(|name| std::env::var(format!("HANDFAST_TEST_{name}")));
+    let [Ok(postgres), Ok(mysql)] = urls else {
+        assert!(std::env::var_os("HANDFAST_TEST_REQUIRED").is_none(), "there are no databases");
+        return eprintln!("NOT RUN: import of tables: there are no databases");
+    };
+    let postgres = postgres.split(',').next().unwrap();
+    let create = |bytes: &str, value: &str| {
+        format!(
+            "DROP TABLE IF EXISTS hf_import; CREATE TABLE hf_import \
+             (id bigint, r text, sum decimal(20, 2), day date, photo {bytes}, note text); \
+             INSERT INTO hf_import \
+             VALUES (9007199254740993, 'é\"', 1.25, '2026-01-31', {value}, NULL)"
+        )
+    };
+    let (client, connection) =
+        tokio_postgres::connect(postgres, tokio_postgres::NoTls).await.unwrap();
+    tokio::spawn(connection);
+    client.batch_execute(&create("bytea", "'\\x00ff'")).await.unwrap();
+    let mut conn = mysql_async::Conn::from_url(mysql.replace("mariadb:", "mysql:")).await.unwrap();
+    conn.query_drop(create("blob", "x'00ff'")).await.unwrap();
+    conn.disconnect().await.unwrap();
+    let node = Node::start();
+    let sqlite = node.file("shop.db", "");
+    rusqlite::Connection::open(&sqlite).unwrap().execute_batch(&create("blob", "x'00ff'")).unwrap();
+    let config = node.file("handfast.toml", format!("[resources.shop]\nurl = {postgres:?}"));
+
+    for from in [&[postgres][..], &[&mysql], &[&sqlite], &["shop", "--config", &config]] {
+        let args = |table| [&ROWS[..], &["--table", table, "--from"], from].concat();
+        assert_eq!(node.stream(&args("hf_import; DROP TABLE hf_import")).0, 2);
+        assert!(node.done(&args("hf_import")).contains("1 "));
+    }
+    let [event] = &node.events(&[])[..] else { panic!("the same row is the same event") };
+    let data = r#""r":"é\"","sum":1.25,"day":"2026-01-31","photo":"\\x00ff","note":null}"#;
+    assert_eq!(event.data.text(), format!("{{\"id\":9007199254740993,{data}"));
+}

@@ -1,0 +1,50 @@
+//! The rows of a table as JSON.
+
+use handfast_core::work::Param;
+use mysql_async::{Column, consts::ColumnType, prelude::Queryable as _};
+use serde_json::{Value, from_str};
+use tokio::sync::mpsc::Sender;
+
+use super::{connect::Address, values};
+use crate::{Settings, table};
+
+/// The same row must always give the same text, and the reader may wait for its node.
+const SETTINGS: &str = "SET time_zone = '+00:00', net_write_timeout = 600";
+
+pub(crate) async fn read(
+    settings: &Settings,
+    name: &str,
+    to: &Sender<String>,
+) -> Result<(), String> {
+    let said = |error: mysql_async::Error| error.to_string();
+    let mut conn = Address::new(settings)?.connect().await.map_err(|refusal| refusal.message)?;
+    conn.query_drop(SETTINGS).await.map_err(said)?;
+    let query = format!("SELECT * FROM {}", table::quoted(name, "`"));
+    let mut rows = conn.exec_iter(query, ()).await.map_err(said)?;
+    while let Some(row) = rows.next().await.map_err(said)? {
+        let columns = row.columns();
+        let (values, _) = values::returned(row).map_err(|refusal| refusal.message)?;
+        let field = |(column, value): (&Column, _)| (column.name_str().into(), json(column, value));
+        let row = table::object(columns.iter().zip(values).map(field));
+        if to.send(row).await.is_err() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn json(column: &Column, value: Param) -> String {
+    let kind = column.column_type();
+    let is_json = kind.is_numeric_type() || kind == ColumnType::MYSQL_TYPE_JSON;
+    let value = match value {
+        // Decimals keep all their digits.
+        Param::Text(text) if is_json && from_str::<Value>(&text).is_ok() => return text,
+        Param::Text(text) | Param::Output(text) => text.into(),
+        Param::Null => Value::Null,
+        Param::Bool(truth) => truth.into(),
+        Param::Int(number) => number.into(),
+        Param::Real(number) => f64::from(number).into(),
+        Param::Bytes(bytes) => table::bytes(&bytes),
+    };
+    value.to_string()
+}

@@ -1,0 +1,70 @@
+//! Makes an append of a request: its data is checked against schemas, and personal data is sealed.
+
+use handfast_client::wire;
+use handfast_events::{
+    limits,
+    store::{Append, Check, Command, Expect, Refusal, Version},
+};
+
+use super::{Events, checks, parts::Parts, refusal::refused};
+use crate::{http::Problem, subjects::Personal};
+
+impl Events {
+    /// Appends the events of a request.
+    pub(crate) async fn append(
+        &self,
+        asked: wire::AppendEvents,
+    ) -> Result<wire::AppendedEvents, Problem> {
+        let (append, personal, parts) = checks::append(asked)?;
+        let (mut append, admitted) = self.admit(append, personal).await?;
+        if let Err(problem) = admitted {
+            // It may have been appended before the schema changed, and its answer was lost. The
+            // store looks for the ids first, and otherwise appends nothing, as this check fails.
+            let never = Check::Stream { stream: "-".into(), expect: Expect::Version(Version::MAX) };
+            append.checks = vec![never];
+            let before = self.carry_out(Command::Append(append)).await;
+            return match before {
+                Ok(receipt) => Ok(parts.appended(receipt)),
+                Err(Refusal::Conflict(_)) => Err(problem),
+                Err(refusal) => Err(refused(refusal, &parts)),
+            };
+        }
+        match self.carry_out(Command::Append(append)).await {
+            Ok(receipt) => Ok(parts.appended(receipt)),
+            Err(refusal) => Err(refused(refusal, &parts)),
+        }
+    }
+
+    /// The append that a branch of a transaction prepares.
+    pub(super) async fn admitted(
+        &self,
+        asked: wire::AppendEvents,
+    ) -> Result<(Append, Parts), Problem> {
+        let (append, personal, parts) = checks::append(asked)?;
+        let (append, admitted) = self.admit(append, personal).await?;
+        admitted.map(|()| (append, parts))
+    }
+
+    /// Completes the events. Returns them also if they do not fit their schemas.
+    async fn admit(
+        &self,
+        mut append: Append,
+        personal: Vec<(usize, Personal)>,
+    ) -> Result<(Append, Result<(), Problem>), Problem> {
+        let schemas = self.schemas().now();
+        if personal.is_empty() && schemas.is_quick(&append.events) {
+            let fits = schemas.check(&mut append.events);
+            return Ok((append, fits));
+        }
+        let events = self.clone();
+        self.read(move |_| {
+            limits::check_append(&append)?;
+            let fits = schemas.check(&mut append.events);
+            if fits.is_ok() {
+                events.subjects().seal(&personal, &mut append.events)?;
+            }
+            Ok((append, fits))
+        })
+        .await?
+    }
+}

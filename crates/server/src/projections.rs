@@ -1,0 +1,93 @@
+//! The progress of projections, for operators.
+//!
+//! Projections run in users' programs, and keep their positions in their own databases. Nothing is
+//! decided by what they report here.
+
+mod reports;
+
+use axum::{
+    extract::{Request, State},
+    http::{Method, StatusCode},
+};
+use handfast_client::wire;
+use handfast_core::id::check_name;
+
+pub(crate) use self::reports::Projections;
+use crate::{
+    features::Api,
+    http::{
+        Problem,
+        asked::{Asked, Nothing},
+        auth::Role::{Operate, Read, Write},
+        body::{self, Json},
+        codes,
+        door::Routes,
+        path_param::PathParam,
+    },
+};
+
+pub(crate) fn routes() -> Routes<Api> {
+    Routes::default()
+        .on(Method::GET, "/v1/projections", Read, list)
+        .on(Method::PUT, "/v1/projections/{name}", Write, report)
+        .on(Method::DELETE, "/v1/projections/{name}", Operate, remove)
+}
+
+/// The part of the OpenAPI document for this feature.
+#[cfg(feature = "openapi")]
+#[derive(utoipa::OpenApi)]
+#[openapi(paths(list, report, remove))]
+pub(crate) struct Document;
+
+/// Lists the projections, with how far they are behind.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    get, path = "/v1/projections", operation_id = "list_projections", tag = "projections",
+    responses((status = 200, description = "All of them.", body = wire::ProjectionList))
+))]
+async fn list(
+    State(api): State<Api>,
+    _: Asked<Nothing>,
+) -> Result<Json<wire::ProjectionList>, Problem> {
+    Ok(Json(wire::ProjectionList { projections: api.projections.list(&api.events).await? }))
+}
+
+/// Reports the progress of a projection. A version that is live replaces those before it.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    put, path = "/v1/projections/{name}", operation_id = "report_projection", tag = "projections",
+    params(("name" = String, Path, description = "The projection's name.")),
+    request_body = wire::ProjectionProgress,
+    responses((status = 204, description = "It is noted."))
+))]
+async fn report(
+    State(api): State<Api>,
+    PathParam(name): PathParam,
+    _: Asked<Nothing>,
+    request: Request,
+) -> Result<StatusCode, Problem> {
+    check_name(&name)
+        .map_err(|why| Problem::new(&codes::BAD_EVENTS, format!("the name: {why}")))?;
+    api.projections.report(name, body::json(request).await?).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Removes a projection from the list, until it reports again. Its tables stay.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    delete, path = "/v1/projections/{name}", operation_id = "remove_projection",
+    tag = "projections",
+    params(("name" = String, Path, description = "The projection's name.")),
+    responses(
+        (status = 204, description = "It is removed."),
+        (status = 404, description = "It is not in the list.",
+            body = wire::Problem, content_type = "application/problem+json"),
+    )
+))]
+async fn remove(
+    State(api): State<Api>,
+    PathParam(name): PathParam,
+    _: Asked<Nothing>,
+) -> Result<StatusCode, Problem> {
+    match api.projections.remove(&name).await {
+        true => Ok(StatusCode::NO_CONTENT),
+        false => Err(Problem::new(&codes::NO_SUCH_PROJECTION, format!("`{name}` is not listed"))),
+    }
+}

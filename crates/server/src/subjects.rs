@@ -1,0 +1,127 @@
+//! Subjects: persons whose data in events is encrypted with a key of their own, so that it can be
+//! forgotten though the events stay.
+
+mod cipher;
+mod keys;
+mod sealed;
+
+use axum::{
+    Extension,
+    extract::{Request, State},
+    http::Method,
+};
+use handfast_client::wire;
+use handfast_core::limits::REASON_BYTES_MAX;
+use handfast_events::limits;
+
+pub(crate) use self::{cipher::Key, keys::Subjects, sealed::Personal};
+use crate::{
+    events::Events,
+    features::Api,
+    http::{
+        Problem,
+        asked::{Asked, Nothing},
+        auth::{
+            Caller,
+            Role::{Operate, Read},
+        },
+        body::{self, Json},
+        codes,
+        door::{Access, Routes},
+        path_param::PathParam,
+    },
+};
+
+/// The stream that tells read models of subjects that were forgotten.
+const FORGOTTEN: &str = "handfast-forgotten";
+
+pub(crate) fn routes() -> Routes<Api> {
+    const SUBJECT: &str = "/v1/subjects/{*name}";
+    let to_subject = Access::Verb(&[("forget", Operate)]);
+    Routes::default().on(Method::GET, SUBJECT, Read, show).on(
+        Method::POST,
+        SUBJECT,
+        to_subject,
+        forget,
+    )
+}
+
+/// The part of the OpenAPI document for this feature.
+#[cfg(feature = "openapi")]
+#[derive(utoipa::OpenApi)]
+#[openapi(paths(show, forget))]
+pub(crate) struct Document;
+
+/// Shows whether a subject has a key, and when it was forgotten.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    get, path = "/v1/subjects/{name}", operation_id = "show_subject", tag = "subjects",
+    params(("name" = String, Path, description = "The subject's name, percent-encoded.")),
+    responses((status = 200, description = "The subject.", body = wire::Subject))
+))]
+async fn show(
+    State(events): State<Events>,
+    PathParam(name): PathParam,
+    _: Asked<Nothing>,
+) -> Result<Json<wire::Subject>, Problem> {
+    let owner = events.clone();
+    events.read(move |_| owner.subjects().show(name)).await?.map(Json)
+}
+
+/// Destroys the key of a subject: its personal data in all events reads as `null` from now on.
+///
+/// An event `SubjectForgotten` is appended to the stream `handfast-forgotten`, for read models. If
+/// there is no answer, send the same again.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    post, path = "/v1/subjects/{name}:forget", operation_id = "forget_subject", tag = "subjects",
+    params(("name" = String, Path, description = "The subject's name, percent-encoded.")),
+    request_body = wire::ForgetSubject,
+    responses((status = 200, description = "It is forgotten.", body = wire::Subject))
+))]
+async fn forget(
+    State(events): State<Events>,
+    Extension(Caller(by)): Extension<Caller>,
+    PathParam(name_and_verb): PathParam,
+    _: Asked<Nothing>,
+    request: Request,
+) -> Result<Json<wire::Subject>, Problem> {
+    let Some(name) = name_and_verb.strip_suffix(":forget").map(str::to_owned) else {
+        return Err(Problem::new(&codes::NO_SUCH_ROUTE, "a subject is told `:forget`"));
+    };
+    limits::name("name", &name)?;
+    let wire::ForgetSubject { reason, anyway } = body::json(request).await?;
+    if reason.trim().is_empty() || reason.len() > REASON_BYTES_MAX {
+        let detail = format!("`reason` must have 1 to {REASON_BYTES_MAX} bytes");
+        return Err(Problem::new(&codes::BAD_REASON, detail));
+    }
+    let metadata = serde_json::json!({ "reason": reason, "by": by });
+    // In a task, so that it is finished also if the caller hangs up.
+    let forgotten = tokio::spawn(destroy_and_tell(events, name, anyway, metadata)).await;
+    forgotten.map_err(|why| Problem::new(&codes::NOT_WRITTEN, why.to_string()))?.map(Json)
+}
+
+/// The key goes first. Otherwise a read model could get personal data after it was told to delete
+/// it.
+async fn destroy_and_tell(
+    events: Events,
+    name: String,
+    anyway: bool,
+    metadata: serde_json::Value,
+) -> Result<wire::Subject, Problem> {
+    let (owner, subject) = (events.clone(), name.clone());
+    let forgotten = events.read(move |_| owner.subjects().forget(&subject, anyway)).await?;
+    events.refresh();
+    let (position, at_ms) = forgotten?;
+    handfast_runtime::stop_point::reach("after_key_destroyed");
+    let data = wire::ForgottenSubject { subject: name.clone() };
+    let event = wire::NewEvent {
+        id: Some(format!("forgotten:{position}:{at_ms}")),
+        metadata: wire::RawJson::of(&metadata).expect("it is JSON"),
+        ..wire::NewEvent::new(FORGOTTEN, wire::SUBJECT_FORGOTTEN, &data).expect("it is JSON")
+    };
+    let told = events.append(wire::AppendEvents { events: vec![event], ..Default::default() });
+    told.await.map_err(|why| {
+        let detail = format!("the key is destroyed, but read models are not told: {}", why.line());
+        Problem::new(&codes::NOT_WRITTEN, detail).cure("Send the same again.")
+    })?;
+    Ok(wire::Subject { name, key_since_ms: None, forgotten_at_ms: Some(at_ms) })
+}

@@ -1,0 +1,167 @@
+//! The keys of subjects.
+//!
+//! Each subject has a stream in a store of its own. To forget it appends `Forgotten` and cuts the
+//! stream before that, which overwrites the key on disk. Later personal data gets a new `Key`.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+    thread,
+    time::{Duration, Instant},
+};
+
+use handfast_client::wire;
+use handfast_events::{
+    Store as _,
+    limits::EVENTS_MAX,
+    store::{Append, Change, Check, Event, Expect, From, Position, Refusal, Version},
+};
+use handfast_log::LogError;
+use handfast_runtime::stop_point;
+
+use super::Key;
+use crate::{
+    events::{SideStore, flow},
+    http::{Problem, codes},
+};
+
+/// The directory within the data directory. It is not within that of the events, because their
+/// backups are kept for long, and must not have the keys.
+const DIR: &str = "subjects";
+const KEY: &str = "Key";
+const FORGOTTEN: &str = "Forgotten";
+/// The longest wait until a key is overwritten.
+const OVERWRITE_WITHIN: Duration = Duration::from_secs(10);
+
+/// The keys of all subjects. Its calls block.
+pub(crate) struct Subjects(SideStore);
+
+/// What is stored of a subject.
+#[derive(Default)]
+pub(super) struct Stored {
+    /// With its time.
+    pub key: Option<(Key, u64)>,
+    /// Position and time of the last forgetting.
+    pub forgotten: Option<(Position, u64)>,
+    version: Version,
+}
+
+impl Subjects {
+    pub(crate) fn open(data_dir: &Path) -> Result<Self, LogError> {
+        SideStore::open(data_dir.join(DIR)).map(Self)
+    }
+
+    pub(crate) fn close(&self) {
+        self.0.close();
+    }
+
+    pub(super) fn stored(&self, name: &str) -> Result<Stored, Problem> {
+        let Some(engine) = self.0.engine() else { return Ok(Stored::default()) };
+        let mut before = None;
+        loop {
+            let mut stored = Stored::default();
+            let stream = engine.read_stream(name, From::Up(1), 2, &mut |event| {
+                match event.data.try_into() {
+                    Ok(key) => stored.key = Some((Key(key), event.at_ms)),
+                    Err(_) => stored.forgotten = Some((event.position, event.at_ms)),
+                }
+                stored.version = event.version;
+                flow(true)
+            });
+            let stream = stream.map_err(|why| {
+                Problem::new(&codes::SUBJECT_KEY_LOST, format!("in the directory `{DIR}`: {why}"))
+            })?;
+            // Otherwise it was cut while it was read. Then there is a newer state.
+            if stored.version == stream.last || before.replace(stream.last) == Some(stream.last) {
+                return Ok(Stored { version: stream.last, ..stored });
+            }
+            engine.wait(engine.last_position(), Duration::from_millis(10));
+        }
+    }
+
+    pub(super) fn show(&self, name: String) -> Result<wire::Subject, Problem> {
+        let Stored { key, forgotten, version: 1.. } = self.stored(&name)? else {
+            return Err(unknown(&name));
+        };
+        let (key_since_ms, forgotten_at_ms) = (key.map(|key| key.1), forgotten.map(|at| at.1));
+        Ok(wire::Subject { name, key_since_ms, forgotten_at_ms })
+    }
+
+    /// The keys of subjects. Those that are missing are made, and are on disk on return.
+    pub(super) fn keys<'a>(
+        &self,
+        names: &BTreeSet<&'a str>,
+    ) -> Result<BTreeMap<&'a str, Key>, Problem> {
+        let mut keys = BTreeMap::new();
+        loop {
+            let mut append = Append::default();
+            for name in names {
+                if keys.contains_key(name) || append.events.len() == EVENTS_MAX {
+                    continue;
+                }
+                match self.stored(name)? {
+                    Stored { key: Some((key, _)), .. } => drop(keys.insert(*name, key)),
+                    Stored { version, .. } => add(&mut append, name, version, KEY, &Key::new().0),
+                }
+            }
+            if append.events.is_empty() {
+                return Ok(keys);
+            }
+            self.offer(append)?;
+            stop_point::reach("after_key_made");
+        }
+    }
+
+    /// A key for what was computed from the data of these subjects. `None` if one of them was ever
+    /// forgotten: with its new key, data from before could be kept.
+    pub(crate) fn key_of_all(&self, names: &BTreeSet<String>) -> Option<Key> {
+        let keys = names.iter().map(|name| match self.stored(name) {
+            Ok(Stored { key: Some((key, _)), forgotten: None, .. }) => Some(key),
+            _ => None,
+        });
+        Some(Key::of_all(&keys.collect::<Option<Vec<_>>>()?))
+    }
+
+    /// Destroys the key of a subject. Returns the position and time of that, also the second time.
+    pub(super) fn forget(&self, name: &str, anyway: bool) -> Result<(Position, u64), Problem> {
+        let forgotten = loop {
+            let version = match self.stored(name)? {
+                Stored { key: None, forgotten: Some(forgotten), .. } => break forgotten,
+                Stored { version: 0, .. } if !anyway => return Err(unknown(name)),
+                Stored { version, .. } => version,
+            };
+            let changes = vec![Change::Cut { stream: name.into(), before: version + 1 }];
+            let mut append = Append { changes, ..Append::default() };
+            add(&mut append, name, version, FORGOTTEN, &[]);
+            self.offer(append)?;
+        };
+        let began = Instant::now();
+        while self.0.engine().is_some_and(|engine| engine.is_deleting(name)) {
+            if began.elapsed() > OVERWRITE_WITHIN {
+                let detail = "the key is not used any more, but may still be on disk";
+                return Err(Problem::new(&codes::NOT_WRITTEN, detail));
+            }
+            thread::sleep(Duration::from_millis(1));
+        }
+        Ok(forgotten)
+    }
+
+    /// Appends, unless another request has changed one of the subjects. Callers read them again.
+    fn offer(&self, append: Append) -> Result<(), Problem> {
+        match self.0.append(append) {
+            Ok(_) | Err(Refusal::Conflict(_)) => Ok(()),
+            Err(refusal) => Err(refusal.into()),
+        }
+    }
+}
+
+/// Adds an event to a subject's stream that is at this version.
+fn add(append: &mut Append, name: &str, version: Version, event_type: &str, data: &[u8]) {
+    let (stream, event_type, data) = (name.to_owned(), event_type.into(), data.into());
+    append.checks.push(Check::Stream { stream: stream.clone(), expect: Expect::Version(version) });
+    append.events.push(Event { stream, event_type, data, ..Event::default() });
+}
+
+fn unknown(name: &str) -> Problem {
+    Problem::new(&codes::NO_SUCH_SUBJECT, format!("subject `{name}` has no key"))
+}

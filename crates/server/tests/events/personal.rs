@@ -1,0 +1,102 @@
+//! Personal data: sealed on disk, and unreadable once its subject is forgotten.
+
+use std::{fs, path::Path};
+
+use futures_util::future::join_all;
+use handfast_events::{Engine, Store as _, store::From};
+use serde_json::{Value as Json, json};
+
+use super::followers::Follower;
+use crate::requests::World;
+
+fn of(personal: Json) -> Json {
+    json!({ "events": [{ "stream": "s", "type": "T", "data": 5, "personal": personal }] })
+}
+
+fn ada() -> Json {
+    json!({ "name": "Ada Lovelace" })
+}
+
+/// The personal data of all events.
+async fn personal(world: &World) -> Vec<Json> {
+    let page = world.get("/v1/streams/s?limit=1000").await.body;
+    let events = page["events"].as_array().unwrap_or_else(|| panic!("{page}"));
+    events.iter().map(|event| event["personal"].clone()).collect()
+}
+
+fn is_on_disk(path: &Path, bytes: &[u8]) -> bool {
+    match fs::read_dir(path) {
+        Ok(mut entries) => entries.any(|entry| is_on_disk(&entry.unwrap().path(), bytes)),
+        Err(_) => fs::read(path).unwrap().windows(bytes.len()).any(|part| part == bytes),
+    }
+}
+
+#[tokio::test]
+async fn forgetting_destroys_one_key_and_leaves_the_rest() {
+    let world = World::new(&[]);
+    let mut first = of(json!({ "c/7": ada(), "c/8": { "n": 8 } }));
+    first["events"][0]["id"] = json!("first");
+    world.appended(first.clone()).await;
+    let mut branch = of(json!({ "c/7": ada() }));
+    (branch["name"], branch["resource"]) = (json!("note"), json!("events"));
+    world.post("/v1/transactions", json!({ "ack": "applied", "branches": [branch] })).await;
+    let logged = world.post("/v1/transactions", json!({ "open": true, "branches": [branch] }));
+    assert_eq!(logged.await.code(), "bad_events");
+    let mut key = Vec::new();
+    let read_key = |data: &Path| {
+        assert!(!is_on_disk(data, b"Lovelace"));
+        let keys = Engine::open(&data.join("subjects")).unwrap();
+        let read = keys.read_stream("c/7", From::Up(1), 1, &mut |event| {
+            key = event.data.into();
+            std::ops::ControlFlow::Break(())
+        });
+        assert!(read.is_ok() && key.len() == 32 && is_on_disk(data, &key));
+    };
+    let world = world.restart_after(read_key).await;
+    assert!(personal(&world).await.iter().map(|all| &all["c/7"]).eq(&[ada(), ada()]));
+
+    // This one keeps the text of the event in memory.
+    let mut early = Follower::begin(&world, "follow=true&after=2", None).await;
+    world.appended(of(json!({ "c/7": ada() }))).await;
+    assert_eq!(early.event().await["personal"]["c/7"], ada());
+    let forget = || world.post("/v1/subjects/c%2F7:forget", json!({ "reason": "request 12" }));
+    assert_eq!(forget().await.body, forget().await.body);
+    assert_eq!(early.event().await["data"], json!({ "subject": "c/7" }));
+    let late = Follower::begin(&world, "follow=true&after=2", None).await.event().await;
+    assert_eq!((&late["personal"], &late["data"]), (&json!({ "c/7": null }), &json!(5)));
+    assert_eq!(world.positions("types=SubjectForgotten").await.0, [4]);
+    drop(early);
+
+    let world = world.restart_after(|data| assert!(!is_on_disk(data, &key))).await;
+    assert_eq!(world.appended(first).await["repeated"], true, "which brings nothing back");
+    world.appended(of(json!({ "c/7": { "again": true } }))).await;
+    let all = personal(&world).await;
+    assert_eq!(all[0], json!({ "c/7": null, "c/8": { "n": 8 } }));
+    assert_eq!(all[3], json!({ "c/7": { "again": true } }));
+}
+
+#[tokio::test]
+async fn a_lost_key_does_not_pass_for_a_forgotten_one() {
+    let world = World::new(&[]);
+    world.appended(of(json!({ "c": ada() }))).await;
+    let world =
+        world.restart_after(|data| fs::remove_dir_all(data.join("subjects")).unwrap()).await;
+    assert_eq!(world.get("/v1/events").await.code(), "subject_key_lost");
+    let forget =
+        |anyway| world.post("/v1/subjects/c:forget", json!({ "reason": "lost", "anyway": anyway }));
+    assert_eq!(forget(false).await.code(), "no_such_subject");
+    assert_eq!(forget(true).await.status, 200);
+    assert_eq!(personal(&world).await, [json!({ "c": null })]);
+}
+
+#[tokio::test]
+async fn first_appends_at_once_agree_on_a_key() {
+    let world = World::new(&[]);
+    join_all((0..60).map(|n| world.appended(of(json!({ format!("c{}", n / 20): ada() }))))).await;
+    let all = personal(&world).await;
+    assert_eq!(all.iter().filter(|one| one.to_string().contains("Ada")).count(), 60);
+    assert!(world.get("/v1/subjects/c0").await.body["key_since_ms"].is_u64());
+    for wrong in [ada(), json!({ "": {} })] {
+        assert_eq!(world.append(of(wrong)).await.code(), "bad_events");
+    }
+}
