@@ -32,6 +32,7 @@
 pub mod barrier;
 mod branch;
 mod client;
+pub mod decider;
 mod event;
 pub mod fence;
 mod group;
@@ -45,6 +46,12 @@ mod open;
 mod operate;
 mod outcome;
 mod params;
+#[cfg(any(
+    feature = "projection-mysql",
+    feature = "projection-postgres",
+    feature = "projection-sqlite"
+))]
+pub mod projection;
 #[cfg(any(feature = "idempotency-redis", feature = "locks-redis"))]
 mod redis_server;
 mod saga;

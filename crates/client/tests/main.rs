@@ -3,12 +3,14 @@
 
 mod ask;
 mod barrier;
+mod decider;
 mod event;
 mod fence;
 mod idempotency;
 mod lock;
 mod lock_systems;
 mod open;
+mod projection;
 mod run;
 mod saga;
 mod script;
