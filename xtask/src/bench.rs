@@ -17,8 +17,8 @@ const RUN_WITHIN: Duration = Duration::from_secs(60 * 60);
 /// Options of the task.
 #[derive(clap::Args)]
 pub struct Options {
-    /// The benchmarks to run: databases, shards, decisions, recovery, locks, keys, events, saga;
-    /// all of them by default.
+    /// The benchmarks to run: databases, shards, decisions, recovery, locks, keys, events, schemas,
+    /// projection, saga; all of them by default.
     /// `in-flight` is the last part of saga alone.
     only: Vec<String>,
     /// Rounds of each measurement; the median counts.

@@ -6,6 +6,8 @@
 mod follow;
 mod handfast;
 mod message_db;
+pub mod projection;
+pub mod schemas;
 mod umadb;
 
 use std::{

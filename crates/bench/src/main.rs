@@ -29,8 +29,8 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>
 
 #[derive(Parser)]
 struct Args {
-    /// The benchmarks to run: databases, shards, decisions, recovery, locks, keys, events, saga;
-    /// all of them by default.
+    /// The benchmarks to run: databases, shards, decisions, recovery, locks, keys, events, schemas,
+    /// projection, saga; all of them by default.
     /// `in-flight` is the last part of saga alone.
     only: Vec<String>,
     /// The binary to measure.
@@ -121,6 +121,14 @@ fn main() -> Result<()> {
     if wanted("events") {
         eprintln!("events: against UmaDB and Message DB …");
         lines.extend(one_thread()?.block_on(events::run(&args))?);
+    }
+    if wanted("schemas") {
+        eprintln!("schemas: appends with a check and without …");
+        lines.extend(one_thread()?.block_on(events::schemas::run(&args))?);
+    }
+    if wanted("projection") {
+        eprintln!("projection: into PostgreSQL …");
+        lines.push(one_thread()?.block_on(events::projection::run(&args))?);
     }
     if wanted("saga") {
         eprintln!("saga: two steps over a service, against dtmrs …");
