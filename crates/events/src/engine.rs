@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `*.segment` | the [`journal`](handfast_log::journal), with the [records](crate::record) |
 //! | `watermark` | how far the journal was synced |
+//! | `replacements` | only during a deletion: the frames that are being overwritten |
 //! | `owner` | the lock of the process that uses the directory |
 //! | `index/` | the [`index`](crate::index); if it is missing or damaged, it is made again |
 //!
@@ -30,7 +31,7 @@ use handfast_log::{
 use crate::{
     fault::fault,
     index::{Flusher, Index},
-    journal::{Address, Fault, Journal, Opening, Scan, Segments},
+    journal::{Address, Fault, Journal, Opening, Replacements, Scan, Segments},
     limits,
     query::Filter,
     record::{self, Record},
@@ -97,6 +98,7 @@ impl Engine {
         let owner = Owner::take(dir)?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let segments = Arc::new(Segments::open(dir, now.as_nanos() as u64)?);
+        Replacements::finish(&segments)?;
         let accepts = dir.join(ACCEPT_LOSS);
         let is_accepted = accepts.exists();
         let is_old = !segments.list().is_empty();

@@ -435,3 +435,33 @@ fn only_one_process_has_a_store() {
     let _store = scratch.open().unwrap();
     assert!(matches!(scratch.open(), Err(LogError::Owned { .. })));
 }
+
+/// The power fails while a deleted event is overwritten: only the first half of it is new.
+#[test]
+fn a_torn_deletion_is_finished_at_the_next_start() {
+    let scratch = Scratch::new();
+    let store = scratch.open().unwrap();
+    let event = Event {
+        stream: "a".into(),
+        event_type: "X".into(),
+        data: vec![7; 600],
+        ..Event::default()
+    };
+    let run = |append| drop(store.carry_out(Command::Append(append), 1).unwrap());
+    run(Append { events: vec![event; 2], ..Append::default() });
+    let old = fs::read(&segments(&scratch.dir)[0]).unwrap();
+    let changes = vec![Change::Cut { stream: "a".into(), before: 2 }];
+    run(Append { changes, ..Append::default() });
+    while store.is_deleting("a") {}
+
+    let image = Scratch::image(&scratch.dir);
+    let mut torn = fs::read(&segments(&image.dir)[0]).unwrap();
+    let first = handfast_log::journal::FIRST;
+    let announced = [&first.to_le_bytes(), &torn[first as usize..1_000]].concat();
+    torn[512..1_000].copy_from_slice(&old[512..1_000]);
+    fs::write(&segments(&image.dir)[0], torn).unwrap();
+    assert!(matches!(image.open(), Err(LogError::Damaged { .. })));
+    fs::write(image.dir.join("replacements"), announced).unwrap();
+    assert_eq!(image.open().unwrap().last_position(), 2);
+    assert!(!image.dir.join("replacements").exists());
+}

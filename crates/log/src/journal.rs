@@ -35,11 +35,13 @@ use crate::{
 };
 
 mod frame;
+mod replace;
 mod scan;
 mod segments;
 
 pub use frame::Frame;
 use frame::{HEAD, LAST, SEAL};
+pub use replace::Replacements;
 pub use scan::Scan;
 pub use segments::{FORMAT, Segment, Segments};
 

@@ -1,9 +1,6 @@
 //! Deletes the events of streams that were cut, from the disk.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, PoisonError, RwLock, mpsc},
-};
+use std::sync::{Arc, PoisonError, RwLock, mpsc};
 
 use handfast_log::LogError;
 use serde::{Deserialize, Serialize};
@@ -11,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::terms::term;
 use crate::{
     index::{Index, Listing},
-    journal::{Fault, Segments},
+    journal::{Fault, Replacements, Segments},
     record::{self, Record},
     store::{Recorded, Version},
 };
@@ -77,14 +74,13 @@ fn delete(cut: &Cut, segments: &Segments, index: &Index) -> Result<(), LogError>
         index.list(&term, listing, &mut found)?;
         let Some((last, _)) = found.last() else { return Ok(()) };
         from = last + 1;
-        let mut changed = BTreeSet::new();
+        let mut replacements = Replacements::new(segments);
         for (_, at) in &found {
             let replaced = segments.read(*at, &mut buffer).and_then(|frame| {
                 let Some(Record::Event(event)) = record::read(frame.payload) else {
                     return Ok(());
                 };
-                changed.extend(segments.find(*at).map(|segment| segment.start));
-                segments.replace(frame, &record::deleted(&event, frame.payload.len()))
+                Ok(replacements.add(frame, &record::deleted(&event, frame.payload.len()))?)
             });
             match replaced {
                 // Nothing of it can be read.
@@ -92,9 +88,7 @@ fn delete(cut: &Cut, segments: &Segments, index: &Index) -> Result<(), LogError>
                 Err(Fault::Log(error)) => return Err(error),
             }
         }
-        for segment in changed.into_iter().filter_map(|start| segments.find(start)) {
-            segments.sync(segment)?;
-        }
+        replacements.write()?;
     }
     Ok(())
 }

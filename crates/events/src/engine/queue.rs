@@ -132,6 +132,7 @@ impl Queue {
             let Some(writer) = writer.as_mut() else { break };
             if is_idle {
                 writer.check();
+                writer.delete_prepared();
             }
             while self.turn(writer) {}
         }

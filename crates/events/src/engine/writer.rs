@@ -4,10 +4,7 @@
 //! once, and answers. What it has decided in a turn counts for the next command of that turn, so
 //! answers wait for the sync also if nothing was written for them.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, mpsc},
-};
+use std::sync::{Arc, mpsc};
 
 use handfast_log::LogError;
 
@@ -22,10 +19,13 @@ use super::{
 };
 use crate::{
     index::Flusher,
-    journal::{Address, Fault, Group, Journal, Scan},
+    journal::{Address, Fault, Group, Journal, Replacements, Scan},
     record::{self, Record},
     store::{Append, BranchState, Change, Command, Position, Receipt, Refusal},
 };
+
+/// Most branches that have ended, and whose prepared events are still on disk.
+const ENDED_MAX: usize = 256;
 
 /// The writer.
 pub struct Writer {
@@ -34,8 +34,6 @@ pub struct Writer {
     flusher: Flusher,
     state: State,
     cutter: mpsc::Sender<Cut>,
-    /// Segments with deletions that are not synced.
-    deleted_in: BTreeSet<Address>,
     /// The records of a command, and their addresses.
     group: Group,
     addresses: Vec<Address>,
@@ -50,8 +48,8 @@ impl Writer {
         state: State,
         cutter: mpsc::Sender<Cut>,
     ) -> Self {
-        let (deleted_in, group, addresses) = (BTreeSet::new(), Group::default(), Vec::new());
-        Self { shared, journal, flusher, state, cutter, deleted_in, group, addresses }
+        let (group, addresses) = (Group::default(), Vec::new());
+        Self { shared, journal, flusher, state, cutter, group, addresses }
     }
 
     /// Leaves little work for the next start.
@@ -59,7 +57,7 @@ impl Writer {
     /// # Errors
     /// The next start has more to do.
     pub fn close(mut self) -> Result<(), LogError> {
-        self.sync_deletions();
+        self.delete_prepared();
         // After a failure the index may know what the journal does not have.
         let is_sound = self.shared.failure().is_none();
         let checkpoint = is_sound.then(|| self.state.checkpoint(&self.shared.cuts.get()));
@@ -77,7 +75,8 @@ impl Writer {
     fn prepare_turn(&mut self) -> Option<Arc<LogError>> {
         self.shared.failure().or_else(|| {
             if self.flusher.is_due() {
-                self.sync_deletions();
+                // A checkpoint would forget them.
+                self.delete_prepared();
             }
             let cuts = self.shared.cuts.get();
             self.flusher.keep_up(|| self.state.checkpoint(&cuts)).err().map(Arc::new)
@@ -85,9 +84,14 @@ impl Writer {
     }
 
     /// Deletes what branches had prepared that have ended: committed events are there once more,
-    /// and others must not be. The next sync makes it durable.
+    /// and others must not be. It needs syncs of its own, so it is done for many at once.
     pub fn delete_prepared(&mut self) {
+        // Their ends may not be synced.
+        if self.shared.failure().is_some() {
+            return;
+        }
         let segments = self.journal.segments();
+        let mut replacements = Replacements::new(segments);
         for (at, events) in std::mem::take(&mut self.state.ended) {
             let mut scan = Scan::new(Arc::clone(segments), at, self.journal.synced());
             // Its own record stays. What cannot be read needs no deletion.
@@ -100,20 +104,11 @@ impl Writer {
                 let mut payload = Vec::with_capacity(frame.payload.len());
                 record::skipped(0, 0, 0, &mut payload);
                 payload.resize(frame.payload.len(), 0);
-                self.deleted_in.extend(segments.find(frame.at).map(|segment| segment.start));
-                // Tried again at the next start, unless a checkpoint comes before.
-                let _ = segments.replace(frame, &payload);
+                let _ = replacements.add(frame, &payload);
             }
         }
-    }
-
-    /// Makes deletions durable that a checkpoint would forget.
-    fn sync_deletions(&mut self) {
-        let segments = self.journal.segments();
-        for start in std::mem::take(&mut self.deleted_in) {
-            // If it fails, only old data stays on disk.
-            let _ = segments.find(start).map(|segment| segments.sync(segment));
-        }
+        // Tried again at the next start, unless a checkpoint comes before.
+        let _ = replacements.write();
     }
 
     /// Carries out what has waited, with one sync, and answers.
@@ -138,6 +133,7 @@ impl Writer {
             true => Ok(()),
             false => self.journal.sync(now_ms).map_err(|error| self.shared.fail(error)),
         };
+        let cuts = !self.state.cuts.is_empty();
         // After a failure, more was applied than is synced.
         if synced.is_ok() && unwritten.is_none() {
             self.publish();
@@ -145,7 +141,7 @@ impl Writer {
         for (done, result) in results {
             done(synced.clone().map_err(Refusal::Unknown).and(result));
         }
-        if synced.is_ok() && unwritten.is_none() {
+        if cuts || self.state.ended.len() >= ENDED_MAX {
             self.delete_prepared();
         }
         for asker in askers.into_iter().filter(|_| self.shared.failure().is_none()) {

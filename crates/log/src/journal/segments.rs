@@ -62,13 +62,15 @@ impl Segment {
 pub struct Segments {
     /// Distinguishes the journal from all others.
     pub id: u64,
-    dir: PathBuf,
+    pub(super) dir: PathBuf,
     list: RwLock<Vec<Segment>>,
     /// Released segments.
     spare: Mutex<Vec<Segment>>,
     files: Mutex<HashMap<Address, Arc<File>>>,
     /// Held while a frame is replaced, which a reader could otherwise see half done.
     replacing: Mutex<()>,
+    /// Held while the file of replacements is used.
+    pub(super) replacements: Mutex<()>,
 }
 
 impl Segments {
@@ -105,6 +107,7 @@ impl Segments {
             spare: Mutex::default(),
             files: Mutex::default(),
             replacing: Mutex::default(),
+            replacements: Mutex::default(),
         })
     }
 
@@ -322,24 +325,14 @@ impl Segments {
         Ok(())
     }
 
-    /// Replaces the payload of the frame at `at` with one of the same length. It is durable after
-    /// [`Segments::sync`].
-    ///
-    /// # Errors
-    /// It could not be written; the frame may be damaged.
-    ///
-    /// # Panics
-    /// If the length differs.
-    pub fn replace(&self, frame: Frame<'_>, payload: &[u8]) -> Result<(), Fault> {
-        assert_eq!(frame.payload.len(), payload.len(), "frames keep their length");
-        let at = frame.at;
-        let segment = self.find(at).ok_or(Fault::Damaged { from: at, to: None })?;
+    /// Writes a frame over the one at `at`, and returns its segment. Only
+    /// [`Replacements`](super::Replacements) may, because a crash can tear this write.
+    pub(super) fn overwrite(&self, at: Address, frame: &[u8]) -> Result<Option<Segment>, LogError> {
+        let Some(segment) = self.find(at) else { return Ok(None) };
         let file = self.file(segment)?;
-        let mut bytes = Vec::with_capacity(HEAD + payload.len());
-        frame::write(self.id, at, frame.synced, frame.flags, payload, &mut bytes);
         let _replacing = lock(&self.replacing);
-        let written = file.write_all_at(&bytes, at - segment.start);
-        Ok(written.map_err(fault("write", &self.path(segment)))?)
+        let written = file.write_all_at(frame, at - segment.start);
+        written.map(|()| Some(segment)).map_err(fault("write", &self.path(segment)))
     }
 
     /// Makes replaced frames of a segment durable.
@@ -451,6 +444,6 @@ fn read_head(file: &File, path: &Path, start: Address) -> Result<Option<u64>, Lo
 }
 
 /// Each change under these locks leaves the value whole.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
