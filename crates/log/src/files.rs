@@ -5,7 +5,7 @@
 //! them are lost when the process ends. So a write counts only after [`Files::check`].
 
 use std::{
-    fs::{self, OpenOptions, Permissions},
+    fs::{self, File, OpenOptions, Permissions},
     io,
     os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
@@ -30,6 +30,14 @@ impl Files {
         files.collect::<Result<_, _>>().map(Self)
     }
 
+    /// One file, which was opened at this path.
+    pub(crate) fn opened(file: &File, path: PathBuf) -> Result<Self, LogError> {
+        match file.metadata() {
+            Ok(found) => Ok(Self(vec![(path, (found.dev(), found.ino()))])),
+            Err(error) => Err(LogError::from_io(error, "find", path)),
+        }
+    }
+
     /// # Errors
     /// [`LogError::Gone`] names the first file that was removed or replaced.
     pub fn check(&self) -> Result<(), LogError> {
@@ -47,6 +55,19 @@ impl Files {
     }
 }
 
+/// Only the inode is asked for. After a question about a file's times, Linux 6.13 and later change
+/// them with the next write, and the next sync has to write the inode, too.
+#[cfg(target_os = "linux")]
+fn identity(file: &Path) -> io::Result<(u64, u64)> {
+    use rustix::fs::{AtFlags, CWD, StatxFlags, makedev, statx};
+    match statx(CWD, file, AtFlags::empty(), StatxFlags::INO) {
+        Ok(found) => Ok((makedev(found.stx_dev_major, found.stx_dev_minor), found.stx_ino)),
+        // Old kernels and some sandboxes do not have the call.
+        Err(_) => fs::metadata(file).map(|found| (found.dev(), found.ino())),
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
 fn identity(file: &Path) -> io::Result<(u64, u64)> {
     fs::metadata(file).map(|found| (found.dev(), found.ino()))
 }

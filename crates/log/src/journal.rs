@@ -30,6 +30,7 @@ use std::{
 
 use crate::{
     fault::fault,
+    files::Files,
     log::LogError,
     watermark::{Mark, Watermark},
 };
@@ -128,6 +129,7 @@ pub struct Journal {
     /// The segment that is written, and its file.
     segment: Segment,
     file: Arc<File>,
+    place: Files,
     /// Frames that are not in the file yet; they begin at `written`.
     buffer: Vec<u8>,
     written: Address,
@@ -249,6 +251,7 @@ impl Journal {
         // What was read may be in the system's cache only, if the last process was killed.
         file.sync_data().map_err(fault("sync", &segments.path(segment)))?;
         Ok(Self {
+            place: Files::opened(&file, segments.path(segment))?,
             segments,
             segment_max,
             watermark: None,
@@ -330,7 +333,7 @@ impl Journal {
         }
         let written = self.file.write_all_at(&self.buffer, self.written - self.segment.start);
         self.is_broken = written.is_err();
-        written.map_err(fault("write", &self.path()))?;
+        written.map_err(|error| fault("write", &self.path())(error))?;
         self.written += self.buffer.len() as u64;
         self.buffer.clear();
         Ok(())
@@ -348,8 +351,8 @@ impl Journal {
     }
 
     fn sync_file(&mut self, now_ms: u64) -> Result<(), LogError> {
-        self.file.sync_data().map_err(fault("sync", &self.path()))?;
-        self.segments.check(self.segment, &self.file)?;
+        self.file.sync_data().map_err(|error| fault("sync", &self.path())(error))?;
+        self.check()?;
         self.synced = self.written;
         match &mut self.watermark {
             Some((watermark, mark)) => {
@@ -365,7 +368,7 @@ impl Journal {
     /// # Errors
     /// It is not, and what was written is on no disk once this process has ended.
     pub fn check(&self) -> Result<(), LogError> {
-        self.segments.check(self.segment, &self.file)
+        self.place.check()
     }
 
     /// Makes the watermark durable.
@@ -401,10 +404,11 @@ impl Journal {
             }
         };
         let file = self.segments.file(next)?;
+        let place = Files::opened(&file, self.segments.path(next))?;
         let (at, synced) = (self.end(), self.synced.max(self.segment.start));
         frame::write(self.segments.id, at, synced, SEAL, &[], &mut self.buffer);
         self.sync(0)?;
-        (self.segment, self.file, self.written) = (next, file, next.first());
+        (self.segment, self.file, self.place, self.written) = (next, file, place, next.first());
         self.synced = self.written;
         Ok(())
     }

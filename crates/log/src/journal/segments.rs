@@ -4,7 +4,7 @@ use std::{
     collections::HashMap,
     fs::{self, File},
     io,
-    os::unix::fs::{FileExt, MetadataExt},
+    os::unix::fs::FileExt,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock},
 };
@@ -183,7 +183,11 @@ impl Segments {
     /// # Errors
     /// It could not be written, and is not there.
     pub fn create(&self, segment: Segment) -> Result<(), LogError> {
-        const CHUNK: usize = 1 << 20;
+        /// Linux caches a file in pieces as large as the writes that filled it, and each later
+        /// write and sync goes through a whole piece.
+        const PIECE: u64 = 16 << 10;
+        /// It is synced in steps, so that syncs of frames need not wait for much.
+        const STEP: u64 = 1 << 20;
         let path = self.path(segment);
         let fits = |old: &mut Segment| old.length == segment.length;
         let old = lock(&self.spare).extract_if(.., fits).next();
@@ -199,14 +203,14 @@ impl Segments {
                 return Err(errno.into());
             }
             file.write_all_at(&head(self.id, segment.start), 0)?;
-            let zeros = vec![0; CHUNK];
             let mut at = SEGMENT_HEAD;
             while at < segment.length {
-                let count = (segment.length - at).min(CHUNK as u64) as usize;
-                file.write_all_at(&zeros[..count], at)?;
-                // In small steps, so that syncs of frames need not wait for much.
-                file.sync_data()?;
-                at += count as u64;
+                let count = (segment.length - at).min(PIECE - at % PIECE);
+                file.write_all_at(&[0; PIECE as usize][..count as usize], at)?;
+                at += count;
+                if at.is_multiple_of(STEP) {
+                    file.sync_data()?;
+                }
             }
             file.sync_all()?;
             fs::rename(&partial, &path)?;
@@ -236,23 +240,6 @@ impl Segments {
         let file = Arc::new(file);
         files.insert(segment.start, Arc::clone(&file));
         Ok(file)
-    }
-
-    /// Checks that a segment that was opened as `file` is still in its place.
-    ///
-    /// # Errors
-    /// [`LogError::Gone`] if it was removed or replaced.
-    pub fn check(&self, segment: Segment, file: &File) -> Result<(), LogError> {
-        let path = self.path(segment);
-        let identity = |found: fs::Metadata| (found.dev(), found.ino());
-        let opened = file.metadata().map(identity).map_err(fault("find", &path))?;
-        match fs::metadata(&path).map(identity) {
-            Ok(found) if found == opened => Ok(()),
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(fault("find", &path)(error))
-            }
-            Ok(_) | Err(_) => Err(LogError::Gone { file: path, saved: None }),
-        }
     }
 
     /// Reads the frame at `at`, with `buffer` for its bytes.
