@@ -21,6 +21,10 @@ fn the_file_of_the_manual_is_checked_and_registered() {
         2
     );
 
+    let typo = node.file("typo.yaml", [first, &second.replace("value:", "vale:")].concat());
+    let (_, _, err) = node.run(&["schema", "check", &typo]);
+    assert!(err.contains("upcast[1].default.vale` is unknown"), "{err}");
+
     // As Notepad saves it.
     let both = node.file("both.yaml", format!("\u{feff}{first}{second}").replace('\n', "\r\n"));
     assert_eq!(run(&["schema", "check", "--offline", &both]).0, 0);

@@ -6,7 +6,7 @@ use serde::{
     Deserializer,
     de::{
         DeserializeOwned, Error, Expected, IntoDeserializer, Unexpected, Visitor,
-        value::{MapDeserializer, SeqDeserializer},
+        value::{MapAccessDeserializer, MapDeserializer, SeqDeserializer},
     },
     forward_to_deserialize_any,
 };
@@ -213,6 +213,11 @@ impl<'de> Deserializer<'de> for Found<'de> {
     ) -> Result<V::Value, Wrong> {
         match self.value {
             Value::String(found) => visitor.visit_enum(found.as_str().into_deserializer()),
+            // A variant with fields.
+            Value::Object(object) if object.len() == 1 => {
+                let only = object.iter().map(|(key, value)| (&**key, Found { value, ..self }));
+                visitor.visit_enum(MapAccessDeserializer::new(MapDeserializer::new(only)))
+            }
             _ => Err(Wrong::is(self.unexpected(), &any_of(variants))),
         }
     }
