@@ -7,7 +7,7 @@ mod plan;
 mod retry;
 mod trace;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{borrow::Cow, collections::BTreeMap, time::Duration};
 
 use handfast_client::wire::{self, AckWhen, BeginTransaction, Decide, Wait};
 use handfast_core::{
@@ -303,6 +303,12 @@ fn within(field: &str, asked: Option<u64>, max: u64) -> Result<Option<u64>, Prob
 /// request does, but not how long it waits.
 fn fingerprint(request: &BeginTransaction, is_planned: bool) -> String {
     let BeginTransaction { hold, decide, open, input, ask, branches, locks, .. } = request;
+    // The fingerprint stays in the log, and personal data could be guessed from it.
+    let mut branches = Cow::Borrowed(&branches[..]);
+    if branches.iter().any(plan::has_personal_data) {
+        let events = branches.to_mut().iter_mut().flat_map(|one| one.events.iter_mut().flatten());
+        events.for_each(|event| event.personal.clear());
+    }
     // This is written as before there was a choice, so that older transactions keep their answers.
     let canonical = match decide {
         Decide::Log if is_planned => {

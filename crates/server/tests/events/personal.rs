@@ -39,7 +39,10 @@ async fn forgetting_destroys_one_key_and_leaves_the_rest() {
     world.appended(first.clone()).await;
     let mut branch = of(json!({ "c/7": ada() }));
     (branch["name"], branch["resource"]) = (json!("note"), json!("events"));
-    world.post("/v1/transactions", json!({ "ack": "applied", "branches": [branch] })).await;
+    let mut begin = json!({ "gid": "g", "ack": "applied", "branches": [branch] });
+    world.post("/v1/transactions", &begin).await;
+    begin["branches"][0]["events"][0]["personal"]["c/7"] = json!({ "name": "a guess" });
+    assert_eq!(world.post("/v1/transactions", begin).await.status, 200, "the log cannot tell");
     let logged = world.post("/v1/transactions", json!({ "open": true, "branches": [branch] }));
     assert_eq!(logged.await.code(), "bad_events");
     let mut key = Vec::new();

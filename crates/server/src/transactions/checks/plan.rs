@@ -80,7 +80,7 @@ pub(super) fn planned(
     input: &str,
 ) -> Result<Planned, Problem> {
     let branch = &branches[at];
-    if branch.events.iter().flatten().any(|event| !event.personal.is_empty()) {
+    if has_personal_data(branch) {
         let detail = "`personal` cannot be used in a transaction with services or an input, or in \
                       an open one: the log keeps its request, where it could not be forgotten";
         let cure = "Append the personal data before the transaction, in an event of its own.";
@@ -104,6 +104,10 @@ pub(super) fn planned(
         persistence,
         work,
     })
+}
+
+pub(super) fn has_personal_data(branch: &wire::Branch) -> bool {
+    branch.events.iter().flatten().any(|event| !event.personal.is_empty())
 }
 
 /// The branches whose outputs a branch uses. Checks that every value is known by then.
