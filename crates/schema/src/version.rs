@@ -113,7 +113,10 @@ pub enum Compatibility {
 impl Compatibility {
     /// Whether the version `reader` must read stored events of the version `writer`.
     pub fn must_read(self, writer: usize, reader: usize) -> bool {
-        self.is_backward() && (self.is_transitive() || writer + 1 >= reader)
+        match writer == reader {
+            true => self != Self::None,
+            false => self.is_backward() && (self.is_transitive() || writer + 1 == reader),
+        }
     }
 
     fn is_backward(self) -> bool {

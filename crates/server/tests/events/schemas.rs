@@ -115,6 +115,8 @@ async fn an_incompatible_version_is_refused_with_the_field_and_an_old_event() {
     let words = ["\"amount\" is a required", "position 1", r#"{"sum":77}"#];
     refused(&add(&world, &both[1..]).await, "schema_incompatible", &words);
     refused(&add(&world, &both).await, "schema_incompatible", &words);
+    let forward = json!({ "type": "Paid", "compatibility": "forward", "versions": both[1..] });
+    refused(&world.post("/v1/schemas", forward).await, "schema_incompatible", &words);
     let check = json!({ "type": "Paid", "versions": both[..1] });
     assert_eq!(world.post("/v1/schemas:check", check).await.body["new"], 1);
     assert_eq!(world.get("/v1/schemas").await.body, json!({ "schemas": {} }));
