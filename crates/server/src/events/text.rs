@@ -54,6 +54,11 @@ impl Text<'_> {
         if !tags.is_empty() {
             field(",\"tags\":", tags, to);
         }
+        if self.writer.upcast != Upcast::None
+            && let Err(lost) = self.schemas.check_known(event)
+        {
+            self.failure = Some(lost);
+        }
         let (data, schema) = self.schemas.upcast(event, &self.writer.upcast);
         to.extend(b",\"data\":");
         // Null is stored as nothing.

@@ -60,6 +60,18 @@ impl Schemas {
         checked.map_err(|why| Problem::new(&codes::NO_SUCH_SCHEMA, format!("`upcast`: {why}")))
     }
 
+    /// Checks that the schema of a stored event is there. Without it, old data would pass for new.
+    pub(crate) fn check_known(&self, event: &Recorded<'_>) -> Result<(), Problem> {
+        if event.schema == 0 {
+            return Ok(());
+        }
+        self.with(event.event_type, event.schema).map(drop).map_err(|why| {
+            let detail = format!("the schema of the event at position {} is lost", event.position);
+            let cure = "Put back the directory `events/schemas`, or register the same file again.";
+            Problem::new(&codes::NO_SUCH_SCHEMA, format!("{detail}: {why}")).cure(cure)
+        })
+    }
+
     /// The data of an event for a reader, and its version: 0 if its type has no schema.
     pub(crate) fn upcast<'a>(
         &'a self,

@@ -150,3 +150,17 @@ async fn a_reader_can_wait_for_the_next_page() {
     assert_eq!(tokio::join!(biased; world.positions("wait_ms=60000"), append).0, (vec![1], 1));
     assert_eq!(world.get("/v1/events?wait_ms=60001").await.code(), "bad_query");
 }
+
+#[tokio::test]
+async fn events_whose_schema_is_lost_are_not_misread() {
+    let world = World::new(&[]);
+    add(&world, &[version("sum")]).await;
+    world.appended(json!({ "events": [paid(json!({ "sum": 1 }))] })).await;
+    let lose =
+        |data: &std::path::Path| std::fs::remove_dir_all(data.join("events/schemas")).unwrap();
+    let world = world.restart_after(lose).await;
+    refused(&world.get("/v1/events").await, "no_such_schema", &["position 1 is lost"]);
+    assert_eq!(world.positions("upcast=none").await.0, [1]);
+    add(&world, &[version("sum")]).await;
+    assert_eq!(world.positions("").await.0, [1]);
+}
