@@ -258,6 +258,9 @@ async fn close(
     request: Request,
 ) -> Result<Json<wire::StreamState>, Problem> {
     let wire::ChangeStream { expect } = body::json_or_empty(request).await?;
+    if name == crate::subjects::FORGOTTEN {
+        return Err(Problem::new(&codes::BAD_EVENTS, "the node itself appends to this stream"));
+    }
     change(events, by, Change::Close { stream: name.into() }, expect).await
 }
 

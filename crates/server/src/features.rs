@@ -146,6 +146,7 @@ impl Services {
             retention,
             on_broken: Box::new(on_broken),
         })?;
+        tokio::spawn(subjects::recover(events.clone()));
         let projections = Arc::new(Projections::open(&config.data_dir));
         Ok(Self { node, sagas: Arc::new(sagas), locks, keys, events, groups, projections })
     }

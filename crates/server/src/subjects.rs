@@ -14,6 +14,7 @@ use handfast_client::wire;
 use handfast_core::limits::REASON_BYTES_MAX;
 use handfast_events::limits;
 
+use self::keys::Forgotten;
 pub(crate) use self::{cipher::Key, keys::Subjects, sealed::Personal};
 use crate::{
     events::Events,
@@ -33,7 +34,7 @@ use crate::{
 };
 
 /// The stream that tells read models of subjects that were forgotten.
-const FORGOTTEN: &str = "handfast-forgotten";
+pub(crate) const FORGOTTEN: &str = "handfast-forgotten";
 
 pub(crate) fn routes() -> Routes<Api> {
     const SUBJECT: &str = "/v1/subjects/{*name}";
@@ -93,29 +94,26 @@ async fn forget(
         let detail = format!("`reason` must have 1 to {REASON_BYTES_MAX} bytes");
         return Err(Problem::new(&codes::BAD_REASON, detail));
     }
-    let metadata = serde_json::json!({ "reason": reason, "by": by });
+    let why = serde_json::json!({ "reason": reason, "by": by }).to_string();
     // In a task, so that it is finished also if the caller hangs up.
-    let forgotten = tokio::spawn(destroy_and_tell(events, name, anyway, metadata)).await;
-    forgotten.map_err(|why| Problem::new(&codes::NOT_WRITTEN, why.to_string()))?.map(Json)
+    let forgotten = tokio::spawn(async move {
+        let owner = events.clone();
+        let forgotten = events.read(move |_| owner.subjects().forget(&name, anyway, &why)).await?;
+        events.refresh();
+        handfast_runtime::stop_point::reach("after_key_destroyed");
+        // Only now. Otherwise a read model could get personal data after it has deleted it.
+        announce(&events, forgotten?).await
+    });
+    forgotten.await.map_err(|why| Problem::new(&codes::NOT_WRITTEN, why.to_string()))?.map(Json)
 }
 
-/// The key goes first. Otherwise a read model could get personal data after it was told to delete
-/// it.
-async fn destroy_and_tell(
-    events: Events,
-    name: String,
-    anyway: bool,
-    metadata: serde_json::Value,
-) -> Result<wire::Subject, Problem> {
-    let (owner, subject) = (events.clone(), name.clone());
-    let forgotten = events.read(move |_| owner.subjects().forget(&subject, anyway)).await?;
-    events.refresh();
-    let (position, at_ms) = forgotten?;
-    handfast_runtime::stop_point::reach("after_key_destroyed");
-    let data = wire::ForgottenSubject { subject: name.clone() };
+/// Tells read models that a key is destroyed, unless they were told before.
+async fn announce(events: &Events, forgotten: Forgotten) -> Result<wire::Subject, Problem> {
+    let Forgotten { subject, position, at_ms, why } = forgotten;
+    let data = wire::ForgottenSubject { subject };
     let event = wire::NewEvent {
         id: Some(format!("forgotten:{position}:{at_ms}")),
-        metadata: wire::RawJson::of(&metadata).expect("it is JSON"),
+        metadata: why,
         ..wire::NewEvent::new(FORGOTTEN, wire::SUBJECT_FORGOTTEN, &data).expect("it is JSON")
     };
     let told = events.append(wire::AppendEvents { events: vec![event], ..Default::default() });
@@ -123,5 +121,22 @@ async fn destroy_and_tell(
         let detail = format!("the key is destroyed, but read models are not told: {}", why.line());
         Problem::new(&codes::NOT_WRITTEN, detail).cure("Send the same again.")
     })?;
-    Ok(wire::Subject { name, key_since_ms: None, forgotten_at_ms: Some(at_ms) })
+    Ok(wire::Subject { name: data.subject, key_since_ms: None, forgotten_at_ms: Some(at_ms) })
+}
+
+/// Announces the keys that were destroyed just before a crash.
+pub(crate) async fn recover(events: Events) {
+    let owner = events.clone();
+    let Ok(lately) = events.read(move |_| owner.subjects().lately_forgotten()).await else {
+        return;
+    };
+    let announced = async {
+        for forgotten in lately? {
+            announce(&events, forgotten).await?;
+        }
+        Ok::<_, Problem>(())
+    };
+    if let Err(error) = announced.await {
+        tracing::warn!(error = error.line(), "subjects that were forgotten may not be announced");
+    }
 }

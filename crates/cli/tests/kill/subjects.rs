@@ -30,6 +30,23 @@ fn schemas_and_subjects_outlive_their_node() {
     });
 }
 
+#[test]
+fn read_models_are_told_though_nobody_asks_again() {
+    outlives(&["after_key_destroyed"], async |node: &mut Process, stop: &str| {
+        node.start(&[("HANDFAST_KILL_AT", stop.to_owned())]).await?;
+        let hf = Handfast::connect(&node.url).await.map_err(said)?;
+        let forget = ForgetSubject { reason: "asked".into(), anyway: true };
+        let lost = hf.with_timeout(std::time::Duration::ZERO).forget("gone", &forget).await;
+        assert!(matches!(lost, Err(handfast_client::Error::NoAnswer { .. })), "{lost:?}");
+        node.died().await?;
+        node.start(&[]).await?;
+        let filter = EventFilter { wait_ms: Some(30_000), ..EventFilter::default() };
+        let events = hf.read_events(&filter).await.map_err(said)?.events;
+        assert!(events[0].metadata.text().contains("asked"));
+        Ok(())
+    });
+}
+
 async fn requests(hf: &Handfast) -> Result<()> {
     let schema = serde_json::from_str(r#"{"type": "T", "versions": [{"schema": {}}]}"#).unwrap();
     assert_eq!(hf.add_schema(&schema).await.map_err(said)?.version, 1);

@@ -14,7 +14,8 @@ use handfast_client::wire;
 use handfast_events::{
     Store as _,
     limits::EVENTS_MAX,
-    store::{Append, Change, Check, Event, Expect, From, Position, Refusal, Version},
+    query::{Filter, Item, Query},
+    store::{Append, Change, Check, Event, Expect, From, Position, Recorded, Refusal, Version},
 };
 use handfast_log::LogError;
 use handfast_runtime::stop_point;
@@ -30,6 +31,8 @@ use crate::{
 const DIR: &str = "subjects";
 const KEY: &str = "Key";
 const FORGOTTEN: &str = "Forgotten";
+/// How many of the last records a start looks through: more than can be under way at a crash.
+const LATELY: u64 = 100_000;
 /// The longest wait until a key is overwritten.
 const OVERWRITE_WITHIN: Duration = Duration::from_secs(10);
 
@@ -41,9 +44,25 @@ pub(crate) struct Subjects(SideStore);
 pub(super) struct Stored {
     /// With its time.
     pub key: Option<(Key, u64)>,
-    /// Position and time of the last forgetting.
-    pub forgotten: Option<(Position, u64)>,
+    /// The last time.
+    pub forgotten: Option<Forgotten>,
     version: Version,
+}
+
+/// A key that was destroyed.
+pub(super) struct Forgotten {
+    pub subject: String,
+    pub position: Position,
+    pub at_ms: u64,
+    /// Who asked for it, and why.
+    pub why: wire::RawJson,
+}
+
+impl Forgotten {
+    fn of(event: &Recorded<'_>) -> Self {
+        let why = serde_json::from_slice(event.metadata).unwrap_or_default();
+        Self { subject: event.stream.into(), position: event.position, at_ms: event.at_ms, why }
+    }
 }
 
 impl Subjects {
@@ -63,7 +82,7 @@ impl Subjects {
             let stream = engine.read_stream(name, From::Up(1), 2, &mut |event| {
                 match event.data.try_into() {
                     Ok(key) => stored.key = Some((Key(key), event.at_ms)),
-                    Err(_) => stored.forgotten = Some((event.position, event.at_ms)),
+                    Err(_) => stored.forgotten = Some(Forgotten::of(&event)),
                 }
                 stored.version = event.version;
                 flow(true)
@@ -83,15 +102,16 @@ impl Subjects {
         let Stored { key, forgotten, version: 1.. } = self.stored(&name)? else {
             return Err(unknown(&name));
         };
-        let (key_since_ms, forgotten_at_ms) = (key.map(|key| key.1), forgotten.map(|at| at.1));
+        let (key_since_ms, forgotten_at_ms) =
+            (key.map(|key| key.1), forgotten.map(|last| last.at_ms));
         Ok(wire::Subject { name, key_since_ms, forgotten_at_ms })
     }
 
-    /// The keys of subjects. Those that are missing are made, and are on disk on return.
+    /// The keys of subjects, with their times. Those that are missing are made and synced.
     pub(super) fn keys<'a>(
         &self,
         names: &BTreeSet<&'a str>,
-    ) -> Result<BTreeMap<&'a str, Key>, Problem> {
+    ) -> Result<BTreeMap<&'a str, (Key, u64)>, Problem> {
         let mut keys = BTreeMap::new();
         loop {
             let mut append = Append::default();
@@ -100,7 +120,7 @@ impl Subjects {
                     continue;
                 }
                 match self.stored(name)? {
-                    Stored { key: Some((key, _)), .. } => drop(keys.insert(*name, key)),
+                    Stored { key: Some(key), .. } => drop(keys.insert(*name, key)),
                     Stored { version, .. } => add(&mut append, name, version, KEY, &Key::new().0),
                 }
             }
@@ -122,18 +142,41 @@ impl Subjects {
         Some(Key::of_all(&keys.collect::<Option<Vec<_>>>()?))
     }
 
-    /// Destroys the key of a subject. Returns the position and time of that, also the second time.
-    pub(super) fn forget(&self, name: &str, anyway: bool) -> Result<(Position, u64), Problem> {
+    /// The subjects that were forgotten last.
+    pub(super) fn lately_forgotten(&self) -> Result<Vec<Forgotten>, Problem> {
+        let Some(engine) = self.0.engine() else { return Ok(Vec::new()) };
+        let items = vec![Item { types: vec![FORGOTTEN.into()], tags: Vec::new() }];
+        let filter = Filter { query: Query { items }, ..Filter::default() };
+        let (mut all, last) = (Vec::new(), engine.last_position());
+        let mut after = last.saturating_sub(LATELY);
+        while after < last {
+            after = engine.read(after, &filter, EVENTS_MAX, &mut |event| {
+                all.push(Forgotten::of(&event));
+                flow(true)
+            })?;
+        }
+        Ok(all)
+    }
+
+    /// Destroys the key of a subject. Without a key it returns the last time, unless `anyway`.
+    pub(super) fn forget(
+        &self,
+        name: &str,
+        mut anyway: bool,
+        why: &str,
+    ) -> Result<Forgotten, Problem> {
         let forgotten = loop {
             let version = match self.stored(name)? {
-                Stored { key: None, forgotten: Some(forgotten), .. } => break forgotten,
+                Stored { key: None, forgotten: Some(forgotten), .. } if !anyway => break forgotten,
                 Stored { version: 0, .. } if !anyway => return Err(unknown(name)),
                 Stored { version, .. } => version,
             };
             let changes = vec![Change::Cut { stream: name.into(), before: version + 1 }];
             let mut append = Append { changes, ..Append::default() };
             add(&mut append, name, version, FORGOTTEN, &[]);
+            append.events[0].metadata = why.into();
             self.offer(append)?;
+            anyway = false;
         };
         let began = Instant::now();
         while self.0.engine().is_some_and(|engine| engine.is_deleting(name)) {

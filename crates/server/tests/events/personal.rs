@@ -1,6 +1,6 @@
 //! Personal data: sealed on disk, and unreadable once its subject is forgotten.
 
-use std::{fs, path::Path};
+use std::{fs, path::Path, process::Command};
 
 use futures_util::future::join_all;
 use handfast_events::{Engine, Store as _, store::From};
@@ -90,6 +90,19 @@ async fn a_lost_key_does_not_pass_for_a_forgotten_one() {
     assert_eq!(forget(false).await.code(), "no_such_subject");
     assert_eq!(forget(true).await.status, 200);
     assert_eq!(personal(&world).await, [json!({ "c": null })]);
+    assert_eq!(world.post("/v1/streams/handfast-forgotten:close", "").await.code(), "bad_events");
+
+    // The subject comes back, and its second key is lost with a restore.
+    let copy = |from: &Path, to: &Path| {
+        drop(fs::remove_dir_all(to));
+        assert!(Command::new("cp").arg("-r").args([from, to]).status().unwrap().success());
+    };
+    let world = world.restart_after(|data| copy(&data.join("subjects"), &data.join("old"))).await;
+    world.appended(of(json!({ "c": ada() }))).await;
+    let world = world.restart_after(|data| copy(&data.join("old"), &data.join("subjects"))).await;
+    assert_eq!(world.get("/v1/events").await.code(), "subject_key_lost");
+    world.post("/v1/subjects/c:forget", json!({ "reason": "lost", "anyway": true })).await;
+    assert_eq!(personal(&world).await.len(), 2);
 }
 
 #[tokio::test]
