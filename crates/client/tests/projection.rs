@@ -118,6 +118,10 @@ impl<D: Db> World<D> {
         self.shows(60, 1);
         self.projector::<1>(None).catch_up().await.unwrap();
         self.shows(100, 1);
+        self.execute("UPDATE handfast_projection SET position = 999999999999").await.unwrap();
+        assert!(matches!(self.projector::<1>(None).run().await, Err(Error::Setup(_))));
+        self.projector::<2>(None).catch_up().await.unwrap();
+        self.shows(100, 2);
     }
 
     async fn a_new_version_takes_over_when_it_is_complete(self) {

@@ -97,6 +97,14 @@ impl<P: Projection> Projector<P> {
     async fn advance(&self, until: u64) -> Result<u64, Error> {
         let mut row = versions::open(&self.projection, &self.pool).await?;
         self.note(&row, false);
+        // To wait until the store has come so far would skip its first events.
+        if row.position > self.hf.last_position().await? {
+            return Err(Error::Setup(format!(
+                "it is at position {}, and the node never had so many events: its tables are from \
+                 another event store. Raise `VERSION` to build them anew",
+                row.position
+            )));
+        }
         let (mut limit, mut last) = (PAGE, 0);
         while row.state != State::Live || row.position < until {
             if row.state == State::Building && row.position >= last {
