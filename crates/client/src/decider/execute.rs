@@ -95,7 +95,13 @@ impl<D: Decider> Repository<D> {
             return Ok(executed(streams, position.unwrap_or(0), false));
         }
         match self.hf.append_events(&mut append).await {
-            Ok(appended) => Ok(executed(streams, appended.position, appended.repeated)),
+            // If its events were cut, only the store knows that the state had them already.
+            Ok(appended) if appended.repeated => Ok(executed(
+                self.load_all(commands).await.unwrap_or(streams),
+                appended.position,
+                true,
+            )),
+            Ok(appended) => Ok(executed(streams, appended.position, false)),
             Err(error @ crate::Error::NoAnswer { .. }) => Err(Error::Unknown(error)),
             Err(error) => Err(Error::Node(error)),
         }
