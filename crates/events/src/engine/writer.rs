@@ -92,7 +92,7 @@ impl Writer {
         }
         let segments = self.journal.segments();
         let mut replacements = Replacements::new(segments);
-        for (at, events) in std::mem::take(&mut self.state.ended) {
+        for (at, events) in self.state.ended.iter().copied() {
             let mut scan = Scan::new(Arc::clone(segments), at, self.journal.synced());
             // Its own record stays. What cannot be read needs no deletion.
             let _ = scan.next_frame();
@@ -104,11 +104,15 @@ impl Writer {
                 let mut payload = Vec::with_capacity(frame.payload.len());
                 record::skipped(0, 0, 0, &mut payload);
                 payload.resize(frame.payload.len(), 0);
-                let _ = replacements.add(frame, &payload);
+                if replacements.add(frame, &payload).is_err() {
+                    return;
+                }
             }
         }
-        // Tried again at the next start, unless a checkpoint comes before.
-        let _ = replacements.write();
+        // Otherwise they are tried again.
+        if replacements.write().is_ok() {
+            self.state.ended.clear();
+        }
     }
 
     /// Carries out what has waited, with one sync, and answers.
