@@ -41,15 +41,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// The number of worker threads. One processor is left to the partition's thread, which keeps it
-/// busy.
-fn workers() -> usize {
-    std::thread::available_parallelism().map_or(1, |all| (all.get() - 1).max(1))
-}
-
 fn run(command: Command, output: &Output) -> Result<Exit, Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(workers())
         .enable_all()
         .build()
         .map_err(|e| Failure::new(Exit::No, format!("failed to start: {e}")))?;
