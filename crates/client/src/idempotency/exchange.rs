@@ -123,7 +123,8 @@ impl<S: Store, H> Exchange<S, H> {
         let refusal = match self.store.begin(&key, begin).await {
             Ok(Begun::Running(run)) => {
                 return match take(&offer) {
-                    Some(request) => work(self, run, request, caller).await,
+                    // In a box, so that a replay does not carry its state.
+                    Some(request) => Box::pin(work(self, run, request, caller)).await,
                     // The caller has gone, and nothing has begun.
                     None => drop(finish(&self.store, &run, KeyEnd::Retry, None).await),
                 };

@@ -76,7 +76,9 @@ impl<S: Store> Running<'_, S> {
         let most = self.rule.response_bytes_max;
         let (length, stored) = (length(&head, &body), answer::stored(&head));
         if length.is_none_or(|length| length > most as u64) {
-            return self.stream(head, body, length.is_some(), (end, stored), caller).await;
+            // In a box: it is most of a request's state, and few requests need it.
+            return Box::pin(self.stream(head, body, length.is_some(), (end, stored), caller))
+                .await;
         }
         let docs = &self.rule.docs;
         let body = Limited::new(body, most).collect();

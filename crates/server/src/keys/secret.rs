@@ -10,9 +10,13 @@ use super::error::KeyError;
 const HASH_BYTES: usize = 12;
 
 /// The secret of the log, by which callers and owners are hashed.
-pub(super) struct Secret(pub [u8; 32]);
+pub(super) struct Secret(Hmac<Sha256>);
 
 impl Secret {
+    pub fn new(secret: [u8; 32]) -> Self {
+        Self(Hmac::new_from_slice(&secret).expect("a key may have any length"))
+    }
+
     /// The scope of a caller's keys. Credentials are often easy to guess, so a plain hash of them
     /// would tell them to everybody who sees the scope.
     pub fn scope(&self, scope: &str, caller: &str) -> String {
@@ -35,7 +39,7 @@ impl Secret {
     }
 
     fn hash(&self, purpose: &str, parts: &[&str]) -> String {
-        let mut code = Hmac::<Sha256>::new_from_slice(&self.0).expect("a key may have any length");
+        let mut code = self.0.clone();
         for part in [purpose].iter().chain(parts) {
             // With its length, so that parts cannot be split in another way.
             code.update(&(part.len() as u64).to_be_bytes());

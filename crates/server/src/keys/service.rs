@@ -68,7 +68,7 @@ impl Keys {
         let keys = Self(Arc::new(Shared {
             machines: machines.clone(),
             readers: log.readers(),
-            secret: Secret(log.secret()?),
+            secret: Secret::new(log.secret()?),
             retention_ms: u64::try_from(retention.as_millis()).unwrap_or(u64::MAX),
             runs: Counter::default(),
             replays: Counter::default(),

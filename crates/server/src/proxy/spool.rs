@@ -55,13 +55,14 @@ impl Spool {
         Self { directory, bytes_max, places: Arc::new(Semaphore::new(FILES_MAX)) }
     }
 
-    /// Reads a body that is or may be too long for the memory. Shorter ones are left to the layer.
+    /// Whether a body is or may be too long for the memory. Shorter ones are left to the layer.
+    pub fn is_needed(request: &Asked) -> bool {
+        request.body().size_hint().upper().is_none_or(|most| most > IN_MEMORY_MAX)
+    }
+
+    /// Reads a body, into a file if it is long.
     pub async fn read(&self, request: Asked, timeout: Duration) -> Result<Asked, Unread> {
-        let length = request.body().size_hint();
-        if length.upper().is_some_and(|most| most <= IN_MEMORY_MAX) {
-            return Ok(request);
-        }
-        if length.lower() > self.bytes_max {
+        if request.body().size_hint().lower() > self.bytes_max {
             return Err(Unread::TooLong(self.bytes_max));
         }
         let (mut parts, mut body) = request.into_parts();
