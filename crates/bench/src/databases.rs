@@ -98,9 +98,15 @@ fn compare(clients: usize, of: &impl Fn(Way) -> Round) -> Vec<Line> {
     let p50 = "ms p50, against parallel by hand";
     let rate = "transfers/s, against parallel by hand";
     vec![
-        line("applied, p50", p50, "≤ 1.25", applied.p50_ms, parallel.p50_ms),
+        line(
+            "applied, p50",
+            p50,
+            if clients == 1 { "≤ 1.25" } else { "≤ 1.15" },
+            applied.p50_ms,
+            parallel.p50_ms,
+        ),
         line("decided, p50", p50, "< 1", decided.p50_ms, parallel.p50_ms),
-        line("applied, rate", rate, "≥ 0.9 at 64", applied.per_second, parallel.per_second),
+        line("applied, rate", rate, "≥ 1.1 at 64", applied.per_second, parallel.per_second),
         line(
             "applied, rate",
             "transfers/s, against sequential by hand",

@@ -78,7 +78,7 @@ pub fn run(args: &Args) -> Result<Vec<Line>> {
             ours: median(ours),
             yardstick: median(bare),
             unit: "decisions/s, against a bare preallocated file",
-            aim: "≥ 0.6",
+            aim: if callers == 1 { "≥ 0.8" } else { "≥ 0.6" },
         });
     }
     Ok(lines)
@@ -88,9 +88,10 @@ const PREALLOCATED: u64 = 64 << 20;
 
 fn preallocated(path: &std::path::Path) -> Result<File> {
     let file = File::options().create_new(true).read(true).write(true).open(path)?;
-    let zeros = vec![0; 1 << 20];
-    for mebibyte in 0..PREALLOCATED >> 20 {
-        file.write_all_at(&zeros, mebibyte << 20)?;
+    // In pieces as small as the journal's, which makes later syncs quicker.
+    let zeros = [0; 16 << 10];
+    for at in (0..PREALLOCATED).step_by(zeros.len()) {
+        file.write_all_at(&zeros, at)?;
     }
     file.sync_all()?;
     Ok(file)

@@ -50,7 +50,7 @@ pub async fn run(args: &Args) -> Result<Vec<Line>> {
         ours: median(transfers),
         yardstick: median(exchanges) / 5.0,
         unit: "transfers/s, against no-op HTTP exchanges/s ÷ 5",
-        aim: "≥ 0.4",
+        aim: "≥ 0.5",
     }])
 }
 

@@ -65,7 +65,7 @@ impl System {
 
     /// The aim for Handfast's ratio to it.
     pub fn aim(self) -> &'static str {
-        if self == Self::RedisMemory { "≥ 2" } else { "≥ 10" }
+        if self == Self::RedisMemory { "≥ 2.5" } else { "≥ 10" }
     }
 
     /// What is missing to run it, if anything.
