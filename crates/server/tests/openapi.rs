@@ -57,6 +57,8 @@ fn examples(page: &str) -> impl Iterator<Item = (&str, &str)> {
 /// What is sent or answered in a block of code.
 fn values(kind: &str, example: &str) -> Vec<Json> {
     match kind {
+        // More entries of a list.
+        "yaml" if example.starts_with("  - ") => handfast_saga::parse(example).unwrap(),
         "yaml" => vec![handfast_saga::parse(example).unwrap()],
         // Some branches of a list, or several answers.
         "json" => serde_json::from_str(&format!("[{example}]")).unwrap_or_else(|_| {
@@ -95,6 +97,8 @@ fn schema_of(example: &Json) -> &'static str {
         _ if has("events") && has("stream") => "StreamPage",
         _ if has("events") && has("next") => "EventPage",
         _ if has("events") => "AppendEvents",
+        _ if has("versions") && has("type") => "EventSchema",
+        _ if has("schema") => "SchemaVersion",
         _ if has("versions") => "AppendedEvents",
         _ if has("worker") => "TakeEvents",
         _ if has("types") => "GroupSettings",
