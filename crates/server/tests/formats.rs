@@ -8,44 +8,41 @@ use tempfile::TempDir;
 
 use crate::{requests::World, service::Service, services::ends};
 
-/// The directory as `tests/data` holds it, with the log as a database again.
-fn data_directory(format: &str) -> TempDir {
-    let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data").join(format);
+/// A data directory from parts of `tests/data`, each with its place.
+fn data_directory(parts: &[(&str, &str)]) -> TempDir {
+    let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data");
     let dir = TempDir::new().unwrap();
-    let data = dir.path().join("data");
-    fs::create_dir_all(data.join("sagas")).unwrap();
-    fs::copy(kept.join("watermark"), data.join("watermark")).unwrap();
-    fs::copy(kept.join("sagas/trip.1.json"), data.join("sagas/trip.1.json")).unwrap();
-    let log = Connection::open(data.join("log.db")).unwrap();
-    log.execute_batch(&fs::read_to_string(kept.join("log.sql")).unwrap()).unwrap();
+    parts.iter().for_each(|(part, place)| restore(&kept.join(part), &dir.path().join(place)));
     dir
 }
 
-/// A data directory that has only idempotency keys and events.
-fn beside_transactions() -> TempDir {
-    let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data");
-    let dir = TempDir::new().unwrap();
-    let (keys, events) = (dir.path().join("data/keys"), dir.path().join("data/events"));
-    fs::create_dir_all(&keys).unwrap();
-    fs::create_dir_all(&events).unwrap();
-    fs::copy(kept.join("keys-4/watermark"), keys.join("watermark")).unwrap();
-    let log = Connection::open(keys.join("log.db")).unwrap();
-    log.execute_batch(&fs::read_to_string(kept.join("keys-4/log.sql")).unwrap()).unwrap();
-    fs::copy(kept.join("events-1/watermark"), events.join("watermark")).unwrap();
-    let text = fs::read_to_string(kept.join("events-1/segment.hex")).unwrap();
-    let digits = text.lines().flat_map(|line| line.as_bytes().chunks(2));
-    let byte = |digits| u8::from_str_radix(std::str::from_utf8(digits).unwrap(), 16).unwrap();
-    let mut segment: Vec<u8> = digits.map(byte).collect();
-    // The rest of a segment is zeros.
-    segment.resize(1 << 20, 0);
-    fs::write(events.join("00000000000000000000.segment"), segment).unwrap();
-    dir
+/// Databases and segments are kept as text.
+fn restore(from: &Path, to: &Path) {
+    if from.is_dir() {
+        fs::create_dir_all(to).unwrap();
+        let entries = fs::read_dir(from).unwrap().map(Result::unwrap);
+        return entries.for_each(|entry| restore(&entry.path(), &to.join(entry.file_name())));
+    }
+    let text = fs::read_to_string(from).unwrap();
+    if from.ends_with("log.sql") {
+        Connection::open(to.with_extension("db")).unwrap().execute_batch(&text).unwrap();
+    } else if from.ends_with("segment.hex") {
+        let digits = text.lines().flat_map(|line| line.as_bytes().chunks(2));
+        let byte = |digits| u8::from_str_radix(str::from_utf8(digits).unwrap(), 16).unwrap();
+        let mut segment: Vec<u8> = digits.map(byte).collect();
+        // The rest of a segment is zeros.
+        segment.resize(1 << 20, 0);
+        fs::write(to.with_file_name("00000000000000000000.segment"), segment).unwrap();
+    } else {
+        fs::write(to, text).unwrap();
+    }
 }
 
 /// Both were left as a `kill -9` left them.
 #[tokio::test]
 async fn keys_and_events_of_their_first_release_open() {
-    let world = World::over(beside_transactions(), &[("cluster", "fixture")]);
+    let dir = data_directory(&[("keys-4", "data/keys"), ("events-1", "data/events")]);
+    let world = World::over(dir, &[("cluster", "fixture")]);
     let begin = json!({ "fingerprint": { "body": "sha256:1" } });
     let done = world.post("/v1/keys/pay/done:begin", begin).await.body;
     assert_eq!((&done["state"], &done["response"]["body"]), (&json!("done"), &json!("once")));
@@ -85,10 +82,21 @@ async fn a_data_directory_of_format_4_opens() {
     opens("format-4").await;
 }
 
-async fn opens(format: &str) {
+/// It was left by a `kill -9`, with a transaction that only the journal has.
+#[tokio::test]
+async fn a_data_directory_of_format_5_opens() {
+    let world = opens("format-5").await;
+    assert_eq!(world.get("/v1/transactions/journal").await.body["outcome"], "committed");
+    let event = &world.get("/v1/streams/account-1").await.body["events"][0];
+    assert_eq!(event["data"], json!({ "cents": 5, "from": "cash" }));
+    assert_eq!(event["personal"], json!({ "gone": null, "stays": { "n": 2 } }));
+    assert_eq!(world.get("/v1/groups/g").await.status, 200);
+}
+
+async fn opens(format: &str) -> World {
     let service = Service::start(|_| (200, json!({ "id": 7 }))).await;
     let flags = [("cluster", "fixture"), ("resources.svc.url", service.url.as_str())];
-    let world = World::over(data_directory(format), &flags);
+    let world = World::over(data_directory(&[(format, "data")]), &flags);
     let known = async |gid: &str| world.get(&format!("/v1/transactions/{gid}")).await.body;
     for (gid, outcome, branches) in [
         ("transfer", "committed", 2),
@@ -113,4 +121,5 @@ async fn opens(format: &str) {
     assert!(service.calls().contains(&"undo DELETE /book".into()), "{:?}", service.calls());
     let run = json!({ "gid": "again", "input": { "seats": 3 } });
     assert_eq!(world.post("/v1/sagas/trip:run", run).await.body["outcome"], "committed");
+    world
 }
