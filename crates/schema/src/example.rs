@@ -11,7 +11,10 @@ use jsonschema::{
 };
 use serde_json::{Map, Number, Value, json};
 
-use crate::{parts::LARGE, schema::options};
+use crate::{
+    parts::LARGE,
+    schema::{is_valid, options},
+};
 
 /// The maximum number of values for one part of a schema.
 const VALUES_MAX: usize = 40;
@@ -107,7 +110,8 @@ impl<'a> Examples<'a> {
         };
         let mut values: Vec<Value> = Vec::new();
         for value in tried {
-            if values.len() < VALUES_MAX && !values.contains(&value) && validator.is_valid(&value) {
+            if values.len() < VALUES_MAX && !values.contains(&value) && is_valid(&validator, &value)
+            {
                 values.push(value);
             }
         }
@@ -264,7 +268,7 @@ impl<'a> Examples<'a> {
                 let names = names.chain(["A", "a b", "0", "é"].map(Value::from));
                 let rule = options(&LARGE).build(&schema.to_json_schema()).ok()?;
                 let name = names
-                    .filter(|name| !rule.is_valid(name))
+                    .filter(|name| !is_valid(&rule, name))
                     .find_map(|name| Some(name.as_str()?.to_owned()))?;
                 Some((name, Value::Null))
             }

@@ -1,8 +1,10 @@
 //! One JSON Schema, compiled.
 
+use std::sync::Arc;
+
 use jsonschema::{
     PatternOptions, Retrieve, Uri, ValidationError, ValidationOptions, Validator,
-    error::ValidationErrorKind,
+    error::ValidationErrorKind, json::JsonText,
 };
 use serde_json::Value;
 
@@ -23,11 +25,18 @@ pub const QUICK_STEPS_MAX: usize = 1_000_000;
 const GATHERED_STEPS_MAX: usize = 50_000;
 
 /// The options for schemas whose regular expressions are not larger than `largest`.
-pub(crate) fn options(largest: &Pattern) -> ValidationOptions<'static> {
-    jsonschema::options()
+pub(crate) fn options(
+    largest: &Pattern,
+) -> ValidationOptions<'static, Arc<dyn Retrieve>, JsonText> {
+    jsonschema::options_for()
         .should_validate_formats(true)
         .with_pattern_options(patterns(largest))
         .with_retriever(Nothing)
+}
+
+/// Whether a value fits a schema that was compiled with these options.
+pub(crate) fn is_valid(validator: &Validator<JsonText>, value: &Value) -> bool {
+    JsonText::parse(value.to_string().as_bytes()).is_ok_and(|json| validator.is_valid(json.root()))
 }
 
 /// The options for regular expressions that are not larger than `largest`.
@@ -52,7 +61,8 @@ impl Retrieve for Nothing {
 ///
 /// `format` is checked. References (`$ref`) are refused.
 pub struct Schema {
-    validator: Validator,
+    /// It reads text, so no tree is built for the data of an event.
+    validator: Validator<JsonText>,
     pub(crate) parts: Parts,
 }
 
@@ -87,7 +97,12 @@ impl Schema {
 
     /// Whether a value fits. This needs no memory for errors.
     pub fn accepts(&self, value: &Value) -> bool {
-        self.validator.is_valid(value)
+        is_valid(&self.validator, value)
+    }
+
+    /// Whether a text is JSON that fits.
+    pub(crate) fn accepts_text(&self, json: &str) -> bool {
+        JsonText::parse(json.as_bytes()).is_ok_and(|json| self.validator.is_valid(json.root()))
     }
 
     /// Checks whether a value fits. `name` is what messages call the value, such as `the input`.
@@ -109,7 +124,12 @@ impl Schema {
                 errors.push(placed(error, name));
             }
         };
-        let bytes = length(value);
+        let text = value.to_string();
+        let json = match JsonText::parse(text.as_bytes()) {
+            Ok(json) => json,
+            Err(why) => return vec![format!("{name} cannot be read: {why}")],
+        };
+        let (value, bytes) = (json.root(), text.len());
         if parts.steps * bytes <= GATHERED_STEPS_MAX {
             validator.iter_errors(value).for_each(|error| causes(&error, &mut tell));
         } else if parts.of_choices * bytes <= GATHERED_STEPS_MAX
@@ -126,7 +146,9 @@ impl Schema {
 
     /// The first reason why a value does not fit. `None` if it fits.
     pub(crate) fn first_error(&self, value: &Value, name: &str) -> Option<Error> {
-        let error = self.validator.validate(value).err()?;
+        let text = value.to_string();
+        let json = JsonText::parse(text.as_bytes()).ok()?;
+        let error = self.validator.validate(json.root()).err()?;
         let mut first = None;
         causes(&error, &mut |error: &ValidationError<'_>| {
             first.get_or_insert_with(|| Error::of(error, name));

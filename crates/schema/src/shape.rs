@@ -8,7 +8,11 @@ use jsonschema::{
 };
 use serde_json::{Number, Value, json, value::RawValue};
 
-use crate::{compare::reduce, parts::KEPT, schema::options};
+use crate::{
+    compare::reduce,
+    parts::KEPT,
+    schema::{is_valid, options},
+};
 
 /// The objects that an alternative of a schema accepts.
 #[derive(Clone)]
@@ -222,7 +226,7 @@ fn is_match(pattern: &str, name: &str) -> bool {
 /// Whether a schema accepts a name.
 fn accepts(schema: &Value, name: &str) -> bool {
     let compiled = options(&KEPT).build(schema);
-    *schema == json!(true) || compiled.is_ok_and(|schema| schema.is_valid(&name.into()))
+    *schema == json!(true) || compiled.is_ok_and(|schema| is_valid(&schema, &name.into()))
 }
 
 /// A schema as part of another one.

@@ -270,6 +270,9 @@ impl Versions {
     pub fn check(&self, version: usize, data: &str) -> Result<(), Vec<String>> {
         let schema = version.checked_sub(1).and_then(|index| self.0.get(index));
         let (_, schema) = schema.ok_or_else(|| vec![format!("there is no version {version}")])?;
+        if schema.accepts_text(data) {
+            return Ok(());
+        }
         let data: Value = serde_json::from_str(data)
             .map_err(|error| vec![format!("the data cannot be read: {error}")])?;
         schema.check(&data, "the data")

@@ -58,9 +58,10 @@ impl Events {
         }
         let events = self.clone();
         self.read(move |_| {
-            limits::check_append(&append)?;
             let fits = schemas.check(&mut append.events);
-            if fits.is_ok() {
+            if fits.is_ok() && !personal.is_empty() {
+                // No keys are made for an append that is refused anyway.
+                limits::check_append(&append)?;
                 events.subjects().seal(&personal, &mut append.events)?;
             }
             Ok((append, fits))
