@@ -109,15 +109,25 @@ fn compared(ours: &Measured, rival: &Measured) -> [Line; 3] {
 /// Measures appends of one event, with many clients and with one.
 async fn appends<S: Store>(store: &S, args: &Args, measured: &mut Measured) -> Result<()> {
     measured.unit = S::UNIT;
+    let mut writers = writers(store).await?;
+    append(&mut writers, WARM_UP_SECONDS).await?;
+    measured.many.push(append(&mut writers, args.seconds).await?);
+    measured.one.push(append(&mut writers[..1], args.seconds).await?);
+    verify_writers(store, &writers).await
+}
+
+async fn writers<S: Store>(store: &S) -> Result<Vec<Writer<S::Client>>> {
     let mut writers = Vec::new();
     for client in 0..CLIENTS {
         // Message DB writes one event at a time to all streams whose names begin alike.
         let stream = format!("order{client}-{client}");
         writers.push(Writer { client: store.connect().await?, stream, appended: 0 });
     }
-    append(&mut writers, WARM_UP_SECONDS).await?;
-    measured.many.push(append(&mut writers, args.seconds).await?);
-    measured.one.push(append(&mut writers[..1], args.seconds).await?);
+    Ok(writers)
+}
+
+/// Checks that the store has what the writers have appended.
+async fn verify_writers<S: Store>(store: &S, writers: &[Writer<S::Client>]) -> Result<()> {
     let expected = writers.iter().map(|writer| (writer.stream.clone(), writer.appended)).collect();
     verify(&mut store.connect().await?, expected).await
 }

@@ -4,8 +4,10 @@ use std::time::Instant;
 
 use handfast_client::Handfast;
 
-use super::{CLIENTS, Client as _, Measured, Node, PAGE, Store as _, appends};
-use crate::{Args, Line, Result, median};
+use super::{
+    CLIENTS, Client as _, Node, PAGE, Store as _, Writer, append, verify_writers, writers,
+};
+use crate::{Args, Line, Result, median, saga::Connection};
 
 const SCHEMA: &str = r#"{"type": "OrderPaid", "versions": [{"schema": {
     "type": "object", "additionalProperties": false,
@@ -13,41 +15,62 @@ const SCHEMA: &str = r#"{"type": "OrderPaid", "versions": [{"schema": {
     "properties": {
         "number": {"type": "integer", "minimum": 0}, "item": {"type": "string", "maxLength": 100},
         "amount": {"type": "integer", "minimum": 1}, "currency": {"enum": ["EUR", "USD"]}}}}]}"#;
-/// The events that are appended in large appends.
-const BULK: u64 = 300_000;
+/// The nodes take turns so often in a round. A disk varies more within seconds than a check costs.
+const TURNS: usize = 20;
 
-pub async fn run(args: &Args) -> Result<[Line; 3]> {
-    let mut both: [(Measured, Vec<f64>); 2] = Default::default();
-    for _ in 0..args.rounds {
-        for (checks, (measured, bulk)) in [true, false].into_iter().zip(&mut both) {
-            let node = Node::start(args).await?;
-            if checks {
-                let hf = Handfast::connect(&node.process.url).await?;
-                hf.add_schema(&serde_json::from_str(SCHEMA)?).await?;
-            }
-            appends(&node, args, measured).await?;
-            let (mut client, begun) = (node.connect().await?, Instant::now());
-            for first in (0..BULK).step_by(PAGE as usize) {
-                client.append("bulk", first..first + PAGE).await?;
-            }
-            bulk.push(BULK as f64 / begun.elapsed().as_secs_f64());
-            let wrong = r#"{"events": [{"stream": "s", "type": "OrderPaid"}]}"#;
-            if client.post("/v1/events:append", wrong.into()).await.is_err() != checks {
-                return Err("the schema was not applied as it should".into());
-            }
-        }
+/// A node, and its rates in each turn: with one client, with many, and with large appends.
+struct Side {
+    node: Node,
+    writers: Vec<Writer<Connection>>,
+    rates: [Vec<f64>; 3],
+}
+
+impl Side {
+    async fn start(args: &Args) -> Result<Self> {
+        let node = Node::start(args).await?;
+        Ok(Self { writers: writers(&node).await?, node, rates: Default::default() })
     }
-    let line = |what: &str, ours, yardstick| Line {
-        what: what.into(),
+
+    async fn turn(&mut self, seconds: f64) -> Result<()> {
+        let [one, many, large] = &mut self.rates;
+        one.push(append(&mut self.writers[..1], seconds).await?);
+        many.push(append(&mut self.writers, seconds).await?);
+        let Writer { client, stream, appended } = &mut self.writers[0];
+        for _ in 0..5 {
+            let begun = Instant::now();
+            client.append(stream, *appended..*appended + PAGE).await?;
+            large.push(PAGE as f64 / begun.elapsed().as_secs_f64());
+            *appended += PAGE;
+        }
+        Ok(())
+    }
+}
+
+pub async fn run(args: &Args) -> Result<Vec<Line>> {
+    let (mut with, mut without) = (Side::start(args).await?, Side::start(args).await?);
+    let hf = Handfast::connect(&with.node.process.url).await?;
+    hf.add_schema(&serde_json::from_str(SCHEMA)?).await?;
+    for _ in 0..args.rounds * TURNS {
+        with.turn(args.seconds / TURNS as f64).await?;
+        without.turn(args.seconds / TURNS as f64).await?;
+    }
+    let wrong = r#"{"events": [{"stream": "s", "type": "OrderPaid"}]}"#;
+    if with.node.connect().await?.post("/v1/events:append", wrong.into()).await.is_ok() {
+        return Err("the schema was not applied".into());
+    }
+    verify_writers(&with.node, &with.writers).await?;
+    verify_writers(&without.node, &without.writers).await?;
+    let what = [
+        "1 client: appends of one event".into(),
+        format!("{CLIENTS} clients: appends of one event"),
+        format!("1 client: appends of {PAGE} events"),
+    ];
+    let line = |(what, (ours, yardstick))| Line {
+        what,
         ours: median(ours),
         yardstick: median(yardstick),
         unit: "events/s with a schema, against none",
         aim: "≥ 0.91",
     };
-    let [(with, bulk_with), (without, bulk_without)] = both;
-    Ok([
-        line("1 client: appends of one event", with.one, without.one),
-        line(&format!("{CLIENTS} clients: appends of one event"), with.many, without.many),
-        line(&format!("1 client: appends of {PAGE} events"), bulk_with, bulk_without),
-    ])
+    Ok(what.into_iter().zip(with.rates.into_iter().zip(without.rates)).map(line).collect())
 }
