@@ -41,7 +41,20 @@ fn copy(from: &Path, to: &Path) {
         let to = to.join(entry.file_name());
         match entry.file_type().unwrap().is_dir() {
             true => copy(&entry.path(), &to),
-            false => drop(fs::copy(entry.path(), to).unwrap()),
+            false => {
+                at_rest(&entry.path()).into_iter().for_each(|all| fs::write(&to, all).unwrap())
+            }
+        }
+    }
+}
+
+/// A file as it was at one moment. Deletions go on in the background, and their own file comes and
+/// goes.
+fn at_rest(file: &Path) -> Option<Vec<u8>> {
+    loop {
+        let [first, second] = [fs::read(file).ok(), fs::read(file).ok()];
+        if first == second {
+            return first;
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::{
 
 /// Most deletions that are under way at once.
 pub const CUTS_MAX: usize = 1_024;
-/// How many events are deleted between two syncs.
+/// How many events are looked up at once.
 const STEP: usize = 1_000;
 
 /// Events of a stream that are deleted, and may be on disk still.
@@ -55,14 +55,24 @@ impl Cuts {
 
 /// Carries out deletions until there will be no more. What fails is tried again at the next start.
 pub fn run(todo: &mpsc::Receiver<Cut>, segments: &Segments, index: &Index, cuts: &Cuts) {
-    for cut in todo {
-        if delete(&cut, segments, index).is_ok() {
-            cuts.change(|cuts| cuts.retain(|other| *other != cut));
+    for first in todo {
+        // All that wait share the syncs.
+        let all: Vec<Cut> = [first].into_iter().chain(todo.try_iter()).collect();
+        let mut replacements = Replacements::new(segments);
+        let deleted =
+            all.iter().try_for_each(|cut| delete(cut, segments, index, &mut replacements));
+        if deleted.and(replacements.write()).is_ok() {
+            cuts.change(|cuts| cuts.retain(|cut| !all.contains(cut)));
         }
     }
 }
 
-fn delete(cut: &Cut, segments: &Segments, index: &Index) -> Result<(), LogError> {
+fn delete(
+    cut: &Cut,
+    segments: &Segments,
+    index: &Index,
+    replacements: &mut Replacements<'_>,
+) -> Result<(), LogError> {
     let term = term(b's', &cut.stream);
     let (mut from, mut found, mut buffer) = (cut.from, Vec::new(), Vec::new());
     while from < cut.to {
@@ -74,7 +84,6 @@ fn delete(cut: &Cut, segments: &Segments, index: &Index) -> Result<(), LogError>
         index.list(&term, listing, &mut found)?;
         let Some((last, _)) = found.last() else { return Ok(()) };
         from = last + 1;
-        let mut replacements = Replacements::new(segments);
         for (_, at) in &found {
             let replaced = segments.read(*at, &mut buffer).and_then(|frame| {
                 let Some(Record::Event(event)) = record::read(frame.payload) else {
@@ -88,7 +97,6 @@ fn delete(cut: &Cut, segments: &Segments, index: &Index) -> Result<(), LogError>
                 Err(Fault::Log(error)) => return Err(error),
             }
         }
-        replacements.write()?;
     }
     Ok(())
 }
