@@ -7,7 +7,7 @@ use handfast_events::{
 };
 
 use super::{Events, checks, parts::Parts, refusal::refused};
-use crate::{http::Problem, subjects::Personal};
+use crate::http::Problem;
 
 impl Events {
     /// Appends the events of a request.
@@ -15,8 +15,7 @@ impl Events {
         &self,
         asked: wire::AppendEvents,
     ) -> Result<wire::AppendedEvents, Problem> {
-        let (append, personal, parts) = checks::append(asked)?;
-        let (mut append, admitted) = self.admit(append, personal).await?;
+        let (mut append, parts, admitted) = self.admit(asked).await?;
         if let Err(problem) = admitted {
             // It may have been appended before the schema changed, and its answer was lost. The
             // store looks for the ids first, and otherwise appends nothing, as this check fails.
@@ -40,21 +39,20 @@ impl Events {
         &self,
         asked: wire::AppendEvents,
     ) -> Result<(Append, Parts), Problem> {
-        let (append, personal, parts) = checks::append(asked)?;
-        let (append, admitted) = self.admit(append, personal).await?;
+        let (append, parts, admitted) = self.admit(asked).await?;
         admitted.map(|()| (append, parts))
     }
 
-    /// Completes the events. Returns them also if they do not fit their schemas.
+    /// Reads a request. Returns its events also if they do not fit their schemas.
     async fn admit(
         &self,
-        mut append: Append,
-        personal: Vec<(usize, Personal)>,
-    ) -> Result<(Append, Result<(), Problem>), Problem> {
+        asked: wire::AppendEvents,
+    ) -> Result<(Append, Parts, Result<(), Problem>), Problem> {
         let schemas = self.schemas().now();
+        let (mut append, personal, parts) = checks::append(asked, &schemas)?;
         if personal.is_empty() && schemas.is_quick(&append.events) {
             let fits = schemas.check(&mut append.events);
-            return Ok((append, fits));
+            return Ok((append, parts, fits));
         }
         let events = self.clone();
         self.read(move |_| {
@@ -64,7 +62,7 @@ impl Events {
                 limits::check_append(&append)?;
                 events.subjects().seal(&personal, &mut append.events)?;
             }
-            Ok((append, fits))
+            Ok((append, parts, fits))
         })
         .await?
     }

@@ -7,9 +7,13 @@ use handfast_events::{
     store::{Append, Check, Event, Expect},
 };
 
-use super::{depth::check_readable, parts::Parts};
+use super::{
+    depth::{check_readable, is_shallow},
+    parts::Parts,
+};
 use crate::{
     http::{Problem, codes},
+    schemas::Schemas,
     subjects::Personal,
 };
 
@@ -23,11 +27,11 @@ const SUBJECTS_MAX: usize = 32;
 /// parts in an answer.
 type Read = (Append, Vec<(usize, Personal)>, Parts);
 
-/// Reads an append.
+/// Reads an append. The caller will check its events with these schemas.
 ///
 /// # Errors
 /// The first thing that cannot be used.
-pub(crate) fn append(asked: wire::AppendEvents) -> Result<Read, Invalid> {
+pub(crate) fn append(asked: wire::AppendEvents, schemas: &Schemas) -> Result<Read, Invalid> {
     let wire::AppendEvents { mut events, expect, checks, fence } = asked;
     let personal = personal(&mut events)?;
     let given = checks.len();
@@ -49,7 +53,8 @@ pub(crate) fn append(asked: wire::AppendEvents) -> Result<Read, Invalid> {
     if let Some(wire::Fence { lock, token }) = fence {
         checks.push(Check::Fence { lock, token });
     }
-    let events = events.into_iter().enumerate().map(|(index, event)| self::event(index, event));
+    let events =
+        events.into_iter().enumerate().map(|(index, event)| self::event(index, event, schemas));
     let events = events.collect::<Result<Vec<_>, _>>()?;
     let parts = Parts::new(given, &checks, &events);
     Ok((Append { checks, events, changes: Vec::new() }, personal, parts))
@@ -86,7 +91,7 @@ fn invalid<T>(field: impl Into<String>, why: impl Into<String>) -> Result<T, Inv
     Err(Invalid { field: field.into(), why: why.into() })
 }
 
-fn event(index: usize, event: wire::NewEvent) -> Result<Event, Invalid> {
+fn event(index: usize, event: wire::NewEvent, schemas: &Schemas) -> Result<Event, Invalid> {
     let wire::NewEvent { stream, event_type, id, tags, data, metadata, schema_version, .. } = event;
     if schema_version == Some(0) {
         return invalid(format!("events[{index}].schema_version"), "is 0; the first version is 1");
@@ -95,14 +100,18 @@ fn event(index: usize, event: wire::NewEvent) -> Result<Event, Invalid> {
     if matches!(&*stream, "." | "..") {
         return invalid(format!("events[{index}].stream"), format!("cannot be `{stream}`"));
     }
-    let json = |field: &str, json: RawJson| match json.is_null() {
-        true => Ok(Vec::new()),
-        false => match check_readable(json.text()) {
-            Ok(()) => Ok(json.into_text().into_boxed_bytes().into_vec()),
-            Err(why) => invalid(format!("events[{index}].{field}"), why),
-        },
+    // The check of a schema reads the data, too, but allows more levels.
+    let is_read_later = schemas.has(&event_type) && is_shallow(data.text());
+    let json = |field: &str, json: RawJson, is_read_later: bool| {
+        if json.is_null() {
+            return Ok(Vec::new());
+        }
+        if !is_read_later && let Err(why) = check_readable(json.text()) {
+            return invalid(format!("events[{index}].{field}"), why);
+        }
+        Ok(json.into_text().into_boxed_bytes().into_vec())
     };
-    let (data, metadata) = (json("data", data)?, json("metadata", metadata)?);
+    let (data, metadata) = (json("data", data, is_read_later)?, json("metadata", metadata, false)?);
     let schema = schema_version.unwrap_or(0);
     Ok(Event { stream, id, event_type, tags, data, metadata, schema, sealed: Vec::new() })
 }

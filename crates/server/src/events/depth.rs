@@ -22,6 +22,12 @@ pub(super) fn check_readable(json: &str) -> Result<(), String> {
     Levels(LEVELS_MAX).deserialize(&mut json).map_err(|why| format!("cannot be read back: {why}"))
 }
 
+/// Whether JSON is too short, or has too few brackets, to have too many levels.
+pub(super) fn is_shallow(json: &str) -> bool {
+    json.len() <= 2 * LEVELS_MAX
+        || json.bytes().filter(|byte| matches!(byte, b'[' | b'{')).count() <= LEVELS_MAX
+}
+
 /// Reads a value, and keeps nothing of it. It holds how many levels are left.
 #[derive(Clone, Copy)]
 struct Levels(usize);

@@ -58,7 +58,7 @@ struct Waiting<'a> {
 pub(crate) fn checked(wanted: AppendEvents) -> Result<Work, limits::Invalid> {
     let text = serde_json::to_string(&wanted).expect("its keys are texts");
     let of_expect = format!("checks[{}].stream", wanted.checks.len());
-    match limits::check_append(&checks::append(wanted)?.0) {
+    match limits::check_append(&checks::append(wanted, &Default::default())?.0) {
         Ok(_) => Ok(Work::Events(text)),
         // `expect` is a check of the events' stream.
         Err(wrong) if wrong.field == of_expect => {

@@ -8,6 +8,10 @@ use handfast_schema::{QUICK_STEPS_MAX, Versions};
 
 use crate::http::{Problem, codes};
 
+/// The steps that each event adds to a check that counts as quick: enough for small events with a
+/// usual schema, for which another thread would cost more than it saves.
+const EVENT_STEPS: usize = 10_000;
+
 /// The schemas of all event types at one moment.
 #[derive(Clone, Default)]
 pub(crate) struct Schemas(pub(super) BTreeMap<String, Arc<Versions>>);
@@ -23,6 +27,10 @@ impl Schemas {
         }
     }
 
+    pub(crate) fn has(&self, event_type: &str) -> bool {
+        self.0.contains_key(event_type)
+    }
+
     /// Whether [`Schemas::check`] is quick enough for a thread that serves requests.
     pub(crate) fn is_quick(&self, events: &[Event]) -> bool {
         let steps = events.iter().filter_map(|event| {
@@ -30,7 +38,7 @@ impl Schemas {
             let version = if event.schema == 0 { versions.last() } else { event.schema as usize };
             Some(versions.cost(version) * event.data.len())
         });
-        steps.sum::<usize>() <= QUICK_STEPS_MAX
+        steps.sum::<usize>() <= QUICK_STEPS_MAX + events.len() * EVENT_STEPS
     }
 
     /// Checks new events, and notes in each the version that it fits.

@@ -164,3 +164,13 @@ async fn events_whose_schema_is_lost_are_not_misread() {
     add(&world, &[version("sum")]).await;
     assert_eq!(world.positions("").await.0, [1]);
 }
+
+#[tokio::test]
+async fn no_schema_lets_in_what_readers_cannot_read() {
+    let world = World::new(&[]);
+    add(&world, &[json!({ "schema": true })]).await;
+    for data in [r#""\ud83d""#, "1e999", &("[".repeat(101) + &"]".repeat(101))] {
+        let body = format!(r#"{{"events": [{{"stream": "s", "type": "Paid", "data": {data}}}]}}"#);
+        assert_eq!(world.post("/v1/events:append", body).await.status, 422, "{data}");
+    }
+}
