@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use futures_util::TryStreamExt as _;
 use tokio::time::{Instant, sleep};
 
 use super::{Decider, Error, Loaded, Repository};
@@ -73,8 +72,7 @@ impl<D: Decider> Repository<D> {
     ) -> Result<Executed<D>, Error<D::Refusal>> {
         let mut streams = self.load_all(commands).await?;
         // After the load: a state that has the command's events must not decide on it again.
-        let filter = EventFilter { tags: vec![tag.into()], ..EventFilter::default() };
-        let before: Vec<StoredEvent> = self.hf.events(filter).try_collect().await?;
+        let before = self.tagged(tag).await?;
         if let Some(other) = before.iter().find(|event| !streams.contains_key(&event.stream)) {
             return Err(Error::IdTaken(other.stream.clone()));
         }
@@ -104,6 +102,21 @@ impl<D: Decider> Repository<D> {
             Ok(appended) => Ok(executed(streams, appended.position, false)),
             Err(error @ crate::Error::NoAnswer { .. }) => Err(Error::Unknown(error)),
             Err(error) => Err(Error::Node(error)),
+        }
+    }
+
+    /// The events with a tag. The index finds them, so an empty page is the end. The end of all
+    /// events would never be reached at a busy node.
+    async fn tagged(&self, tag: &str) -> Result<Vec<StoredEvent>, crate::Error> {
+        let mut filter = EventFilter { tags: vec![tag.into()], ..EventFilter::default() };
+        let mut events = Vec::new();
+        loop {
+            let page = self.hf.read_events(&filter).await?;
+            if page.events.is_empty() {
+                return Ok(events);
+            }
+            events.extend(page.events);
+            filter.after = Some(page.next);
         }
     }
 
