@@ -164,6 +164,19 @@ async fn keys_of_different_callers_never_meet() {
 }
 
 #[tokio::test]
+async fn a_begin_at_the_scope_of_the_answer_finds_the_same_key() {
+    let world = World::new(&[]);
+    let run = world.runs("k", json!({ "caller": "a" })).await;
+    let path = format!("/v1/keys/{}/k:begin", run["scope"].as_str().unwrap());
+    for begin in [json!({ "caller": "a" }), json!({})] {
+        assert_eq!(world.post(&path, begin).await.code(), "key_running");
+    }
+    let other = world.post(&path, json!({ "caller": "b" })).await.body;
+    assert_eq!(other["state"], "running");
+    assert_ne!(other["scope"], run["scope"]);
+}
+
+#[tokio::test]
 async fn a_key_may_hold_any_visible_ascii() {
     let world = World::new(&[]);
     let key: String = (' '..='~').collect();

@@ -19,8 +19,13 @@ impl Secret {
 
     /// The scope of a caller's keys. Credentials are often easy to guess, so a plain hash of them
     /// would tell them to everybody who sees the scope.
+    ///
+    /// A scope that has this caller's hash already stays as it is. Otherwise a `:begin` at the
+    /// scope of an earlier answer would name another key, and its request would run again.
     pub fn scope(&self, scope: &str, caller: &str) -> String {
-        format!("{scope}~{}", self.hash("caller", &[caller]))
+        let hash = self.hash("caller", &[caller]);
+        let plain = scope.strip_suffix(&hash).and_then(|rest| rest.strip_suffix('~'));
+        format!("{}~{hash}", plain.unwrap_or(scope))
     }
 
     /// The text that identifies a run, for its owner alone.
