@@ -197,11 +197,7 @@ where
             Way::Poll(polled, rule) => {
                 let caller = caller(&rule, request.headers());
                 let answer = polled.answer(self.keys.store.clone(), rule, caller);
-                Box::pin(async move {
-                    // It must end its run, even if the caller hangs up.
-                    let answer = tokio::spawn(answer).await;
-                    Ok(whole(answer.unwrap_or_else(|_| Refusal::Away.response(""))))
-                })
+                Box::pin(async move { Ok(whole(answer.await)) })
             }
             Way::Exchange(rule) => {
                 let (store, service) = (self.keys.store.clone(), self.service.clone());

@@ -109,6 +109,8 @@ async fn tell(
     responses(
         (status = 200, description = "The request runs, or was done before.",
             body = wire::BegunKey),
+        (status = 404, description = "With `look`: it is new, or may be tried again.",
+            body = wire::Problem, content_type = "application/problem+json"),
         (status = 409, description = "It is running, or it is not known what became of it.",
             body = wire::Problem, content_type = "application/problem+json"),
         (status = 422, description = "The key was used for another request.",

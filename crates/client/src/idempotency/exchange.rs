@@ -136,6 +136,7 @@ impl<S: Store, H> Exchange<S, H> {
             },
             Ok(Begun::Differs(parts)) => Refusal::Differs(parts),
             Ok(Begun::Unknown) => Refusal::Unknown,
+            Ok(Begun::Absent) => Refusal::Unfit("The store began no run".into()),
             Err(error) => {
                 tracing::warn!(%error, "idempotency keys are not available");
                 if rule.run_without_store

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use hyper::{HeaderMap, Request, header::COOKIE, http::request::Parts};
+use hyper::{HeaderMap, header::COOKIE, http::request::Parts};
 use sha2::{Digest as _, Sha256};
 
 use super::{
@@ -43,15 +43,6 @@ pub fn fingerprint(rule: &Checked, head: &Parts, body: Body<'_>) -> BTreeMap<Str
         let digest = json.as_ref().map_or_else(whole, |json| of_json(json.at(pointer)));
         parts.insert(format!("body {name}"), digest);
     }
-    parts
-}
-
-/// The fingerprint of any request to which a rule applies: digests of an algorithm that no other
-/// fingerprint uses, so that nothing is compared.
-pub fn any(rule: &Checked) -> BTreeMap<String, String> {
-    let (head, ()) = Request::new(()).into_parts();
-    let mut parts = fingerprint(rule, &head, Body::Whole(&[]));
-    parts.values_mut().for_each(|digest| *digest = "any:request".into());
     parts
 }
 

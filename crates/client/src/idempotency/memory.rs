@@ -92,16 +92,19 @@ impl Keys {
         if let Some(record) = known {
             let differs = differing(&record.fingerprint, &begin.fingerprint);
             match record.end {
-                _ if !differs.is_empty() => return Ok(Begun::Differs(differs)),
+                _ if !begin.look && !differs.is_empty() => return Ok(Begun::Differs(differs)),
                 None if record.lease_end > now => return Ok(Begun::Busy),
                 Some(KeyEnd::Done | KeyEnd::Failed) => return Ok(Begun::Done(record.replay())),
                 Some(KeyEnd::Retry) => {}
                 None | Some(KeyEnd::Unknown) => {
-                    if !begin.if_unknown.is_run() {
+                    if begin.look || !begin.if_unknown.is_run() {
                         return Ok(Begun::Unknown);
                     }
                 }
             }
+        }
+        if begin.look {
+            return Ok(Begun::Absent);
         }
         let earlier = known.map(|record| record.run.clone()).unwrap_or_default();
         self.make_room(now)?;
@@ -189,7 +192,7 @@ impl KeySystem for Memory {
                 changed.as_mut().enable();
                 let begun = self.keys().begin(&name, &begin)?;
                 let now = Instant::now();
-                if !matches!(begun, Begun::Busy) || now >= until {
+                if !matches!(begun, Begun::Busy) || begin.look || now >= until {
                     return Ok(begun);
                 }
                 let lease_end = self.keys().records.get(&name).map(|record| record.lease_end);

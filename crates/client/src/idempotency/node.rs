@@ -58,6 +58,7 @@ impl KeySystem for Node {
             match error.problem().map(|problem| (&*problem.code, &problem.differs)) {
                 Some(("key_running", _)) => Ok(Begun::Busy),
                 Some(("key_unknown", _)) => Ok(Begun::Unknown),
+                Some(("no_such_key", _)) => Ok(Begun::Absent),
                 Some(("key_reused", differs)) => Ok(Begun::Differs(differs.clone())),
                 _ => Err(refused(error)),
             }

@@ -8,16 +8,10 @@ use hyper::{Method, Response};
 use super::{
     Begun, Store, StoreError,
     answer::{accepted, replayed},
-    fingerprint::any,
     refusal::Refusal,
     rule::Checked,
-    work::finish,
 };
-use crate::{
-    fence::header::decoded,
-    link::escape,
-    wire::{BeginKey, IfUnknown, KeyEnd},
-};
+use crate::{fence::header::decoded, link::escape, wire::BeginKey};
 
 /// What such an address begins with. The key, the method and the path of the request follow.
 const PREFIX: &str = "/.handfast/keys/";
@@ -45,31 +39,20 @@ impl Polled {
         Some(Self { key: decoded(key)?, method, path })
     }
 
-    /// Looks up the answer. It begins a run that can be any request, and ends it at once if there
-    /// was none.
+    /// Looks up the answer. The key stays as it is.
     pub async fn answer<S: Store>(
         self,
         store: S,
         rule: Arc<Checked>,
         caller: Option<String>,
     ) -> Response<Bytes> {
-        let begin = BeginKey {
-            fingerprint: any(&rule),
-            caller,
-            if_unknown: IfUnknown::Refuse,
-            ..BeginKey::default()
-        };
+        let begin = BeginKey { caller, look: true, ..BeginKey::default() };
         let docs = &rule.rule.docs;
         let refusal = match store.begin(&self.key, begin).await {
             Ok(Begun::Done(replay)) => return replayed(replay, docs),
             Ok(Begun::Busy) => return accepted(&self.address()),
             Ok(Begun::Unknown) => Refusal::Unknown,
-            Ok(Begun::Running(run)) => {
-                let _ = finish(&store, &run, KeyEnd::Retry, None).await;
-                Refusal::NoRequest
-            }
-            // The rule names other parts than when the request ran.
-            Ok(Begun::Differs(_)) | Err(StoreError::Refused(_)) => Refusal::NoRequest,
+            Ok(_) | Err(StoreError::Refused(_)) => Refusal::NoRequest,
             Err(_) => Refusal::Away,
         };
         refusal.response(docs)

@@ -20,6 +20,7 @@ use crate::{
 };
 
 const BEGIN: &str = include_str!("redis/begin.lua");
+const LOOK: &str = include_str!("redis/look.lua");
 const RENEW: &str = include_str!("redis/renew.lua");
 const COMPLETE: &str = include_str!("redis/complete.lua");
 
@@ -85,6 +86,10 @@ impl Redis {
             lease_ms,
             ..KeyRun::default()
         };
+        if begin.look {
+            let found = self.server.run(LOOK, &run.scope, &[], ANSWER).await;
+            return read(found.map_err(away)?, &run);
+        }
         let mut arguments = vec![
             run.owner.clone(),
             lease_ms.to_string(),
@@ -122,7 +127,7 @@ impl Redis {
     }
 }
 
-/// The answer to [`BEGIN`]: a word, and what belongs to it.
+/// The answer to [`BEGIN`] or [`LOOK`]: a word, and what belongs to it.
 fn read(answer: Vec<String>, run: &KeyRun) -> Result<Begun<KeyRun>, StoreError> {
     let odd = || away(format!("an odd answer: {answer:?}"));
     let number = |text: &String| text.parse().map_err(|_| odd());
@@ -142,6 +147,7 @@ fn read(answer: Vec<String>, run: &KeyRun) -> Result<Begun<KeyRun>, StoreError> 
         [word] if word == "busy" => Begun::Busy,
         [word, parts @ ..] if word == "differs" => Begun::Differs(parts.into()),
         [word] if word == "unknown" => Begun::Unknown,
+        [word] if word == "absent" => Begun::Absent,
         _ => return Err(odd()),
     })
 }

@@ -47,8 +47,8 @@ pub enum Answered {
 /// Return an error instead if the request may succeed when it is repeated.
 ///
 /// Waits while another transaction works on the same key, at most as long as the database lets a
-/// transaction wait for a lock; [`BeginKey::wait_ms`] has no effect. The work must not end the
-/// transaction.
+/// transaction wait for a lock; [`BeginKey::wait_ms`] and [`BeginKey::look`] have no effect. The
+/// work must not end the transaction.
 ///
 /// # Errors
 /// Errors of the work, and [`Error`] for those of the table. Roll back the transaction, and answer

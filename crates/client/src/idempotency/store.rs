@@ -27,6 +27,9 @@ pub trait Store: Clone + Send + Sync + 'static {
     /// [`BeginKey::wait_ms`] is how long to wait while the same request runs already. Only parts
     /// that both fingerprints have are compared.
     ///
+    /// With [`BeginKey::look`], a store must not begin a run or change the key. It returns
+    /// [`Begun::Done`], [`Begun::Busy`], [`Begun::Unknown`] or [`Begun::Absent`].
+    ///
     /// The layer awaits the result even if its caller hangs up. Dropping the future early leaves at
     /// most a run that ends with its lease.
     fn begin(
@@ -64,6 +67,8 @@ pub enum Begun<R> {
     Differs(Vec<String>),
     /// An earlier run ended, and nobody knows what became of it.
     Unknown,
+    /// Only for [`BeginKey::look`]: the key is new, or its request may be tried again.
+    Absent,
 }
 
 impl<R> Begun<R> {
@@ -75,6 +80,7 @@ impl<R> Begun<R> {
             Self::Busy => Begun::Busy,
             Self::Differs(parts) => Begun::Differs(parts),
             Self::Unknown => Begun::Unknown,
+            Self::Absent => Begun::Absent,
         }
     }
 }

@@ -45,6 +45,11 @@ pub struct BeginKey {
     /// is over.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub request: Option<String>,
+    /// Only look up the key of this `caller`: no run begins, and nothing changes. The fingerprint
+    /// is not compared. Where the request would run, the answer is the error `no_such_key`; after
+    /// an unknown end it is `key_unknown`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub look: bool,
 }
 
 /// What happens if it is not known what became of an earlier run: its lease ended, or it said so.

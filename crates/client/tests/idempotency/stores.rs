@@ -17,10 +17,10 @@ use crate::barrier::beds::{self, Bed, server};
 macro_rules! suite {
     (cases of $store:expr) => {
         suite!(cases of $store; one_effect, one_run, replay, failed, waits, differing, callers,
-               retry, unknown);
+               retry, unknown, look);
     };
     (leases of $store:expr) => {
-        suite!(leases of $store; late_run, late_end, renewal, steps, repeated_end);
+        suite!(leases of $store; late_run, late_end, renewal, steps, repeated_end, late_look);
     };
     ($module:ident of $store:expr; $($case:ident),*) => {
         $(#[test]

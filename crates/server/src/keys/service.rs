@@ -103,6 +103,9 @@ impl Keys {
             Some(caller) => Cow::Owned(self.0.secret.scope(scope, caller)),
             None => Cow::Borrowed(scope),
         };
+        if begin.look {
+            return self.look(&scope, key).await.map(BegunKey::Done);
+        }
         let name = checks::name(&scope, key)?;
         let checks::Begun { begin, runs_unknown, wait_ms } =
             checks::begin(begin, self.0.retention_ms)?;
@@ -124,6 +127,28 @@ impl Keys {
                 expires_at_ms: until / 1_000,
             })),
             other => Err(KeyError::of(other)),
+        }
+    }
+
+    /// The answer to a request, from the state of its key. The machine gets no input.
+    async fn look(&self, scope: &str, key: &str) -> Result<KeyReplay, KeyError> {
+        let found = self.show(scope, key).await?;
+        match found.state {
+            KeyState::Done | KeyState::Failed => {
+                self.0.replays.inc();
+                Ok(KeyReplay {
+                    response: found.response.unwrap_or_default(),
+                    done_at_ms: found.changed_at_ms,
+                    expires_at_ms: found.expires_at_ms.unwrap_or_default(),
+                })
+            }
+            KeyState::Running => Err(KeyError::Running {
+                lease_ends_in_ms: found.lease_ends_in_ms.unwrap_or_default(),
+            }),
+            KeyState::Unknown => {
+                Err(KeyError::Unknown { attempt: found.runs.first().map_or(0, |run| run.attempt) })
+            }
+            KeyState::Retry => Err(KeyError::NotFound),
         }
     }
 

@@ -89,6 +89,7 @@ impl KeySystem for OwnKeys {
                 Err(KeyError::Running { .. }) => Ok(Begun::Busy),
                 Err(KeyError::Reused(parts)) => Ok(Begun::Differs(parts)),
                 Err(KeyError::Unknown { .. }) => Ok(Begun::Unknown),
+                Err(KeyError::NotFound) => Ok(Begun::Absent),
                 Err(error) => Err(store_error(error)),
             }
         })

@@ -289,6 +289,19 @@ async fn a_large_form_can_be_sent_again() {
 }
 
 #[tokio::test]
+async fn asking_for_an_answer_creates_no_key() {
+    let (shop, directory) = (Shop::open().await, TempDir::new().unwrap());
+    let proxy = Running::own(&shop, &directory).await;
+    let get = "GET /.handfast/keys/a/POST/orders HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n";
+    let absent = Wire::connect(proxy.address).await.ask(get).await;
+    assert!(status(&absent) == "404" && absent.contains("no_such_key"), "{absent}");
+    let operator = Handfast::builder(&proxy.admin).build().unwrap();
+    assert_eq!(operator.list_keys(&KeyFilter::default()).await.unwrap().keys, []);
+    let first = proxy.ask("/orders", "a", "x").await;
+    assert_eq!(body(&Wire::connect(proxy.address).await.ask(get).await), body(&first));
+}
+
+#[tokio::test]
 async fn operators_see_the_keys_on_a_port_of_their_own() {
     let (shop, directory) = (Shop::open().await, TempDir::new().unwrap());
     let proxy = Running::own(&shop, &directory).await;

@@ -139,7 +139,11 @@ impl<DB: Database> Store for Pool<DB> {
     type Run = Run<DB>;
     const ATOMIC: bool = true;
 
-    async fn begin(&self, key: &str, begin: BeginKey) -> Result<Begun<Run<DB>>, StoreError> {
+    async fn begin(&self, key: &str, mut begin: BeginKey) -> Result<Begun<Run<DB>>, StoreError> {
+        let look = begin.look;
+        if look {
+            begin = BeginKey { caller: begin.caller, ..BeginKey::default() };
+        }
         let wait = Duration::from_millis(begin.wait_ms.unwrap_or_default());
         let request = Request::new(key, begin);
         let request = request.map_err(|bad| StoreError::Refused(bad.to_string()))?;
@@ -157,6 +161,11 @@ impl<DB: Database> Store for Pool<DB> {
             let Ok(claimed) = timeout(rest, claims).await else { return Ok(Begun::Busy) };
             let (found, work) = claimed.map_err(away)?;
             match found {
+                // Only the row's lock shows whether a request runs. The claim is rolled back.
+                Ok(None) if look => {
+                    let Work { tx, pass: _pass } = work;
+                    return tx.rollback().await.map(|()| Begun::Absent).map_err(away);
+                }
                 Ok(found) => {
                     return Ok(request.meet(found).map(|()| Run::new(request, self, work)));
                 }

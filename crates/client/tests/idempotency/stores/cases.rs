@@ -38,6 +38,11 @@ fn at_once(body: &str) -> BeginKey {
     BeginKey { wait_ms: None, ..begin(body) }
 }
 
+/// A look at the key of [`begin`].
+pub fn looking() -> BeginKey {
+    BeginKey { look: true, ..begin("not compared") }
+}
+
 pub fn response(body: &str) -> StoredResponse {
     StoredResponse {
         status: 201,
@@ -196,4 +201,23 @@ pub async fn unknown<S: Store>(store: S) {
     }
     let run = running(store.begin(&key, begin("a")).await.unwrap());
     store.complete(run, KeyEnd::Done, Some(response("b"))).await.unwrap();
+}
+
+/// A look says what became of a request. It begins no run, and does not wait.
+pub async fn look<S: Store>(store: S) {
+    let key = key("look");
+    let look = async || store.begin(&key, looking()).await.unwrap();
+    for _ in 0..2 {
+        assert!(matches!(look().await, Begun::Absent));
+    }
+    let run = running(store.begin(&key, at_once("a")).await.unwrap());
+    let started = Instant::now();
+    assert!(matches!(look().await, Begun::Busy) && started.elapsed() < SOON);
+    store.complete(run, KeyEnd::Retry, None).await.unwrap();
+    assert!(matches!(look().await, Begun::Absent));
+    let run = running(store.begin(&key, at_once("a")).await.unwrap());
+    store.complete(run, KeyEnd::Done, Some(response("b"))).await.unwrap();
+    let (seen, replay) = (done(look().await), done(store.begin(&key, begin("a")).await.unwrap()));
+    assert_eq!((seen.response, seen.done_at_ms), (replay.response, replay.done_at_ms));
+    assert!(seen.expires_at_ms.abs_diff(replay.expires_at_ms) < 1_000);
 }

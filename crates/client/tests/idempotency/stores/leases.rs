@@ -9,7 +9,7 @@ use handfast_client::{
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::cases::{begin, key, response, running};
+use super::cases::{begin, key, looking, response, running};
 
 const LEASE: Duration = Duration::from_millis(500);
 
@@ -90,4 +90,19 @@ pub async fn repeated_end<S: KeySystem>(store: S) {
     }
     let other = store.complete(&key, &run, KeyEnd::Retry, None).await;
     assert!(other.is_err());
+}
+
+/// A look leaves the fingerprint, the steps and the number of runs as they are.
+pub async fn late_look<S: KeySystem>(store: S) {
+    let key = key("late_look");
+    let late = running(store.begin(&key, short(IfUnknown::Run)).await.unwrap());
+    store.checkpoint(&key, &late, point("one")).await.unwrap();
+    // It waits for the end of the lease.
+    store.begin(&key, short(IfUnknown::Refuse)).await.unwrap();
+    assert!(matches!(store.begin(&key, looking()).await.unwrap(), Begun::Unknown));
+    store.complete(&key, &late, KeyEnd::Retry, None).await.unwrap();
+    assert!(matches!(store.begin(&key, looking()).await.unwrap(), Begun::Absent));
+    assert!(matches!(store.begin(&key, begin("other")).await.unwrap(), Begun::Differs(_)));
+    let next = running(store.begin(&key, begin("a")).await.unwrap());
+    assert_eq!((next.attempt, next.points), (2, vec![point("one")]));
 }
