@@ -38,13 +38,22 @@ impl Handfast {
         key: &str,
         begin: &BeginKey,
     ) -> Result<BegunKey, Error> {
+        self.begin_named(scope, key, &mut begin.clone()).await
+    }
+
+    /// As [`begin_key`](Self::begin_key). Afterwards `begin` has the name that was sent.
+    pub(crate) async fn begin_named(
+        &self,
+        scope: &str,
+        key: &str,
+        begin: &mut BeginKey,
+    ) -> Result<BegunKey, Error> {
         let end = Instant::now() + Duration::from_millis(begin.wait_ms.unwrap_or_default());
-        let mut begin = begin.clone();
         begin.request.get_or_insert_with(|| uuid::Uuid::now_v7().to_string());
         loop {
             let wait = end.saturating_duration_since(Instant::now()).min(WAIT_MAX);
             begin.wait_ms = Some(crate::transaction::ms(wait)).filter(|wait| *wait > 0);
-            match self.tell_key(scope, key, "begin", &begin, wait).await {
+            match self.tell_key(scope, key, "begin", &*begin, wait).await {
                 Err(error) if is_running(&error) && wait == WAIT_MAX => {}
                 begun => return begun,
             }

@@ -46,3 +46,38 @@ async fn dies_at(node: &mut Process, stop: &str) -> Result<()> {
     let runs = hf.get_key("pay", "k").await.map_err(said)?.runs;
     if runs.len() == 1 { Ok(()) } else { Err(format!("more than one run: {runs:?}")) }
 }
+
+/// The node records a begin, dies before it answers, and stays away until the store has given up.
+/// The request has not run, so it may be tried again, unless it was unknown before.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_begin_without_an_answer_leaves_no_run_behind() {
+    use std::time::{Duration, Instant};
+
+    use handfast_client::{
+        idempotency::{Begun, Node, StoreError, system::KeySystem as _},
+        wire::{KeyEnd, KeyState},
+    };
+
+    for (reply, wanted) in [(1, KeyState::Retry), (3, KeyState::Unknown)] {
+        let directory = tempfile::tempdir().unwrap();
+        let mut node = Process::new(directory.path(), "node", &["serve"]);
+        node.start(&[("HANDFAST_KILL_AT", format!("before_key_reply:{reply}"))]).await.unwrap();
+        let hf = Handfast::connect(&node.url).await.unwrap();
+        let store = Node::new(hf.clone().with_timeout(Duration::from_secs(3)), "pay");
+        let begin = BeginKey { lease_ms: Some(600_000), ..BeginKey::default() };
+        if wanted == KeyState::Unknown {
+            let begun = store.begin("k", begin.clone()).await.unwrap();
+            let Begun::Running(run) = begun else { panic!("{begun:?}") };
+            store.complete("k", &run, KeyEnd::Unknown, None).await.unwrap();
+        }
+        assert!(matches!(store.begin("k", begin).await, Err(StoreError::Unavailable(_))));
+        node.died().await.unwrap();
+        node.start(&[]).await.unwrap();
+        let until = Instant::now() + Duration::from_secs(30);
+        let state = async || hf.get_key("pay", "k").await.unwrap().state;
+        while state().await == KeyState::Running && Instant::now() < until {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        assert_eq!(state().await, wanted);
+    }
+}

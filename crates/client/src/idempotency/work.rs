@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// How long to try to end a run while the store is away.
-const KEEP_TRYING: Duration = Duration::from_secs(600);
+pub const KEEP_TRYING: Duration = Duration::from_secs(600);
 const PAUSE_LONGEST: Duration = Duration::from_secs(30);
 
 /// Runs a request, stores its answer, and gives it to the caller.
