@@ -196,8 +196,14 @@ fn header(name: &str) -> Result<HeaderName, String> {
 
 fn source(text: &str) -> Result<Source, String> {
     match text.split_once(':') {
-        Some((kind, name)) if kind.eq_ignore_ascii_case("cookie") && !name.is_empty() => {
-            Ok(Source::Cookie(name.into()))
+        Some((kind, name)) if kind.trim().eq_ignore_ascii_case("cookie") => {
+            // A name that no cookie has would make all callers one.
+            let name = name.trim();
+            let is_odd = |c: char| c.is_whitespace() || c.is_control() || "=;,".contains(c);
+            match name.is_empty() || name.contains(is_odd) {
+                true => Err(format!("`{name}` is not the name of one cookie")),
+                false => Ok(Source::Cookie(name.into())),
+            }
         }
         _ => header(text).map(Source::Header),
     }

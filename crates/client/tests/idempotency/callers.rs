@@ -90,6 +90,14 @@ async fn a_rule_names_what_tells_the_caller() {
     assert_eq!(count.get(), 3);
 }
 
+#[tokio::test]
+async fn spaces_around_the_name_of_a_cookie_do_not_count() {
+    let (app, _) = in_memory(Rule { caller: vec!["Cookie: session ".into()], ..Rule::default() });
+    for (cookie, number) in [("cookie: session=alice", "1"), ("cookie: session=bob", "2")] {
+        assert_eq!(send(&app, request("POST /", &[KEY, cookie], "")).await.text(), number);
+    }
+}
+
 #[test]
 fn a_wrong_rule_says_what_is_wrong() {
     let texts = |text: &str| vec![text.to_owned()];
@@ -100,6 +108,11 @@ fn a_wrong_rule_says_what_is_wrong() {
         (Rule { route: "POST /{*all}/x".into(), ..Rule::default() }, "route"),
         (Rule { route: "POST /a{b}".into(), ..Rule::default() }, "route"),
         (Rule { caller: texts("a b"), ..Rule::default() }, "caller"),
+        (Rule { caller: texts("cookie: "), ..Rule::default() }, "caller"),
+        (Rule { caller: texts("cookie:a b"), ..Rule::default() }, "caller"),
+        (Rule { caller: texts("cookie:session="), ..Rule::default() }, "caller"),
+        (Rule { caller: texts("cookie:a;b"), ..Rule::default() }, "caller"),
+        (Rule { caller: texts("cookie:a,b"), ..Rule::default() }, "caller"),
         (Rule { caller: vec![], caller_required: true, ..Rule::default() }, "caller"),
         (Rule { headers: texts("ä"), ..Rule::default() }, "headers"),
         (Rule { fields: texts("amount"), ..Rule::default() }, "fields"),
