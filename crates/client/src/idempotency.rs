@@ -101,9 +101,11 @@ impl<S: Store> Idempotency<S> {
     /// the default rule does.
     ///
     /// # Errors
-    /// A field of the rule is wrong.
+    /// A field of the rule is wrong, or an earlier rule applies to all of its requests.
     pub fn rule(mut self, rule: Rule) -> Result<Self, BadRule> {
-        self.rules.push(Arc::new(Checked::new(rule)?));
+        let rule = Checked::new(rule)?;
+        self.rules.iter().try_for_each(|earlier| rule.check_after(earlier))?;
+        self.rules.push(Arc::new(rule));
         Ok(self)
     }
 }

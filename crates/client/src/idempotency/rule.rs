@@ -6,7 +6,7 @@ use hyper::{Method, header::HeaderName};
 use serde::{Deserialize, Serialize};
 
 use super::json::Pointer;
-use crate::wire::IfUnknown;
+use crate::{fence::header::decoded, wire::IfUnknown};
 
 /// The most headers and fields that a rule can name, and the longest name.
 const PARTS_MAX: usize = 24;
@@ -110,7 +110,7 @@ impl Default for Rule {
 
 /// Why a [`Rule`] cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the rule for `{route}`: `{field}` is wrong: {why}")]
+#[error("{}: `{field}` is wrong: {why}", name(.route))]
 pub struct BadRule {
     /// The rule's route.
     pub route: String,
@@ -118,6 +118,14 @@ pub struct BadRule {
     pub field: &'static str,
     /// What is wrong with it.
     pub why: String,
+}
+
+/// How messages name a rule.
+fn name(route: &str) -> String {
+    match route {
+        "" => "the rule without `route`".into(),
+        route => format!("the rule for `{route}`"),
+    }
 }
 
 /// A rule whose texts are parsed.
@@ -184,6 +192,19 @@ impl Checked {
         only.as_ref().is_none_or(|only| only == method)
             && parts.as_ref().is_none_or(|parts| fits(parts, path))
     }
+
+    /// Checks that an earlier rule leaves some requests to this one.
+    pub fn check_after(&self, earlier: &Self) -> Result<(), BadRule> {
+        let (own, Route { method, path }) = (&self.route, &earlier.route);
+        let has_all_paths =
+            path.as_ref().is_none_or(|all| own.path.as_ref().is_some_and(|own| covers(all, own)));
+        if has_all_paths && (method.is_none() || *method == own.method) {
+            let earlier = name(&earlier.rule.route);
+            let why = format!("it never applies, because {earlier} comes first; change the order");
+            return Err(BadRule { route: self.rule.route.clone(), field: "route", why });
+        }
+        Ok(())
+    }
 }
 
 fn all<T>(texts: &[String], parse: fn(&str) -> Result<T, String>) -> Result<Vec<T>, String> {
@@ -240,24 +261,46 @@ fn parts(path: &str) -> Result<Vec<Part>, String> {
         None if text.contains(['{', '}', '?', '#']) => {
             Err(format!("`{text}` is neither a plain part of a path nor a name in braces"))
         }
-        None => Ok(Part::Text(text.into())),
+        // The patterns of other routers.
+        None if text.starts_with(':') || text.contains(['*', '<', '>']) => Err(format!(
+            "`{text}` is no pattern here: write `{{id}}` for one part, or `{{*rest}}` for the rest"
+        )),
+        None => Ok(Part::Text(decoded(text).unwrap_or_else(|| text.into()))),
     };
-    let parts = path.split('/').map(part).collect::<Result<Vec<_>, _>>()?;
+    let parts = segments(path).map(part).collect::<Result<Vec<_>, _>>()?;
     match parts.iter().position(|part| *part == Part::Rest) {
         Some(at) if at + 1 < parts.len() => Err("nothing can follow `{*…}`".into()),
         _ => Ok(parts),
     }
 }
 
+fn segments(path: &str) -> impl Iterator<Item = &str> {
+    path.split('/').filter(|segment| !segment.is_empty())
+}
+
+/// Many services take `/pay/`, `//pay` and `/p%61y` for `/pay`, so its rule applies to all of them.
 fn fits(parts: &[Part], path: &str) -> bool {
-    let mut segments = path.strip_prefix('/').unwrap_or(path).split('/');
+    let is_same = |text: &str, segment: &str| {
+        text == segment || segment.contains('%') && decoded(segment).as_deref() == Some(text)
+    };
+    let mut segments = segments(path);
     for part in parts {
         match (part, segments.next()) {
-            (Part::Rest, Some(_)) => return true,
-            (Part::Any, Some(segment)) if !segment.is_empty() => {}
-            (Part::Text(text), Some(segment)) if text == segment => {}
+            (Part::Rest, rest) => return rest.is_some() || path.ends_with('/'),
+            (Part::Any, Some(_)) => {}
+            (Part::Text(text), Some(segment)) if is_same(text, segment) => {}
             _ => return false,
         }
     }
     segments.next().is_none()
+}
+
+/// Whether each path that fits `some` also fits `all`.
+fn covers(all: &[Part], some: &[Part]) -> bool {
+    match (all, some) {
+        ([], []) | ([Part::Rest], [_, ..]) => true,
+        ([Part::Any, all @ ..], [Part::Any | Part::Text(_), some @ ..]) => covers(all, some),
+        ([one, all @ ..], [other, some @ ..]) => one == other && covers(all, some),
+        _ => false,
+    }
 }

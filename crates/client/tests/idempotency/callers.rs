@@ -107,6 +107,9 @@ fn a_wrong_rule_says_what_is_wrong() {
         (Rule { route: "GET /payments".into(), ..Rule::default() }, "route"),
         (Rule { route: "POST /{*all}/x".into(), ..Rule::default() }, "route"),
         (Rule { route: "POST /a{b}".into(), ..Rule::default() }, "route"),
+        (Rule { route: "POST /a/:id".into(), ..Rule::default() }, "route"),
+        (Rule { route: "POST /a/*".into(), ..Rule::default() }, "route"),
+        (Rule { route: "POST /a/<id>".into(), ..Rule::default() }, "route"),
         (Rule { caller: texts("a b"), ..Rule::default() }, "caller"),
         (Rule { caller: texts("cookie: "), ..Rule::default() }, "caller"),
         (Rule { caller: texts("cookie:a b"), ..Rule::default() }, "caller"),
@@ -147,5 +150,47 @@ async fn the_first_rule_that_applies_counts() {
         let answer = send(&app, request(line, &[], "")).await;
         let problem = serde_json::from_slice::<serde_json::Value>(&answer.body).unwrap_or_default();
         assert_eq!(problem["type"].as_str().unwrap_or_default(), docs, "{line}");
+    }
+}
+
+#[test]
+fn a_rule_that_never_applies_is_refused() {
+    let rule = |route: &str| Rule { route: route.into(), ..Rule::default() };
+    for (earlier, later, is_refused) in [
+        ("", "POST /pay", true),
+        ("", "", true),
+        ("POST", "POST /pay", true),
+        ("/pay", "POST /pay/", true),
+        ("/a/{id}", "/a/new", true),
+        ("/a/{*rest}", "PUT /a/{id}/b", true),
+        ("POST /pay", "", false),
+        ("POST /pay", "/pay", false),
+        ("/a/new", "/a/{id}", false),
+        ("/a/{id}", "/a/{*rest}", false),
+        ("/a/{*rest}", "/a", false),
+    ] {
+        let layer = Idempotency::new(Memory::new()).rule(rule(earlier)).unwrap();
+        let refusal = layer.rule(rule(later)).err().map(|why| why.to_string());
+        assert_eq!(refusal.is_some(), is_refused, "{earlier}, {later}");
+        assert!(refusal.is_none_or(|why| why.contains("never applies") && !why.contains("``")));
+    }
+}
+
+#[tokio::test]
+async fn a_rule_applies_to_each_spelling_of_its_path() {
+    for (route, path, applies) in [
+        ("POST /pay", "/pay/", true),
+        ("POST /pay", "//pay", true),
+        ("POST /pay", "/p%61y", true),
+        ("POST /pay/", "/pay", true),
+        ("POST /a%20b/c:d", "/a%20b/c%3Ad", true),
+        ("POST /{*all}", "/", true),
+        ("POST /pay", "/pay/1", false),
+        ("POST /pay/{id}", "/pay//", false),
+    ] {
+        let (app, _) =
+            in_memory(Rule { route: route.into(), key_required: true, ..Rule::default() });
+        let answer = send(&app, request(&format!("POST {path}"), &[], "")).await;
+        assert_eq!(answer.status == 400, applies, "{route}, {path}");
     }
 }
