@@ -16,7 +16,7 @@ use tower_service::Service;
 use super::{
     Begun, BodyDigest, RequestBody, ResponseBody, Store, StoreError,
     answer::{accepted, replayed},
-    fingerprint::{self, caller, fingerprint},
+    fingerprint::{self, Fingerprint, caller, fingerprint, without_fields},
     polling::Polled,
     refusal::Refusal,
     rule::{Checked, IfRunning},
@@ -61,6 +61,8 @@ pub fn whole<R>(response: Response<Bytes>) -> Response<ResponseBody<R>> {
 struct Asked<B> {
     key: String,
     begin: BeginKey,
+    /// As in [`Fingerprint`].
+    is_whole: bool,
     request: Request<RequestBody<B>>,
 }
 
@@ -91,7 +93,7 @@ impl<S: Store, H> Exchange<S, H> {
     {
         let rule = Arc::clone(&self.rule);
         let refuse = |refusal: Refusal| Ok(whole(refusal.response(&rule.rule.docs)));
-        let Asked { key, begin, request } = match read(&rule, request).await {
+        let Asked { key, begin, is_whole, request } = match read(&rule, request).await {
             Ok(asked) => asked,
             Err(refusal) => return refuse(refusal),
         };
@@ -104,14 +106,14 @@ impl<S: Store, H> Exchange<S, H> {
         let offer = Arc::new(Mutex::new(Some(request)));
         let _hang_up = TakeBack(Arc::clone(&offer));
         let (caller, answer) = oneshot::channel();
-        tokio::spawn(self.run((key, begin), offer, polled, Caller(caller)));
+        tokio::spawn(self.run((key, begin, is_whole), offer, polled, Caller(caller)));
         // Without an answer, the task has panicked, or the runtime is about to end.
         answer.await.unwrap_or_else(|_| refuse(Refusal::BrokeOff))
     }
 
     async fn run<B, R>(
         mut self,
-        (key, begin): (String, BeginKey),
+        (key, begin, is_whole): (String, BeginKey, bool),
         offer: Offer<B>,
         polled: Option<Polled>,
         caller: Caller<R, H::Error>,
@@ -134,6 +136,7 @@ impl<S: Store, H> Exchange<S, H> {
                 Some(polled) => return caller.tell(accepted(&polled.address())),
                 None => Refusal::Running,
             },
+            Ok(Begun::Differs(parts)) if is_whole => Refusal::Differs(without_fields(parts)),
             Ok(Begun::Differs(parts)) => Refusal::Differs(parts),
             Ok(Begun::Unknown) => Refusal::Unknown,
             Ok(Begun::Absent) => Refusal::Unfit("The store began no run".into()),
@@ -174,7 +177,7 @@ where
     if caller.is_none() && rule.caller_required {
         return Err(Refusal::NoCaller(rule.caller.join(", ")));
     }
-    let (fingerprint, body) = match head.extensions.get::<BodyDigest>() {
+    let (Fingerprint { parts, is_whole }, body) = match head.extensions.get::<BodyDigest>() {
         Some(digest) if digest.length() > rule.request_bytes_max as u64 => {
             return Err(Refusal::TooLong(rule.request_bytes_max));
         }
@@ -189,7 +192,7 @@ where
         }
     };
     let begin = BeginKey {
-        fingerprint,
+        fingerprint: parts,
         caller,
         lease_ms: rule.lease_ms,
         retain_ms: rule.retain_ms,
@@ -197,7 +200,7 @@ where
         if_unknown: rule.if_unknown,
         ..BeginKey::default()
     };
-    Ok(Asked { key, begin, request: Request::from_parts(head, body) })
+    Ok(Asked { key, begin, is_whole, request: Request::from_parts(head, body) })
 }
 
 async fn collected<B>(body: B, most: usize) -> Result<Bytes, Refusal>

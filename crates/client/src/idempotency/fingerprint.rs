@@ -14,8 +14,15 @@ use super::{
     rule::{Checked, Source},
 };
 
-/// A digest of each part of a request.
-pub fn fingerprint(rule: &Checked, head: &Parts, body: Body<'_>) -> BTreeMap<String, String> {
+/// What a request is.
+pub struct Fingerprint {
+    /// A digest of each part.
+    pub parts: BTreeMap<String, String>,
+    /// Whether the whole body counts: the rule names no fields, or none of them can be found.
+    pub is_whole: bool,
+}
+
+pub fn fingerprint(rule: &Checked, head: &Parts, body: Body<'_>) -> Fingerprint {
     let text = |text: &str| text_of(Sha256::new_with_prefix(text));
     let mut parts = BTreeMap::from([
         ("method".into(), text(head.method.as_str())),
@@ -39,10 +46,23 @@ pub fn fingerprint(rule: &Checked, head: &Parts, body: Body<'_>) -> BTreeMap<Str
     if rule.fields.is_empty() {
         parts.insert("body".into(), whole());
     }
+    // Otherwise all bodies without these fields would be the same.
+    let chosen = json.as_ref().filter(|json| rule.fields.iter().any(|at| json.at(at).is_some()));
+    // The parts keep their names in any case: most stores compare only parts of the same name.
     for (name, pointer) in rule.rule.fields.iter().zip(&rule.fields) {
-        let digest = json.as_ref().map_or_else(whole, |json| of_json(json.at(pointer)));
+        let digest = chosen.map_or_else(whole, |json| of_json(json.at(pointer)));
         parts.insert(format!("body {name}"), digest);
     }
+    Fingerprint { parts, is_whole: chosen.is_none() }
+}
+
+/// The parts that differ, for a request whose whole body counts. Its fields were not compared, so
+/// they are not named.
+pub fn without_fields(mut parts: Vec<String>) -> Vec<String> {
+    for part in parts.iter_mut().filter(|part| part.starts_with("body /")) {
+        *part = "body".into();
+    }
+    parts.dedup();
     parts
 }
 

@@ -121,9 +121,20 @@ async fn a_rule_chooses_headers_and_fields() {
         (r#"{"order":{"id":8},"sum":1}"#, "body /order/id"),
         (r#"{"order":{"id":7}}"#, "body /sum"),
         (r#"{"order":{"id":7},"sum":null}"#, "body /sum"),
-        ("no JSON", "body /order/id, body /sum"),
+        ("no JSON", "body"),
     ] {
         let other = (line, &[JSON, "x-tenant: a"][..], body.as_bytes());
         assert_eq!(differ(rule(), first, other).await.as_deref(), Some(parts), "{body}");
+    }
+}
+
+#[tokio::test]
+async fn a_body_with_none_of_the_fields_counts_as_a_whole() {
+    let rule = || Rule { fields: vec!["/amount".into(), "/to".into()], ..Rule::default() };
+    let with = |body: &'static str| ("POST /payments", &[JSON][..], body.as_bytes());
+    let first = with(r#"{"sum":1}"#);
+    assert_eq!(differ(rule(), first, with(r#"{ "sum": 1.0 }"#)).await, None);
+    for other in [r#"{"sum":2}"#, "[]"] {
+        assert_eq!(differ(rule(), first, with(other)).await.as_deref(), Some("body"), "{other}");
     }
 }
