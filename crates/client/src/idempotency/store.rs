@@ -24,8 +24,10 @@ pub trait Store: Clone + Send + Sync + 'static {
 
     /// Begins a run, if there was none before whose answer is known.
     ///
-    /// [`BeginKey::wait_ms`] is how long to wait while the same request runs already. Only parts
-    /// that both fingerprints have are compared.
+    /// [`BeginKey::wait_ms`] is how long to wait while the same request runs already.
+    ///
+    /// Parts that both fingerprints have are compared. A part that only one of them has counts as
+    /// different at a node and in the proxy; the other stores ignore it.
     ///
     /// With [`BeginKey::look`], a store must not begin a run or change the key. It returns
     /// [`Begun::Done`], [`Begun::Busy`], [`Begun::Unknown`] or [`Begun::Absent`].
