@@ -20,7 +20,7 @@ use crate::{
 const REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
 /// When the answer is forgotten.
 const EXPIRES: HeaderName = HeaderName::from_static("idempotency-expires");
-/// `false` in an answer that the store did not take.
+/// `false` in an answer that is too large to be stored, or that the store did not take.
 const STORED: HeaderName = HeaderName::from_static("idempotency-stored");
 
 /// The end of the year 9999, after which there are no HTTP dates.

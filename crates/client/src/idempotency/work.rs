@@ -76,6 +76,10 @@ impl<S: Store> Running<'_, S> {
         let most = self.rule.response_bytes_max;
         let (length, stored) = (length(&head, &body), answer::stored(&head));
         if length.is_none_or(|length| length > most as u64) {
+            // Without a length, the headers are sent before it is known whether the body fits.
+            if length.is_some() {
+                mark_lost(&mut head.headers);
+            }
             // In a box: it is most of a request's state, and few requests need it.
             return Box::pin(self.stream(head, body, length.is_some(), (end, stored), caller))
                 .await;
@@ -134,8 +138,8 @@ impl<S: Store> Running<'_, S> {
         line.end(last);
     }
 
-    /// Ends the run with its answer. Returns whether it is stored. An error is what the caller must
-    /// be told instead of the answer.
+    /// Ends the run with its answer. Returns whether the store took all of it. An error is what the
+    /// caller must be told instead of the answer.
     ///
     /// If the store is away, the caller gets the answer all the same. It is true, and a caller that
     /// has it does not send the request again. An error would make it do that, and with the key not
@@ -143,11 +147,12 @@ impl<S: Store> Running<'_, S> {
     async fn keep(self, end: KeyEnd, response: StoredResponse) -> Result<bool, Refusal> {
         let status = response.status;
         let mut result = finish(&self.store, &self.run, end, Some(response)).await;
+        let is_taken = result.is_ok();
         if let Err(StoreError::Refused(_)) = result {
             let without_body = StoredResponse { status, omitted: true, ..Default::default() };
             result = finish(&self.store, &self.run, end, Some(without_body)).await;
         }
-        let Err(error) = result else { return Ok(true) };
+        let Err(error) = result else { return Ok(is_taken) };
         tracing::error!(%error, "the answer to a request with an idempotency key is not stored");
         match error {
             StoreError::Superseded => Err(Refusal::Superseded),

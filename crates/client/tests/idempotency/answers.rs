@@ -175,6 +175,7 @@ async fn a_run_that_has_lost_its_key_gives_no_answer() {
 #[tokio::test]
 async fn an_answer_that_the_store_refuses_is_given_once() {
     let (app, _) = counter(Moody::new(Mood::Narrow), Rule::default());
-    assert_eq!(post(&app, "k", "").await.text(), "1");
+    let first = post(&app, "k", "").await;
+    assert_eq!((first.text(), first.header("idempotency-stored")), ("1", Some("false")));
     assert_eq!(post(&app, "k", "").await.code(), "answer_omitted");
 }

@@ -70,6 +70,8 @@ async fn an_answer_over_the_limit_is_given_once() {
             });
             let first = post(&app, "k", "").await;
             assert_eq!((first.status, first.body.len()), (200, length));
+            let is_marked = is_known && length > 100;
+            assert_eq!(first.header("idempotency-stored"), is_marked.then_some("false"));
             let second = post(&app, "k", "").await;
             if length <= 100 {
                 assert_eq!((second.is_replay(), second.body), (true, first.body));
