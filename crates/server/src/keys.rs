@@ -37,8 +37,9 @@ use crate::{
     transactions::checks::needed_reason,
 };
 
-/// Longest body of a request with a response. JSON may escape each character of the largest one.
-const COMPLETE_BYTES_MAX: usize = 4 * RESPONSE_BYTES_MAX;
+/// Longest body of a request with a response. JSON takes up to six bytes for each byte of the
+/// largest one (`\u0000`); the rest is for its headers.
+const COMPLETE_BYTES_MAX: usize = 7 * RESPONSE_BYTES_MAX;
 
 /// The routes, and the roles that they need. Their state needs only the keys.
 pub(crate) fn routes<S>() -> Routes<S>

@@ -242,6 +242,25 @@ async fn wrong_requests_are_refused_with_their_cause() {
 }
 
 #[tokio::test]
+async fn the_largest_answer_is_kept_whatever_its_bytes() {
+    let world = World::new(&[]);
+    let binary = |end: &str| {
+        let body = "////".repeat((1 << 20) / 3) + end;
+        json!({ "status": 200, "body": body, "base64": true })
+    };
+    let zeros = json!({ "status": 200, "body": "\0".repeat(1 << 20) });
+    for (key, response, status) in
+        [("zeros", zeros, 200), ("binary", binary("/w=="), 200), ("more", binary("//8="), 422)]
+    {
+        let run = world.runs(key, json!({})).await;
+        let complete = json!({ "owner": run["owner"], "response": response });
+        assert_eq!(world.key(key, "complete", complete).await.status, status, "{key}");
+        let replay = world.key(key, "begin", json!({})).await.body;
+        assert_eq!(replay["response"] == response, status == 200, "{key}");
+    }
+}
+
+#[tokio::test]
 async fn keys_are_listed_by_prefix_scope_and_state() {
     let world = World::new(&[]);
     for key in ["a1", "a2", "b1"] {

@@ -146,8 +146,8 @@ pub(super) fn end(
 fn response(response: wire::StoredResponse) -> Checked<Response> {
     let wire::StoredResponse { status, headers, body, base64, omitted } = response;
     let header_bytes: usize = headers.iter().map(|(name, value)| name.len() + value.len()).sum();
-    // Four characters are three bytes.
-    let body_bytes = if base64 { body.len() / 4 * 3 } else { body.len() };
+    // Four characters are three bytes; the padding is none.
+    let body_bytes = if base64 { body.trim_end_matches('=').len() * 3 / 4 } else { body.len() };
     let cure = "store it without `body` and with `omitted: true`";
     match status {
         200..=599 if header_bytes > HEADERS_BYTES_MAX => wrong(format!(
