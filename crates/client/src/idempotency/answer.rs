@@ -31,8 +31,8 @@ const LAST_DATE_MS: u64 = 253_402_300_799_000;
 const RETRY: [u16; 19] =
     [400, 401, 403, 405, 406, 408, 409, 411, 413, 414, 415, 421, 422, 423, 425, 426, 428, 429, 431];
 
-/// They belong to one connection or one moment, or are secrets.
-const NOT_STORED: [HeaderName; 15] = [
+/// They belong to one connection or one moment.
+const NOT_STORED: [HeaderName; 10] = [
     header::CONNECTION,
     HeaderName::from_static("keep-alive"),
     HeaderName::from_static("proxy-connection"),
@@ -42,13 +42,34 @@ const NOT_STORED: [HeaderName; 15] = [
     header::UPGRADE,
     header::CONTENT_LENGTH,
     header::DATE,
-    header::AUTHORIZATION,
     header::PROXY_AUTHENTICATE,
-    header::PROXY_AUTHORIZATION,
-    header::SET_COOKIE,
-    HeaderName::from_static("authentication-info"),
-    HeaderName::from_static("proxy-authentication-info"),
 ];
+
+/// Whether a header usually holds a credential, or the rule says that it does.
+fn is_secret(rule: &Rule, name: &str) -> bool {
+    let is_usual = matches!(
+        name.strip_prefix("x-").unwrap_or(name),
+        "access-token"
+            | "amz-security-token"
+            | "api-key"
+            | "api-token"
+            | "apikey"
+            | "auth-token"
+            | "authentication-info"
+            | "authorization"
+            | "cookie"
+            | "csrf-token"
+            | "id-token"
+            | "proxy-authentication-info"
+            | "proxy-authorization"
+            | "refresh-token"
+            | "session-token"
+            | "set-cookie"
+            | "subject-token"
+            | "xsrf-token"
+    );
+    is_usual || rule.secret_headers.iter().any(|secret| secret.eq_ignore_ascii_case(name))
+}
 
 /// What an answer says about its request. A service can say it itself, with a [`KeyEnd`] in the
 /// extensions of the response.
@@ -70,12 +91,14 @@ pub fn end(rule: &Rule, head: &Parts, is_atomic: bool) -> KeyEnd {
 }
 
 /// An answer to store, without its body.
-pub fn stored(head: &Parts) -> StoredResponse {
+pub fn stored(rule: &Rule, head: &Parts) -> StoredResponse {
     let status = head.status.as_u16();
     let mut stored = StoredResponse { status, omitted: true, ..StoredResponse::default() };
     let named = head.headers.get_all(header::CONNECTION).iter().filter_map(|v| v.to_str().ok());
     let named: Vec<_> = named.flat_map(|names| names.split(',').map(str::trim)).collect();
-    for name in head.headers.keys().filter(|name| !NOT_STORED.contains(name)) {
+    let is_stored =
+        |name: &&HeaderName| !NOT_STORED.contains(name) && !is_secret(rule, name.as_str());
+    for name in head.headers.keys().filter(is_stored) {
         let values: Vec<_> = head.headers.get_all(name).iter().collect();
         let is_own = |named: &&str| named.eq_ignore_ascii_case(name.as_str());
         if named.iter().any(is_own) || values.iter().any(|value| value.is_sensitive()) {

@@ -56,6 +56,9 @@ pub struct Rule {
     pub keep: Vec<u16>,
     /// Statuses after which a request may be tried again under its key, besides the usual ones.
     pub retry: Vec<u16>,
+    /// Headers of answers that are not stored, besides `Set-Cookie`, `X-Auth-Token` and the other
+    /// usual credentials.
+    pub secret_headers: Vec<String>,
     /// How long answers are kept. Default: as long as the store keeps them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retain_ms: Option<u64>,
@@ -99,6 +102,7 @@ impl Default for Rule {
             run_without_store: false,
             keep: Vec::new(),
             retry: Vec::new(),
+            secret_headers: Vec::new(),
             retain_ms: None,
             lease_ms: None,
             request_bytes_max: 2 << 20,
@@ -168,6 +172,7 @@ impl Checked {
         let caller = all(&rule.caller, source).map_err(|why| bad("caller", why))?;
         let headers = all(&rule.headers, header).map_err(|why| bad("headers", why))?;
         let fields = all(&rule.fields, Pointer::new).map_err(|why| bad("fields", why))?;
+        all(&rule.secret_headers, header).map_err(|why| bad("secret_headers", why))?;
         for (field, statuses) in [("keep", &rule.keep), ("retry", &rule.retry)] {
             if let Some(odd) = statuses.iter().find(|status| !(200..600).contains(*status)) {
                 return Err(bad(field, format!("{odd} is not a status from 200 to 599")));

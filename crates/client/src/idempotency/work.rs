@@ -74,7 +74,7 @@ impl<S: Store> Running<'_, S> {
             return caller.answer(Ok(Response::from_parts(head, Either::Left(body))));
         }
         let most = self.rule.response_bytes_max;
-        let (length, stored) = (length(&head, &body), answer::stored(&head));
+        let (length, stored) = (length(&head, &body), answer::stored(self.rule, &head));
         if length.is_none_or(|length| length > most as u64) {
             // Without a length, the headers are sent before it is known whether the body fits.
             if length.is_some() {

@@ -70,8 +70,12 @@ async fn a_refused_request_can_be_corrected() {
 
 #[tokio::test]
 async fn a_replay_has_the_headers_but_no_secrets() {
-    let app = app(Memory::new(), Rule::default(), async |_| {
+    let rule = Rule { secret_headers: vec!["X-Voucher".into()], ..Rule::default() };
+    let app = app(Memory::new(), rule, async |_| {
         let headers = [
+            ("x-voucher", "secret"),
+            ("x-auth-token", "secret"),
+            ("x-api-key", "secret"),
             ("location", "/payments/1"),
             ("vary", "a"),
             ("vary", "b"),

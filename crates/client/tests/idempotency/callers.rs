@@ -119,6 +119,7 @@ fn a_wrong_rule_says_what_is_wrong() {
         (Rule { caller: vec![], caller_required: true, ..Rule::default() }, "caller"),
         (Rule { headers: texts("ä"), ..Rule::default() }, "headers"),
         (Rule { fields: texts("amount"), ..Rule::default() }, "fields"),
+        (Rule { secret_headers: texts("x-a "), ..Rule::default() }, "secret_headers"),
         (Rule { keep: vec![42], ..Rule::default() }, "keep"),
         (Rule { keep: vec![503], retry: vec![503], ..Rule::default() }, "retry"),
     ] {
