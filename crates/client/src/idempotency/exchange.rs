@@ -126,7 +126,7 @@ impl<S: Store, H> Exchange<S, H> {
             Ok(Begun::Running(run)) => {
                 return match take(&offer) {
                     // In a box, so that a replay does not carry its state.
-                    Some(request) => Box::pin(work(self, run, request, caller)).await,
+                    Some(request) => Box::pin(work(self, &key, run, request, caller)).await,
                     // The caller has gone, and nothing has begun.
                     None => drop(finish(&self.store, &run, KeyEnd::Retry, None).await),
                 };
@@ -141,7 +141,7 @@ impl<S: Store, H> Exchange<S, H> {
             Ok(Begun::Unknown) => Refusal::Unknown,
             Ok(Begun::Absent) => Refusal::Unfit("The store began no run".into()),
             Err(error) => {
-                tracing::warn!(%error, "idempotency keys are not available");
+                tracing::warn!(key, %error, "idempotency keys are not available");
                 if rule.run_without_store
                     && !matches!(error, StoreError::Refused(_))
                     && let Some(request) = take(&offer)

@@ -29,6 +29,7 @@ const PAUSE_LONGEST: Duration = Duration::from_secs(30);
 /// Runs a request, stores its answer, and gives it to the caller.
 pub async fn work<S, H, B, R>(
     exchange: Exchange<S, H>,
+    key: &str,
     run: S::Run,
     mut request: Request<RequestBody<B>>,
     caller: Caller<R, H::Error>,
@@ -40,7 +41,7 @@ pub async fn work<S, H, B, R>(
     request.extensions_mut().insert(run.clone());
     let Exchange { store, rule, mut service } = exchange;
     let result = AssertUnwindSafe(call(&mut service, request)).catch_unwind().await;
-    let running = Running { store, run, rule: &rule.rule };
+    let running = Running { store, key, run, rule: &rule.rule };
     match result {
         Ok(Ok(response)) => running.respond(response, caller).await,
         Ok(Err(error)) => {
@@ -57,6 +58,7 @@ pub async fn work<S, H, B, R>(
 /// A run whose service has answered.
 struct Running<'r, S: Store> {
     store: S,
+    key: &'r str,
     run: S::Run,
     rule: &'r Rule,
 }
@@ -69,6 +71,9 @@ impl<S: Store> Running<'_, S> {
         let (mut head, body) = response.into_parts();
         let end = answer::end(self.rule, &head, S::ATOMIC);
         if let KeyEnd::Retry | KeyEnd::Unknown = end {
+            if end == KeyEnd::Unknown && !S::ATOMIC {
+                tracing::error!(key = self.key, "it is not known whether a request was done");
+            }
             // The caller gets its answer in any case.
             let _ = finish(&self.store, &self.run, end, None).await;
             return caller.answer(Ok(Response::from_parts(head, Either::Left(body))));
@@ -148,12 +153,13 @@ impl<S: Store> Running<'_, S> {
         let status = response.status;
         let mut result = finish(&self.store, &self.run, end, Some(response)).await;
         let is_taken = result.is_ok();
-        if let Err(StoreError::Refused(_)) = result {
+        if let Err(StoreError::Refused(why)) = &result {
+            tracing::warn!(key = self.key, why, "the store refuses the answer to a request");
             let without_body = StoredResponse { status, omitted: true, ..Default::default() };
             result = finish(&self.store, &self.run, end, Some(without_body)).await;
         }
         let Err(error) = result else { return Ok(is_taken) };
-        tracing::error!(%error, "the answer to a request with an idempotency key is not stored");
+        tracing::error!(key = self.key, %error, "the answer to a request is not stored");
         match error {
             StoreError::Superseded => Err(Refusal::Superseded),
             _ if S::ATOMIC => Err(Refusal::NotCommitted),
@@ -168,7 +174,7 @@ impl<S: Store> Running<'_, S> {
         if S::ATOMIC {
             return Refusal::NotCommitted;
         }
-        tracing::error!("a request with an idempotency key broke off; nobody knows what was done");
+        tracing::error!(key = self.key, "a request broke off; it is not known whether it was done");
         Refusal::BrokeOff
     }
 }

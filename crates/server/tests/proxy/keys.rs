@@ -203,6 +203,17 @@ async fn a_lost_answer_is_unknown_and_runs_again_only_if_the_rule_says_so() {
     }
 }
 
+/// An operator needs the key to look the request up.
+#[tokio::test]
+async fn the_log_names_the_key_of_an_unknown_request() {
+    let (shop, directory) = (Shop::open().await, TempDir::new().unwrap());
+    let proxy = Running::own(&shop, &directory).await;
+    let lines = crate::requests::Lines::begin();
+    proxy.ask("/lost", "order-17", "x").await;
+    let lines = lines.end();
+    assert!(lines.contains("whether a request was done key=\"order-17\""), "{lines}");
+}
+
 #[tokio::test]
 async fn a_request_that_did_not_reach_the_service_can_be_sent_again() {
     let directory = TempDir::new().unwrap();
