@@ -157,6 +157,12 @@ pub fn relative(at_ms: u64, now_ms: u64) -> String {
     }
 }
 
+/// As [`relative`], for a time in the past. After a quick restart, the times of a node can be a
+/// little ahead of the clock.
+pub fn ago(at_ms: u64, now_ms: u64) -> String {
+    relative(at_ms.min(now_ms), now_ms)
+}
+
 /// `2026-11-21 14:40:08.123 UTC`.
 pub fn utc(at_ms: u64) -> String {
     let (days, ms) = (at_ms / 86_400_000, at_ms % 86_400_000);

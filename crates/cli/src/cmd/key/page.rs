@@ -6,7 +6,7 @@ use handfast_client::wire::{
     IdempotencyKey, KeyAttempt, KeyPage, KeyState, RecoveryPoint, StoredResponse,
 };
 
-use crate::output::{clean, now_ms, relative, span, table, utc};
+use crate::output::{ago, clean, now_ms, span, table, utc};
 
 /// Most characters of a result or an answer that are shown.
 const SHOWN_MAX: usize = 200;
@@ -18,7 +18,7 @@ pub fn list(page: &KeyPage) -> String {
     let now = now_ms();
     let rows = page.keys.iter().map(|key| {
         let IdempotencyKey { scope, key, state, changed_at_ms, .. } = key;
-        vec![key.clone(), scope.clone(), state.name().into(), relative(*changed_at_ms, now)]
+        vec![key.clone(), scope.clone(), state.name().into(), ago(*changed_at_ms, now)]
     });
     let mut text = table(&["KEY", "SCOPE", "STATE", "SINCE"], &rows.collect::<Vec<_>>());
     if page.next.is_some() {
@@ -63,7 +63,7 @@ pub fn key(key: &IdempotencyKey) -> String {
 
 /// What is known about the request.
 fn state(key: &IdempotencyKey, now: u64) -> String {
-    let since = relative(key.changed_at_ms, now);
+    let since = ago(key.changed_at_ms, now);
     match key.state {
         KeyState::Running => {
             let worker = key.runs.first().and_then(|run| run.worker.as_deref());
@@ -83,7 +83,7 @@ fn state(key: &IdempotencyKey, now: u64) -> String {
 fn next(key: &IdempotencyKey) -> String {
     match key.state {
         KeyState::Running => format!(
-            "it must end, or renew its lease, within {}; otherwise the next request can run",
+            "it must end, or renew its lease, within {}; otherwise the key becomes unknown",
             span(key.lease_ends_in_ms.unwrap_or_default())
         ),
         KeyState::Done | KeyState::Failed => {
@@ -91,10 +91,24 @@ fn next(key: &IdempotencyKey) -> String {
             format!("later requests with this key get the answer below, until {until}")
         }
         KeyState::Retry => "the request runs when it is sent again".into(),
-        KeyState::Unknown => "the request runs when it is sent again; if its sender refuses that \
-                              (`if_unknown`), look what it has done, then release the key"
-            .into(),
+        KeyState::Unknown => format!(
+            "the proxy and the Rust layer refuse the request, unless `if_unknown` lets it run.\n  \
+             Find out what it has done. To let it run again, with the same --server:\n    {}",
+            release(key)
+        ),
     }
+}
+
+/// The command that releases the last run of a key.
+fn release(IdempotencyKey { scope, key, runs, .. }: &IdempotencyKey) -> String {
+    let run = runs.first().map_or(1, |run| run.attempt);
+    let (scope, key) = (quoted(scope), quoted(key));
+    format!("handfast key release --scope={scope} --only {run} --reason TEXT -- {key}")
+}
+
+/// A text as one word of a shell. Clients choose their keys, and operators paste the command.
+fn quoted(text: &str) -> String {
+    format!("'{}'", clean(text).replace('\'', r"'\''"))
 }
 
 fn answer(StoredResponse { status, body, base64, omitted, .. }: &StoredResponse) -> String {
@@ -110,5 +124,30 @@ fn shortened(text: &str) -> String {
     match text.char_indices().nth(SHOWN_MAX) {
         Some((end, _)) => format!("{}… ({} bytes)", clean(&text[..end]), text.len()),
         None => clean(text),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_key_says_that_it_is_refused_and_how_to_release_it() {
+        let unknown = IdempotencyKey {
+            scope: "pay".into(),
+            key: "it's $x".into(),
+            state: KeyState::Unknown,
+            changed_at_ms: now_ms() + 600_000,
+            runs: vec![KeyAttempt { attempt: 2, ..KeyAttempt::default() }],
+            ..IdempotencyKey::default()
+        };
+        let text = key(&unknown);
+        for shown in [
+            "ended 0 ms ago",
+            "next: the proxy and the Rust layer refuse the request",
+            r"handfast key release --scope='pay' --only 2 --reason TEXT -- 'it'\''s $x'",
+        ] {
+            assert!(text.contains(shown), "{shown} is not in {text}");
+        }
     }
 }

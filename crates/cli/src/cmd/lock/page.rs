@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use handfast_client::wire::{Lock, LockHolder, LockMode, LockWaiter, LockWaits, Permits};
 
-use crate::output::{clean, now_ms, relative, span, table};
+use crate::output::{ago, clean, now_ms, span, table};
 
 pub fn list(locks: &[Lock]) -> String {
     if locks.is_empty() {
@@ -17,7 +17,7 @@ pub fn list(locks: &[Lock]) -> String {
                 lock.name.clone(),
                 owner(&holder.owner, holder.transaction),
                 mode(holder.mode),
-                relative(holder.granted_at_ms, now),
+                ago(holder.granted_at_ms, now),
                 ends(holder),
                 lock.waiting.to_string(),
             ]
@@ -42,7 +42,7 @@ pub fn lock(lock: &Lock) -> String {
                 text,
                 "  {name} holds it ({}), granted {}; ends {}; token {token}",
                 mode(holder.mode),
-                relative(*granted_at_ms, now),
+                ago(*granted_at_ms, now),
                 ends(holder),
             ),
         };
@@ -59,7 +59,7 @@ pub fn lock(lock: &Lock) -> String {
             vec![
                 owner(&past.owner, past.transaction),
                 past.token.to_string(),
-                relative(past.granted_at_ms, now),
+                ago(past.granted_at_ms, now),
                 span(past.ended_at_ms.saturating_sub(past.granted_at_ms)),
                 past.end.replace('_', " "),
                 past.why.clone().unwrap_or_default(),
