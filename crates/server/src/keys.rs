@@ -15,7 +15,7 @@ use axum::{
 use handfast_client::wire;
 use serde::Deserialize;
 
-pub(crate) use self::checks::RETAIN_MS_MIN;
+pub(crate) use self::checks::{RETAIN_MS_MIN, check_scope};
 pub use self::{
     checks::{HEADERS_BYTES_MAX, RESPONSE_BYTES_MAX},
     error::KeyError,

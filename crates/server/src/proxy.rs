@@ -58,7 +58,7 @@ use crate::{
         listen::{Connections, ListenError, Listener, Patience},
         room::{self, Room},
     },
-    keys::Keys,
+    keys::{Keys, check_scope},
 };
 
 /// Most connections of clients.
@@ -152,6 +152,13 @@ impl Proxy {
         if !config.admin.ip().is_loopback() {
             let why = format!("operators reach a proxy on loopback only, not on {}", config.admin);
             return Err(ProxyError::Config(why));
+        }
+        if let KeysAt::Node(_, scope) = &config.keys {
+            check_scope(scope).map_err(|why| ProxyError::Config(why.to_string()))?;
+            // Large bodies wait there, and no log of the keys creates it.
+            std::fs::create_dir_all(&config.data_dir).map_err(|why| {
+                ProxyError::Config(format!("failed to create {}: {why}", config.data_dir.display()))
+            })?;
         }
         room::raise_open_files();
         let room = Room::new(CONNECTIONS_MAX, REQUESTS_MAX, REQUESTS_MAX);
@@ -269,7 +276,11 @@ impl Front {
 fn refused(unread: Unread) -> Response<Bytes> {
     let kind = match &unread {
         Unread::TooLong(_) => problem::TOO_LONG,
-        Unread::Busy | Unread::File(_) => problem::BUSY,
+        Unread::Busy => problem::BUSY,
+        Unread::File(error) => {
+            tracing::error!(%error, "a large body could not be written to the data directory");
+            problem::BUSY
+        }
         Unread::BrokeOff(_) => problem::BROKEN,
     };
     kind.answer(unread.to_string())

@@ -20,11 +20,12 @@ const NODE_PATIENCE: Duration = Duration::from_secs(5);
 pub async fn run(args: args::Proxy) -> Result<Exit, Failure> {
     super::start_logging()?;
     args.tls_key_file.iter().for_each(|file| warn_if_open(file));
-    let settings = args.config.as_deref().map(Settings::read).transpose();
+    let keys = keys(&args)?;
+    let settings = args.config.as_deref().map(|file| Settings::read(file, &keys)).transpose();
     let config = ProxyConfig {
         listen: shard::address(&args.listen)?,
         admin: shard::address(&args.admin)?,
-        keys: keys(&args)?,
+        keys,
         data_dir: args.data_dir.unwrap_or_else(|| match args.server {
             Some(_) => std::env::temp_dir(),
             None => DATA_DIR.into(),

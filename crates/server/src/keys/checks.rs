@@ -6,7 +6,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use handfast_client::wire;
 use handfast_core::key::{Begin, End, Point, Response};
 
-use super::error::KeyError;
+use super::{error::KeyError, secret::CALLER_BYTES};
 
 /// Longest key, in bytes.
 const KEY_BYTES_MAX: usize = 255;
@@ -44,6 +44,11 @@ pub(super) fn name(scope: &str, key: &str) -> Checked<Arc<str>> {
     // It may come from a header, where spaces are allowed.
     segment("the key", key, KEY_BYTES_MAX, "visible ASCII and spaces")?;
     Ok(format!("{key} {scope}").into())
+}
+
+/// Checks a scope to which the hashes of callers will be added.
+pub(crate) fn check_scope(scope: &str) -> Checked<()> {
+    segment("the scope", scope, SCOPE_BYTES_MAX - CALLER_BYTES, "visible ASCII")
 }
 
 /// Checks a segment of a path.

@@ -8,6 +8,8 @@ use super::error::KeyError;
 
 /// How many bytes of a hash are used: 96 bits.
 const HASH_BYTES: usize = 12;
+/// What a caller adds to the length of a scope: `~`, and a hash in Base64.
+pub(super) const CALLER_BYTES: usize = 1 + HASH_BYTES / 3 * 4;
 
 /// The secret of the log, by which callers and owners are hashed.
 pub(super) struct Secret(Hmac<Sha256>);

@@ -2,13 +2,17 @@
 
 use std::path::Path;
 
-use handfast_client::idempotency::{Idempotency, Memory, Rule};
+use handfast_client::idempotency::{BadRule, Idempotency, Memory, Rule};
 use serde::Deserialize;
 
-use super::Network;
-use crate::{keys::RETAIN_MS_MIN, nearest::nearest};
+use super::{KeysAt, Network};
+use crate::{
+    keys::{RESPONSE_BYTES_MAX, RETAIN_MS_MIN},
+    nearest::nearest,
+};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+const RETENTION_MS_MAX: u64 = 3650 * DAY_MS;
 /// The longest wait that a store of keys takes.
 const WAIT_MS_MAX: u64 = 10 * 60 * 1_000;
 /// The shortest lease that a store of keys takes.
@@ -60,11 +64,11 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// Reads a file.
+    /// Reads the file of a proxy that keeps its keys there.
     ///
     /// # Errors
     /// What is wrong with it, and where.
-    pub fn read(file: &Path) -> Result<Self, String> {
+    pub fn read(file: &Path, keys: &KeysAt) -> Result<Self, String> {
         let wrong = |why: String| format!("{}: {why}", file.display());
         let bytes = std::fs::read(file).map_err(|why| wrong(why.to_string()))?;
         let text = handfast_saga::text(&bytes).map_err(wrong)?;
@@ -72,22 +76,29 @@ impl Settings {
             let near = meant(error.message()).map(|near| format!("did you mean `{near}`?\n"));
             wrong(format!("{error}{}", near.unwrap_or_default()))
         })?;
-        settings.check().map_err(wrong)?;
+        settings.check(keys).map_err(wrong)?;
         Ok(settings)
     }
 
     /// Checks what the layer and the store of the keys would refuse later.
-    fn check(&self) -> Result<(), String> {
+    fn check(&self, keys: &KeysAt) -> Result<(), String> {
         within("connect_timeout_ms", self.connect_timeout_ms, (1, DAY_MS))?;
         within("answer_timeout_ms", self.answer_timeout_ms, (1, DAY_MS))?;
-        within("retention_ms", self.retention_ms, (RETAIN_MS_MIN, 3650 * DAY_MS))?;
-        for Rule { route, wait_ms, lease_ms, retain_ms, .. } in &self.rules {
-            let lease = lease_ms.map(|ms| within("lease_ms", ms, (LEASE_MS_MIN, DAY_MS)));
-            let longest = (RETAIN_MS_MIN, self.retention_ms);
-            let retain = retain_ms.map(|ms| within("retain_ms", ms, longest));
-            let wait = within("wait_ms", *wait_ms, (0, WAIT_MS_MAX));
-            let all = wait.and(lease.unwrap_or(Ok(()))).and(retain.unwrap_or(Ok(())));
-            all.map_err(|why| format!("the rule for `{route}`: {why}"))?;
+        within("retention_ms", self.retention_ms, (RETAIN_MS_MIN, RETENTION_MS_MAX))?;
+        // A node has a retention of its own.
+        let longest =
+            if matches!(keys, KeysAt::Node(..)) { RETENTION_MS_MAX } else { self.retention_ms };
+        for rule in &self.rules {
+            let answer_bytes = rule.response_bytes_max as u64;
+            for (field, given, range) in [
+                ("wait_ms", Some(rule.wait_ms), (0, WAIT_MS_MAX)),
+                ("lease_ms", rule.lease_ms, (LEASE_MS_MIN, DAY_MS)),
+                ("retain_ms", rule.retain_ms, (RETAIN_MS_MIN, longest)),
+                ("response_bytes_max", Some(answer_bytes), (0, RESPONSE_BYTES_MAX as u64)),
+            ] {
+                let bad = |why| BadRule { route: rule.route.clone(), field, why }.to_string();
+                given.map_or(Ok(()), |given| in_range(given, range)).map_err(bad)?;
+            }
         }
         let layer = Idempotency::new(Memory::new());
         let checked = self.rules.iter().cloned().try_fold(layer, Idempotency::rule);
@@ -96,9 +107,14 @@ impl Settings {
 }
 
 fn within(name: &str, given: u64, (least, most): (u64, u64)) -> Result<(), String> {
+    in_range(given, (least, most))
+        .map_err(|_| format!("`{name}` is {given}; the range is {least} to {most}"))
+}
+
+fn in_range(given: u64, (least, most): (u64, u64)) -> Result<(), String> {
     match (least..=most).contains(&given) {
         true => Ok(()),
-        false => Err(format!("`{name}` is {given}; the range is {least} to {most}")),
+        false => Err(format!("{given} is not in the range {least} to {most}")),
     }
 }
 
@@ -118,7 +134,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let read = |text: &str| {
             std::fs::write(file.path(), text).unwrap();
-            Settings::read(file.path()).map_err(|why| why.replace('\n', " "))
+            Settings::read(file.path(), &KeysAt::Own).map_err(|why| why.replace('\n', " "))
         };
         for (text, wanted) in [
             ("answer_timeout = 5", ["line 1", "did you mean `answer_timeout_ms`?"]),
@@ -129,11 +145,21 @@ mod tests {
             ("answer_timeout_ms = 0", ["`answer_timeout_ms` is 0", "1 to"]),
             ("[[rules]]\nroute = \"GET /a\"", ["`GET /a`", "`route` is wrong"]),
             ("[[rules]]\nroute = \"/a\"\nretain_ms = 1", ["`/a`", "1000 to 86400000"]),
+            ("[[rules]]\nretain_ms = 86400001", ["the rule without `route`", "`retain_ms`"]),
+            ("[[rules]]\nresponse_bytes_max = 5000000", ["`response_bytes_max`", "to 1048576"]),
         ] {
             let why = read(text).unwrap_err();
             assert!(wanted.iter().all(|part| why.contains(part)), "{why}");
         }
         let read = read("[[rules]]\nroute = \"POST /a\"\nkey_required = true").unwrap();
         assert!(read.rules[0].key_required && read.connect_timeout_ms == 5_000);
+    }
+
+    #[test]
+    fn a_node_decides_how_long_answers_can_be_kept() {
+        let node = handfast_client::Handfast::builder("http://127.0.0.1:1").build().unwrap();
+        let rules = vec![Rule { retain_ms: Some(7 * DAY_MS), ..Rule::default() }];
+        let settings = Settings { rules, ..Settings::default() };
+        assert_eq!(settings.check(&KeysAt::Node(node, "shop".into())), Ok(()));
     }
 }

@@ -327,3 +327,21 @@ async fn operators_see_the_keys_on_a_port_of_their_own() {
     let line = "handfast_proxy_requests_total{result=\"answered\"} 1";
     assert!(metrics.contains(line), "{metrics}");
 }
+
+#[tokio::test]
+async fn a_proxy_over_a_node_checks_its_scope_and_creates_its_directory() {
+    let directory = TempDir::new().unwrap();
+    let (data_dir, nowhere) = (directory.path().join("new/dir"), "http://127.0.0.1:1");
+    let open = async |scope: &str| {
+        let keys = KeysAt::Node(Handfast::builder(nowhere).build().unwrap(), scope.into());
+        let plain = config(nowhere.into(), Settings::default());
+        Proxy::open(ProxyConfig { keys, data_dir: data_dir.clone(), ..plain }).await.map(drop)
+    };
+    // The last one leaves no room for the hash of a caller.
+    for scope in ["my shop", "", "..", &"s".repeat(184)] {
+        let why = open(scope).await.unwrap_err().to_string();
+        assert!(why.contains("the scope"), "{why}");
+    }
+    open(&"s".repeat(183)).await.unwrap();
+    assert!(data_dir.is_dir());
+}
