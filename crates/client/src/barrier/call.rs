@@ -165,7 +165,12 @@ pub(crate) fn one<'h>(headers: &'h HeaderMap, name: &'static str) -> Result<&'h 
 
 /// The idempotency key of a request, also of one that is not from Handfast.
 pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<String, BadCall> {
-    key(one(headers, KEY)?)
+    let key = key(one(headers, KEY)?)?;
+    // A key becomes a segment of a path, where these two have another meaning.
+    match &*key {
+        "." | ".." => Err(BadCall::Invalid { name: KEY, must: "something other than . and .." }),
+        _ => Ok(key),
+    }
 }
 
 fn name(header: &'static str, text: &str) -> Result<String, BadCall> {

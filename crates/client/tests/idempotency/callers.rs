@@ -23,7 +23,7 @@ async fn keys_with_and_without_quotes_are_the_same() {
 async fn bad_keys_are_refused() {
     let (app, count) = in_memory(Rule { docs: "https://a.test/keys".into(), ..Rule::default() });
     let long = "k".repeat(256);
-    for key in ["", "\"\"", "\"a", "a\"b", "a b", "é", "\"a\"b", &long] {
+    for key in ["", "\"\"", "\"a", "a\"b", "a b", "é", "\"a\"b", ".", "\"..\"", &long] {
         let key = format!("idempotency-key: {key}");
         let answer = send(&app, request("POST /", &[&key], "")).await;
         assert_eq!((answer.status, &*answer.code()), (400, "key_invalid"), "{key}");
