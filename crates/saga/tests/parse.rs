@@ -22,6 +22,7 @@ fn a_wrong_type_is_told_with_its_place_what_it_is_and_what_it_may_be() {
         ),
         (r#"{"timeout_ms": -1}"#.into(), "`timeout_ms` is -1, and must be a whole number from 0"),
         (r#"{"timeout_ms": 1.5}"#.into(), "`timeout_ms` is 1.5, and must be a whole number from 0"),
+        (r#"{"timeout_ms": 1e4}"#.into(), "`timeout_ms` has a point or an exponent, and must be"),
         (r#"{"hold": "yes"}"#.into(), "`hold` is the text \"yes\", and must be true or false"),
         (r#"{"branches": {}}"#.into(), "`branches` is an object, and must be a list"),
         (r#"{"branches": [{}]}"#.into(), "`branches[0]` lacks `name`"),

@@ -50,6 +50,14 @@ impl std::error::Error for Wrong {}
 
 impl Wrong {
     fn is(found: Unexpected<'_>, wanted: &str) -> Self {
+        // `1e4` and `10000.0` have a whole value, so the message must name their form.
+        if let Unexpected::Float(found) = found
+            && wanted.starts_with("a whole number")
+            && found.fract() == 0.0
+            && found.abs() < 2_f64.powi(63)
+        {
+            return Self(format!(" has a point or an exponent, and must be {wanted}, in digits"));
+        }
         let found = match found {
             Unexpected::Bool(found) => found.to_string(),
             Unexpected::Unsigned(found) => found.to_string(),
