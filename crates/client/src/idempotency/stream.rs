@@ -17,7 +17,7 @@ use tokio::{
 
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// How many frames may wait for the caller once the body is too large to be kept.
+/// How many frames may wait for the caller.
 const AHEAD_MAX: usize = 8;
 /// How long a body is read on after its caller has gone. A stream of events would never end.
 const READ_ON: Duration = Duration::from_secs(300);
@@ -79,8 +79,22 @@ impl Line {
     {
         let mut body = pin!(body.map_err(Into::into));
         let mut poured = Poured { kept: Some(BytesMut::new()), held: Vec::new() };
-        while let Some(frame) = body.frame().await {
-            let frame = frame?;
+        // Data for which the caller has no room yet. It is joined, because a frame takes far more
+        // memory than a byte.
+        let mut backlog = BytesMut::new();
+        loop {
+            // What is kept anyway does not wait for the caller: a connection that hangs must not
+            // delay the end of the run.
+            let reads_on = backlog.is_empty() || poured.kept.is_some();
+            let frame = tokio::select! {
+                biased;
+                permit = Arc::clone(&self.permits).acquire_owned(), if !backlog.is_empty() => {
+                    self.send(Frame::data(backlog.split().freeze()), permit.ok());
+                    continue;
+                }
+                frame = body.frame(), if reads_on => frame,
+            };
+            let Some(frame) = frame.transpose()? else { break };
             let Some(data) = frame.data_ref() else {
                 poured.held.push(frame);
                 continue;
@@ -95,19 +109,22 @@ impl Line {
             poured.held.push(frame);
             let sent = poured.held.len() - usize::from(knows_length);
             for frame in poured.held.drain(..sent) {
-                self.send(frame, poured.kept.is_none()).await;
+                let permit = Arc::clone(&self.permits).try_acquire_owned().ok();
+                match frame.data_ref() {
+                    Some(data) if permit.is_none() || !backlog.is_empty() => {
+                        backlog.extend_from_slice(data);
+                    }
+                    _ => self.send(frame, permit),
+                }
             }
+        }
+        if !backlog.is_empty() {
+            self.send(Frame::data(backlog.freeze()), None);
         }
         Ok(poured)
     }
 
-    /// Sends a frame. What is kept anyway does not wait for the caller: a connection that hangs
-    /// must not delay the end of the run.
-    async fn send(&self, frame: Frame<Bytes>, waits: bool) {
-        let permit = match waits {
-            true => Arc::clone(&self.permits).acquire_owned().await.ok(),
-            false => None,
-        };
+    fn send(&self, frame: Frame<Bytes>, permit: Option<OwnedSemaphorePermit>) {
         // An error means that the caller has gone.
         let _ = self.frames.send((Ok(frame), permit));
     }

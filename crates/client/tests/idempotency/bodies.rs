@@ -126,3 +126,27 @@ async fn the_last_part_of_a_known_length_is_held_back() {
     assert_eq!(body.frame().await.unwrap().unwrap().into_data().unwrap(), "cd");
     assert!(body.frame().await.is_none());
 }
+
+/// Each frame that waits for the caller takes memory, however small it is.
+#[tokio::test]
+async fn tiny_parts_are_joined_while_the_caller_does_not_read() {
+    let whole: Vec<u8> = (0..=u8::MAX).cycle().take(10_000).collect();
+    for response_bytes_max in [whole.len(), whole.len() / 2] {
+        let (store, parts) = (Moody::new(Mood::Well), whole.clone());
+        let rule = Rule { response_bytes_max, ..Rule::default() };
+        let app = app(store.clone(), rule, move |_| {
+            std::future::ready(streamed(parts.iter().map(|byte| vec![*byte]).collect()))
+        });
+        let mut body = app.oneshot(request("POST /", KEY, "")).await.unwrap().into_body();
+        let is_kept = response_bytes_max == whole.len();
+        if is_kept {
+            reaches(&store.ends, 1).await;
+        }
+        let mut frames = Vec::new();
+        while let Some(frame) = body.frame().await {
+            frames.push(frame.unwrap().into_data().unwrap());
+        }
+        assert_eq!(frames.concat(), whole);
+        assert!(!is_kept || frames.len() < 20, "{} frames", frames.len());
+    }
+}
