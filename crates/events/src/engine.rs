@@ -201,6 +201,7 @@ fn recover(
             let unknown = || segments.error(Fault::Damaged { from: *at, to: None });
             state.apply(&record::read(payload).ok_or_else(unknown)?, *at);
         }
+        state.end_group();
         flusher.index().add(state.terms.iter());
         state.terms.clear();
         flusher.keep_up(|| state.checkpoint(&[]))

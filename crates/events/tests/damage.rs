@@ -1,5 +1,7 @@
 //! Files are damaged; the store must then name what is lost, and never be less in silence.
 
+mod inner;
+
 use std::{
     collections::BTreeMap,
     fs,

@@ -146,7 +146,8 @@ pub struct Opening<'a> {
     /// A frame that is known to be durable, from which to read on. It is the last of its group.
     /// Without it everything is read.
     pub last: Option<Address>,
-    /// Whether to go on without what is damaged or missing.
+    /// Whether to go on without what is damaged or missing. Of a synced group that is damaged, the
+    /// intact frames are kept.
     pub accepts_loss: bool,
 }
 
@@ -161,8 +162,11 @@ impl Opening<'_> {
         segments: Arc<Segments>,
         each: &mut dyn FnMut(&Payloads) -> Result<(), LogError>,
     ) -> Result<Journal, Fault> {
-        let mark = if self.accepts_loss { None } else { Watermark::read(self.dir)? };
-        let mark = mark.unwrap_or_default();
+        // Also after a loss, the mark tells damage in the last write from a write that was torn.
+        let mark = match Watermark::read(self.dir) {
+            Err(_) if self.accepts_loss => Mark::default(),
+            mark => mark?.unwrap_or_default(),
+        };
         let known = self.last.map_or(0, |last| last + 1).max(mark.position);
         let first = segments.list().first().map_or(0, |segment| segment.first());
         let from = self.last.unwrap_or(first);
@@ -177,6 +181,9 @@ impl Opening<'_> {
 /// Reads the frames from `from` on, and gives each whole group to `each`. Everything before `known`
 /// is known to be durable. Returns where the journal ends. No file is changed.
 ///
+/// With `accepts_loss`, damage ends a group: `each` gets the frames before it and those after it
+/// apart.
+///
 /// # Errors
 /// [`Fault::Damaged`] if something that was synced is not there, unless `accepts_loss`; or what
 /// `each` returns.
@@ -188,7 +195,7 @@ pub fn read(
     each: &mut dyn FnMut(&Payloads) -> Result<(), LogError>,
 ) -> Result<Address, Fault> {
     let end = segments.list().last().map_or(0, |segment| segment.end());
-    if known > end + segments::SEGMENT_HEAD {
+    if known > end + segments::SEGMENT_HEAD && !accepts_loss {
         return Err(Fault::Damaged { from: end, to: None });
     }
     let mut scan = Scan::new(Arc::clone(segments), from, end);
@@ -208,10 +215,13 @@ pub fn read(
                 if was_synced && !accepts_loss {
                     return Err(Fault::Damaged { from, to });
                 }
+                if was_synced && !group.is_empty() {
+                    each(&group)?;
+                    group.clear();
+                }
                 if !was_synced || to.is_none() {
                     break from;
                 }
-                group.clear();
             }
             Err(error) => return Err(error),
         }

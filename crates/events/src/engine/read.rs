@@ -8,7 +8,7 @@ use crate::{
     journal::Fault,
     query::Filter,
     record::Record,
-    store::{From, Position, ReadError, Recorded, Stream, Streams, Version, Visit},
+    store::{From, Position, ReadError, Recorded, Stream, Streams, Visit},
 };
 
 /// Most events that are looked at for one page. A filter that few pass does not make it long.
@@ -32,12 +32,22 @@ impl View<'_> {
         };
         let (term, mut buffer, mut found) = (term(b's', name), Vec::new(), Vec::new());
         let mut left = limit;
+        // The page ends before a damaged event, and the next one names it.
+        let damaged = |version, left| match left < limit {
+            true => Ok(stream),
+            false => Err(ReadError::DamagedStream { stream: name.into(), version }),
+        };
         while low <= high && left > 0 {
             found.clear();
             let listing = Listing { from: low, to: high, newest_first, limit: left.min(ENTRIES) };
             self.index.list(&term, listing, &mut found)?;
-            let Some((last, _)) = found.last().copied() else { break };
-            for (version, at) in found.iter().copied() {
+            let mut entries = found.iter().copied();
+            for _ in 0..found.len().max(1) {
+                let version = if newest_first { high } else { low };
+                // An index that was made after the damage does not have the event.
+                let Some((_, at)) = entries.next().filter(|entry| entry.0 == version) else {
+                    return damaged(version, left);
+                };
                 match self.record(at, &mut buffer) {
                     Ok(Record::Event(event)) if at < self.end => {
                         left -= 1;
@@ -46,14 +56,13 @@ impl View<'_> {
                         }
                     }
                     Ok(_) => {}
-                    Err(Fault::Damaged { .. }) if left < limit => return Ok(stream),
-                    Err(Fault::Damaged { .. }) => return Err(self.damaged(name, version)),
+                    Err(Fault::Damaged { .. }) => return damaged(version, left),
                     Err(Fault::Log(error)) => return Err(error.into()),
                 }
-            }
-            match newest_first {
-                true => high = last - 1,
-                false => low = last + 1,
+                match newest_first {
+                    true => high = version - 1,
+                    false => low = version + 1,
+                }
             }
         }
         Ok(stream)
@@ -138,11 +147,6 @@ impl View<'_> {
 
     fn unread(&self, fault: Fault) -> ReadError {
         ReadError::Log(self.segments.error(fault))
-    }
-
-    /// An event of a stream cannot be read.
-    fn damaged(&self, stream: &str, version: Version) -> ReadError {
-        ReadError::DamagedStream { stream: stream.into(), version }
     }
 }
 

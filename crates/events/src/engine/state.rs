@@ -88,6 +88,12 @@ impl State {
         }
     }
 
+    /// Ends a group of records. A branch is one group, so one that is still incomplete is damaged,
+    /// and must not take the events of a later one.
+    pub fn end_group(&mut self) {
+        self.incomplete = None;
+    }
+
     fn add_prepared(&mut self, event: &Recorded<'_>) {
         if let Some(incomplete) = &mut self.incomplete {
             incomplete.append.events.push(Event {

@@ -98,8 +98,11 @@ impl Writer {
             let _ = scan.next_frame();
             for _ in 0..events {
                 let Ok(Some(frame)) = scan.next_frame() else { break };
-                if !matches!(record::read(frame.payload), Some(Record::Event(_))) {
-                    continue;
+                match record::read(frame.payload) {
+                    Some(Record::Event(event)) if event.position == 0 => {}
+                    Some(Record::Deleted { position: 0, .. }) => continue,
+                    // After a loss, other records can stand where the rest of the branch was.
+                    _ => break,
                 }
                 let mut payload = Vec::with_capacity(frame.payload.len());
                 record::skipped(0, 0, 0, &mut payload);
@@ -156,7 +159,7 @@ impl Writer {
         }
     }
 
-    /// Uses up all positions up to this one.
+    /// Uses up all positions up to this one, after a loss.
     ///
     /// # Errors
     /// It could not be written.
@@ -168,7 +171,10 @@ impl Writer {
                 Err(Arc::into_inner(error).unwrap_or(LogError::Broken))
             }
             _ => self.journal.sync(0),
-        }
+        }?;
+        // Without a checkpoint, a start after a crash would meet the same damage and refuse.
+        self.delete_prepared();
+        self.flusher.flush(self.state.checkpoint(&[]))
     }
 
     /// Shows readers everything, which must be synced.
@@ -265,7 +271,7 @@ impl Writer {
         let view = self.view();
         let plan = match decide(&view, &Holds::default(), &append, &[], false) {
             Ok(Verdict::Accepted(plan)) => plan,
-            Ok(verdict) => unreachable!("a prepared branch can be committed: {verdict:?}"),
+            Ok(_) => return self.end_again(branch, &append),
             Err(fault) => return Err(self.unwritten(fault)),
         };
         let (first, at_ms) = (self.state.position + 1, at_ms.max(self.state.at_ms));
@@ -277,6 +283,19 @@ impl Writer {
         let receipt = Receipt { first: first_or_none, versions, is_repeated: false };
         self.group.add(|to| record::ended(branch, Some(&receipt), to));
         self.finish(first, plan)
+    }
+
+    /// Ends a branch that has committed, and whose end was lost to damage. Nothing else can be in
+    /// the way of a prepared branch than what it has written itself.
+    fn end_again(&mut self, branch: &str, append: &Append) -> Result<Receipt, Refusal> {
+        let view = self.view();
+        let seen = append.events.iter().filter_map(|event| view.same_id(event).transpose());
+        let seen: Vec<_> = seen.collect::<Result<_, _>>().map_err(|why| self.unwritten(why))?;
+        let first = seen.first().map_or(0, |seen| seen.position);
+        let versions = seen.iter().map(|seen| seen.version).collect();
+        let receipt = Receipt { first, versions, is_repeated: true };
+        self.group.add(|to| record::ended(branch, Some(&receipt), to));
+        self.finish(0, Plan::default()).map(|_| receipt)
     }
 
     /// Writes the events of a prepared branch once more, with their places.

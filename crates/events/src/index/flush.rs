@@ -52,6 +52,16 @@ impl Flusher {
         Ok(())
     }
 
+    /// Writes the recent entries to a run, and waits for it.
+    ///
+    /// # Errors
+    /// As for [`Flusher::keep_up`].
+    pub fn flush(&mut self, checkpoint: Checkpoint) -> Result<(), LogError> {
+        self.wait()?;
+        self.start(checkpoint);
+        self.wait()
+    }
+
     /// Ends what is under way, and writes everything to runs if there is a checkpoint.
     ///
     /// # Errors
@@ -61,8 +71,7 @@ impl Flusher {
         let mut flushed = self.wait();
         let has_more = self.index.lists().recent.len() > 0;
         if let Some(checkpoint) = checkpoint.filter(|_| flushed.is_ok() && has_more) {
-            self.start(checkpoint);
-            flushed = self.wait();
+            flushed = self.flush(checkpoint);
         }
         let merger = lock(&self.index.merger).take();
         merger.map(JoinHandle::join);
