@@ -30,11 +30,10 @@ use handfast_log::{
 
 use crate::{
     fault::fault,
-    index::{Flusher, Index},
-    journal::{Address, Fault, Journal, Opening, Replacements, Scan, Segments},
+    index::Index,
+    journal::{Address, Replacements, Segments},
     limits,
     query::Filter,
-    record::{self, Record},
     store::{
         self, Check, Command, Done, From, Position, ReadError, Receipt, Refusal, Store, Stream,
         Streams, Visit,
@@ -47,6 +46,7 @@ mod holds;
 mod matches;
 mod queue;
 mod read;
+mod recover;
 mod state;
 mod terms;
 mod view;
@@ -55,7 +55,7 @@ mod writer;
 use cuts::Cuts;
 use queue::{Message, Queue, Request};
 pub use queue::{QUEUE_BYTES_MAX, QUEUE_MAX};
-use state::{Note, State};
+use recover::recover;
 use view::View;
 use writer::Writer;
 
@@ -172,75 +172,6 @@ impl Drop for Engine {
         // Who wants to know uses `close`.
         let _ = self.end();
     }
-}
-
-/// Opens index and journal, and reads what the index does not have.
-fn recover(
-    dir: &Path,
-    segments: &Arc<Segments>,
-    accepts_loss: bool,
-) -> Result<(Journal, Flusher, State), LogError> {
-    let index = dir.join("index");
-    if accepts_loss && index.exists() {
-        // It may know events that are lost.
-        fs::remove_dir_all(&index).map_err(fault("remove", &index))?;
-    }
-    let (index, checkpoint) = Index::open(&index, segments.id)?;
-    let note = serde_json::from_value::<Note>(checkpoint.note).unwrap_or_default();
-    let mut state = State::default();
-    for at in &note.prepared {
-        let prepared = read_prepared(segments, *at, &mut state);
-        prepared.map_err(|fault| segments.error(fault))?;
-    }
-    (state.position, state.at_ms) = (note.position, note.at_ms);
-    (state.cuts, state.last) = (note.cuts, checkpoint.last);
-    let mut flusher = Flusher::new(Arc::new(index));
-    let opening = Opening { dir, last: checkpoint.last, accepts_loss };
-    let opened = opening.open(Arc::clone(segments), &mut |group| {
-        for (at, payload) in group.iter().filter(|(at, _)| Some(*at) != checkpoint.last) {
-            let unknown = || segments.error(Fault::Damaged { from: *at, to: None });
-            state.apply(&record::read(payload).ok_or_else(unknown)?, *at);
-        }
-        state.end_group();
-        flusher.index().add(state.terms.iter());
-        state.terms.clear();
-        flusher.keep_up(|| state.checkpoint(&[]))
-    });
-    match opened {
-        Ok(journal) => Ok((journal, flusher, state)),
-        Err(Fault::Log(error)) => Err(error),
-        Err(Fault::Damaged { from, to }) => {
-            let what = format!(
-                "events after position {} were acknowledged and are not there any more (address \
-                 {from}{}). To go on without them, make a file `{ACCEPT_LOSS}` in the directory",
-                state.position,
-                to.map_or_else(String::new, |to| format!(" to {to}")),
-            );
-            Err(LogError::Damaged { file: dir.into(), what })
-        }
-    }
-}
-
-/// Applies the records of a branch that was prepared before the checkpoint.
-fn read_prepared(segments: &Arc<Segments>, at: Address, state: &mut State) -> Result<(), Fault> {
-    let mut scan = Scan::new(Arc::clone(segments), at, Address::MAX);
-    let damaged = Fault::Damaged { from: at, to: None };
-    let before = state.holds.branches().len();
-    while state.holds.branches().len() == before {
-        let Some(frame) = scan.next_frame()? else { return Err(damaged) };
-        match record::read(frame.payload) {
-            Some(record @ (Record::Prepared { .. } | Record::Event(_))) => {
-                state.apply(&record, frame.at);
-            }
-            // It has ended since the checkpoint.
-            Some(record @ Record::Deleted { .. }) => {
-                state.apply(&record, frame.at);
-                return Ok(());
-            }
-            _ => return Err(damaged),
-        }
-    }
-    Ok(())
 }
 
 impl Shared {

@@ -120,3 +120,25 @@ fn a_branch_whose_end_is_damaged_is_not_appended_twice() {
     assert_eq!(store.carry_out(commit(), 1).unwrap().first, 1);
     assert_eq!((page(&store, From::Up(1)), store.prepared().unwrap()), (Ok(vec![1]), vec![]));
 }
+
+#[test]
+fn a_start_that_is_refused_names_the_damaged_position() {
+    let third = "the event at position 3 cannot be read";
+    for (lost, batch, has_index, named) in [
+        (3, 1, false, third),
+        (3, 10, false, third),
+        (10, 1, false, "from position 10 on"),
+        (10, 1, true, "from position 10 on"),
+    ] {
+        let events = Vec::from_iter((1..=10).map(|number| event("s", number)));
+        let scratch = after(events.chunks(batch).map(|events| Command::Append(of(events.into()))));
+        if !has_index {
+            fs::remove_dir_all(scratch.dir.join("index")).unwrap();
+        }
+        damage(&scratch, &format!("event {lost:05}"));
+        let error = scratch.open().err().unwrap().to_string();
+        assert!(error.contains(named) && error.contains("`accept-loss`"), "{error}");
+        assert_eq!(error.contains("intact, beginning with position 4"), lost == 3, "{error}");
+        assert_eq!(read_all(&accepted(&scratch)).0.len(), 9);
+    }
+}
