@@ -86,10 +86,25 @@ struct Manifest {
     checkpoint: Checkpoint,
 }
 
+/// The file `runs`.
+#[derive(Deserialize, Serialize)]
+struct Checked {
+    #[serde(flatten)]
+    manifest: Manifest,
+    /// Files of older releases have none.
+    checksum: Option<u32>,
+}
+
 impl Manifest {
-    /// `None` if there is none that can be read.
+    /// `None` if there is none that is intact.
     fn read(dir: &Path) -> Option<Self> {
-        serde_json::from_slice(&fs::read(dir.join(RUNS)).ok()?).ok()
+        let Checked { manifest, checksum } =
+            serde_json::from_slice(&fs::read(dir.join(RUNS)).ok()?).ok()?;
+        checksum.is_none_or(|checksum| checksum == manifest.checksum()).then_some(manifest)
+    }
+
+    fn checksum(&self) -> u32 {
+        crc32fast::hash(&serde_json::to_vec(self).expect("its keys are texts"))
     }
 
     /// Replaces the file by this, durably.
@@ -97,7 +112,8 @@ impl Manifest {
         let (path, partial) = (dir.join(RUNS), dir.join("runs.partial"));
         let write = || {
             let mut file = private().write(true).create(true).truncate(true).open(&partial)?;
-            serde_json::to_writer_pretty(&mut file, self)?;
+            let checked = Checked { manifest: self.clone(), checksum: Some(self.checksum()) };
+            serde_json::to_writer_pretty(&mut file, &checked)?;
             file.sync_all()?;
             fs::rename(&partial, &path)?;
             File::open(dir)?.sync_all()

@@ -19,13 +19,16 @@ pub fn recover(
     segments: &Arc<Segments>,
     accepts_loss: bool,
 ) -> Result<(Journal, Flusher, State), LogError> {
-    let index = dir.join("index");
-    if accepts_loss && index.exists() {
-        // It may know events that are lost.
-        fs::remove_dir_all(&index).map_err(fault("remove", &index))?;
+    let path = dir.join("index");
+    let (mut index, mut checkpoint) = Index::open(&path, segments.id)?;
+    let mut note = serde_json::from_value::<Note>(checkpoint.note.take()).ok();
+    // After a loss it may know events that are gone. Without its note, positions would be used
+    // again.
+    if accepts_loss || (note.is_none() && checkpoint.last.is_some()) {
+        fs::remove_dir_all(&path).map_err(fault("remove", &path))?;
+        ((index, checkpoint), note) = (Index::open(&path, segments.id)?, None);
     }
-    let (index, checkpoint) = Index::open(&index, segments.id)?;
-    let note = serde_json::from_value::<Note>(checkpoint.note).unwrap_or_default();
+    let note = note.unwrap_or_default();
     let mut state = State::default();
     for at in &note.prepared {
         let prepared = read_prepared(segments, *at, &mut state);

@@ -142,3 +142,35 @@ fn a_start_that_is_refused_names_the_damaged_position() {
         assert_eq!(read_all(&accepted(&scratch)).0.len(), 9);
     }
 }
+
+#[test]
+fn a_wrong_list_of_runs_never_gives_a_position_twice() {
+    let scratch = after((1..=7).map(|number| Command::Append(of(vec![event("s", number)]))));
+    let text = fs::read_to_string(scratch.dir.join("index/runs")).unwrap();
+    let changed = |text: &str, from: &str, to: &str| {
+        assert!(text.contains(from), "{text}");
+        text.replace(from, to)
+    };
+    // As older releases wrote it.
+    let unchecked = changed(&text, "\"checksum\"", "\"other\"");
+    for text in [
+        changed(&text, "\"position\": 7", "\"position\": 3"),
+        changed(&unchecked, "\"position\"", "\"qosition\""),
+        unchecked,
+    ] {
+        let image = Scratch::image(&scratch.dir);
+        fs::write(image.dir.join("index/runs"), &text).unwrap();
+        assert_eq!(run(&image.open().unwrap(), of(vec![event("s", 8)])).unwrap(), 8, "{text}");
+    }
+}
+
+/// If the index were made again, the damaged event would keep the store from opening.
+#[test]
+fn an_intact_list_of_runs_is_used_with_and_without_a_checksum() {
+    let scratch = after((1..=3).map(|number| Command::Append(of(vec![event("s", number)]))));
+    damage(&scratch, "event 00001");
+    let (file, image) = ("index/runs", Scratch::image(&scratch.dir));
+    let text = fs::read_to_string(scratch.dir.join(file)).unwrap();
+    fs::write(image.dir.join(file), text.replace("checksum", "other")).unwrap();
+    assert!(scratch.open().is_ok() && image.open().is_ok());
+}
