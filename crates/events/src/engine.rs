@@ -65,8 +65,18 @@ pub struct Engine {
     queue: Arc<Queue>,
     writer: Option<JoinHandle<Result<(), LogError>>>,
     cutter: Option<JoinHandle<()>>,
+    loss: Option<Loss>,
     // The last field, so that the directory is released after everything else has ended.
     _owner: Owner,
+}
+
+/// A loss that was accepted when the store was opened.
+#[derive(Clone, Copy, Debug)]
+pub struct Loss {
+    /// Why it was accepted.
+    pub cause: &'static str,
+    /// The last position that was found.
+    pub last: Position,
 }
 
 /// What all threads use.
@@ -128,7 +138,9 @@ impl Engine {
         writer.delete_prepared();
         let queue = Arc::new(Queue::new(writer));
         let (writing, cutting) = (Arc::clone(&queue), Arc::clone(&shared));
+        let cause = if is_accepted { "`accept-loss` was there" } else { "`watermark` was missing" };
         Ok(Self {
+            loss: accepts_loss.then_some(Loss { cause, last }),
             shared,
             queue,
             writer: Some(thread::spawn(move || writing.run())),
@@ -137,6 +149,11 @@ impl Engine {
             })),
             _owner: owner,
         })
+    }
+
+    /// The loss that this opening has accepted, if any.
+    pub fn loss(&self) -> Option<Loss> {
+        self.loss
     }
 
     /// Why the store does not write any more, if it does not. The process should end then: the next

@@ -5,6 +5,7 @@ mod change;
 mod checks;
 mod depth;
 mod follow;
+mod open;
 mod pages;
 mod participant;
 mod parts;

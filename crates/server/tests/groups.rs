@@ -286,3 +286,19 @@ async fn groups_are_listed_in_pages() {
     let page = world.get("/v1/groups?prefix=a-&limit=2&after=a-2").await.body;
     assert_eq!((names(&page), page.get("next")), (vec!["a-3".into()], None));
 }
+
+#[tokio::test]
+async fn a_group_that_is_ahead_of_its_store_is_in_trouble() {
+    let world = World::new(&[]);
+    world.happen(&[("a", ""), ("b", "")]).await;
+    world.put("/v1/groups/g", json!({ "from": "end" })).await;
+    assert_eq!(world.shown().await["trouble"], Json::Null);
+    let replace = |data: &std::path::Path| {
+        std::fs::remove_dir_all(data.join("events")).unwrap();
+        std::fs::remove_file(data.join("has-events")).unwrap();
+    };
+    let world = world.restart_after(replace).await;
+    let trouble = world.shown().await["trouble"].take();
+    assert!(trouble.as_str().unwrap().contains("position 2, and the event store ends at 0"));
+    assert_eq!(world.get("/v1/groups").await.body["groups"][0]["trouble"], trouble);
+}

@@ -56,7 +56,8 @@ impl Process {
         std::fs::create_dir(&data).map_err(said)?;
         for file in std::fs::read_dir(&self.data).map_err(said)? {
             let file = file.map_err(said)?;
-            if file.file_type().map_err(said)?.is_file() {
+            // The copy has no event store, and must not take it for lost.
+            if file.file_type().map_err(said)?.is_file() && file.file_name() != "has-events" {
                 std::fs::copy(file.path(), data.join(file.file_name())).map_err(said)?;
             }
         }

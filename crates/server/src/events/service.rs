@@ -29,7 +29,7 @@ use tokio::{
 };
 
 use super::{
-    Writer,
+    Writer, open,
     recent::{self, Recent},
 };
 use crate::{http::Problem, schemas, snapshots::Snapshots, subjects::Subjects};
@@ -102,7 +102,7 @@ impl Events {
         on_broken: impl FnOnce(LogError) + Send + 'static,
     ) -> Result<Self, LogError> {
         let dir = data_dir.join(DIR);
-        let engine = Arc::new(Engine::open(&dir)?);
+        let engine = Arc::new(open::of_users(data_dir, &dir)?);
         let failed = |file, error: &LogError| LogError::Io {
             doing: "append to",
             file,

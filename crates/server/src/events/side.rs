@@ -14,6 +14,8 @@ use handfast_events::{
 use handfast_log::{LogError, fault::fault};
 use handfast_runtime::now_ms;
 
+use super::open;
+
 /// The store. Its calls block.
 pub(crate) struct SideStore {
     dir: PathBuf,
@@ -24,7 +26,7 @@ impl SideStore {
     /// Opens the store, if its directory exists.
     pub(crate) fn open(dir: PathBuf) -> Result<Self, LogError> {
         let exists = dir.try_exists().map_err(fault("find", &dir))?;
-        let engine = exists.then(|| Engine::open(&dir)).transpose()?;
+        let engine = exists.then(|| open::any(&dir)).transpose()?;
         Ok(Self { dir, engine: Mutex::new(engine.map(Arc::new)) })
     }
 
@@ -44,7 +46,7 @@ impl SideStore {
         if let Some(engine) = &*engine {
             return Ok(Arc::clone(engine));
         }
-        let made = Engine::open(&self.dir)?;
+        let made = open::any(&self.dir)?;
         let parent = self.dir.join("..");
         File::open(&parent).and_then(|dir| dir.sync_all()).map_err(fault("sync", &parent))?;
         Ok(Arc::clone(engine.insert(Arc::new(made))))

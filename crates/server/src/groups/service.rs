@@ -223,7 +223,7 @@ impl Groups {
         let Some(mut group) = shown.await.map_err(NotAsked::from)? else {
             return Err(view::refused(name, Answer::NoSuchGroup));
         };
-        group.trouble = self.troubles().get(name).cloned();
+        group.trouble = self.trouble(&group)?;
         Ok(group)
     }
 
@@ -236,11 +236,24 @@ impl Groups {
             .machines
             .visit(move |partition| view::page(partition, &filter, limit, last, now));
         let mut page = page.await.map_err(NotAsked::from)?;
-        let troubles = self.troubles();
         for group in &mut page.groups {
-            group.trouble = troubles.get(group.name.as_str()).cloned();
+            group.trouble = self.trouble(group)?;
         }
         Ok(page)
+    }
+
+    /// Why a group does not get its next events.
+    fn trouble(&self, group: &wire::ConsumerGroup) -> Result<Option<String>, Problem> {
+        // Read after the group's position, which may have moved since the request began.
+        let (position, last) = (group.position, self.last()?);
+        if position > last {
+            return Ok(Some(format!(
+                "the group is at position {position}, and the event store ends at {last}: the \
+                 store was replaced by an older one, and the group misses new events. See \"The \
+                 event store is lost or damaged\" in docs/operating.md"
+            )));
+        }
+        Ok(self.troubles().get(group.name.as_str()).cloned())
     }
 
     pub(super) fn troubles(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, String>> {

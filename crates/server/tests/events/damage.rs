@@ -2,10 +2,11 @@
 
 use std::{fs, path::Path};
 
+use handfast_server::events::Events;
 use serde_json::json;
 
 use super::one;
-use crate::requests::World;
+use crate::requests::{Lines, World};
 
 /// Changes a byte of the data of an event.
 pub fn damage(data: &Path, text: &str) {
@@ -83,4 +84,24 @@ async fn a_copy_of_the_segments_can_be_put_back() {
     let next = world.appended(one("s", "T")).await["position"].as_u64().unwrap();
     assert!(next > lost + 1, "{next}");
     assert_eq!(world.positions(&format!("after={lost}")).await, (vec![next], next));
+}
+
+#[tokio::test]
+async fn a_lost_store_is_not_replaced_in_silence() {
+    let data = tempfile::tempdir().unwrap();
+    let (start, dir) = (|| Events::start(data.path(), |_| {}), data.path().join("events"));
+    let warning = async || {
+        let lines = Lines::begin();
+        start().unwrap().stop().await;
+        lines.end()
+    };
+    assert!(!warning().await.contains("may be lost"));
+    fs::remove_dir_all(&dir).unwrap();
+    assert!(start().err().unwrap().to_string().contains("it is gone"));
+    fs::create_dir(&dir).unwrap();
+    assert!(start().is_err(), "an empty directory is no store");
+    fs::write(dir.join("accept-loss"), "").unwrap();
+    assert!(warning().await.contains("`accept-loss` was there"));
+    fs::remove_file(dir.join("watermark")).unwrap();
+    assert!(warning().await.contains("`watermark` was missing"));
 }
