@@ -10,9 +10,10 @@
 //! | 6 | the end of a branch | name, position of its first event, versions; or 0 if rolled back |
 //!
 //! Numbers have variable length; texts and bytes have their length before them. An event that has
-//! a schema version or sealed bytes ends with both.
+//! a schema version or sealed bytes ends with both. A deleted event with an id ends with as much of
+//! its [`content_hash`] as there is room for.
 
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::{
     query::{Item, Query},
@@ -26,6 +27,11 @@ const STREAM: u8 = 3;
 const FENCE: u8 = 4;
 const PREPARED: u8 = 5;
 const ENDED: u8 = 6;
+
+/// In a deleted event: the hashes of id and content follow. With 1, only that of the id does.
+const WITH_CONTENT: u8 = 2;
+/// The length of a [`content_hash`].
+const CONTENT_BYTES: usize = 4;
 
 /// A record, as it was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +48,8 @@ pub enum Record<'a> {
         at_ms: u64,
         /// The [`id_hash`] of its id, so that it is never appended again.
         id: Option<u64>,
+        /// The beginning of its [`content_hash`], if it had an id. It may be empty.
+        content: &'a [u8],
     },
     /// A stream has changed, other than by events.
     Stream {
@@ -112,14 +120,15 @@ pub fn placed(payload: &[u8], place: (Position, Version, u64), to: &mut Vec<u8>)
 }
 
 /// Writes what remains of an event that is deleted, with the length that it had. There is always
-/// room: the shortest event with an id has nine bytes after its time.
+/// room for the id: the shortest event with an id has nine bytes after its time.
 pub fn deleted(event: &Recorded<'_>, length: usize) -> Vec<u8> {
     let mut to = Vec::with_capacity(length);
     skipped(event.position, event.version, event.at_ms, &mut to);
     if let Some(id) = event.id {
         to.pop();
-        to.push(1);
+        to.push(WITH_CONTENT);
         to.extend(id_hash(id).to_le_bytes());
+        to.extend(content_hash(event.stream, event.event_type, &event.tags, event.data));
     }
     to.resize(length, 0);
     to
@@ -137,6 +146,18 @@ pub fn skipped(position: Position, version: Version, at_ms: u64, to: &mut Vec<u8
 /// By which the index has an event's id.
 pub fn id_hash(id: &str) -> u64 {
     xxh3_64(id.as_bytes())
+}
+
+/// Tells a deleted event that is sent again from another event with its id.
+pub fn content_hash(
+    stream: &str,
+    event_type: &str,
+    tags: &[impl AsRef<str>],
+    data: &[u8],
+) -> [u8; CONTENT_BYTES] {
+    let names = [stream, event_type].into_iter().chain(tags.iter().map(AsRef::as_ref));
+    let hash = names.fold(xxh3_64(data), |hash, name| xxh3_64_with_seed(name.as_bytes(), hash));
+    (hash as u32).to_le_bytes()
 }
 
 /// Writes that a stream was cut or closed.
@@ -204,15 +225,7 @@ pub fn read(payload: &[u8]) -> Option<Record<'_>> {
             schema: if from.is_empty() { 0 } else { varint::read(from)?.try_into().ok()? },
             sealed: if from.is_empty() { &[] } else { bytes(from)? },
         }),
-        DELETED => Record::Deleted {
-            position: varint::read(from)?,
-            version: varint::read(from)?,
-            at_ms: varint::read(from)?,
-            id: match byte(from)? {
-                0 => None,
-                _ => Some(u64::from_le_bytes(*from.first_chunk()?)),
-            },
-        },
+        DELETED => read_deleted(from)?,
         STREAM => {
             let (name, before, first) = (text(from)?, varint::read(from)?, varint::read(from)?);
             Record::Stream { name, before, first, is_closed: byte(from)? != 0 }
@@ -238,6 +251,20 @@ pub fn read(payload: &[u8]) -> Option<Record<'_>> {
         }
         _ => return None,
     })
+}
+
+fn read_deleted<'a>(from: &mut &'a [u8]) -> Option<Record<'a>> {
+    let (position, version) = (varint::read(from)?, varint::read(from)?);
+    let (at_ms, hashes) = (varint::read(from)?, byte(from)?);
+    let (mut id, mut content) = (None, &[][..]);
+    if hashes != 0 {
+        let (hash, rest) = from.split_first_chunk()?;
+        id = Some(u64::from_le_bytes(*hash));
+        if hashes == WITH_CONTENT {
+            content = &rest[..rest.len().min(CONTENT_BYTES)];
+        }
+    }
+    Some(Record::Deleted { position, version, at_ms, id, content })
 }
 
 fn put(bytes: &[u8], to: &mut Vec<u8>) {

@@ -127,8 +127,7 @@ impl State {
         let there = self.events.get(first..first + append.events.len())?;
         let is_same = |stored: &Stored, event: &Event| {
             let metadata = event.metadata.clone();
-            stored.event.id == event.id
-                && (stored.is_deleted || Event { metadata, ..stored.event.clone() } == *event)
+            Event { metadata, ..stored.event.clone() } == *event
         };
         let is_repeated =
             there.iter().zip(&append.events).all(|(stored, event)| is_same(stored, event));

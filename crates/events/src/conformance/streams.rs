@@ -5,7 +5,7 @@ use super::{
     read_stream, tagged, try_append, versions, with_id,
 };
 use crate::store::{
-    Append, Check, Conflict, Expect, Found, From, Part, Store, Stream, Streams, Version,
+    Append, Check, Conflict, Event, Expect, Found, From, Part, Store, Stream, Streams, Version,
 };
 
 pub const CHECKS: &[Run] = &[
@@ -15,6 +15,7 @@ pub const CHECKS: &[Run] = &[
     a_cut_stream_begins_later,
     a_deleted_stream_can_begin_anew,
     deleted_events_are_found_by_nobody,
+    the_id_of_a_deleted_event_is_refused_for_another_one,
     changes_need_a_stream_and_come_after_events,
 ];
 
@@ -171,6 +172,31 @@ fn deleted_events_are_found_by_nobody(stores: &mut dyn Opener) {
         assert!(append(store, vec![one()]).is_repeated);
         assert_eq!(store.last_position(), 3);
     });
+}
+
+fn the_id_of_a_deleted_event_is_refused_for_another_one(stores: &mut dyn Opener) {
+    let one = || with_id("one", tagged("old", "X", &["t"]));
+    let refuses_others = |store: &dyn Store| {
+        for (other, position) in [
+            (Event { stream: "b".into(), ..one() }, 1),
+            (Event { event_type: "Y".into(), ..one() }, 1),
+            (Event { tags: Vec::new(), ..one() }, 1),
+            (Event { data: vec![7], ..one() }, 1),
+            (with_id("2", event("b", "X")), 2),
+        ] {
+            let append = Append { events: vec![other], ..Append::default() };
+            let taken = Conflict { part: Part::Event(0), found: Found::Id(position) };
+            assert_eq!(conflicts(try_append(store, append)), [taken]);
+        }
+        assert!(append(store, vec![one(), with_id("2", event("a", "X"))]).is_repeated);
+    };
+    let before = &mut |store: &dyn Store| {
+        // The second one is as short as an event can be.
+        append(store, vec![one(), with_id("2", event("a", "X"))]);
+        change(store, vec![cut("old", Version::MAX), cut("a", Version::MAX)]);
+        refuses_others(store);
+    };
+    stores.reopened(before, &mut |store| refuses_others(store));
 }
 
 fn changes_need_a_stream_and_come_after_events(stores: &mut dyn Opener) {

@@ -111,11 +111,14 @@ impl View<'_> {
                     let is_same = (there.stream, there.event_type, there.data)
                         == (&event.stream, &event.event_type, &event.data)
                         && there.tags.iter().eq(&event.tags);
-                    let is_same = is_same || self.is_cut(&there);
                     return Ok(Some(Seen { position, version: there.version, is_same }));
                 }
-                Record::Deleted { version, .. } => {
-                    return Ok(Some(Seen { position, version, is_same: true }));
+                Record::Deleted { version, content, .. } => {
+                    let Event { stream, event_type, tags, data, .. } = event;
+                    let hash = record::content_hash(stream, event_type, tags, data);
+                    // The hash may be short or absent, but its stream has been cut in any case.
+                    let is_same = hash.starts_with(content) && version < self.stream(stream)?.first;
+                    return Ok(Some(Seen { position, version, is_same }));
                 }
                 _ => {}
             }

@@ -4,7 +4,7 @@ use std::{fs, ops::ControlFlow};
 
 use handfast_events::{
     Engine, Store,
-    store::{Append, Check, Command, Event, Expect, From, ReadError, Refusal},
+    store::{Append, Change, Check, Command, Event, Expect, From, ReadError, Refusal},
 };
 
 use super::{edit, read_all, segments};
@@ -173,4 +173,18 @@ fn an_intact_list_of_runs_is_used_with_and_without_a_checksum() {
     let text = fs::read_to_string(scratch.dir.join(file)).unwrap();
     fs::write(image.dir.join(file), text.replace("checksum", "other")).unwrap();
     assert!(scratch.open().is_ok() && image.open().is_ok());
+}
+
+/// The conformance suite may not wait until the event is overwritten.
+#[test]
+fn an_overwritten_event_is_told_from_another_one_with_its_id() {
+    let scratch = Scratch::new();
+    let store = scratch.open().unwrap();
+    let changes = vec![Change::Cut { stream: "s".into(), before: 2 }];
+    run(&store, Append { changes, ..of(vec![event("s", 1)]) }).unwrap();
+    while store.is_deleting("s") {}
+    assert_eq!(run(&store, of(vec![event("s", 1)])).unwrap(), 1);
+    for other in [event("t", 1), Event { data: vec![7], ..event("s", 1) }] {
+        assert!(matches!(run(&store, of(vec![other])), Err(Refusal::Conflict(_))));
+    }
 }
