@@ -85,6 +85,8 @@ fn a_stream_from_its_first_event_to_its_end() {
     assert_eq!(node.stream(&once[..3]).0, 1, "a closed stream takes no events");
     let out = node.done(&["ls", "order-"]);
     assert!(out.contains("order-42   3      3     closed"), "{out}");
+    let out = node.done(&["ls", "--after", "order-42"]);
+    assert!(out.contains("order-421") && !out.contains("closed"), "{out}");
     node.done(&["delete", "order-421"]);
     assert!(!node.done(&["ls"]).contains("order-421"));
     assert_eq!(node.stream(&["read", "none"]).0, 6);

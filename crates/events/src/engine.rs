@@ -210,6 +210,18 @@ impl Shared {
         Arc::clone(self.failure.get_or_init(|| Arc::new(error)))
     }
 
+    /// Refuses a command because something that it depends on cannot be read.
+    fn refusal(&self, error: ReadError) -> Refusal {
+        match error {
+            // The next start makes it again.
+            ReadError::Log(error) if self.index.is_damaged() => {
+                Refusal::Unwritten(self.fail(error))
+            }
+            ReadError::Log(error) => Refusal::Unwritten(Arc::new(error)),
+            damage => Refusal::Damaged(Arc::new(damage)),
+        }
+    }
+
     /// What readers see now.
     fn view(&self) -> View<'_> {
         let Published { last, end } = *self.published();
@@ -238,10 +250,7 @@ impl Engine {
                 let view = self.shared.view();
                 match view.find(query, *after) {
                     Ok(found) => looked.push((view.last, found)),
-                    Err(fault) => {
-                        let error = Arc::new(self.shared.segments.error(fault));
-                        return done(Err(Refusal::Unwritten(error)));
-                    }
+                    Err(error) => return done(Err(self.shared.refusal(error))),
                 }
             }
         }

@@ -71,7 +71,7 @@ pub trait Store: Send + Sync {
     /// without events are left out.
     ///
     /// # Errors
-    /// They could not be read.
+    /// [`ReadError::DamagedState`] names a stream that cannot be listed. Those beside it can.
     fn streams(&self, prefix: &str, after: &str, limit: usize) -> Result<Streams, ReadError>;
 
     /// The last position before a time, in milliseconds since 1970.
@@ -335,6 +335,9 @@ pub enum Refusal {
     /// The store cannot write. Nothing has happened.
     #[error("nothing was appended: {0}")]
     Unwritten(Arc<LogError>),
+    /// What the command depends on is damaged. Nothing has happened.
+    #[error("nothing was appended: {0}")]
+    Damaged(Arc<ReadError>),
     /// The store failed while it wrote. Whether the command was carried out shows when it is
     /// repeated after the next start.
     #[error("it is not known whether this was appended: {0}")]
@@ -421,6 +424,17 @@ pub enum ReadError {
         stream: String,
         /// The version of the event.
         version: Version,
+    },
+    /// A record other than an event is not what was written.
+    #[error(
+        "the state of {kind} `{name}` is damaged. Put back a copy of the event store; look for \
+         faults of the disk"
+    )]
+    DamagedState {
+        /// `stream` for its last cut or close, `lock` for its token, or `branch`.
+        kind: &'static str,
+        /// Its name.
+        name: String,
     },
     /// The files could not be read.
     #[error(transparent)]

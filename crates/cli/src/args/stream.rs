@@ -23,6 +23,9 @@ pub enum StreamCommand {
         /// Only streams that begin with this.
         #[arg(default_value = "")]
         prefix: String,
+        /// Only streams whose names come after this one.
+        #[arg(long, value_name = "STREAM")]
+        after: Option<String>,
         /// Most streams to list.
         #[arg(long, value_name = "N", default_value_t = 100)]
         limit: usize,

@@ -33,8 +33,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 pub async fn run(Stream { node, command }: Stream, output: &Output) -> Result<Exit, Failure> {
     let hf = client(&node)?;
     match command {
-        StreamCommand::Ls { prefix, limit } => {
-            output.data(&list(&hf, prefix, limit).await?, page::list);
+        StreamCommand::Ls { prefix, after, limit } => {
+            list(&hf, StreamFilter { prefix, after, limit: None }, limit, output).await?;
         }
         StreamCommand::Append(append) => return append::run(&hf, append, output).await,
         StreamCommand::Read { which, from, backwards, limit } => {
@@ -96,20 +96,30 @@ impl Which {
     }
 }
 
-/// The first streams with a prefix.
-async fn list(hf: &Handfast, prefix: String, most: usize) -> Result<StreamList, Failure> {
-    let mut filter = StreamFilter { prefix, ..StreamFilter::default() };
+/// Prints the first streams that pass a filter.
+async fn list(
+    hf: &Handfast,
+    mut filter: StreamFilter,
+    most: usize,
+    output: &Output,
+) -> Result<(), Failure> {
     let mut all = StreamList::default();
     while all.streams.len() < most {
         filter.limit = Some(PAGE.min(most - all.streams.len()));
-        let page = hf.list_streams(&filter).await?;
+        let page = hf.list_streams(&filter).await.inspect_err(|_| {
+            // A damaged stream must not hide those before it.
+            if !all.streams.is_empty() {
+                output.data(&all, page::list);
+            }
+        })?;
         all.streams.extend(page.streams);
         (all.next, filter.after) = (page.next.clone(), page.next);
         if all.next.is_none() {
             break;
         }
     }
-    Ok(all)
+    output.data(&all, page::list);
+    Ok(())
 }
 
 async fn watch(hf: &Handfast, which: &Which, output: &Output) -> Result<(), Failure> {

@@ -6,9 +6,8 @@ use super::{
     holds::Holds,
     view::{Seen, View},
 };
-use crate::{
-    journal::Fault,
-    store::{Append, Change, Check, Conflict, Found, Part, Position, Receipt, Stream, Version},
+use crate::store::{
+    Append, Change, Check, Conflict, Found, Part, Position, ReadError, Receipt, Stream, Version,
 };
 
 /// What becomes of an append.
@@ -43,7 +42,7 @@ pub fn decide<'a>(
     append: &'a Append,
     looked: &[Looked],
     is_prepared: bool,
-) -> Result<Verdict<'a>, Fault> {
+) -> Result<Verdict<'a>, ReadError> {
     let mut conflicts = Vec::new();
     let seen = seen(view, append)?;
     if let Some(receipt) = repeated(&seen, append).filter(|_| !is_prepared) {
@@ -104,7 +103,7 @@ struct Streams<'a, 'v> {
 }
 
 impl<'a> Streams<'a, '_> {
-    fn get(&mut self, name: &'a str) -> Result<&mut Stream, Fault> {
+    fn get(&mut self, name: &'a str) -> Result<&mut Stream, ReadError> {
         Ok(match self.known.entry(name) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => new.insert(self.view.stream(name)?),
@@ -113,7 +112,7 @@ impl<'a> Streams<'a, '_> {
 }
 
 /// The events that are there already, each with its index in the append.
-fn seen(view: &View<'_>, append: &Append) -> Result<Vec<(usize, Seen)>, Fault> {
+fn seen(view: &View<'_>, append: &Append) -> Result<Vec<(usize, Seen)>, ReadError> {
     let mut seen = Vec::new();
     for (index, event) in append.events.iter().enumerate() {
         seen.extend(view.same_id(event)?.map(|seen| (index, seen)));
@@ -134,7 +133,7 @@ fn change<'a>(
     streams: &mut Streams<'a, '_>,
     changes: &'a [Change],
     conflicts: &mut Vec<Conflict>,
-) -> Result<Vec<(&'a str, Version, Stream)>, Fault> {
+) -> Result<Vec<(&'a str, Version, Stream)>, ReadError> {
     let mut changed = Vec::new();
     for (index, change) in changes.iter().enumerate() {
         let stream = streams.get(change.stream())?;

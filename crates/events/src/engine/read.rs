@@ -25,7 +25,7 @@ impl View<'_> {
         limit: usize,
         visit: &mut Visit<'_>,
     ) -> Result<Stream, ReadError> {
-        let stream = self.stream(name).map_err(|fault| self.unread(fault))?;
+        let stream = self.stream(name)?;
         let (mut low, mut high, newest_first) = match from {
             From::Up(version) => (version.max(stream.first), stream.last, false),
             From::Down(version) => (stream.first, version.min(stream.last), true),
@@ -90,21 +90,23 @@ impl View<'_> {
     pub fn streams(&self, prefix: &str, after: &str, limit: usize) -> Result<Streams, ReadError> {
         let (prefix, mut last) = (term(b's', prefix), term(b's', after));
         let (mut streams, mut looked) = (Vec::new(), 0);
-        while streams.len() < limit && looked < LOOKED_MAX {
+        'page: while streams.len() < limit && looked < LOOKED_MAX {
             let wanted = (limit - streams.len()).min(ENTRIES);
             let terms = self.index.terms(&prefix, &last, wanted)?;
-            looked += terms.len();
-            for term in &terms {
-                let Ok(name) = std::str::from_utf8(&term[1..]) else { continue };
-                let stream = self.stream(name).map_err(|fault| self.unread(fault))?;
-                if stream.has_events() {
-                    streams.push((name.to_owned(), stream));
+            let is_last = terms.len() < wanted;
+            for term in terms {
+                let name = String::from_utf8_lossy(&term[1..]).into_owned();
+                match self.stream(&name) {
+                    Ok(stream) => streams.extend(stream.has_events().then_some((name, stream))),
+                    // The next page names it.
+                    Err(ReadError::DamagedState { .. }) if looked > 0 => break 'page,
+                    Err(error) => return Err(error),
                 }
+                (last, looked) = (term, looked + 1);
             }
-            if terms.len() < wanted {
+            if is_last {
                 return Ok(Streams { streams, next: None });
             }
-            last = terms.last().cloned().unwrap_or(last);
         }
         if self.index.terms(&prefix, &last, 1)?.is_empty() {
             return Ok(Streams { streams, next: None });
@@ -143,10 +145,6 @@ impl View<'_> {
                 Err(Fault::Log(error)) => return Err(error.into()),
             }
         }
-    }
-
-    fn unread(&self, fault: Fault) -> ReadError {
-        ReadError::Log(self.segments.error(fault))
     }
 }
 
@@ -235,11 +233,7 @@ impl Page<'_, '_, '_> {
                 }
                 Ok(_) => last = position,
                 Err(Fault::Damaged { .. }) if last > after => return Ok(position - 1),
-                Err(Fault::Damaged { .. }) => {
-                    let next = Some(position + 1).filter(|next| *next <= view.last);
-                    return Err(ReadError::Damaged { after: position - 1, next });
-                }
-                Err(Fault::Log(error)) => return Err(error.into()),
+                Err(fault) => return Err(view.unread_event(fault, position)),
             }
         }
         Ok(view.last)

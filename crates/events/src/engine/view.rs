@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use handfast_log::LogError;
+
 use super::{
     cuts::Cut,
     matches::Matches,
@@ -12,7 +14,7 @@ use crate::{
     journal::{Address, Fault, Scan, Segments},
     query::Query,
     record::{self, Record},
-    store::{Event, Position, Receipt, Recorded, Stream, Version},
+    store::{Event, Position, ReadError, Receipt, Recorded, Stream, Version},
 };
 
 /// The store as its writer or a reader sees it.
@@ -52,7 +54,7 @@ impl View<'_> {
     }
 
     /// The last entry of a list.
-    fn last(&self, term: &[u8]) -> Result<Option<Entry>, Fault> {
+    fn last(&self, term: &[u8]) -> Result<Option<Entry>, LogError> {
         let (mut found, mut to) = (Vec::new(), u64::MAX);
         loop {
             self.index.list(term, Listing::last(to), &mut found)?;
@@ -65,40 +67,52 @@ impl View<'_> {
     }
 
     /// The state of a stream.
-    pub fn stream(&self, name: &str) -> Result<Stream, Fault> {
+    pub fn stream(&self, name: &str) -> Result<Stream, ReadError> {
         let last = self.last(&term(b's', name))?.map_or(0, |(version, _)| version);
         let Some((_, at)) = self.last(&term(b'l', name))? else {
             return Ok(Stream { first: 1, last, is_closed: false });
         };
-        match self.record(at, &mut Vec::new())? {
+        match self.record(at, &mut Vec::new()) {
             // If all events are deleted, the index may not have them any more.
-            Record::Stream { first, is_closed, .. } => {
+            Ok(Record::Stream { first, is_closed, .. }) => {
                 Ok(Stream { first, last: last.max(first - 1), is_closed })
             }
-            _ => Err(Fault::Damaged { from: at, to: None }),
+            other => Err(unread_state(other.err(), "stream", name)),
         }
     }
 
     /// The newest token of a lock; 0 if there was none.
-    pub fn token(&self, lock: &str) -> Result<u64, Fault> {
+    pub fn token(&self, lock: &str) -> Result<u64, ReadError> {
         let Some((_, at)) = self.last(&term(b'f', lock))? else { return Ok(0) };
-        match self.record(at, &mut Vec::new())? {
-            Record::Fence { token, .. } => Ok(token),
-            _ => Err(Fault::Damaged { from: at, to: None }),
+        match self.record(at, &mut Vec::new()) {
+            Ok(Record::Fence { token, .. }) => Ok(token),
+            other => Err(unread_state(other.err(), "lock", lock)),
         }
     }
 
     /// How a branch has ended, if it has: its receipt, or `None` if it was rolled back.
-    pub fn ended(&self, branch: &str) -> Result<Option<Option<Receipt>>, Fault> {
+    pub fn ended(&self, branch: &str) -> Result<Option<Option<Receipt>>, ReadError> {
         let Some((_, at)) = self.last(&term(b'b', branch))? else { return Ok(None) };
-        match self.record(at, &mut Vec::new())? {
-            Record::Ended { receipt, .. } => Ok(Some(receipt)),
-            _ => Err(Fault::Damaged { from: at, to: None }),
+        match self.record(at, &mut Vec::new()) {
+            Ok(Record::Ended { receipt, .. }) => Ok(Some(receipt)),
+            other => Err(unread_state(other.err(), "branch", branch)),
         }
     }
 
+    /// Why the event at a position could not be read.
+    pub fn unread_event(&self, fault: Fault, position: Position) -> ReadError {
+        let Fault::Damaged { .. } = fault else { return self.unread(fault) };
+        let next = Some(position + 1).filter(|next| *next <= self.last);
+        ReadError::Damaged { after: position - 1, next }
+    }
+
+    /// Why the files could not be read.
+    pub fn unread(&self, fault: Fault) -> ReadError {
+        ReadError::Log(self.segments.error(fault))
+    }
+
     /// The event with the id of `event`, if there is or was one.
-    pub fn same_id(&self, event: &Event) -> Result<Option<Seen>, Fault> {
+    pub fn same_id(&self, event: &Event) -> Result<Option<Seen>, ReadError> {
         /// More ids than this never have the same hash.
         const SAME_HASH_MAX: usize = 8;
         let Some(id) = &event.id else { return Ok(None) };
@@ -106,7 +120,7 @@ impl View<'_> {
         let listing = Listing { limit: SAME_HASH_MAX, ..Listing::last(u64::MAX) };
         self.index.list(&terms::id(record::id_hash(id)), listing, &mut found)?;
         for (position, at) in found {
-            match self.record(at, &mut buffer)? {
+            match self.record(at, &mut buffer).map_err(|why| self.unread_event(why, position))? {
                 Record::Event(there) if there.id == Some(id) => {
                     let is_same = (there.stream, there.event_type, there.data)
                         == (&event.stream, &event.event_type, &event.data)
@@ -127,17 +141,18 @@ impl View<'_> {
     }
 
     /// The last event after a position that a query finds.
-    pub fn find(&self, query: &Query, after: Position) -> Result<Option<Position>, Fault> {
+    pub fn find(&self, query: &Query, after: Position) -> Result<Option<Position>, ReadError> {
         if self.last <= after || query.finds_all() {
             return Ok(Some(self.last).filter(|last| *last > after));
         }
         let mut matches = Matches::down(query, after);
         let mut buffer = Vec::new();
-        while let Some((position, at)) = matches.next(self.index)? {
+        while let Some((position, at)) = matches.next(self.index).map_err(|why| self.unread(why))? {
             if at >= self.end {
                 continue;
             }
-            if let Record::Event(event) = self.record(at, &mut buffer)?
+            let record = self.record(at, &mut buffer);
+            if let Record::Event(event) = record.map_err(|why| self.unread_event(why, position))?
                 && !self.is_cut(&event)
             {
                 return Ok(Some(position));
@@ -158,5 +173,14 @@ impl View<'_> {
         let first = self.segments.list().first().map_or(0, |segment| segment.first());
         let at = found.pop().map_or(first, |(_, at)| at);
         Ok(Scan::new(Arc::clone(self.segments), at, self.end))
+    }
+}
+
+/// Why the state of a stream, a lock or a branch could not be read. Without a fault, another
+/// record stands in its place.
+pub fn unread_state(fault: Option<Fault>, kind: &'static str, name: &str) -> ReadError {
+    match fault {
+        Some(Fault::Log(error)) => error.into(),
+        _ => ReadError::DamagedState { kind, name: name.into() },
     }
 }

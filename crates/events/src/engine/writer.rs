@@ -15,7 +15,7 @@ use super::{
     holds::Holds,
     queue::{Message, Request},
     state::State,
-    view::View,
+    view::{View, unread_state},
 };
 use crate::{
     index::Flusher,
@@ -272,12 +272,12 @@ impl Writer {
         let plan = match decide(&view, &Holds::default(), &append, &[], false) {
             Ok(Verdict::Accepted(plan)) => plan,
             Ok(_) => return self.end_again(branch, &append),
-            Err(fault) => return Err(self.unwritten(fault)),
+            Err(error) => return Err(self.shared.refusal(error)),
         };
         let (first, at_ms) = (self.state.position + 1, at_ms.max(self.state.at_ms));
         let places = (first..).zip(plan.versions.iter().copied());
         let places = places.map(|(position, version)| (position, version, at_ms));
-        self.copy_prepared(at, places.take(append.events.len()))?;
+        self.copy_prepared(branch, at, places.take(append.events.len()))?;
         let versions = plan.versions.clone();
         let first_or_none = if versions.is_empty() { 0 } else { first };
         let receipt = Receipt { first: first_or_none, versions, is_repeated: false };
@@ -290,7 +290,8 @@ impl Writer {
     fn end_again(&mut self, branch: &str, append: &Append) -> Result<Receipt, Refusal> {
         let view = self.view();
         let seen = append.events.iter().filter_map(|event| view.same_id(event).transpose());
-        let seen: Vec<_> = seen.collect::<Result<_, _>>().map_err(|why| self.unwritten(why))?;
+        let seen: Vec<_> =
+            seen.collect::<Result<_, _>>().map_err(|why| self.shared.refusal(why))?;
         let first = seen.first().map_or(0, |seen| seen.position);
         let versions = seen.iter().map(|seen| seen.version).collect();
         let receipt = Receipt { first, versions, is_repeated: true };
@@ -301,6 +302,7 @@ impl Writer {
     /// Writes the events of a prepared branch once more, with their places.
     fn copy_prepared(
         &mut self,
+        branch: &str,
         at: Address,
         places: impl Iterator<Item = (u64, u64, u64)>,
     ) -> Result<(), Refusal> {
@@ -325,7 +327,7 @@ impl Writer {
         let copied = copy();
         copied.map_err(|fault| {
             self.group.clear();
-            self.unwritten(fault)
+            self.shared.refusal(unread_state(Some(fault), "branch", branch))
         })
     }
 
@@ -382,20 +384,11 @@ impl Writer {
             return Err(Refusal::Busy("too many deletions are under way"));
         }
         let decided = decide(&self.view(), &self.state.holds, append, looked, is_prepared);
-        decided.map_err(|fault| self.unwritten(fault))
+        decided.map_err(|error| self.shared.refusal(error))
     }
 
     fn ended(&self, branch: &str) -> Result<Option<Option<Receipt>>, Refusal> {
-        self.view().ended(branch).map_err(|fault| self.unwritten(fault))
-    }
-
-    fn unwritten(&self, fault: Fault) -> Refusal {
-        let error = self.journal.segments().error(fault);
-        Refusal::Unwritten(match self.shared.index.is_damaged() {
-            // The next start makes it again.
-            true => self.shared.fail(error),
-            false => Arc::new(error),
-        })
+        self.view().ended(branch).map_err(|error| self.shared.refusal(error))
     }
 
     fn view(&self) -> View<'_> {

@@ -148,9 +148,11 @@ impl EventStore {
                 "the event store does not have the branch that it had prepared: its data are older"
                     .into(),
             ),
-            Err(why @ (store::Refusal::Busy(_) | store::Refusal::Unwritten(_))) => {
-                Ack::Unsent(why.to_string())
-            }
+            Err(
+                why @ (store::Refusal::Busy(_)
+                | store::Refusal::Unwritten(_)
+                | store::Refusal::Damaged(_)),
+            ) => Ack::Unsent(why.to_string()),
             Err(why @ store::Refusal::Unknown(_)) => Ack::Unknown(why.to_string()),
             Err(why) => Ack::Broken(why.to_string()),
         }
@@ -251,6 +253,7 @@ fn not_prepared(refused: &store::Refusal) -> Prepared {
     match refused {
         store::Refusal::Invalid(_) => Prepared::no(why("bad_events", Cause::Request)),
         store::Refusal::Branch(_) => Prepared::no(why("branch_reused", Cause::Request)),
+        store::Refusal::Damaged(_) => Prepared::no(why("events_unreadable", Cause::Request)),
         store::Refusal::Busy(_) => Prepared::no(why("prepared_slots", Cause::Passing)),
         store::Refusal::Unwritten(_) => Prepared::no(why("unreachable", Cause::Passing)),
         store::Refusal::Unknown(_) | store::Refusal::Conflict(_) => {

@@ -47,7 +47,11 @@ impl From<ReadError> for Problem {
                      with `from={before}`."
                 ))
             }
-            ReadError::Damaged { next: None, .. } => problem,
+            ReadError::DamagedState { kind: "stream", name } => problem.cure(format!(
+                "{DAMAGED_CURE} To list the streams after it, ask with `after={name}`, or with \
+                 `--after` on the command line."
+            )),
+            ReadError::Damaged { next: None, .. } | ReadError::DamagedState { .. } => problem,
             ReadError::Log(error) => {
                 tracing::error!(%error, "the event store could not be read");
                 problem
@@ -77,6 +81,7 @@ pub(super) fn refused(refusal: Refusal, parts: &Parts) -> Problem {
             tracing::error!(%error, "events were not appended");
             Problem::new(&codes::EVENTS_NOT_WRITTEN, detail)
         }
+        Refusal::Damaged(_) => Problem::new(&codes::EVENTS_UNREADABLE, detail).cure(DAMAGED_CURE),
         Refusal::Unknown(_) => Problem::new(&codes::NOT_WRITTEN, detail).cure(UNKNOWN_CURE),
         // Only branches of transactions get this.
         Refusal::Branch(_) => Problem::new(&codes::BUG_HERE, detail),

@@ -105,3 +105,50 @@ async fn a_lost_store_is_not_replaced_in_silence() {
     fs::remove_file(dir.join("watermark")).unwrap();
     assert!(warning().await.contains("`watermark` was missing"));
 }
+
+#[tokio::test]
+async fn a_stream_whose_close_is_damaged_is_named_and_hides_no_other() {
+    let world = World::new(&[]);
+    for stream in ["a", "broken", "c"] {
+        world.appended(one(stream, "T")).await;
+    }
+    assert_eq!(world.post("/v1/streams/broken:close", "{}").await.status, 200);
+    world.appended(one("c", "T")).await;
+    // The kind of the record, and the length of the name.
+    let world = world.restart_after(|data| damage(data, "\x03\x06broken")).await;
+    let page = world.get("/v1/streams").await.body;
+    assert_eq!(page, json!({ "streams": [{ "name": "a", "first": 1, "last": 1 }], "next": "a" }));
+    let listed = world.get("/v1/streams?after=a").await;
+    assert!(listed.body["cure"].as_str().unwrap().contains("`after=broken`"), "{}", listed.body);
+    let read = world.get("/v1/streams/broken").await;
+    for damaged in [listed, read, world.append(one("broken", "T")).await] {
+        assert_eq!(damaged.code(), "events_unreadable");
+        let detail = damaged.body["detail"].as_str().unwrap();
+        assert!(detail.contains("stream `broken` is damaged"), "{detail}");
+    }
+    assert_eq!(world.get("/v1/streams?after=broken").await.body["streams"][0]["name"], "c");
+}
+
+#[tokio::test]
+async fn an_append_that_meets_damage_names_its_position() {
+    let world = World::new(&[]);
+    let append = |id: &str| {
+        let data = format!("event {id}");
+        json!({ "events": [{ "stream": "s", "type": id, "id": id, "data": data }] })
+    };
+    for id in ["A", "B", "C"] {
+        world.appended(append(id)).await;
+    }
+    let world = world.restart_after(|data| damage(data, "event B")).await;
+    let mut checked = append("D");
+    checked["checks"] = json!([{ "query": [{ "types": ["B"] }] }]);
+    for body in [append("B"), checked] {
+        let refused = world.append(body).await;
+        assert_eq!(
+            (refused.code(), &refused.body["retryable"]),
+            ("events_unreadable", &json!(false))
+        );
+        let detail = refused.body["detail"].as_str().unwrap();
+        assert!(detail.contains("after position 1 and before position 3"), "{detail}");
+    }
+}
