@@ -85,7 +85,7 @@ impl Transport {
             // The first attempt always gets its full time: `patience` of zero means no retries.
             let within = if attempt == 1 { ask.attempt } else { ask.attempt.min(left) };
             let last = self.attempt(ask, within).await;
-            let pause = match next(&last) {
+            let pause = match next(&ask.method, &last) {
                 Next::Enough => return Call { last, may_have_arrived },
                 Next::Again(asked) => asked.unwrap_or_else(|| jitter(wait)),
                 Next::AgainLost => {
@@ -146,7 +146,7 @@ impl Answer {
     }
 }
 
-fn next(last: &Result<Answer, Fault>) -> Next {
+fn next(method: &Method, last: &Result<Answer, Fault>) -> Next {
     match last {
         Err(Fault::NotSent(_)) => Next::Again(None),
         Err(Fault::Lost(_)) => Next::AgainLost,
@@ -154,9 +154,20 @@ fn next(last: &Result<Answer, Fault>) -> Next {
         Ok(answer) if matches!(answer.status, 429 | 503) && answer.problem().is_some() => {
             Next::Again(answer.retry_after)
         }
+        Ok(answer) if answer.status == 500 && is_final(method, answer) => Next::Enough,
         Ok(answer) if answer.status == 408 || answer.status >= 500 => Next::AgainLost,
         Ok(_) => Next::Enough,
     }
+}
+
+/// Whether a failure of the node has changed nothing, and would only come again.
+fn is_final(method: &Method, answer: &Answer) -> bool {
+    answer.problem().is_some_and(|problem| match &*problem.code {
+        "events_unreadable" => true,
+        // The node stops, and can answer after its next start.
+        "not_written" => false,
+        _ => method == Method::GET && !problem.retryable,
+    })
 }
 
 pub(crate) fn seconds(value: Option<&header::HeaderValue>) -> Option<Duration> {

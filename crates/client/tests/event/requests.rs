@@ -164,3 +164,18 @@ async fn names_in_filters_may_have_any_character() {
     assert_eq!(lines[2], format!("GET /v1/events?types=a%2Cb&{query} HTTP/1.1"));
     assert_eq!(lines[3], "GET /v1/streams?after=%C3%A4&limit=3 HTTP/1.1");
 }
+
+#[tokio::test]
+async fn a_failure_that_would_come_again_is_reported_at_once() {
+    let failed = |code| answer(500, problem(500, code));
+    let page = answer(200, json!({ "events": [], "next": 0 }));
+    for (code, requests) in [("events_unreadable", 1), ("subject_key_lost", 1), ("not_written", 2)]
+    {
+        let node = Script::new(vec![failed(code), page.clone()]).await;
+        let read = node.client().read_events(&EventFilter::default()).await;
+        assert_eq!((read.is_ok(), node.heard().len()), (requests == 2, requests), "{code}");
+    }
+    let node = Script::new(vec![failed("events_unreadable"), appended()]).await;
+    let error = node.client().append_events(&mut append()).await.unwrap_err();
+    assert!(matches!(error, Error::Broken(_)), "{error:?}");
+}
