@@ -163,14 +163,19 @@ impl Handfast {
     /// The events of all streams that are there now, in their order, page by page.
     pub fn events(&self, filter: EventFilter) -> Events {
         let hf = self.clone();
-        let pages = stream::try_unfold(Some(filter), move |filter| {
+        let pages = stream::try_unfold(Some((filter, None)), move |state| {
             let hf = hf.clone();
             async move {
-                let Some(mut filter) = filter else { return Ok(None) };
-                let page = hf.read_events(&filter).await?;
-                let is_last = filter.since_ms.is_none() && page.next == filter.after.unwrap_or(0);
+                let Some((mut filter, last)) = state else { return Ok(None) };
+                // Without a fixed end, this would never end while others append.
+                let last = match last {
+                    Some(last) => last,
+                    None => hf.last_position().await?,
+                };
+                let mut page = hf.read_events(&filter).await?;
+                page.events.retain(|event| event.position <= last);
                 (filter.after, filter.since_ms) = (Some(page.next), None);
-                Ok(Some((page.events, (!is_last).then_some(filter))))
+                Ok(Some((page.events, (page.next < last).then_some((filter, Some(last))))))
             }
         });
         one_by_one(pages)
@@ -222,12 +227,15 @@ impl Handfast {
     /// The events of a stream that are there now, page by page.
     pub fn events_of(&self, stream: impl Into<String>, read: ReadStream) -> Events {
         let (hf, stream) = (self.clone(), stream.into());
-        let pages = stream::try_unfold(Some(read), move |read| {
+        let pages = stream::try_unfold(Some((read, None)), move |state| {
             let (hf, stream) = (hf.clone(), stream.clone());
             async move {
-                let Some(read) = read else { return Ok(None) };
-                let page = hf.read_stream(&stream, &read).await?;
-                let next = page.next.map(|next| ReadStream { from: Some(next), ..read });
+                let Some((read, last)) = state else { return Ok(None) };
+                let mut page = hf.read_stream(&stream, &read).await?;
+                let last = Option::unwrap_or(last, page.stream.last);
+                page.events.retain(|event| event.version <= last);
+                let from = page.next.filter(|next| *next <= last);
+                let next = from.map(|_| (ReadStream { from, ..read }, Some(last)));
                 Ok(Some((page.events, next)))
             }
         });

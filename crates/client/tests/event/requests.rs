@@ -105,9 +105,10 @@ async fn all_pages_are_read() {
         let events: Vec<_> = events.iter().copied().map(event).collect();
         answer(200, json!({ "events": events, "next": next }))
     };
-    // A page without events is not the last one.
+    // A page without events is not the last one. Event 12 is appended after the beginning.
+    let pages = vec![page(&[], 11), page(&[3, 4], 5), page(&[], 9), page(&[11, 12], 12)];
     let node =
-        Script::new(vec![page(&[3, 4], 5), page(&[], 9), page(&[11], 11), page(&[], 11)]).await;
+        Script::new([pages, vec![answer(404, problem(404, "asked_too_often"))]].concat()).await;
     let filter =
         EventFilter { since_ms: Some(1_000), prefix: "order-".into(), ..Default::default() };
     let events: Vec<_> = node.client().events(filter).try_collect().await.unwrap();
@@ -117,8 +118,22 @@ async fn all_pages_are_read() {
     assert_eq!(amount, events[0].data);
     let lines: Vec<_> = node.heard().into_iter().map(|heard| heard.line).collect();
     let line = |query: &str| format!("GET /v1/events?{query}&prefix=order- HTTP/1.1");
-    let expected = ["since_ms=1000", "after=5", "after=9", "after=11"].map(line);
-    assert_eq!(lines, expected);
+    assert_eq!(lines[0], format!("GET /v1/events?since_ms={}&limit=1 HTTP/1.1", u64::MAX));
+    assert_eq!(lines[1..], ["since_ms=1000", "after=5", "after=9"].map(line));
+}
+
+#[tokio::test]
+async fn a_stream_is_read_up_to_where_it_ended_at_first() {
+    let page = |events: &[u64], last: u64| {
+        let next = events.last().unwrap() + 1;
+        let events: Vec<_> = events.iter().copied().map(event).collect();
+        let stream = json!({ "name": "a", "first": 1, "last": last });
+        answer(200, json!({ "stream": stream, "events": events, "next": next }))
+    };
+    let gone = answer(404, problem(404, "asked_too_often"));
+    let node = Script::new(vec![page(&[1, 2], 3), page(&[3, 4], 9), gone]).await;
+    let events = node.client().events_of("a", ReadStream::default());
+    assert_eq!(events.try_collect::<Vec<_>>().await.unwrap().len(), 3);
 }
 
 #[tokio::test]

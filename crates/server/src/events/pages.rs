@@ -40,9 +40,14 @@ pub(super) fn all(
     filter: &Filter,
     limit: usize,
 ) -> Result<Vec<u8>, Problem> {
+    // If no event is late enough, those that are appended meanwhile may be too early as well.
+    let last = matches!(begin, Begin::Since(_)).then(|| store.last_position());
     let after = position(store, begin)?;
     let mut page = Page::begin(writer);
-    let next = store.read(after, filter, limit, &mut |event| page.add(&event))?;
+    let next = match last.is_some_and(|last| after >= last) {
+        true => after,
+        false => store.read(after, filter, limit, &mut |event| page.add(&event))?,
+    };
     field("],\"next\":", &next, &mut page.text.bytes);
     page.end()
 }
