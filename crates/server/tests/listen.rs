@@ -3,6 +3,10 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use axum::{body::Bytes, extract::Request, http::Method};
+use handfast_client::{
+    Handfast,
+    wire::{AppendEvents, NewEvent},
+};
 use handfast_server::{
     config::Config,
     http::{
@@ -101,6 +105,37 @@ async fn tls_is_spoken_and_a_silent_caller_keeps_nobody_out() {
 
     stop.send(()).unwrap();
     drop(server.await.unwrap());
+}
+
+#[tokio::test]
+async fn a_follower_that_does_not_read_does_not_delay_the_stop() {
+    let (dir, address) = (TempDir::new().unwrap(), nowhere());
+    let data = dir.path().to_str().unwrap();
+    let config = config(&[("listen", &address), ("data_dir", data), ("stop_grace_ms", "60000")]);
+    let (stop, stopped) = oneshot::channel::<()>();
+    let client = async {
+        let hf = Handfast::builder(&format!("http://{address}")).build().unwrap();
+        // More than the buffers of a connection hold.
+        let events = vec![NewEvent::new("s", "T", &"x".repeat(1_000_000)).unwrap(); 6];
+        for _ in 0..3 {
+            let mut append = AppendEvents { events: events.clone(), ..AppendEvents::default() };
+            hf.with_timeout(AMPLE).append_events(&mut append).await.unwrap();
+        }
+        let mut follower = TcpStream::connect(&address).await.unwrap();
+        let request = b"GET /v1/events?follow=true HTTP/1.1\r\nHost: localhost\r\n\r\n";
+        follower.write_all(request).await.unwrap();
+        let mut status = [0; 12];
+        follower.read_exact(&mut status).await.unwrap();
+        assert_eq!(&status, b"HTTP/1.1 200");
+        // Nothing tells when the buffers are full.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        stop.send(()).unwrap();
+        (follower, std::time::Instant::now())
+    };
+    let node = serve(config, async move { drop(stopped.await) });
+    let (served, (_follower, stopped_at)) = tokio::join!(node, client);
+    served.unwrap();
+    assert!(stopped_at.elapsed() < Patience::default().answer / 2);
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@
 use std::{convert::Infallible, time::Duration};
 
 use axum::{
+    Extension,
     body::{Body, Bytes},
     http::{HeaderName, HeaderValue, header},
     response::{IntoResponse, Response},
@@ -24,7 +25,7 @@ use super::{
     recent::{CHUNK, CHUNK_BYTES, Chunk},
     text::{self, Writer},
 };
-use crate::http::{Problem, codes, door::Place};
+use crate::http::{Problem, codes, door::Place, listen::Endless};
 
 /// Most followers at once. They are among the requests that wait.
 const FOLLOWERS_MAX: usize = 1_024;
@@ -90,7 +91,7 @@ pub(super) async fn follow(
         // Otherwise nginx holds events back.
         (HeaderName::from_static("x-accel-buffering"), HeaderValue::from_static("no")),
     ];
-    Ok((headers, Body::from_stream(body)).into_response())
+    Ok((headers, Extension(Endless), Body::from_stream(body)).into_response())
 }
 
 fn problem_text(problem: &Problem) -> Bytes {

@@ -6,7 +6,14 @@
 mod guests;
 mod stream;
 
-use std::{future::Future, io, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
+use std::{
+    future::Future,
+    io,
+    net::SocketAddr,
+    pin::pin,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use axum::{Router, extract::ConnectInfo};
 use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
@@ -43,6 +50,13 @@ const HEADER_BYTES_MAX: usize = 64 * 1024;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The first byte of a TLS connection. No HTTP request begins with it.
 const TLS_HANDSHAKE: u8 = 0x16;
+/// The time that a client gets to read the end of an [`Endless`] answer.
+const ENDLESS_GRACE: Duration = Duration::from_millis(500);
+
+/// Marks an answer that ends only when the server stops, and that its client can continue. The
+/// stop does not wait long for a client that does not read it.
+#[derive(Clone, Copy)]
+pub(crate) struct Endless;
 
 /// Why the listener did not start.
 #[derive(Debug, thiserror::Error)]
@@ -245,7 +259,10 @@ where
             let mut request = request.map(|body| Body::new(body, Arc::clone(&guest)));
             request.extensions_mut().insert(ConnectInfo(guest.client));
             let answer = app.oneshot(request).await.map_err(|never| match never {});
-            answer.map(|answer| answer.map(|body| Sent::body(body, guest)))
+            answer.map(|answer| {
+                guest.is_endless.store(answer.extensions().get::<Endless>().is_some(), Relaxed);
+                answer.map(|body| Sent::body(body, guest))
+            })
         }
     });
     let stream = TokioIo::new(Stream::new(stream, Arc::clone(guest)));
@@ -260,7 +277,11 @@ where
         ended = &mut served => ended,
         _ = stopping.changed() => {
             served.as_mut().graceful_shutdown();
-            served.await
+            match tokio::time::timeout(ENDLESS_GRACE, &mut served).await {
+                Ok(ended) => ended,
+                Err(_) if guest.is_endless.load(Relaxed) => Ok(()),
+                Err(_) => served.await,
+            }
         }
     };
     if let Err(error) = ended {

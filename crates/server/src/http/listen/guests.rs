@@ -51,6 +51,8 @@ pub(super) struct Guest {
     leaves: Notify,
     /// Whether a request was answered before its body was read to the end.
     pub still_sends: AtomicBool,
+    /// Whether the last answer is [`Endless`](super::Endless).
+    pub is_endless: AtomicBool,
 }
 
 const BUSY: u64 = u64::MAX;
@@ -90,6 +92,7 @@ impl Guests {
             has_asked: AtomicBool::new(false),
             leaves: Notify::new(),
             still_sends: AtomicBool::new(false),
+            is_endless: AtomicBool::new(false),
         });
         let mut all = self.lock();
         let number = all.last_key_value().map_or(0, |(last, _)| last + 1);
@@ -150,6 +153,7 @@ impl Guest {
     pub fn begin(&self) -> bool {
         self.has_asked.store(true, Relaxed);
         self.still_sends.store(false, Relaxed);
+        self.is_endless.store(false, Relaxed);
         let begun =
             self.idle_since.fetch_update(Relaxed, Relaxed, |since| (since != GONE).then_some(BUSY));
         begun.is_ok()
