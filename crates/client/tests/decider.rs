@@ -135,7 +135,7 @@ async fn snapshots_save_reads_and_never_change_a_state() {
     stocks.discard_snapshot(&stream).await.unwrap();
     assert_eq!(load().await, (31, 5));
     stocks.snapshot(&stream).await.unwrap();
-    hf.cut_stream(&stream, &CutStream { before: 3, expect: None }).await.unwrap();
+    hf.cut_stream(&stream, &CutStream { before: 3, ..CutStream::default() }).await.unwrap();
     assert_eq!(load().await, (28, 3));
     stocks.snapshot(&stream).await.unwrap();
     hf.delete_stream(&stream, &ChangeStream::default()).await.unwrap();

@@ -258,11 +258,11 @@ async fn close(
     name: &str,
     request: Request,
 ) -> Result<Json<wire::StreamState>, Problem> {
-    let wire::ChangeStream { expect } = body::json_or_empty(request).await?;
+    let only_if = body::json_or_empty(request).await?;
     if name == crate::subjects::FORGOTTEN {
         return Err(Problem::new(&codes::BAD_EVENTS, "the node itself appends to this stream"));
     }
-    change(events, by, Change::Close { stream: name.into() }, expect).await
+    change(events, by, Change::Close { stream: name.into() }, only_if).await
 }
 
 /// Deletes the events of a stream before a version, for every reader and from the disk.
@@ -282,8 +282,9 @@ async fn cut(
     name: &str,
     request: Request,
 ) -> Result<Json<wire::StreamState>, Problem> {
-    let wire::CutStream { before, expect } = body::json(request).await?;
-    change(events, by, Change::Cut { stream: name.into(), before }, expect).await
+    let wire::CutStream { before, expect, fence } = body::json(request).await?;
+    let only_if = wire::ChangeStream { expect, fence };
+    change(events, by, Change::Cut { stream: name.into(), before }, only_if).await
 }
 
 /// Deletes all events of a stream, for every reader and from the disk.
@@ -305,6 +306,6 @@ async fn delete(
     name: &str,
     request: Request,
 ) -> Result<Json<wire::StreamState>, Problem> {
-    let wire::ChangeStream { expect } = body::json_or_empty(request).await?;
-    change(events, by, Change::Cut { stream: name.into(), before: Version::MAX }, expect).await
+    let only_if = body::json_or_empty(request).await?;
+    change(events, by, Change::Cut { stream: name.into(), before: Version::MAX }, only_if).await
 }

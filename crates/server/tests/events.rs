@@ -300,6 +300,24 @@ async fn a_stream_is_cut_deleted_and_closed() {
 }
 
 #[tokio::test]
+async fn a_holder_that_lost_its_lock_cannot_change_a_stream() {
+    let world = World::new(&[]);
+    let fence = |token: u64| json!({ "lock": "l", "token": token });
+    world.appended(json!({ "events": [event("s", "T")], "fence": fence(5) })).await;
+    for (verb, mut body) in
+        [("close", json!({})), ("cut", json!({ "before": 2 })), ("delete", json!({}))]
+    {
+        body["fence"] = fence(4);
+        let stale = world.post(&format!("/v1/streams/s:{verb}"), body).await;
+        assert_eq!((stale.status.as_u16(), stale.code()), (409, "fenced_off"), "{verb}");
+    }
+    assert_eq!(world.positions("").await.0, [1]);
+    assert_eq!(world.post("/v1/streams/s:delete", json!({ "fence": fence(6) })).await.status, 200);
+    let stale = world.append(json!({ "events": [event("s", "T")], "fence": fence(5) })).await;
+    assert_eq!(stale.code(), "fenced_off");
+}
+
+#[tokio::test]
 async fn the_event_store_has_metrics() {
     let world = World::new(&[]);
     world.appended(json!({ "events": vec![event("s", "T"); 3] })).await;

@@ -60,15 +60,15 @@ pub async fn run(Stream { node, command }: Stream, output: &Output) -> Result<Ex
             output.talk(&format!("{count} events exported, up to position {last}"));
         }
         StreamCommand::Close(Change { stream, expect }) => {
-            let closed = hf.close_stream(&stream, &ChangeStream { expect }).await?;
+            let closed = hf.close_stream(&stream, &ChangeStream { expect, fence: None }).await?;
             output.data(&closed, page::stream);
         }
         StreamCommand::Cut { change: Change { stream, expect }, before } => {
-            let cut = hf.cut_stream(&stream, &CutStream { before, expect }).await?;
+            let cut = hf.cut_stream(&stream, &CutStream { before, expect, fence: None }).await?;
             output.data(&cut, page::stream);
         }
         StreamCommand::Delete(Change { stream, expect }) => {
-            let deleted = hf.delete_stream(&stream, &ChangeStream { expect }).await?;
+            let deleted = hf.delete_stream(&stream, &ChangeStream { expect, fence: None }).await?;
             output.data(&deleted, page::stream);
         }
     }

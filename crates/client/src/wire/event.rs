@@ -347,17 +347,20 @@ pub struct StreamPage {
 }
 
 /// Closes a stream, or deletes all its events.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ChangeStream {
     /// How the stream must be.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub expect: Option<Expect>,
+    /// Refuses the change (`fenced_off`) if the event store has seen a newer token of this lock.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub fence: Option<Fence>,
 }
 
 /// Deletes the events of a stream before a version.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CutStream {
@@ -366,6 +369,9 @@ pub struct CutStream {
     /// How the stream must be.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub expect: Option<Expect>,
+    /// Refuses the change (`fenced_off`) if the event store has seen a newer token of this lock.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub fence: Option<Fence>,
 }
 
 /// Names in a query, separated by commas.

@@ -88,7 +88,7 @@ async fn an_append_waits_for_the_end_of_a_prepared_transaction() {
 async fn a_stream_that_may_be_deleted_is_not_said_to_be_unchanged() {
     let conflict = refused("events_conflict", false);
     let node = Script::new(vec![conflict.clone(), Step::HangUp, conflict]).await;
-    let delete = ChangeStream { expect: Some(Expect::Version(7)) };
+    let delete = ChangeStream { expect: Some(Expect::Version(7)), fence: None };
     let client = node.client();
     let error = client.delete_stream("a/b", &delete).await.unwrap_err();
     assert!(matches!(error, Error::BadRequest(_)), "{error:?}");

@@ -19,13 +19,14 @@ pub(super) async fn change(
     events: &Events,
     Caller(by): &Caller,
     change: Change,
-    expect: Option<wire::Expect>,
+    wire::ChangeStream { expect, fence }: wire::ChangeStream,
 ) -> Result<Json<wire::StreamState>, Problem> {
     let (name, what) = (change.stream().to_owned(), format!("{change:?}"));
     let deletes = matches!(change, Change::Cut { .. });
     let expect = expect.map(checks::expect);
     let checks = expect.map(|expect| Check::Stream { stream: name.clone(), expect });
-    let checks = Vec::from_iter(checks);
+    let fence = fence.map(|wire::Fence { lock, token }| Check::Fence { lock, token });
+    let checks = Vec::from_iter(checks.into_iter().chain(fence));
     let parts = Parts::new(0, &checks, &[]);
     let append = Append { checks, events: Vec::new(), changes: vec![change] };
     match events.carry_out(Command::Append(append)).await {
