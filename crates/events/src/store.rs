@@ -246,7 +246,7 @@ pub enum Change {
     Cut {
         /// The stream.
         stream: String,
-        /// The first version that stays.
+        /// The first version that stays: at most one more than the last, or [`Version::MAX`].
         before: Version,
     },
 }

@@ -155,7 +155,12 @@ impl State {
         for (index, change) in append.changes.iter().enumerate() {
             let stream = self.stream(change.stream());
             let is_missing = stream.last == 0 && !begun(change.stream());
-            add(Part::Change(index), Some(Found::Stream(stream)).filter(|_| is_missing));
+            let new = append.events.iter().filter(|event| event.stream == change.stream()).count();
+            let last = stream.last + if stream.is_closed { 0 } else { new as u64 };
+            let is_beyond = matches!(change, Change::Cut { before, .. }
+                if *before > last + 1 && *before != Version::MAX);
+            let found = Found::Stream(Stream { last, ..stream });
+            add(Part::Change(index), Some(found).filter(|_| is_missing || is_beyond));
         }
         let mut held = |part, breaks: &dyn Fn(&Append) -> bool| {
             let holder = self.prepared.iter().find(|(_, (_, other))| breaks(other));

@@ -210,7 +210,9 @@ impl Random {
         match self.below(40) {
             0 => changes.push(Change::Close { stream: self.stream() }),
             1..=3 => {
-                changes.push(Change::Cut { stream: self.stream(), before: self.below(last + 9) })
+                let before = self.below(last + 9);
+                let before = if before > last / 2 { Version::MAX } else { before };
+                changes.push(Change::Cut { stream: self.stream(), before });
             }
             _ => {}
         }

@@ -271,6 +271,8 @@ async fn a_stream_is_cut_deleted_and_closed() {
     let wrong = tell("cut", json!({ "before": 4, "expect": 4 })).await;
     assert_eq!((wrong.status.as_u16(), wrong.code()), (409, "events_conflict"));
     assert_eq!(wrong.body["failed_checks"][0]["field"], "expect");
+    let beyond = tell("cut", json!({ "before": 7 })).await;
+    assert_eq!((beyond.status.as_u16(), beyond.code()), (422, "bad_events"));
     let cut = tell("cut", json!({ "before": 4, "expect": 5 })).await;
     assert_eq!(cut.body, json!({ "name": "s", "first": 4, "last": 5 }));
     assert_eq!(world.positions("").await, (vec![4, 5], 5));

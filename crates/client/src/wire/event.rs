@@ -364,7 +364,7 @@ pub struct ChangeStream {
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CutStream {
-    /// The version of the first event that stays.
+    /// The version of the first event that stays: at most one more than the last.
     pub before: u64,
     /// How the stream must be.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]

@@ -118,6 +118,10 @@ fn a_cut_stream_begins_later(stores: &mut dyn Opener) {
         append(store, vec![event("b", "X")]);
         change(store, vec![cut("a", 4)]);
         assert_eq!(versions(store, "a", From::Up(1)), [4, 5, 6, 7, 8, 9]);
+        let changes = vec![cut("a", 11)];
+        let found = Found::Stream(Stream { first: 4, last: 9, is_closed: false });
+        let beyond = conflicts(try_append(store, Append { changes, ..Append::default() }));
+        assert_eq!(beyond, [Conflict { part: Part::Change(0), found }]);
         change(store, vec![cut("a", 2)]);
         change(store, vec![cut("a", 8)]);
     };

@@ -138,7 +138,9 @@ fn change<'a>(
     for (index, change) in changes.iter().enumerate() {
         let stream = streams.get(change.stream())?;
         let before = *stream;
-        if before.last == 0 {
+        // A cut beyond the end is a mistake, which would delete everything.
+        let is_beyond = |version| (before.last + 2..Version::MAX).contains(version);
+        if before.last == 0 || matches!(change, Change::Cut { before, .. } if is_beyond(before)) {
             let found = Found::Stream(before);
             conflicts.push(Conflict { part: Part::Change(index), found });
         }

@@ -12,7 +12,7 @@ use super::{
     parts::{self, Parts},
     refusal::refused,
 };
-use crate::http::{Problem, auth::Caller, body::Json};
+use crate::http::{Problem, auth::Caller, body::Json, codes};
 
 /// Changes a stream that is as expected, and returns its new state.
 pub(super) async fn change(
@@ -31,10 +31,8 @@ pub(super) async fn change(
     let append = Append { checks, events: Vec::new(), changes: vec![change] };
     match events.carry_out(Command::Append(append)).await {
         Ok(_) => tracing::info!(what, by, "a stream was changed"),
-        Err(Refusal::Conflict(conflicts)) if is_absent(&conflicts) => {
-            return Err(no_such_stream(&name));
-        }
         Err(Refusal::Conflict(conflicts)) if deletes && is_deleted(&conflicts, expect) => {}
+        Err(Refusal::Conflict(conflicts)) => return Err(unchanged(&name, conflicts, &parts)),
         Err(refusal) => return Err(refused(refusal, &parts)),
     }
     let (found, owner) = (name.clone(), events.clone());
@@ -50,11 +48,25 @@ pub(super) async fn change(
     Ok(Json(parts::state(name, events.read(read).await??)))
 }
 
-/// Whether the stream never had an event.
-fn is_absent(conflicts: &[Conflict]) -> bool {
-    let is_change =
-        |one: &Conflict| matches!((one.part, &one.found), (Part::Change(_), Found::Stream(_)));
-    conflicts.iter().any(is_change)
+/// Why a stream was not changed.
+fn unchanged(name: &str, mut conflicts: Vec<Conflict>, parts: &Parts) -> Problem {
+    // The stream is too short for the change: this is its last version.
+    let too_short = |one: &Conflict| match (one.part, &one.found) {
+        (Part::Change(_), Found::Stream(stream)) => Some(stream.last),
+        _ => None,
+    };
+    let last = conflicts.iter().find_map(too_short);
+    conflicts.retain(|one| too_short(one).is_none());
+    match last {
+        Some(0) => no_such_stream(name),
+        Some(last) if conflicts.is_empty() => {
+            let detail =
+                format!("`before` is beyond stream `{name}`, which ends at version {last}");
+            Problem::new(&codes::BAD_EVENTS, detail)
+                .cure("Give a version of the stream, not a position. To delete all, use `delete`.")
+        }
+        _ => refused(Refusal::Conflict(conflicts), parts),
+    }
 }
 
 /// Whether only the expectation fails, and only because the events are deleted. Then the request
