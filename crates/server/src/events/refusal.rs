@@ -3,7 +3,7 @@
 use handfast_client::wire::FailedCheck;
 use handfast_events::{
     limits::Invalid,
-    store::{Conflict, Found, ReadError, Refusal},
+    store::{Conflict, Found, Part, ReadError, Refusal},
 };
 
 use super::{checks::as_sent, parts::Parts, service::Closed};
@@ -74,7 +74,13 @@ pub(super) fn refused(refusal: Refusal, parts: &Parts) -> Problem {
         Refusal::Invalid(invalid) => invalid.into(),
         Refusal::Conflict(conflicts) => {
             let failed = parts.failed(&conflicts);
-            Problem::new(code(&conflicts), line(&failed)).failed_checks(failed)
+            let problem = Problem::new(code(&conflicts), line(&failed)).failed_checks(failed);
+            match conflicts.iter().find_map(cure) {
+                Some(cure) if code(&conflicts).name == codes::EVENTS_CONFLICT.name => {
+                    problem.cure(cure)
+                }
+                _ => problem,
+            }
         }
         Refusal::Busy(_) => Problem::new(&codes::BUSY, detail),
         Refusal::Unwritten(error) => {
@@ -85,6 +91,20 @@ pub(super) fn refused(refusal: Refusal, parts: &Parts) -> Problem {
         Refusal::Unknown(_) => Problem::new(&codes::NOT_WRITTEN, detail).cure(UNKNOWN_CURE),
         // Only branches of transactions get this.
         Refusal::Branch(_) => Problem::new(&codes::BUG_HERE, detail),
+    }
+}
+
+/// What to do about a conflict that a new decision does not solve.
+fn cure(conflict: &Conflict) -> Option<&'static str> {
+    match (conflict.part, &conflict.found) {
+        (_, Found::Id(_)) => Some(
+            "Look at the event that has this id. If it records the same fact, do not append it \
+             again. Only another fact gets another id.",
+        ),
+        (Part::Event(_), Found::Stream(_)) => {
+            Some("A closed stream never takes events again. New facts belong in another stream.")
+        }
+        _ => None,
     }
 }
 

@@ -153,3 +153,17 @@ async fn what_a_prepared_branch_relies_on_stays_until_it_ends() {
     assert_eq!(refused.body["failed_checks"][0]["field"], "events[0]");
     assert!(refused.body["detail"].as_str().unwrap().contains("branch `b` is prepared"));
 }
+
+#[tokio::test]
+async fn a_conflict_that_stays_does_not_ask_for_a_new_decision() {
+    let world = World::new(&[]);
+    let with_id = |kind: &str| json!({ "events": [{ "stream": "s", "type": kind, "id": "e" }] });
+    world.appended(with_id("T")).await;
+    let taken = world.append(with_id("U")).await;
+    world.post("/v1/streams/s:close", "{}").await;
+    let closed = world.append(one("s", "T")).await;
+    for (refused, cure) in [(taken, "do not append it again"), (closed, "another stream")] {
+        assert_eq!(refused.code(), "events_conflict");
+        assert!(refused.body["cure"].as_str().unwrap().contains(cure), "{}", refused.body);
+    }
+}
