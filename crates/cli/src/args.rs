@@ -12,6 +12,7 @@ mod schema;
 mod service;
 mod stream;
 mod subject;
+mod time;
 mod tx;
 
 use std::{path::PathBuf, time::SystemTime};
@@ -19,6 +20,7 @@ use std::{path::PathBuf, time::SystemTime};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use handfast_client::wire;
 
+use self::time::since;
 pub use self::{
     demo::{DemoPart, Demos, LocksDemo, SagaDemo, WorkerArgs},
     group::{Group, GroupCommand},
@@ -258,15 +260,6 @@ pub enum ResourceCommand {
         #[arg(long)]
         dry_run: bool,
     },
-}
-
-fn since(text: &str) -> Result<SystemTime, String> {
-    let ago =
-        humantime::parse_duration(text).ok().and_then(|ago| SystemTime::now().checked_sub(ago));
-    let at = humantime::parse_rfc3339_weak(text);
-    let day = || humantime::parse_rfc3339(&format!("{text}T00:00:00Z"));
-    let time = ago.map_or_else(|| at.or_else(|_| day()), Ok);
-    time.map_err(|_| "give a date, a time, or how long ago, such as 2h".into())
 }
 
 #[derive(Args)]
