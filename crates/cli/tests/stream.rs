@@ -89,7 +89,9 @@ fn a_stream_from_its_first_event_to_its_end() {
     assert!(out.contains("order-421") && !out.contains("closed"), "{out}");
     node.done(&["delete", "order-421"]);
     assert!(!node.done(&["ls"]).contains("order-421"));
-    assert_eq!(node.stream(&["read", "none"]).0, 6);
+    for args in [&["read", "none"][..], &["read", "none", "--type", "T"], &["export", "none"]] {
+        assert_eq!(node.stream(args).0, 6, "{args:?}");
+    }
 }
 
 #[test]
@@ -194,6 +196,16 @@ fn watch_prints_new_events_also_after_a_restart() {
     node.done(&["append", "a", "Last"]);
     assert_eq!([all.recv().unwrap(), all.recv().unwrap()], ["Other", "Last"]);
     assert_eq!(new.iter().find(|event_type| !event_type.starts_with("New")).unwrap(), "Last");
+}
+
+#[test]
+fn watch_prints_nothing_before_a_time_that_is_still_to_come() {
+    let node = Node::start();
+    let Watch(_, later) = &Watch::start(&node, &["--since", "2999-12-01"]);
+    for _ in 0..10 {
+        node.done(&["append", "a", "Today"]);
+        assert!(later.recv_timeout(Duration::from_millis(50)).is_err());
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

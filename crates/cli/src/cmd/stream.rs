@@ -13,7 +13,9 @@ use std::time::{Duration, UNIX_EPOCH};
 use futures_util::TryStreamExt as _;
 use handfast_client::{
     Events, Handfast,
-    wire::{ChangeStream, CutStream, EventFilter, ReadStream, StreamFilter, StreamList},
+    wire::{
+        ChangeStream, CutStream, EventFilter, ReadStream, StoredEvent, StreamFilter, StreamList,
+    },
 };
 
 use super::client;
@@ -47,7 +49,7 @@ pub async fn run(Stream { node, command }: Stream, output: &Output) -> Result<Ex
                         stream,
                         ReadStream { from, backwards, limit: page, upcast: filter.upcast },
                     ),
-                _ => hf.events(filter),
+                _ => which.check_stream(&hf).await.map(|()| hf.events(filter))?,
             };
             print(events, &which, limit, output).await?;
         }
@@ -76,17 +78,31 @@ pub async fn run(Stream { node, command }: Stream, output: &Output) -> Result<Ex
 }
 
 impl Which {
-    /// Whether a stream that passes the filter is wanted.
-    fn has(&self, stream: &str) -> bool {
-        self.stream.as_ref().is_none_or(|wanted| wanted == stream)
+    /// Whether an event that passes the filter is wanted. To the API, a time that is still to come
+    /// means from now on.
+    fn has(&self, event: &StoredEvent) -> bool {
+        self.stream.as_ref().is_none_or(|wanted| *wanted == event.stream)
+            && self.since_ms().is_none_or(|since_ms| event.at_ms >= since_ms)
+    }
+
+    fn since_ms(&self) -> Option<u64> {
+        self.since?.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis().try_into().ok()
+    }
+
+    /// Fails if the stream never had an event. A filter would only find nothing.
+    async fn check_stream(&self, hf: &Handfast) -> Result<(), Failure> {
+        if let Some(stream) = &self.stream {
+            let no_events = ReadStream { from: Some(u64::MAX), ..ReadStream::default() };
+            hf.read_stream(stream, &no_events).await?;
+        }
+        Ok(())
     }
 
     /// The filter of the API. It knows no single stream, so [`Which::has`] looks at the whole name.
     fn filter(&self) -> EventFilter {
-        let since = self.since.map(|at| at.duration_since(UNIX_EPOCH).unwrap_or_default());
         EventFilter {
             after: self.after,
-            since_ms: since.and_then(|since| since.as_millis().try_into().ok()),
+            since_ms: self.since_ms(),
             prefix: self.stream.clone().or(self.prefix.clone()).unwrap_or_default(),
             types: self.types.clone(),
             tags: self.tags.clone(),
@@ -147,7 +163,7 @@ async fn print(
     while left > 0
         && let Some(event) = events.try_next().await?
     {
-        if which.has(&event.stream) {
+        if which.has(&event) {
             output.line(&event, page::event)?;
             left -= 1;
         }

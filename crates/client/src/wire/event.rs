@@ -238,7 +238,8 @@ pub struct EventFilter {
     /// Only events after this position: the value of `next` on the page before. Default 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<u64>,
-    /// Only events from this time on, in milliseconds since 1970. Not with `after`.
+    /// Only events from this time on, in milliseconds since 1970. Not with `after`. It only
+    /// chooses where to begin: with a time that is still to come, a follower gets all new events.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since_ms: Option<u64>,
     /// Only streams whose names begin with this.

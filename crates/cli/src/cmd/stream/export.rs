@@ -26,6 +26,7 @@ pub async fn run(
     which: &Which,
     file: Option<PathBuf>,
 ) -> Result<(u64, u64), Failure> {
+    which.check_stream(hf).await?;
     let Some(file) = file else { return write(hf, which, io::stdout()).await };
     // A pipe or a device must not be replaced.
     if file.exists() && !file.is_file() {
@@ -47,7 +48,7 @@ async fn write(hf: &Handfast, which: &Which, to: impl Write) -> Result<(u64, u64
     while let Some(event) = events.try_next().await?
         && event.position <= last
     {
-        if which.has(&event.stream) {
+        if which.has(&event) {
             let json = serde_json::to_string(&event).expect("its keys are texts");
             writeln!(to, "{}", in_line(&json)).map_err(unwritten)?;
             count += 1;
