@@ -132,6 +132,10 @@ fn a_file_that_fails_in_the_middle_says_how_far_it_came() {
     assert_eq!(ids, [1, 2, 3, 4, 5].map(|line| format!("import-1:{line}")));
     let (code, _, err) = node.append_file(bad.as_bytes(), &[]);
     assert!(code == 2 && !err.contains("are appended"), "nothing has happened: {err}");
+    // The node refuses this one, and knows only its place in the batch.
+    let text = [good, "", good, good, r#"{"stream": "", "type": "T"}"#].join("\n");
+    let (_, _, err) = node.append_file(text.as_bytes(), &["--batch", "2"]);
+    assert!(err.contains("line 5: `stream` is empty"), "{err}");
 }
 
 #[test]

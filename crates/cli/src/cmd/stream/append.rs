@@ -81,11 +81,12 @@ async fn all(
     let (mut sent, mut done) = (Sent::default(), 0);
     loop {
         let batch = batch(&mut lines, most, ids);
-        let mut append = match batch {
+        let (numbers, events): (Vec<_>, Vec<_>) = match batch {
             Ok(events) if events.is_empty() => return Ok(sent),
-            Ok(events) => AppendEvents { events, ..AppendEvents::default() },
+            Ok(events) => events.into_iter().unzip(),
             Err(why) => return Err(stopped(Failure::new(Exit::Usage, why), done)),
         };
+        let mut append = AppendEvents { events, ..AppendEvents::default() };
         let appended = hf.append_events(&mut append).await.map_err(|error| {
             let what =
                 format!("the events of the lines {} to {} were appended", done + 1, lines.number);
@@ -93,12 +94,22 @@ async fn all(
                 Some(_) => "the same command; it appends each event once",
                 None => "handfast stream read --since 1h, to see whether they are there",
             };
-            stopped(Failure::of_change(error, &what, again), done)
+            stopped(in_lines(Failure::of_change(error, &what, again), &numbers), done)
         })?;
         sent.events += append.events.len();
         sent.repeated += if appended.repeated { append.events.len() } else { 0 };
         (sent.position, done) = (appended.position, lines.number);
     }
+}
+
+/// Names the lines of the file where the node names the events of a batch.
+fn in_lines(mut failure: Failure, numbers: &[u64]) -> Failure {
+    for (index, number) in numbers.iter().enumerate() {
+        failure.message = (failure.message)
+            .replace(&format!("`events[{index}]."), &format!("line {number}: `"))
+            .replace(&format!("`events[{index}]`"), &format!("line {number}"));
+    }
+    failure
 }
 
 /// A failure after so many lines are done. Something has happened then.
@@ -113,9 +124,13 @@ fn stopped(mut failure: Failure, done: u64) -> Failure {
     failure
 }
 
-/// The next events: so many, or fewer if their lines are long. None at the end. `ids` is the
-/// beginning of the ids of events that have none.
-fn batch(lines: &mut Lines, most: usize, ids: Option<&str>) -> Result<Vec<NewEvent>, String> {
+/// The next events with the numbers of their lines: so many, or fewer if the lines are long. None
+/// at the end. `ids` is the beginning of the ids of events that have none.
+fn batch(
+    lines: &mut Lines,
+    most: usize,
+    ids: Option<&str>,
+) -> Result<Vec<(u64, NewEvent)>, String> {
     let (mut events, mut bytes) = (Vec::new(), 0);
     while events.len() < most
         && bytes < BATCH_BYTES
@@ -124,7 +139,7 @@ fn batch(lines: &mut Lines, most: usize, ids: Option<&str>) -> Result<Vec<NewEve
         let number = lines.number;
         let mut event = lines::event(&line).map_err(|why| format!("line {number}: {why}"))?;
         event.id = event.id.or_else(|| Some(format!("{}:{number}", ids?)));
-        events.push(event);
+        events.push((number, event));
         bytes += line.len();
     }
     Ok(events)
