@@ -119,8 +119,10 @@ impl KeySystem for Node {
     fn begin<'a>(&'a self, key: &'a str, mut begin: BeginKey) -> Pending<'a, Begun<KeyRun>> {
         Box::pin(async move {
             begin.worker.get_or_insert_with(new_owner);
+            // A caller that names its begin may send it again, and then works on that run.
+            let is_ours = begin.request.is_none() && !begin.look;
             let answer = begun(self.client.begin_named(&self.scope, key, &mut begin).await);
-            if !begin.look && answer.as_ref().is_err_and(may_be_recorded) {
+            if is_ours && answer.as_ref().is_err_and(may_be_recorded) {
                 tokio::spawn(self.clone().follow_up(key.into(), begin));
             }
             answer.map_err(refused)
