@@ -292,6 +292,10 @@ impl Writer {
         let seen = append.events.iter().filter_map(|event| view.same_id(event).transpose());
         let seen: Vec<_> =
             seen.collect::<Result<_, _>>().map_err(|why| self.shared.refusal(why))?;
+        if seen.len() < append.events.iter().filter(|event| event.id.is_some()).count() {
+            // Some of its events were lost with its end, so it must not count as committed.
+            return Err(self.shared.refusal(unread_state(None, "branch", branch)));
+        }
         let first = seen.first().map_or(0, |seen| seen.position);
         let versions = seen.iter().map(|seen| seen.version).collect();
         let receipt = Receipt { first, versions, is_repeated: true };

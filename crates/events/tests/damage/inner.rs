@@ -122,6 +122,22 @@ fn a_branch_whose_end_is_damaged_is_not_appended_twice() {
 }
 
 #[test]
+fn a_branch_whose_end_and_last_event_are_damaged_is_not_taken_for_committed() {
+    let scratch = Scratch::new();
+    let store = scratch.open().unwrap();
+    let commit = || Command::Commit { branch: "branch".into() };
+    let append = of(vec![event("s", 1), event("s", 2)]);
+    store.carry_out(Command::Prepare { branch: "branch".into(), append }, 1).unwrap();
+    store.carry_out(commit(), 1).unwrap();
+    let image = Scratch::image(&scratch.dir);
+    damage(&image, "event 00002");
+    damage(&image, "branch");
+    let store = accepted(&image);
+    assert!(store.carry_out(commit(), 1).is_err());
+    assert_eq!((page(&store, From::Up(1)), store.prepared().unwrap().len()), (Ok(vec![1]), 1));
+}
+
+#[test]
 fn a_start_that_is_refused_names_the_damaged_position() {
     let third = "the event at position 3 cannot be read";
     for (lost, batch, has_index, named) in [

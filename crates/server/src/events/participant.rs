@@ -95,9 +95,13 @@ impl EventStore {
     async fn prepare_append(
         &self,
         branch: &BranchId,
-        (append, parts): (Append, Parts),
+        (mut append, parts): (Append, Parts),
         wait: Duration,
     ) -> Prepared {
+        // If damage takes the record of the branch's end, only ids tell that it has committed.
+        for (index, event) in append.events.iter_mut().enumerate() {
+            event.id.get_or_insert_with(|| format!("{branch}/{index}"));
+        }
         let until = Instant::now() + wait;
         let mut ended = self.ended.subscribe();
         loop {

@@ -208,3 +208,18 @@ async fn the_output_has_the_last_version_of_each_stream() {
     }
     assert_eq!(bed.output(&second).await, json!({ "position": 4, "versions": { "a": 2, "b": 2 } }));
 }
+
+#[tokio::test]
+async fn events_without_an_id_get_one_from_their_branch() {
+    let (bed, id) = (bed(), branch());
+    let named = NewEvent { id: Some("mine".into()), ..event("s") };
+    let wanted = AppendEvents { events: vec![named, event("s")], ..AppendEvents::default() };
+    assert_eq!(bed.prepare(&id, wanted, AMPLE).await, yes());
+    assert_eq!(bed.commit(&id).await, Ack::Finished);
+    let (store, mut ids) = (bed.store.events.store().expect("it is open"), Vec::new());
+    let read = store.read(0, &Default::default(), 10, &mut |event| {
+        ids.extend(event.id.map(str::to_owned));
+        std::ops::ControlFlow::Continue(())
+    });
+    assert_eq!((read.ok(), ids), (Some(2), vec!["mine".into(), format!("{id}/1")]));
+}
