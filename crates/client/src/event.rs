@@ -174,8 +174,10 @@ impl Handfast {
                 };
                 let mut page = hf.read_events(&filter).await?;
                 page.events.retain(|event| event.position <= last);
+                // A store that was put back from a copy may end before `last`.
+                let goes_on = page.next < last && filter.after != Some(page.next);
                 (filter.after, filter.since_ms) = (Some(page.next), None);
-                Ok(Some((page.events, (page.next < last).then_some((filter, Some(last))))))
+                Ok(Some((page.events, goes_on.then_some((filter, Some(last))))))
             }
         });
         one_by_one(pages)

@@ -123,6 +123,15 @@ async fn all_pages_are_read() {
 }
 
 #[tokio::test]
+async fn pages_end_if_the_store_ends_earlier_than_at_first() {
+    let page = |next: u64| answer(200, json!({ "events": [], "next": next }));
+    let gone = answer(404, problem(404, "asked_too_often"));
+    let node = Script::new(vec![page(11), page(5), page(5), gone]).await;
+    let events = node.client().events(EventFilter::default());
+    assert_eq!(events.try_collect::<Vec<_>>().await.unwrap().len(), 0);
+}
+
+#[tokio::test]
 async fn a_stream_is_read_up_to_where_it_ended_at_first() {
     let page = |events: &[u64], last: u64| {
         let next = events.last().unwrap() + 1;
