@@ -45,7 +45,12 @@ pub(super) async fn change(
             unreachable!("it reads no events")
         })
     };
-    Ok(Json(parts::state(name, events.read(read).await??)))
+    // Not `events_unreadable`, which tells callers that nothing has changed.
+    let state = events.read(read).await?.map_err(|why| {
+        Problem::new(&codes::NOT_WRITTEN, format!("the stream was changed, but then: {why}"))
+            .cure("Send the same again to get the state of the stream.")
+    })?;
+    Ok(Json(parts::state(name, state)))
 }
 
 /// Why a stream was not changed.
