@@ -31,7 +31,6 @@ use serde::{Deserialize, Serialize};
 use crate::{fault::fault, journal::Address};
 
 mod block;
-mod filter;
 mod flush;
 mod merge;
 mod recent;

@@ -27,6 +27,7 @@ pub mod memory;
 
 pub mod fault;
 pub mod files;
+pub mod filter;
 pub mod owner;
 pub mod varint;
 pub mod watermark;

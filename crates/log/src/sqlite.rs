@@ -38,6 +38,7 @@ mod age;
 mod append;
 mod fault;
 mod index;
+mod names;
 mod opening;
 mod prune;
 mod reader;
@@ -277,8 +278,12 @@ impl Log for Sqlite {
         after: Option<&Entry>,
         limit: usize,
     ) -> Result<Vec<Entry>, LogError> {
-        let recent = self.recent.of(stream);
-        records::page(&self.reads, &self.file, stream, after, limit, recent)
+        // Whatever the database gets after this question is among the recent records.
+        let stored = match self.follower.index().names.may_have(stream) {
+            true => records::stored_page(&self.reads, &self.file, stream, after, limit)?,
+            false => records::Page::default(),
+        };
+        Ok(stored.with(&self.recent.of(stream), after, limit))
     }
 
     fn tail(&mut self, after: Position, limit: usize) -> Result<Vec<(Arc<str>, Entry)>, LogError> {

@@ -358,3 +358,68 @@ fn a_batch_longer_than_a_segment_is_whole_or_not_there() {
     drop(log);
     assert_eq!(image.open().unwrap().last_position(), 6);
 }
+
+/// The rows of a log's database.
+fn rows(log: &mut Sqlite) -> Vec<String> {
+    log.open_streams().unwrap();
+    let database = Connection::open(log.dir().join("log.db")).unwrap();
+    let all = "SELECT json_array(id, name, state, label, open, first_position, last_position,
+            last_version, changed_at_ms, mark, kept) FROM stream
+        UNION ALL SELECT json_array(position, stream, version, at_ms, format, body, crc) FROM record";
+    let mut all = database.prepare(all).unwrap();
+    all.query_map([], |row| row.get(0)).unwrap().map(Result::unwrap).collect()
+}
+
+#[test]
+fn batches_that_are_written_together_give_the_same_rows_as_one_by_one() {
+    let change = |number: u64| {
+        let name = format!("stream-{}", number * number % 101);
+        let bodies = ["1", "2", "3"];
+        let some = batch(&name, &bodies[..=number as usize % 3], number % 4 > 0);
+        let mut change = some.changes()[0].clone();
+        (change.snapshot, change.kept) = (number.is_multiple_of(7), number.is_multiple_of(5));
+        change.summary.label = format!("!{name} {number}");
+        let mut batch = Batch::default();
+        batch.push(change);
+        batch
+    };
+    let scratches = [Scratch::new(), Scratch::new()];
+    let [mut together, mut one_by_one] = scratches.each_ref().map(|it| it.open().unwrap());
+    for numbers in [0..45, 45..200] {
+        let held = hold(&scratches[0].dir);
+        for number in numbers {
+            together.append(&change(number), number).unwrap();
+            one_by_one.append(&change(number), number).unwrap();
+            one_by_one.open_streams().unwrap();
+        }
+        drop(held);
+        assert_eq!(rows(&mut together), rows(&mut one_by_one));
+    }
+}
+
+/// More names than the first filter of names has room for, so it is made again while they come.
+#[test]
+fn no_stream_is_ever_taken_for_new() {
+    let scratch = Scratch::new();
+    let mut log = scratch.open().unwrap();
+    let name = |number: u64| format!("name-{number}");
+    let check = |log: &mut Sqlite, end: u64| {
+        for name in (0..end).step_by(997).map(name) {
+            assert_eq!(log.read(&name).unwrap().len(), 1, "{name}");
+        }
+        assert_eq!(log.read(&name(end)).unwrap(), []);
+    };
+    for first in (0..400_000).step_by(5_000) {
+        if first == 350_000 {
+            drop(log);
+            log = scratch.open().unwrap();
+            check(&mut log, first);
+        }
+        let mut many = Batch::default();
+        for number in first..first + 5_000 {
+            many.push(batch(&name(number), &["1"], false).changes()[0].clone());
+        }
+        log.append(&many, 1).unwrap();
+        check(&mut log, first + 5_000);
+    }
+}

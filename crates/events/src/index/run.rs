@@ -13,12 +13,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use handfast_log::{LogError, files::private};
+use handfast_log::{LogError, files::private, filter::Filter};
 
 use super::{
     Entry, Listing,
     block::{BLOCK, Builder, Groups, List},
-    filter::Filter,
 };
 use crate::{fault::fault, varint};
 

@@ -67,7 +67,7 @@ impl Scan {
     fn fill(&mut self, needed: usize) -> Result<bool, Fault> {
         let Some(segment) = self.segments.find(self.at) else { return Ok(false) };
         let file = self.segments.file(segment)?;
-        let length = needed.max(self.chunk);
+        let length = needed.max((self.end - self.at).min(self.chunk as u64) as usize);
         self.segments.fill(segment, &file, self.at, length, &mut self.buffer)?;
         self.from = self.at;
         self.chunk = CHUNKS[1];

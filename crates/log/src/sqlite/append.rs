@@ -1,187 +1,193 @@
-//! Writes the rows of a batch. Most of the time is spent here: on three or four b-tree insertions
-//! for a new stream, one update by id for a stream that is known to be open, and two insertions for
-//! each record.
+//! Writes the rows of batches.
+//!
+//! Most of the time is spent here, so each stream's row is written once for all batches, and one
+//! statement inserts many rows. A short transaction begins and ends within them: its row is never
+//! updated, and never in the index of open streams.
 
 use std::collections::HashMap;
 
-use rusqlite::{CachedStatement, Connection, OptionalExtension, params};
+use rusqlite::{Connection, OptionalExtension, Row, ToSql, params};
 
 use super::{
-    from_sql,
+    names::Names,
     records::checksum,
     to_sql,
     written::{Changed, Written},
 };
-use crate::log::Position;
-
-/// The open streams, so that they need not be looked up by name.
-#[derive(Debug)]
-pub(super) struct Known {
-    open: HashMap<Box<str>, Place>,
-    next_id: i64,
-}
 
 /// The row of a stream, and its last version.
 #[derive(Clone, Copy, Debug)]
 struct Place {
     id: i64,
-    last_version: u64,
+    last_version: i64,
 }
 
-impl Known {
-    pub fn read(connection: &Connection) -> rusqlite::Result<Self> {
-        let last_id = "SELECT ifnull(max(id), 0) FROM stream";
-        let next_id = connection.query_row(last_id, [], |row| row.get::<_, i64>(0))? + 1;
-        let sql = "SELECT name, id, last_version FROM stream WHERE open = 1";
-        let mut statement = connection.prepare(sql)?;
-        let open = statement.query_map([], |row| {
-            Ok((row.get(0)?, Place { id: row.get(1)?, last_version: from_sql(row.get(2)?) }))
-        })?;
-        Ok(Self { open: open.collect::<rusqlite::Result<_>>()?, next_id })
-    }
-
-    /// Writes the batch within a transaction of `connection`. If this fails, or the transaction
-    /// does afterwards, the state in `self` is wrong.
-    pub fn write(&mut self, connection: &Connection, batch: &Written<'_>) -> rusqlite::Result<()> {
-        let mut rows = Rows::prepare(connection, batch.head.at_ms)?;
-        let mut last = batch.head.first - 1;
-        for change in &batch.changes {
-            let known = self.open.get_mut(change.stream);
-            let before = match &known {
-                Some(place) => Some(**place),
-                None if rows.insert_stream(self.next_id, change, last)? => None,
-                None => rows.find_stream(change.stream)?,
-            };
-            let place = match before {
-                None => Place { id: self.next_id, last_version: 0 },
-                Some(place) => place,
-            };
-            if before.is_none() {
-                self.next_id += 1;
-            } else {
-                rows.update_stream(place, change, last)?;
-            }
-            for (version, body) in (place.last_version + 1..).zip(&change.records) {
-                last += 1;
-                rows.insert_record(last, place.id, version, body)?;
-            }
-            if change.snapshot {
-                let mut cut = connection.prepare_cached(CUT_RECORDS)?;
-                cut.execute(params![place.id, to_sql(last)])?;
-            }
-            let last_version = place.last_version + change.records.len() as u64;
-            let place = Place { last_version, ..place };
-            match known {
-                Some(known) if change.open => *known = place,
-                Some(_) => drop(self.open.remove(change.stream)),
-                None if change.open => drop(self.open.insert(change.stream.into(), place)),
-                None => {}
-            }
-        }
-        Ok(())
-    }
+/// A row of `stream` after the batches.
+struct Stream<'a> {
+    place: Place,
+    is_new: bool,
+    /// That of its first change, since it never changes.
+    mark: Option<&'a str>,
+    /// The position of its first record if it is new, or of its last snapshot.
+    first_position: Option<i64>,
+    has_snapshot: bool,
+    last_position: i64,
+    changed_at_ms: i64,
+    last: &'a Changed<'a>,
 }
 
-const INSERT_STREAM: &str = "
-    INSERT INTO stream (id, name, state, label, open,
-        first_position, last_position, last_version, changed_at_ms, mark, kept)
-    VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11) ON CONFLICT (name) DO NOTHING";
+/// A row of `record`.
+struct Record<'a> {
+    position: i64,
+    place: Place,
+    at_ms: i64,
+    body: &'a str,
+    crc: u32,
+}
 
+/// `OR FAIL`, because after an error the whole transaction is rolled back. Otherwise SQLite copies
+/// each page that a statement changes, to be able to undo that statement alone.
+const INSERT_STREAMS: &str = "INSERT OR FAIL INTO stream (id, name, state, label, open,
+    first_position, last_position, last_version, changed_at_ms, mark, kept)";
+const INSERT_RECORDS: &str =
+    "INSERT OR FAIL INTO record (position, stream, version, at_ms, format, body, crc)";
+/// The format version that wrote a record.
+const FORMAT: i64 = 2;
+/// How many rows one statement inserts.
+const ROWS: usize = 32;
+
+const LAST_ID: &str = "SELECT ifnull(max(id), 0) FROM stream";
+const FIND_STREAM: &str = "SELECT id, last_version FROM stream WHERE name = ?1";
 const UPDATE_STREAM: &str = "
     UPDATE stream SET state = ?2, label = ?3, open = ?4,
         first_position = ifnull(?5, first_position),
         last_position = ?6, last_version = ?7, changed_at_ms = ?8, kept = ?9
     WHERE id = ?1";
-
-const INSERT_RECORD: &str = "
-    INSERT INTO record (position, stream, version, at_ms, format, body, crc)
-    VALUES (?1, ?2, ?3, ?4, 2, ?5, ?6)";
-
 const CUT_RECORDS: &str = "DELETE FROM record WHERE stream = ?1 AND position < ?2";
 
-/// The statements of one batch.
-struct Rows<'c> {
-    insert_stream: CachedStatement<'c>,
-    find_stream: CachedStatement<'c>,
-    update_stream: CachedStatement<'c>,
-    insert_record: CachedStatement<'c>,
-    now_ms: i64,
+/// Writes the batches within a transaction of `connection`.
+pub(super) fn write(
+    connection: &Connection,
+    names: &Names,
+    batches: &[Written<'_>],
+) -> rusqlite::Result<()> {
+    let (streams, records) = rows(connection, names, batches)?;
+    let (new, old): (Vec<_>, Vec<_>) = streams.iter().partition(|stream| stream.is_new);
+    insert(connection, INSERT_STREAMS, &new, |stream| {
+        let Stream { place, mark, first_position, last_position, changed_at_ms, .. } = stream;
+        let Changed { stream: name, state, label, open, kept, .. } = stream.last;
+        let (first, last, version) = (first_position, last_position, &place.last_version);
+        [&place.id, name, state, label, open, first, last, version, changed_at_ms, mark, kept]
+    })?;
+    old.into_iter().try_for_each(|stream| stream.update(connection))?;
+    insert(connection, INSERT_RECORDS, &records, |record| {
+        let Record { position, place, at_ms, body, crc } = record;
+        [position, &place.id, &place.last_version, at_ms, &FORMAT, body, crc]
+    })?;
+    for stream in streams.iter().filter(|stream| stream.has_snapshot) {
+        connection
+            .prepare_cached(CUT_RECORDS)?
+            .execute((stream.place.id, stream.first_position))?;
+    }
+    Ok(())
 }
 
-impl<'c> Rows<'c> {
-    fn prepare(connection: &'c Connection, now_ms: u64) -> rusqlite::Result<Self> {
-        let find_stream = "SELECT id, last_version FROM stream WHERE name = ?1";
-        Ok(Self {
-            insert_stream: connection.prepare_cached(INSERT_STREAM)?,
-            find_stream: connection.prepare_cached(find_stream)?,
-            update_stream: connection.prepare_cached(UPDATE_STREAM)?,
-            insert_record: connection.prepare_cached(INSERT_RECORD)?,
-            now_ms: to_sql(now_ms),
-        })
+/// The rows that the batches change.
+fn rows<'a>(
+    connection: &Connection,
+    names: &Names,
+    batches: &'a [Written<'a>],
+) -> rusqlite::Result<(Vec<Stream<'a>>, Vec<Record<'a>>)> {
+    let count = batches.iter().map(|batch| batch.changes.len()).sum();
+    let (mut streams, mut records) = (Vec::with_capacity(count), Vec::with_capacity(count));
+    let mut by_name = HashMap::with_capacity(count);
+    let mut last_id = connection.prepare_cached(LAST_ID)?.query_row([], |row| row.get(0))?;
+    for batch in batches {
+        let (mut position, at_ms) = (to_sql(batch.head.first) - 1, to_sql(batch.head.at_ms));
+        for change in &batch.changes {
+            let index = *by_name.entry(change.stream).or_insert(streams.len());
+            if index == streams.len() {
+                let found = find(connection, names, change.stream)?;
+                let place = found.unwrap_or_else(|| {
+                    names.add(change.stream.as_bytes());
+                    last_id += 1;
+                    Place { id: last_id, last_version: 0 }
+                });
+                streams.push(Stream::before(change, place, found.is_none(), position + 1));
+            }
+            let stream: &mut Stream<'_> = &mut streams[index];
+            for body in &change.records {
+                position += 1;
+                stream.place.last_version += 1;
+                let (place, crc) = (stream.place, checksum(body));
+                records.push(Record { position, place, at_ms, body, crc });
+            }
+            if change.snapshot {
+                (stream.first_position, stream.has_snapshot) = (Some(position), true);
+            }
+            (stream.last_position, stream.changed_at_ms, stream.last) = (position, at_ms, change);
+        }
+    }
+    Ok((streams, records))
+}
+
+fn find(connection: &Connection, names: &Names, name: &str) -> rusqlite::Result<Option<Place>> {
+    if !names.may_have(name) {
+        return Ok(None);
+    }
+    let place = |row: &Row<'_>| Ok(Place { id: row.get(0)?, last_version: row.get(1)? });
+    connection.prepare_cached(FIND_STREAM)?.query_row([name], place).optional()
+}
+
+impl<'a> Stream<'a> {
+    /// A stream before its first change, which begins at position `first`.
+    fn before(change: &'a Changed<'a>, place: Place, is_new: bool, first: i64) -> Self {
+        Self {
+            place,
+            is_new,
+            mark: change.mark,
+            first_position: is_new.then_some(first),
+            has_snapshot: false,
+            last_position: 0,
+            changed_at_ms: 0,
+            last: change,
+        }
     }
 
-    /// Inserts a stream. Returns false, and changes nothing, if the name exists.
-    fn insert_stream(
-        &mut self,
-        id: i64,
-        change: &Changed<'_>,
-        last: Position,
-    ) -> rusqlite::Result<bool> {
-        let count = change.records.len() as u64;
-        let first = if change.snapshot { last + count } else { last + 1 };
-        let inserted = self.insert_stream.execute(params![
-            id,
-            change.stream,
-            change.state,
-            change.label,
-            change.open,
-            to_sql(first),
-            to_sql(last + count),
-            to_sql(count),
-            self.now_ms,
-            change.mark,
-            change.kept,
-        ])?;
-        Ok(inserted == 1)
-    }
-
-    fn find_stream(&mut self, name: &str) -> rusqlite::Result<Option<Place>> {
-        let place = self.find_stream.query_row([name], |row| {
-            Ok(Place { id: row.get(0)?, last_version: from_sql(row.get(1)?) })
-        });
-        place.optional()
-    }
-
-    fn update_stream(
-        &mut self,
-        place: Place,
-        change: &Changed<'_>,
-        last: Position,
-    ) -> rusqlite::Result<()> {
-        let count = change.records.len() as u64;
-        let updated = self.update_stream.execute(params![
-            place.id,
-            change.state,
-            change.label,
-            change.open,
-            change.snapshot.then_some(to_sql(last + count)),
-            to_sql(last + count),
-            to_sql(place.last_version + count),
-            self.now_ms,
-            change.kept,
+    fn update(&self, connection: &Connection) -> rusqlite::Result<()> {
+        let updated = connection.prepare_cached(UPDATE_STREAM)?.execute(params![
+            self.place.id,
+            self.last.state,
+            self.last.label,
+            self.last.open,
+            self.first_position,
+            self.last_position,
+            self.place.last_version,
+            self.changed_at_ms,
+            self.last.kept,
         ])?;
         if updated == 1 { Ok(()) } else { Err(rusqlite::Error::QueryReturnedNoRows) }
     }
+}
 
-    fn insert_record(
-        &mut self,
-        position: Position,
-        stream: i64,
-        version: u64,
-        body: &str,
-    ) -> rusqlite::Result<()> {
-        let (position, version) = (to_sql(position), to_sql(version));
-        let row = params![position, stream, version, self.now_ms, body, checksum(body)];
-        self.insert_record.execute(row).map(drop)
+/// Inserts rows of `N` values each: [`ROWS`] at a time, and the rest one by one.
+fn insert<T, const N: usize>(
+    connection: &Connection,
+    into: &str,
+    rows: &[T],
+    values: impl Fn(&T) -> [&dyn ToSql; N],
+) -> rusqlite::Result<()> {
+    let (many, rest) = rows.split_at(rows.len() / ROWS * ROWS);
+    for (rows, count) in [(many, ROWS), (rest, 1)].into_iter().filter(|(it, _)| !it.is_empty()) {
+        let row = format!("({})", ["?"; N].join(","));
+        let sql = format!("{into} VALUES {}", vec![row; count].join(","));
+        let mut statement = connection.prepare_cached(&sql)?;
+        for rows in rows.chunks(count) {
+            for (index, value) in (1..).zip(rows.iter().flat_map(&values)) {
+                statement.raw_bind_parameter::<usize, _>(index, value)?;
+            }
+            statement.raw_execute()?;
+        }
     }
+    Ok(())
 }

@@ -17,6 +17,7 @@ use rusqlite::{Connection, ErrorCode};
 
 use super::{
     fault::fault,
+    names::Names,
     opening::keep_wal,
     tables::{SLICE, Tables},
 };
@@ -43,6 +44,7 @@ const CHECKPOINT_EVERY: Duration = Duration::from_secs(5);
 /// The database, for all threads.
 #[derive(Debug)]
 pub(super) struct Index {
+    pub names: Arc<Names>,
     segments: Arc<Segments>,
     /// Everything before this address of the journal is acknowledged.
     acknowledged: AtomicU64,
@@ -152,6 +154,10 @@ impl Index {
         let (mut moved_at, mut next) =
             (Instant::now(), self.written.load(SeqCst) + CHECKPOINT_BYTES);
         while !self.is_closing.load(SeqCst) {
+            if self.names.make(aside, || self.lock()) {
+                // The next wait ends at once.
+                thread::current().unpark();
+            }
             let (lag, unmoved) = (self.lag(), self.unmoved());
             if lag == 0 && unmoved == 0 {
                 thread::park();
@@ -197,6 +203,7 @@ impl Follower {
     pub fn start(segments: Arc<Segments>, tables: Tables, aside: Connection) -> Self {
         let file = tables.file.clone();
         let index = Arc::new(Index {
+            names: Arc::clone(&tables.names),
             segments,
             acknowledged: AtomicU64::new(tables.at),
             written: AtomicU64::new(tables.at),
@@ -208,10 +215,10 @@ impl Follower {
             turn: Mutex::default(),
         });
         let following = Arc::clone(&index);
-        let thread = Some(thread::spawn(move || {
+        let thread = thread::Builder::new().name("log-follower".into()).spawn(move || {
             following.run(&aside).map_err(fault("move the write-ahead file into", &file))
-        }));
-        Self { index, thread }
+        });
+        Self { index, thread: Some(thread.expect("a thread can be started")) }
     }
 
     /// The database.

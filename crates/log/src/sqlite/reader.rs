@@ -282,7 +282,7 @@ impl Reader {
     /// The log could not be read.
     pub fn stream(&self, name: &str) -> Result<Vec<Entry>, LogError> {
         // One page, so that all records come from the same snapshot.
-        records::page(&self.connection, &self.file, name, None, usize::MAX, [].iter())
+        Ok(records::stored_page(&self.connection, &self.file, name, None, usize::MAX)?.entries)
     }
 }
 

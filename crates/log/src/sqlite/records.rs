@@ -12,28 +12,31 @@ pub(super) fn checksum(body: &str) -> u32 {
     crc32fast::hash(body.as_bytes())
 }
 
-/// See [`Log::page`](crate::Log::page). `recent` are records of the stream that the database may
-/// lack, in order.
-pub(super) fn page<'a>(
-    connection: &Connection,
-    file: &Path,
-    stream: &str,
-    after: Option<&Entry>,
-    limit: usize,
-    recent: impl Iterator<Item = &'a Added>,
-) -> Result<Vec<Entry>, LogError> {
-    let (last, mut page) = stored_page(connection, file, stream, after, limit)?;
-    let missing = recent.filter(|added| added.position > last.position);
-    for (version, added) in (last.version + 1..).zip(missing) {
-        let &Added { position, at_ms, is_snapshot, ref body } = added;
-        if is_snapshot && after.is_none() {
-            page.clear();
+/// A page of a stream as the database has it.
+#[derive(Default)]
+pub(super) struct Page {
+    last: Last,
+    pub entries: Vec<Entry>,
+}
+
+impl Page {
+    /// The page of [`Log::page`](crate::Log::page). `recent` are records of the stream that the
+    /// database may lack, in order.
+    pub fn with(self, recent: &[Added<'_>], after: Option<&Entry>, limit: usize) -> Vec<Entry> {
+        let Self { last, mut entries } = self;
+        let missing = recent.iter().filter(|added| added.position > last.position);
+        for (version, &Added { position, at_ms, is_snapshot, body }) in
+            (last.version + 1..).zip(missing)
+        {
+            if is_snapshot && after.is_none() {
+                entries.clear();
+            }
+            if entries.len() < limit && after.is_none_or(|after| after.position < position) {
+                entries.push(Entry { position, version, at_ms, body: body.into() });
+            }
         }
-        if page.len() < limit && after.is_none_or(|after| after.position < position) {
-            page.push(Entry { position, version, at_ms, body: body.clone() });
-        }
+        entries
     }
-    Ok(page)
 }
 
 /// The last record of a stream in the database.
@@ -43,14 +46,14 @@ struct Last {
     version: u64,
 }
 
-/// The page as the database has it.
-fn stored_page(
+/// Reads a page from the database.
+pub(super) fn stored_page(
     connection: &Connection,
     file: &Path,
     stream: &str,
     after: Option<&Entry>,
     limit: usize,
-) -> Result<(Last, Vec<Entry>), LogError> {
+) -> Result<Page, LogError> {
     let read = || {
         // One statement, so that the stream and its records come from the same snapshot.
         let mut statement = connection.prepare_cached(
@@ -79,7 +82,7 @@ fn stored_page(
         },
     })?;
     let Some(&(first, last, _)) = rows.first() else {
-        return Ok((Last::default(), Vec::new()));
+        return Ok(Page::default());
     };
     let records = rows.into_iter().filter_map(|(.., stored)| stored);
     let records: Result<Vec<_>, _> = records.map(|stored| checked(file, stream, stored)).collect();
@@ -93,7 +96,7 @@ fn stored_page(
     // The page before may have ended with a record that the database lacks.
     let ends = records.last().or(after).is_some_and(|end| end.position >= last.position);
     if in_order && begins && (records.len() == limit || ends) {
-        return Ok((last, records));
+        return Ok(Page { last, entries: records });
     }
     Err(LogError::DamagedStream {
         file: file.into(),

@@ -5,9 +5,10 @@ use std::{path::PathBuf, sync::Arc};
 use rusqlite::{Connection, TransactionBehavior};
 
 use super::{
-    append::Known,
+    append,
     fault::fault,
     from_sql,
+    names::Names,
     opening::{meta, set_meta},
     to_sql,
     written::{Pieces, Written},
@@ -19,7 +20,7 @@ use crate::{
 
 /// About how many bytes of the journal one transaction takes. More bytes would save little time.
 /// Whoever else needs the connection waits for the transaction.
-pub(super) const SLICE: u64 = 256 << 10;
+pub(super) const SLICE: u64 = 1 << 20;
 
 /// The tables, as far as they have followed the journal.
 #[derive(Debug)]
@@ -37,15 +38,14 @@ pub(super) struct Tables {
     /// Pruning has looked at all records up to here. A stream that it did not remove can change
     /// only by a later record, so pruning need not look there again.
     pub pruned: Position,
-    /// `None` after a failure, when it may differ from the tables.
-    pub known: Option<Known>,
+    pub names: Arc<Names>,
 }
 
 impl Tables {
     /// Those of a new database.
     pub fn new(connection: Connection, file: PathBuf) -> Self {
-        let (journal, at, position, prunings, pruned, known) = (0, 0, 0, 0, 0, None);
-        Self { connection, file, journal, at, position, prunings, pruned, known }
+        let (journal, at, position, prunings, pruned, names) = (0, 0, 0, 0, 0, Arc::default());
+        Self { connection, file, journal, at, position, prunings, pruned, names }
     }
 
     /// Reads where the database is.
@@ -76,38 +76,26 @@ impl Tables {
     /// # Errors
     /// Nothing was written; it can be tried again.
     pub fn follow(&mut self, segments: &Arc<Segments>, end: Address) -> Result<(), LogError> {
-        let sql = |error| fault("append to", &self.file)(error);
-        let mut known = match self.known.take() {
-            Some(known) => known,
-            None => Known::read(&self.connection).map_err(sql)?,
-        };
-        let follow = self.connection.transaction_with_behavior(TransactionBehavior::Immediate);
-        let follow = follow.map_err(sql)?;
-        let (mut at, mut position) = (self.at, self.position);
-        let mut scan = Scan::new(Arc::clone(segments), at, end);
-        let mut pieces = Pieces::default();
-        while at < end.min(self.at + SLICE) {
-            let frame = match scan.next_frame() {
-                Ok(Some(frame)) => frame,
-                Ok(None) => {
-                    at = end;
-                    break;
-                }
-                Err(Fault::Damaged { from, .. }) => return Err(damaged(segments, from)),
-                Err(Fault::Log(error)) => return Err(error),
-            };
-            let (here, next) = (frame.at, frame.next);
-            let Some(batch) = pieces.add(frame.payload) else { continue };
-            let batch = Written::read(batch)
+        let (slice, at) = slice(segments, self.at, end)?;
+        let (mut batches, mut position) = (Vec::with_capacity(slice.len()), self.position);
+        for (here, bytes) in &slice {
+            let batch = Written::read(bytes)
                 .filter(|batch| batch.follows(position, self.prunings))
-                .ok_or_else(|| damaged(segments, here))?;
-            known.write(&follow, &batch).map_err(sql)?;
-            (at, position) = (next, batch.last());
+                .ok_or_else(|| damaged(segments, *here))?;
+            position = batch.last();
+            batches.push(batch);
         }
-        set_meta(&follow, "journal_from", to_sql(at)).map_err(sql)?;
-        follow.commit().map_err(sql)?;
-        (self.at, self.position, self.known) = (at, position, Some(known));
+        self.write(&batches, at).map_err(fault("append to", &self.file))?;
+        (self.at, self.position) = (at, position);
         Ok(())
+    }
+
+    /// Writes batches, after which the journal goes on at `at`.
+    fn write(&mut self, batches: &[Written<'_>], at: Address) -> rusqlite::Result<()> {
+        let write = self.connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+        append::write(&write, &self.names, batches)?;
+        set_meta(&write, "journal_from", to_sql(at))?;
+        write.commit()
     }
 
     /// Makes a change that the journal does not have. It is synced, with everything before it.
@@ -129,6 +117,32 @@ impl Tables {
             Ok(!is_busy && row.get::<_, i64>(1)? == row.get::<_, i64>(2)?)
         })
     }
+}
+
+/// Batches as bytes, each with the address of its last frame.
+type Slice = Vec<(Address, Vec<u8>)>;
+
+/// The batches of one transaction from `from` on, and where the next one begins.
+fn slice(
+    segments: &Arc<Segments>,
+    from: Address,
+    end: Address,
+) -> Result<(Slice, Address), LogError> {
+    let mut scan = Scan::new(Arc::clone(segments), from, end);
+    let (mut slice, mut at, mut pieces) = (Vec::new(), from, Pieces::default());
+    while at < end.min(from + SLICE) {
+        let frame = match scan.next_frame() {
+            Ok(Some(frame)) => frame,
+            Ok(None) => return Ok((slice, end)),
+            Err(Fault::Damaged { from, .. }) => return Err(damaged(segments, from)),
+            Err(Fault::Log(error)) => return Err(error),
+        };
+        if let Some(batch) = pieces.add(frame.payload) {
+            slice.push((frame.at, batch.to_vec()));
+            at = frame.next;
+        }
+    }
+    Ok((slice, at))
 }
 
 fn damaged(segments: &Segments, at: Address) -> LogError {

@@ -15,7 +15,7 @@ use std::str;
 
 use crate::{
     journal::Group,
-    log::{Batch, Position},
+    log::{Batch, Change, Position},
     varint,
 };
 
@@ -47,17 +47,20 @@ pub(super) fn write(head: Head, batch: &Batch, bytes: &mut Vec<u8>) {
     for number in [head.first, head.prunings, head.at_ms, changes.len() as u64] {
         varint::write(number, bytes);
     }
-    for change in changes {
-        let flag = |is_set, flag| if is_set { flag } else { 0 };
-        let flags = flag(change.open, OPEN) | flag(change.kept, KEPT);
-        varint::write(flags | flag(change.snapshot, SNAPSHOT), bytes);
-        let mark = change.summary.mark().unwrap_or_default();
-        for text in [&*change.stream, change.summary.state, &change.summary.label, mark] {
-            write_text(text, bytes);
-        }
-        varint::write(change.records.len() as u64, bytes);
-        change.records.iter().for_each(|body| write_text(body, bytes));
+    changes.iter().for_each(|change| write_change(change, bytes));
+}
+
+/// Writes a change into `bytes`.
+pub(super) fn write_change(change: &Change, bytes: &mut Vec<u8>) {
+    let flag = |is_set, flag| if is_set { flag } else { 0 };
+    let flags = flag(change.open, OPEN) | flag(change.kept, KEPT);
+    varint::write(flags | flag(change.snapshot, SNAPSHOT), bytes);
+    let mark = change.summary.mark().unwrap_or_default();
+    for text in [&*change.stream, change.summary.state, &change.summary.label, mark] {
+        write_text(text, bytes);
     }
+    varint::write(change.records.len() as u64, bytes);
+    change.records.iter().for_each(|body| write_text(body, bytes));
 }
 
 fn write_text(text: &str, bytes: &mut Vec<u8>) {
@@ -105,7 +108,7 @@ pub(super) struct Written<'a> {
     pub changes: Vec<Changed<'a>>,
 }
 
-/// A change, as in [`Change`](crate::Change).
+/// A change, as in [`Change`].
 #[derive(Debug)]
 pub(super) struct Changed<'a> {
     pub stream: &'a str,
@@ -142,7 +145,8 @@ impl<'a> Written<'a> {
 }
 
 impl<'a> Changed<'a> {
-    fn read(bytes: &mut &'a [u8]) -> Option<Self> {
+    /// Takes a change from the beginning of `bytes`; `None` if there is none.
+    pub fn read(bytes: &mut &'a [u8]) -> Option<Self> {
         let flags = varint::read(bytes)?;
         let (stream, state, label) = (text(bytes)?, text(bytes)?, text(bytes)?);
         let mark = Some(text(bytes)?).filter(|mark| !mark.is_empty());

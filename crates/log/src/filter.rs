@@ -1,4 +1,4 @@
-//! A Bloom filter: tells for most terms that are not in a run that they are not.
+//! A Bloom filter: tells for most terms that are not in a set that they are not.
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -8,11 +8,11 @@ const LINE: usize = 64;
 const BITS_PER_TERM: usize = 10;
 const BITS_SET: u32 = 6;
 
-/// A run with more terms has no filter: it would take too much memory. There are few such runs.
+/// A set with more terms has no filter: it would take too much memory.
 const TERMS_MAX: u64 = 32 << 20;
 
-/// The filter, as it is on disk. If it is empty, it lets every term pass.
-#[derive(Debug)]
+/// The filter, as the event store has it on disk. If it is empty, it lets every term pass.
+#[derive(Debug, Default)]
 pub struct Filter(pub Vec<u8>);
 
 impl Filter {
