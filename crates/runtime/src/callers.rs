@@ -10,6 +10,7 @@ use std::{
     task::{Context, Poll},
 };
 
+use foldhash::fast::RandomState;
 use futures_channel::oneshot;
 use handfast_core::id::RequestId;
 
@@ -17,9 +18,12 @@ use handfast_core::id::RequestId;
 /// Cheap to clone.
 pub struct Callers<Q, A>(Arc<Registry<Q, A>>);
 
+/// Callers do not choose their ids, so a quick hash is enough.
+type Requests<Q, A> = HashMap<RequestId, (Q, oneshot::Sender<A>), RandomState>;
+
 struct Registry<Q, A> {
     last: AtomicU64,
-    waiting: Mutex<HashMap<RequestId, (Q, oneshot::Sender<A>)>>,
+    waiting: Mutex<Requests<Q, A>>,
 }
 
 /// Resolves to the answer, or to `None` if there will be none. Dropping it ends the wait.
@@ -71,7 +75,7 @@ impl<Q, A> Callers<Q, A> {
     }
 
     /// A panic elsewhere leaves the map consistent, because each change is one call.
-    fn lock(&self) -> MutexGuard<'_, HashMap<RequestId, (Q, oneshot::Sender<A>)>> {
+    fn lock(&self) -> MutexGuard<'_, Requests<Q, A>> {
         self.0.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

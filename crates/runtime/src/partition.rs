@@ -20,12 +20,13 @@
 use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 
 use handfast_core::machine::{Machine, Output};
-use handfast_log::{Batch, Change, Entry, Log, LogError};
+use handfast_log::{Batch, Log, LogError};
 
-use self::length::Length;
 pub use self::length::SNAPSHOT_FACTOR;
+use self::slot::Slot;
 
 mod length;
+mod slot;
 
 /// Most lazy records that wait for a sync; one more makes the next commit write them.
 pub const NOTES_MAX: usize = 4096;
@@ -54,16 +55,6 @@ pub struct Partition<M: Machine, L> {
     touched: Vec<Arc<str>>,
     /// Whether the log failed. Memory is then ahead of it, or behind it.
     broken: bool,
-}
-
-#[derive(Clone)]
-struct Slot<M: Machine> {
-    saved: M::Saved,
-    live: M::Live,
-    /// Records applied to `saved` and not yet in the log, as JSON. While there are any, the machine
-    /// must stay in memory: the log would restore an older state.
-    unwritten: Vec<String>,
-    length: Length,
 }
 
 /// The machines that were read because they were not in memory, and the damaged ones among them.
@@ -388,17 +379,11 @@ impl<M: Machine, L: Log> Partition<M, L> {
         let (records, effects, forced) = out.into_parts();
         let slot = self.machines.get_mut(&stream).expect("it was stepped just now");
         for record in records {
-            let body = serde_json::to_string(&record).map_err(|cause| {
-                // Earlier records of the step are applied already.
-                self.broken = true;
-                LogError::Unwritable { stream: Arc::clone(&stream), cause }
-            })?;
-            M::apply(&mut slot.saved, &record);
-            slot.length.add(body.len());
-            if slot.unwritten.is_empty() {
+            // Earlier records of the step are applied already.
+            slot.apply(&stream, &record).inspect_err(|_| self.broken = true)?;
+            if slot.unwritten.len() == 1 {
                 self.unwritten.push(Arc::clone(&stream));
             }
-            slot.unwritten.push(body);
             self.unwritten_records += 1;
             staged.records += 1;
         }
@@ -429,64 +414,8 @@ impl<M: Machine, L: Log> Partition<M, L> {
     }
 }
 
-impl<M: Machine> Slot<M> {
-    fn fold(&mut self, stream: &str, entry: &Entry) -> Result<(), LogError> {
-        let record =
-            serde_json::from_str(&entry.body).map_err(|cause| LogError::DamagedStream {
-                file: "the log".into(),
-                what: format!(
-                    "the record at position {}, version {} of stream `{stream}`, makes no sense \
-                 ({cause})",
-                    entry.position, entry.version
-                ),
-            })?;
-        M::apply(&mut self.saved, &record);
-        self.length.add(entry.body.len());
-        Ok(())
-    }
-
-    /// Takes the unwritten records, followed by a snapshot if the stream has grown long.
-    fn change(&mut self, stream: Arc<str>) -> Result<Change, LogError> {
-        let mut records = std::mem::take(&mut self.unwritten);
-        let snapshot = if self.length.is_long(M::SNAPSHOT_RECORDS_MIN) {
-            M::snapshot(&self.saved)
-        } else {
-            None
-        };
-        if let Some(record) = &snapshot {
-            let mut rebuilt = M::Saved::default();
-            M::apply(&mut rebuilt, record);
-            assert!(rebuilt == self.saved, "a snapshot of `{stream}` rebuilds another state");
-            let body = serde_json::to_string(record)
-                .map_err(|cause| LogError::Unwritable { stream: Arc::clone(&stream), cause })?;
-            self.length = Length::default();
-            self.length.add(body.len());
-            records.push(body);
-        }
-        Ok(Change {
-            stream,
-            records,
-            snapshot: snapshot.is_some(),
-            open: M::is_open(&self.saved),
-            kept: M::is_kept(&self.saved),
-            summary: M::summary(&self.saved),
-        })
-    }
-}
-
 impl<M: Machine> Default for Staged<M> {
     fn default() -> Self {
         Self { effects: Vec::new(), records: 0, forced: false, refused: Vec::new() }
-    }
-}
-
-impl<M: Machine> Default for Slot<M> {
-    fn default() -> Self {
-        Self {
-            saved: M::Saved::default(),
-            live: M::Live::default(),
-            unwritten: Vec::new(),
-            length: Length::default(),
-        }
     }
 }

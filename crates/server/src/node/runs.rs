@@ -11,6 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use foldhash::fast::RandomState;
 use handfast_core::{
     id::RunId,
     transaction::{Index, Timer},
@@ -29,7 +30,7 @@ pub(super) struct Runs {
     pub(super) epoch: u32,
     last: AtomicU64,
     open_max: usize,
-    open: Mutex<HashMap<RunId, Open>>,
+    open: Mutex<HashMap<RunId, Open, RandomState>>,
 }
 
 /// What this process knows of a run.
@@ -297,7 +298,7 @@ impl Runs {
         self.lock().len()
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<RunId, Open>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<RunId, Open, RandomState>> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
