@@ -307,16 +307,25 @@ fn start_key(cluster: &Cluster) -> String {
 /// Writes the mark of a branch; answers when its transaction began, what its block is called, and
 /// how durable its end will be. Where `if_written`, only if the branch has written something.
 pub(super) fn insert(table: &str, branch: &Branch, if_written: bool) -> String {
-    // A gid needs no quoting; one that does is not ours to judge here.
-    let gid = branch.gid.replace(['\'', '\\'], "");
+    let values = values(branch);
     // To plan a SELECT costs the server half as much again.
     let row = match if_written {
-        false => format!("VALUES ('{}', '{gid}')", branch.id),
-        true => format!(
-            "SELECT '{}', '{gid}' WHERE pg_catalog.pg_current_xact_id_if_assigned() IS NOT NULL",
-            branch.id
-        ),
+        false => format!("VALUES ({values})"),
+        true => {
+            format!("SELECT {values} WHERE pg_catalog.pg_current_xact_id_if_assigned() IS NOT NULL")
+        }
     };
+    insert_row(table, &row)
+}
+
+/// The branch and the gid of a mark, as SQL.
+pub(super) fn values(branch: &Branch) -> String {
+    // A gid needs no quoting; one that does is not ours to judge here.
+    format!("'{}', '{}'", branch.id, branch.gid.replace(['\'', '\\'], ""))
+}
+
+/// As [`insert`], with `VALUES` or a `SELECT` for the branch and the gid.
+pub(super) fn insert_row(table: &str, row: &str) -> String {
     format!(
         "INSERT INTO {table} (branch, gid) {row} \
          RETURNING pg_catalog.date_part('epoch', at)::pg_catalog.int8, \

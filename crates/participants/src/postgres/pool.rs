@@ -49,8 +49,8 @@ pub(super) struct Pool {
 
 /// What all sessions of one resource share.
 pub(super) struct Shared {
-    /// What [`Session::clean`] sends.
-    pub(super) clean: String,
+    /// Most time of a wait for a lock, where the branch says nothing.
+    pub(super) lock_timeout: Duration,
     /// Most time of a statement in a block, where the branch says nothing, in ms.
     pub(super) statement_timeout_ms: u64,
     pub(super) marks: Marks,
@@ -97,7 +97,7 @@ impl Pool {
         }
         Ok(Arc::new(Self {
             shared: Arc::new(Shared {
-                clean: clean(settings),
+                lock_timeout: settings.lock_timeout,
                 statement_timeout_ms: settings.statement_timeout.as_millis() as u64,
                 marks: Marks::new(
                     &settings.marker_table,
@@ -243,26 +243,4 @@ fn reserve(all: usize) -> usize {
 
 async fn acquire(permits: &Arc<Semaphore>) -> OwnedSemaphorePermit {
     permits.clone().acquire_owned().await.expect("the pool never closes its semaphores")
-}
-
-/// Removes all that a caller's statements can leave on a connection, and sets what holds on every
-/// one of ours outside of blocks.
-///
-/// `default_transaction_read_only` is a fence: statements of a branch are sent together with its
-/// BEGIN, and if that one fails, those behind it would otherwise commit one by one.
-///
-/// Outside of blocks no statement is bounded by the server: a COMMIT PREPARED that ran out of time
-/// while it waited for a synchronous standby would count as done. And a commit of ours always waits
-/// for the disk, and for the standbys where there are any.
-fn clean(settings: &Settings) -> String {
-    // 0 would mean without end, and the server takes no more than 31 bits.
-    let lock_timeout_ms = settings.lock_timeout.as_millis().clamp(1, i32::MAX as u128);
-    format!(
-        "CLOSE ALL; UNLISTEN *; RESET SESSION AUTHORIZATION; RESET ROLE; RESET ALL; \
-         SELECT pg_advisory_unlock_all(); DISCARD TEMP; DISCARD SEQUENCES; \
-         SET default_transaction_read_only = on; SET statement_timeout = 0; \
-         SET lock_timeout = {lock_timeout_ms}; \
-         SELECT set_config('synchronous_commit', 'on', false) \
-         WHERE current_setting('synchronous_commit') IN ('off', 'local')"
-    )
 }

@@ -7,6 +7,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
+    time::Duration,
 };
 
 use futures_util::{
@@ -48,6 +49,49 @@ const UNKNOWN: &str = "unknown";
 const IDENTIFY: &str = "SELECT pg_current_xact_id()::text, current_setting('application_name'), \
                         current_setting('synchronous_commit')";
 
+/// Removes what a caller's statements can leave on a connection, but for what [`settle`] does.
+const CLEAN: &str = "CLOSE ALL; UNLISTEN *; RESET SESSION AUTHORIZATION; RESET ROLE; RESET ALL; \
+                     DISCARD TEMP; DISCARD SEQUENCES";
+
+/// Releases the locks of the session, and sets what holds on every connection of ours outside of
+/// blocks.
+///
+/// `default_transaction_read_only` is a fence: statements of a branch are sent together with its
+/// BEGIN, and if that one fails, those behind it would otherwise commit one by one.
+///
+/// Outside of blocks no statement is bounded by the server: a COMMIT PREPARED that ran out of time
+/// while it waited for a synchronous standby would count as done. And a commit of ours always waits
+/// for the disk, and for the standbys where there are any.
+fn settle(lock_timeout: Duration) -> String {
+    // 0 would mean without end, and the server takes no more than 31 bits.
+    let lock_timeout_ms = lock_timeout.as_millis().clamp(1, i32::MAX as u128);
+    format!(
+        "SELECT pg_advisory_unlock_all(), \
+         set_config('default_transaction_read_only', 'on', false), \
+         set_config('statement_timeout', '0', false), \
+         set_config('lock_timeout', '{lock_timeout_ms}', false), \
+         CASE WHEN current_setting('synchronous_commit') IN ('off', 'local') \
+         THEN set_config('synchronous_commit', 'on', false) END"
+    )
+}
+
+/// Prepares the statements that go with every branch: to plan them costs as much as to run them.
+/// Answers whether they are prepared. They are not if somebody has locked the marker table, or if a
+/// pooler has kept those of the session's last user.
+async fn prepare_ours(client: &Client, shared: &Shared, table: &Table) -> Result<bool, Fault> {
+    let Ok(table) = table else { return Ok(false) };
+    let (settle, mark) =
+        (settle(shared.lock_timeout), marker::insert_row(table, "VALUES ($1, $2)"));
+    let prepare = format!(
+        "SET LOCAL lock_timeout = 1; PREPARE handfast_settle AS {settle}; \
+         PREPARE handfast_mark AS {mark}"
+    );
+    match client.batch_execute(&prepare).await.map_err(Fault::from) {
+        Err(why @ Fault::Broken(_)) => Err(why),
+        prepared => Ok(prepared.is_ok()),
+    }
+}
+
 /// A connection that is ours.
 pub(super) struct Session {
     connection: Connection,
@@ -60,9 +104,13 @@ pub(super) struct Session {
     pub(super) probe: Statement,
     pub(super) server: Server,
     pub(super) table: Table,
+    /// Whether our own statements are prepared on it, and no statement of a caller has run since
+    /// that could replace them.
+    pub(super) has_prepared: bool,
     /// How durable a commit is here: `on`, or what the server's administrator has chosen beyond.
     synchronous: String,
-    /// Whether the marker table is not as it was when the session began.
+    /// Whether the marker table, or the statement that writes to it, is not as it was when the
+    /// session began.
     is_outdated: AtomicBool,
     /// Whether the server answered anything in the current work; if not, it may have been dead
     /// before.
@@ -125,7 +173,7 @@ impl Session {
         open: Arc<()>,
     ) -> Result<Self, Fault> {
         let client = &connection.client;
-        client.batch_execute(&shared.clean).await?;
+        client.batch_execute(&format!("{CLEAN}; {}", settle(shared.lock_timeout))).await?;
         let system = match client.query_one_scalar(SYSTEM, &[]).await.map_err(Fault::from) {
             Ok(system) => Some(system),
             // The right to ask was taken from this role.
@@ -145,10 +193,12 @@ impl Session {
             return Err(Fault::Broken("the server is a standby".into()));
         };
         let (started, started_s) = (row.try_get(1)?, row.try_get(2)?);
+        let table = shared.marks.resolve(client).await?;
         Ok(Self {
             server: Server { system, timeline, started, started_s },
             synchronous: row.try_get(3)?,
-            table: shared.marks.resolve(client).await?,
+            has_prepared: prepare_ours(client, &shared, &table).await?,
+            table,
             probe: client.prepare(PROBE).await?,
             statements: Statements::default(),
             connection,
@@ -175,7 +225,10 @@ impl Session {
     pub(super) fn clean(&self, failed: bool) -> Cleaning {
         let (client, first) =
             (self.connection.client.clone(), if failed { "ROLLBACK; " } else { "" });
-        let text = format!("{first}{}", self.shared.clean);
+        let text = match self.has_prepared {
+            true => format!("{first}{CLEAN}; EXECUTE handfast_settle"),
+            false => format!("{first}{CLEAN}; {}", settle(self.shared.lock_timeout)),
+        };
         let mut cleaning: Cleaning = Box::pin(async move { client.batch_execute(&text).await });
         // The first poll sends. Locks must not stay until the session is used again.
         match (&mut cleaning).now_or_never() {
@@ -191,6 +244,9 @@ impl Session {
     /// same message, of which the server then skips the rest.
     pub(super) async fn prepare(&self, branch: &Branch) -> Result<(Proof, Cleaning), Fault> {
         let identify = match &self.table {
+            Ok(_) if self.has_prepared => {
+                &format!("EXECUTE handfast_mark({})", marker::values(branch))
+            }
             Ok(table) => &marker::insert(table, branch, false),
             Err(_) => IDENTIFY,
         };
@@ -242,6 +298,11 @@ impl Session {
                 self.is_outdated.store(true, Relaxed);
                 let why = format!("the marker table was changed: {}", said.message());
                 refusal(refusal::SQL_ERROR, Passing, why)
+            }
+            // A trigger has removed the prepared statement.
+            "26000" => {
+                self.is_outdated.store(true, Relaxed);
+                refusal(refusal::SQL_ERROR, Passing, said.message())
             }
             _ => return error.into(),
         };
@@ -312,8 +373,6 @@ impl Session {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use handfast_core::id::{BranchId, Cluster, RunId};
 
     use super::*;

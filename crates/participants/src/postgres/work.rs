@@ -170,6 +170,7 @@ impl Session {
             check_types(chunk, &known)?;
             self.touched =
                 texts(sql).any(|one| !text::is_plain(one) || self.statements.has_effects(one));
+            self.has_prepared &= !self.touched;
             let behind = if number == last { self.behind_last(sql, held) } else { Behind::Nothing };
             let begin = begin.take();
             let ran = self.run_chunk(branch, begin, chunk, &known, behind, &room).await?;

@@ -79,6 +79,25 @@ async fn roles_do_not_leak_to_the_next_branch() {
 }
 
 #[tokio::test]
+async fn a_branch_cannot_replace_the_mark_or_the_cleaning_of_later_ones() {
+    let Some(bed) = bed("replaced").await else { return };
+    let db = bed.participant(2);
+    let replace = "DO $$ BEGIN EXECUTE 'DEALLOCATE handfast_mark'; \
+                   EXECUTE 'DEALLOCATE handfast_settle'; \
+                   EXECUTE 'PREPARE handfast_settle AS SELECT 1'; END $$";
+    let default = "SELECT setting FROM pg_settings WHERE name = 'default_transaction_read_only'";
+    for first in [Some(plain(replace)), None, None, None] {
+        let (id, all) = (branch(&bed), work([first.unwrap_or(bed.add(1, 0)), bed.add(1, 1)]));
+        let proof = yes(db.prepare(ask(&id), all, AMPLE).await);
+        assert_eq!(db.commit(id.clone(), proof.clone()).await, Ack::Finished);
+        // Only its mark can tell this.
+        assert_eq!(committed(&db, &id, &proof).await, Ack::Finished);
+        assert_eq!(text(&*db, &bed, default).await, "on");
+    }
+    assert_eq!(bed.value(1).await, Some(START + 4));
+}
+
+#[tokio::test]
 async fn advisory_locks_do_not_stay_on_a_pooled_connection() {
     let Some(bed) = bed("advisory").await else { return };
     let db = bed.participant(2);
