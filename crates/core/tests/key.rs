@@ -177,7 +177,7 @@ impl World {
 fn asked() -> Begin {
     let fingerprint = [("body".into(), "sha256:1".into()), ("method".into(), "sha256:2".into())];
     Begin {
-        fingerprint: fingerprint.into(),
+        fingerprint: Arc::new(fingerprint.into()),
         lease_ms: LEASE,
         retain_ms: RETAIN,
         ..Begin::default()
@@ -370,7 +370,7 @@ fn another_request_is_refused_with_the_parts_that_differ() {
     let run = key.run();
     let other = |parts: &[(&str, &str)]| {
         let parts = parts.iter().map(|(name, digest)| ((*name).into(), (*digest).into()));
-        Begin { fingerprint: parts.collect(), ..asked() }
+        Begin { fingerprint: Arc::new(parts.collect()), ..asked() }
     };
     let differs = |names: &[&str]| Answer::Reused {
         differs: names.iter().map(|name| (*name).into()).collect(),
@@ -388,7 +388,8 @@ fn another_request_is_refused_with_the_parts_that_differ() {
 
 #[test]
 fn a_request_that_may_be_tried_again_may_be_corrected() {
-    let corrected = Begin { fingerprint: [("body".into(), "sha256:9".into())].into(), ..asked() };
+    let corrected =
+        Begin { fingerprint: Arc::new([("body".into(), "sha256:9".into())].into()), ..asked() };
     for (has_point, end) in [(false, End::Retry), (true, End::Retry), (false, End::Unknown)] {
         let mut key = World::default();
         let run = key.run();
@@ -439,7 +440,8 @@ fn an_ended_key_is_new_again_when_its_time_is_over() {
         key.pass(1);
         assert_eq!(key.release(None), Answer::NoSuchKey);
         // Even for another request.
-        let other = Begin { fingerprint: [("body".into(), "a:1".into())].into(), ..asked() };
+        let other =
+            Begin { fingerprint: Arc::new([("body".into(), "a:1".into())].into()), ..asked() };
         let answer = key.ask(other);
         let new = token(&answer);
         assert!(new > old);

@@ -202,7 +202,7 @@ fn fitting(key: Option<String>) -> Result<String, BadCall> {
 
 /// The text before the closing quote, and the parameters after it.
 pub(crate) fn unquoted(text: &str) -> Option<(String, &str)> {
-    let (mut value, mut rest) = (String::new(), text.chars());
+    let (mut value, mut rest) = (String::with_capacity(text.len()), text.chars());
     loop {
         match rest.next()? {
             '"' => break,

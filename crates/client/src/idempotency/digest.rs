@@ -8,6 +8,8 @@ use hyper::{
 use sha2::{Digest as _, Sha256};
 
 const ALGORITHM: &str = "hf1-sha256";
+/// The length of a digest as text: the algorithm, a colon, and 256 bits in Base64.
+const TEXT_BYTES: usize = ALGORITHM.len() + 1 + 43;
 
 /// The digest of a request's body that is too large for the memory, or is known for another reason.
 ///
@@ -105,5 +107,8 @@ pub(super) fn content_type(headers: &HeaderMap) -> Option<(String, &str)> {
 
 /// A digest with the name of its algorithm.
 pub(super) fn text_of(digest: Sha256) -> String {
-    format!("{ALGORITHM}:{}", URL_SAFE_NO_PAD.encode(digest.finalize()))
+    let mut text = String::with_capacity(TEXT_BYTES);
+    text.extend([ALGORITHM, ":"]);
+    URL_SAFE_NO_PAD.encode_string(digest.finalize(), &mut text);
+    text
 }

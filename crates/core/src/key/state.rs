@@ -11,9 +11,10 @@ use crate::{id::RequestId, time::Now};
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Begin {
     /// What the request is: a digest of each of its parts, by the part's name. The name of the
-    /// algorithm comes before the digest's first colon.
+    /// algorithm comes before the digest's first colon. It is shared, because each step copies the
+    /// state.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub fingerprint: BTreeMap<Box<str>, Box<str>>,
+    pub fingerprint: Arc<BTreeMap<String, String>>,
     /// The name of this attempt to begin. The same one gets the same run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request: Option<Box<str>>,
@@ -40,7 +41,7 @@ impl Begin {
             _ => false,
         };
         let added = other.keys().filter(|name| !own.contains_key(*name));
-        own.keys().chain(added).filter(|name| !is_same(*name)).cloned().collect()
+        own.keys().chain(added).filter(|name| !is_same(*name)).map(|name| name[..].into()).collect()
     }
 }
 

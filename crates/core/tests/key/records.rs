@@ -10,7 +10,7 @@ const RECORDS: &str = include_str!("records.jsonl");
 #[test]
 fn what_is_in_logs_is_read_for_ever() {
     let begin = Begin {
-        fingerprint: [("body".into(), "sha256:9f86".into())].into(),
+        fingerprint: Arc::new([("body".into(), "sha256:9f86".into())].into()),
         request: Some("b1e".into()),
         worker: Some("api-3".into()),
         lease_ms: 60_000,

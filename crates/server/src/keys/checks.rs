@@ -43,7 +43,7 @@ pub(super) fn name(scope: &str, key: &str) -> Checked<Arc<str>> {
     segment("the scope", scope, SCOPE_BYTES_MAX, "visible ASCII")?;
     // It may come from a header, where spaces are allowed.
     segment("the key", key, KEY_BYTES_MAX, "visible ASCII and spaces")?;
-    Ok(format!("{key} {scope}").into())
+    Ok([key, " ", scope].concat().into())
 }
 
 /// Checks a scope to which the hashes of callers will be added.
@@ -54,8 +54,9 @@ pub(crate) fn check_scope(scope: &str) -> Checked<()> {
 /// Checks a segment of a path.
 fn segment(what: &str, text: &str, bytes_max: usize, allowed: &str) -> Checked<()> {
     let has_spaces = allowed.ends_with("spaces");
+    let is_fine = is_printable_ascii(text) && (has_spaces || !text.contains(' '));
     let mut others = text.chars().filter(|c| !(c.is_ascii_graphic() || has_spaces && *c == ' '));
-    match others.next() {
+    match if is_fine { None } else { others.next() } {
         _ if !(1..=bytes_max).contains(&text.len()) => {
             wrong(format!("{what} has {} bytes; the range is 1 to {bytes_max}", text.len()))
         }
@@ -81,11 +82,14 @@ pub(super) struct Begun {
 
 pub(super) fn begin(asked: wire::BeginKey, retention_ms: u64) -> Checked<Begun> {
     let wire::BeginKey { fingerprint, lease_ms, retain_ms, wait_ms, worker, request, .. } = asked;
-    let named = |field, text: Option<String>| text.map(|text| self::text(field, text)).transpose();
+    let named = |field, text: Option<String>| {
+        text.map(|text| self::text(field, &text).map(|()| text.into())).transpose()
+    };
+    self::fingerprint(&fingerprint)?;
     let retain_ms = retain_ms.unwrap_or(retention_ms);
     Ok(Begun {
         begin: Begin {
-            fingerprint: self::fingerprint(fingerprint)?,
+            fingerprint: Arc::new(fingerprint),
             request: named("request", request)?,
             worker: named("worker", worker)?,
             lease_ms: lease(lease_ms)?.unwrap_or(LEASE_MS_DEFAULT),
@@ -96,13 +100,13 @@ pub(super) fn begin(asked: wire::BeginKey, retention_ms: u64) -> Checked<Begun> 
     })
 }
 
-fn fingerprint(parts: BTreeMap<String, String>) -> Checked<BTreeMap<Box<str>, Box<str>>> {
+fn fingerprint(parts: &BTreeMap<String, String>) -> Checked<()> {
     if parts.len() > PARTS_MAX {
         return wrong(format!("`fingerprint` has {} parts; the limit is {PARTS_MAX}", parts.len()));
     }
-    let part = |(name, digest): (String, String)| {
-        let name = text("fingerprint", name)?;
-        let digest = text("fingerprint", digest)?;
+    for (name, digest) in parts {
+        text("fingerprint", name)?;
+        text("fingerprint", digest)?;
         match digest.split_once(':') {
             Some((algorithm, digest)) if !algorithm.is_empty() && !digest.is_empty() => {}
             _ => {
@@ -110,9 +114,8 @@ fn fingerprint(parts: BTreeMap<String, String>) -> Checked<BTreeMap<Box<str>, Bo
                 return wrong(format!("the part {name:?} of `fingerprint` {why}"));
             }
         }
-        Ok((name, digest))
-    };
-    parts.into_iter().map(part).collect()
+    }
+    Ok(())
 }
 
 pub(super) fn lease(lease_ms: Option<u64>) -> Checked<Option<u64>> {
@@ -120,14 +123,15 @@ pub(super) fn lease(lease_ms: Option<u64>) -> Checked<Option<u64>> {
 }
 
 pub(super) fn point(wire::RecoveryPoint { name, data }: wire::RecoveryPoint) -> Checked<Point> {
-    let (name, data) = (text("name", name)?, data.to_string());
+    text("name", &name)?;
+    let data = data.to_string();
     if data.len() > POINT_BYTES_MAX {
         let length = data.len();
         return wrong(format!(
             "the result of {name:?} has {length} bytes; the limit is {POINT_BYTES_MAX}"
         ));
     }
-    Ok(Point { name, data: data.into() })
+    Ok(Point { name: name.into(), data: data.into() })
 }
 
 /// The end of a run, and the answer for later requests.
@@ -177,17 +181,23 @@ pub(super) fn limit(limit: Option<usize>) -> Checked<usize> {
     }
 }
 
-fn text(field: &str, text: String) -> Checked<Box<str>> {
+fn text(field: &str, text: &str) -> Checked<()> {
     match text.len() {
         0 => wrong(format!("`{field}` holds an empty text")),
         length if length > TEXT_BYTES_MAX => {
             wrong(format!("a text in `{field}` has {length} bytes; the limit is {TEXT_BYTES_MAX}"))
         }
-        _ if text.contains(char::is_control) => {
+        _ if !is_printable_ascii(text) && text.contains(char::is_control) => {
             wrong(format!("a text in `{field}` holds a control character"))
         }
-        _ => Ok(text.into()),
+        _ => Ok(()),
     }
+}
+
+/// True for nearly all texts, and far quicker than a look at each character: without an early exit,
+/// many bytes are compared at once.
+fn is_printable_ascii(text: &str) -> bool {
+    text.bytes().fold(true, |is, byte| is & (b' '..=b'~').contains(&byte))
 }
 
 fn within(field: &str, ms: u64, (min, max): (u64, u64)) -> Checked<u64> {

@@ -27,12 +27,13 @@ impl Secret {
     pub fn scope(&self, scope: &str, caller: &str) -> String {
         let hash = self.hash("caller", &[caller]);
         let plain = scope.strip_suffix(&hash).and_then(|rest| rest.strip_suffix('~'));
-        format!("{}~{hash}", plain.unwrap_or(scope))
+        [plain.unwrap_or(scope), "~", &hash].concat()
     }
 
     /// The text that identifies a run, for its owner alone.
     pub fn owner(&self, name: &str, token: u64) -> String {
-        format!("{token}.{}", self.hash("owner", &[name, &token.to_string()]))
+        let token = token.to_string();
+        [&token, ".", &self.hash("owner", &[name, &token])].concat()
     }
 
     /// The token of the run that such a text identifies.
