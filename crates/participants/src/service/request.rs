@@ -110,8 +110,11 @@ pub(super) fn check_path(path: &str) -> Result<(), String> {
     if path.len() > PATH_BYTES_MAX {
         return Err(format!("the path is longer than {PATH_BYTES_MAX} bytes"));
     }
-    if let Some(odd) = path.chars().find(|c| !c.is_ascii_graphic() || "#\\".contains(*c)) {
+    if let Some(odd) = path.chars().find(|c| !c.is_ascii_graphic() || matches!(c, '#' | '\\')) {
         return Err(format!("the path holds {odd:?}"));
+    }
+    if !path.bytes().any(|byte| matches!(byte, b'.' | b'%')) {
+        return Ok(());
     }
     let plain = path.split('?').next().unwrap_or_default();
     match plain.split('/').find(|segment| holds_dots(segment)) {
