@@ -365,7 +365,8 @@ fn rows(log: &mut Sqlite) -> Vec<String> {
     let database = Connection::open(log.dir().join("log.db")).unwrap();
     let all = "SELECT json_array(id, name, state, label, open, first_position, last_position,
             last_version, changed_at_ms, mark, kept) FROM stream
-        UNION ALL SELECT json_array(position, stream, version, at_ms, format, body, crc) FROM record";
+        UNION ALL SELECT json_array(position, stream, version, at_ms, format, body, crc)
+            FROM record";
     let mut all = database.prepare(all).unwrap();
     all.query_map([], |row| row.get(0)).unwrap().map(Result::unwrap).collect()
 }
@@ -375,7 +376,7 @@ fn batches_that_are_written_together_give_the_same_rows_as_one_by_one() {
     let change = |number: u64| {
         let name = format!("stream-{}", number * number % 101);
         let bodies = ["1", "2", "3"];
-        let some = batch(&name, &bodies[..=number as usize % 3], number % 4 > 0);
+        let some = batch(&name, &bodies[..=number as usize % 3], !number.is_multiple_of(4));
         let mut change = some.changes()[0].clone();
         (change.snapshot, change.kept) = (number.is_multiple_of(7), number.is_multiple_of(5));
         change.summary.label = format!("!{name} {number}");

@@ -211,15 +211,20 @@ async fn the_output_has_the_last_version_of_each_stream() {
 
 #[tokio::test]
 async fn events_without_an_id_get_one_from_their_branch() {
-    let (bed, id) = (bed(), branch());
+    let (bed, first, id) = (bed(), branch(), branch());
     let named = NewEvent { id: Some("mine".into()), ..event("s") };
-    let wanted = AppendEvents { events: vec![named, event("s")], ..AppendEvents::default() };
-    assert_eq!(bed.prepare(&id, wanted, AMPLE).await, yes());
-    assert_eq!(bed.commit(&id).await, Ack::Finished);
+    for (branch, events) in [(&first, vec![named]), (&id, vec![event("s"), event("s")])] {
+        let wanted = AppendEvents { events, ..AppendEvents::default() };
+        assert_eq!(bed.prepare(branch, wanted, AMPLE).await, yes());
+        assert_eq!(bed.commit(branch).await, Ack::Finished);
+    }
     let (store, mut ids) = (bed.store.events.store().expect("it is open"), Vec::new());
     let read = store.read(0, &Default::default(), 10, &mut |event| {
         ids.extend(event.id.map(str::to_owned));
         std::ops::ControlFlow::Continue(())
     });
-    assert_eq!((read.ok(), ids), (Some(2), vec!["mine".into(), format!("{id}/1")]));
+    assert_eq!(
+        (read.ok(), ids),
+        (Some(3), vec!["mine".into(), format!("{id}/0"), format!("{id}/1")])
+    );
 }
