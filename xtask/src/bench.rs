@@ -18,7 +18,7 @@ const RUN_WITHIN: Duration = Duration::from_secs(60 * 60);
 #[derive(clap::Args)]
 pub struct Options {
     /// The benchmarks to run: databases, shards, decisions, recovery, locks, keys, events, schemas,
-    /// projection, saga; all of them by default.
+    /// projection, saga, instructions; all of them by default.
     /// `in-flight` is the last part of saga alone.
     only: Vec<String>,
     /// Rounds of each measurement; the median counts.

@@ -5,7 +5,6 @@
 //! that waits durable as one batch.
 
 use std::{
-    fs::File,
     os::unix::fs::FileExt as _,
     sync::{
         Arc,
@@ -29,7 +28,7 @@ type Waiting = (u64, tokio::sync::oneshot::Sender<()>);
 pub fn run(args: &Args) -> Result<Vec<Line>> {
     let dir = node::directory()?;
     let mut log = Sqlite::open(&dir.path().join("log"), SqliteOptions::default())?;
-    let file = preallocated(&dir.path().join("bare"))?;
+    let file = node::preallocated(&dir.path().join("bare"))?;
     let record = format!(
         "{{\"kind\":\"decided\",\"filler\":\"{}\"}}",
         "x".repeat(RECORD_BYTES.saturating_sub(32))
@@ -42,7 +41,7 @@ pub fn run(args: &Args) -> Result<Vec<Line>> {
             bare.push(rate(callers, args.seconds, |waiting| {
                 let bytes = record.repeat(waiting.len());
                 // The preallocated space is written again and again, so the file never grows.
-                if offset + bytes.len() as u64 > PREALLOCATED {
+                if offset + bytes.len() as u64 > node::PREALLOCATED {
                     offset = 0;
                 }
                 file.write_all_at(bytes.as_bytes(), offset)?;
@@ -82,19 +81,6 @@ pub fn run(args: &Args) -> Result<Vec<Line>> {
         });
     }
     Ok(lines)
-}
-
-const PREALLOCATED: u64 = 64 << 20;
-
-fn preallocated(path: &std::path::Path) -> Result<File> {
-    let file = File::options().create_new(true).read(true).write(true).open(path)?;
-    // In pieces as small as the journal's, which makes later syncs quicker.
-    let zeros = [0; 16 << 10];
-    for at in (0..PREALLOCATED).step_by(zeros.len()) {
-        file.write_all_at(&zeros, at)?;
-    }
-    file.sync_all()?;
-    Ok(file)
 }
 
 /// Decisions per second with this many callers, each of which waits for one decision at a time.

@@ -19,7 +19,10 @@ use std::{
 use futures_util::future::try_join_all;
 
 use self::{handfast::Node, message_db::MessageDb, umadb::UmaDb};
-use crate::{Args, Line, Result, median};
+use crate::{
+    Args, Line, Result, median,
+    saga::{call_ms, sync_ms},
+};
 
 const CLIENTS: usize = 64;
 const WARM_UP_SECONDS: f64 = 0.5;
@@ -40,7 +43,7 @@ trait Store {
 }
 
 /// A connection to an event store.
-trait Client {
+pub trait Client {
     /// Appends events with these numbers to a stream. They are durable on return.
     async fn append(&mut self, stream: &str, numbers: Range<u64>) -> Result<()>;
 
@@ -66,8 +69,10 @@ struct Measured {
 pub async fn run(args: &Args) -> Result<Vec<Line>> {
     let (mut ours, mut umadb, mut message_db) = Default::default();
     let postgres = args.postgres.first().ok_or("a PostgreSQL server is needed")?;
+    let mut bare_ms = Vec::new();
     for round in 1..=args.rounds {
         eprintln!("events: round {round}: appends …");
+        bare_ms.push(call_ms(args.seconds / 4.0).await? + sync_ms(args.seconds / 4.0)?);
         appends(&Node::start(args).await?, args, &mut ours).await?;
         if let Some(program) = &args.umadb {
             appends(&UmaDb::start(program).await?, args, &mut umadb).await?;
@@ -86,6 +91,13 @@ pub async fn run(args: &Args) -> Result<Vec<Line>> {
     }
     let rivals = [umadb, message_db].into_iter().filter(|rival| !rival.one.is_empty());
     let mut lines: Vec<Line> = rivals.flat_map(|rival| compared(&ours, &rival)).collect();
+    lines.push(Line {
+        what: "1 client: appends of one event".into(),
+        ours: median(ours.one),
+        yardstick: 1e3 / median(bare_ms),
+        unit: "events/s, against one bare call and one bare sync",
+        aim: "near 1",
+    });
     eprintln!("events: followers …");
     lines.extend(follow::run(args).await?);
     Ok(lines)

@@ -7,6 +7,7 @@
 mod service;
 
 use std::{
+    path::Path,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -16,10 +17,12 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
+use handfast_log::watermark::Watermark;
 use http_body_util::Full;
 use hyper::Request;
 
-use self::service::{Orders, Table};
+pub use self::service::Orders;
+use self::service::Table;
 use crate::{Args, Line, Result, median, node, node::Process, saga::Connection};
 
 const CLIENTS: usize = 64;
@@ -64,13 +67,22 @@ pub async fn run(args: &Args) -> Result<Vec<Line>> {
 /// The rate of requests through a proxy, and of repeated ones, if it keeps keys.
 async fn through_proxy(args: &Args, orders: &Arc<Orders>, more: &[&str]) -> Result<(f64, f64)> {
     let dir = node::directory()?;
-    let upstream = format!("http://127.0.0.1:{}", orders.port);
-    let flags = ["--upstream", &upstream, "--admin", "127.0.0.1:0"];
-    let flags: Vec<String> = flags.iter().chain(more).map(|flag| (*flag).into()).collect();
+    let mut flags = flags(orders);
+    flags.extend(more.iter().map(|flag| (*flag).into()));
     let proxy = Process::start(&args.binary, "proxy", dir.path(), &flags).await?;
     let first = measured(orders, proxy.port, args.seconds).await?;
-    let again = if more.is_empty() { replays(orders, &proxy, args.seconds).await? } else { 0.0 };
+    let again = if more.is_empty() {
+        replays(orders, proxy.port, dir.path(), args.seconds).await?
+    } else {
+        0.0
+    };
     Ok((first, again))
+}
+
+/// The flags of a proxy before the service.
+pub fn flags(orders: &Orders) -> Vec<String> {
+    let upstream = format!("http://127.0.0.1:{}", orders.port);
+    ["--upstream", &upstream, "--admin", "127.0.0.1:0"].map(Into::into).into()
 }
 
 /// Sends new requests for so long; returns their rate.
@@ -86,17 +98,19 @@ async fn measured(orders: &Orders, port: u16, seconds: f64) -> Result<f64> {
 }
 
 /// Repeats a few requests for so long; returns the rate. None may reach the service or the disk.
-async fn replays(orders: &Orders, proxy: &Process, seconds: f64) -> Result<f64> {
+async fn replays(orders: &Orders, port: u16, dir: &Path, seconds: f64) -> Result<f64> {
     let first = NEXT.fetch_add(REPEATED, Ordering::Relaxed);
     let again = |turn: u64| first + turn % REPEATED;
-    send(proxy.port, WARM_UP_SECONDS, again).await?;
+    send(port, WARM_UP_SECONDS, again).await?;
     orders.take_done();
-    let written = proxy.written_bytes()?;
-    let (rate, sent) = send(proxy.port, seconds, again).await?;
-    let written = proxy.written_bytes()? - written;
+    // It rises with every sync of the log. Bytes written would count a late checkpoint, too.
+    let synced = || Result::Ok(Watermark::read(&dir.join("keys"))?.ok_or("no log")?.position);
+    let before = synced()?;
+    let (rate, sent) = send(port, seconds, again).await?;
+    let written = synced()? - before;
     match orders.take_done() {
-        0 if written < sent => Ok(rate),
-        done => Err(format!("{sent} requests: {done} were done, {written} bytes written").into()),
+        0 if written == 0 => Ok(rate),
+        done => Err(format!("{sent} requests: {done} were done, {written} records written").into()),
     }
 }
 
@@ -108,17 +122,21 @@ async fn send(port: u16, seconds: f64, number: impl Fn(u64) -> u64) -> Result<(f
     let each = (0..CLIENTS).map(|_| async move {
         let mut connection = Connection::open(port).await?;
         while Instant::now() < until {
-            let number = number(turns.fetch_add(1, Ordering::Relaxed));
-            let answer = connection.send(request(number)?).await?;
-            if answer != service::answer(number) {
-                return Err(format!("request {number} got another answer: {answer:?}").into());
-            }
+            order(&mut connection, number(turns.fetch_add(1, Ordering::Relaxed))).await?;
         }
         Result::Ok(())
     });
     try_join_all(each).await?;
     let sent = turns.load(Ordering::Relaxed);
     Ok((sent as f64 / begun.elapsed().as_secs_f64(), sent))
+}
+
+/// Sends the request with this number, and checks its answer.
+pub async fn order(connection: &mut Connection, number: u64) -> Result<()> {
+    match connection.send(request(number)?).await? {
+        answer if answer == service::answer(number) => Ok(()),
+        answer => Err(format!("request {number} got another answer: {answer:?}").into()),
+    }
 }
 
 fn request(number: u64) -> Result<Request<Full<Bytes>>> {

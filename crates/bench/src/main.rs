@@ -8,6 +8,7 @@ mod databases;
 mod decisions;
 mod events;
 mod grpc;
+mod instructions;
 mod keys;
 mod locks;
 mod node;
@@ -30,7 +31,7 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>
 #[derive(Parser)]
 struct Args {
     /// The benchmarks to run: databases, shards, decisions, recovery, locks, keys, events, schemas,
-    /// projection, saga; all of them by default.
+    /// projection, saga, instructions; all of them by default.
     /// `in-flight` is the last part of saga alone.
     only: Vec<String>,
     /// The binary to measure.
@@ -89,59 +90,69 @@ impl Line {
 fn main() -> Result<()> {
     let args = Args::parse();
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let runtime = tokio::runtime::Runtime::new()?;
-    let wanted = |name: &str| args.only.is_empty() || args.only.iter().any(|only| only == name);
-    let mut lines = Vec::new();
-    if wanted("decisions") {
-        eprintln!("decisions: the log alone …");
-        lines.extend(decisions::run(&args)?);
-    }
-    if wanted("databases") {
-        eprintln!("databases: transfers between two PostgreSQL …");
-        lines.extend(runtime.block_on(databases::run(&args))?);
-    }
-    if wanted("shards") {
-        eprintln!("shards: transfers between two shards …");
-        lines.extend(runtime.block_on(shards::run(&args))?);
-    }
-    if wanted("recovery") {
-        eprintln!("recovery: 2,000 prepared branches, a million finished transactions …");
-        lines.extend(runtime.block_on(recovery::run(&args))?);
-    }
-    if wanted("locks") {
-        eprintln!("locks: against etcd …");
-        lines.extend(runtime.block_on(locks::run(&args))?);
-    }
-    // One thread, so that callers and service take little processor time from what is measured.
-    let one_thread = || tokio::runtime::Builder::new_current_thread().enable_all().build();
-    if wanted("keys") {
-        eprintln!("keys: a proxy, against a table …");
-        lines.extend(one_thread()?.block_on(keys::run(&args))?);
-    }
-    if wanted("events") {
-        eprintln!("events: against UmaDB and Message DB …");
-        lines.extend(one_thread()?.block_on(events::run(&args))?);
-    }
-    if wanted("schemas") {
-        eprintln!("schemas: appends with a check and without …");
-        lines.extend(one_thread()?.block_on(events::schemas::run(&args))?);
-    }
-    if wanted("projection") {
-        eprintln!("projection: into PostgreSQL …");
-        lines.push(one_thread()?.block_on(events::projection::run(&args))?);
-    }
-    if wanted("saga") {
-        eprintln!("saga: two steps over a service, against dtmrs …");
-        lines.extend(one_thread()?.block_on(saga::run(&args))?);
-    } else if args.only.iter().any(|only| only == "in-flight") {
-        eprintln!("saga: in flight …");
-        lines.extend(runtime.block_on(saga::in_flight(&args))?);
-    }
+    let lines = measure(&args)?;
     println!("{}", table(&lines));
     if let Some(file) = &args.svg {
         std::fs::write(file, chart::svg(&lines))?;
     }
     Ok(())
+}
+
+/// Runs the benchmarks that are wanted.
+fn measure(args: &Args) -> Result<Vec<Line>> {
+    let runtime = tokio::runtime::Runtime::new()?;
+    let wanted = |name: &str| args.only.is_empty() || args.only.iter().any(|only| only == name);
+    let mut lines = Vec::new();
+    if wanted("decisions") {
+        eprintln!("decisions: the log alone …");
+        lines.extend(decisions::run(args)?);
+    }
+    if wanted("databases") {
+        eprintln!("databases: transfers between two PostgreSQL …");
+        lines.extend(runtime.block_on(databases::run(args))?);
+    }
+    if wanted("shards") {
+        eprintln!("shards: transfers between two shards …");
+        lines.extend(runtime.block_on(shards::run(args))?);
+    }
+    if wanted("recovery") {
+        eprintln!("recovery: 2,000 prepared branches, a million finished transactions …");
+        lines.extend(runtime.block_on(recovery::run(args))?);
+    }
+    if wanted("locks") {
+        eprintln!("locks: against etcd …");
+        lines.extend(runtime.block_on(locks::run(args))?);
+    }
+    // One thread, so that callers and service take little processor time from what is measured.
+    let one_thread = || tokio::runtime::Builder::new_current_thread().enable_all().build();
+    if wanted("keys") {
+        eprintln!("keys: a proxy, against a table …");
+        lines.extend(one_thread()?.block_on(keys::run(args))?);
+    }
+    if wanted("events") {
+        eprintln!("events: against UmaDB and Message DB …");
+        lines.extend(one_thread()?.block_on(events::run(args))?);
+    }
+    if wanted("schemas") {
+        eprintln!("schemas: appends with a check and without …");
+        lines.extend(one_thread()?.block_on(events::schemas::run(args))?);
+    }
+    if wanted("projection") {
+        eprintln!("projection: into PostgreSQL …");
+        lines.push(one_thread()?.block_on(events::projection::run(args))?);
+    }
+    if wanted("saga") {
+        eprintln!("saga: two steps over a service, against dtmrs …");
+        lines.extend(one_thread()?.block_on(saga::run(args))?);
+    } else if args.only.iter().any(|only| only == "in-flight") {
+        eprintln!("saga: in flight …");
+        lines.extend(runtime.block_on(saga::in_flight(args))?);
+    }
+    if wanted("instructions") {
+        eprintln!("instructions: counted by callgrind …");
+        lines.extend(one_thread()?.block_on(instructions::run(args))?);
+    }
+    Ok(lines)
 }
 
 fn table(lines: &[Line]) -> String {

@@ -1,7 +1,9 @@
 //! Measured processes, each with a directory of its own.
 
 use std::{
+    fs::File,
     net::{Ipv4Addr, TcpListener},
+    os::unix::fs::FileExt as _,
     path::Path,
     process::{Child, Command, Stdio},
     sync::atomic::{AtomicU16, Ordering},
@@ -25,8 +27,17 @@ pub struct Process {
 impl Process {
     /// Starts `handfast <command> --data-dir dir --listen … args`, and waits until it is ready.
     pub async fn start(binary: &Path, command: &str, dir: &Path, args: &[String]) -> Result<Self> {
+        Self::start_as(Command::new(binary), command, dir, args).await
+    }
+
+    /// The same with a program that runs `handfast`, such as valgrind.
+    pub async fn start_as(
+        mut program: Command,
+        command: &str,
+        dir: &Path,
+        args: &[String],
+    ) -> Result<Self> {
         let port = free_port()?;
-        let mut program = Command::new(binary);
         program.arg(command).arg("--data-dir").arg(dir);
         program.args(["--listen", &format!("127.0.0.1:{port}")]).args(args);
         program.env("HANDFAST_LOG_LEVEL", "warn");
@@ -60,19 +71,17 @@ impl Process {
         Ok(process)
     }
 
+    /// Its process id.
+    pub fn id(&self) -> u32 {
+        self.child.id()
+    }
+
     /// Resident memory, in MiB.
     pub fn resident_mib(&self) -> Result<f64> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()))?;
         let line = status.lines().find(|line| line.starts_with("VmRSS:"));
         let kib = line.and_then(|line| line.split_whitespace().nth(1)).ok_or("no VmRSS")?;
         Ok(kib.parse::<f64>()? / 1024.0)
-    }
-
-    /// What it has written to the disk so far, in bytes.
-    pub fn written_bytes(&self) -> Result<u64> {
-        let io = std::fs::read_to_string(format!("/proc/{}/io", self.child.id()))?;
-        let written = io.lines().find_map(|line| line.strip_prefix("write_bytes: "));
-        Ok(written.ok_or("no write_bytes")?.parse()?)
     }
 
     /// Processor time that it has used so far, in seconds.
@@ -113,4 +122,19 @@ pub fn free_port() -> Result<u16> {
 /// A directory for one process.
 pub fn directory() -> Result<TempDir> {
     Ok(tempfile::Builder::new().prefix("handfast-bench-").tempdir()?)
+}
+
+/// The length of a [`preallocated`] file.
+pub const PREALLOCATED: u64 = 64 << 20;
+
+/// A file for bare syncs: its blocks are on disk already.
+pub fn preallocated(path: &Path) -> Result<File> {
+    let file = File::create_new(path)?;
+    // In pieces as small as the journal's, which makes later syncs quicker.
+    let zeros = [0; 16 << 10];
+    for at in (0..PREALLOCATED).step_by(zeros.len()) {
+        file.write_all_at(&zeros, at)?;
+    }
+    file.sync_all()?;
+    Ok(file)
 }

@@ -16,9 +16,9 @@ use std::fmt::Write as _;
 use crate::{Args, Line, Result, figure, median};
 pub use in_flight::run as in_flight;
 pub use load::Connection;
-use load::{Answers, Load, Pace, Round};
+use load::{Answers, Gid, Load, Pace, Round};
 pub use parts::{call_ms, sync_ms};
-use service::Service;
+pub use service::Service;
 use systems::System;
 
 const CLIENTS: usize = 64;
@@ -63,6 +63,11 @@ pub async fn run(args: &Args) -> Result<Vec<Line>> {
     eprintln!("saga: in flight …");
     lines.extend(in_flight::run(args).await?);
     Ok(lines)
+}
+
+/// Runs one saga at a node that has the service as its resource `noop`.
+pub async fn one(node: &mut Connection) -> Result<()> {
+    systems::HANDFAST.send(node, Gid::next(0), 0).await
 }
 
 impl Measured {

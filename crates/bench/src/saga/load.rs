@@ -112,6 +112,16 @@ pub struct Ask {
     pub answers: Answers,
 }
 
+impl Ask {
+    /// Asks for a saga over the service at this port, and checks the answer.
+    pub async fn send(&self, connection: &mut Connection, gid: Gid, service: u16) -> Result<()> {
+        match connection.post(self.path, (self.body)(gid, service)).await? {
+            answer if contains(&answer, self.fine) => Ok(()),
+            answer => Err(format!("not done: {}", String::from_utf8_lossy(&answer)).into()),
+        }
+    }
+}
+
 /// When a coordinator answers.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Answers {
@@ -204,10 +214,7 @@ impl Load {
 
     async fn saga(&self, client: usize, connection: &mut Connection, pace: Pace) -> Result<()> {
         let (ask, gid) = (&self.ask, Gid::next(client));
-        let answer = connection.post(ask.path, (ask.body)(gid, self.service.port)).await?;
-        if !contains(&answer, ask.fine) {
-            return Err(format!("not done: {}", String::from_utf8_lossy(&answer)).into());
-        }
+        ask.send(connection, gid, self.service.port).await?;
         self.told.fetch_add(1, Ordering::Relaxed);
         if ask.answers == Answers::Accepted && pace == Pace::Done {
             self.service.wait_for(gid).await;

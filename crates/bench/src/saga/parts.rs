@@ -1,7 +1,6 @@
 //! The parts that every saga needs, measured alone: a call to the service, and a sync of a log.
 
 use std::{
-    fs::File,
     os::unix::fs::FileExt as _,
     sync::Arc,
     time::{Duration, Instant},
@@ -12,8 +11,6 @@ use crate::{Result, median, node};
 
 /// A record about as long as a decision over two branches.
 const RECORD: [u8; 260] = [b'x'; 260];
-/// The log is written again and again in the same space, as SQLite does with its WAL.
-const LOG_BYTES: u64 = 4 << 20;
 
 /// The median time of one call over a keep-alive connection, in milliseconds.
 pub async fn call_ms(seconds: f64) -> Result<f64> {
@@ -32,9 +29,7 @@ pub async fn call_ms(seconds: f64) -> Result<f64> {
 /// The median time of one synced append, in milliseconds.
 pub fn sync_ms(seconds: f64) -> Result<f64> {
     let dir = node::directory()?;
-    let file = File::create_new(dir.path().join("bare"))?;
-    file.write_all_at(&vec![0; LOG_BYTES as usize], 0)?;
-    file.sync_all()?;
+    let file = node::preallocated(&dir.path().join("bare"))?;
     let until = Instant::now() + Duration::from_secs_f64(seconds);
     let (mut times, mut at) = (Vec::new(), 0);
     while Instant::now() < until {
@@ -42,7 +37,7 @@ pub fn sync_ms(seconds: f64) -> Result<f64> {
         file.write_all_at(&RECORD, at)?;
         rustix::fs::fdatasync(&file)?;
         times.push(begun.elapsed().as_secs_f64() * 1e3);
-        at = (at + RECORD.len() as u64) % (LOG_BYTES - RECORD.len() as u64);
+        at = (at + RECORD.len() as u64) % (node::PREALLOCATED - RECORD.len() as u64);
     }
     Ok(median(times))
 }

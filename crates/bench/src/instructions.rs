@@ -1,0 +1,86 @@
+//! The instructions that Handfast needs for a request, counted by callgrind.
+//!
+//! Times vary by a third between runs, so they do not show that a change costs 5 %. These counts
+//! repeat within about 1 %. They leave out the kernel, and depend on compiler and processor.
+
+use std::{fs, process::Command, time::Duration};
+
+use crate::{
+    Args, Line, Result, events, keys,
+    node::{self, Process},
+    saga::{self, Connection},
+};
+
+/// The requests of one client that are counted, and those before them.
+const COUNTED: u64 = 1_000;
+const WARM_UP: u64 = 200;
+/// The database follows the journal within this time, and its work counts. Nothing signals that it
+/// has.
+const FOLLOWS_WITHIN: Duration = Duration::from_secs(1);
+
+/// The counts on the benchmark page. A change that raises one by more than 5 % needs a reason.
+const SAGA: f64 = 336_000.0;
+const KEY: f64 = 220_000.0;
+const EVENT: f64 = 58_300.0;
+
+/// Runs all measurements.
+pub async fn run(args: &Args) -> Result<Vec<Line>> {
+    if Command::new("valgrind").arg("--version").output().is_err() {
+        eprintln!("NOT MEASURED: instructions: valgrind is not on the PATH");
+        return Ok(Vec::new());
+    }
+    let service = saga::Service::start(1)?;
+    let flags = ["--resource".into(), format!("noop=service+http://127.0.0.1:{}", service.port)];
+    let saga = count(args, "serve", &flags, async |node, _| saga::one(node).await).await?;
+    service.verify(WARM_UP + COUNTED).await?;
+
+    let orders = keys::Orders::start(None)?;
+    let key = count(args, "proxy", &keys::flags(&orders), keys::order).await?;
+    if orders.take_done() != WARM_UP + COUNTED {
+        return Err("not every request has reached the service".into());
+    }
+
+    let append = async |node: &mut Connection, number| {
+        events::Client::append(node, "order-1", number..number + 1).await
+    };
+    let event = count(args, "serve", &[], append).await?;
+
+    let line = |what: &str, ours, yardstick| Line {
+        what: format!("1 client: {what}"),
+        ours,
+        yardstick,
+        unit: "instructions, against the recorded count",
+        aim: "≤ 1.05",
+    };
+    Ok(vec![
+        line("a saga of two steps", saga, SAGA),
+        line("a request with a new key", key, KEY),
+        line("an append of one event", event, EVENT),
+    ])
+}
+
+/// The instructions of `handfast <command>` for each request.
+async fn count(
+    args: &Args,
+    command: &str,
+    flags: &[String],
+    request: impl AsyncFn(&mut Connection, u64) -> Result<()>,
+) -> Result<f64> {
+    let dir = node::directory()?;
+    let counts = dir.path().join("counts");
+    let mut valgrind = Command::new("valgrind");
+    valgrind.args(["--quiet", "--tool=callgrind"]);
+    valgrind.arg(format!("--callgrind-out-file={}", counts.display())).arg(&args.binary);
+    let process = Process::start_as(valgrind, command, &dir.path().join("data"), flags).await?;
+    let mut connection = Connection::open(process.port).await?;
+    for (numbers, then) in [(0..WARM_UP, "--zero"), (WARM_UP..WARM_UP + COUNTED, "--dump")] {
+        for number in numbers {
+            request(&mut connection, number).await?;
+        }
+        tokio::time::sleep(FOLLOWS_WITHIN).await;
+        Command::new("callgrind_control").args([then, &process.id().to_string()]).output()?;
+    }
+    let counts = fs::read_to_string(counts.with_extension("1"))?;
+    let total = counts.lines().find_map(|line| line.strip_prefix("totals: "));
+    Ok(total.ok_or("callgrind has written no total")?.trim().parse::<f64>()? / COUNTED as f64)
+}
