@@ -3,6 +3,7 @@
 //! Every event has its number in its data. After each round of appends, all events are read: each
 //! client's numbers must be there, in order, and no others.
 
+mod bare;
 mod follow;
 mod handfast;
 mod message_db;
@@ -19,10 +20,7 @@ use std::{
 use futures_util::future::try_join_all;
 
 use self::{handfast::Node, message_db::MessageDb, umadb::UmaDb};
-use crate::{
-    Args, Line, Result, median,
-    saga::{call_ms, sync_ms},
-};
+use crate::{Args, Line, Result, median};
 
 const CLIENTS: usize = 64;
 const WARM_UP_SECONDS: f64 = 0.5;
@@ -69,11 +67,11 @@ struct Measured {
 pub async fn run(args: &Args) -> Result<Vec<Line>> {
     let (mut ours, mut umadb, mut message_db) = Default::default();
     let postgres = args.postgres.first().ok_or("a PostgreSQL server is needed")?;
-    let mut bare_ms = Vec::new();
+    let mut bare = Vec::new();
     for round in 1..=args.rounds {
         eprintln!("events: round {round}: appends …");
-        bare_ms.push(call_ms(args.seconds / 4.0).await? + sync_ms(args.seconds / 4.0)?);
         appends(&Node::start(args).await?, args, &mut ours).await?;
+        bare.push(bare::one_client(args.seconds).await?);
         if let Some(program) = &args.umadb {
             appends(&UmaDb::start(program).await?, args, &mut umadb).await?;
         }
@@ -90,12 +88,13 @@ pub async fn run(args: &Args) -> Result<Vec<Line>> {
         reads(&MessageDb::create(postgres, sql).await?, args, &mut message_db).await?;
     }
     let rivals = [umadb, message_db].into_iter().filter(|rival| !rival.one.is_empty());
-    let mut lines: Vec<Line> = rivals.flat_map(|rival| compared(&ours, &rival)).collect();
+    let bare = median(bare);
+    let mut lines: Vec<Line> = rivals.flat_map(|rival| compared(&ours, &rival, bare)).collect();
     lines.push(Line {
         what: "1 client: appends of one event".into(),
         ours: median(ours.one),
-        yardstick: 1e3 / median(bare_ms),
-        unit: "events/s, against one bare call and one bare sync",
+        yardstick: bare,
+        unit: "events/s, against a server that only syncs",
         aim: "near 1",
     });
     eprintln!("events: followers …");
@@ -103,7 +102,7 @@ pub async fn run(args: &Args) -> Result<Vec<Line>> {
     Ok(lines)
 }
 
-fn compared(ours: &Measured, rival: &Measured) -> [Line; 3] {
+fn compared(ours: &Measured, rival: &Measured, bare: f64) -> [Line; 4] {
     let line = |what: String, of: fn(&Measured) -> &Vec<f64>, aim| Line {
         what,
         ours: median(of(ours).clone()),
@@ -113,6 +112,10 @@ fn compared(ours: &Measured, rival: &Measured) -> [Line; 3] {
     };
     [
         line("1 client: appends of one event".into(), |store| &store.one, "≥ 1.5"),
+        Line {
+            ours: bare,
+            ..line("1 client: a server that only syncs, not Handfast".into(), |it| &it.one, "none")
+        },
         line(format!("{CLIENTS} clients: appends of one event"), |store| &store.many, "≥ 1.5"),
         line(format!("reading {READ} events in order"), |store| &store.read, "≥ 1"),
     ]
