@@ -7,6 +7,7 @@ use std::{
 };
 
 use handfast_server::logging::steers;
+use chrono::{DateTime, Utc};
 use serde::Serialize;
 
 use crate::exit::{Exit, Failure};
@@ -165,23 +166,8 @@ pub fn ago(at_ms: u64, now_ms: u64) -> String {
 
 /// `2026-11-21 14:40:08.123 UTC`.
 pub fn utc(at_ms: u64) -> String {
-    let (days, ms) = (at_ms / 86_400_000, at_ms % 86_400_000);
-    let (year, month, day) = date(days);
-    let (hour, minute, second) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60);
-    format!("{year}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}.{:03} UTC", ms % 1000)
-}
-
-/// The Gregorian date that many days after 1970-01-01. Years begin in March here, so that the
-/// leap day is the last of its year and a month's first day is (153 m + 2) / 5.
-fn date(days: u64) -> (u64, u64, u64) {
-    let days = days + 719_468;
-    let (era, of_era) = (days / 146_097, days % 146_097);
-    let year_of_era = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let from_march = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * from_march + 2) / 5 + 1;
-    let month = if from_march < 10 { from_march + 3 } else { from_march - 9 };
-    (era * 400 + year_of_era + u64::from(month <= 2), month, day)
+    let at = i64::try_from(at_ms).ok().and_then(DateTime::from_timestamp_millis);
+    at.unwrap_or(DateTime::<Utc>::MAX_UTC).format("%F %T%.3f UTC").to_string()
 }
 
 #[cfg(test)]
@@ -196,6 +182,7 @@ mod tests {
         assert_eq!(utc(951_868_800_000), "2000-03-01 00:00:00.000 UTC");
         assert_eq!(utc(1_795_272_008_123), "2026-11-21 14:40:08.123 UTC");
         assert_eq!(utc(4_107_542_400_000), "2100-03-01 00:00:00.000 UTC");
+        assert!(utc(u64::MAX).ends_with("-12-31 23:59:59.999 UTC"));
     }
 
     #[test]

@@ -1,11 +1,8 @@
 //! Times on the command line.
 
-use std::time::{Duration, SystemTime};
+use std::time::{SystemTime, UNIX_EPOCH};
 
-/// The length of a date, such as `2026-12-01`.
-const DATE: usize = 10;
-/// The length of a date with hour and minute.
-const MINUTE: usize = 16;
+use chrono::{DateTime, NaiveDate, NaiveDateTime, NaiveTime};
 
 /// Reads a time, or how long ago.
 pub(super) fn since(text: &str) -> Result<SystemTime, String> {
@@ -18,24 +15,15 @@ pub(super) fn since(text: &str) -> Result<SystemTime, String> {
 }
 
 fn time(text: &str) -> Option<SystemTime> {
-    let text = text.trim_end_matches("UTC").trim_end_matches('Z');
-    let (local, zone) = match text.rfind(['+', '-']).filter(|at| *at > DATE) {
-        Some(at) => text.split_at(at),
-        None => (text, "+00"),
+    let text = text.trim_end_matches("UTC").trim_end_matches('Z').trim_end().replacen('T', " ", 1);
+    let read = |form: &str| {
+        let with_zone = DateTime::parse_from_str(&text, &format!("{form} %#z"));
+        with_zone.map(|at| at.naive_utc()).or(NaiveDateTime::parse_from_str(&text, form)).ok()
     };
-    let local = local.trim_end();
-    let rest = match local.len() {
-        DATE => "T00:00:00",
-        MINUTE => ":00",
-        _ => "",
-    };
-    let at = humantime::parse_rfc3339_weak(&format!("{local}{rest}")).ok()?;
-    let digits = zone[1..].replace(':', "");
-    let (hours, minutes) = digits.split_at_checked(2)?;
-    let number = |text: &str, end| text.parse::<u64>().ok().filter(|number| *number < end);
-    let minutes = if minutes.is_empty() { 0 } else { number(minutes, 60)? };
-    let offset = Duration::from_secs((number(hours, 24)? * 60 + minutes) * 60);
-    if zone.starts_with('+') { at.checked_sub(offset) } else { at.checked_add(offset) }
+    let day = || Some(NaiveDate::parse_from_str(&text, "%F").ok()?.and_time(NaiveTime::MIN));
+    let at = read("%F %T%.f").or_else(|| read("%F %R")).or_else(day)?;
+    // `01-12-26` would be in the year 1.
+    Some(at.and_utc().into()).filter(|at| *at >= UNIX_EPOCH)
 }
 
 #[cfg(test)]
@@ -56,9 +44,15 @@ mod tests {
             assert_eq!(since(text).ok(), expected, "{text}");
         }
         assert_eq!(since("2026-12-25"), since("2026-12-25 00:00"));
-        for text in
-            ["", "yesterday", "2026-12-25 14", "2026-12-25 14:40+25:00", "2026-12-25 14:40+"]
-        {
+        for text in [
+            "",
+            "yesterday",
+            "25-12-26",
+            "2026-02-30",
+            "2026-12-25 14",
+            "2026-12-25 14:40+25:00",
+            "2026-12-25 14:40+",
+        ] {
             assert!(since(text).is_err_and(|why| why.contains("2026-12-01")), "{text}");
         }
     }
