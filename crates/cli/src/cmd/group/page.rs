@@ -7,7 +7,7 @@ use handfast_client::wire::{
     SkippedEvent,
 };
 
-use crate::output::{clean, now_ms, relative, span, table, utc};
+use crate::output::{ago, clean, now_ms, span, table, utc};
 
 pub fn list(page: &GroupPage) -> String {
     if page.groups.is_empty() {
@@ -31,7 +31,7 @@ pub fn list(page: &GroupPage) -> String {
 pub fn group(group: &ConsumerGroup) -> String {
     let (now, lag) = (now_ms(), group.lag);
     let mut text = format!("{}: {}\n\n", clean(&group.name), clean(&events(&group.settings)));
-    let _ = writeln!(text, "  created {}", relative(group.created_at_ms, now));
+    let _ = writeln!(text, "  created {}", ago(group.created_at_ms, now));
     let _ = match lag {
         0 => writeln!(text, "  position {}, at the end of the store", group.position),
         _ => writeln!(text, "  position {}, {lag} events behind the store", group.position),
@@ -47,7 +47,7 @@ pub fn group(group: &ConsumerGroup) -> String {
         let rows = group.leases.iter().map(|lease| {
             let GroupLease { worker, events, since_ms, expires_in_ms, .. } = lease;
             let worker = if worker.is_empty() { "–".into() } else { worker.clone() };
-            vec![worker, events.to_string(), relative(*since_ms, now), span(*expires_in_ms)]
+            vec![worker, events.to_string(), ago(*since_ms, now), span(*expires_in_ms)]
         });
         let head = ["WORKER", "EVENTS", "SINCE", "LEASE ENDS IN"];
         let _ = write!(text, "\n{}", table(&head, &rows.collect::<Vec<_>>()));
@@ -81,7 +81,7 @@ pub fn retried(RetriedKeys { keys }: &RetriedKeys) -> String {
 fn failing_key(failing: &FailingKey, now: u64) -> Vec<String> {
     let FailingKey { key, position, tries, reason, parked_at_ms, retry_in_ms } = failing;
     let state = match (parked_at_ms, retry_in_ms) {
-        (Some(at), _) => format!("parked {}", relative(*at, now)),
+        (Some(at), _) => format!("parked {}", ago(*at, now)),
         (None, Some(0) | None) => "tried again".into(),
         (None, Some(after)) => format!("tried again in {}", span(*after)),
     };
