@@ -211,6 +211,8 @@ pub const HANDFAST: Kind = Kind {
         let mut serve = site.user.own_command(&program);
         serve.current_dir(site.directory).args(["serve", "--data-dir", "data"]);
         serve.args(["--listen", &address]);
+        // It is for the tests. A node would refuse it as a setting that it does not know.
+        serve.env_remove("HANDFAST_BLESS");
         let ask = said(site.port, "GET /openapi.json HTTP/1.0\r\n\r\n", "\"version\": \"");
         let url = format!("http://{address}");
         Ok(Recipe { initialize: None, serve, stop: Signal::KILL, ask, url })
