@@ -236,8 +236,9 @@ pub enum LogError {
     },
     /// A file does not hold what was written to it.
     #[error(
-        "{} is damaged: {what}. Copy the data directory away and restore it from a backup; look \
-         for faults of the disk", .file.display()
+        "{} is damaged: {what}. Copy the data directory away, and look for faults of the disk. \
+         Then do as \"The node does not start\" in docs/runbook.md says for this path",
+        .file.display()
     )]
     Damaged {
         /// The file.
