@@ -44,7 +44,7 @@ use tower::{Layer as _, Service, ServiceExt as _, util::BoxCloneSyncService};
 pub use self::config::{Host, Settings};
 use self::{
     forward::Forward,
-    headers::Client,
+    headers::{Client, Wanted},
     keys::{OwnKeys, Watched},
     network::Network,
     silence::Patient,
@@ -264,9 +264,14 @@ impl Front {
         headers::of_request(&mut parts, client).map_err(|why| problem::BAD_REQUEST.answer(why))?;
         let body_timeout = Duration::from_millis(self.settings.answer_timeout_ms);
         let mut request = Request::from_parts(parts, Patient::new(body, body_timeout));
-        if has_key(&request) && Spool::is_needed(&request) {
-            // In a box: it is most of a request's state, and few requests need it.
-            request = Box::pin(self.spool.read(request, body_timeout)).await.map_err(refused)?;
+        if has_key(&request) {
+            // An answer in another protocol could not be stored.
+            request.extensions_mut().remove::<Wanted>();
+            if Spool::is_needed(&request) {
+                // In a box: it is most of a request's state, and few requests need it.
+                let read = Box::pin(self.spool.read(request, body_timeout));
+                request = read.await.map_err(refused)?;
+            }
         }
         let answer = self.exchange.clone().oneshot(request).await;
         Ok(answer.unwrap_or_else(|never| match never {}))

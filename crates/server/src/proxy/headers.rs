@@ -43,6 +43,10 @@ const OF_CONNECTION: [HeaderName; 8] = [
     UPGRADE,
 ];
 
+/// Protocols in which more HTTP requests follow. The proxy would not see these, nor their keys. So
+/// such an upgrade is not passed on, and the client goes on with HTTP/1.1.
+const CARRY_REQUESTS: [&str; 4] = ["h2", "h2c", "http", "tls"];
+
 /// The protocol that a client wants to continue with, such as `websocket`.
 #[derive(Clone)]
 pub(super) struct Wanted(pub HeaderValue);
@@ -111,10 +115,20 @@ fn host(parts: &Parts) -> Result<HeaderValue, &'static str> {
     }
 }
 
-/// The protocol of an upgrade, if the request asks for one.
+/// The protocol of an upgrade, if the request asks for one that the service may grant.
 fn upgrade(headers: &HeaderMap) -> Option<HeaderValue> {
     let wanted = headers.get(UPGRADE)?;
-    mentions(headers, &CONNECTION, "upgrade").then(|| wanted.clone())
+    let carries_requests = |protocol: &str| {
+        let name = protocol.split(['/', '-']).next().unwrap_or_default();
+        CARRY_REQUESTS.iter().any(|known| name.eq_ignore_ascii_case(known))
+    };
+    let is_safe = wanted.to_str().is_ok() && !words(headers, &UPGRADE).any(carries_requests);
+    (is_safe && mentions(headers, &CONNECTION, "upgrade")).then(|| wanted.clone())
+}
+
+/// Whether a header of this name never gets past the proxy.
+pub(super) fn ends_here(name: &str) -> bool {
+    OF_CONNECTION.iter().chain([&EXPECT]).any(|ends| name.eq_ignore_ascii_case(ends.as_str()))
 }
 
 /// Removes the headers that concern one connection only.

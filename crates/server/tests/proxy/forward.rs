@@ -293,3 +293,21 @@ async fn a_request_that_may_have_arrived_is_not_sent_again() {
     // The next one gets a connection of its own.
     assert!(client.ask(&request).await.starts_with("HTTP/1.1 200"));
 }
+
+/// The requests that would follow in the tunnel could not be seen, and their keys would not count.
+#[tokio::test]
+async fn a_connection_never_goes_on_with_another_http() {
+    let mut client = Wire::connect(before(mirror().await, Settings::default()).await).await;
+    for (method, more) in [
+        ("GET", "upgrade: h2c"),
+        ("GET", "upgrade: websocket, H2C"),
+        ("GET", "upgrade: websocket\r\nupgrade: HTTP/2.0"),
+        ("GET", "upgrade: TLS/1.2"),
+        // Its answer could not be stored.
+        ("POST", "upgrade: websocket\r\nidempotency-key: k"),
+    ] {
+        let request = format!("{method} / HTTP/1.1\r\n{HOST}connection: upgrade\r\n{more}\r\n\r\n");
+        let answer = client.ask(&request).await;
+        assert!(answer.starts_with("HTTP/1.1 200") && !answer.contains("upgrade"), "{answer}");
+    }
+}
