@@ -11,6 +11,24 @@ use crate::{fence::header::decoded, wire::IfUnknown};
 /// The most headers and fields that a rule can name, and the longest name.
 const PARTS_MAX: usize = 24;
 const NAME_BYTES_MAX: usize = 150;
+/// The methods that a route can name. HTTP allows any word, but a rule for `ANY` or `PSOT` would
+/// never apply, and requests would be taken for those of another caller.
+const METHODS: [&str; 14] = [
+    "POST",
+    "PUT",
+    "PATCH",
+    "DELETE",
+    "COPY",
+    "MOVE",
+    "LINK",
+    "UNLINK",
+    "LOCK",
+    "UNLOCK",
+    "MERGE",
+    "MKCOL",
+    "PROPPATCH",
+    "PURGE",
+];
 
 /// How requests with an idempotency key are treated. Start from [`Rule::default`], and change what
 /// should be different:
@@ -244,11 +262,12 @@ impl FromStr for Route {
             None if text.starts_with('/') || text.is_empty() => (None, text),
             None => (Some(text), ""),
         };
-        let method = method.map(|name| match Method::from_bytes(name.as_bytes()) {
-            Ok(method) if !method.is_safe() && !name.contains(|c: char| c.is_lowercase()) => {
-                Ok(method)
-            }
-            _ => Err(format!("`{name}` is not a method that changes something, such as POST")),
+        let method = method.map(|name| match name.parse() {
+            Ok(method) if METHODS.contains(&name) => Ok(method),
+            _ => Err(format!(
+                "`{name}` is not a method that changes something, such as POST; for all methods, \
+                 leave it out"
+            )),
         });
         let path = match path.strip_prefix('/') {
             Some(path) => Some(parts(path)?),
@@ -270,7 +289,7 @@ fn parts(path: &str) -> Result<Vec<Part>, String> {
         None if text.starts_with(':') || text.contains(['*', '<', '>']) => Err(format!(
             "`{text}` is no pattern here: write `{{id}}` for one part, or `{{*rest}}` for the rest"
         )),
-        None => Ok(Part::Text(decoded(text).unwrap_or_else(|| text.into()))),
+        None => Ok(Part::Text(decoded(text).unwrap_or_else(|| text.into()).to_ascii_lowercase())),
     };
     let parts = segments(path).map(part).collect::<Result<Vec<_>, _>>()?;
     match parts.iter().position(|part| *part == Part::Rest) {
@@ -283,10 +302,13 @@ fn segments(path: &str) -> impl Iterator<Item = &str> {
     path.split('/').filter(|segment| !segment.is_empty())
 }
 
-/// Many services take `/pay/`, `//pay` and `/p%61y` for `/pay`, so its rule applies to all of them.
+/// Many services take `/pay/`, `//pay`, `/Pay` and `/p%61y` for `/pay`, so its rule applies to all
+/// of them.
 fn fits(parts: &[Part], path: &str) -> bool {
     let is_same = |text: &str, segment: &str| {
-        text == segment || segment.contains('%') && decoded(segment).as_deref() == Some(text)
+        text.eq_ignore_ascii_case(segment)
+            || segment.contains('%')
+                && decoded(segment).is_some_and(|it| text.eq_ignore_ascii_case(&it))
     };
     let mut segments = segments(path);
     for part in parts {

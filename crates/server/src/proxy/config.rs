@@ -5,7 +5,7 @@ use std::path::Path;
 use handfast_client::idempotency::{BadRule, Idempotency, Memory, Rule};
 use serde::Deserialize;
 
-use super::{KeysAt, Network};
+use super::{KeysAt, Network, headers};
 use crate::{
     keys::{RESPONSE_BYTES_MAX, RETAIN_MS_MIN},
     nearest::nearest,
@@ -82,13 +82,23 @@ impl Settings {
 
     /// Checks what the layer and the store of the keys would refuse later.
     fn check(&self, keys: &KeysAt) -> Result<(), String> {
-        within("connect_timeout_ms", self.connect_timeout_ms, (1, DAY_MS))?;
-        within("answer_timeout_ms", self.answer_timeout_ms, (1, DAY_MS))?;
-        within("retention_ms", self.retention_ms, (RETAIN_MS_MIN, RETENTION_MS_MAX))?;
+        for (field, given, range) in [
+            ("connect_timeout_ms", self.connect_timeout_ms, (1, DAY_MS)),
+            ("answer_timeout_ms", self.answer_timeout_ms, (1, DAY_MS)),
+            ("retention_ms", self.retention_ms, (RETAIN_MS_MIN, RETENTION_MS_MAX)),
+        ] {
+            within(given, range).map_err(|why| format!("`{field}` {why}"))?;
+        }
         // A node has a retention of its own.
         let longest =
             if matches!(keys, KeysAt::Node(..)) { RETENTION_MS_MAX } else { self.retention_ms };
         for rule in &self.rules {
+            let bad = |field, why| BadRule { route: rule.route.clone(), field, why }.to_string();
+            for (field, names) in [("caller", &rule.caller), ("headers", &rule.headers)] {
+                if let Some(name) = names.iter().find(|name| headers::ends_here(name)) {
+                    return Err(bad(field, format!("the header `{name}` ends at the proxy")));
+                }
+            }
             let answer_bytes = rule.response_bytes_max as u64;
             for (field, given, range) in [
                 ("wait_ms", Some(rule.wait_ms), (0, WAIT_MS_MAX)),
@@ -96,8 +106,8 @@ impl Settings {
                 ("retain_ms", rule.retain_ms, (RETAIN_MS_MIN, longest)),
                 ("response_bytes_max", Some(answer_bytes), (0, RESPONSE_BYTES_MAX as u64)),
             ] {
-                let bad = |why| BadRule { route: rule.route.clone(), field, why }.to_string();
-                given.map_or(Ok(()), |given| in_range(given, range)).map_err(bad)?;
+                let checked = given.map_or(Ok(()), |given| within(given, range));
+                checked.map_err(|why| bad(field, format!("it {why}")))?;
             }
         }
         let layer = Idempotency::new(Memory::new());
@@ -106,15 +116,10 @@ impl Settings {
     }
 }
 
-fn within(name: &str, given: u64, (least, most): (u64, u64)) -> Result<(), String> {
-    in_range(given, (least, most))
-        .map_err(|_| format!("`{name}` is {given}; the range is {least} to {most}"))
-}
-
-fn in_range(given: u64, (least, most): (u64, u64)) -> Result<(), String> {
+fn within(given: u64, (least, most): (u64, u64)) -> Result<(), String> {
     match (least..=most).contains(&given) {
         true => Ok(()),
-        false => Err(format!("{given} is not in the range {least} to {most}")),
+        false => Err(format!("is {given}; the range is {least} to {most}")),
     }
 }
 
@@ -145,6 +150,8 @@ mod tests {
             ("answer_timeout_ms = 0", ["`answer_timeout_ms` is 0", "1 to"]),
             ("[[rules]]\nroute = \"GET /a\"", ["`GET /a`", "`route` is wrong"]),
             ("[[rules]]\nroute = \"/a\"\nretain_ms = 1", ["`/a`", "1000 to 86400000"]),
+            ("[[rules]]\ncaller = [\"Proxy-Authorization\"]", ["`caller`", "ends at the proxy"]),
+            ("[[rules]]\nheaders = [\"te\"]", ["`headers`", "ends at the proxy"]),
             ("[[rules]]\nretain_ms = 86400001", ["the rule without `route`", "`retain_ms`"]),
             ("[[rules]]\nresponse_bytes_max = 5000000", ["`response_bytes_max`", "to 1048576"]),
         ] {
