@@ -19,6 +19,8 @@
 //!   or given a recovery point. After that, it changes nothing.
 //! * The end of a run is durable before anybody is told. It stays, and a repeated end gets the same
 //!   answer. Only after `unknown` can the same run still say what became of the request.
+//! * A run that is to be tried again says nothing about an unknown run before it: the key stays
+//!   unknown.
 //! * A run whose callers have gone before they were told is withdrawn, as if it had never begun.
 //! * Requests that wait are answered when the run ends, or one of them becomes the next run.
 //! * A request that differs from the recorded one is refused, with the names of the parts.
@@ -283,9 +285,11 @@ impl Step<'_> {
         end: End,
         response: Option<Arc<Response>>,
     ) {
-        let Some(run) = self.saved.runs.iter().find(|run| run.token == token) else {
-            return self.reply(request, Answer::Superseded);
-        };
+        let mut runs = self.saved.runs.iter().rev().skip_while(|run| run.token != token);
+        let Some(run) = runs.next() else { return self.reply(request, Answer::Superseded) };
+        let before = runs.next().and_then(|before| before.end.as_ref());
+        let follows_unknown = before.is_some_and(|ended| ended.end.is_unknown());
+        let end = if end == End::Retry && follows_unknown { End::Unknown } else { end };
         let is_last = self.saved.runs.last().is_some_and(|last| last.token == token);
         match run.end.as_ref().map(|ended| ended.end) {
             // It was sent again.

@@ -490,3 +490,17 @@ fn only_the_last_runs_are_remembered() {
     assert_eq!(key.saved.runs.len(), RUNS_MAX);
     assert_eq!(key.saved.runs.last().map(|run| run.attempt), Some(2 * RUNS_MAX as u32));
 }
+
+#[test]
+fn only_an_answer_or_an_operator_makes_an_unknown_key_known() {
+    let mut key = World::default();
+    for end in [End::Unknown, End::Retry, End::Retry] {
+        let run = key.run();
+        key.complete(run, end);
+        assert_eq!(key.state(), "unknown");
+    }
+    assert_eq!(key.release(None), Answer::Released);
+    let run = key.run();
+    key.complete(run, End::Retry);
+    assert_eq!(key.state(), "retry");
+}

@@ -54,6 +54,8 @@ struct Record {
     retain: Duration,
     /// `None` while it runs.
     end: Option<KeyEnd>,
+    /// Whether it is not known what the run before this one has done.
+    follows_unknown: bool,
     response: StoredResponse,
     /// When the lease ends.
     lease_end: Instant,
@@ -106,6 +108,7 @@ impl Keys {
         if begin.look {
             return Ok(Begun::Absent);
         }
+        let follows_unknown = known.is_some_and(|record| record.end != Some(KeyEnd::Retry));
         let earlier = known.map(|record| record.run.clone()).unwrap_or_default();
         self.make_room(now)?;
         self.last += 1;
@@ -121,6 +124,7 @@ impl Keys {
             run: run.clone(),
             retain: Duration::from_millis(begin.retain_ms.unwrap_or(RETAIN_MS)),
             end: None,
+            follows_unknown,
             response: StoredResponse::default(),
             lease_end: now + Duration::from_millis(run.lease_ms),
             changed: (now, SystemTime::now()),
@@ -151,6 +155,7 @@ impl Record {
     }
 
     fn end(&mut self, end: KeyEnd, response: Option<StoredResponse>) -> Result<(), StoreError> {
+        let end = if end == KeyEnd::Retry && self.follows_unknown { KeyEnd::Unknown } else { end };
         match self.end {
             // It is said again.
             Some(known) if known == end => return Ok(()),

@@ -74,10 +74,7 @@ impl Node {
         };
         // The name of the begin gets its own run, and no other.
         let Begun::Running(run) = ask(again).await? else { return Ok(()) };
-        // If it may have taken over from an unknown run, the request stays unknown.
-        let took_over = run.attempt > 1 && lost.if_unknown.is_run();
-        let end = if took_over { KeyEnd::Unknown } else { KeyEnd::Retry };
-        KeySystem::complete(self, key, &run, end, None).await
+        KeySystem::complete(self, key, &run, KeyEnd::Retry, None).await
     }
 }
 

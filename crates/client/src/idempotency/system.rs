@@ -35,7 +35,8 @@ pub trait KeySystem: Send + Sync + 'static {
         point: RecoveryPoint,
     ) -> Pending<'a, ()>;
 
-    /// As [`Store::complete`]. To end a run again in the same way succeeds.
+    /// As [`Store::complete`]. To end a run again in the same way succeeds. If the run before it is
+    /// unknown, [`KeyEnd::Retry`] leaves the key unknown.
     fn complete<'a>(
         &'a self,
         key: &'a str,

@@ -195,7 +195,8 @@ pub enum KeyEnd {
     Done,
     /// It has failed for good.
     Failed,
-    /// It has failed, and may be tried again under the same key.
+    /// It has failed, and may be tried again under the same key. After an unknown run, the key
+    /// stays unknown.
     Retry,
     /// It is not known what became of it.
     Unknown,

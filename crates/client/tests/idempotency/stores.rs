@@ -17,10 +17,11 @@ use crate::barrier::beds::{self, Bed, server};
 macro_rules! suite {
     (cases of $store:expr) => {
         suite!(cases of $store; one_effect, one_run, replay, failed, waits, differing, callers,
-               retry, unknown, look);
+               retry, unknown, look, look_elsewhere);
     };
     (leases of $store:expr) => {
-        suite!(leases of $store; late_run, late_end, renewal, steps, repeated_end, late_look);
+        suite!(leases of $store; late_run, late_end, renewal, steps, repeated_end, late_look,
+               stays_unknown, stays_unknown_after_a_lease);
     };
     ($module:ident of $store:expr; $($case:ident),*) => {
         $(#[test]

@@ -80,7 +80,8 @@ impl Seen {
                 return broken(LATE, format!("{record:?} after run {}", self.run));
             }
             if let Record::Ended { ended, .. } = record {
-                self.is_unknown = ended.end.is_unknown();
+                self.is_unknown =
+                    ended.end.is_unknown() || ended.end == End::Retry && self.repeats_unknown;
             }
             match record {
                 // The last run is the one before it. Nobody knows the token of the other.

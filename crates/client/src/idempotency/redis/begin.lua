@@ -26,8 +26,10 @@ if not is_own then
   local is_over = (tonumber(known.lease_end) or 0) <= now
   if known.state == 'running' and not is_over then return {'busy'} end
   local is_unknown = known.state == 'running' or known.state == 'unknown'
-  if is_unknown and ARGV[4] == '0' then return {'unknown'} end
+  if is_unknown and ARGV[4] ~= 'run' then return {'unknown'} end
+  if ARGV[4] == 'look' then return {'absent'} end
   known.attempt = (known.attempt or 0) + 1
+  redis.call('HSET', key, 'follows_unknown', is_unknown and 1 or 0)
 end
 
 redis.call('HSET', key, 'state', 'running', 'owner', owner, 'attempt', known.attempt,

@@ -106,3 +106,33 @@ pub async fn late_look<S: KeySystem>(store: S) {
     let next = running(store.begin(&key, begin("a")).await.unwrap());
     assert_eq!((next.attempt, next.points), (2, vec![point("one")]));
 }
+
+/// A run that does nothing says nothing about the unknown run before it.
+pub async fn stays_unknown<S: KeySystem>(store: S) {
+    let key = key("stays_unknown");
+    for end in [KeyEnd::Unknown, KeyEnd::Retry, KeyEnd::Retry] {
+        let run = running(store.begin(&key, begin("a")).await.unwrap());
+        for _ in 0..2 {
+            store.complete(&key, &run, end, None).await.unwrap();
+        }
+        assert!(matches!(store.begin(&key, looking()).await.unwrap(), Begun::Unknown), "{end:?}");
+        assert!(matches!(store.begin(&key, begin("b")).await.unwrap(), Begun::Differs(_)));
+    }
+    let run = running(store.begin(&key, begin("a")).await.unwrap());
+    store.complete(&key, &run, KeyEnd::Done, Some(response("b"))).await.unwrap();
+    assert!(matches!(store.begin(&key, looking()).await.unwrap(), Begun::Done(_)));
+}
+
+/// The same after a lease. Without an unknown run, a request that is not done stays so.
+pub async fn stays_unknown_after_a_lease<S: KeySystem>(store: S) {
+    let key = key("stays_unknown_after_a_lease");
+    for _ in 0..2 {
+        let run = running(store.begin(&key, begin("a")).await.unwrap());
+        store.complete(&key, &run, KeyEnd::Retry, None).await.unwrap();
+        assert!(matches!(store.begin(&key, looking()).await.unwrap(), Begun::Absent));
+    }
+    running(store.begin(&key, short(IfUnknown::Run)).await.unwrap());
+    let next = running(store.begin(&key, begin("a")).await.unwrap());
+    store.complete(&key, &next, KeyEnd::Retry, None).await.unwrap();
+    assert!(matches!(store.begin(&key, looking()).await.unwrap(), Begun::Unknown));
+}
