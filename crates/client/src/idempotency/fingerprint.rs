@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use hyper::{HeaderMap, header::COOKIE, http::request::Parts};
+use hyper::{HeaderMap, Method, header::COOKIE, http::request::Parts};
 use sha2::{Digest as _, Sha256};
 
 use super::{
@@ -23,12 +23,8 @@ pub struct Fingerprint {
 }
 
 pub fn fingerprint(rule: &Checked, head: &Parts, body: Body<'_>) -> Fingerprint {
-    let text = |text: &str| text_of(Sha256::new_with_prefix(text));
-    let mut parts = BTreeMap::from([
-        ("method".into(), text(head.method.as_str())),
-        ("path".into(), text(head.uri.path())),
-        ("query".into(), text(head.uri.query().unwrap_or_default())),
-    ]);
+    let mut parts = of_route(&head.method, head.uri.path());
+    parts.insert("query".into(), of_text(head.uri.query().unwrap_or_default()));
     for name in &rule.headers {
         let mut digest = Sha256::new();
         head.headers.get_all(name).iter().for_each(|value| add(&mut digest, value.as_bytes()));
@@ -54,6 +50,15 @@ pub fn fingerprint(rule: &Checked, head: &Parts, body: Body<'_>) -> Fingerprint 
         parts.insert(format!("body {name}"), digest);
     }
     Fingerprint { parts, is_whole: chosen.is_none() }
+}
+
+/// The parts by which a rule is chosen.
+pub fn of_route(method: &Method, path: &str) -> BTreeMap<String, String> {
+    BTreeMap::from([("method".into(), of_text(method.as_str())), ("path".into(), of_text(path))])
+}
+
+fn of_text(text: &str) -> String {
+    text_of(Sha256::new_with_prefix(text))
 }
 
 /// The parts that differ, for a request whose whole body counts. Its fields were not compared, so

@@ -94,7 +94,7 @@ impl Keys {
         if let Some(record) = known {
             let differs = differing(&record.fingerprint, &begin.fingerprint);
             match record.end {
-                _ if !begin.look && !differs.is_empty() => return Ok(Begun::Differs(differs)),
+                _ if !differs.is_empty() => return Ok(Begun::Differs(differs)),
                 None if record.lease_end > now => return Ok(Begun::Busy),
                 Some(KeyEnd::Done | KeyEnd::Failed) => return Ok(Begun::Done(record.replay())),
                 Some(KeyEnd::Retry) => {}

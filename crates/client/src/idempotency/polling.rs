@@ -8,8 +8,9 @@ use hyper::{Method, Response};
 use super::{
     Begun, Store, StoreError,
     answer::{accepted, replayed},
+    fingerprint::of_route,
     refusal::Refusal,
-    rule::Checked,
+    rule::{Checked, IfRunning},
 };
 use crate::{fence::header::decoded, link::escape, wire::BeginKey};
 
@@ -46,8 +47,14 @@ impl Polled {
         rule: Arc<Checked>,
         caller: Option<String>,
     ) -> Response<Bytes> {
-        let begin = BeginKey { caller, look: true, ..BeginKey::default() };
         let docs = &rule.rule.docs;
+        if rule.rule.if_running != IfRunning::Accept {
+            // Nobody was given this address. It must not show answers to who only knows their keys.
+            return Refusal::NoRequest.response(docs);
+        }
+        // Nor those of another route, whose rule may differ.
+        let fingerprint = of_route(&self.method, &self.path);
+        let begin = BeginKey { fingerprint, caller, look: true, ..BeginKey::default() };
         let refusal = match store.begin(&self.key, begin).await {
             Ok(Begun::Done(replay)) => return replayed(replay, docs),
             Ok(Begun::Busy) => return accepted(&self.address()),

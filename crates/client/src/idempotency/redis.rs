@@ -20,7 +20,6 @@ use crate::{
 };
 
 const BEGIN: &str = include_str!("redis/begin.lua");
-const LOOK: &str = include_str!("redis/look.lua");
 const RENEW: &str = include_str!("redis/renew.lua");
 const COMPLETE: &str = include_str!("redis/complete.lua");
 
@@ -86,17 +85,22 @@ impl Redis {
             lease_ms,
             ..KeyRun::default()
         };
-        if begin.look {
-            let found = self.server.run(LOOK, &run.scope, &[], ANSWER).await;
-            return read(found.map_err(away)?, &run);
-        }
+        let mode = match begin.if_unknown.is_run() {
+            _ if begin.look => "look",
+            true => "run",
+            false => "refuse",
+        };
         let mut arguments = vec![
             run.owner.clone(),
             lease_ms.to_string(),
             begin.retain_ms.unwrap_or(RETAIN_MS).to_string(),
-            u8::from(begin.if_unknown.is_run()).to_string(),
+            mode.into(),
         ];
         arguments.extend(begin.fingerprint.into_iter().flat_map(|(part, digest)| [part, digest]));
+        if begin.look {
+            let found = self.server.run(BEGIN, &run.scope, &arguments, ANSWER).await;
+            return read(found.map_err(away)?, &run);
+        }
         let wait = Duration::from_millis(begin.wait_ms.unwrap_or_default());
         let (started, mut pause) = (Instant::now(), FIRST_PAUSE);
         loop {
@@ -127,7 +131,7 @@ impl Redis {
     }
 }
 
-/// The answer to [`BEGIN`] or [`LOOK`]: a word, and what belongs to it.
+/// The answer to [`BEGIN`]: a word, and what belongs to it.
 fn read(answer: Vec<String>, run: &KeyRun) -> Result<Begun<KeyRun>, StoreError> {
     let odd = || away(format!("an odd answer: {answer:?}"));
     let number = |text: &String| text.parse().map_err(|_| odd());

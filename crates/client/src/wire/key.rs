@@ -46,8 +46,8 @@ pub struct BeginKey {
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub request: Option<String>,
     /// Only look up the key of this `caller`: no run begins, and nothing changes. The fingerprint
-    /// is not compared. Where the request would run, the answer is the error `no_such_key`; after
-    /// an unknown end it is `key_unknown`.
+    /// may lack parts, or be empty. Where the request would run, the answer is the error
+    /// `no_such_key`; after an unknown end it is `key_unknown`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub look: bool,
 }

@@ -280,3 +280,16 @@ async fn a_failed_request_goes_on_after_its_last_step() {
     assert_eq!((second.status, second.text(), steps.get()), (200, "1", 1));
     assert!(post(&app, "k", "").await.is_replay());
 }
+
+/// Otherwise the key alone would fetch the answer of a caller without credentials.
+#[tokio::test]
+async fn only_a_rule_that_accepts_has_addresses_for_answers() {
+    let rule = Rule { route: "/reports".into(), if_running: IfRunning::Accept, ..Rule::default() };
+    let (app, _) = counter(Memory::new(), rule);
+    post(&app, "k", "").await;
+    for path in ["payments", "reports"] {
+        let asked = format!("GET /.handfast/keys/k/POST/{path}");
+        let asked = send(&app, request(&asked, &[], "")).await;
+        assert_eq!((asked.status, &*asked.code()), (404, "no_such_key"), "{path}");
+    }
+}

@@ -43,6 +43,14 @@ impl Begin {
         let added = other.keys().filter(|name| !own.contains_key(*name));
         own.keys().chain(added).filter(|name| !is_same(*name)).map(|name| name[..].into()).collect()
     }
+
+    /// The names of the parts that differ, among those that it shares with some parts of a request.
+    pub fn differs_from_some(&self, parts: BTreeMap<String, String>) -> Vec<Box<str>> {
+        let other = Self { fingerprint: Arc::new(parts), ..Self::default() };
+        let has_both =
+            |name: &str| [self, &other].iter().all(|it| it.fingerprint.contains_key(name));
+        self.differs(&other).into_iter().filter(|name| has_both(name)).collect()
+    }
 }
 
 fn algorithm(digest: &str) -> Option<&str> {

@@ -3,7 +3,13 @@
 //! They have a log of their own, in the directory `keys`, so that they do not slow down
 //! transactions.
 
-use std::{borrow::Cow, collections::HashMap, path::Path, sync::Arc, time::Duration};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, HashMap},
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
 
 use handfast_client::wire::{
     BeginKey, BegunKey, CheckpointKey, CompleteKey, EndedKey, IdempotencyKey, KeyFilter, KeyLease,
@@ -11,7 +17,7 @@ use handfast_client::wire::{
 };
 use handfast_core::{
     id::{Cluster, RequestId},
-    key::{Answer, Effect, Input, Key, Record, Waiting},
+    key::{Answer, Begin, Effect, Input, Key, Record, Waiting},
     time::Now,
 };
 use handfast_log::{ListQuery, LogError, Readers};
@@ -104,7 +110,7 @@ impl Keys {
             None => Cow::Borrowed(scope),
         };
         if begin.look {
-            return self.look(&scope, key).await.map(BegunKey::Done);
+            return self.look(&scope, key, begin.fingerprint).await.map(BegunKey::Done);
         }
         let name = checks::name(&scope, key)?;
         let checks::Begun { begin, runs_unknown, wait_ms } =
@@ -131,9 +137,17 @@ impl Keys {
     }
 
     /// The answer to a request, from the state of its key. The machine gets no input.
-    async fn look(&self, scope: &str, key: &str) -> Result<KeyReplay, KeyError> {
-        let found = self.show(scope, key).await?;
+    async fn look(
+        &self,
+        scope: &str,
+        key: &str,
+        parts: BTreeMap<String, String>,
+    ) -> Result<KeyReplay, KeyError> {
+        let (found, begun) = self.find(scope, key).await?;
+        let differs = begun.differs_from_some(parts);
         match found.state {
+            KeyState::Retry => Err(KeyError::NotFound),
+            _ if !differs.is_empty() => Err(KeyError::of(Answer::Reused { differs })),
             KeyState::Done | KeyState::Failed => {
                 self.0.replays.inc();
                 Ok(KeyReplay {
@@ -148,7 +162,6 @@ impl Keys {
             KeyState::Unknown => {
                 Err(KeyError::Unknown { attempt: found.runs.first().map_or(0, |run| run.attempt) })
             }
-            KeyState::Retry => Err(KeyError::NotFound),
         }
     }
 
@@ -235,10 +248,18 @@ impl Keys {
     /// # Errors
     /// There is none, or it could not be read.
     pub async fn show(&self, scope: &str, key: &str) -> Result<IdempotencyKey, KeyError> {
+        Ok(self.find(scope, key).await?.0)
+    }
+
+    /// The current state of a key, and what its last run was asked for.
+    async fn find(&self, scope: &str, key: &str) -> Result<(IdempotencyKey, Begin), KeyError> {
         let (name, now) = (checks::name(scope, key)?, self.0.machines.now());
         let found = Arc::clone(&name);
         let found = self.0.machines.visit(move |partition| partition.look(&found)).await??;
-        let shown = found.and_then(|(saved, live)| view::shown(&name, saved, &live, now));
+        let shown = found.and_then(|(saved, live)| {
+            let begun = saved.runs.last()?.begin.clone();
+            Some((view::shown(&name, saved, &live, now)?, begun))
+        });
         shown.ok_or(KeyError::NotFound)
     }
 

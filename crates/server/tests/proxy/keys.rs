@@ -11,7 +11,7 @@ use std::{
 
 use handfast_client::{
     Handfast,
-    idempotency::Rule,
+    idempotency::{IfRunning, Rule},
     wire::{IfUnknown, KeyFilter, KeyState},
 };
 use handfast_server::proxy::{KeysAt, Proxy, ProxyConfig, Settings};
@@ -302,7 +302,8 @@ async fn a_large_form_can_be_sent_again() {
 #[tokio::test]
 async fn asking_for_an_answer_creates_no_key() {
     let (shop, directory) = (Shop::open().await, TempDir::new().unwrap());
-    let proxy = Running::own(&shop, &directory).await;
+    let rule = Rule { if_running: IfRunning::Accept, ..Rule::default() };
+    let proxy = Running::start(&shop.url, directory.path(), KeysAt::Own, rule).await;
     let get = "GET /.handfast/keys/a/POST/orders HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n";
     let absent = Wire::connect(proxy.address).await.ask(get).await;
     assert!(status(&absent) == "404" && absent.contains("no_such_key"), "{absent}");

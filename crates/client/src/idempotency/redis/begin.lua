@@ -1,5 +1,5 @@
--- Begins a run. KEYS: the key. ARGV: owner, lease, retention, whether it runs after an unknown end,
--- and the fingerprint as names and digests.
+-- Begins a run. KEYS: the key. ARGV: owner, lease, retention; `run` or `refuse` for after an unknown
+-- end, or `look` to change nothing; and the fingerprint as names and digests.
 local key = KEYS[1]
 local time = redis.call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)

@@ -142,7 +142,7 @@ impl<DB: Database> Store for Pool<DB> {
     async fn begin(&self, key: &str, mut begin: BeginKey) -> Result<Begun<Run<DB>>, StoreError> {
         let look = begin.look;
         if look {
-            begin = BeginKey { caller: begin.caller, ..BeginKey::default() };
+            begin = BeginKey { wait_ms: None, ..begin };
         }
         let wait = Duration::from_millis(begin.wait_ms.unwrap_or_default());
         let request = Request::new(key, begin);

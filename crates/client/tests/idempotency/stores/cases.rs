@@ -40,7 +40,12 @@ fn at_once(body: &str) -> BeginKey {
 
 /// A look at the key of [`begin`].
 pub fn looking() -> BeginKey {
-    BeginKey { look: true, ..begin("not compared") }
+    looking_at("/payments")
+}
+
+fn looking_at(path: &str) -> BeginKey {
+    let fingerprint = BTreeMap::from([("path".into(), format!("plain:{path}"))]);
+    BeginKey { look: true, fingerprint, ..begin("") }
 }
 
 pub fn response(body: &str) -> StoredResponse {
@@ -220,4 +225,14 @@ pub async fn look<S: Store>(store: S) {
     let (seen, replay) = (done(look().await), done(store.begin(&key, begin("a")).await.unwrap()));
     assert_eq!((seen.response, seen.done_at_ms), (replay.response, replay.done_at_ms));
     assert!(seen.expires_at_ms.abs_diff(replay.expires_at_ms) < 1_000);
+}
+
+/// A look shows an answer only if the parts that it has are those of the request.
+pub async fn look_elsewhere<S: Store>(store: S) {
+    let key = key("look_elsewhere");
+    let run = running(store.begin(&key, begin("a")).await.unwrap());
+    store.complete(run, KeyEnd::Done, Some(response("b"))).await.unwrap();
+    assert!(matches!(store.begin(&key, looking()).await.unwrap(), Begun::Done(_)));
+    let other = store.begin(&key, looking_at("/reports")).await.unwrap();
+    assert!(matches!(other, Begun::Differs(parts) if parts == ["path"]));
 }
