@@ -18,10 +18,10 @@
 //! # What is stored
 //!
 //! The answer of every request that ran to its end, errors too. These statuses are not stored, and
-//! the request may be tried again under its key: 400, 401, 403, 405, 406, 408, 409, 411, 413, 414,
-//! 415, 421, 422, 423, 425, 426, 428, 429 and 431. [`Rule::keep`] and [`Rule::retry`] change that,
-//! and a service can decide for each answer, with a [`KeyEnd`](crate::wire::KeyEnd) in the
-//! extensions of its response.
+//! the request may be tried again under its key: 307 to the same path, 308, 400, 401, 403, 405,
+//! 406, 408, 409, 411, 413, 414, 415, 421, 422, 423, 425, 426, 428, 429 and 431. [`Rule::keep`] and
+//! [`Rule::retry`] change that, and a service can decide for each answer, with a
+//! [`KeyEnd`](crate::wire::KeyEnd) in the extensions of its response.
 
 mod answer;
 mod digest;

@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use hyper::{
-    HeaderMap, Response, StatusCode,
+    HeaderMap, Response, StatusCode, Uri,
     header::{self, HeaderName, HeaderValue},
     http::response::Parts,
 };
@@ -27,9 +27,11 @@ const STORED: HeaderName = HeaderName::from_static("idempotency-stored");
 const LAST_DATE_MS: u64 = 253_402_300_799_000;
 
 /// After these, the request may be tried again: it was refused before it had an effect, or can
-/// succeed later or with other credentials.
-const RETRY: [u16; 19] =
-    [400, 401, 403, 405, 406, 408, 409, 411, 413, 414, 415, 421, 422, 423, 425, 426, 428, 429, 431];
+/// succeed later, at another address or with other credentials.
+const RETRY: [u16; 20] = [
+    308, 400, 401, 403, 405, 406, 408, 409, 411, 413, 414, 415, 421, 422, 423, 425, 426, 428, 429,
+    431,
+];
 
 /// They belong to one connection or one moment.
 const NOT_STORED: [HeaderName; 10] = [
@@ -76,18 +78,34 @@ fn is_secret(rule: &Rule, name: &str) -> bool {
 ///
 /// If the store is atomic, nothing remains of a request that the service could not carry out, so it
 /// may be tried again.
-pub fn end(rule: &Rule, head: &Parts, is_atomic: bool) -> KeyEnd {
+pub fn end(rule: &Rule, asked: &Uri, head: &Parts, is_atomic: bool) -> KeyEnd {
     let status = head.status.as_u16();
     if let Some(said) = head.extensions.get::<KeyEnd>() {
         return *said;
     }
-    let may_be_retried = RETRY.contains(&status) || is_atomic && status >= 500;
+    let may_be_retried = RETRY.contains(&status)
+        || is_atomic && status >= 500
+        || status == 307 && is_respelt(asked, &head.headers);
     match status {
         _ if rule.retry.contains(&status) => KeyEnd::Retry,
         _ if may_be_retried && !rule.keep.contains(&status) => KeyEnd::Retry,
         ..400 => KeyEnd::Done,
         _ => KeyEnd::Failed,
     }
+}
+
+/// Whether a redirect leads to the same path, with other slashes, case, scheme or host. Routers
+/// send that before any work. Another 307 may come after it: it is the default of some frameworks.
+fn is_respelt(asked: &Uri, answer: &HeaderMap) -> bool {
+    let location = answer.get(header::LOCATION).and_then(|to| Uri::try_from(to.as_bytes()).ok());
+    let plain = |uri: &Uri| {
+        let segments = uri.path().split('/').filter(|segment| !segment.is_empty());
+        (
+            segments.collect::<Vec<_>>().join("/").to_ascii_lowercase(),
+            uri.query().map(str::to_owned),
+        )
+    };
+    location.is_some_and(|to| plain(&to) == plain(asked))
 }
 
 /// An answer to store, without its body.

@@ -5,7 +5,7 @@ use std::{panic::AssertUnwindSafe, time::Duration};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use http_body_util::{BodyExt as _, Either, Full, Limited};
-use hyper::{Request, Response, body::Body, header::CONTENT_LENGTH, http::response::Parts};
+use hyper::{Request, Response, Uri, body::Body, header::CONTENT_LENGTH, http::response::Parts};
 use tokio::time::{Instant, sleep};
 use tower_service::Service;
 
@@ -39,11 +39,11 @@ pub async fn work<S, H, B, R>(
     R: Body<Data = Bytes, Error: Into<BoxError>>,
 {
     request.extensions_mut().insert(run.clone());
-    let Exchange { store, rule, mut service } = exchange;
+    let (Exchange { store, rule, mut service }, asked) = (exchange, request.uri().clone());
     let result = AssertUnwindSafe(call(&mut service, request)).catch_unwind().await;
     let running = Running { store, key, run, rule: &rule.rule };
     match result {
-        Ok(Ok(response)) => running.respond(response, caller).await,
+        Ok(Ok(response)) => running.respond(&asked, response, caller).await,
         Ok(Err(error)) => {
             running.break_off().await;
             caller.answer(Err(error));
@@ -64,12 +64,12 @@ struct Running<'r, S: Store> {
 }
 
 impl<S: Store> Running<'_, S> {
-    async fn respond<R, E>(self, response: Response<R>, caller: Caller<R, E>)
+    async fn respond<R, E>(self, asked: &Uri, response: Response<R>, caller: Caller<R, E>)
     where
         R: Body<Data = Bytes, Error: Into<BoxError>>,
     {
         let (mut head, body) = response.into_parts();
-        let end = answer::end(self.rule, &head, S::ATOMIC);
+        let end = answer::end(self.rule, asked, &head, S::ATOMIC);
         if let KeyEnd::Retry | KeyEnd::Unknown = end {
             if end == KeyEnd::Unknown && !S::ATOMIC {
                 tracing::error!(key = self.key, "it is not known whether a request was done");

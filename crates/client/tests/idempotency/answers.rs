@@ -37,8 +37,8 @@ async fn runs_again(code: u16, rule: Rule, said: Option<KeyEnd>) -> bool {
 #[tokio::test]
 async fn the_status_decides_whether_a_request_runs_again() {
     let again = [
-        400, 401, 403, 405, 406, 408, 409, 411, 413, 414, 415, 421, 422, 423, 425, 426, 428, 429,
-        431,
+        308, 400, 401, 403, 405, 406, 408, 409, 411, 413, 414, 415, 421, 422, 423, 425, 426, 428,
+        429, 431,
     ];
     for code in (200..=208).chain(300..=308).chain(400..=431).chain(500..=511) {
         if code != 204 && code != 304 && code != 205 {
@@ -182,4 +182,19 @@ async fn an_answer_that_the_store_refuses_is_given_once() {
     let first = post(&app, "k", "").await;
     assert_eq!((first.text(), first.header("idempotency-stored")), ("1", Some("false")));
     assert_eq!(post(&app, "k", "").await.code(), "answer_omitted");
+}
+
+#[tokio::test]
+async fn a_redirect_frees_the_key_only_if_it_spells_the_same_address_in_another_way() {
+    for (location, is_stored) in [
+        ("/payments/", false),
+        ("https://shop.example/Payments", false),
+        ("/payments/7", true),
+        ("/payments?paid=7", true),
+    ] {
+        let redirect = move |_| async move { (status(307), [("location", location)]) };
+        let app = app(Memory::new(), Rule::default(), redirect);
+        post(&app, "k", "").await;
+        assert_eq!(post(&app, "k", "").await.is_replay(), is_stored, "{location}");
+    }
 }
