@@ -15,7 +15,7 @@ use tower_service::Service;
 
 use super::{
     Begun, BodyDigest, RequestBody, ResponseBody, Store, StoreError,
-    answer::{accepted, replayed},
+    answer::{accepted, mark_lost, replayed},
     fingerprint::{self, Fingerprint, caller, fingerprint, without_fields},
     polling::Polled,
     refusal::Refusal,
@@ -146,7 +146,8 @@ impl<S: Store, H> Exchange<S, H> {
                     && !matches!(error, StoreError::Refused(_))
                     && let Some(request) = take(&offer)
                 {
-                    let answer = call(&mut self.service, request).await;
+                    let mut answer = call(&mut self.service, request).await;
+                    answer.iter_mut().for_each(|response| mark_lost(response.headers_mut()));
                     return caller.answer(answer.map(|response| response.map(Either::Left)));
                 }
                 match error {

@@ -35,7 +35,7 @@ pub enum Refusal {
     BrokeOff,
     /// There is no running request for this address.
     NoRequest,
-    /// The request was done, with this status, but its answer is not stored.
+    /// The request has run, with this status, but its answer is not stored.
     Omitted(u16),
     /// The store is away. The request did not run.
     Away,
@@ -118,7 +118,7 @@ impl Refusal {
                 SAME_KEY,
             ),
             Self::Omitted(status) => (
-                format!("The request was done, with status {status}. Its answer was too large."),
+                format!("The request has run, with status {status}. Its answer was too large."),
                 "Read the result in another way.",
             ),
             Self::Away => {
@@ -129,7 +129,8 @@ impl Refusal {
                 SAME_KEY,
             ),
             Self::Superseded => (
-                "The request took so long that its key was given away. It may have run again."
+                "The request has run, but its lease was over or an operator released its key. So \
+                 its answer is not stored, and it may run again."
                     .into(),
                 SAME_KEY,
             ),

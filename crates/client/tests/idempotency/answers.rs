@@ -129,7 +129,7 @@ async fn without_the_store_nothing_runs_unless_the_rule_says_so() {
     assert_eq!((refused.status, &*refused.code(), count.get()), (503, "keys_away", 0));
     assert_eq!(refused.header("retry-after"), Some("1"));
     let (app, count) = counter(store, Rule { run_without_store: true, ..Rule::default() });
-    post(&app, "k", "").await;
+    assert_eq!(post(&app, "k", "").await.header("idempotency-stored"), Some("false"));
     assert_eq!((post(&app, "k", "").await.text(), count.get()), ("2", 2));
 }
 
