@@ -21,6 +21,8 @@ const KEY: &str = "Idempotency-Key";
 const REPEATS_MAX: u32 = 40;
 const PAUSE: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The digits of a number with a fraction that count. Sums of many have errors in the last ones.
+const DIGITS: f64 = 12.0;
 
 /// What is tested.
 #[derive(Clone, Debug, Default)]
@@ -55,7 +57,8 @@ where
     F: AsyncFn(Call, Caller) -> Result<Answer, Unanswered>,
     S: AsyncFn() -> Value,
 {
-    let mut test = Test { keyed, send, snapshot, quotes: false, effect: Value::Null, ids: false };
+    let (quotes, status, effect, ids) = Default::default();
+    let mut test = Test { keyed, send, snapshot, quotes, status, effect, ids };
     if let Err(ended) = test.learn().await {
         return vec![Case { name: "a request with a new key".into(), verdict: ended }];
     }
@@ -81,6 +84,8 @@ struct Test<'a, F, S> {
     snapshot: S,
     /// Whether keys are sent in quotes.
     quotes: bool,
+    /// The status of a request that is done.
+    status: u16,
     /// What one request changes in the state; null if that does not show.
     effect: Value,
     /// Whether the answers to different requests differ.
@@ -103,6 +108,7 @@ where
             self.quotes = true;
             first = self.done(&self.request(&new_key())).await?;
         }
+        self.status = first.status;
         self.effect = change(&before, &(self.snapshot)().await);
         self.ids = self.done(&self.request(&new_key())).await?.body != first.body;
         Ok(())
@@ -207,7 +213,8 @@ where
     async fn settle(&self, request: &Call) -> Ended<Answer> {
         let mut answer = self.send(request).await?;
         for _ in 0..REPEATS_MAX {
-            if !comes_back(&answer) {
+            let is_accepted = answer.status == 202 && self.status != 202;
+            if !comes_back(&answer) && !is_accepted {
                 break;
             }
             let pause = answer.retry_after.unwrap_or(PAUSE).min(PAUSE_MAX);
@@ -292,7 +299,7 @@ fn change(before: &Value, after: &Value) -> Value {
         _ if before == after => Value::Null,
         (Value::Number(one), Value::Number(two)) => match (one.as_i64(), two.as_i64()) {
             (Some(one), Some(two)) => json!(two.saturating_sub(one)),
-            _ => json!(two.as_f64().unwrap_or_default() - one.as_f64().unwrap_or_default()),
+            _ => difference(one.as_f64().unwrap_or_default(), two.as_f64().unwrap_or_default()),
         },
         (Value::Array(one), Value::Array(two)) if one.len() != two.len() => {
             json!(two.len() as i64 - one.len() as i64)
@@ -305,10 +312,24 @@ fn change(before: &Value, after: &Value) -> Value {
     }
 }
 
+/// By how much a number has changed, without the digits that the subtraction makes up.
+fn difference(before: f64, after: f64) -> Value {
+    let whole_digits = before.abs().max(after.abs()).log10().ceil();
+    let places = (DIGITS - whole_digits).clamp(0.0, 2.0 * DIGITS) as usize;
+    let text = format!("{:.places$}", after - before);
+    match text.parse::<f64>().unwrap_or_default() {
+        whole if whole.fract() == 0.0 => json!(whole as i64),
+        fraction => json!(fraction),
+    }
+}
+
 /// The same value with one number or text changed.
 fn altered(value: &Value) -> Option<Value> {
     Some(match value {
-        Value::Number(number) => json!(number.as_i64()?.checked_add(1)?),
+        Value::Number(number) => match number.as_i64() {
+            Some(whole) => json!(whole.checked_add(1)?),
+            None => json!(number.as_f64().filter(|it| it + 1.0 != *it)?.floor() + 1.0),
+        },
         Value::String(text) => json!(format!("{text}x")),
         Value::Array(items) => {
             let (at, item) =

@@ -173,3 +173,20 @@ async fn a_request_that_is_refused_with_every_key_is_not_tried() {
     let cases = check(&keyed, refuse, async || Value::Null).await;
     assert!(matches!(&cases[..], [Case { verdict: Verdict::NotTried(_), .. }]), "{cases:?}");
 }
+
+/// Its duplicates get 202 while it runs, and its sums are fractions.
+#[tokio::test(start_paused = true)]
+async fn a_right_service_with_other_habits_passes() {
+    let bank = Bank::new(Fault::Nothing, true);
+    let call = Call::post("/payments").body(json!({ "amount": 19.99 }));
+    let pay = async |request: Call, caller| {
+        let cents = request.body.as_ref().unwrap()["amount"].as_f64().unwrap() * 100.0;
+        let answer = bank.pay(request.body(json!({ "amount": cents.round() as i64 })), caller);
+        let answer = answer.await?;
+        Ok(if answer.status == 409 { Answer::new(202, "it runs") } else { answer })
+    };
+    let state = async || json!(bank.state().paid as f64 / 100.0);
+    for Case { name, verdict } in check(&Keyed { call, ..Keyed::default() }, pay, state).await {
+        assert_eq!(verdict, Verdict::Holds, "{name}");
+    }
+}
