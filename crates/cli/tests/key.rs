@@ -57,3 +57,23 @@ async fn a_key_is_found_without_its_scope_unless_several_have_it() {
     let shown: Value = serde_json::from_str(&out).unwrap();
     assert_eq!(shown["response"]["body"], "paid\u{1b}[31m");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_is_found_among_many_that_begin_like_it_and_never_taken_for_another() {
+    let node = Node::start();
+    let hf = Handfast::connect(&node.url).await.unwrap();
+    let of = |caller: &str| BeginKey { caller: Some(caller.into()), ..BeginKey::default() };
+    hf.begin_key("pay", "1", &of("alice")).await.unwrap();
+    let (hf, others) = (&hf, &of("bob"));
+    for hundred in 10..20 {
+        let begin = async |n| hf.begin_key("pay", &format!("{hundred}{n:02}"), others).await;
+        futures_util::future::try_join_all((0..100).map(begin)).await.unwrap();
+    }
+    assert_eq!(node.run(&["key", "show", "1"]).0, 0);
+    let (code, _, err) = node.run(&["key", "release", "1", "--scope", "pay", "--reason", "why"]);
+    assert!(code == 2 && err.contains("pay~"), "{code} {err}");
+    assert_eq!(node.run(&["key", "show", "1", "--scope", "pa"]).0, 6);
+    hf.begin_key("pay", "1", others).await.unwrap();
+    let (code, _, err) = node.run(&["key", "release", "1", "--reason", "it hangs"]);
+    assert!(code == 2 && err.contains("several scopes"), "{code} {err}");
+}

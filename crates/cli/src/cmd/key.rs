@@ -32,7 +32,8 @@ pub async fn run(Key { node, command }: Key, output: &Output) -> Result<Exit, Fa
         KeyCommand::Release { key, reason, only } => {
             let (scope, key) = find(&hf, key).await?;
             let release = ReleaseKey { reason, attempt: only };
-            output.data(&hf.release_key(&scope, &key, &release).await?, page::key);
+            let failed = |error| Failure::of_change(error, "it is released", "handfast key show");
+            output.data(&hf.release_key(&scope, &key, &release).await.map_err(failed)?, page::key);
         }
     }
     Ok(Exit::Ok)
@@ -55,13 +56,22 @@ async fn list(hf: &Handfast, mut filter: KeyFilter, limit: usize) -> Result<KeyP
 
 /// The scope and the key that are meant.
 async fn find(hf: &Handfast, OneKey { key, scope }: OneKey) -> Result<(String, String), Failure> {
+    // Keys are listed by their names: the key, a space, and the scope.
+    let (prefix, given) = (format!("{key} "), scope.clone().unwrap_or_default());
+    let filter = KeyFilter { prefix, scope: given, ..KeyFilter::default() };
+    let found = list(hf, filter, PAGE).await?.keys.into_iter().filter(|found| found.key == key);
+    let mut scopes: Vec<_> = found.map(|found| found.scope).collect();
     if let Some(scope) = scope {
-        return Ok((scope, key));
+        // The name of a service is only the beginning of its callers' scopes. They are not taken
+        // for it: a release there could let the request of another caller run twice.
+        let is_exact = scopes.contains(&scope);
+        scopes.retain(|found| found.strip_prefix(&scope).is_some_and(|rest| rest.starts_with('~')));
+        if is_exact || scopes.is_empty() {
+            return Ok((scope, key));
+        }
+        let message = format!("only scopes of callers have the key `{key}`: {}", scopes.join(", "));
+        return Err(Failure::new(Exit::Usage, message).cure("name one of them with --scope"));
     }
-    let filter = KeyFilter { prefix: key.clone(), ..KeyFilter::default() };
-    let mut found = list(hf, filter, PAGE).await?.keys;
-    found.retain(|found| found.key == key);
-    let mut scopes: Vec<_> = found.into_iter().map(|found| found.scope).collect();
     match scopes.len() {
         0 => {
             let message = format!("no request with the key `{key}` was begun, or it is forgotten");
