@@ -81,3 +81,37 @@ async fn a_begin_without_an_answer_leaves_no_run_behind() {
         assert_eq!(state().await, wanted);
     }
 }
+
+/// Its caller sends it again, and then works on that run.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_begin_that_its_caller_has_named_keeps_its_run() {
+    use std::time::{Duration, Instant};
+
+    use handfast_client::{
+        idempotency::{Begun, Node, system::KeySystem as _},
+        wire::KeyState,
+    };
+
+    let directory = tempfile::tempdir().unwrap();
+    let mut node = Process::new(directory.path(), "node", &["serve"]);
+    node.start(&[("HANDFAST_KILL_AT", "before_key_reply:1".into())]).await.unwrap();
+    let hf = Handfast::connect(&node.url).await.unwrap();
+    let store = Node::new(hf.clone().with_timeout(Duration::from_secs(1)), "pay");
+    let begin = BeginKey { lease_ms: Some(600_000), ..BeginKey::default() };
+    let named = BeginKey { request: Some("mine".into()), ..begin.clone() };
+    assert!(store.begin("named", named.clone()).await.is_err());
+    node.died().await.unwrap();
+
+    // A later begin without a name shows when the store has followed up what it lost.
+    node.start(&[("HANDFAST_KILL_AT", "before_key_reply:1".into())]).await.unwrap();
+    assert!(store.begin("other", begin).await.is_err());
+    node.died().await.unwrap();
+    node.start(&[]).await.unwrap();
+    let until = Instant::now() + Duration::from_secs(30);
+    while hf.get_key("pay", "other").await.unwrap().state == KeyState::Running {
+        assert!(Instant::now() < until);
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    let begun = store.begin("named", named).await.unwrap();
+    assert!(matches!(&begun, Begun::Running(run) if run.attempt == 1), "{begun:?}");
+}
