@@ -87,7 +87,8 @@ pub trait Participant: Send + Sync {
     /// Commits a prepared branch. `Ack::Finished` only with proof that it is committed.
     fn commit(&self, branch: BranchId, proof: Proof) -> Pending<'_, Ack>;
 
-    /// What a branch has done that is committed, as JSON. `None` if this system does not keep it.
+    /// What a branch of a committed transaction has done, as JSON. `None` if this system does not
+    /// keep it. A system that keeps it waits a moment if the commit has not arrived yet.
     fn output(&self, branch: BranchId) -> Asked<'_, Option<String>> {
         let _ = branch;
         Box::pin(async { Ok(None) })

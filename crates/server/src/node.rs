@@ -126,7 +126,7 @@ impl Node {
             wire::AckWhen::Decided => AckWhen::Decided,
             wire::AckWhen::Applied => AckWhen::Applied,
         };
-        let has_outputs = begin.terms.is_some() || ack == AckWhen::Applied && appends(&branches);
+        let has_outputs = begin.terms.is_some() || appends(&branches);
         let protocol = terms.map(|terms| terms.protocol(&inner.cluster, run, &gid, &branches));
         let in_order = inner.goes_in_order(&branches);
         let input = Input::Begin(handfast_core::transaction::Begin {

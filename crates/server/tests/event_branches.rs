@@ -297,3 +297,23 @@ async fn a_configured_resource_hides_the_event_store() {
     assert_eq!(run(&world, "t2", json!([note("a", json!("any"))])).await.code(), "wrong_work");
     bank.stop().await;
 }
+
+/// Otherwise the caller's next append could come before them, for good.
+#[tokio::test(flavor = "multi_thread")]
+async fn events_are_appended_when_the_caller_hears_of_the_commit() {
+    let (world, _bank) = with_shard().await;
+    for round in 1..=20_u64 {
+        let (gid, hold) = (format!("t{round}"), round % 2 == 0);
+        let branches = json!([pay(1), note("s", json!("any"))]);
+        let body = json!({ "gid": gid, "hold": hold, "branches": branches });
+        let mut answer = world.post("/v1/transactions", body).await;
+        if hold {
+            answer = world.post(&format!("/v1/transactions/{gid}:commit"), json!({})).await;
+        }
+        committed(&answer);
+        let next = json!({ "expect": 2 * round - 1, "events": [event("s", json!(2))] });
+        assert_eq!(world.post("/v1/events:append", next).await.status, 200);
+        let output = &answer.body["branches"][1]["output"];
+        assert_eq!(output["position"], 2 * round - 1, "{}", answer.body);
+    }
+}

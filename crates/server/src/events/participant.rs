@@ -24,7 +24,7 @@ use handfast_participants::{
     Wait, refusal,
 };
 use handfast_runtime::now_ms;
-use tokio::{sync::watch, time::Instant};
+use tokio::{sync::broadcast, time::Instant};
 
 use super::{Events, checks, parts::Parts, refusal::line};
 
@@ -33,13 +33,17 @@ pub(crate) const EVENTS: &str = "events";
 
 /// Most time to wait for another branch that is prepared, as for a lock of a database.
 const WAIT: Duration = Duration::from_secs(5);
+/// Most time to wait for a commit that is on its way. It takes one sync.
+const END_WAIT: Duration = Duration::from_secs(1);
+/// Most ends of branches that are kept for those who wait for one.
+const ENDS_MAX: usize = 1_024;
 
 /// The event store of a node as a participant.
 pub(crate) struct EventStore {
     events: Events,
     cluster: Cluster,
-    /// Changes when a branch has ended.
-    ended: watch::Sender<()>,
+    /// The branches that were told to end.
+    ended: broadcast::Sender<BranchId>,
     /// The branches that wait, each with the one that it waits for.
     waits: Mutex<BTreeMap<BranchId, BranchId>>,
 }
@@ -70,7 +74,7 @@ pub(crate) fn checked(wanted: AppendEvents) -> Result<Work, limits::Invalid> {
 
 impl EventStore {
     pub(crate) fn new(events: Events, cluster: Cluster) -> Self {
-        Self { events, cluster, ended: watch::Sender::default(), waits: Mutex::default() }
+        Self { events, cluster, ended: broadcast::Sender::new(ENDS_MAX), waits: Mutex::default() }
     }
 
     async fn ask_to_prepare(&self, branch: BranchId, work: Work, within: Duration) -> Prepared {
@@ -103,9 +107,8 @@ impl EventStore {
             event.id.get_or_insert_with(|| format!("{branch}/{index}"));
         }
         let until = Instant::now() + wait;
-        let mut ended = self.ended.subscribe();
         loop {
-            ended.mark_unchanged();
+            let mut ended = self.ended.subscribe();
             let command = Command::Prepare { branch: branch.to_string(), append: append.clone() };
             let conflicts = match self.events.carry_out(command).await {
                 // After a loss of the log, run ids may come again. Then the store may have
@@ -122,7 +125,7 @@ impl EventStore {
                 return Prepared::no(conflict(&parts, &conflicts));
             };
             let _waiting = self.waits_for(branch, holder);
-            if tokio::time::timeout_at(until, ended.changed()).await.is_err() {
+            if tokio::time::timeout_at(until, ended.recv()).await.is_err() {
                 let why = line(&parts.failed(&conflicts));
                 return Prepared::no(refusal("lock_timeout", Cause::Passing, why));
             }
@@ -140,9 +143,10 @@ impl EventStore {
     }
 
     /// Ends a branch. `against` is the end that it must not have had.
-    async fn end(&self, command: Command, against: BranchState) -> Ack {
+    async fn end(&self, branch: BranchId, command: Command, against: BranchState) -> Ack {
         let ended = self.events.carry_out(command).await;
-        self.ended.send_replace(());
+        // Perhaps nobody waits.
+        let _ = self.ended.send(branch);
         match ended {
             Ok(_) => Ack::Finished,
             Err(store::Refusal::Branch(state)) if state == against => {
@@ -159,6 +163,23 @@ impl EventStore {
             ) => Ack::Unsent(why.to_string()),
             Err(why @ store::Refusal::Unknown(_)) => Ack::Unknown(why.to_string()),
             Err(why) => Ack::Broken(why.to_string()),
+        }
+    }
+
+    /// Waits a moment for the end of a branch. Returns whether it is no longer prepared.
+    async fn ends(&self, branch: &BranchId) -> Result<bool, Unreachable> {
+        let (until, name) = (Instant::now() + END_WAIT, branch.to_string());
+        loop {
+            let mut ended = self.ended.subscribe();
+            let prepared = |store: &Engine| store.prepared().map_err(|error| error.to_string());
+            if self.ask(prepared).await?.iter().all(|(branch, _)| *branch != name) {
+                return Ok(true);
+            }
+            // After an error, it may have missed its own end.
+            let own = async { while ended.recv().await.is_ok_and(|other| other != *branch) {} };
+            if tokio::time::timeout_at(until, own).await.is_err() {
+                return Ok(false);
+            }
         }
     }
 
@@ -189,23 +210,18 @@ impl Participant for EventStore {
 
     fn commit(&self, branch: BranchId, _: Proof) -> Pending<'_, Ack> {
         let commit = Command::Commit { branch: branch.to_string() };
-        Box::pin(self.end(commit, BranchState::RolledBack))
+        Box::pin(self.end(branch, commit, BranchState::RolledBack))
     }
 
     fn abort(&self, branch: BranchId, _: Proof) -> Pending<'_, Ack> {
         let roll_back = Command::Rollback { branch: branch.to_string() };
-        Box::pin(self.end(roll_back, BranchState::Committed))
+        Box::pin(self.end(branch, roll_back, BranchState::Committed))
     }
 
     fn output(&self, branch: BranchId) -> Asked<'_, Option<String>> {
         Box::pin(async move {
-            let name = branch.to_string();
-            let is_prepared = move |store: &Engine| {
-                let prepared = store.prepared().map_err(|error| error.to_string())?;
-                Ok(prepared.iter().any(|(branch, _)| *branch == name))
-            };
             // A question must not commit anything.
-            if self.ask(is_prepared).await? {
+            if !self.ends(&branch).await? {
                 return Ok(None);
             }
             // To commit a branch once more changes nothing, and returns what the first time did.

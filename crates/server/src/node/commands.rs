@@ -47,7 +47,9 @@ impl Node {
         // The command was carried out, also if its timeline cannot be read now.
         let name = gid.to_owned();
         let entries = self.read(move |reader| reader.stream(&name)).await.unwrap_or_default();
-        Ok(known.with_timeline(&entries))
+        let mut shown = known.with_timeline(&entries);
+        self.inner.add_outputs(&mut shown).await;
+        Ok(shown)
     }
 
     /// The current state of a transaction with a plan.

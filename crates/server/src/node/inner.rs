@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
+use futures_util::future::join_all;
 use handfast_client::wire;
 use handfast_core::{
     id::{BranchId, RequestId, RunId},
@@ -41,22 +42,29 @@ impl Inner {
         Some(view)
     }
 
-    /// Adds the outputs that only the participants know: the places of appended events.
+    /// Adds the outputs that only the participants know: the places of appended events. This waits
+    /// for their commit, so that the caller's next append cannot come before them.
     pub(super) async fn add_outputs(&self, view: &mut wire::Transaction) {
         if view.outcome != wire::Outcome::Committed {
             return;
         }
-        let is_finished = |branch: &&mut wire::BranchView| {
-            branch.output.is_none() && branch.state == wire::BranchState::Finished
+        let commits = |branch: &&mut wire::BranchView| {
+            use wire::BranchState::{Finished, InDoubt};
+            branch.output.is_none() && matches!(branch.state, InDoubt | Finished)
         };
-        for branch in view.branches.iter_mut().filter(is_finished) {
+        let add = async |branch: &mut wire::BranchView| {
             if let Some(resource) = self.resources.get(&branch.resource)
                 && let Some(id) = BranchId::parse(&branch.id)
                 && let Ok(Some(output)) = resource.participant.output(id).await
             {
                 branch.output = serde_json::from_str(&output).ok();
             }
+        };
+        let mut all = Vec::new();
+        for branch in view.branches.iter_mut().filter(commits) {
+            all.push(add(branch));
         }
+        join_all(all).await;
     }
 
     /// Runs a function on the partition, between two turns.
