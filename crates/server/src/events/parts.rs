@@ -79,7 +79,7 @@ impl Parts {
             }
             Found::Id(at) => {
                 position = Some(*at);
-                format!("the event at position {at} has this id, and was not appended like this")
+                format!("the event at position {at} has this id, and came in another append")
             }
             Found::Token(token) => format!("lock `{name}` was used here with newer token {token}"),
             Found::Prepared(branch) => format!("branch `{branch}` is prepared, and must end first"),

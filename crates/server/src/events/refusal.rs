@@ -104,6 +104,10 @@ fn cure(conflict: &Conflict) -> Option<&'static str> {
         (Part::Event(_), Found::Stream(_)) => {
             Some("A closed stream never takes events again. New facts belong in another stream.")
         }
+        (Part::Check(_), Found::Stream(stream)) if stream.last > 0 && !stream.has_events() => Some(
+            "A stream whose events are all deleted has no version to expect. Decide again, and \
+             expect `none`.",
+        ),
         _ => None,
     }
 }

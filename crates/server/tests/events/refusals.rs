@@ -167,3 +167,14 @@ async fn a_conflict_that_stays_does_not_ask_for_a_new_decision() {
         assert!(refused.body["cure"].as_str().unwrap().contains(cure), "{}", refused.body);
     }
 }
+
+#[tokio::test]
+async fn an_append_to_a_deleted_stream_is_told_what_to_expect() {
+    let world = World::new(&[]);
+    let events = json!([{ "stream": "s", "type": "T" }]);
+    world.appended(json!({ "events": events })).await;
+    assert_eq!(world.post("/v1/streams/s:delete", "{}").await.status, 200);
+    let refused = world.append(json!({ "expect": 1, "events": events })).await;
+    assert!(refused.body["cure"].as_str().unwrap().contains("`none`"), "{}", refused.body);
+    world.appended(json!({ "expect": "none", "events": events })).await;
+}
