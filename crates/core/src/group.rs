@@ -209,12 +209,13 @@ impl Step<'_> {
             self.give_back(token, None);
             let mut all = lease.events.values().flatten();
             let only = all.next().filter(|_| all.next().is_none());
-            for key in lease.events.keys() {
-                match (only, self.live.failing.get_mut(key)) {
-                    (Some(position), Some(failing)) if failing.is_alone => {
+            for (key, positions) in &lease.events {
+                let alone_to = &mut self.live.failing.entry(Arc::clone(key)).or_default().alone_to;
+                match only {
+                    Some(position) if alone_to.is_some() => {
                         drop(self.fail(key, *position, "its worker's lease ended".into()));
                     }
-                    _ => self.live.failing.entry(Arc::clone(key)).or_default().is_alone = true,
+                    _ => *alone_to = positions.last().copied().max(*alone_to),
                 }
             }
             self.out.effect(Effect::LeaseOver(lease));
@@ -284,7 +285,7 @@ impl Step<'_> {
         events: Option<Vec<u64>>,
     ) {
         for (key, now, is_all) in handled.iter().filter(|(_, now, _)| !now.is_empty()) {
-            self.live.failing.remove(*key);
+            self.forget_tries(key, now[now.len() - 1]);
             let known = now.iter().filter(|p| self.live.events.remove(p).is_some()).count();
             if let Some(resuming) = self.live.resuming.get_mut(*key) {
                 resuming.left -= known;
@@ -325,7 +326,7 @@ impl Step<'_> {
             (failing.until, failing.reason) = (self.now.ms.saturating_add(after_ms), reason);
             return Answer::TriesAgain { after_ms };
         }
-        self.live.failing.remove(key);
+        self.forget_tries(key, position);
         self.live.resuming.remove(key);
         // They will be found again.
         self.live.events.retain(|_, event| event.key != *key);
@@ -341,6 +342,15 @@ impl Step<'_> {
                 self.out.effect(Effect::Parked(Arc::clone(key), parked));
                 Answer::Parked
             }
+        }
+    }
+
+    /// The event of a key at this position is not tried again for now. Later ones that may have
+    /// ended a worker are still given alone.
+    fn forget_tries(&mut self, key: &EventKey, position: u64) {
+        let alone_to = self.live.failing.remove(key).and_then(|failing| failing.alone_to);
+        if alone_to > Some(position) {
+            self.live.failing.insert(Arc::clone(key), Failing { alone_to, ..Failing::default() });
         }
     }
 

@@ -361,3 +361,41 @@ fn a_group_keeps_its_settings_until_it_is_deleted() {
 fn arc(key: &str) -> Arc<str> {
     key.into()
 }
+
+#[test]
+fn an_event_that_kills_workers_is_found_however_deep_it_is_in_its_batch() {
+    let mut group = World::new(&["a"; 20]);
+    let mut killed = 0;
+    while group.parked.is_empty() {
+        match group.get(100) {
+            (_, events) if events.contains(&20) => {
+                killed += 1;
+                group.pass(LEASE + PAUSE);
+            }
+            (lease, events) => assert_eq!(group.done(lease, &events), Answer::Done),
+        }
+    }
+    assert_eq!(killed, 3, "once with its batch, and once for each attempt");
+}
+
+#[test]
+fn events_after_those_of_a_lease_that_is_over_come_together_again() {
+    let mut group = World::new(&["a"; 4]);
+    group.get(2);
+    group.pass(LEASE);
+    for wanted in [&[1][..], &[2], &[3, 4]] {
+        let (lease, events) = group.get(9);
+        assert_eq!(events, wanted);
+        group.done(lease, &events);
+    }
+}
+
+#[test]
+fn events_that_may_kill_a_worker_come_alone_also_after_one_of_them_is_skipped() {
+    let retry = Retry { attempts: 1, skips: true, ..Retry::default() };
+    let mut group = World::with(&["a"; 3], retry);
+    for wanted in [&[1, 2, 3][..], &[1], &[2]] {
+        assert_eq!(group.get(9).1, wanted);
+        group.pass(LEASE);
+    }
+}

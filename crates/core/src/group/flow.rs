@@ -144,9 +144,10 @@ impl Step<'_> {
                 continue;
             }
             let failing = self.live.failing.get(key);
+            let is_alone = failing.is_some_and(|failing| failing.alone_to.is_some());
             if let Some(failing) = failing
                 && (failing.until > self.now.ms
-                    || failing.is_alone && !given.is_empty()
+                    || is_alone && !given.is_empty()
                     || given.values().any(|given| given.key == *key))
             {
                 continue;
@@ -157,7 +158,7 @@ impl Step<'_> {
             }
             let tries = failing.map_or(0, |failing| failing.tries);
             given.insert(*position, Given { key: Arc::clone(key), tries });
-            if given.len() >= limit || failing.is_some_and(|failing| failing.is_alone) {
+            if given.len() >= limit || is_alone {
                 break;
             }
         }

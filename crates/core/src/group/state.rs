@@ -334,8 +334,9 @@ pub struct Failing {
     pub until: u64,
     /// What the last worker said.
     pub reason: Box<str>,
-    /// Whether a lease with it ended. It may be what ended the worker, so it is given alone.
-    pub is_alone: bool,
+    /// The key's last event in a lease that ended by time. Each event up to it may be what ended
+    /// the worker, so they are given alone.
+    pub alone_to: Option<u64>,
 }
 
 /// A worker that waits for events.
