@@ -6,6 +6,7 @@ mod keys;
 mod metrics;
 mod reader;
 mod service;
+mod troubles;
 mod view;
 
 use std::sync::Arc;
@@ -167,6 +168,7 @@ async fn delete(
     let name = checks::name(&name)?;
     match groups.ask(&name, Ask::Delete).await? {
         Answer::Deleted => {
+            groups.0.troubles.forget(&name);
             tracing::warn!(group = &*name, by, "an operator deleted a consumer group");
             Ok(StatusCode::NO_CONTENT)
         }

@@ -302,3 +302,79 @@ async fn a_group_that_is_ahead_of_its_store_is_in_trouble() {
     assert!(trouble.as_str().unwrap().contains("position 2, and the event store ends at 0"));
     assert_eq!(world.get("/v1/groups").await.body["groups"][0]["trouble"], trouble);
 }
+
+#[tokio::test]
+async fn workers_that_name_their_requests_alike_get_different_events() {
+    let world = World::new(&[]);
+    world.put("/v1/groups/g", json!({})).await;
+    world.happen(&[("a", ""), ("b", "")]).await;
+    for (worker, wanted) in [("w-1", 1), ("w-2", 2), ("w-1", 1)] {
+        let take = json!({ "worker": worker, "request": "1", "limit": 1 });
+        assert_eq!(world.take(take).await.1, [wanted], "{worker}");
+    }
+}
+
+#[tokio::test]
+async fn settings_are_taken_as_they_are_meant_or_refused() {
+    let world = World::new(&[]);
+    for (names, status) in [(["A", "B"], 201), (["B", "A"], 200), (["A", "C"], 409)] {
+        let settings = json!({ "types": names, "tags": names });
+        assert_eq!(world.put("/v1/groups/g", settings).await.status, status, "{names:?}");
+    }
+    let capped = world.put("/v1/groups/h", json!({ "retry": { "first_ms": 120_000 } })).await;
+    assert_eq!(capped.code(), "bad_group");
+    assert_eq!(world.put("/v1/groups/h", json!({ "retry": { "cap_ms": 0 } })).await.status, 201);
+    assert!(capped.body["detail"].as_str().unwrap().contains("cap_ms"), "{}", capped.body);
+}
+
+#[tokio::test]
+async fn a_group_stops_just_before_an_event_that_it_cannot_hand_out_and_says_so() {
+    let world = World::new(&[]);
+    world.put("/v1/groups/g", json!({})).await;
+    world.happen(&[("a", "")]).await;
+    let sealed = json!({ "stream": "b", "type": "T", "personal": { "c": { "name": "Ada" } } });
+    world.post("/v1/events:append", json!({ "events": [sealed] })).await;
+    world.happen(&[("c", "")]).await;
+    let lose = |data: &std::path::Path| std::fs::remove_dir_all(data.join("subjects")).unwrap();
+    let world = world.restart_after(lose).await;
+
+    let (lease, events) = world.take(json!({})).await;
+    assert_eq!(events, [1]);
+    world.handled(&lease, &events).await;
+    assert_eq!(world.group("take", json!({})).await.code(), "subject_key_lost");
+    let shown = world.shown().await;
+    assert!(shown["trouble"].is_string() && shown["position"] == 1, "{shown}");
+
+    assert_eq!(world.post("/v1/streams/b:delete", json!({})).await.status, 200);
+    assert_eq!(world.take(json!({})).await.1, [3]);
+    assert_eq!(world.shown().await["trouble"], json!(null));
+}
+
+/// The search for a parked stream's next event meets each of the earlier ones in some case.
+#[tokio::test]
+async fn damage_in_an_event_that_is_handled_does_not_hold_up_its_parked_stream() {
+    for damaged in 1..=5 {
+        let world = World::new(&[]);
+        world.put("/v1/groups/g", json!({ "retry": { "attempts": 1 } })).await;
+        for number in 1..=5 {
+            let event = json!({ "stream": "a", "type": "T", "data": format!("event {number}") });
+            world.post("/v1/events:append", json!({ "events": [event] })).await;
+        }
+        let (lease, _) = world.take(json!({})).await;
+        world.handled(&lease, &[1, 2, 3, 4]).await;
+        world.group("failed", json!({ "lease": lease, "position": 5, "reason": "no" })).await;
+        // The group itself goes beyond them, so that the key's events must be found again.
+        world.happen(&[("ab", ""), ("a", ""), ("b", "")]).await;
+        let (lease, events) = world.take(json!({})).await;
+        world.handled(&lease, &events).await;
+
+        let world = world.restart_after(|data| damage(data, &format!("event {damaged}"))).await;
+        if damaged == 5 {
+            world.group("skip", json!({ "key": "a", "reason": "it is damaged" })).await;
+        } else {
+            world.group("retry", json!({})).await;
+        }
+        let wanted: Vec<u64> = [5, 7].into_iter().filter(|event| *event != damaged).collect();
+        assert_eq!(world.take(json!({})).await.1, wanted, "{damaged}");
+    }
+}

@@ -17,12 +17,19 @@ use crate::{
 /// Events that are not wanted are read along if there are at most so many in between.
 const GAP_MAX: Position = 32;
 
+/// Why events cannot be handed out.
+pub(super) struct Unreadable {
+    /// Those up to this position can.
+    pub after: Position,
+    pub problem: Problem,
+}
+
 /// Reads the events at these positions, which are in order. Deleted ones are left out.
 pub(super) fn read(
     store: &Engine,
     writer: &Writer,
     positions: &[Position],
-) -> Result<BTreeMap<Position, StoredEvent>, Problem> {
+) -> Result<BTreeMap<Position, StoredEvent>, Box<Unreadable>> {
     let mut found = BTreeMap::new();
     let is_near = |a: &Position, b: &Position| b - a <= GAP_MAX;
     for near in positions.chunk_by(is_near) {
@@ -45,11 +52,15 @@ pub(super) fn read(
                 Ok(to) => to,
                 // Other damaged events hold nobody up.
                 Err(ReadError::Damaged { next: Some(next), .. }) if !is_wanted(next) => next - 1,
-                Err(error) => return Err(error.into()),
+                Err(error) => return Err(Box::new(Unreadable { after, problem: error.into() })),
             };
         }
     }
-    found.into_iter().map(|(position, event)| Ok((position, event?))).collect()
+    let written = |(position, event): (Position, Result<_, _>)| match event {
+        Ok(event) => Ok((position, event)),
+        Err(problem) => Err(Box::new(Unreadable { after: position - 1, problem })),
+    };
+    found.into_iter().map(written).collect()
 }
 
 fn stored(event: &Recorded<'_>, writer: &Writer) -> Result<StoredEvent, Problem> {

@@ -63,18 +63,34 @@ pub(super) fn find(
     };
     let looked = match stream {
         None => store.read(after, &filter(settings, Some(key)), PAGE_OF_KEY, &mut visit)?,
-        Some(stream) => {
-            let (mut last, mut version) = (after, 0);
-            let from = From::Up(version_after(store, stream, after)?);
-            let found = store.read_stream(stream, from, PAGE_OF_KEY, &mut |event| {
-                (last, version) = (event.position, event.version);
-                visit(event)
-            })?;
-            // A short page need not be the last one: it also ends before a damaged event.
-            if version == 0 || version >= found.last { to } else { last }
-        }
+        Some(stream) => match read_stream(store, stream, after, &mut visit) {
+            // The damaged event may be handled already: its position cannot be read. A search of
+            // all streams is slower, but meets only what comes after.
+            Err(error @ ReadError::DamagedStream { .. }) => {
+                let filter = Filter { prefix: stream.into(), ..filter(settings, None) };
+                store.read(after, &filter, PAGE_OF_KEY, &mut visit).map_err(|_| error)?
+            }
+            read => read?.unwrap_or(to),
+        },
     };
     Ok((events, if is_over { to } else { looked.min(to) }))
+}
+
+/// Reads a page of a stream after a position. Returns its last position, if the stream goes on.
+fn read_stream(
+    store: &Engine,
+    stream: &str,
+    after: Position,
+    visit: &mut dyn FnMut(Recorded<'_>) -> ControlFlow<()>,
+) -> Result<Option<Position>, ReadError> {
+    let (mut last, mut version) = (after, 0);
+    let from = From::Up(version_after(store, stream, after)?);
+    let found = store.read_stream(stream, from, PAGE_OF_KEY, &mut |event| {
+        (last, version) = (event.position, event.version);
+        visit(event)
+    })?;
+    // A short page need not be the last one: it also ends before a damaged event.
+    Ok((1..found.last).contains(&version).then_some(last))
 }
 
 /// The first version of a stream after a position.

@@ -15,6 +15,7 @@ use tokio::task::spawn_blocking;
 use super::{
     keys::{self, Found},
     service::{Groups, Shared},
+    troubles::Reading,
 };
 
 /// How long a group waits before it reads again after an error.
@@ -26,7 +27,7 @@ impl Groups {
         let (id, settings) = (group.id, Arc::clone(&group));
         let read = move |store: &Engine| keys::read(store, &settings.settings, after);
         let input = move |now, (events, to)| Input::Read { now, group: id, events, to };
-        self.read_store(name, group, after + 1, read, input);
+        self.read_store(name, group, (Reading::New, after + 1), read, input);
     }
 
     /// Finds the events of a group with one key.
@@ -42,7 +43,7 @@ impl Groups {
         let read = move |store: &Engine| keys::find(store, &settings.settings, &of, after, to);
         let input =
             move |now, (events, to)| Input::Found { now, group: id, key, after, events, to };
-        self.read_store(name, group, to, read, input);
+        self.read_store(name, group, (Reading::Key, to), read, input);
     }
 
     /// Reads the store in the background, once it has an event at position `from`. `input` makes an
@@ -51,13 +52,13 @@ impl Groups {
         &self,
         name: Arc<str>,
         group: Arc<Group>,
-        from: Position,
+        (reading, from): (Reading, Position),
         read: impl Fn(&Engine) -> Result<Found, ReadError> + Send + Sync + 'static,
         input: impl FnOnce(Now, Found) -> Input + Send + 'static,
     ) {
         let (groups, read) = (self.clone(), Arc::new(read));
         self.0.runtime.spawn(async move {
-            let Shared { machines, events, reads, .. } = &*groups.0;
+            let Shared { machines, events, reads, troubles, .. } = &*groups.0;
             if events.reached(from).await.is_err() {
                 return;
             }
@@ -73,20 +74,17 @@ impl Groups {
                 });
                 match found.await {
                     Ok(Ok(found)) => {
-                        groups.troubles().remove(&name);
+                        troubles.succeeded(&name, reading);
                         return machines.tell(&name, input(machines.now(), found));
                     }
-                    Ok(Err(error)) => {
-                        tracing::error!(group = &*name, %error, "events could not be read");
-                        groups.troubles().insert(Arc::clone(&name), error.to_string());
-                    }
+                    Ok(Err(error)) => troubles.failed(&name, reading, error.to_string()),
                     // The process ends.
                     Err(_) => return,
                 }
                 tokio::time::sleep(READ_AGAIN).await;
                 if !matches!(groups.is_there(&name, Some(group.id)).await, Ok(true)) {
-                    groups.troubles().remove(&name);
-                    return;
+                    // It may have failed once more after the group was deleted.
+                    return troubles.succeeded(&name, reading);
                 }
             }
         });

@@ -6,11 +6,11 @@
 use std::{
     collections::{BTreeMap, HashMap},
     path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
-use handfast_client::wire::{self, TakenEvent, TakenEvents};
+use handfast_client::wire::{self, StoredEvent, TakenEvent, TakenEvents};
 use handfast_core::{
     group::{Answer, Ask, Consumers, Effect, Given, Input, Record, Waiting},
     id::Cluster,
@@ -21,7 +21,12 @@ use handfast_runtime::{Armed, Effects};
 use prometheus_client::metrics::counter::Counter;
 use tokio::{runtime::Handle, sync::Semaphore, task::spawn_blocking};
 
-use super::{bodies, checks, view};
+use super::{
+    bodies::{self, Unreadable},
+    checks,
+    troubles::{Reading, Troubles},
+    view,
+};
 use crate::{
     Partition,
     events::{Events, Writer},
@@ -49,8 +54,7 @@ pub(super) struct Shared {
     /// A permit for each read of the event store.
     pub reads: Arc<Semaphore>,
     pub runtime: Handle,
-    /// Why the next events of a group cannot be read.
-    troubles: Mutex<BTreeMap<Arc<str>, String>>,
+    pub troubles: Troubles,
     pub given: Counter,
     pub leases_over: Counter,
     pub parked: Counter,
@@ -76,7 +80,7 @@ impl Groups {
             events,
             reads: Arc::new(Semaphore::new(READS_MAX as usize)),
             runtime: Handle::current(),
-            troubles: Mutex::default(),
+            troubles: Troubles::default(),
             given: Counter::default(),
             leases_over: Counter::default(),
             parked: Counter::default(),
@@ -146,13 +150,12 @@ impl Groups {
         take: wire::TakeEvents,
     ) -> Result<TakenEvents, Problem> {
         let writer = self.0.events.writer(take.upcast.clone())?;
-        let waiting = checks::take(take, self.0.machines.now(), self.last()?)?;
+        let mut waiting = checks::take(take, self.0.machines.now(), self.last()?)?;
         loop {
-            let waiting = waiting.clone();
             let input = |request, now| Input::Ask {
                 request,
                 now,
-                ask: Ask::Take(Waiting { request, ..waiting }),
+                ask: Ask::Take(Waiting { request, ..waiting.clone() }),
             };
             let gone = |request, now| Input::Gone { request, now };
             let answer = self.0.machines.ask_or_leave(name, input, gone).await?;
@@ -161,7 +164,22 @@ impl Groups {
                 Answer::Nothing => return Ok(TakenEvents::default()),
                 other => return Err(view::refused(name, other)),
             };
-            let events = self.bodies(name, lease, events, writer.clone()).await?;
+            let found = match self.bodies(&events, writer.clone()).await? {
+                Ok(found) => found,
+                Err(unreadable) => {
+                    let back = Ask::Done { lease, events: Some(Vec::new()), is_last: true };
+                    self.ask(name, back).await?;
+                    // The events before it are handed out.
+                    waiting.limit = events.range(..=unreadable.after).count();
+                    if (1..events.len()).contains(&waiting.limit) {
+                        continue;
+                    }
+                    self.0.troubles.failed(name, Reading::Bodies, unreadable.problem.line());
+                    return Err(unreadable.problem);
+                }
+            };
+            self.0.troubles.succeeded(name, Reading::Bodies);
+            let events = self.taken(name, lease, events, found).await?;
             if !events.is_empty() {
                 self.0.given.inc_by(events.len() as u64);
                 return Ok(TakenEvents { lease: Some(lease.to_string()), lease_ms, events });
@@ -169,28 +187,27 @@ impl Groups {
         }
     }
 
-    /// Reads the events that a worker gets. Those that were deleted since they were looked for are
-    /// left out, and are no longer in the lease.
+    /// Reads the events that a worker gets.
     async fn bodies(
+        &self,
+        events: &BTreeMap<Position, Given>,
+        writer: Writer,
+    ) -> Result<Result<BTreeMap<Position, StoredEvent>, Box<Unreadable>>, Problem> {
+        let store = self.0.events.store()?;
+        let positions: Vec<Position> = events.keys().copied().collect();
+        let read = spawn_blocking(move || bodies::read(&store, &writer, &positions)).await;
+        read.map_err(|_| NotAsked::Unknown.into())
+    }
+
+    /// The events of a lease with their bodies. Those that were deleted since they were looked for
+    /// are left out, and are no longer in the lease.
+    async fn taken(
         &self,
         name: &Arc<str>,
         lease: u64,
         events: BTreeMap<Position, Given>,
-        writer: Writer,
+        mut found: BTreeMap<Position, StoredEvent>,
     ) -> Result<Vec<TakenEvent>, Problem> {
-        let store = self.0.events.store()?;
-        let positions: Vec<Position> = events.keys().copied().collect();
-        let read = spawn_blocking(move || bodies::read(&store, &writer, &positions)).await;
-        let mut found = match read {
-            Ok(Ok(found)) => found,
-            Ok(Err(error)) => {
-                let back = Ask::Done { lease, events: Some(Vec::new()), is_last: true };
-                self.ask(name, back).await?;
-                tracing::error!(group = &**name, error = error.line(), "events could not be read");
-                return Err(error);
-            }
-            Err(_) => return Err(NotAsked::Unknown.into()),
-        };
         let mut deleted = Vec::new();
         let taken = events.into_iter().filter_map(|(position, Given { key, tries })| {
             let event = found.remove(&position);
@@ -253,11 +270,7 @@ impl Groups {
                  event store is lost or damaged\" in docs/operating.md"
             )));
         }
-        Ok(self.troubles().get(group.name.as_str()).cloned())
-    }
-
-    pub(super) fn troubles(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, String>> {
-        self.0.troubles.lock().unwrap_or_else(PoisonError::into_inner)
+        Ok(self.0.troubles.of(&group.name))
     }
 
     /// Carries out the effects of a turn. Runs on the partition's thread. `armed` holds the timer

@@ -1,0 +1,54 @@
+//! Why groups cannot get their next events, for operators.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+/// A reason for which a group reads the store. One may go on working while another fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Reading {
+    /// It looks for new events.
+    New,
+    /// It looks for the events of a key that is behind.
+    Key,
+    /// A worker gets events.
+    Bodies,
+}
+
+type ByGroup = BTreeMap<Arc<str>, BTreeMap<Reading, String>>;
+
+/// The last error of each reading, until it succeeds.
+#[derive(Default)]
+pub(super) struct Troubles(Mutex<ByGroup>);
+
+impl Troubles {
+    pub fn failed(&self, group: &Arc<str>, reading: Reading, error: String) {
+        tracing::error!(group = &**group, error, "events could not be read");
+        self.lock().entry(Arc::clone(group)).or_default().insert(reading, error);
+    }
+
+    pub fn succeeded(&self, group: &str, reading: Reading) {
+        let mut all = self.lock();
+        if let Some(errors) = all.get_mut(group) {
+            errors.remove(&reading);
+            if errors.is_empty() {
+                all.remove(group);
+            }
+        }
+    }
+
+    /// The group is deleted.
+    pub fn forget(&self, group: &str) {
+        self.lock().remove(group);
+    }
+
+    pub fn of(&self, group: &str) -> Option<String> {
+        self.lock().get(group)?.values().next().cloned()
+    }
+
+    /// A panic leaves the map consistent.
+    fn lock(&self) -> MutexGuard<'_, ByGroup> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
