@@ -28,8 +28,11 @@ impl Step<'_> {
     /// A worker asks for events.
     pub(super) fn take(&mut self, waiting: Waiting) {
         let request = waiting.request;
-        let is_same = |name: &Option<_>| name.is_some() && *name == waiting.name;
-        if let Some((token, lease)) = self.saved.leases.iter().find(|(_, l)| is_same(&l.request)) {
+        let is_same = |worker: &str, name: &Option<_>| {
+            name.is_some() && *name == waiting.name && *worker == *waiting.worker
+        };
+        let mut leases = self.saved.leases.iter();
+        if let Some((token, lease)) = leases.find(|(_, it)| is_same(&it.worker, &it.request)) {
             // The answer to the same request was lost.
             let (token, lease) = (*token, Arc::clone(lease));
             let with_key = |(key, positions): (&EventKey, &Vec<u64>)| {
@@ -40,7 +43,7 @@ impl Step<'_> {
             let events = lease.events.iter().flat_map(with_key).collect();
             return self.tell_given(&waiting, token, events);
         }
-        if let Some(place) = self.live.waiting.iter().position(|other| is_same(&other.name)) {
+        if let Some(place) = self.live.waiting.iter().position(|it| is_same(&it.worker, &it.name)) {
             let earlier = self.live.waiting.remove(place);
             self.reply(earlier.request, Answer::Nothing);
         }

@@ -10,7 +10,7 @@ use super::{
 impl Step<'_> {
     pub(super) fn create(&mut self, settings: Settings, after: u64) -> Answer {
         match &self.saved.group {
-            Some(group) if group.settings == settings => Answer::Created { is_new: false },
+            Some(group) if group.settings.is_same(&settings) => Answer::Created { is_new: false },
             Some(_) => Answer::OtherSettings,
             None => {
                 let group = Group { id: self.next_token(), settings, after };

@@ -36,6 +36,16 @@ pub struct Settings {
     pub retry: Retry,
 }
 
+impl Settings {
+    /// Whether they mean the same. The order of types and tags does not matter.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        let sorted = |names: &[Box<str>]| BTreeSet::from_iter(names).into_iter().cloned().collect();
+        let plain =
+            |it: &Self| Self { types: sorted(&it.types), tags: sorted(&it.tags), ..it.clone() };
+        plain(self) == plain(other)
+    }
+}
+
 /// Where a group begins.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,

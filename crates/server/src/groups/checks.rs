@@ -105,12 +105,15 @@ fn retry(GroupRetry { attempts, first_ms, cap_ms, then }: GroupRetry) -> Checked
     if !(1..=ATTEMPTS_MAX).contains(&attempts) {
         return wrong(format!("`retry.attempts` is {attempts}; the range is 1 to {ATTEMPTS_MAX}"));
     }
-    Ok(Retry {
-        attempts,
-        first_ms: within("retry.first_ms", first_ms, (0, PAUSE_MS_MAX))?,
-        cap_ms: within("retry.cap_ms", cap_ms, (0, PAUSE_MS_MAX))?,
-        skips: then == GroupGivesUp::Skip,
-    })
+    within("retry.first_ms", first_ms, (0, PAUSE_MS_MAX))?;
+    within("retry.cap_ms", cap_ms, (0, PAUSE_MS_MAX))?;
+    // The default is simply capped.
+    if first_ms > cap_ms && first_ms != GroupRetry::default().first_ms {
+        return wrong(format!(
+            "`retry.first_ms` is {first_ms}, but no pause is longer than `retry.cap_ms`, {cap_ms}"
+        ));
+    }
+    Ok(Retry { attempts, first_ms, cap_ms, skips: then == GroupGivesUp::Skip })
 }
 
 /// Checks the request of a worker for events. `last` is the last position of the store.

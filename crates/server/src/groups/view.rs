@@ -155,7 +155,7 @@ pub(super) fn refused(name: &str, answer: Answer) -> Problem {
             (&codes::GROUP_DIFFERS, format!("the group `{name}` has other settings"))
         }
         Answer::LeaseLost => {
-            let detail = "the lease is over, or its worker has given these events back";
+            let detail = "the lease is over, or does not have these events";
             (&codes::EVENTS_LEASE_LOST, detail.into())
         }
         Answer::OutOfOrder { before } => {
