@@ -9,7 +9,8 @@ codes! {
         "Use a name from `handfast group ls`, or create the group with `PUT /v1/groups/{group}`.";
     GROUP_DIFFERS "group_differs" 409 "The consumer group has other settings"
         "There is a group of this name with other settings. They cannot be changed."
-        "Use another name. Or delete the group, and create it again with `from` at its position.";
+        "Use another name. Or stop the workers, and delete the group when no key is parked or goes \
+         on: its events would be lost. Create it again with `from` at its position plus 1.";
     OUT_OF_ORDER "out_of_order" 409 "An earlier event with the same key is not handled"
         "Events with the same key are handled one after the other. This one was acknowledged, or \
          has failed, before one that comes first."
