@@ -55,7 +55,7 @@ pub enum StreamCommand {
     Export {
         #[command(flatten)]
         which: Which,
-        /// The file, which appears only when it is complete; stdout by default.
+        /// The file, which appears only when it is complete; stdout by default, and for `-`.
         #[arg(long, short, value_name = "FILE")]
         output: Option<PathBuf>,
     },

@@ -27,11 +27,15 @@ pub async fn run(
     file: Option<PathBuf>,
 ) -> Result<(u64, u64), Failure> {
     which.check_stream(hf).await?;
-    let Some(file) = file else { return write(hf, which, io::stdout()).await };
+    let Some(file) = file.filter(|file| !matches!(file.to_str(), Some("-" | "/dev/stdout"))) else {
+        return write(hf, which, io::stdout()).await;
+    };
     // A pipe or a device must not be replaced.
     if file.exists() && !file.is_file() {
         return write(hf, which, File::create(file).map_err(unwritten)?).await;
     }
+    // Nor must a link.
+    let file = file.canonicalize().unwrap_or(file);
     let new = NamedTempFile::new_in(file.with_file_name(".")).map_err(unwritten)?;
     let written = write(hf, which, &new).await?;
     new.as_file().sync_all().map_err(unwritten)?;

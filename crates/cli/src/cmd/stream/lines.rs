@@ -1,12 +1,14 @@
 //! Reads JSON Lines files.
 
 use std::{
+    collections::BTreeMap,
     fs::File,
     io::{self, BufRead, BufReader, Cursor, Read as _},
     path::Path,
 };
 
 use handfast_client::wire::{NewEvent, StoredEvent};
+use serde::de::IgnoredAny;
 
 use crate::exit::{Exit, Failure};
 
@@ -64,6 +66,21 @@ impl Lines {
     }
 }
 
+/// The fields of a [`StoredEvent`]. As an answer of a node, it passes over others.
+const STORED_FIELDS: [&str; 11] = [
+    "position",
+    "stream",
+    "version",
+    "at_ms",
+    "type",
+    "id",
+    "tags",
+    "data",
+    "metadata",
+    "schema_version",
+    "personal",
+];
+
 /// Reads a new event, or one as it was read from a store.
 pub fn event(line: &str) -> Result<NewEvent, String> {
     let stored = || handfast_saga::request::<StoredEvent>(line).map(NewEvent::from);
@@ -71,7 +88,19 @@ pub fn event(line: &str) -> Result<NewEvent, String> {
     if line.starts_with("{\"position\":")
         && let Ok(event) = stored()
     {
-        return Ok(event);
+        return check_stored(line).map(|()| event);
     }
-    handfast_saga::request(line).or_else(|error| stored().map_err(|_| error.why))
+    handfast_saga::request(line).or_else(|error| {
+        let event = stored().map_err(|_| error.why)?;
+        check_stored(line).map(|()| event)
+    })
+}
+
+/// What a misspelt field holds would be lost.
+fn check_stored(line: &str) -> Result<(), String> {
+    let fields: BTreeMap<String, IgnoredAny> = serde_json::from_str(line).unwrap_or_default();
+    match fields.keys().find(|name| !STORED_FIELDS.contains(&name.as_str())) {
+        Some(name) => Err(format!("an event has no field `{name}`")),
+        None => Ok(()),
+    }
 }
