@@ -21,6 +21,7 @@ pub enum GroupCommand {
         prefix: String,
         /// Most groups to list.
         #[arg(long, value_name = "N", default_value_t = 100)]
+        #[arg(value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..))]
         limit: usize,
     },
     /// Show one group: its workers, and the keys whose events fail, with the reason.

@@ -28,6 +28,7 @@ pub enum KeyCommand {
         state: Option<State>,
         /// Most keys to list.
         #[arg(long, value_name = "N", default_value_t = 100)]
+        #[arg(value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..))]
         limit: usize,
     },
     /// Show one key: who runs its request, what happens next, and the answer.

@@ -28,6 +28,7 @@ pub enum StreamCommand {
         after: Option<String>,
         /// Most streams to list.
         #[arg(long, value_name = "N", default_value_t = 100)]
+        #[arg(value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..))]
         limit: usize,
     },
     /// Append an event, or all events of a file.
