@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::SystemTime};
 
 use clap::{Args, Subcommand};
-use handfast_client::wire::{Expect, Upcast};
+use handfast_client::wire::{Expect, Fence, Upcast};
 use serde_json::Value;
 
 use super::{Node, since};
@@ -167,6 +167,10 @@ pub struct Append {
     /// How the stream must be: none, exists, any, or the version of its last event.
     #[arg(long, value_name = "STATE", value_parser = expect)]
     pub expect: Option<Expect>,
+    /// Only if no newer token of this lock was used here. In `handfast lock run`, give
+    /// "$HANDFAST_LOCK=$HANDFAST_FENCE".
+    #[arg(long, value_name = "LOCK=TOKEN", value_parser = fence)]
+    pub fence: Option<Fence>,
     /// A file with an event as JSON on each line, as `read --json` prints them; `-` for stdin.
     #[arg(long, value_name = "FILE")]
     #[arg(conflicts_with_all = ["stream", "data", "metadata", "tags", "id", "expect"])]
@@ -188,6 +192,16 @@ pub struct Change {
     /// Only if the stream is so: exists, or the version of its last event.
     #[arg(long, value_name = "STATE", value_parser = expect)]
     pub expect: Option<Expect>,
+    /// Only if no newer token of this lock was used here.
+    #[arg(long, value_name = "LOCK=TOKEN", value_parser = fence)]
+    pub fence: Option<Fence>,
+}
+
+fn fence(text: &str) -> Result<Fence, &'static str> {
+    let parts = text.rsplit_once('=').filter(|(lock, _)| !lock.is_empty());
+    let fence =
+        |(lock, token): (&str, &str)| Some(Fence { lock: lock.into(), token: token.parse().ok()? });
+    parts.and_then(fence).ok_or("give a lock and its token, such as orders/42=1766452345123456")
 }
 
 fn expect(text: &str) -> Result<Expect, String> {

@@ -61,17 +61,17 @@ pub async fn run(Stream { node, command }: Stream, output: &Output) -> Result<Ex
             let (count, last) = export::run(&hf.with_timeout(PATIENCE), &which, file).await?;
             output.talk(&format!("{count} events exported, up to position {last}"));
         }
-        StreamCommand::Close(Change { stream, expect }) => {
-            let closed = hf.close_stream(&stream, &ChangeStream { expect, fence: None }).await?;
-            output.data(&closed, page::stream);
+        StreamCommand::Close(Change { stream, expect, fence }) => {
+            let closed = hf.close_stream(&stream, &ChangeStream { expect, fence }).await;
+            output.data(&closed.map_err(failed)?, page::stream);
         }
-        StreamCommand::Cut { change: Change { stream, expect }, before } => {
-            let cut = hf.cut_stream(&stream, &CutStream { before, expect, fence: None }).await?;
-            output.data(&cut, page::stream);
+        StreamCommand::Cut { change: Change { stream, expect, fence }, before } => {
+            let cut = hf.cut_stream(&stream, &CutStream { before, expect, fence }).await;
+            output.data(&cut.map_err(failed)?, page::stream);
         }
-        StreamCommand::Delete(Change { stream, expect }) => {
-            let deleted = hf.delete_stream(&stream, &ChangeStream { expect, fence: None }).await?;
-            output.data(&deleted, page::stream);
+        StreamCommand::Delete(Change { stream, expect, fence }) => {
+            let deleted = hf.delete_stream(&stream, &ChangeStream { expect, fence }).await;
+            output.data(&deleted.map_err(failed)?, page::stream);
         }
     }
     Ok(Exit::Ok)

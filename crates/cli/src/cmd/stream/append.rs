@@ -34,8 +34,7 @@ pub struct Sent {
 pub async fn run(hf: &Handfast, append: Append, output: &Output) -> Result<Exit, Failure> {
     if let Some(file) = &append.file {
         let lines = Lines::open(file)?;
-        let sent =
-            all(&hf.with_timeout(PATIENCE), lines, append.batch, append.ids.as_deref()).await?;
+        let sent = all(&hf.with_timeout(PATIENCE), lines, &append).await?;
         output.data(&sent, page::sent);
         return Ok(Exit::Ok);
     }
@@ -49,8 +48,8 @@ pub async fn run(hf: &Handfast, append: Append, output: &Output) -> Result<Exit,
         schema_version: append.schema_version,
         personal: json("--personal", append.personal)?,
     };
-    let (events, expect) = (vec![event], append.expect);
-    let mut append = AppendEvents { events, expect, ..AppendEvents::default() };
+    let (events, expect, fence) = (vec![event], append.expect, append.fence);
+    let mut append = AppendEvents { events, expect, fence, ..AppendEvents::default() };
     let appended = hf.append_events(&mut append).await.map_err(|error| {
         let id = append.events[0].id.as_deref().unwrap_or_default();
         Failure::of_change(
@@ -72,21 +71,18 @@ fn json<T: DeserializeOwned + Default>(flag: &str, given: Option<String>) -> Res
 }
 
 /// Appends all lines, batch by batch.
-async fn all(
-    hf: &Handfast,
-    mut lines: Lines,
-    most: usize,
-    ids: Option<&str>,
-) -> Result<Sent, Failure> {
+async fn all(hf: &Handfast, mut lines: Lines, flags: &Append) -> Result<Sent, Failure> {
+    let ids = flags.ids.as_deref();
     let (mut sent, mut done) = (Sent::default(), 0);
     loop {
-        let batch = batch(&mut lines, most, ids);
+        let batch = batch(&mut lines, flags.batch, ids);
         let (numbers, events): (Vec<_>, Vec<_>) = match batch {
             Ok(events) if events.is_empty() => return Ok(sent),
             Ok(events) => events.into_iter().unzip(),
             Err(why) => return Err(stopped(Failure::new(Exit::Usage, why), done)),
         };
-        let mut append = AppendEvents { events, ..AppendEvents::default() };
+        let mut append =
+            AppendEvents { events, fence: flags.fence.clone(), ..AppendEvents::default() };
         let appended = hf.append_events(&mut append).await.map_err(|error| {
             let what =
                 format!("the events of the lines {} to {} were appended", done + 1, lines.number);
