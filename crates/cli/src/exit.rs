@@ -60,13 +60,13 @@ impl Failure {
 
     /// The failure of a change. If its result is not known, it says so, and how to find out.
     pub fn of_change(error: Error, whether: &str, again: &str) -> Self {
-        match error {
-            Error::NoAnswer { .. } => {
-                let message = format!("it is not known whether {whether}: {error}");
-                Self::new(Exit::Unknown, message).cure(again)
-            }
-            error => error.into(),
+        // What is not Handfast may be a gateway that has passed the request on.
+        let is_unknown = matches!(error, Error::NoAnswer { .. } | Error::NotHandfast { .. })
+            || error.problem().is_some_and(|problem| problem.code == "not_written");
+        if !is_unknown {
+            return error.into();
         }
+        Self::new(Exit::Unknown, format!("it is not known whether {whether}: {error}")).cure(again)
     }
 
     pub fn cure(mut self, cure: impl Into<String>) -> Self {

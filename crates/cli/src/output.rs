@@ -6,8 +6,8 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use handfast_server::logging::steers;
 use chrono::{DateTime, Utc};
+use handfast_server::logging::steers;
 use serde::Serialize;
 
 use crate::exit::{Exit, Failure};

@@ -260,3 +260,83 @@ fn a_node_that_is_away_is_told_at_once() {
         assert_eq!(code, expected, "{args:?}: {err}");
     }
 }
+
+#[test]
+fn a_command_that_has_lost_its_lock_changes_nothing() {
+    let node = Node::start();
+    node.done(&["append", "a", "T", "--fence", "jobs:night=7"]);
+    let late = ["--fence", "jobs:night=6"];
+    let cut = ["cut", "a", "--before", "2"];
+    for args in [&["append", "a", "T"][..], &["close", "a"], &["delete", "a"], &cut] {
+        let (code, _, err) = node.stream(&[args, &late].concat());
+        assert!(code == 1 && err.contains("fenced_off"), "{args:?}: {code} {err}");
+    }
+    let (code, _, err) = node.append_file(br#"{"stream": "a", "type": "T"}"#, &late);
+    assert!(code == 1 && err.contains("fenced_off"), "{code} {err}");
+    assert_eq!(versions(&node.events(&["a"])), [1]);
+    // As if the variables of `lock run` were not set.
+    for fence in ["=", "jobs=", "=7", "7"] {
+        assert_eq!(node.stream(&["close", "a", "--fence", fence]).0, 2, "{fence}");
+    }
+    node.done(&["close", "a", "--fence", "jobs:night=7"]);
+}
+
+#[test]
+fn a_change_without_an_answer_is_not_told_as_failed() {
+    let socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", socket.local_addr().unwrap());
+    // It reads each request. Then it hangs up, or answers as a gateway does.
+    std::thread::spawn(move || {
+        for stream in socket.incoming().flatten() {
+            let mut line = String::new();
+            let _ = BufReader::new(&stream).read_line(&mut line);
+            if line.contains("gateway") {
+                let _ = (&stream).write_all(b"HTTP/1.1 504 Late\r\ncontent-length: 0\r\n\r\n");
+            }
+        }
+    });
+    let commands = [
+        "stream close a",
+        "stream delete a",
+        "stream cut a --before 2",
+        "group retry g",
+        "group skip g a --reason why",
+        "group rm g",
+        "group rm gateway",
+        "lock release a --reason why",
+    ];
+    let start = |command: &str| {
+        let args: Vec<_> = command.split(' ').chain(["--server", &url]).collect();
+        handfast(&args).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+    };
+    for (command, child) in commands.map(|command| (command, start(command))) {
+        let (code, _, err) = ended(child.wait_with_output().unwrap());
+        assert!(code == 3 && err.contains("not known whether"), "{command}: {code} {err}");
+    }
+}
+
+#[test]
+fn a_misspelt_field_of_an_exported_event_is_refused() {
+    let node = Node::start();
+    let line = br#"{"position":1,"stream":"a","version":1,"at_ms":1,"type":"T","dat":5}"#;
+    let (code, _, err) = node.append_file(line, &[]);
+    assert!(code == 2 && err.contains("`dat`"), "{code} {err}");
+    assert_eq!(node.events(&[]), []);
+}
+
+#[test]
+fn an_export_goes_where_a_dash_or_a_link_points() {
+    let (node, dir) = (Node::start(), tempfile::tempdir().unwrap());
+    node.done(&["append", "a", "T"]);
+    let export = |to: &str| {
+        let mut command = handfast(&["stream", "export", "-o", to, "--server", &node.url]);
+        ended(command.current_dir(&dir).output().unwrap()).1
+    };
+    let printed = export("-");
+    assert!(printed.starts_with("{\"position\":1,"), "{printed}");
+    assert_eq!(export("/dev/stdout"), printed);
+    fs::write(dir.path().join("file"), "old").unwrap();
+    std::os::unix::fs::symlink("file", dir.path().join("link")).unwrap();
+    export("link");
+    assert_eq!(fs::read_to_string(dir.path().join("file")).unwrap(), printed);
+}

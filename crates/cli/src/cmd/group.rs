@@ -19,6 +19,7 @@ const PAGE: usize = 1_000;
 
 pub async fn run(Group { node, command }: Group, output: &Output) -> Result<Exit, Failure> {
     let hf = client(&node)?;
+    let failed = |error| Failure::of_change(error, "the group was changed", "handfast group show");
     match command {
         GroupCommand::Ls { prefix, limit } => {
             output.data(&list(&hf, prefix, limit).await?, page::list);
@@ -27,16 +28,20 @@ pub async fn run(Group { node, command }: Group, output: &Output) -> Result<Exit
             output.data(&show(&hf, &group, limit).await?, page::group);
         }
         GroupCommand::Retry { group, key } => {
-            let keys = hf.group(&group).retry(key.as_deref()).await?;
+            let keys = hf.group(&group).retry(key.as_deref()).await.map_err(failed)?;
             output.data(&RetriedKeys { keys }, page::retried);
         }
         GroupCommand::Skip { group, key, reason, only } => {
             let skip = SkipEvent { key, position: only, reason };
-            hf.group(&group).skip(&skip).await?;
-            output.data(&show(&hf, &group, PAGE).await?, page::group);
+            hf.group(&group).skip(&skip).await.map_err(failed)?;
+            // An error would make people skip the next event, too.
+            match show(&hf, &group, PAGE).await {
+                Ok(shown) => output.data(&shown, page::group),
+                Err(why) => output.talk(&format!("the event is skipped; then: {}", why.message)),
+            }
         }
         GroupCommand::Rm { group } => {
-            hf.group(&group).delete().await?;
+            hf.group(&group).delete().await.map_err(failed)?;
             output.talk(&format!("the group {group} is deleted"));
         }
     }

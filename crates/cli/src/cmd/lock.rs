@@ -36,8 +36,9 @@ pub async fn run(Lock { node, command }: Lock, output: &Output) -> Result<Exit, 
         }
         LockCommand::Waits => output.data(&client(&node)?.lock_waits().await?, page::waits),
         LockCommand::Release { name, reason, only } => {
-            let lock = client(&node)?.release_lock(&name, only, &reason).await?;
-            output.data(&lock, page::lock);
+            let lock = client(&node)?.release_lock(&name, only, &reason).await;
+            let failed = |error| Failure::of_change(error, "it is released", "handfast lock show");
+            output.data(&lock.map_err(failed)?, page::lock);
         }
     }
     Ok(Exit::Ok)

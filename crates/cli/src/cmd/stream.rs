@@ -34,6 +34,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 pub async fn run(Stream { node, command }: Stream, output: &Output) -> Result<Exit, Failure> {
     let hf = client(&node)?;
+    let failed = |error| Failure::of_change(error, "the stream was changed", "handfast stream ls");
     match command {
         StreamCommand::Ls { prefix, after, limit } => {
             list(&hf, StreamFilter { prefix, after, limit: None }, limit, output).await?;
