@@ -3,15 +3,14 @@
 //!
 //! Every request has a key of its own. After each round, each request that was answered must have
 //! reached the service once, and no other.
+//!
+//! Keys rise, as UUIDs of version 7 do, but for one measurement with random keys.
 
 mod service;
 
 use std::{
     path::Path,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicU64, Ordering},
     time::{Duration, Instant},
 };
 
@@ -20,6 +19,7 @@ use futures_util::future::try_join_all;
 use handfast_log::watermark::Watermark;
 use http_body_util::Full;
 use hyper::Request;
+use tempfile::TempDir;
 
 pub use self::service::Orders;
 use self::service::Table;
@@ -33,19 +33,33 @@ const REPEATED: u64 = 64;
 /// The numbers of the requests, which are also their keys.
 static NEXT: AtomicU64 = AtomicU64::new(0);
 
+/// How keys follow each other.
+#[derive(Clone, Copy)]
+enum Order {
+    Rising,
+    /// Each key changes another page of an index.
+    Random,
+}
+
 /// Runs all measurements.
 pub async fn run(args: &Args) -> Result<Vec<Line>> {
     let url = args.postgres.first().ok_or("a PostgreSQL server is needed")?;
-    let [mut bare, mut keyed, mut by_hand, mut replayed] = [const { Vec::new() }; 4];
+    let [mut bare, mut keyed, mut random, mut by_hand, mut replayed] = [const { Vec::new() }; 5];
     for round in 1..=args.rounds {
         eprintln!("keys: round {round} …");
         let orders = Orders::start(None)?;
-        bare.push(through_proxy(args, &orders, &["--without-keys"]).await?.0);
-        let (first, again) = through_proxy(args, &orders, &[]).await?;
-        keyed.push(first);
-        replayed.push(again);
+        let (proxy, _dir) = start_proxy(args, &orders, &["--without-keys"]).await?;
+        bare.push(measured(&orders, proxy.port, args.seconds, Order::Rising).await?);
+        drop(proxy);
+        let (proxy, dir) = start_proxy(args, &orders, &[]).await?;
+        keyed.push(measured(&orders, proxy.port, args.seconds, Order::Rising).await?);
+        replayed.push(replays(&orders, proxy.port, dir.path(), args.seconds).await?);
+        drop(proxy);
+        let (proxy, _dir) = start_proxy(args, &orders, &[]).await?;
+        random.push(measured(&orders, proxy.port, args.seconds, Order::Random).await?);
+        drop(proxy);
         let orders = Orders::start(Some(Table::create(url, CLIENTS).await?))?;
-        by_hand.push(measured(&orders, orders.port, args.seconds).await?);
+        by_hand.push(measured(&orders, orders.port, args.seconds, Order::Rising).await?);
     }
     let keyed = median(keyed);
     let line = |what: &str, ours, yardstick, unit, aim| Line {
@@ -60,23 +74,17 @@ pub async fn run(args: &Args) -> Result<Vec<Line>> {
     Ok(vec![
         line("requests with new keys", keyed, median(bare.clone()), without, "≥ 0.5"),
         line("requests with new keys", keyed, median(by_hand), table, "≥ 3"),
+        line("random keys", median(random), keyed, "requests/s, against rising keys", "none"),
         line("repeated requests", median(replayed), median(bare), without, "≥ 1"),
     ])
 }
 
-/// The rate of requests through a proxy, and of repeated ones, if it keeps keys.
-async fn through_proxy(args: &Args, orders: &Arc<Orders>, more: &[&str]) -> Result<(f64, f64)> {
+/// Starts a proxy without stored keys.
+async fn start_proxy(args: &Args, orders: &Orders, more: &[&str]) -> Result<(Process, TempDir)> {
     let dir = node::directory()?;
     let mut flags = flags(orders);
     flags.extend(more.iter().map(|flag| (*flag).into()));
-    let proxy = Process::start(&args.binary, "proxy", dir.path(), &flags).await?;
-    let first = measured(orders, proxy.port, args.seconds).await?;
-    let again = if more.is_empty() {
-        replays(orders, proxy.port, dir.path(), args.seconds).await?
-    } else {
-        0.0
-    };
-    Ok((first, again))
+    Ok((Process::start(&args.binary, "proxy", dir.path(), &flags).await?, dir))
 }
 
 /// The flags of a proxy before the service.
@@ -86,8 +94,12 @@ pub fn flags(orders: &Orders) -> Vec<String> {
 }
 
 /// Sends new requests for so long; returns their rate.
-async fn measured(orders: &Orders, port: u16, seconds: f64) -> Result<f64> {
-    let new = |_| NEXT.fetch_add(1, Ordering::Relaxed);
+async fn measured(orders: &Orders, port: u16, seconds: f64, order: Order) -> Result<f64> {
+    let new = |_| match (NEXT.fetch_add(1, Ordering::Relaxed), order) {
+        (number, Order::Rising) => number,
+        // An odd factor gives each number another one.
+        (number, Order::Random) => number.wrapping_mul(0x9e37_79b9_7f4a_7c15),
+    };
     send(port, WARM_UP_SECONDS, new).await?;
     orders.take_done();
     let (rate, sent) = send(port, seconds, new).await?;
