@@ -10,7 +10,10 @@ use hyper::{
     http::response::Parts,
 };
 
-use super::{refusal::Refusal, rule::Rule};
+use super::{
+    refusal::Refusal,
+    rule::{Rule, segments},
+};
 use crate::{
     link::json,
     wire::{KeyEnd, KeyReplay, StoredResponse},
@@ -98,14 +101,8 @@ pub fn end(rule: &Rule, asked: &Uri, head: &Parts, is_atomic: bool) -> KeyEnd {
 /// send that before any work. Another 307 may come after it: it is the default of some frameworks.
 fn is_respelt(asked: &Uri, answer: &HeaderMap) -> bool {
     let location = answer.get(header::LOCATION).and_then(|to| Uri::try_from(to.as_bytes()).ok());
-    let plain = |uri: &Uri| {
-        let segments = uri.path().split('/').filter(|segment| !segment.is_empty());
-        (
-            segments.collect::<Vec<_>>().join("/").to_ascii_lowercase(),
-            uri.query().map(str::to_owned),
-        )
-    };
-    location.is_some_and(|to| plain(&to) == plain(asked))
+    let path = |uri: &Uri| segments(uri.path()).map(str::to_ascii_lowercase).collect::<Vec<_>>();
+    location.is_some_and(|to| path(&to) == path(asked) && to.query() == asked.query())
 }
 
 /// An answer to store, without its body.

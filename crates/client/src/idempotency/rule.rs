@@ -298,7 +298,8 @@ fn parts(path: &str) -> Result<Vec<Part>, String> {
     }
 }
 
-fn segments(path: &str) -> impl Iterator<Item = &str> {
+/// The parts of a path, however many slashes are around them.
+pub(super) fn segments(path: &str) -> impl Iterator<Item = &str> {
     path.split('/').filter(|segment| !segment.is_empty())
 }
 
