@@ -57,8 +57,8 @@ async fn list(hf: &Handfast, mut filter: KeyFilter, limit: usize) -> Result<KeyP
 /// The scope and the key that are meant.
 async fn find(hf: &Handfast, OneKey { key, scope }: OneKey) -> Result<(String, String), Failure> {
     // Keys are listed by their names: the key, a space, and the scope.
-    let (prefix, given) = (format!("{key} "), scope.clone().unwrap_or_default());
-    let filter = KeyFilter { prefix, scope: given, ..KeyFilter::default() };
+    let prefix = format!("{key} {}", scope.as_deref().unwrap_or_default());
+    let filter = KeyFilter { prefix, ..KeyFilter::default() };
     let found = list(hf, filter, PAGE).await?.keys.into_iter().filter(|found| found.key == key);
     let mut scopes: Vec<_> = found.map(|found| found.scope).collect();
     if let Some(scope) = scope {
