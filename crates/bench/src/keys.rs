@@ -48,15 +48,15 @@ pub async fn run(args: &Args) -> Result<Vec<Line>> {
     for round in 1..=args.rounds {
         eprintln!("keys: round {round} …");
         let orders = Orders::start(None)?;
-        let (proxy, _dir) = start_proxy(args, &orders, &["--without-keys"]).await?;
-        bare.push(measured(&orders, proxy.port, args.seconds, Order::Rising).await?);
+        let proxy = Proxy::start(args, &orders, &["--without-keys"]).await?;
+        bare.push(measured(&orders, proxy.process.port, args.seconds, Order::Rising).await?);
         drop(proxy);
-        let (proxy, dir) = start_proxy(args, &orders, &[]).await?;
-        keyed.push(measured(&orders, proxy.port, args.seconds, Order::Rising).await?);
-        replayed.push(replays(&orders, proxy.port, dir.path(), args.seconds).await?);
+        let proxy = Proxy::start(args, &orders, &[]).await?;
+        keyed.push(measured(&orders, proxy.process.port, args.seconds, Order::Rising).await?);
+        replayed.push(replays(&orders, proxy.process.port, proxy.dir.path(), args.seconds).await?);
         drop(proxy);
-        let (proxy, _dir) = start_proxy(args, &orders, &[]).await?;
-        random.push(measured(&orders, proxy.port, args.seconds, Order::Random).await?);
+        let proxy = Proxy::start(args, &orders, &[]).await?;
+        random.push(measured(&orders, proxy.process.port, args.seconds, Order::Random).await?);
         drop(proxy);
         let orders = Orders::start(Some(Table::create(url, CLIENTS).await?))?;
         by_hand.push(measured(&orders, orders.port, args.seconds, Order::Rising).await?);
@@ -79,12 +79,20 @@ pub async fn run(args: &Args) -> Result<Vec<Line>> {
     ])
 }
 
-/// Starts a proxy without stored keys.
-async fn start_proxy(args: &Args, orders: &Orders, more: &[&str]) -> Result<(Process, TempDir)> {
-    let dir = node::directory()?;
-    let mut flags = flags(orders);
-    flags.extend(more.iter().map(|flag| (*flag).into()));
-    Ok((Process::start(&args.binary, "proxy", dir.path(), &flags).await?, dir))
+/// A running proxy. Its files go with it, so that the system does not write them out during the
+/// next measurement.
+struct Proxy {
+    process: Process,
+    dir: TempDir,
+}
+
+impl Proxy {
+    async fn start(args: &Args, orders: &Orders, more: &[&str]) -> Result<Self> {
+        let dir = node::directory()?;
+        let mut flags = flags(orders);
+        flags.extend(more.iter().map(|flag| (*flag).into()));
+        Ok(Self { process: Process::start(&args.binary, "proxy", dir.path(), &flags).await?, dir })
+    }
 }
 
 /// The flags of a proxy before the service.
