@@ -2,6 +2,7 @@
 
 mod demo;
 mod group;
+mod import;
 mod key;
 mod lock;
 mod projection;
@@ -24,6 +25,7 @@ use self::time::since;
 pub use self::{
     demo::{DemoPart, Demos, LocksDemo, SagaDemo, WorkerArgs},
     group::{Group, GroupCommand},
+    import::Import,
     key::{Key, KeyCommand, OneKey},
     lock::{Guarded, Lock, LockCommand, RunLocked},
     projection::{Projection, ProjectionCommand},
@@ -32,7 +34,7 @@ pub use self::{
     saga::{Saga, SagaCommand},
     schema::{Schema, SchemaCommand},
     service::{CheckCommand, CheckKey, CheckService, Checks},
-    stream::{Append, Change, Import, Stream, StreamCommand, Which},
+    stream::{Append, Change, Stream, StreamCommand, Which},
     subject::{Subject, SubjectCommand},
     tx::{Edit, Told, Tx, TxCommand, Wait, Whom},
 };
