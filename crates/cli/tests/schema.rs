@@ -4,7 +4,7 @@ use crate::{live::Node, run};
 
 #[test]
 fn the_file_of_the_manual_is_checked_and_registered() {
-    let page = include_str!("../../../docs/schemas.md");
+    let page = include_str!("../../../docs/reference/schemas.md");
     let blocks = page.split("```yaml\n").skip(1).map(|rest| rest.split("```").next().unwrap());
     let [first, second] = blocks.collect::<Vec<_>>()[..] else { panic!("two blocks") };
     let mut node = Node::start();

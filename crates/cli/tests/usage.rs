@@ -154,16 +154,19 @@ fn the_guard_of_fences_is_written_for_every_system() {
 
 #[test]
 fn the_page_names_every_command_and_flag() {
-    let page = include_str!("../../../docs/cli.md");
+    let page = include_str!("../../../docs/reference/cli.md");
     for command in COMMANDS {
         let name = format!("handfast {}", command.join(" "));
-        assert!(page.contains(&name), "docs/cli.md does not name `{name}`");
+        assert!(page.contains(&name), "docs/reference/cli.md does not name `{name}`");
         let (_, help, _) = run(&[*command, &["--help"]].concat());
         let words = help.split_whitespace().filter(|word| word.starts_with("--"));
         for flag in words {
             let flag = flag.split('[').next().expect("split gives one part at least");
             let flag = flag.trim_end_matches([',', '.', ';', '…']);
-            assert!(page.contains(flag), "docs/cli.md does not name `{flag}` of `{name}`");
+            assert!(
+                page.contains(flag),
+                "docs/reference/cli.md does not name `{flag}` of `{name}`"
+            );
         }
     }
 }

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::example;
 
-const PAGE: &str = include_str!("../../../docs/sagas.md");
+const PAGE: &str = include_str!("../../../docs/reference/sagas.md");
 
 /// The definition on the page.
 pub fn yaml() -> String {
@@ -41,7 +41,10 @@ fn the_page_names_every_code() {
     let codes: Vec<&str> = quoted.filter(is_code).filter(|word| !fields.contains(word)).collect();
     assert!(codes.len() > 20, "{codes:?}");
     for code in codes.into_iter().chain(["cycle", "unreachable"]) {
-        assert!(PAGE.contains(&format!("| `{code}` |")), "docs/sagas.md does not explain `{code}`");
+        assert!(
+            PAGE.contains(&format!("| `{code}` |")),
+            "docs/reference/sagas.md does not explain `{code}`"
+        );
     }
 }
 

@@ -13,7 +13,7 @@ mod template;
 
 use handfast_client::wire::{FindingLevel, SagaDefinition, SagaFinding};
 
-/// The example of docs/sagas.md.
+/// The example of docs/reference/sagas.md.
 fn example() -> SagaDefinition {
     handfast_saga::parse(&example::yaml()).unwrap()
 }

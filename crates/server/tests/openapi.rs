@@ -28,9 +28,8 @@ fn the_document_is_openapi() {
 #[test]
 fn the_document_allows_every_example_of_the_manual() {
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let docs = std::fs::read_dir(root.join("docs")).unwrap().map(|entry| entry.unwrap().path());
     let mut count = 0;
-    for page in docs.chain([root.join("README.md")]) {
+    for page in files(&root.join("docs")).into_iter().chain([root.join("README.md")]) {
         // That is how shards and other participants are called, not this API.
         if page.extension().is_none_or(|e| e != "md") || page.ends_with("participant-protocol.md") {
             continue;
@@ -46,6 +45,12 @@ fn the_document_allows_every_example_of_the_manual() {
         }
     }
     assert!(count > 12, "only {count}");
+}
+
+/// All files in a directory and its subdirectories.
+fn files(dir: &std::path::Path) -> Vec<std::path::PathBuf> {
+    let paths = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }
 
 /// Each block of code, with its language.

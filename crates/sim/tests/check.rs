@@ -198,7 +198,7 @@ impl Walked {
     }
 }
 
-/// Checks a world. Its numbers are a row of the table in docs/proof.md.
+/// Checks a world. Its numbers are a row of the table in docs/internals/proof.md.
 pub fn walk(name: &str, setup: Setup) -> Walked {
     let begun = Instant::now();
     let options = Options { settles: true, states_max: 20_000_000 };

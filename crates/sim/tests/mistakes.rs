@@ -1,5 +1,5 @@
 //! Known mistakes: the production machines with some functions replaced. The names are those of the
-//! table in docs/proof.md.
+//! table in docs/internals/proof.md.
 
 use std::{cell::Cell, sync::Arc};
 

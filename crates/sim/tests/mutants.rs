@@ -1,5 +1,5 @@
 //! Each known mistake must be found. The invariant that finds it, the number of states and the
-//! length of the schedule are a table in docs/proof.md.
+//! length of the schedule are a table in docs/internals/proof.md.
 
 use std::{collections::BTreeSet, fmt::Write as _, ops::ControlFlow};
 

@@ -1,9 +1,9 @@
-//! Tables of docs/proof.md, which come from the tests: compared, or written anew with
+//! Tables of docs/internals/proof.md, which come from the tests: compared, or written anew with
 //! HANDFAST_BLESS=1.
 
 use std::sync::Mutex;
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/proof.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/internals/proof.md");
 
 /// Tests run in parallel, and write the same page.
 static WRITING: Mutex<()> = Mutex::new(());
@@ -38,5 +38,5 @@ fn between(name: &str, renew: impl FnOnce(&str) -> String) {
         std::fs::write(PAGE, format!("{before}{begin}{new}{end}{after}")).unwrap();
         return;
     }
-    assert_eq!(old, new, "docs/proof.md is stale: run with HANDFAST_BLESS=1");
+    assert_eq!(old, new, "docs/internals/proof.md is stale: run with HANDFAST_BLESS=1");
 }

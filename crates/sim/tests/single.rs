@@ -1,5 +1,5 @@
 //! Checks one machine in every schedule, and with known mistakes. The numbers are tables in
-//! docs/proof.md.
+//! docs/internals/proof.md.
 
 use std::{collections::BTreeSet, fmt::Display, fmt::Write as _, ops::ControlFlow, time::Instant};
 

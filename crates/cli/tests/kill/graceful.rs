@@ -54,6 +54,9 @@ fn a_data_directory_has_one_owner() {
         // The owner did not notice.
         case.hf.ready().await.unwrap();
     });
-    let page = include_str!("../../../../docs/cli.md");
-    assert!(page.contains("a server could not start"), "docs/cli.md does not explain code 1");
+    let page = include_str!("../../../../docs/reference/cli.md");
+    assert!(
+        page.contains("a server could not start"),
+        "docs/reference/cli.md does not explain code 1"
+    );
 }

@@ -1,4 +1,4 @@
-//! The tables in docs/testing.md: written by the tests, and compared with what they find.
+//! The tables in docs/internals/testing.md: written by the tests, and compared with what they find.
 
 use std::{
     collections::BTreeMap,
@@ -11,7 +11,7 @@ use super::{
     world,
 };
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/testing.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/internals/testing.md");
 /// The names of the tables: of transfers, and of transactions with services.
 pub const TRANSFERS: &str = "kill table";
 pub const SERVICES: &str = "service kill table";
@@ -37,7 +37,7 @@ pub fn compare(name: &str, new: &str) {
     assert_eq!(
         without_times(old),
         without_times(new),
-        "docs/testing.md is stale: run with HANDFAST_BLESS=1"
+        "docs/internals/testing.md is stale: run with HANDFAST_BLESS=1"
     );
 }
 

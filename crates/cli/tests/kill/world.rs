@@ -23,7 +23,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Those in the table of docs/testing.md.
+    /// Those in the table of docs/internals/testing.md.
     pub const ALL: [Self; 3] = [Self::Shards, Self::TwoPostgres, Self::PostgresAndMariadb];
 
     /// What the participants are: who pays, who is paid.

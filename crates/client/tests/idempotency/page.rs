@@ -5,7 +5,7 @@ mod steps;
 
 use handfast_client::idempotency::Rule;
 
-const PAGE: &str = include_str!("../../../../docs/idempotency.md");
+const PAGE: &str = include_str!("../../../../docs/reference/idempotency.md");
 
 #[test]
 fn the_code_on_the_page_compiles() {

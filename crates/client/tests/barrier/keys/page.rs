@@ -3,7 +3,7 @@
 
 #[test]
 fn the_service_on_the_page_compiles() {
-    const PAGE: &str = include_str!("../../../../../docs/barrier.md");
+    const PAGE: &str = include_str!("../../../../../docs/reference/barrier.md");
     let (_, code) = include_str!("page.rs").rsplit_once("// On the page:\n").unwrap();
     assert!(PAGE.contains(&format!("```rust\n{code}```")), "the page lacks:\n{code}");
 }
