@@ -74,6 +74,12 @@ impl NewEvent {
         self
     }
 
+    /// Says when it happened, in RFC 3339 with a zone, such as `2019-03-01T14:30:00+01:00`.
+    pub fn time(mut self, time: impl Into<String>) -> Self {
+        self.time = Some(time.into());
+        self
+    }
+
     /// Adds personal data, which can be read until its subject is [forgotten](Handfast::forget).
     ///
     /// # Errors
@@ -88,12 +94,12 @@ impl NewEvent {
     }
 }
 
-/// To append an event to another store, where it gets another position and time.
+/// To append an event to another store, where it gets another position and `at_ms`.
 impl From<StoredEvent> for NewEvent {
     fn from(event: StoredEvent) -> Self {
         let StoredEvent { stream, event_type, id, tags, data, metadata, .. } = event;
-        let StoredEvent { schema_version, personal, .. } = event;
-        Self { stream, event_type, id, tags, data, metadata, schema_version, personal }
+        let StoredEvent { schema_version, personal, time, .. } = event;
+        Self { stream, event_type, id, tags, data, metadata, schema_version, personal, time }
     }
 }
 

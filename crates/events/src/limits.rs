@@ -100,6 +100,9 @@ fn check_event(event: &Event, index: usize) -> Result<usize, Invalid> {
     if let Some(id) = &event.id {
         bytes += named("id", id)?;
     }
+    if !event.time.is_empty() {
+        bytes += named("time", &event.time)?;
+    }
     if event.tags.len() > TAGS_MAX {
         most(&format!("events[{index}].tags"), event.tags.len(), TAGS_MAX)?;
     }

@@ -10,8 +10,8 @@
 //! | 6 | the end of a branch | name, position of its first event, versions; or 0 if rolled back |
 //!
 //! Numbers have variable length; texts and bytes have their length before them. An event that has
-//! a schema version or sealed bytes ends with both. A deleted event with an id ends with as much of
-//! its [`content_hash`] as there is room for.
+//! a schema version or sealed bytes ends with both, and one with a time of its own with all three.
+//! A deleted event with an id ends with as much of its [`content_hash`] as there is room for.
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -101,9 +101,12 @@ pub fn event(event: &Event, position: Position, version: Version, at_ms: u64, to
     put_all(&event.tags, to);
     put(&event.data, to);
     put(&event.metadata, to);
-    if event.schema > 0 || !event.sealed.is_empty() {
+    if event.schema > 0 || !event.sealed.is_empty() || !event.time.is_empty() {
         varint::write(event.schema.into(), to);
         put(&event.sealed, to);
+    }
+    if !event.time.is_empty() {
+        put(event.time.as_bytes(), to);
     }
 }
 
@@ -224,6 +227,7 @@ pub fn read(payload: &[u8]) -> Option<Record<'_>> {
             metadata: bytes(from)?,
             schema: if from.is_empty() { 0 } else { varint::read(from)?.try_into().ok()? },
             sealed: if from.is_empty() { &[] } else { bytes(from)? },
+            time: if from.is_empty() { "" } else { text(from)? },
         }),
         DELETED => read_deleted(from)?,
         STREAM => {

@@ -165,6 +165,8 @@ pub struct Event {
     pub schema: u32,
     /// Encrypted bytes. They differ each time, so they do not count when an append is repeated.
     pub sealed: Vec<u8>,
+    /// When it happened, as its writer says; may be empty. The store only keeps it, as metadata.
+    pub time: String,
 }
 
 /// An event that was appended.
@@ -192,6 +194,8 @@ pub struct Recorded<'a> {
     pub schema: u32,
     /// As in [`Event`].
     pub sealed: &'a [u8],
+    /// As in [`Event`].
+    pub time: &'a str,
 }
 
 /// A condition of an append.

@@ -43,7 +43,8 @@ struct Stored {
 
 impl Stored {
     fn recorded(&self, position: Position) -> Recorded<'_> {
-        let Event { stream, id, event_type, tags, data, metadata, schema, sealed } = &self.event;
+        let Event { stream, id, event_type, tags, data, metadata, schema, sealed, time } =
+            &self.event;
         Recorded {
             position,
             version: self.version,
@@ -56,6 +57,7 @@ impl Stored {
             metadata,
             schema: *schema,
             sealed,
+            time,
         }
     }
 }

@@ -87,6 +87,25 @@ async fn events_are_read_as_they_were_written_also_after_a_restart() {
 }
 
 #[tokio::test]
+async fn an_event_keeps_its_own_time_and_leaves_the_clock_of_the_store_alone() {
+    let world = World::new(&[]);
+    let at = |time: &str| json!({ "events": [{ "stream": "s", "type": "T", "time": time }] });
+    let times = ["2999-01-01T00:00:00Z", "1959-03-01T14:30:00.123456+01:00"];
+    for time in times {
+        world.appended(at(time)).await;
+    }
+    for wrong in ["", "2019-03-01", "2019-03-01T14:30:00", "2019-02-30T14:30:00Z", "1551450600"] {
+        let refused = world.append(at(wrong)).await;
+        assert!(refused.body["detail"].as_str().unwrap().contains("events[0].time"), "{wrong}");
+    }
+    let world = world.restart().await;
+    let page: EventPage = serde_json::from_str(&world.text("/v1/events").await).unwrap();
+    assert!(page.events.iter().map(|event| event.time.as_deref()).eq(times.map(Some)));
+    assert!(page.events.iter().all(|event| event.at_ms <= handfast_runtime::now_ms()));
+    assert_eq!(world.positions("since_ms=1000").await.0, [1, 2]);
+}
+
+#[tokio::test]
 async fn an_append_under_its_ids_is_done_once() {
     let world = World::new(&[]);
     let with_id =

@@ -124,6 +124,9 @@ pub struct Append {
     /// The version of the type's schema that the data is written in; the latest by default.
     #[arg(long, value_name = "VERSION", conflicts_with = "file")]
     pub schema_version: Option<u32>,
+    /// When it happened, such as 2019-03-01T14:30:00+01:00, if that was before now.
+    #[arg(long, value_name = "RFC3339", conflicts_with = "file")]
+    pub time: Option<String>,
     /// What the event is about, such as customer:7; repeatable.
     #[arg(long = "tag", value_name = "TAG")]
     pub tags: Vec<String>,

@@ -60,6 +60,10 @@ pub struct NewEvent {
     /// Each value is encrypted with the key of its subject.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub personal: BTreeMap<String, RawJson>,
+    /// When it happened, in RFC 3339 with a zone: `2019-03-01T14:30:00+01:00`. It is kept as it was
+    /// written. Order, `at_ms`, `since_ms` and retention do not depend on it.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub time: Option<String>,
 }
 
 /// How a stream must be: `"none"`, `"exists"`, `"any"`, or the version of its last event.
@@ -212,6 +216,9 @@ pub struct StoredEvent {
     /// Personal data by subject. It is `null` for a subject that was forgotten.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub personal: BTreeMap<String, RawJson>,
+    /// When it happened, in RFC 3339, if it was appended with a `time`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time: Option<String>,
 }
 
 /// The state of a stream.

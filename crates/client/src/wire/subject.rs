@@ -8,6 +8,9 @@ use utoipa::ToSchema;
 /// [`ForgottenSubject`].
 pub const SUBJECT_FORGOTTEN: &str = "SubjectForgotten";
 
+/// The stream of the events [`SUBJECT_FORGOTTEN`]. Only the node appends to it.
+pub const FORGOTTEN_STREAM: &str = "handfast-forgotten";
+
 /// A person whose data in events is encrypted with a key of its own.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]

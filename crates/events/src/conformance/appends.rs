@@ -62,6 +62,7 @@ fn events_come_back_as_they_were(stores: &mut dyn Opener) {
             metadata: text.as_bytes().to_vec(),
             schema: text.len() as u32 % 3,
             sealed: text.bytes().skip(2).collect(),
+            time: "2019-03-01T14:30:00+01:00".into(),
         })
         .collect();
     stores.reopened(&mut |store| drop(append(store, events.clone())), &mut |store| {
@@ -78,6 +79,7 @@ fn events_come_back_as_they_were(stores: &mut dyn Opener) {
                     metadata: there.metadata.into(),
                     schema: there.schema,
                     sealed: there.sealed.into(),
+                    time: there.time.into(),
                 });
                 std::ops::ControlFlow::Continue(())
             });

@@ -93,6 +93,7 @@ fn invalid<T>(field: impl Into<String>, why: impl Into<String>) -> Result<T, Inv
 
 fn event(index: usize, event: wire::NewEvent, schemas: &Schemas) -> Result<Event, Invalid> {
     let wire::NewEvent { stream, event_type, id, tags, data, metadata, schema_version, .. } = event;
+    let time = event.time.map(|time| self::time(index, time)).transpose()?.unwrap_or_default();
     if schema_version == Some(0) {
         return invalid(format!("events[{index}].schema_version"), "is 0; the first version is 1");
     }
@@ -113,7 +114,20 @@ fn event(index: usize, event: wire::NewEvent, schemas: &Schemas) -> Result<Event
     };
     let (data, metadata) = (json("data", data, is_read_later)?, json("metadata", metadata, false)?);
     let schema = schema_version.unwrap_or(0);
-    Ok(Event { stream, id, event_type, tags, data, metadata, schema, sealed: Vec::new() })
+    Ok(Event { stream, id, event_type, tags, data, metadata, schema, sealed: Vec::new(), time })
+}
+
+fn time(index: usize, time: String) -> Result<String, Invalid> {
+    // The parser takes more than the standard allows, and than other readers take.
+    let is_standard = time.is_ascii() && !time.contains(' ');
+    if is_standard && chrono::DateTime::parse_from_rfc3339(&time).is_ok() {
+        return Ok(time);
+    }
+    let why = format!(
+        "is {time:?}: give a date, a time and a zone in RFC 3339, such as \
+         `2019-03-01T14:30:00+01:00` or `2019-03-01T13:30:00Z`"
+    );
+    invalid(format!("events[{index}].time"), why)
 }
 
 fn check(check: EventCheck) -> Check {

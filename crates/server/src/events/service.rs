@@ -240,7 +240,7 @@ impl Events {
     }
 
     /// Becomes true when followers must end.
-    pub(super) fn ending(&self) -> watch::Receiver<bool> {
+    pub(crate) fn ending(&self) -> watch::Receiver<bool> {
         self.0.ending.subscribe()
     }
 

@@ -76,6 +76,9 @@ impl Text<'_> {
                 Err(problem) => self.failure = Some(problem),
             }
         }
+        if !event.time.is_empty() {
+            field(",\"time\":", &event.time, to);
+        }
         to.push(b'}');
     }
 

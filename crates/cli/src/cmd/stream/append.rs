@@ -47,6 +47,7 @@ pub async fn run(hf: &Handfast, append: Append, output: &Output) -> Result<Exit,
         metadata: json("--metadata", append.metadata)?,
         schema_version: append.schema_version,
         personal: json("--personal", append.personal)?,
+        time: append.time,
     };
     let (events, expect, fence) = (vec![event], append.expect, append.fence);
     let mut append = AppendEvents { events, expect, fence, ..AppendEvents::default() };

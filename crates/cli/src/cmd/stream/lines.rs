@@ -67,7 +67,7 @@ impl Lines {
 }
 
 /// The fields of a [`StoredEvent`]. As an answer of a node, it passes over others.
-const STORED_FIELDS: [&str; 11] = [
+const STORED_FIELDS: [&str; 12] = [
     "position",
     "stream",
     "version",
@@ -79,6 +79,7 @@ const STORED_FIELDS: [&str; 11] = [
     "metadata",
     "schema_version",
     "personal",
+    "time",
 ];
 
 /// Reads a new event, or one as it was read from a store.

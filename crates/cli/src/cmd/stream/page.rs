@@ -39,7 +39,8 @@ pub fn event(event: &StoredEvent) -> String {
     });
     let personal: String = personal.collect();
     let (at, data) = (utc(*at_ms), data.text());
-    format!("{position}  {at}  {stream} {version}  {event_type}  {data}{personal}{tags}")
+    let time = event.time.as_ref().map(|time| format!("  time={time}")).unwrap_or_default();
+    format!("{position}  {at}  {stream} {version}  {event_type}  {data}{personal}{tags}{time}")
 }
 
 pub fn appended(appended: &AppendedEvents) -> String {
