@@ -2,11 +2,13 @@
 //! `target`.
 
 use std::{
+    fs,
     path::{Path, PathBuf},
     process::Command,
     time::Duration,
 };
 
+use serde_json::Value;
 use xtask::install::{self, Needs, find_in_path};
 
 use crate::{
@@ -25,6 +27,8 @@ const INSTALL_WITHIN: Duration = Duration::from_secs(30 * 60);
 pub struct Yardsticks {
     dtmrs: Option<PathBuf>,
     redis: Option<PathBuf>,
+    /// The directory of Restate, DBOS and their sagas.
+    peers: Option<PathBuf>,
     etcd: Option<PathBuf>,
     umadb: Option<PathBuf>,
     /// A directory of SQL files.
@@ -45,7 +49,7 @@ impl Yardsticks {
             Result::Ok(done.map_err(report).ok())
         };
         let mut found = Self::default();
-        if wanted("saga") {
+        if wanted("saga") || wanted("saga-systems") {
             let dtmrs = built(target, "dtmrs", DTMRS_VERSION, &["--features", "full"], interrupt);
             found.dtmrs = installed("dtmrs", dtmrs)?;
             found.redis = find_in_path("redis-server");
@@ -55,6 +59,7 @@ impl Yardsticks {
                      PATH; on Debian: apt-get install redis-server"
                 );
             }
+            found.peers = installed("the saga of Restate and DBOS", peers(target, interrupt))?;
         }
         if wanted("locks") {
             found.etcd = find_in_path("etcd");
@@ -77,6 +82,7 @@ impl Yardsticks {
         let flags = [
             ("--dtmrs", &self.dtmrs),
             ("--redis", &self.redis),
+            ("--peers", &self.peers),
             ("--etcd", &self.etcd),
             ("--umadb", &self.umadb),
             ("--message-db", &self.message_db),
@@ -93,6 +99,9 @@ impl Yardsticks {
             let said = output(Command::new(redis).arg("--version"))?;
             let version = said.split_whitespace().find_map(|word| word.strip_prefix("v="));
             versions.push(format!("Redis {}", version.unwrap_or("of unknown version")));
+        }
+        if let Some(peers) = &self.peers {
+            versions.extend(peer_versions(peers)?);
         }
         if let Some(etcd) = &self.etcd {
             let said = output(Command::new(etcd).arg("--version"))?;
@@ -144,6 +153,49 @@ fn message_db(target: &Path, interrupt: &Interrupt) -> Result<PathBuf> {
         run(&mut install, interrupt)?;
     }
     Ok(sql)
+}
+
+/// Restate and DBOS with their sagas: a copy of `crates/bench/peers`, installed and compiled. It is
+/// made anew each time, from npm's cache, so that it always matches the sources.
+fn peers(target: &Path, interrupt: &Interrupt) -> Result<PathBuf> {
+    find_in_path("node").ok_or("Node.js is not on the PATH")?;
+    let npm = find_in_path("npm").ok_or("npm is not on the PATH")?;
+    let root = target.join("yardsticks/peers");
+    if root.exists() {
+        fs::remove_dir_all(&root)?;
+    }
+    fs::create_dir_all(&root)?;
+    for entry in fs::read_dir(repo::root().join("crates/bench/peers"))? {
+        let entry = entry?;
+        if entry.file_type()?.is_file() {
+            fs::copy(entry.path(), root.join(entry.file_name()))?;
+        }
+    }
+    let npm = |args: &[&str]| run(Command::new(&npm).args(args).current_dir(&root), interrupt);
+    npm(&["ci", "--engine-strict", "--prefer-offline", "--omit=dev", "--include=optional"])?;
+    npm(&["run", "build"])?;
+    // Restate's server is in an optional package for each platform, and npm ignores their failures.
+    let server = |arch| root.join(format!("node_modules/@restatedev/restate-server-linux-{arch}"));
+    if !["x64", "arm64"].map(server).iter().any(|package| package.is_dir()) {
+        return Err("Restate's server was not installed for this platform".into());
+    }
+    Ok(root)
+}
+
+fn peer_versions(peers: &Path) -> Result<[String; 3]> {
+    let package: Value = serde_json::from_slice(&fs::read(peers.join("package.json"))?)?;
+    let pinned = |list: &str, name: &str| {
+        package[list][name].as_str().ok_or_else(|| format!("package.json does not list {name}"))
+    };
+    let server = pinned("optionalDependencies", "@restatedev/restate-server-linux-x64")?;
+    let sdk = pinned("dependencies", "@restatedev/restate-sdk")?;
+    let dbos = pinned("dependencies", "@dbos-inc/dbos-sdk")?;
+    let node = output(Command::new("node").arg("--version"))?;
+    Ok([
+        format!("Restate {server} with SDK {sdk}"),
+        format!("DBOS {dbos}"),
+        format!("Node.js {}", node.trim().trim_start_matches('v')),
+    ])
 }
 
 fn run(install: &mut Command, interrupt: &Interrupt) -> Result<()> {

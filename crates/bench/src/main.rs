@@ -32,7 +32,7 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>
 struct Args {
     /// The benchmarks to run: databases, shards, decisions, recovery, locks, keys, events, schemas,
     /// projection, saga, instructions; all of them by default.
-    /// `in-flight` is the last part of saga alone.
+    /// `saga-systems` is the first part of saga alone, and `in-flight` the last.
     only: Vec<String>,
     /// The binary to measure.
     #[arg(long)]
@@ -46,6 +46,10 @@ struct Args {
     /// The Redis server for dtmrs.
     #[arg(long)]
     redis: Option<PathBuf>,
+    /// The directory in which `crates/bench/peers` is installed and built, to compare sagas with
+    /// Restate and DBOS. `node` must be on the PATH.
+    #[arg(long)]
+    peers: Option<PathBuf>,
     /// The etcd server to compare locks with.
     #[arg(long)]
     etcd: Option<PathBuf>,
@@ -101,7 +105,8 @@ fn main() -> Result<()> {
 /// Runs the benchmarks that are wanted.
 fn measure(args: &Args) -> Result<Vec<Line>> {
     let runtime = tokio::runtime::Runtime::new()?;
-    let wanted = |name: &str| args.only.is_empty() || args.only.iter().any(|only| only == name);
+    let named = |name: &str| args.only.iter().any(|only| only == name);
+    let wanted = |name: &str| args.only.is_empty() || named(name);
     let mut lines = Vec::new();
     if wanted("decisions") {
         eprintln!("decisions: the log alone …");
@@ -142,9 +147,13 @@ fn measure(args: &Args) -> Result<Vec<Line>> {
         lines.push(one_thread()?.block_on(events::projection::run(args))?);
     }
     if wanted("saga") {
-        eprintln!("saga: two steps over a service, against dtmrs …");
+        eprintln!("saga: two steps over a service, against dtmrs, Restate and DBOS …");
         lines.extend(one_thread()?.block_on(saga::run(args))?);
-    } else if args.only.iter().any(|only| only == "in-flight") {
+    }
+    if named("saga-systems") && !wanted("saga") {
+        lines.extend(one_thread()?.block_on(saga::compare_systems(args))?);
+    }
+    if named("in-flight") && !wanted("saga") {
         eprintln!("saga: in flight …");
         lines.extend(runtime.block_on(saga::in_flight(args))?);
     }

@@ -1,5 +1,5 @@
 //! Sagas of two steps over a service that does nothing, compared with dtmrs over each of its
-//! stores.
+//! stores, with Restate and with DBOS.
 //!
 //! The calls that arrive at the service are counted, not the answers that callers get. After every
 //! round, each saga must have called each step once, and undone nothing.
@@ -8,12 +8,13 @@ mod in_flight;
 mod load;
 mod mixed;
 mod parts;
+mod peers;
 mod service;
 mod systems;
 
 use std::fmt::Write as _;
 
-use crate::{Args, Line, Result, figure, median};
+use crate::{Args, Line, Result, figure, median, node::Process};
 pub use in_flight::run as in_flight;
 pub use load::Connection;
 use load::{Answers, Gid, Load, Pace, Round};
@@ -37,8 +38,18 @@ struct Measured {
     resident_mib: Vec<f64>,
 }
 
-/// Runs all measurements. It prints the table of the systems, and returns the comparisons.
+/// Runs all measurements.
 pub async fn run(args: &Args) -> Result<Vec<Line>> {
+    let mut lines = compare_systems(args).await?;
+    eprintln!("saga: mixed transactions …");
+    lines.extend(mixed::run(args).await?);
+    eprintln!("saga: in flight …");
+    lines.extend(in_flight::run(args).await?);
+    Ok(lines)
+}
+
+/// Measures the systems that are installed. It prints their table, and returns the comparisons.
+pub async fn compare_systems(args: &Args) -> Result<Vec<Line>> {
     let mut all: Vec<Measured> = Vec::new();
     for system in System::ALL {
         match system.missing(args) {
@@ -57,12 +68,7 @@ pub async fn run(args: &Args) -> Result<Vec<Line>> {
         }
     }
     println!("{}", table(&all));
-    let mut lines = compare(&all, median(calls), median(syncs));
-    eprintln!("saga: mixed transactions …");
-    lines.extend(mixed::run(args).await?);
-    eprintln!("saga: in flight …");
-    lines.extend(in_flight::run(args).await?);
-    Ok(lines)
+    Ok(compare(&all, median(calls), median(syncs)))
 }
 
 /// Runs one saga at a node that has the service as its resource `noop`.
@@ -81,16 +87,16 @@ impl Measured {
         let service = Service::start(CLIENTS)?;
         let running = self.system.start(args, service.port).await?;
         let load = Load::new(running.process.port, running.ask, &service);
-        load.round(CLIENTS, Pace::Done, WARM_UP_SECONDS).await?;
-        let (cpu, told) = (running.process.cpu_seconds()?, load.told());
+        load.round(CLIENTS, Pace::Done, self.system.warm_up_seconds(args.seconds)).await?;
+        let (cpu, told) = (running.total(Process::cpu_seconds)?, load.told());
         self.many.push(load.round(CLIENTS, Pace::Done, args.seconds).await?);
-        let cpu_us = (running.process.cpu_seconds()? - cpu) * 1e6;
+        let cpu_us = (running.total(Process::cpu_seconds)? - cpu) * 1e6;
         self.cpu_us_per_saga.push(cpu_us / (load.told() - told) as f64);
         self.one.push(load.round(1, Pace::Done, args.seconds / 2.0).await?);
         if running.ask.answers == Answers::Accepted {
             self.hurried.push(load.round(CLIENTS, Pace::Answered, args.seconds).await?);
         }
-        self.resident_mib.push(running.process.resident_mib()?);
+        self.resident_mib.push(running.total(Process::resident_mib)?);
         service.verify(load.told()).await
     }
 

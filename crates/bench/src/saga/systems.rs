@@ -1,4 +1,4 @@
-//! The measured coordinators: Handfast, and dtmrs over each of its stores.
+//! The measured coordinators: Handfast, dtmrs over each of its stores, Restate and DBOS.
 //!
 //! dtmrs runs with its defaults, but without its log. Each run begins with an empty store, because
 //! old rows would slow it down.
@@ -8,8 +8,15 @@ use std::{path::Path, process::Command};
 use tempfile::TempDir;
 use tokio_postgres::NoTls;
 
-use super::load::{Answers, Ask, Gid};
+use super::{
+    WARM_UP_SECONDS,
+    load::{Answers, Ask, Gid},
+    peers,
+};
 use crate::{Args, Result, node};
+
+/// Node.js optimizes code only after it has run often, so it warms up for this many rounds' time.
+const NODE_JS_WARM_UP_ROUNDS: f64 = 5.0;
 
 /// A coordinator and its store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -24,6 +31,10 @@ pub enum System {
     Sqlite,
     /// dtmrs with PostgreSQL, which syncs every commit.
     Postgres,
+    /// Restate, with its own log, which it syncs.
+    Restate,
+    /// DBOS with PostgreSQL.
+    Dbos,
 }
 
 /// A running system with an empty store.
@@ -32,14 +43,34 @@ pub struct Running {
     pub process: node::Process,
     /// The request for a saga.
     pub ask: Ask,
+    /// The user's code, if the coordinator calls it in another process.
+    application: Option<node::Process>,
     _redis: Option<node::Process>,
     _dir: TempDir,
 }
 
+impl Running {
+    fn new(process: node::Process, ask: Ask, dir: TempDir) -> Self {
+        Self { process, ask, application: None, _redis: None, _dir: dir }
+    }
+
+    /// The sum of a figure over the coordinator and its application. A separate store is left out.
+    pub fn total(&self, figure: fn(&node::Process) -> Result<f64>) -> Result<f64> {
+        std::iter::once(&self.process).chain(&self.application).map(figure).sum()
+    }
+}
+
 impl System {
     /// All of them, Handfast first.
-    pub const ALL: [Self; 5] =
-        [Self::Handfast, Self::RedisMemory, Self::RedisSynced, Self::Sqlite, Self::Postgres];
+    pub const ALL: [Self; 7] = [
+        Self::Handfast,
+        Self::RedisMemory,
+        Self::RedisSynced,
+        Self::Sqlite,
+        Self::Postgres,
+        Self::Restate,
+        Self::Dbos,
+    ];
 
     /// Its name in the report.
     pub fn name(self) -> &'static str {
@@ -49,6 +80,8 @@ impl System {
             Self::RedisSynced => "dtmrs, Redis synced",
             Self::Sqlite => "dtmrs, SQLite (not synced)",
             Self::Postgres => "dtmrs, PostgreSQL",
+            Self::Restate => "Restate, TypeScript",
+            Self::Dbos => "DBOS, TypeScript, PostgreSQL",
         }
     }
 
@@ -60,6 +93,8 @@ impl System {
             Self::RedisSynced => "sagas/s, against dtmrs, Redis synced",
             Self::Sqlite => "sagas/s, against dtmrs, SQLite (not synced)",
             Self::Postgres => "sagas/s, against dtmrs, PostgreSQL",
+            Self::Restate => "sagas/s, against Restate, TypeScript",
+            Self::Dbos => "sagas/s, against DBOS, TypeScript, PostgreSQL",
         }
     }
 
@@ -68,14 +103,30 @@ impl System {
         if self == Self::RedisMemory { "≥ 2.5" } else { "≥ 10" }
     }
 
+    /// How long it runs before a round of `seconds` is measured.
+    pub fn warm_up_seconds(self, seconds: f64) -> f64 {
+        if self.is_peer() {
+            WARM_UP_SECONDS.max(NODE_JS_WARM_UP_ROUNDS * seconds)
+        } else {
+            WARM_UP_SECONDS
+        }
+    }
+
+    fn is_peer(self) -> bool {
+        matches!(self, Self::Restate | Self::Dbos)
+    }
+
     /// What is missing to run it, if anything.
     pub fn missing(self, args: &Args) -> Option<&'static str> {
         let redis = matches!(self, Self::RedisMemory | Self::RedisSynced);
         match self {
             Self::Handfast => None,
-            _ if args.dtmrs.is_none() => Some("dtmrs is not installed"),
+            _ if self.is_peer() && args.peers.is_none() => Some("it is not installed"),
+            _ if !self.is_peer() && args.dtmrs.is_none() => Some("dtmrs is not installed"),
             _ if redis && args.redis.is_none() => Some("redis-server is not on the PATH"),
-            Self::Postgres if args.postgres.is_empty() => Some("no PostgreSQL server is given"),
+            Self::Postgres | Self::Dbos if args.postgres.is_empty() => {
+                Some("no PostgreSQL server is given")
+            }
             _ => None,
         }
     }
@@ -86,6 +137,8 @@ impl System {
         let mut redis = None;
         let store = match self {
             Self::Handfast => return handfast(args, dir, service).await,
+            Self::Restate => return restate(args, dir, service).await,
+            Self::Dbos => return dbos(args, dir, service).await,
             Self::RedisMemory | Self::RedisSynced => {
                 let process = start_redis(args, dir.path(), self == Self::RedisSynced).await?;
                 let url = format!("redis://127.0.0.1:{}", process.port);
@@ -93,7 +146,7 @@ impl System {
                 url
             }
             Self::Sqlite => format!("sqlite:{}", dir.path().join("dtmrs.db").display()),
-            Self::Postgres => empty_database(args).await?,
+            Self::Postgres => empty_database(args, "handfast_bench_dtmrs").await?,
         };
         let (port, grpc) = (node::free_port()?, node::free_port()?);
         let mut program = Command::new(args.dtmrs.as_ref().ok_or("no dtmrs")?);
@@ -102,7 +155,7 @@ impl System {
         program.env("DTMRS_GRPC_ADDR", format!("127.0.0.1:{grpc}"));
         program.env("RUST_LOG", "off").current_dir(dir.path());
         let process = node::Process::listening(&mut program, port).await?;
-        Ok(Running { process, ask: DTMRS, _redis: redis, _dir: dir })
+        Ok(Running { _redis: redis, ..Running::new(process, DTMRS, dir) })
     }
 }
 
@@ -144,7 +197,20 @@ pub const HANDFAST: Ask = Ask {
 
 async fn handfast(args: &Args, dir: TempDir, service: u16) -> Result<Running> {
     let process = start_handfast(args, &dir.path().join("node"), service, &[]).await?;
-    Ok(Running { process, ask: HANDFAST, _redis: None, _dir: dir })
+    Ok(Running::new(process, HANDFAST, dir))
+}
+
+async fn restate(args: &Args, dir: TempDir, service: u16) -> Result<Running> {
+    let installed = args.peers.as_ref().ok_or("no Restate")?;
+    let (server, application) = peers::start_restate(installed, dir.path(), service).await?;
+    Ok(Running { application: Some(application), ..Running::new(server, peers::ASK, dir) })
+}
+
+async fn dbos(args: &Args, dir: TempDir, service: u16) -> Result<Running> {
+    let installed = args.peers.as_ref().ok_or("no DBOS")?;
+    let database = empty_database(args, "handfast_bench_dbos").await?;
+    let process = peers::start_dbos(installed, &database, service).await?;
+    Ok(Running::new(process, peers::ASK, dir))
 }
 
 /// Starts Handfast with the service as the resource `noop`, and with further flags.
@@ -171,12 +237,12 @@ async fn start_redis(args: &Args, dir: &Path, synced: bool) -> Result<node::Proc
     node::Process::listening(&mut program, port).await
 }
 
-async fn empty_database(args: &Args) -> Result<String> {
+async fn empty_database(args: &Args, name: &str) -> Result<String> {
     let url = args.postgres.first().ok_or("no PostgreSQL server is given")?;
     let (client, connection) = tokio_postgres::connect(url, NoTls).await?;
     tokio::spawn(connection);
-    client.batch_execute("DROP DATABASE IF EXISTS handfast_bench_dtmrs WITH (FORCE)").await?;
-    client.batch_execute("CREATE DATABASE handfast_bench_dtmrs").await?;
+    client.batch_execute(&format!("DROP DATABASE IF EXISTS {name} WITH (FORCE)")).await?;
+    client.batch_execute(&format!("CREATE DATABASE {name}")).await?;
     let (server, _) = url.rsplit_once('/').ok_or("the server's address has no database")?;
-    Ok(format!("{server}/handfast_bench_dtmrs"))
+    Ok(format!("{server}/{name}"))
 }
