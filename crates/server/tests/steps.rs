@@ -438,10 +438,10 @@ async fn a_running_transaction_is_listed_once() {
     }
 }
 
-/// The examples of docs/reference/steps.md: each is answered with the status that it says.
+/// The examples of docs/reference/transactions.md: each is answered with the status that it says.
 #[tokio::test]
 async fn the_examples_of_the_documentation_run() {
-    let page = include_str!("../../../docs/reference/steps.md");
+    let page = include_str!("../../../docs/reference/transactions.md");
     let travel = Service::start(|heard| match heard.call.as_str() {
         "POST /sold-out" => (409, json!({ "why": "sold out" })),
         _ => (200, json!({ "id": 7 })),
