@@ -12,6 +12,7 @@ mod kill;
 mod live;
 mod lock;
 mod lost;
+mod manual;
 mod node;
 mod projection;
 mod proof;

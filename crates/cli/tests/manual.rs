@@ -1,0 +1,185 @@
+//! Runs the tutorials and how-to guides, each as one shell script.
+//!
+//! * A `sh` block is run, and must succeed. `<!-- exit 1 -->` before it expects another exit code,
+//!   and `<!-- not run -->` skips it.
+//! * A block whose first line is a comment with a file name is saved as that file.
+//! * The lines of a `text` block must occur, in order, in the output of the last `sh` block.
+//!   `…` matches any text.
+//! * `<!-- test: COMMAND -->` runs a command that readers do not see. `$BLOCK` is a file with the
+//!   previous block, and `ready PORT` waits for a server.
+
+use std::{
+    fmt::Write as _,
+    fs,
+    net::TcpListener,
+    os::unix::process::CommandExt as _,
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+    time::{Duration, Instant},
+};
+
+use rustix::process::{Pid, Signal, kill_process_group};
+use xtask::{
+    install::{Needs, install},
+    process::Interrupt,
+    servers::{MARIADB, Options, POSTGRES, Servers},
+};
+
+use crate::{HANDFAST, program};
+
+/// The ports that pages listen on. Each is replaced by a free one.
+const PORTS: [&str; 5] = ["7400", "7600", "8001", "8080", "8081"];
+const TIMEOUT: Duration = Duration::from_secs(300);
+const TOOLS: Needs = Needs {
+    programs: &["curl", "openssl", "python3", "sqlite3"],
+    packages: &["curl", "openssl", "python3", "sqlite3"],
+};
+const PRELUDE: &str = r#"set -e -o pipefail
+export HANDFAST_LISTEN=127.0.0.1:7400 HANDFAST_SERVER=http://127.0.0.1:7400
+ready() {
+    until curl -s -o /dev/null -w '%{http_code}' "127.0.0.1:$1/readyz" | grep -qv '000\|503'
+    do sleep 0.1; done
+}
+first_tutorial() { cp ../first-transaction/{handfast.toml,*.password} .; }
+"#;
+
+#[test]
+fn tutorials_and_guides_work() {
+    if std::env::var_os("HANDFAST_TEST_POSTGRES").is_none() {
+        let required = ["CI", "HANDFAST_TEST_REQUIRED"];
+        let required = required.iter().any(|name| std::env::var_os(name).is_some());
+        assert!(!required, "no database servers are given; use `cargo xtask test`");
+        return eprintln!("NOT RUN: the manual: use `cargo xtask test`");
+    }
+    install(&[TOOLS]).unwrap();
+    // The pages create users and change settings, so they get servers of their own.
+    let servers = Servers::start(&Options::of([&POSTGRES, &MARIADB]), &Interrupt::default());
+    let servers = servers.unwrap().0;
+    let port = |url: &str| url.rsplit([':', '/']).nth(1).unwrap().to_owned();
+    let databases = [("5432", port(&servers[0].url)), ("3306", port(&servers[1].url))];
+    let root = tempfile::tempdir().unwrap();
+    let mut setup = "export POSTGRES=postgres://postgres@127.0.0.1:5432/bank\n\
+                     MARIADB='mariadb --no-defaults -h 127.0.0.1 -P 3306 -u root'\n"
+        .to_owned();
+    let create = "psql \"${POSTGRES%bank}\" -c 'CREATE DATABASE bank'\n\
+                  $MARIADB -e 'CREATE DATABASE bank'\n";
+    run(&root.path().join("setup"), &with_ports(&format!("{setup}{create}"), &databases));
+    setup.push_str(PRELUDE);
+
+    let mut checked = 0;
+    for page in pages() {
+        let listeners = PORTS.map(|_| TcpListener::bind("127.0.0.1:0").unwrap());
+        let free = listeners.map(|listener| listener.local_addr().unwrap().port().to_string());
+        let ports: Vec<_> = PORTS.into_iter().zip(free).chain(databases.clone()).collect();
+        let directory = root.path().join(page.file_stem().unwrap());
+        let script = Script::of(&fs::read_to_string(&page).unwrap());
+        run(&directory, &with_ports(&format!("{setup}{}", script.commands), &ports));
+        for (file, expected) in &script.outputs {
+            let output = fs::read_to_string(directory.join(file)).unwrap();
+            assert!(matches(expected, &output), "{}:\n{expected}\ngot:\n{output}", page.display());
+            checked += 1;
+        }
+    }
+    assert!(checked > 10, "only {checked} outputs were compared");
+}
+
+/// Tutorials come first, because guides build on them.
+fn pages() -> Vec<PathBuf> {
+    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
+    let folders = ["tutorials", "how-to"].map(|folder| fs::read_dir(docs.join(folder)).unwrap());
+    folders.into_iter().flatten().map(|entry| entry.unwrap().path()).collect()
+}
+
+/// Replaces whole numbers in one pass, so that a new port is never taken for an old one.
+fn with_ports(script: &str, ports: &[(&str, String)]) -> String {
+    let replace = |word: &str| {
+        let number = word.trim_end_matches(|c: char| !c.is_ascii_digit());
+        let new = ports.iter().find(|(old, _)| *old == number);
+        new.map_or_else(|| word.to_owned(), |(old, new)| word.replacen(old, new, 1))
+    };
+    script.split_inclusive(|c: char| !c.is_ascii_digit()).map(replace).collect()
+}
+
+#[derive(Default)]
+struct Script {
+    commands: String,
+    /// Files with the output of a block, and what the page shows of it.
+    outputs: Vec<(String, String)>,
+}
+
+impl Script {
+    fn of(page: &str) -> Self {
+        let (mut script, mut output) = (Self::default(), String::new());
+        let (mut lines, mut before) = (page.lines().zip(1..), "");
+        while let Some((line, number)) = lines.next() {
+            let commands = &mut script.commands;
+            if let Some(command) = comment(line, "test: ") {
+                writeln!(commands, "echo line {number}; {command}").unwrap();
+            } else if let Some(language) = line.strip_prefix("```") {
+                let block = lines.by_ref().map(|(line, _)| line).take_while(|line| *line != "```");
+                let block = block.collect::<Vec<_>>().join("\n");
+                let name = file_name(&block);
+                let file = name.unwrap_or(".block");
+                writeln!(commands, "BLOCK={file}; cat > $BLOCK <<'BLOCK'\n{block}\nBLOCK").unwrap();
+                if language == "text" {
+                    script.outputs.push((output.clone(), block));
+                } else if language == "sh" && name.is_none() && before != "<!-- not run -->" {
+                    output = format!("line-{number}.log");
+                    let mut run = format!("{{\n{block}\n}} > {output} 2>&1");
+                    if let Some(code) = comment(before, "exit ") {
+                        run = format!("code=0; {run} || code=$?; [ $code = {code} ]");
+                    }
+                    writeln!(commands, "echo line {number}; {run}").unwrap();
+                }
+            }
+            before = line;
+        }
+        script
+    }
+}
+
+fn comment<'a>(line: &'a str, keyword: &str) -> Option<&'a str> {
+    line.strip_prefix("<!-- ")?.strip_prefix(keyword)?.strip_suffix(" -->")
+}
+
+fn file_name(block: &str) -> Option<&str> {
+    let name = block.lines().next()?.strip_prefix("# ")?;
+    (name.contains('.') && !name.contains([' ', '/'])).then_some(name)
+}
+
+fn matches(expected: &str, output: &str) -> bool {
+    let mut parts = expected.split(['…', '\n']);
+    parts.try_fold(output, |rest, part| Some(rest.split_once(part)?.1)).is_some()
+}
+
+/// Runs a script in a new directory, and then kills the servers that it has left running.
+fn run(directory: &Path, script: &str) {
+    fs::create_dir(directory).unwrap();
+    fs::write(directory.join(".script"), script).unwrap();
+    let mut child = shell(directory).spawn().unwrap();
+    let deadline = Instant::now() + TIMEOUT;
+    while child.try_wait().unwrap().is_none() && Instant::now() < deadline {
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
+    let status = child.wait().unwrap();
+    assert!(status.success(), "{}: {status}\n{}", directory.display(), logs(directory));
+}
+
+fn shell(directory: &Path) -> Command {
+    let log = fs::File::create(directory.join("script.log")).unwrap();
+    let binaries = Path::new(HANDFAST).parent().unwrap().display();
+    let mut shell = program("bash", &["-e", ".script"]);
+    shell.env("PATH", format!("{binaries}:{}", std::env::var("PATH").unwrap()));
+    shell.env("no_proxy", "*").current_dir(directory).process_group(0);
+    shell.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
+    shell
+}
+
+fn logs(directory: &Path) -> String {
+    let files = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+    let logs = files.filter(|file| file.extension().is_some_and(|extension| extension == "log"));
+    let text =
+        |log: PathBuf| format!("{}:\n{}\n", log.display(), fs::read_to_string(&log).unwrap());
+    logs.map(text).collect()
+}
