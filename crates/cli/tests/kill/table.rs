@@ -20,7 +20,7 @@ const VICTIMS: [Victim; 3] = [Victim::Node, Victim::Debit, Victim::Credit];
 /// Results by row, pair and victim.
 pub type Cells = BTreeMap<(usize, world::Kind, Victim), String>;
 
-/// Fails if the page says otherwise, times apart; with HANDFAST_BLESS it is written anew.
+/// Fails if the page has another table; HANDFAST_BLESS rewrites it. Times are left out.
 pub fn compare(name: &str, new: &str) {
     /// Two tests write one page.
     static WRITING: Mutex<()> = Mutex::new(());
@@ -30,15 +30,12 @@ pub fn compare(name: &str, new: &str) {
     let page = std::fs::read_to_string(PAGE).unwrap();
     let (before, rest) = page.split_once(&begin).expect("the page has the table's beginning");
     let (old, after) = rest.split_once(&end).expect("the page has the table's end");
+    let new = without_times(new);
     if std::env::var_os("HANDFAST_BLESS").is_some() {
         std::fs::write(PAGE, format!("{before}{begin}{new}{end}{after}")).unwrap();
         return;
     }
-    assert_eq!(
-        without_times(old),
-        without_times(new),
-        "docs/internals/testing.md is stale: run with HANDFAST_BLESS=1"
-    );
+    assert_eq!(old, new, "docs/internals/testing.md is stale: run with HANDFAST_BLESS=1");
 }
 
 /// The table of transfers.
