@@ -29,8 +29,8 @@ use self::{
     wire::{AckWord, Acked, Branches, Check, InDoubtBranch, PROTOCOL, Prepare, VoteWord, Voted},
 };
 use crate::{
-    Asked, Branch, Claim, Finding, InDoubt, Level, Participant, Pending, Prepared, Settings,
-    Unreachable, fence,
+    Asked, Branch, Capacity, Claim, Finding, InDoubt, Level, Participant, Pending, Prepared,
+    Settings, Unreachable, fence,
     refusal::{LOGIN_REFUSED, UNREACHABLE, bounded, refusal},
     tls,
 };
@@ -49,11 +49,14 @@ const PAGES_MAX: usize = 64;
 /// Makes the adapter. Does not connect yet.
 pub(crate) fn open(settings: Settings) -> Result<Arc<dyn Participant>, String> {
     let tls = tls::client_config(&settings, None)?;
-    let caller = Caller::of(&settings, tls.clone(), settings.connections_max)?;
+    // Prepares that wait for a lock must leave connections for the commit that frees it.
+    let connections = settings.connections_max.max(2);
+    let prepares_max = connections - (connections / 4).max(1);
+    let caller = Caller::of(&settings, tls.clone(), connections)?;
     // One connection for the claim that is held, and one to renew it.
     let claimer = Claimer::new(Caller::of(&settings, tls, 2)?, &settings.cluster);
     let (within, cluster) = (settings.statement_timeout, settings.cluster);
-    Ok(Arc::new(Http { caller, claimer, within, cluster }))
+    Ok(Arc::new(Http { caller, claimer, within, cluster, prepares_max }))
 }
 
 /// Calls the service, with at most so many connections.
@@ -72,11 +75,16 @@ struct Http {
     /// Most time of a call that has no limit of its own.
     within: Duration,
     cluster: Cluster,
+    prepares_max: usize,
 }
 
 impl Participant for Http {
     fn kind(&self) -> &'static str {
         "http"
+    }
+
+    fn capacity(&self) -> Option<Capacity> {
+        Some(Capacity { branches: self.prepares_max, keeps_connections: false })
     }
 
     fn prepare(&self, branch: Branch, work: Work, within: Duration) -> Pending<'_, Prepared> {

@@ -59,6 +59,11 @@ pub trait Participant: Send + Sync {
         false
     }
 
+    /// How many branches can work here at once; `None` if there is no such limit.
+    fn capacity(&self) -> Option<Capacity> {
+        None
+    }
+
     /// Does the work and prepares it durably.
     fn prepare(&self, branch: Branch, work: Work, within: Duration) -> Pending<'_, Prepared>;
 
@@ -164,6 +169,15 @@ pub struct Branch {
     pub id: BranchId,
     /// The transaction's name, which stands in the branch's mark.
     pub gid: Arc<str>,
+}
+
+/// The connections that a participant has for the work of branches. Others finish branches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Capacity {
+    /// Their number; at least 1.
+    pub branches: usize,
+    /// Whether a prepared branch keeps its connection until it is finished.
+    pub keeps_connections: bool,
 }
 
 /// Whether a committed branch left its mark.

@@ -32,7 +32,7 @@ use handfast_core::{
     vote::{
         Ack,
         Cause::{Passing, Request},
-        Proof, Refusal, Vote,
+        Proof, Vote,
     },
     work::{Rows, Work},
 };
@@ -48,8 +48,8 @@ use self::{
     work::{Fault, STAYS, Task},
 };
 use crate::{
-    Asked, Branch, Claim, Finding, InDoubt, Mark, Participant, Pending, Prepared, Settings,
-    Unreachable, Wait,
+    Asked, Branch, Capacity, Claim, Finding, InDoubt, Mark, Participant, Pending, Prepared,
+    Settings, Unreachable, Wait,
     branches::{Branches, reused},
     lock,
     marks::{PRUNE_TIMEOUT, Pruning},
@@ -100,6 +100,10 @@ impl Participant for Mysql {
 
     fn one_phase(&self) -> bool {
         true
+    }
+
+    fn capacity(&self) -> Option<Capacity> {
+        Some(self.sessions.capacity())
     }
 
     fn prepare(&self, branch: Branch, work: Work, within: Duration) -> Pending<'_, Prepared> {
@@ -219,7 +223,6 @@ impl Mysql {
     /// Does the work on a session. An idle session that turns out to be dead before its first
     /// answer is replaced: nothing can have happened on it.
     async fn work(&self, task: &Task<'_>) -> Result<(Session, Vec<Rows>, Proof), Prepared> {
-        self.has_room(&task.branch.id).await.map_err(Prepared::no)?;
         loop {
             let mut session = self.sessions.work().await.map_err(Prepared::no)?;
             let begun = match task.begin(&mut session).await {
@@ -382,27 +385,5 @@ impl Mysql {
                 session.give_back();
             }
         }));
-    }
-
-    /// Refuses the branch if others of its transaction have all the connections there can be. None
-    /// of them would be free before the decision.
-    async fn has_room(&self, branch: &BranchId) -> Result<(), Refusal> {
-        if branch.index == 0 {
-            return Ok(());
-        }
-        let most = self.sessions.branches_max().await?;
-        let Some(most) = most.filter(|&most| usize::from(branch.index) >= most) else {
-            return Ok(());
-        };
-        let same = self.branches.active().into_iter().filter(|one| one.run == branch.run);
-        if same.count() <= most {
-            return Ok(());
-        }
-        let message = format!(
-            "more than {most} branches of one transaction cannot be prepared here, for each keeps \
-             a connection: do their work in fewer branches, or raise `connections_max` and the \
-             server's max_connections and max_user_connections"
-        );
-        Err(refusal(refusal::TOO_MANY_BRANCHES, Request, message))
     }
 }

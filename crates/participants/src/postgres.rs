@@ -40,8 +40,8 @@ use self::{
     work::{Worked, Wrote},
 };
 use crate::{
-    Asked, Branch, Claim, Finding, InDoubt, Mark, Participant, Pending, Prepared, Settings,
-    Unreachable, Wait,
+    Asked, Branch, Capacity, Claim, Finding, InDoubt, Mark, Participant, Pending, Prepared,
+    Settings, Unreachable, Wait,
     branches::Branches,
     marks::{PRUNE_TIMEOUT, Pruning},
     refusal::{self, refusal},
@@ -78,6 +78,10 @@ impl Participant for Postgres {
 
     fn one_phase(&self) -> bool {
         true
+    }
+
+    fn capacity(&self) -> Option<Capacity> {
+        Some(Capacity { branches: self.pool.capacity(), keeps_connections: false })
     }
 
     fn prepare(&self, branch: Branch, work: Work, within: Duration) -> Pending<'_, Prepared> {

@@ -47,8 +47,6 @@ pub(crate) const PREPARED_SLOTS: &str = "prepared_slots";
 pub(crate) const PERMISSION: &str = "permission";
 /// The work is of a kind that this participant does not do.
 pub(crate) const WRONG_WORK: &str = "wrong_work";
-/// One transaction has more branches here than can be prepared at once.
-pub(crate) const TOO_MANY_BRANCHES: &str = "too_many_branches";
 /// This branch was prepared, held or aborted before; it cannot be worked on again.
 pub(crate) const BRANCH_REUSED: &str = "branch_reused";
 /// The branch was told to abort while it worked.

@@ -154,7 +154,9 @@ impl Services {
     /// The whole API of the node.
     pub fn router(&self, config: &Config) -> App {
         let auth = Auth::new(config.tokens.clone(), !config.allow_remote_without_auth);
-        let door = Door::new(auth, Room::of(config), config.limits.body_bytes_max);
+        let room = Room::of(config);
+        self.node.limit_queue(room.requests);
+        let door = Door::new(auth, room, config.limits.body_bytes_max);
         let rules = Rules::new(config, self.node.cluster());
         let door = door.of(self.node.clone());
         door.guard(routes(), Arc::new(Shared { services: self.clone(), rules }))
@@ -174,6 +176,7 @@ impl Services {
     /// Prometheus text.
     pub(crate) async fn metrics(&self) -> String {
         let mut registry = Registry::with_prefix("handfast");
+        self.node.register(&mut registry);
         self.locks.register(&mut registry);
         self.keys.register(&mut registry);
         self.events.register(&mut registry).await;

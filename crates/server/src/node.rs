@@ -3,6 +3,7 @@
 //! Decisions are in the partition's log, and nowhere else. The node itself holds only the callers
 //! that wait, the calls that run, and the last known state of the resources.
 
+mod admission;
 mod attempts;
 mod branches;
 mod callers;
@@ -52,6 +53,7 @@ use handfast_runtime::{Addressed, Callers, Driver, Waiting};
 use prometheus_client::registry::Registry;
 
 use crate::{Partition, locks::Locks, peers::inbox::Incoming, stop_point};
+use admission::Admission;
 use callers::{Answered, Results, Told, Wants};
 use claims::Alone;
 use deadlocks::Deadlocks;
@@ -78,6 +80,7 @@ struct Inner {
     callers: Callers<Wants, Answered>,
     results: Results,
     runs: Runs,
+    admission: Admission,
     deadlocks: Deadlocks,
     resources: BTreeMap<String, Arc<Resource>>,
     protocols: Protocols,
@@ -102,22 +105,24 @@ impl Node {
     ///
     /// # Errors
     /// Nothing has happened.
-    pub async fn begin(&self, begin: Begin) -> Result<wire::Transaction, Rejected> {
+    pub async fn begin(&self, mut begin: Begin) -> Result<wire::Transaction, Rejected> {
         let inner = &self.inner;
         if inner.is_stopping() {
             return Err(Rejected::Stopping);
         }
-        let gid: Arc<str> = begin.gid.into();
-        let branches = begin.branches;
-        self.check_resources(&branches)?;
-        let terms = match inner.protocols.agree(begin.decide, &branches, &inner.resources) {
+        let gid: Arc<str> = begin.gid.as_str().into();
+        self.check_resources(&begin.branches)?;
+        let terms = match inner.protocols.agree(begin.decide, &begin.branches, &inner.resources) {
             Ok(terms) => terms,
             // A transaction that began when this was possible still has its answer.
             Err(why) => return self.known(&gid, &begin.fingerprint).await?.ok_or(why),
         };
-        inner.check_marks(&gid, &branches).await?;
+        inner.check_marks(&gid, &begin.branches).await?;
         let taken = self.take_locks(&gid, begin.is_new, &begin.locks).await?;
+        let entry = self.wait_for_turn(&gid, &mut begin).await?;
         let run = inner.runs.begin(&gid).ok_or(Rejected::Busy)?;
+        entry.begun(run);
+        let branches = begin.branches;
         let has_rows = branches.iter().any(|branch| !matches!(branch.planned.work, Work::Calls(_)));
         let mut waiting = inner.callers.wait(Wants::Outcome);
         let rows = has_rows.then(|| inner.results.collect(run));
@@ -235,8 +240,13 @@ impl Node {
     /// # Errors
     /// The gid is not known, or the node is too busy to look.
     pub async fn transaction(&self, gid: &str) -> Result<wire::Transaction, Rejected> {
-        let (saved, live) = self.look(gid).await?.ok_or(Rejected::NoSuchTransaction)?;
-        let shown = self.inner.shown(gid, &saved, &live).ok_or(Rejected::NoSuchTransaction)?;
+        // First the queue, then the machine: a transaction moves from one to the other.
+        let queued = self.inner.admission.queued(gid);
+        let found = self.look(gid).await?;
+        let Some(shown) = found.and_then(|(saved, live)| self.inner.shown(gid, &saved, &live))
+        else {
+            return Ok(view::queued(gid, queued.ok_or(Rejected::NoSuchTransaction)?));
+        };
         let name = gid.to_owned();
         let entries = self.read(move |reader| reader.stream(&name)).await?;
         let mut shown = shown.with_timeline(&entries);
@@ -337,6 +347,7 @@ impl Node {
         // The partition's thread may be blocked until effects may leave; this ends that wait. If
         // this node must not act, no call leaves all the same.
         self.inner.begin();
+        self.inner.admission.stop();
         let deadline = tokio::time::Instant::now() + grace;
         while tokio::time::Instant::now() < deadline && !self.inner.callers.is_empty() {
             // Nothing signals that the last caller has left.

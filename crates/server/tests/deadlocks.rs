@@ -15,9 +15,9 @@ const CALLERS: usize = 8;
 const TRANSFERS: usize = 10;
 
 /// A server, with a table of this test's own.
-struct Database {
-    url: String,
-    table: String,
+pub struct Database {
+    pub url: String,
+    pub table: String,
 }
 
 impl Database {
@@ -26,7 +26,7 @@ impl Database {
     }
 
     /// None if there is no such server.
-    async fn new(variable: &str, number: usize) -> Option<Self> {
+    pub async fn new(variable: &str, number: usize) -> Option<Self> {
         static TABLES: AtomicU64 = AtomicU64::new(0);
         let Ok(urls) = std::env::var(variable) else {
             let required =
@@ -45,7 +45,7 @@ impl Database {
     }
 
     /// Runs a statement past the node; the first value of its last row, if it returns any.
-    async fn run(&self, text: &str) -> Option<i32> {
+    pub async fn run(&self, text: &str) -> Option<i32> {
         if self.is_postgres() {
             let connected = tokio_postgres::connect(&self.url, tokio_postgres::NoTls).await;
             let (client, driver) = connected.unwrap();
@@ -59,14 +59,14 @@ impl Database {
     }
 
     /// Adds to one row.
-    fn add(&self, name: &str, resource: &str, id: i32, by: i32) -> Json {
+    pub fn add(&self, name: &str, resource: &str, id: i32, by: i32) -> Json {
         let places = if self.is_postgres() { ("$1", "$2") } else { ("?", "?") };
         let text =
             format!("UPDATE {} SET n = n + {} WHERE id = {}", self.table, places.0, places.1);
         json!({ "name": name, "resource": resource, "sql": [[text, [by, id]]] })
     }
 
-    async fn holds(&self) -> i32 {
+    pub async fn holds(&self) -> i32 {
         let sum = self.run(&format!("SELECT n FROM {} WHERE id = 1", self.table)).await;
         sum.unwrap()
     }

@@ -24,7 +24,7 @@ use super::{
     errors::FULL,
     xa,
 };
-use crate::{Settings, lock};
+use crate::{Capacity, Settings, lock};
 
 /// An idle session older than this is not trusted any more: something between may have cut it.
 const IDLE_MAX: Duration = Duration::from_secs(300);
@@ -163,20 +163,12 @@ impl Sessions {
         drop(dead);
     }
 
-    /// How many branches of one transaction can be prepared here at once; none if that is not
-    /// limited by connections.
-    pub(super) async fn branches_max(self: &Arc<Self>) -> Result<Option<usize>, Refusal> {
-        let known = *lock(&self.server);
-        let server = match known {
-            Some(server) => server,
-            None => {
-                let session = self.finish().await?;
-                let server = session.server;
-                session.give_back();
-                server
-            }
-        };
-        Ok((!server.detaches).then_some(self.work_max.min(server.connections)))
+    /// The sessions for work, as far as the server is known.
+    pub(super) fn capacity(&self) -> Capacity {
+        let server = *lock(&self.server);
+        let given = server.map_or(usize::MAX, |server| server.connections);
+        let keeps_connections = server.is_some_and(|server| !server.detaches);
+        Capacity { branches: self.work_max.min(given).max(1), keeps_connections }
     }
 
     /// An idle session, a new one, or, where the server gives no more, the next that is free.

@@ -37,6 +37,7 @@ pub(super) struct Pool {
     /// In the order of their return.
     idle: Mutex<VecDeque<Idle>>,
     work: Arc<Semaphore>,
+    work_max: usize,
     finish: Arc<Semaphore>,
     scarcity: Arc<Scarcity>,
     /// Notified when a session becomes idle.
@@ -91,10 +92,7 @@ struct Working(Arc<Scarcity>);
 impl Pool {
     /// A pool without connections yet.
     pub(super) fn new(settings: &Settings) -> Result<Arc<Self>, String> {
-        let all = settings.connections_max;
-        if all < CONNECTIONS_MIN {
-            return Err(format!("connections_max is {all}, at least {CONNECTIONS_MIN} are needed"));
-        }
+        let all = settings.connections_max.max(CONNECTIONS_MIN);
         Ok(Arc::new(Self {
             shared: Arc::new(Shared {
                 lock_timeout: settings.lock_timeout,
@@ -108,12 +106,18 @@ impl Pool {
             connector: Connector::new(settings)?,
             idle: Mutex::default(),
             work: Arc::new(Semaphore::new(all - reserve(all))),
+            work_max: all - reserve(all),
             finish: Arc::new(Semaphore::new(reserve(all))),
             scarcity: Arc::default(),
             returned: Notify::new(),
             unshared: OnceCell::new(),
             open: Arc::new(()),
         }))
+    }
+
+    /// How many sessions can work on branches at once.
+    pub(super) fn capacity(&self) -> usize {
+        lock(&self.scarcity.state).room().min(self.work_max)
     }
 
     /// A session to work on a branch; waits for a permit as long as the caller does.
@@ -207,18 +211,23 @@ impl Pool {
     }
 }
 
+impl Sessions {
+    /// How many may work. After the server has refused a session, work leaves some of those that
+    /// are open to finishing, as if there were no more permits.
+    fn room(&self) -> usize {
+        let scarce = self.refused.filter(|(_, since)| since.elapsed() < SCARCE);
+        scarce.map_or(usize::MAX, |(open, _)| open.saturating_sub(reserve(open)).max(1))
+    }
+}
+
 impl Scarcity {
-    /// Waits until one more session may work. After the server has refused a session, work leaves
-    /// some of those that are open to finishing, as if there were no more permits.
+    /// Waits until one more session may work.
     async fn admit(self: &Arc<Self>) -> Working {
         loop {
             let freed = self.freed.notified();
             {
                 let mut state = lock(&self.state);
-                let scarce = state.refused.filter(|(_, since)| since.elapsed() < SCARCE);
-                let room = scarce
-                    .map_or(usize::MAX, |(open, _)| open.saturating_sub(reserve(open)).max(1));
-                if state.working < room {
+                if state.working < state.room() {
                     state.working += 1;
                     return Working(self.clone());
                 }

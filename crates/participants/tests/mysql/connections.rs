@@ -4,10 +4,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use handfast_core::{
-    id::BranchId,
-    vote::{Ack, Cause::Request, Proof, Vote},
-};
+use handfast_core::vote::Ack;
 use handfast_participants::{Secret, Settings, TlsMode};
 
 use super::bed::{Mysql, bed};
@@ -97,34 +94,6 @@ async fn fewer_connections_than_allowed_are_shared() {
     assert!(acks.iter().all(|ack| *ack == Ack::Finished), "{acks:?}");
     assert_eq!(bed.value(32).await, Some(START + 1));
     bed.sql(&format!("DROP USER '{user}'@'%'")).await;
-}
-
-/// More branches of one transaction than there can be connections would wait for each other. They
-/// are refused at once, and told which setting it is.
-#[tokio::test]
-async fn more_branches_than_connections_are_refused_at_once() {
-    let Some(bed) = bed("more_branches_than_connections_are_refused_at_once").await else { return };
-    let (db, first) = (&bed.open(|settings| settings.connections_max = 8), branch(&bed));
-    let (bed, first) = (&bed, &first);
-    let run = |index: u8| async move {
-        let id = BranchId { index, ..first.clone() };
-        let work = work([bed.add(i64::from(index) + 1, 1)]);
-        (id.clone(), db.prepare(ask(&id), work, AMPLE).await)
-    };
-    // Six work, and two are left for finishing.
-    let all = join_all((0..7).map(run)).await;
-    let refused: Vec<_> = all.iter().filter(|(_, one)| matches!(one.vote, Vote::No(_))).collect();
-    if bed.detaches().await {
-        assert!(refused.is_empty(), "{refused:?}");
-    } else {
-        let [(_, refused)] = refused[..] else { panic!("{refused:?}") };
-        let refused = no(refused.clone());
-        assert_eq!((refused.code.as_str(), refused.cause), ("too_many_branches", Request));
-        assert!(refused.message.contains("connections_max"), "{}", refused.message);
-    }
-    for (id, _) in all {
-        assert_eq!(db.abort(id, Proof::default()).await, Ack::Finished);
-    }
 }
 
 /// A result that is too large is refused when that is known, not when its last row is read.

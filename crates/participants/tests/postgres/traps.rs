@@ -512,6 +512,4 @@ async fn settings_are_checked_and_their_secrets_kept() {
         let why = handfast_participants::open(settings).err().unwrap();
         assert!(!why.contains(":hunter2") && !why.contains("?hunter2"), "{why}");
     }
-    let lone = Settings { connections_max: 1, ..bed.settings() };
-    assert!(handfast_participants::open(lone).is_err());
 }

@@ -454,7 +454,9 @@ codes! {
         "The node met what must not be. What became of the request is unknown."
         "Ask for the transaction by its gid. Report the bug with the request id and the log.";
     BUSY "busy" 503 "The node is busy"
-        "The queue, or the number of requests at once, is at its limit. Nothing has happened."
+        "The queue, or the number of requests at once, is at its limit; or so many transactions \
+         wait for the same row or connections that this one's turn would come after its \
+         `timeout_ms`. Nothing has happened."
         "Send the same request again after the time in `Retry-After`.";
     STOPPING "stopping" 503 "The node is stopping"
         "It takes no new requests. Nothing has happened."

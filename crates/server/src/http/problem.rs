@@ -148,7 +148,8 @@ impl From<Rejected> for Problem {
     fn from(rejected: Rejected) -> Self {
         let code = match &rejected {
             Rejected::Lock(refused) => return refused.clone().into(),
-            Rejected::Busy => codes::BUSY,
+            Rejected::Busy | Rejected::Overloaded(_) => codes::BUSY,
+            Rejected::TooManyBranches(_) => codes::TOO_MANY_BRANCHES,
             Rejected::NotReady => codes::NOT_READY,
             Rejected::Stopping => codes::STOPPING,
             Rejected::Damaged => codes::DAMAGED,

@@ -18,7 +18,7 @@ use handfast_core::{
 use handfast_participants::{Branch, Prepared};
 use tokio::task::JoinHandle;
 
-use super::{Inner, filling::Filling, metrics, rerun, resource::Resource};
+use super::{Inner, admission::Turn, filling::Filling, metrics, rerun, resource::Resource};
 use crate::stop_point;
 
 /// Most time for one call that tells a branch the decision.
@@ -38,12 +38,21 @@ pub(super) struct Call {
 impl Call {
     pub(super) async fn prepare(
         self,
+        turn: Option<Turn>,
         work: Work,
         one_phase: bool,
         within: Duration,
         protocol: Option<Protocol>,
     ) {
         let mut vote = VoteOnce::new(&self);
+        if let Some(turn) = turn {
+            match self.inner.admission.wait(turn).await {
+                Ok(true) => {}
+                // The transaction was aborted while it waited.
+                Ok(false) => return,
+                Err(refusal) => return vote.send(Vote::No(refusal)),
+            }
+        }
         let Some(resource) = self.resource() else {
             return vote
                 .send(Vote::No(refusal("unknown_resource", "it is not configured any more")));
@@ -238,6 +247,7 @@ impl<'a> VoteOnce<'a> {
             times: 1,
             last_ms: u32::try_from(self.since.elapsed().as_millis()).unwrap_or(u32::MAX),
         });
+        inner.admission.voted(*run, *branch, &vote);
         inner.send(gid, Input::Voted { run: *run, branch: *branch, vote, tried });
     }
 }
@@ -280,6 +290,7 @@ impl<'a> AckOnce<'a> {
         self.sent = true;
         let Call { inner, gid, run, branch, .. } = self.call;
         let took_ms = u64::try_from(self.since.elapsed().as_millis()).unwrap_or(u64::MAX);
+        inner.admission.acked(*run);
         inner.send(gid, Input::Acked { run: *run, branch: *branch, ack, took_ms });
     }
 }

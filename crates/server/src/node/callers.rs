@@ -108,7 +108,7 @@ pub(super) fn refuse(inner: &Inner, refused: Vec<Refused<Transaction>>) {
         tracing::error!(gid = &*input.stream, why, "a transaction's records are damaged");
         let request = match input.input {
             Input::Begin(begin) => {
-                inner.runs.remove(begin.run);
+                inner.forget(begin.run);
                 begin.request
             }
             Input::Command { request, .. }

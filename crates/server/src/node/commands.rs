@@ -31,6 +31,11 @@ impl Node {
         (reason, by): (&str, &str),
         wait_ms: u64,
     ) -> Result<wire::Transaction, Rejected> {
+        // "No such transaction" would be wrong: it may still commit.
+        if self.inner.admission.is_before_begin(gid) && self.look(gid).await?.is_none() {
+            let why = "the transaction waits for its turn, and takes commands once it has begun";
+            return Err(Rejected::Overloaded(why.into()));
+        }
         if matches!(command, Command::Retry { .. } | Command::Edit { .. }) {
             self.inner.release(gid, command.branch()).await?;
         }

@@ -79,17 +79,31 @@ impl Inner {
 
     /// Whether the branches of a new transaction prepare one after the other.
     pub(super) fn goes_in_order(&self, branches: &[Branch]) -> bool {
-        let at = branches.iter().filter_map(|branch| self.resources.get(&branch.resource));
-        branches.len() > 1 && at.filter(|resource| resource.is_orderly()).count() > 0
+        let mut at = branches.iter().filter_map(|branch| self.resources.get(&branch.resource));
+        branches.len() > 1 && at.any(|resource| resource.is_orderly())
     }
 
     /// Notes that a transaction collided with others and continues as another run.
     pub(super) fn again(&self, (run, next): (RunId, RunId), voting: Option<&Voting>) {
         self.runs.again(run, next);
+        self.admission.again(next);
         self.metrics.again();
         let branches = voting.into_iter().flat_map(|voting| &voting.branches);
         let at = branches.filter_map(|voter| self.resources.get(&voter.resource));
         at.for_each(|resource| resource.collided());
+    }
+
+    /// Who holds the lock that a branch waits for, as far as its resource has told.
+    pub(super) fn lock_holder(&self, resource: &str, branch: &BranchId) -> Option<String> {
+        let is_its = |wait: &&Wait| matches!(&wait.waiter, Party::Branch(it) if it == branch);
+        let holder = self.deadlocks.lock().get(resource)?.waits[0].iter().find(is_its)?.clone();
+        Some(match holder.holder {
+            Party::Branch(other) => {
+                let gid = self.runs.gid(other.run).filter(|_| other.cluster == self.cluster);
+                gid.map_or_else(|| format!("branch `{other}`"), |gid| format!("`{gid}`"))
+            }
+            Party::Session(number) => format!("session {number} of the database"),
+        })
     }
 
     /// Makes one transaction of each cycle give way.
@@ -163,6 +177,14 @@ async fn ask(inner: Arc<Inner>, resource: Arc<Resource>) {
             Ok(_) => (asked.elapsed() * PAUSE_PER_ANSWER).clamp(PAUSE, LONG_PAUSE),
             Err(_) => LONG_PAUSE,
         };
+        // Branches that go in order do not collide any more. That they wait for each other shows
+        // that they still would.
+        let is_between_branches = |wait: &Wait| {
+            matches!((&wait.waiter, &wait.holder), (Party::Branch(_), Party::Branch(_)))
+        };
+        if resource.is_orderly() && answer.iter().flatten().any(is_between_branches) {
+            resource.collided();
+        }
         {
             let mut all = inner.deadlocks.lock();
             let Some(watched) = all.get_mut(&resource.name) else { return };

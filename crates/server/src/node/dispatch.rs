@@ -183,21 +183,24 @@ impl Turn<'_> {
                 context,
             } => {
                 let within = Duration::from_millis(within_ms);
+                let voting = || self.partition.machine(&gid)?.1.voting.as_ref();
+                let turn = self.inner.turn(&gid, run, voting);
                 let call = self.branch(gid, run, branch, resource, context);
                 let done = Arc::clone(self.prepares);
                 // The lock is held over spawn and insert, so that the task cannot remove its entry
                 // before it is there.
                 let mut running = self.prepares.lock().unwrap_or_else(PoisonError::into_inner);
                 let task = tokio::spawn(async move {
-                    call.prepare(work, one_phase, within, protocol).await;
+                    call.prepare(turn, work, one_phase, within, protocol).await;
                     done.lock().unwrap_or_else(PoisonError::into_inner).remove(&(run, branch));
                 });
                 running.insert((run, branch), task);
             }
             Effect::Commit { run, branch, resource, proof, one_phase } => {
                 // In one-phase commit, the commit of the branch *is* the decision, if it succeeds.
-                if !one_phase {
-                    self.decided(run, Outcome::Committed);
+                match one_phase {
+                    true => self.inner.admission.decided(run),
+                    false => self.decided(run, Outcome::Committed),
                 }
                 let call = self.branch(gid, run, branch, resource, None);
                 tokio::spawn(call.commit(proof, one_phase));
@@ -338,7 +341,7 @@ impl Turn<'_> {
     fn close(&mut self, gid: &Arc<str>, run: RunId) {
         self.stuck_log.close(run);
         self.release_locks(gid);
-        let Some(open) = self.inner.runs.remove(run) else { return };
+        let Some(open) = self.inner.forget(run) else { return };
         for armed in open.timers() {
             self.inner.driver.disarm(armed);
         }
@@ -367,6 +370,7 @@ impl Turn<'_> {
     }
 
     fn decided(&self, run: RunId, outcome: Outcome) {
+        self.inner.admission.decided(run);
         if let Some(took) = self.inner.runs.decided(run, outcome) {
             self.inner.metrics.decided(outcome, took);
         }

@@ -14,6 +14,7 @@ use handfast_runtime::Addressed;
 use super::{
     Inner, Rejected,
     callers::{Shown, Told},
+    runs::Open,
     view,
 };
 use crate::Partition;
@@ -86,6 +87,12 @@ impl Inner {
             Ok(Err(error)) => Err(error.into()),
             Err(_) => Err(Rejected::Stopping),
         }
+    }
+
+    /// Forgets a run that has ended, or never began.
+    pub(super) fn forget(&self, run: RunId) -> Option<Open> {
+        self.admission.closed(run);
+        self.runs.remove(run)
     }
 
     pub(super) fn send(&self, gid: &Arc<str>, input: Input) {

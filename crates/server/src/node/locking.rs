@@ -38,7 +38,7 @@ impl Node {
     ) -> Result<(), Rejected> {
         // Before the machine has the input, because it may end at once.
         taken.iter().for_each(Taken::keep);
-        self.inner.driver.try_send(begin).inspect_err(|_| drop(self.inner.runs.remove(run)))?;
+        self.inner.driver.try_send(begin).inspect_err(|_| drop(self.inner.forget(run)))?;
         taken.into_iter().for_each(Taken::begun);
         Ok(())
     }

@@ -151,7 +151,7 @@ fn reply_name(reply: &Reply) -> &'static str {
 }
 
 /// From half a millisecond to half a minute and more.
-fn seconds() -> Histogram {
+pub(super) fn seconds() -> Histogram {
     Histogram::new(exponential_buckets(0.0005, 2.0, 17))
 }
 

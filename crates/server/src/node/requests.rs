@@ -68,6 +68,12 @@ pub enum Rejected {
     /// Too many requests wait, or too many transactions are open.
     #[error("the node's queue is full")]
     Busy,
+    /// The transaction's turn would not come in time.
+    #[error("{0}")]
+    Overloaded(String),
+    /// A database cannot prepare so many branches of one transaction.
+    #[error("{0}")]
+    TooManyBranches(String),
     /// The node does not know yet whether this is possible.
     #[error("a resource has not answered since the node started")]
     NotReady,

@@ -8,7 +8,7 @@
 use std::{
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -33,9 +33,9 @@ const PROBE_WITHIN: Duration = Duration::from_secs(5);
 /// Time between two probes of a resource that is down.
 const PROBE_EVERY: Duration = Duration::from_millis(250);
 
-/// After a collision, this many transactions with this resource prepare their branches one after
-/// the other. So most transactions do if all want the same rows, and few do if collisions are rare.
-const ORDERLY: u32 = 64;
+/// For this long after a collision, transactions with this resource prepare their branches one after
+/// the other. It is longer than the time between two searches for deadlocks, which prolong it.
+const ORDERLY: Duration = Duration::from_secs(2);
 /// A scan does not renew a claim that is younger than this.
 const CLAIM_FRESH: Duration = Duration::from_secs(1);
 
@@ -53,9 +53,8 @@ pub(super) struct Resource {
     pub(super) line: Line,
     /// Its ordered deliveries.
     pub(super) ordered: OrderedQueues,
-    /// How many more transactions must prepare their branches one after the other, because of a
-    /// collision here.
-    orderly: AtomicU32,
+    /// When transactions last collided here.
+    collided: Mutex<Option<Instant>>,
     probing: AtomicBool,
     alone: Alone,
     /// Held during a claim, so that only one claim runs at a time.
@@ -151,7 +150,7 @@ impl Resource {
             line: Line::new(calls_max),
             ordered: OrderedQueues::default(),
             calls: AtomicU64::new(0),
-            orderly: AtomicU32::new(0),
+            collided: Mutex::default(),
             probing: AtomicBool::new(false),
             alone,
             claiming: tokio::sync::Mutex::default(),
@@ -176,13 +175,13 @@ impl Resource {
 
     /// A transaction collided here with others.
     pub(super) fn collided(&self) {
-        self.orderly.store(ORDERLY, Ordering::Relaxed);
+        *self.collided.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 
     /// Whether a new transaction should prepare its branches one after the other.
     pub(super) fn is_orderly(&self) -> bool {
-        let next = |left: u32| left.checked_sub(1);
-        self.orderly.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok()
+        let collided = *self.collided.lock().unwrap_or_else(PoisonError::into_inner);
+        collided.is_some_and(|collided| collided.elapsed() < ORDERLY)
     }
 
     /// Why it must not be called now: it is down, or another node may have claimed it. `None` if it

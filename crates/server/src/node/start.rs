@@ -12,9 +12,9 @@ use handfast_participants::{Participant, Start};
 use handfast_runtime::{Callers, Driver, Staged};
 
 use super::{
-    Inner, Node, callers, callers::Results, claims::Alone, deadlocks::Deadlocks, dispatch, health,
-    locking, loss::Loss, metrics::Metrics, ordered, protocols::Protocols, reconcile, recovery,
-    resource::Resource, runs::Runs,
+    Inner, Node, admission::Admission, callers, callers::Results, claims::Alone,
+    deadlocks::Deadlocks, dispatch, health, locking, loss::Loss, metrics::Metrics, ordered,
+    protocols::Protocols, reconcile, recovery, resource::Resource, runs::Runs,
 };
 use crate::{
     Partition,
@@ -167,6 +167,7 @@ impl Node {
             callers: Callers::default(),
             results: Results::default(),
             runs,
+            admission: Admission::new(settings.open_max),
             deadlocks: Deadlocks::default(),
             resources,
             protocols,

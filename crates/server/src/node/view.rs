@@ -13,11 +13,13 @@ use handfast_core::{
     id::{BranchId, Cluster, RunId},
     limits::REASON_BYTES_MAX,
     protocol::{Algorithm, Protocol},
-    transaction::{AckWhen, Answer, Decision, Index, Known, Live, Reason, Saved, Voting},
+    transaction::{
+        AckWhen, Answer, BranchState, Decision, Index, Known, Live, Reason, Saved, Voting,
+    },
     work::{Param, Rows},
 };
 
-use super::Rejected;
+use super::{Rejected, admission::Queued};
 
 pub(super) use branch::add_calls;
 pub(super) use later::later;
@@ -27,6 +29,17 @@ pub(super) use timeline::{add_attempts, add_timeline, dry_record};
 /// A transaction of which only the gid is known here.
 pub(super) fn unknown(gid: &str) -> wire::Transaction {
     bare(gid, wire::Outcome::Unknown, wire::State::Preparing)
+}
+
+/// A transaction that waits for its turn. Its branches have no ids yet.
+pub(super) fn queued(gid: &str, Queued { branches, waits_for }: Queued) -> wire::Transaction {
+    let branch = |(name, resource): &(String, String)| {
+        branch::bare(name, resource, String::new(), BranchState::Working)
+    };
+    let mut view =
+        wire::Transaction { branches: branches.iter().map(branch).collect(), ..unknown(gid) };
+    waits::add_turn(&mut view, waits_for);
+    view
 }
 
 fn bare(gid: &str, outcome: wire::Outcome, state: wire::State) -> wire::Transaction {

@@ -68,7 +68,7 @@ fn output(plan: &Plan, at: Index, proof: &Proof) -> Option<serde_json::Value> {
     serde_json::from_str(text).ok()
 }
 
-fn bare(name: &str, resource: &str, id: String, state: BranchState) -> BranchView {
+pub(super) fn bare(name: &str, resource: &str, id: String, state: BranchState) -> BranchView {
     BranchView {
         name: name.into(),
         resource: resource.into(),

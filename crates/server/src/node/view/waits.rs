@@ -1,4 +1,4 @@
-//! What a transaction waits for, as far as only this process knows: its timers and ordered queues.
+//! What a transaction waits for, as far as only this process knows: its timers, queues and locks.
 
 use handfast_client::wire::{self, BranchKind, BranchState};
 use handfast_core::{
@@ -8,6 +8,15 @@ use handfast_core::{
 };
 
 use crate::node::{Inner, ordered};
+
+/// Adds what a transaction waits for in the queue, to the branch that has to wait.
+pub(super) fn add_turn(view: &mut wire::Transaction, waits_for: Option<(Index, String)>) {
+    if let Some((at, others)) = waits_for
+        && let Some(branch) = view.branches.get_mut(usize::from(at))
+    {
+        branch.waits_for = Some(others);
+    }
+}
 
 impl Inner {
     /// Adds when the next attempt or deadline is due, and what the branches wait for.
@@ -35,8 +44,14 @@ impl Inner {
             branch.waits_for = match branch.kind {
                 BranchKind::Step if is_doing => Some("its do, which is under way".into()),
                 BranchKind::Prepare if is_doing => Some("its try, which is under way".into()),
+                BranchKind::Prepare if branch.state == Working => self
+                    .lock_holder(&branch.resource, &self.branch_id(run, at))
+                    .map(|holder| format!("{holder}, whose lock it waits for")),
                 _ => known.and_then(|known| self.waits_in_lane(&view.gid, known, at)),
             };
+        }
+        if live.voting.is_some() {
+            add_turn(view, self.admission.queued(&view.gid).and_then(|queued| queued.waits_for));
         }
         let deadline = self.runs.due_ms(run, Timer::Deadline(run));
         match &mut view.asking {

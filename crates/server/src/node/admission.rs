@@ -1,0 +1,310 @@
+//! Admission: a transaction prepares only when its rows and its connections are free. Until then it
+//! waits in a queue, where it holds no lock and no connection.
+//!
+//! Without this, transactions that want one row fill the pools and wait in the databases, where
+//! they deadlock with each other and block everyone else. Admission decides only about order and
+//! time. No promise depends on it, and a transaction without a ticket runs correctly.
+//!
+//! A request waits before its transaction begins, so that a refusal leaves no trace. A transaction
+//! that has begun already waits before its prepares: one with steps, one whose caller does not
+//! wait, and one that runs again.
+
+mod line;
+mod metrics;
+mod needs;
+mod rows;
+mod scheduler;
+mod tickets;
+mod tokens;
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
+};
+
+use handfast_core::{
+    id::RunId,
+    plan::Kind,
+    transaction::{Index, Voting},
+    vote::{Refusal, Vote},
+    work::Work,
+};
+use handfast_runtime::now_ms;
+use prometheus_client::registry::Registry;
+use tokio::{sync::watch, time::timeout_at};
+
+use self::{
+    line::Number,
+    needs::Needs,
+    tickets::{Status, Tickets},
+};
+use super::{Begin, Inner, Node, Rejected, callers::first};
+
+/// The queue of a node.
+pub(super) struct Admission(Mutex<Tickets>);
+
+/// The ticket of a transaction that has no run yet. It is given back when this is dropped.
+pub(super) struct Entry<'a> {
+    admission: &'a Admission,
+    number: Option<Number>,
+}
+
+/// A turn that has not come yet, or never will.
+pub(super) enum Turn {
+    Later { number: Number, deadline: Option<Instant>, status: watch::Receiver<Status> },
+    Never(Refusal),
+}
+
+/// A transaction that waits, for its view.
+pub(super) struct Queued {
+    /// The name and the resource of each branch, if it has no run yet.
+    pub(super) branches: Vec<(String, String)>,
+    /// The branch that has to wait, and for what.
+    pub(super) waits_for: Option<(Index, String)>,
+}
+
+/// The part of a timeout that a transaction may spend in the queue. Work that begins with less
+/// than the rest would often be aborted, and only delay the others.
+fn patience(timeout_ms: u64) -> Duration {
+    Duration::from_millis(timeout_ms - timeout_ms / 10)
+}
+
+impl Node {
+    /// Waits until it is the turn of a new transaction, or until its caller wants an answer. The
+    /// wait is subtracted from its times.
+    pub(super) async fn wait_for_turn(
+        &self,
+        gid: &Arc<str>,
+        begin: &mut Begin,
+    ) -> Result<Entry<'_>, Rejected> {
+        let admission = &self.inner.admission;
+        let no_entry = Entry { admission, number: None };
+        let Some(needs) = self.needs(begin)? else { return Ok(no_entry) };
+        let since = Instant::now();
+        let deadline_ms = begin.terms.as_ref().and_then(|terms| terms.deadline_ms);
+        let left_ms = deadline_ms.map_or(u64::MAX, |at_ms| at_ms.saturating_sub(now_ms()));
+        let deadline = since + patience(begin.timeout_ms.min(left_ms));
+        let answer_at = since + Duration::from_millis(begin.wait_ms);
+        let (entry, turn) = admission.enter(gid, needs, deadline, begin);
+        let Some(turn) = turn else { return Ok(entry) };
+        // A repeated request gets the answer of its transaction, and never a refusal.
+        if !begin.is_new && self.look(gid).await?.is_some() {
+            return Ok(no_entry);
+        }
+        let waited = match entry.number {
+            Some(_) => timeout_at(answer_at.into(), admission.wait(turn)).await.unwrap_or(Ok(true)),
+            None => admission.wait(turn).await,
+        };
+        let waited_ms = u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX);
+        begin.timeout_ms = begin.timeout_ms.saturating_sub(waited_ms).max(1);
+        begin.wait_ms = begin.wait_ms.saturating_sub(waited_ms);
+        match waited {
+            _ if self.inner.is_stopping() => Err(Rejected::Stopping),
+            Ok(true) => Ok(entry),
+            // It waited with the ticket of an equal request, whose caller has left.
+            Ok(false) => Box::pin(self.wait_for_turn(gid, begin)).await,
+            Err(refusal) => Err(Rejected::Overloaded(refusal.message)),
+        }
+    }
+
+    /// What a new transaction needs before it begins; `None` if nothing.
+    fn needs(&self, begin: &Begin) -> Result<Option<Needs>, Rejected> {
+        let planned = || begin.branches.iter().map(|branch| &branch.planned);
+        if planned().all(|planned| matches!(planned.work, Work::Calls(_))) {
+            return Ok(None);
+        }
+        let branches = begin.branches.iter().map(|one| (&*one.resource, &one.planned.work));
+        let input = begin.terms.as_ref().map_or("", |terms| &terms.input);
+        let mut needs = Needs::of(&self.inner, branches, (input, &[]))
+            .map_err(|refusal| Rejected::TooManyBranches(refusal.message))?;
+        let calls_first = planned()
+            .any(|planned| matches!(planned.work, Work::Calls(_)) && planned.kind != Kind::Deliver);
+        if calls_first || needs.is_empty() || begin.terms.as_ref().is_some_and(|terms| terms.open) {
+            return Ok(None);
+        }
+        // A held transaction may be decided much later.
+        needs.keeps_rows &= !begin.hold;
+        if self.inner.commits_in_one_phase(&begin.branches) && !begin.hold {
+            needs.connections.iter_mut().for_each(|connection| connection.is_kept = true);
+        }
+        Ok(Some(needs))
+    }
+
+    /// Sets how many requests the API serves at once. An eighth of them never waits in the queue.
+    pub(crate) fn limit_queue(&self, requests: usize) {
+        self.inner.admission.lock().places = requests - requests / 8;
+    }
+
+    /// Adds the metrics of the queue.
+    pub(crate) fn register(&self, registry: &mut Registry) {
+        let tickets = self.inner.admission.lock();
+        tickets.metrics.register(tickets.scheduler.counts(), registry);
+    }
+}
+
+impl Inner {
+    /// The turn that a branch must wait for before it prepares; `None` if it need not. `voting` is
+    /// asked for the plan of a run that has no ticket yet.
+    pub(super) fn turn<'a>(
+        &self,
+        gid: &Arc<str>,
+        run: RunId,
+        voting: impl FnOnce() -> Option<&'a Voting>,
+    ) -> Option<Turn> {
+        let mut tickets = self.admission.lock();
+        if let Some(number) = tickets.of_run(first(run)) {
+            if tickets.get(number)?.status == Status::Paused {
+                tickets.resume(number, Instant::now());
+            }
+            return Turn::of(&tickets, number);
+        }
+        drop(tickets);
+        let voting = voting()?;
+        let plan = voting.plan.as_ref()?;
+        let outputs = voting.branches.iter().filter_map(|voter| match &voter.vote {
+            Some(Vote::Yes(output)) => Some((voter.name.clone(), output.clone())),
+            _ => None,
+        });
+        let works = plan.branches.iter().map(|planned| &planned.work);
+        let branches = voting.branches.iter().map(|voter| &*voter.resource).zip(works);
+        let mut needs =
+            Needs::of(self, branches, (&plan.terms.input, &outputs.collect::<Vec<_>>()));
+        needs.iter_mut().for_each(|needs| needs.keeps_rows &= !plan.terms.hold);
+        let (mut tickets, now) = (self.admission.lock(), Instant::now());
+        let number = tickets.add(gid, needs, now + patience(plan.terms.timeout_ms), now);
+        tickets.begun(number, first(run));
+        Turn::of(&tickets, number)
+    }
+}
+
+impl Turn {
+    fn of(tickets: &Tickets, number: Number) -> Option<Self> {
+        let ticket = tickets.get(number)?;
+        match &ticket.status {
+            Status::Refused(refusal) => Some(Self::Never(refusal.clone())),
+            _ => Some(Self::Later { number, deadline: ticket.deadline, status: ticket.listen()? }),
+        }
+    }
+}
+
+impl Entry<'_> {
+    /// Hands the ticket to the run. It is given back when the run is decided or closed.
+    pub(super) fn begun(mut self, run: RunId) {
+        if let Some(number) = self.number.take() {
+            self.admission.lock().begun(number, run);
+        }
+    }
+}
+
+impl Drop for Entry<'_> {
+    fn drop(&mut self) {
+        if let Some(number) = self.number {
+            self.admission.lock().remove(number);
+        }
+    }
+}
+
+impl Admission {
+    /// A queue in which so many requests can wait.
+    pub(super) fn new(places: usize) -> Self {
+        let mut tickets = Tickets::default();
+        tickets.places = places;
+        Self(Mutex::new(tickets))
+    }
+
+    /// Makes a ticket. If the gid has one, the request shares its turn, so that it is not told that
+    /// nothing has happened while the other one goes on.
+    fn enter(
+        &self,
+        gid: &Arc<str>,
+        needs: Needs,
+        deadline: Instant,
+        begin: &Begin,
+    ) -> (Entry<'_>, Option<Turn>) {
+        let mut tickets = self.lock();
+        if let Some(other) = tickets.of_gid(gid) {
+            return (Entry { admission: self, number: None }, Turn::of(&tickets, other));
+        }
+        let number = tickets.add(gid, Ok(needs), deadline, Instant::now());
+        if tickets.get(number).is_some_and(|ticket| ticket.status == Status::Waiting) {
+            let names = begin.branches.iter().map(|one| (one.name.clone(), one.resource.clone()));
+            tickets.add_caller(number, names.collect());
+        }
+        (Entry { admission: self, number: Some(number) }, Turn::of(&tickets, number))
+    }
+
+    /// Waits for a turn. Returns false if its ticket was given back before.
+    pub(super) async fn wait(&self, turn: Turn) -> Result<bool, Refusal> {
+        let (number, deadline, mut status) = match turn {
+            Turn::Later { number, deadline, status } => (number, deadline, status),
+            Turn::Never(refusal) => return Err(refusal),
+        };
+        let has_ended = |status: &Status| *status != Status::Waiting;
+        if let Some(deadline) = deadline
+            && timeout_at(deadline.into(), status.wait_for(has_ended)).await.is_err()
+        {
+            self.lock().refuse(number, "and too little of its `timeout_ms` is left");
+        }
+        match status.wait_for(has_ended).await.as_deref() {
+            Ok(Status::Refused(refusal)) => Err(refusal.clone()),
+            ended => Ok(ended.is_ok()),
+        }
+    }
+
+    /// A branch has voted.
+    pub(super) fn voted(&self, run: RunId, branch: Index, vote: &Vote) {
+        self.change(run, |tickets, number| tickets.voted(number, branch, vote));
+    }
+
+    /// The transaction collided, and continues as the run `next`. Its second run starts at once,
+    /// and so keeps its rows; later ones start after a pause.
+    pub(super) fn again(&self, next: RunId) {
+        let is_second = next.number == first(next).number + 1;
+        self.change(next, |tickets, number| tickets.pause(number, is_second));
+    }
+
+    /// The decision leaves.
+    pub(super) fn decided(&self, run: RunId) {
+        self.change(run, Tickets::decided);
+    }
+
+    /// A branch has answered the decision.
+    pub(super) fn acked(&self, run: RunId) {
+        self.change(run, Tickets::acked);
+    }
+
+    /// The run has ended, or never began.
+    pub(super) fn closed(&self, run: RunId) {
+        self.change(run, Tickets::remove);
+    }
+
+    /// Refuses the requests that wait.
+    pub(super) fn stop(&self) {
+        self.lock().refuse_callers("and the node is stopping");
+    }
+
+    /// The transaction, if it has a ticket and may still run.
+    pub(super) fn queued(&self, gid: &str) -> Option<Queued> {
+        let tickets = self.lock();
+        let number = tickets.of_gid(gid)?;
+        let ticket = tickets.get(number).filter(|it| !matches!(it.status, Status::Refused(_)))?;
+        Some(Queued { branches: ticket.branches.clone(), waits_for: tickets.waits_for(number) })
+    }
+
+    /// Whether a transaction has a ticket and no run yet.
+    pub(super) fn is_before_begin(&self, gid: &str) -> bool {
+        let tickets = self.lock();
+        tickets.of_gid(gid).and_then(|number| tickets.get(number)).is_some_and(|it| !it.has_run())
+    }
+
+    fn change(&self, run: RunId, change: impl FnOnce(&mut Tickets, Number)) {
+        let mut tickets = self.lock();
+        if let Some(number) = tickets.of_run(first(run)) {
+            change(&mut tickets, number);
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Tickets> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
