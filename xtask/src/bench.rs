@@ -7,7 +7,7 @@ use crate::{
     Result,
     process::{Interrupt, Stream, follow, output},
     repo,
-    servers::{Options as ServerOptions, POSTGRES, Servers},
+    servers::{MARIADB, Options as ServerOptions, POSTGRES, Servers},
     yardsticks::Yardsticks,
 };
 
@@ -27,7 +27,7 @@ pub struct Options {
     /// Length of one round, in seconds.
     #[arg(long, default_value_t = 3.0)]
     seconds: f64,
-    /// Write the report to docs/benchmarks.md and the chart beside it. If only `saga` runs, it has
+    /// Write the report to docs/internals/benchmarks.md and the chart beside it. If only `saga` runs, it has
     /// a section and a chart of its own.
     #[arg(long)]
     record: bool,
@@ -45,7 +45,9 @@ pub fn run(options: &Options) -> Result<()> {
     let target = repo::target_directory()?;
     let wanted = |name: &str| options.only.is_empty() || options.only.iter().any(|one| one == name);
     let yardsticks = Yardsticks::find(&target, wanted, &interrupt)?;
-    let servers = Servers::start(&ServerOptions::of([&POSTGRES; 2]), &interrupt)?;
+    let mariadb = (wanted("contention") || wanted("contention/mariadb")).then_some(&MARIADB);
+    let kinds = [&POSTGRES; 2].into_iter().chain(mariadb);
+    let servers = Servers::start(&ServerOptions::of(kinds), &interrupt)?;
     let programs = target.join("dist");
     let mut bench = std::process::Command::new(programs.join("handfast-bench"));
     bench.args(&options.only).envs(servers.variables());
@@ -78,23 +80,26 @@ pub fn run(options: &Options) -> Result<()> {
 
 /// Where a run is recorded.
 struct Place {
-    /// The marks around it in docs/benchmarks.md.
+    /// The marks around it in docs/internals/benchmarks.md.
     marks: [&'static str; 2],
     chart: &'static str,
 }
 
 const ALL: Place =
-    Place { marks: ["<!-- run -->\n", "<!-- /run -->\n"], chart: "docs/benchmarks.svg" };
-const SAGAS: Place =
-    Place { marks: ["<!-- sagas -->\n", "<!-- /sagas -->\n"], chart: "docs/benchmarks-sagas.svg" };
+    Place { marks: ["<!-- run -->\n", "<!-- /run -->\n"], chart: "docs/internals/benchmarks.svg" };
+const SAGAS: Place = Place {
+    marks: ["<!-- sagas -->\n", "<!-- /sagas -->\n"],
+    chart: "docs/internals/benchmarks-sagas.svg",
+};
 
 /// Replaces the recorded run between its marks; the text around them stays.
 fn record(options: &Options, place: &Place, machine: &str, report: &str) -> Result<()> {
     let [begin, end] = place.marks;
-    let file = repo::root().join("docs/benchmarks.md");
+    let file = repo::root().join("docs/internals/benchmarks.md");
     let page = fs::read_to_string(&file)?;
-    let (before, rest) = page.split_once(begin).ok_or("docs/benchmarks.md has no run mark")?;
-    let (_, after) = rest.split_once(end).ok_or("docs/benchmarks.md has no end mark")?;
+    let (before, rest) =
+        page.split_once(begin).ok_or("docs/internals/benchmarks.md has no run mark")?;
+    let (_, after) = rest.split_once(end).ok_or("docs/internals/benchmarks.md has no end mark")?;
     let how = format!("{} rounds of {} s each, medians.", options.rounds, options.seconds);
     fs::write(&file, format!("{before}{begin}\n{machine}\n{how}\n\n{report}\n\n{end}{after}"))?;
     Ok(())

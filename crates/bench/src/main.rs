@@ -4,6 +4,7 @@
 //! `cargo xtask bench` runs it: it builds the binary for production and starts the databases.
 
 mod chart;
+mod contention;
 mod databases;
 mod decisions;
 mod events;
@@ -19,6 +20,7 @@ mod shards;
 use std::path::PathBuf;
 
 use clap::Parser;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The same allocator as in the measured program. The processor time that it saves in the callers
 /// and their service is left for that program.
@@ -40,6 +42,9 @@ struct Args {
     /// Two PostgreSQL servers.
     #[arg(long, env = "HANDFAST_TEST_POSTGRES", value_delimiter = ',')]
     postgres: Vec<String>,
+    /// A MariaDB server.
+    #[arg(long, env = "HANDFAST_TEST_MYSQL")]
+    mariadb: Option<String>,
     /// The dtmrs program to compare sagas with.
     #[arg(long)]
     dtmrs: Option<PathBuf>,
@@ -94,6 +99,9 @@ impl Line {
 fn main() -> Result<()> {
     let args = Args::parse();
     let _ = rustls::crypto::ring::default_provider().install_default();
+    // Thousands of callers need as many connections.
+    let files = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files })?;
     let lines = measure(&args)?;
     println!("{}", table(&lines));
     if let Some(file) = &args.svg {
@@ -130,6 +138,9 @@ fn measure(args: &Args) -> Result<Vec<Line>> {
     }
     // One thread, so that callers and service take little processor time from what is measured.
     let one_thread = || tokio::runtime::Builder::new_current_thread().enable_all().build();
+    if wanted("contention") || args.only.iter().any(|only| only.starts_with("contention/")) {
+        lines.extend(one_thread()?.block_on(contention::run(args))?);
+    }
     if wanted("keys") {
         eprintln!("keys: a proxy, against a table …");
         lines.extend(one_thread()?.block_on(keys::run(args))?);
