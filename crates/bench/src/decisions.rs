@@ -46,7 +46,7 @@ pub fn run(args: &Args) -> Result<Vec<Line>> {
                 }
                 file.write_all_at(bytes.as_bytes(), offset)?;
                 offset += bytes.len() as u64;
-                rustix::fs::fdatasync(&file)?;
+                file.sync_data()?;
                 Ok(())
             })?);
             let before = log.last_position();

@@ -54,7 +54,7 @@ fn serve(listener: &TcpListener, file: &File) -> io::Result<u64> {
         if request[..length].ends_with(END) {
             let at = syncs * EVENT_BYTES as u64 % node::PREALLOCATED;
             file.write_all_at(&request[length - EVENT_BYTES..length], at)?;
-            rustix::fs::fdatasync(file)?;
+            file.sync_data()?;
             stream.write_all(ANSWER)?;
             (length, syncs) = (0, syncs + 1);
         }

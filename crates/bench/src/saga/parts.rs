@@ -35,7 +35,7 @@ pub fn sync_ms(seconds: f64) -> Result<f64> {
     while Instant::now() < until {
         let begun = Instant::now();
         file.write_all_at(&RECORD, at)?;
-        rustix::fs::fdatasync(&file)?;
+        file.sync_data()?;
         times.push(begun.elapsed().as_secs_f64() * 1e3);
         at = (at + RECORD.len() as u64) % (node::PREALLOCATED - RECORD.len() as u64);
     }
