@@ -17,9 +17,11 @@ const RUN_WITHIN: Duration = Duration::from_secs(60 * 60);
 /// Options of the task.
 #[derive(clap::Args)]
 pub struct Options {
-    /// The benchmarks to run: databases, shards, decisions, recovery, locks, keys, events, schemas,
-    /// projection, saga, instructions; all of them by default.
-    /// `in-flight` is the last part of saga alone.
+    /// The benchmarks to run: databases, shards, contention, decisions, recovery, locks, keys,
+    /// events, schemas, projection, saga, instructions; all of them by default.
+    /// `saga-systems` is the first part of saga alone, and `in-flight` the last. The parts of
+    /// contention are `contention/postgres`, `/mariadb`, `/shards`, `/locks`, `/functions` and
+    /// `/overload`.
     only: Vec<String>,
     /// Rounds of each measurement; the median counts.
     #[arg(long, default_value_t = 3)]

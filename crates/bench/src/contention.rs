@@ -1,6 +1,6 @@
 //! Hot rows and overload: many callers, compared with one caller or a few in the same run.
 
-mod bank;
+pub mod bank;
 mod crowd;
 mod overload;
 

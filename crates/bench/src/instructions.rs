@@ -3,10 +3,12 @@
 //! Times vary by a third between runs, so they do not show that a change costs 5 %. These counts
 //! repeat within about 1 %. They leave out the kernel, and depend on compiler and processor.
 
-use std::{fs, process::Command, time::Duration};
+use std::{fs, path::Path, process::Command, time::Duration};
 
 use crate::{
-    Args, Line, Result, events, keys,
+    Args, Line, Result,
+    contention::bank::{ACCOUNTS, Bank, Kind},
+    events, keys,
     node::{self, Process},
     saga::{self, Connection},
 };
@@ -20,6 +22,7 @@ const FOLLOWS_WITHIN: Duration = Duration::from_secs(1);
 
 /// The counts on the benchmark page. A change that raises one by more than 5 % needs a reason.
 const SAGA: f64 = 336_000.0;
+const TRANSFER: f64 = 1.0;
 const KEY: f64 = 220_000.0;
 const EVENT: f64 = 58_300.0;
 
@@ -45,6 +48,13 @@ pub async fn run(args: &Args) -> Result<Vec<Line>> {
     };
     let event = count(args, "serve", &[], append).await?;
 
+    let dir = node::directory()?;
+    let bank = Bank::start_as(callgrind(args, dir.path()), args, Kind::Postgres).await?;
+    let transfer =
+        async |node: &mut Connection, _| bank.transfer(node, &[1..=ACCOUNTS, 1..=ACCOUNTS]).await;
+    let transfer = count_of(&bank.node, dir.path(), transfer).await?;
+    bank.verify().await?;
+
     let line = |what: &str, ours, yardstick| Line {
         what: format!("1 client: {what}"),
         ours,
@@ -54,6 +64,7 @@ pub async fn run(args: &Args) -> Result<Vec<Line>> {
     };
     Ok(vec![
         line("a saga of two steps", saga, SAGA),
+        line("a transfer between two PostgreSQL", transfer, TRANSFER),
         line("a request with a new key", key, KEY),
         line("an append of one event", event, EVENT),
     ])
@@ -67,11 +78,23 @@ async fn count(
     request: impl AsyncFn(&mut Connection, u64) -> Result<()>,
 ) -> Result<f64> {
     let dir = node::directory()?;
-    let counts = dir.path().join("counts");
+    let (valgrind, data) = (callgrind(args, dir.path()), dir.path().join("data"));
+    count_of(&Process::start_as(valgrind, command, &data, flags).await?, dir.path(), request).await
+}
+
+/// Runs the binary, and writes its counts into `dir`.
+fn callgrind(args: &Args, dir: &Path) -> Command {
     let mut valgrind = Command::new("valgrind");
     valgrind.args(["--quiet", "--tool=callgrind"]);
-    valgrind.arg(format!("--callgrind-out-file={}", counts.display())).arg(&args.binary);
-    let process = Process::start_as(valgrind, command, &dir.path().join("data"), flags).await?;
+    valgrind.arg(format!("--callgrind-out-file={}/counts", dir.display())).arg(&args.binary);
+    valgrind
+}
+
+async fn count_of(
+    process: &Process,
+    dir: &Path,
+    request: impl AsyncFn(&mut Connection, u64) -> Result<()>,
+) -> Result<f64> {
     let mut connection = Connection::open(process.port).await?;
     for (numbers, then) in [(0..WARM_UP, "--zero"), (WARM_UP..WARM_UP + COUNTED, "--dump")] {
         for number in numbers {
@@ -80,7 +103,7 @@ async fn count(
         tokio::time::sleep(FOLLOWS_WITHIN).await;
         Command::new("callgrind_control").args([then, &process.id().to_string()]).output()?;
     }
-    let counts = fs::read_to_string(counts.with_extension("1"))?;
+    let counts = fs::read_to_string(dir.join("counts.1"))?;
     let total = counts.lines().find_map(|line| line.strip_prefix("totals: "));
     Ok(total.ok_or("callgrind has written no total")?.trim().parse::<f64>()? / COUNTED as f64)
 }

@@ -32,9 +32,11 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>
 
 #[derive(Parser)]
 struct Args {
-    /// The benchmarks to run: databases, shards, decisions, recovery, locks, keys, events, schemas,
-    /// projection, saga, instructions; all of them by default.
-    /// `saga-systems` is the first part of saga alone, and `in-flight` the last.
+    /// The benchmarks to run: databases, shards, contention, decisions, recovery, locks, keys,
+    /// events, schemas, projection, saga, instructions; all of them by default.
+    /// `saga-systems` is the first part of saga alone, and `in-flight` the last. The parts of
+    /// contention are `contention/postgres`, `/mariadb`, `/shards`, `/locks`, `/functions` and
+    /// `/overload`.
     only: Vec<String>,
     /// The binary to measure.
     #[arg(long)]

@@ -5,6 +5,7 @@ use std::{
     collections::BTreeMap,
     hash::{BuildHasher as _, RandomState},
     ops::RangeInclusive,
+    process::Command,
     time::{Duration, Instant},
 };
 
@@ -71,6 +72,11 @@ impl Kind {
 impl Bank {
     /// Creates empty accounts, and starts a node with the default settings.
     pub async fn start(args: &Args, kind: Kind) -> Result<Self> {
+        Self::start_as(Command::new(&args.binary), args, kind).await
+    }
+
+    /// The same with a program that runs the node, such as valgrind.
+    pub async fn start_as(program: Command, args: &Args, kind: Kind) -> Result<Self> {
         let (dir, mut shards, mut urls) = (node::directory()?, Vec::new(), Vec::new());
         let mut flags = Vec::new();
         for (side, name) in ["a", "b"].into_iter().enumerate() {
@@ -93,7 +99,7 @@ impl Bank {
             flags.extend(["--resource".into(), format!("{name}={url}")]);
             urls.push(url);
         }
-        let node = Process::start(&args.binary, "serve", &dir.path().join("node"), &flags).await?;
+        let node = Process::start_as(program, "serve", &dir.path().join("node"), &flags).await?;
         let (sent, moved, random) = (Cell::new(0), Cell::new(0), RandomState::new());
         Ok(Self { node, kind, urls, sent, moved, random, _shards: shards, _dir: dir })
     }
