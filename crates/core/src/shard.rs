@@ -29,8 +29,9 @@
 //!   shard. A deadlock across shards ends because waits are limited.
 //! * `Prepared` is forced before the vote yes leaves (R*, section 2). From then on the shard never
 //!   decides alone.
-//! * A branch without writes votes read-only, releases its locks and is forgotten (R*, 3.2). With a
-//!   commit protocol it prepares instead, because its yes counts.
+//! * A branch that only reads prepares, too, and keeps its locks over a restart. The read-only vote
+//!   of R* (3.2) is serializable only if all branches have their locks before the first one votes.
+//!   Here work and prepare are one request, so other branches may not have begun yet.
 //! * `Committed` and `Aborted` are forced before they are acknowledged, so that the shard never has
 //!   to ask again for a decision that it had received.
 //! * An abort is remembered even if the branch was never seen, so that a late prepare is refused.
@@ -116,10 +117,15 @@ impl Machine for Shard {
     }
 
     fn restart(saved: &Saved, live: &mut Live, out: &mut Output<Self>) {
-        for (branch, prepared) in &saved.prepared {
-            for (key, mode) in prepared.locks() {
-                live.locks.take(key, mode, branch);
+        // Readers first: a writer may join the readers of its own run, but not the reverse.
+        for wanted in [Mode::Shared, Mode::Exclusive] {
+            for (branch, prepared) in &saved.prepared {
+                for (key, mode) in prepared.locks().filter(|(_, mode)| *mode == wanted) {
+                    live.locks.take(key, mode, branch);
+                }
             }
+        }
+        for branch in saved.prepared.keys() {
             let inquiry = Inquiry { is_recovering: true, ..Inquiry::default() };
             live.inquiries.insert(branch.clone(), inquiry);
             out.effect(Effect::Inquire { branch: branch.clone() });
@@ -249,8 +255,7 @@ impl<'a> Step<'a> {
         };
         let rows = prepared.rows();
         // With a commit protocol it prepares: without its yes no acceptor would have all votes.
-        if prepared.writes.is_empty() && prepared.protocol.is_none() {
-            self.let_go(&branch, &waiting);
+        if waiting.wants.is_empty() && prepared.protocol.is_none() {
             return self.vote_all(waiting.requests, &Vote::ReadOnly, &rows);
         }
         if self.saved.prepared.len() >= PREPARED_MAX {

@@ -57,6 +57,20 @@ async fn a_branch_is_prepared_and_committed() {
     bank.stop().await;
 }
 
+/// Otherwise two transactions could each write at one shard what the other has checked there.
+#[tokio::test]
+async fn a_branch_that_only_reads_blocks_writers_until_its_decision() {
+    let bank = Bank::start().await;
+    bank.load(json!({"x": {"int": 1}})).await;
+    let shard = bank.adapter();
+    assert_eq!(prepare(&shard, 1, get_key("x")).await, Vote::Yes(Proof::default()));
+    let vote = prepare(&shard, 2, add("x", -1)).await;
+    assert!(matches!(vote, Vote::No(ref why) if why.code == "lock_timeout"), "{vote:?}");
+    assert_eq!(shard.commit(branch(1), Proof::default()).await, Ack::Finished);
+    assert_eq!(prepare(&shard, 3, add("x", -1)).await, Vote::Yes(Proof::default()));
+    bank.stop().await;
+}
+
 #[tokio::test]
 async fn a_refusal_says_whose_doing_it_is() {
     let bank = Bank::start().await;
@@ -221,7 +235,7 @@ async fn a_branch_that_reads_too_much_is_told_so() {
         shard.prepare(ask(&branch(number)), work, AMPLE).await
     };
     let three = read(1, &["a", "b", "c"]).await;
-    assert_eq!((three.vote, three.rows[0].rows.len()), (Vote::ReadOnly, 3));
+    assert_eq!((three.vote, three.rows[0].rows.len()), (Vote::Yes(Proof::default()), 3));
     let Vote::No(why) = read(2, &["a", "b", "c", "d"]).await.vote else { panic!("it must refuse") };
     assert_eq!((why.code.as_str(), why.cause), ("too_much_data", Cause::Request), "{why:?}");
     bank.stop().await;

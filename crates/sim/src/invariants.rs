@@ -8,6 +8,7 @@
 pub(crate) mod driving;
 mod messages;
 mod nodes;
+mod serializable;
 mod settled;
 mod transactions;
 
@@ -25,6 +26,7 @@ use crate::{
 /// The invariant of the end of a world.
 pub(crate) const SETTLED: &str = "once nothing goes wrong any more, all ends";
 const CLOSED_ONCE: &str = "every run is closed once";
+const SERIALIZABLE: &str = "committed transactions are serializable";
 
 type OfTransaction = fn(&Seen) -> Result<(), String>;
 type OfShard = fn(&World, u8) -> Result<(), String>;
@@ -71,7 +73,7 @@ pub fn names() -> impl Iterator<Item = &'static str> {
     let of_shards = OF_SHARDS.iter().map(|(name, _)| *name);
     let of_messages = OF_MESSAGES.iter().map(|(name, _)| *name);
     let of_nodes = OF_NODES.iter().map(|(name, _)| *name);
-    let others = [driving::ABORT, driving::CALL, driving::WAIT, SETTLED];
+    let others = [driving::ABORT, driving::CALL, driving::WAIT, SERIALIZABLE, SETTLED];
     of_transactions.chain(of_shards).chain(of_messages).chain(of_nodes).chain(others)
 }
 
@@ -134,7 +136,7 @@ pub(crate) fn check_world(world: &World) -> Result<(), Violation> {
             check(world, message).map_err(|detail| Violation::new(name, detail))?;
         }
     }
-    Ok(())
+    serializable::check(world).map_err(|detail| Violation::new(SERIALIZABLE, detail))
 }
 
 /// Checks one node alone.

@@ -13,8 +13,8 @@ use handfast_sim::{
 use crate::{
     page,
     worlds::{
-        NONE, applied, held, one_key, one_phase, over_three, paxos, paxos_apart, shards,
-        there_and_back, three_phase, two, votes, with, with_callers,
+        NONE, applied, held, one_key, one_phase, over_three, paxos, paxos_apart, read_then_write,
+        shards, there_and_back, three_phase, two, votes, with, with_callers, write_skew,
     },
 };
 
@@ -185,6 +185,16 @@ fn two_transfers_there_and_back() {
         with(there_and_back(), Budget { crashes: 1, ..NONE }),
     )
     .reached(&coverage);
+}
+
+#[test]
+fn transactions_that_read_what_others_write() {
+    let coverage = [Goal::Waits, Goal::BothCommitted, Goal::ToldAborted];
+    let crash = Budget { crashes: 1, ..NONE };
+    walk("two-phase over shards: each reads what the other writes", with(write_skew(), crash))
+        .reached(&coverage);
+    walk("two-phase over a shard: two read a key, then write it", with(read_then_write(), crash))
+        .reached(&coverage);
 }
 
 /// The report of a check that found no violation.

@@ -309,6 +309,22 @@ pub static LOCKS_LET_GO_EARLY: Mutant =
         }
         outcome.put();
     });
+pub static READ_LOCKS_RELEASED: Mutant = shard(
+    "A shard's branch that only reads votes read-only, and releases its locks.",
+    |saved, live, input, out| {
+        let before = live.clone();
+        let mut outcome = Outcome::of(saved, live, input, out);
+        if let [shard::Record::Prepared { prepared, .. }] = &outcome.records[..]
+            && prepared.writes.is_empty()
+            && let [shard::Effect::Reply { answer: shard::Answer::Voted { vote, .. }, .. }] =
+                &mut outcome.effects[..]
+        {
+            (*vote, *live) = (Vote::ReadOnly, before);
+            outcome.records.clear();
+        }
+        outcome.put();
+    },
+);
 
 // Paxos commit.
 

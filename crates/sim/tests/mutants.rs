@@ -18,7 +18,7 @@ use crate::{
     page,
     worlds::{
         NONE, applied, beside, held, message, one_key, one_phase, paxos, shards, steps,
-        three_phase, two, with, with_callers,
+        three_phase, two, with, with_callers, write_skew,
     },
 };
 
@@ -75,6 +75,7 @@ fn mutants() -> Vec<(&'static Mutant, Setup)> {
         (&UNASKED_ANSWER, one_key(2)),
         (&LOCKS_KEPT, shards()),
         (&LOCKS_LET_GO_EARLY, one_key(2)),
+        (&READ_LOCKS_RELEASED, write_skew()),
         (&TAKEOVER_COMMITS, taken_over()),
         (&TWO_PROPOSALS, taken_over()),
         (&ACCEPTOR_FORGETS, taken_over()),

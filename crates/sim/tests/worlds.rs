@@ -82,6 +82,25 @@ pub fn there_and_back() -> Setup {
     Setup::new(vec![TransactionSpec::over(&[S0, S1]), back])
 }
 
+/// Two transactions, each of which reads at one shard the key that the other writes there.
+pub fn write_skew() -> Setup {
+    let mut setup = there_and_back();
+    for spec in &mut setup.transactions {
+        spec.branches[1].adds[0].1 = 0;
+    }
+    setup
+}
+
+/// A transaction reads a key in one branch and writes it in another, and so does a second one.
+pub fn read_then_write() -> Setup {
+    let spec = |coordinator| {
+        let mut spec = TransactionSpec { coordinator, ..TransactionSpec::over(&[S0, S0]) };
+        spec.branches[0].adds[0].1 = 0;
+        spec
+    };
+    Setup::new(vec![spec(0), spec(1)])
+}
+
 /// Branches of these kinds, each at a database of its own, and each after those before it.
 fn of_kinds(kinds: &[Kind]) -> TransactionSpec {
     let places: Vec<_> = (0..kinds.len() as u8).map(Place::Database).collect();

@@ -1,4 +1,7 @@
 //! Row locks: shared or exclusive, with a fair queue for each key.
+//!
+//! A transaction may read a key in one branch and write it in a later one. So shared locks do not
+//! block other branches of the same run.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -13,7 +16,7 @@ use crate::id::BranchId;
 pub enum Mode {
     /// Other branches may read the key, too.
     Shared,
-    /// No other branch may use the key.
+    /// No other branch may begin to use the key.
     Exclusive,
 }
 
@@ -31,7 +34,8 @@ struct Lock {
 
 impl Locks {
     /// Grants the lock, or adds the branch to its queue; true if granted. The order is first come,
-    /// first served: a reader does not overtake a waiting writer.
+    /// first served: a reader does not overtake a waiting writer. Only a branch whose run holds the
+    /// key already goes first, because all others in the queue wait for that run.
     ///
     /// A branch must request each key only once, in the strongest mode that it needs.
     pub fn take(&mut self, key: &str, mode: Mode, branch: &BranchId) -> bool {
@@ -40,8 +44,11 @@ impl Locks {
             self.0.insert(key.into(), Lock { mode, holders, queue: VecDeque::new() });
             return true;
         };
-        lock.queue.push_back((branch.clone(), mode));
-        // By the invariant, no branch before it in the queue is granted the lock here.
+        match lock.holders.iter().any(|holder| is_same_run(holder, branch)) {
+            true => lock.queue.push_front((branch.clone(), mode)),
+            false => lock.queue.push_back((branch.clone(), mode)),
+        }
+        // By the invariant, no other branch of the queue is granted the lock here.
         !lock.grant().is_empty()
     }
 
@@ -82,8 +89,10 @@ impl Lock {
     /// Grants the lock to the first branches of the queue, as far as their modes are compatible.
     fn grant(&mut self) -> Vec<BranchId> {
         let mut granted = Vec::new();
-        while let Some((_, mode)) = self.queue.front() {
-            let shared = self.mode == Mode::Shared && *mode == Mode::Shared;
+        while let Some((branch, mode)) = self.queue.front() {
+            let is_own = |holder| is_same_run(holder, branch);
+            let shared = self.mode == Mode::Shared
+                && (*mode == Mode::Shared || self.holders.iter().all(is_own));
             if !self.holders.is_empty() && !shared {
                 break;
             }
@@ -94,4 +103,8 @@ impl Lock {
         }
         granted
     }
+}
+
+fn is_same_run(one: &BranchId, other: &BranchId) -> bool {
+    one.run == other.run && one.cluster == other.cluster
 }

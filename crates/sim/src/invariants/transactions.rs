@@ -51,7 +51,7 @@ pub fn agreement(seen: &Seen) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether a branch wrote nothing at a shard, and its coordinator knows. The shard forgets it, and
+/// Whether a shard's branch voted read-only, and its coordinator knows. The shard forgets it, and
 /// may refuse a doubled prepare that comes later, which is no part of the transaction any more.
 fn has_dropped_out(world: &World, branch: Branch) -> bool {
     let known = world.known_run(branch.run);

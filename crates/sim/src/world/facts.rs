@@ -7,6 +7,7 @@ use handfast_core::{
     protocol::paxos::{Proposal, Value},
 };
 
+use super::Branch;
 use crate::explore::Violation;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -32,6 +33,8 @@ pub struct Facts {
     pub chosen: BTreeSet<(RunId, Value)>,
     /// Two-phase message: its caller's local transaction committed, or can never commit.
     pub local: Option<bool>,
+    /// What its branches at shards have returned with their votes: a value for each `get`.
+    pub reads: BTreeSet<(Branch, Vec<i64>)>,
     /// A rule that the driver of the coordinator saw broken.
     pub broken: Option<Violation>,
 }

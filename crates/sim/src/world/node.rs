@@ -16,6 +16,7 @@ use handfast_core::{
     shard,
     transaction::{self, Answer, Effect, Input, Known, Live},
     vote::{Ack, Vote},
+    work::Param,
 };
 
 use super::{
@@ -96,6 +97,8 @@ pub enum Out {
     Reply(usize, RequestId, Answer),
     /// A transaction collided with others: its first run is replaced by the second.
     Again(RunId, RunId),
+    /// A branch at a shard returns these values with its vote.
+    Read(Branch, Vec<i64>),
     /// The driver saw that a transaction breaks a rule.
     Broken(usize, Violation),
 }
@@ -274,7 +277,10 @@ impl Node {
 
     fn release_of_shard(&mut self, effect: shard::Effect, out: &mut Vec<Out>) {
         let message = match effect {
-            shard::Effect::Reply { request, answer } => answer_to_call(request, answer),
+            shard::Effect::Reply { request, answer } => {
+                out.extend(values_read(request, &answer));
+                answer_to_call(request, answer)
+            }
             shard::Effect::Arm { timer, after_ms } => {
                 self.timers.insert(Timer::Shard(timer), after_ms);
                 None
@@ -326,7 +332,7 @@ fn keep_some(death: Death, out: &mut Vec<Out>) {
                 sent
             }
             Out::Reply(..) => 0,
-            Out::Again(..) | Out::Broken(..) => return true,
+            Out::Again(..) | Out::Read(..) | Out::Broken(..) => return true,
         };
         some >> bit & 1 != 0
     });
@@ -339,6 +345,15 @@ fn peer_message(from: Place, to: &Peer, message: protocol::Message) -> Message {
     };
     let to = Place::parse(name).expect("all names in a world are those of places");
     Message::Peer(from, to, message)
+}
+
+fn values_read(request: RequestId, answer: &shard::Answer) -> Option<Out> {
+    let shard::Answer::Voted { rows, .. } = answer else { return None };
+    let value = |row: &Vec<Param>| match row[..] {
+        [_, Param::Int(value)] => value,
+        _ => unreachable!("all keys of a world hold numbers"),
+    };
+    Some(Out::Read(asker(request).1, rows.first()?.rows.iter().map(value).collect()))
 }
 
 /// The message for a shard's answer, as the production adapter reads it.

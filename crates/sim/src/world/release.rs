@@ -62,6 +62,9 @@ impl World {
                 }
                 self.watch(*next);
             }
+            Out::Read(branch, values) => {
+                self.facts_mut(branch.transaction()).reads.insert((*branch, values.clone()));
+            }
             Out::Broken(transaction, violation) => {
                 self.facts_mut(*transaction).broken = Some(violation.clone());
             }
