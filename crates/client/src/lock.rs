@@ -17,7 +17,7 @@
 //! Locks of another system work in the same way: replace `hf` by [`Locks::over`] that system.
 
 use std::{
-    fs, process,
+    process,
     sync::{
         Arc, LazyLock,
         atomic::{AtomicU64, Ordering},
@@ -220,10 +220,18 @@ impl Lock {
 pub(crate) fn new_owner() -> String {
     static OWNERS: AtomicU64 = AtomicU64::new(1);
     static PROCESS: LazyLock<String> = LazyLock::new(|| {
-        let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         // In a container, each start may get the same process id.
         let start = Uuid::now_v7().as_u128() as u16;
-        format!("{}:{}:{start:04x}", host.trim(), process::id())
+        format!("{}:{}:{start:04x}", host_name(), process::id())
     });
     format!("{}:{}", *PROCESS, OWNERS.fetch_add(1, Ordering::Relaxed))
+}
+
+/// The name of this machine; empty if it is not known. It is never looked up on the network.
+fn host_name() -> String {
+    #[cfg(target_vendor = "apple")]
+    let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    #[cfg(not(target_vendor = "apple"))]
+    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    name.trim().into()
 }

@@ -24,6 +24,7 @@ use handfast_core::{
 use hyper::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 
+pub use self::claim::host_name;
 use self::{
     claim::Claimer,
     wire::{AckWord, Acked, Branches, Check, InDoubtBranch, PROTOCOL, Prepare, VoteWord, Voted},

@@ -119,6 +119,7 @@ impl Service {
         // Each commit is synced, because answered work must survive a power failure.
         database.pragma_update(None, "journal_mode", "wal")?;
         database.pragma_update(None, "synchronous", "full")?;
+        database.pragma_update(None, "fullfsync", true)?;
         database.execute_batch(barrier::schema(Dialect::Sqlite))?;
         database.execute_batch(schema)?;
         Ok(Self { database: Arc::new(Mutex::new(database)) })

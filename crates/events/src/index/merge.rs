@@ -11,9 +11,6 @@ const MERGED: usize = 6;
 /// Up to so many terms a run is of the smallest size. The next size is [`MERGED`] times as large.
 const SMALL: u64 = 200_000;
 
-/// The thread's priority, as of `nice`.
-const NICE: i32 = 10;
-
 /// Begins to merge in a thread of its own, if there is something to merge and none does.
 pub fn start(index: &Arc<Index>) {
     let mut merger = lock(&index.merger);
@@ -23,11 +20,19 @@ pub fn start(index: &Arc<Index>) {
     }
     let index = Arc::clone(index);
     *merger = Some(thread::spawn(move || {
-        // Appends come first. If it cannot be, they are only slower for a time.
-        let _ = rustix::process::setpriority_process(Some(rustix::thread::gettid()), NICE);
+        #[cfg(target_os = "linux")]
+        lower_priority();
         // What fails here has changed nothing, and is tried again after the next flush.
         while merge(&index).unwrap_or(false) {}
     }));
+}
+
+/// Lets appends come first. If that fails, they are only slower for a time. On other systems than
+/// Linux the call would apply to the whole process.
+#[cfg(target_os = "linux")]
+fn lower_priority() {
+    const NICE: i32 = 10;
+    let _ = rustix::process::setpriority_process(Some(rustix::thread::gettid()), NICE);
 }
 
 /// How many of the newest runs to merge; 0 for none.

@@ -129,6 +129,9 @@ pub(super) fn open(dir: &Path, options: SqliteOptions, owner: Owner) -> Result<S
 fn connect(file: &Path) -> rusqlite::Result<Connection> {
     let connection = Connection::open(file)?;
     prepare_once(&connection)?;
+    // On macOS `fsync` leaves the data in the drive's cache. With this, commits and checkpoints use
+    // `F_FULLFSYNC`, as `File::sync_data` does for the journal. Other systems ignore it.
+    connection.pragma_update(None, "fullfsync", true)?;
     connection.busy_timeout(BUSY_WAIT)?;
     connection.set_prepared_statement_cache_capacity(32);
     Ok(connection)
@@ -282,4 +285,16 @@ pub(super) fn set_meta(
 ) -> rusqlite::Result<()> {
     let sql = "INSERT OR REPLACE INTO meta (key, value) VALUES (?1, ?2)";
     connection.execute(sql, rusqlite::params![key, value]).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connections_that_write_flush_the_cache_of_the_drive() {
+        let connection = connect(Path::new(":memory:")).unwrap();
+        let is_on = connection.pragma_query_value(None, "fullfsync", |row| row.get::<_, bool>(0));
+        assert!(is_on.unwrap());
+    }
 }

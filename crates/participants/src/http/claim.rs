@@ -31,11 +31,19 @@ const PAUSE: Duration = Duration::from_millis(250);
 
 /// Names this process, for the service and its operators.
 static SESSION: LazyLock<String> = LazyLock::new(|| {
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    let host: String = host.trim().chars().filter(char::is_ascii_graphic).take(64).collect();
+    let host: String = host_name().chars().filter(char::is_ascii_graphic).take(64).collect();
     let chance = RandomState::new().hash_one(std::process::id());
     format!("process {} on host {host:?}, {chance:016x}", std::process::id())
 });
+
+/// The name of this machine; empty if it is not known. It is never looked up on the network.
+pub fn host_name() -> String {
+    #[cfg(target_vendor = "apple")]
+    let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    #[cfg(not(target_vendor = "apple"))]
+    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    name.trim().into()
+}
 
 /// Claims a service, and keeps a request open there.
 pub(super) struct Claimer(Arc<Shared>);

@@ -14,8 +14,7 @@ use crate::config::Token;
 /// The host name of this machine, as the system reports it. It is never looked up on the network.
 /// It may be empty.
 static OWN_NAME: LazyLock<String> = LazyLock::new(|| {
-    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    name.trim().trim_end_matches('.').to_ascii_lowercase()
+    handfast_participants::http::host_name().trim_end_matches('.').to_ascii_lowercase()
 });
 
 /// The role of a token. Each role includes those before it.

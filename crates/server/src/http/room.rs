@@ -73,8 +73,10 @@ impl Room {
 /// managers start programs with a low limit, for old ones that cannot handle many files.
 pub(crate) fn raise_open_files() {
     let mut limit = getrlimit(Resource::Nofile);
-    if limit.current != limit.maximum {
-        limit.current = limit.maximum;
+    // macOS reports no maximum, but may refuse more than its `OPEN_MAX`.
+    let most = limit.maximum.or(cfg!(target_vendor = "apple").then_some(10_240));
+    if limit.current.is_some_and(|current| most.is_none_or(|most| current < most)) {
+        limit.current = most;
         if let Err(error) = setrlimit(Resource::Nofile, limit) {
             tracing::warn!(%error, "failed to raise the number of open files");
         }
