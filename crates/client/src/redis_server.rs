@@ -24,7 +24,7 @@ impl RedisServer {
     }
 
     /// Runs a script on one key. It must be possible to repeat it, because it is sent again if the
-    /// connection was broken.
+    /// connection was broken, or leads to a replica.
     pub async fn run<T: FromRedisValue>(
         &self,
         script: &str,
@@ -48,7 +48,7 @@ impl RedisServer {
     async fn query<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, RedisError> {
         let answer = command.query_async(&mut self.connected().await?).await;
         match answer {
-            Err(e) if e.is_unrecoverable_error() => {
+            Err(e) if e.is_unrecoverable_error() || is_of_replica(&e) => {
                 self.disconnect();
                 command.query_async(&mut self.connected().await?).await
             }
@@ -80,4 +80,15 @@ impl RedisServer {
     pub fn address(&self) -> String {
         self.client.get_connection_info().addr().to_string()
     }
+}
+
+/// Whether a replica refused the request. After a switch-over, open connections stay with the old
+/// primary, and only a new one follows the address to the new primary.
+fn is_of_replica(error: &RedisError) -> bool {
+    // Before Redis 7, the error of a command in a script is only a part of the script's error.
+    let is_it = |code: &str| {
+        error.code() == Some(code)
+            || error.detail().is_some_and(|detail| detail.contains(&format!("-{code} ")))
+    };
+    ["READONLY", "MASTERDOWN"].into_iter().any(is_it)
 }

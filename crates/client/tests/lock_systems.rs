@@ -5,6 +5,8 @@
 mod bed;
 mod cable;
 mod cases;
+mod etcd_keys;
+mod switch_over;
 
 use std::{sync::Arc, time::Duration};
 

@@ -38,6 +38,8 @@ use crate::{
 /// hold the lock before it knows. Only resources that check the fencing token are safe from it in
 /// that time.
 ///
+/// If somebody deletes the key, its holder learns that with the next renewal.
+///
 /// etcd counts leases in whole seconds, and makes short ones longer: by default they last at least
 /// 2 s. Clusters that demand a password or a client certificate are not supported.
 #[derive(Clone)]
@@ -125,12 +127,11 @@ impl Etcd {
             // The lease of the key must be renewed during the wait, too.
             let pause = left.min(wanted.ttl / 3);
             drop(timeout(pause, self.gone(&before)).await);
-            self.keep_alive(wanted, &own.lease).await.map_err(not_granted)?;
+            self.extend(wanted, &own.lease).await.map_err(not_granted)?;
         }
-        // The key may have vanished while others went. Only a lease that is alive now proves that
-        // the lock is held.
+        // The key may have vanished while others went. Only a renewal proves that it is held.
         let sent = Instant::now();
-        let lasts = self.keep_alive(wanted, &own.lease).await.map_err(not_granted)?;
+        let lasts = self.extend(wanted, &own.lease).await.map_err(not_granted)?;
         // If the same request was sent before, it has an earlier lease.
         if own.lease == lease {
             undo.call_off();
@@ -177,7 +178,22 @@ impl Etcd {
             "sort_order": "DESCEND",
             "limit": 1,
         });
-        Ok(Key::first(&self.ask(wanted, "kv/range", &range).await?))
+        self.first_of(wanted, &range).await
+    }
+
+    /// Whether the request's key exists, and belongs to this lease.
+    async fn has_key(&self, wanted: &Wanted, lease: &str) -> Result<bool, Error> {
+        let key = self.first_of(wanted, &json!({ "key": encode(&Place::new(wanted).key) })).await?;
+        Ok(key.is_some_and(|key| key.lease == lease))
+    }
+
+    async fn first_of(&self, wanted: &Wanted, range: &Value) -> Result<Option<Key>, Error> {
+        let answer = self.ask(wanted, "kv/range", range).await?;
+        // Another answer must not pass for an empty queue.
+        match answer.get("header") {
+            Some(_) => Ok(Key::first(&answer)),
+            None => Err(self.odd(&answer)),
+        }
     }
 
     /// Returns when a key is gone; never, if that cannot be watched.
@@ -204,22 +220,34 @@ impl Etcd {
         pending().await
     }
 
-    async fn keep_alive(&self, wanted: &Wanted, lease: &str) -> Result<Duration, NotHeld> {
+    /// Renews a lease. It outlives a key that is deleted, so the key is checked, too.
+    async fn extend(&self, wanted: &Wanted, lease: &str) -> Result<Duration, NotHeld> {
         let answer = self.ask(wanted, "lease/keepalive", &json!({ "ID": lease })).await?;
-        match number(&answer["result"]["TTL"]) {
-            Some(seconds) => Ok(Duration::from_secs(seconds).saturating_sub(wanted.delay)),
-            None => Err(NotHeld::Ended("etcd does not know the lease any more".into())),
+        let Some(seconds) = number(&answer["result"]["TTL"]) else {
+            return Err(NotHeld::Ended("etcd does not know the lease any more".into()));
+        };
+        match self.has_key(wanted, lease).await? {
+            true => Ok(Duration::from_secs(seconds).saturating_sub(wanted.delay)),
+            false => Err(deleted()),
         }
     }
 
-    /// Ends a lease, and so deletes the request's key and no other.
-    async fn revoke(&self, wanted: &Wanted, lease: &str) -> Result<(), NotHeld> {
-        self.ask(wanted, "lease/revoke", &json!({ "ID": lease })).await?;
-        Ok(())
+    async fn unlock(&self, wanted: &Wanted, lease: &str) -> Result<(), NotHeld> {
+        let had_key = self.has_key(wanted, lease).await?;
+        // Without the lease, this is a repeated release.
+        match self.revoke(wanted, lease).await? && !had_key {
+            true => Err(deleted()),
+            false => Ok(()),
+        }
+    }
+
+    /// Ends a lease, and so deletes the request's key and no other. False if it had ended before.
+    async fn revoke(&self, wanted: &Wanted, lease: &str) -> Result<bool, Error> {
+        Ok(!self.ask(wanted, "lease/revoke", &json!({ "ID": lease })).await?.is_null())
     }
 
     /// Asks one member after the other, until one answers. All requests can be repeated. The answer
-    /// is null if something was not found.
+    /// is null if the lease was not found.
     async fn ask(&self, wanted: &Wanted, path: &str, request: &Value) -> Result<Value, Error> {
         let Cluster { members, url, first } = &*self.0;
         let ask = post(path, request, patience(wanted.ttl) / members.len() as u32);
@@ -228,28 +256,21 @@ impl Etcd {
         for number in (start..start + members.len()).map(|number| number % members.len()) {
             let member = &members[number];
             let why = match member.call(&ask).await.last {
-                Ok(answer) if answer.status < 500 => {
-                    first.store(number, Ordering::Relaxed);
-                    return self.read(&answer);
-                }
-                Ok(answer) => format!("HTTP status {}", answer.status),
+                Ok(answer) => match read(&answer) {
+                    Ok(value) => {
+                        first.store(number, Ordering::Relaxed);
+                        return Ok(value);
+                    }
+                    Err(why) if (300..500).contains(&answer.status) => {
+                        return Err(Error::SystemRefused { url: url.clone(), why });
+                    }
+                    Err(why) => why,
+                },
                 Err(Fault::NotSent(why) | Fault::Lost(why)) => why,
             };
             failed.push(format!("{}: {why}", member.base));
         }
         Err(Error::NoAnswer { url: url.clone(), why: failed.join("; ") })
-    }
-
-    fn read(&self, answer: &http::Answer) -> Result<Value, Error> {
-        let value: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-        match (answer.status, value["error"].as_str()) {
-            (200, _) => Ok(value),
-            (404, Some(_)) => Ok(Value::Null),
-            (status, error) => {
-                let why = error.map_or_else(|| format!("HTTP status {status}"), Into::into);
-                Err(Error::SystemRefused { url: self.0.url.clone(), why })
-            }
-        }
     }
 
     fn odd(&self, answer: &Value) -> Error {
@@ -283,6 +304,24 @@ impl Key {
             seen: number(&answer["header"]["revision"])?,
         })
     }
+}
+
+/// The value of an answer, or the text of its error. That is in `error` up to etcd 3.5, and in
+/// `message` from 3.6 on. A stream, such as that of renewals, has an object in `error`.
+fn read(answer: &http::Answer) -> Result<Value, String> {
+    let value: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+    let texts = [&value["error"], &value["message"], &value["error"]["message"]];
+    let error = texts.into_iter().find_map(Value::as_str);
+    match error {
+        Some(why) if why.contains("lease not found") => Ok(Value::Null),
+        Some(why) => Err(why.into()),
+        None if answer.status == 200 && value.is_object() => Ok(value),
+        None => Err(format!("HTTP status {}, and no answer of etcd", answer.status)),
+    }
+}
+
+fn deleted() -> NotHeld {
+    NotHeld::Ended("its key in etcd was deleted".into())
 }
 
 fn post(path: &str, request: &Value, attempt: Duration) -> Ask {
@@ -333,7 +372,7 @@ impl LockSystem for Etcd {
         wanted: &'a Wanted,
         lease: &'a str,
     ) -> Pending<'a, Result<Duration, NotHeld>> {
-        Box::pin(self.keep_alive(wanted, lease))
+        Box::pin(self.extend(wanted, lease))
     }
 
     fn release<'a>(
@@ -341,6 +380,6 @@ impl LockSystem for Etcd {
         wanted: &'a Wanted,
         lease: &'a str,
     ) -> Pending<'a, Result<(), NotHeld>> {
-        Box::pin(self.revoke(wanted, lease))
+        Box::pin(self.unlock(wanted, lease))
     }
 }

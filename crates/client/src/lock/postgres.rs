@@ -24,7 +24,8 @@ use crate::{Error, wire::LockMode};
 /// The server keeps a lock as long as its session, and ends a session that is not renewed in time.
 /// So there is one holder as long as it is connected, but no fencing token. If the connection
 /// breaks, or a standby takes over, another may get the lock before the holder knows. The holder
-/// learns it with the next renewal.
+/// learns it with the next renewal. A standby is refused, because its locks do not exclude those of
+/// the primary. A lease ends if its server becomes read-only, as the old primary of a switch-over.
 ///
 /// Names are hashed to 64 bits. Two names with the same hash exclude each other, which costs time
 /// but never gives a lock to two. In SQL, the same lock is
@@ -32,8 +33,17 @@ use crate::{Error, wire::LockMode};
 pub struct Postgres {
     url: String,
     connect: Box<Connect>,
-    sessions: Leases<Client>,
+    sessions: Leases<Session>,
 }
+
+/// A session that holds a lock.
+struct Session {
+    client: Client,
+    /// Whether it was read-only from its start, as those of some roles are.
+    was_read_only: bool,
+}
+
+const IS_READ_ONLY: &str = "current_setting('transaction_read_only')::bool";
 
 type Connect = dyn Fn() -> Pending<'static, Result<Client, tokio_postgres::Error>> + Send + Sync;
 
@@ -61,13 +71,13 @@ impl Postgres {
 
     async fn lock(&self, wanted: &Wanted, wait: Duration) -> Result<Granted, NotGranted> {
         let begun = Instant::now();
-        let place = self.sessions.place(wanted, |session| !session.is_closed());
+        let place = self.sessions.place(wanted, |session| !session.client.is_closed());
         let mut place = place.lock().await;
-        if let Some(session) = place.as_ref().filter(|session| !session.is_closed()) {
-            return self.granted(session, wanted, begun).await;
+        if let Some(session) = place.as_ref().filter(|session| !session.client.is_closed()) {
+            return self.granted(&session.client, wanted, begun).await;
         }
         let session = self.open(wanted, wait).await?;
-        let granted = self.granted(&session, wanted, begun).await?;
+        let granted = self.granted(&session.client, wanted, begun).await?;
         *place = Some(session);
         Ok(granted)
     }
@@ -86,24 +96,31 @@ impl Postgres {
     }
 
     /// Opens a session that holds the lock.
-    async fn open(&self, wanted: &Wanted, wait: Duration) -> Result<Client, NotGranted> {
+    async fn open(&self, wanted: &Wanted, wait: Duration) -> Result<Session, NotGranted> {
         let Wanted { lock, owner, mode, ttl, .. } = wanted;
-        let url = self.url.clone();
-        let session =
-            (self.connect)().await.map_err(|e| Error::Unreachable { url, why: e.to_string() })?;
+        let client = (self.connect)().await.map_err(|e| self.not_connected(&e))?;
         // Operators find the owner in `pg_stat_activity`.
-        let settings = "SELECT set_config('application_name', $1, false), \
-                        set_config('statement_timeout', '0', false), \
-                        set_config('lock_timeout', $2, false), \
-                        set_config('idle_session_timeout', $3, false)";
+        let settings = format!(
+            "SELECT pg_is_in_recovery(), {IS_READ_ONLY}, \
+             set_config('application_name', $1, false), \
+             set_config('statement_timeout', '0', false), \
+             set_config('lock_timeout', $2, false), \
+             set_config('idle_session_timeout', $3, false)"
+        );
         let (wait, ttl) = (milliseconds(wait), milliseconds(*ttl));
-        session.execute(settings, &[owner, &wait, &ttl]).await.map_err(|e| self.failed(&e))?;
+        let row = client.query_one(&settings, &[owner, &wait, &ttl]).await;
+        let row = row.map_err(|e| self.failed(&e))?;
+        if row.get(0) {
+            let why = "it is a standby, and its locks do not exclude those of the primary: connect \
+                       to the primary, such as with `target_session_attrs=read-write`";
+            return Err(Error::SystemRefused { url: self.url.clone(), why: why.into() }.into());
+        }
         let statement = match mode {
             LockMode::Shared => "SELECT pg_advisory_lock_shared(hashtextextended($1, 0))",
             _ => "SELECT pg_advisory_lock(hashtextextended($1, 0))",
         };
-        match session.execute(statement, &[lock]).await {
-            Ok(_) => Ok(session),
+        match client.execute(statement, &[lock]).await {
+            Ok(_) => Ok(Session { client, was_read_only: row.get(1) }),
             Err(e) if e.code() == Some(&SqlState::LOCK_NOT_AVAILABLE) => {
                 Err(NotGranted::Held(format!("see `pg_locks` in {}", self.url)))
             }
@@ -114,27 +131,39 @@ impl Postgres {
     async fn check(&self, wanted: &Wanted) -> Result<Duration, NotHeld> {
         let place = self.sessions.get(wanted).ok_or_else(ended)?;
         let place = place.lock().await;
-        let session = place.as_ref().ok_or_else(ended)?;
-        match session.batch_execute("").await {
-            Ok(()) => Ok(wanted.ttl),
-            Err(_) if session.is_closed() => Err(ended()),
+        let Session { client, was_read_only } = place.as_ref().ok_or_else(ended)?;
+        match client.query_typed(&format!("SELECT {IS_READ_ONLY}"), &[]).await {
+            Ok(rows) if !was_read_only && rows.iter().any(|row| row.get(0)) => {
+                Err(NotHeld::Ended("its server has become read-only".into()))
+            }
+            Ok(_) => Ok(wanted.ttl),
+            Err(_) if client.is_closed() => Err(ended()),
             Err(e) => Err(self.failed(&e).into()),
         }
     }
 
     async fn unlock(&self, wanted: &Wanted) -> Result<(), NotHeld> {
         let Some(place) = self.sessions.remove(wanted) else { return Ok(()) };
-        let Some(session) = place.lock().await.take() else { return Ok(()) };
+        let Some(Session { client, .. }) = place.lock().await.take() else { return Ok(()) };
         // The session ends now, but without this nobody would know when the server has noticed.
-        match session.batch_execute("SELECT pg_advisory_unlock_all()").await {
+        match client.batch_execute("SELECT pg_advisory_unlock_all()").await {
             Ok(()) => Ok(()),
-            Err(_) if session.is_closed() => Err(ended()),
+            Err(_) if client.is_closed() => Err(ended()),
             Err(e) => Err(self.failed(&e).into()),
         }
     }
 
+    fn not_connected(&self, error: &tokio_postgres::Error) -> Error {
+        // A wrong login, an unknown database, or a missing right: waiting does not help.
+        let is_final = |code: &SqlState| matches!(code.code().get(..2), Some("28" | "3D" | "42"));
+        match error.code().is_some_and(is_final) {
+            true => self.failed(error),
+            false => Error::Unreachable { url: self.url.clone(), why: with_cause(error) },
+        }
+    }
+
     fn failed(&self, error: &tokio_postgres::Error) -> Error {
-        let (url, why) = (self.url.clone(), error.to_string());
+        let (url, why) = (self.url.clone(), with_cause(error));
         match error.as_db_error() {
             Some(_) => Error::SystemRefused { url, why },
             None => Error::NoAnswer { url, why },
@@ -168,6 +197,15 @@ impl LockSystem for Postgres {
 
     fn release<'a>(&'a self, wanted: &'a Wanted, _: &'a str) -> Pending<'a, Result<(), NotHeld>> {
         Box::pin(in_time(&self.url, wanted, Duration::ZERO, self.unlock(wanted)))
+    }
+}
+
+/// The driver's own text is only the kind of error, such as "db error".
+fn with_cause(error: &tokio_postgres::Error) -> String {
+    match (error.as_db_error(), std::error::Error::source(error)) {
+        (Some(said), _) => format!("{} ({})", said.message(), said.code().code()),
+        (None, Some(cause)) => format!("{error}: {cause}"),
+        (None, None) => error.to_string(),
     }
 }
 
