@@ -7,6 +7,7 @@ mod answer;
 mod probe;
 mod request;
 mod signature;
+mod valid_json;
 
 pub use request::check_call;
 
@@ -36,6 +37,12 @@ use crate::{
 
 /// The call cannot be sent: its path or a header is not valid.
 const BAD_CALL: &str = "bad_call";
+/// Most bytes that are read of a successful answer to a do or try.
+pub const ANSWER_BYTES_MAX: usize = 8 << 20;
+/// The output in place of an answer that is not kept. An object that is kept in part begins with
+/// the same field. Templates cannot name it, because of its dot.
+pub const OMITTED: &str = r#"{"handfast.omitted":true}"#;
+
 /// One call of a service.
 #[derive(Clone)]
 pub struct ServiceCall {
@@ -166,8 +173,15 @@ impl Service {
             Ok(request) => request,
             Err(why) => return unsendable(verb, why),
         };
-        match self.caller.send(request, OUTPUT_BYTES_MAX, within).await {
-            Ok(answer) => answer::reply(question, &answer),
+        let bytes_max = if answer::has_output(verb) { ANSWER_BYTES_MAX } else { OUTPUT_BYTES_MAX };
+        match self.caller.send(request, bytes_max, within).await {
+            Ok(mut answer) => {
+                if !answer.status.is_success() && answer.body.len() > OUTPUT_BYTES_MAX {
+                    answer.body.truncate(OUTPUT_BYTES_MAX);
+                    answer.is_whole = false;
+                }
+                answer::reply(question, &answer)
+            }
             Err(error @ (CallError::NotSent(_) | CallError::Busy)) => {
                 Reply::Unsent(bounded(error.to_string()))
             }

@@ -8,6 +8,7 @@
 mod events;
 mod fields;
 mod put;
+mod shorten;
 
 use std::{borrow::Cow, collections::BTreeMap};
 
@@ -24,7 +25,7 @@ use handfast_participants::{
 use handfast_saga::template::{is_key, strings_in};
 use serde_json::value::RawValue;
 
-pub(crate) use self::events::fill_events;
+pub(crate) use self::{events::fill_events, shorten::shorten};
 use self::{
     fields::Fields,
     put::{as_param, as_text, in_header, in_path, in_text},
@@ -144,8 +145,12 @@ impl<'a> Values<'a> {
             }
         };
         let whole = self.fields.whole(text).ok_or_else(missing)?;
-        let mut path = name.path.iter();
-        path.try_fold(whole, |value, part| self.fields.get(value, part)).ok_or_else(missing)
+        let value =
+            name.path.iter().try_fold(whole, |at, part| self.fields.get(at, part).ok_or(at));
+        match value {
+            Ok(last) | Err(last) if shorten::is_partial(last) => Err(shorten::not_kept(name)),
+            value => value.map_err(|_| missing()),
+        }
     }
 
     /// Fills in a path or header. `put` writes a value into it, or says why the value does not fit.

@@ -17,6 +17,7 @@ mod foretold;
 mod formats;
 mod groups;
 mod keys;
+mod large_answers;
 mod listen;
 mod lock_client;
 mod locks;

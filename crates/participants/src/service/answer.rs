@@ -12,7 +12,7 @@ use hyper::{
     header::{CONTENT_TYPE, DATE, HeaderName, LOCATION, RETRY_AFTER},
 };
 
-use super::Absent;
+use super::{Absent, OMITTED, valid_json};
 use crate::{
     http::{Answer, content},
     refusal::bounded,
@@ -99,7 +99,7 @@ fn refused(question: Question, answer: &Answer) -> Reply {
 /// says no in these words. But it may repeat our key in a field of such a name.
 fn names_key(answer: &Answer) -> bool {
     let text = shown(answer);
-    match read(&text) {
+    match serde_json::from_str(&text) {
         Ok(value) => has_word(&value),
         Err(_) => is_of_key(&text),
     }
@@ -140,28 +140,34 @@ fn too_early(verb: Verb, status: StatusCode) -> String {
 }
 
 /// Whether other branches may use the answer as an output.
-fn has_output(verb: Verb) -> bool {
+pub(super) fn has_output(verb: Verb) -> bool {
     match verb {
         Verb::Do | Verb::Try => true,
         Verb::Undo | Verb::Deliver | Verb::Confirm | Verb::Cancel | Verb::Ask => false,
     }
 }
 
-/// The call is done; its output as JSON.
+/// The call is done; its output as JSON. The node shortens an output that is too long to keep.
 fn done(answer: &Answer) -> Reply {
     let status = answer.status;
     if !answer.is_whole {
-        return Reply::Broken(too_long(status));
+        return Reply::Done(Proof(OMITTED.into()));
     }
     match output(answer) {
-        // A text grows when it is written as JSON.
-        Ok(output) if output.len() > OUTPUT_BYTES_MAX => Reply::Broken(too_long(status)),
         Ok(output) => Reply::Done(Proof(output)),
+        Err(_) if is_file(&answer.headers) => Reply::Done(Proof(OMITTED.into())),
         Err(why) => {
             let why = format!("it answered {status}, but its body cannot be read: {why}");
             Reply::Broken(bounded(why))
         }
     }
+}
+
+/// Whether a body is declared as neither JSON nor text, such as a PDF or an image.
+fn is_file(headers: &HeaderMap) -> bool {
+    let is_text = |media: &[u8]| media.to_ascii_lowercase().starts_with(b"text/");
+    !content::is_json(headers)
+        && headers.get(CONTENT_TYPE).is_some_and(|media| !is_text(media.as_bytes()))
 }
 
 /// The body as JSON. A text that is not meant as JSON is written as it; one that is, but is cut off
@@ -175,8 +181,8 @@ fn output(answer: &Answer) -> Result<String, String> {
     let is_meant = content::is_json(&answer.headers)
         || text.starts_with('{')
         || !answer.headers.contains_key(CONTENT_TYPE) && text.starts_with('[');
-    match read(text) {
-        Ok(_) => Ok(text.to_owned()),
+    match valid_json::check(text) {
+        Ok(()) => Ok(text.to_owned()),
         Err(why) if is_meant && !text.is_empty() => Err(format!("it is not JSON: {why}")),
         Err(_) => Ok(json(text)),
     }
@@ -208,15 +214,10 @@ fn why_not(verb: Verb, answer: &Answer) -> String {
 
 /// Text that is not JSON becomes a JSON string.
 fn json(text: &str) -> String {
-    match text.is_empty() || read(text).is_ok() {
+    match text.is_empty() || valid_json::check(text).is_ok() {
         true => text.to_owned(),
         false => serde_json::to_string(text).expect("a text can be written as JSON"),
     }
-}
-
-/// Read as values, and not only looked over: so it is not nested deeper than others can read.
-fn read(text: &str) -> Result<serde_json::Value, serde_json::Error> {
-    serde_json::from_str(text)
 }
 
 /// In seconds, or as a date: by the clock of the service if it says its time, as it should.

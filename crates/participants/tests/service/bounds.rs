@@ -7,21 +7,17 @@ use handfast_core::{
     plan::Verb,
     vote::{Proof, Refusal, Reply},
 };
+use handfast_participants::service::{ANSWER_BYTES_MAX, OMITTED};
 
 use super::bed::{AMPLE, Bed, Said, adapter, call, word};
 
 #[tokio::test]
-async fn a_long_answer_keeps_its_meaning_but_gives_no_output() {
+async fn a_long_answer_keeps_its_meaning() {
     const KIB_64: usize = 64 * 1024;
     let json = |bytes: usize| format!("\"{}\"", "x".repeat(bytes - 2));
     let cases = [
-        ("200", json(KIB_64), "done"),
-        ("200", json(KIB_64 + 1), "broken"),
-        ("200", json(KIB_64 * 40), "broken"),
-        // A text grows when it is written as JSON.
-        ("200", "x".repeat(KIB_64 - 2), "done"),
-        ("200", "x".repeat(KIB_64 - 1), "broken"),
-        ("200", "\"".repeat(KIB_64 / 2), "broken"),
+        ("200", json(KIB_64 + 1), "done"),
+        ("200", json(ANSWER_BYTES_MAX), "done"),
         ("202", json(KIB_64 + 1), "in progress"),
         ("409", json(KIB_64 + 1), "refused"),
         ("500", json(KIB_64 + 1), "unknown"),
@@ -43,7 +39,7 @@ async fn a_long_answer_keeps_its_meaning_but_gives_no_output() {
 
 #[tokio::test]
 async fn what_nobody_uses_may_be_of_any_length() {
-    let long = "x".repeat(64 * 1024 + 1);
+    let long = "x".repeat(ANSWER_BYTES_MAX + 1);
     let bed = Bed::start(move |_, _| Said::With("200".into(), long.clone()));
     let service = adapter(&bed.await.url(""));
     for verb in [Verb::Undo, Verb::Deliver, Verb::Confirm, Verb::Cancel, Verb::Ask] {
@@ -51,7 +47,7 @@ async fn what_nobody_uses_may_be_of_any_length() {
     }
     for verb in [Verb::Do, Verb::Try] {
         let reply = service.call(call(verb)).await;
-        assert_eq!(word(&reply), "broken", "{verb:?}: {reply:?}");
+        assert_eq!(reply, Reply::Done(Proof(OMITTED.into())), "{verb:?}");
     }
 }
 

@@ -145,6 +145,7 @@ impl Asked<'_> {
         let took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
         let reply = match (verb, reply) {
             (Verb::Ask, Reply::Refused(refusal)) => Reply::Refused(filling.asked_back(refusal)),
+            (_, Reply::Done(answer)) => Reply::Done(filling.output(branch, answer)),
             (_, reply) => reply,
         };
         let input = heard(*verb, run, branch, reply, took_ms);

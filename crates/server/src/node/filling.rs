@@ -9,6 +9,7 @@ use std::{
 use handfast_client::wire::AppendEvents;
 use handfast_core::{
     id::BranchId,
+    limits::OUTPUT_BYTES_MAX,
     plan::{self, Ask, CallContext, Calls, Plan, Verb},
     transaction::{Index, Known, Transaction},
     vote::{Proof, Refusal},
@@ -25,6 +26,8 @@ pub(super) struct Filling {
     plan: Arc<Plan>,
     /// Outputs, by the names of their branches.
     outputs: Vec<(String, Proof)>,
+    /// The names of all branches, if one of them uses an output.
+    names: Vec<String>,
     attempt: u32,
     is_early: bool,
     is_repeated: bool,
@@ -33,7 +36,7 @@ pub(super) struct Filling {
 impl Filling {
     /// Reads the names of the branches from the transaction's recorded state in the partition.
     pub(super) fn new(partition: &Partition<Transaction>, gid: &str, context: CallContext) -> Self {
-        let known = match context.outputs.is_empty() {
+        let known = match context.plan.branches.iter().all(|branch| branch.uses.is_empty()) {
             true => None,
             false => partition.machine(gid).and_then(|(saved, _)| saved.known.as_ref()),
         };
@@ -48,7 +51,9 @@ impl Filling {
             Some((known?.branches.get(usize::from(branch))?.name.clone(), output))
         };
         let outputs = outputs.into_iter().filter_map(named).collect();
-        Self { plan, outputs, attempt, is_early, is_repeated }
+        let names = known.iter().flat_map(|known| &known.branches);
+        let names = names.map(|branch| branch.name.clone()).collect();
+        Self { plan, outputs, names, attempt, is_early, is_repeated }
     }
 
     /// The calls of a branch, if it runs at a service.
@@ -73,6 +78,15 @@ impl Filling {
         let call = self.template(verb, branch);
         let call = call.ok_or_else(|| missing("the plan has no such call".into()))?;
         template::render(call, &self.plan.terms.input, &self.outputs).map_err(missing)
+    }
+
+    /// The output to record for the answer of a branch.
+    pub(super) fn output(&self, branch: Index, answer: Proof) -> Proof {
+        if answer.0.len() <= OUTPUT_BYTES_MAX {
+            return answer;
+        }
+        let name = self.names.get(usize::from(branch)).map_or("", String::as_str);
+        Proof(template::shorten(&answer.0, name, &self.plan))
     }
 
     /// Adds to a refusal which service was asked, and by which call, whether the caller's local
