@@ -1,11 +1,13 @@
 //! `lock` against a real node.
 
+mod terminal;
+
 use std::{
-    io::{BufRead as _, BufReader},
-    process::{Child, Stdio},
+    io::{BufRead as _, BufReader, Read as _, Write as _},
+    process::{Child, Command, Stdio},
 };
 
-use crate::{handfast, live::Node};
+use crate::{HANDFAST, handfast, live::Node, program};
 use rustix::process::{Pid, Signal, kill_process};
 
 impl Node {
@@ -25,6 +27,47 @@ impl Node {
         assert_eq!(line, "runs\n");
         child
     }
+}
+
+/// A command under the lock `job`, whose input and output the test has.
+struct Running(Child);
+
+impl Running {
+    /// Waits until the command prints `runs`.
+    fn start(node: &Node, mut command: Command) -> Self {
+        command.env("HANDFAST_SERVER", &node.url).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut running = Self(command.spawn().unwrap());
+        running.prints("runs\n");
+        running
+    }
+
+    fn script(node: &Node, flags: &[&str], script: &str) -> Self {
+        let args = [&["lock", "run", "job"], flags, &["--", "sh", "-c", script]].concat();
+        Self::start(node, handfast(&args))
+    }
+
+    fn prints(&mut self, text: &str) {
+        let mut read = vec![0; text.len()];
+        self.0.stdout.as_mut().unwrap().read_exact(&mut read).unwrap();
+        assert_eq!(String::from_utf8_lossy(&read), text);
+    }
+
+    fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.0), signal).unwrap();
+    }
+
+    fn enter(&mut self) {
+        self.0.stdin.as_mut().unwrap().write_all(b"\n").unwrap();
+    }
+
+    fn code(mut self) -> Option<i32> {
+        self.0.wait().unwrap().code()
+    }
+}
+
+/// Waits a little, so that a release that is under way is seen.
+fn is_held(node: &Node) -> bool {
+    node.lock(&["run", "job", "--wait", "300ms", "-E", "9", "--", "true"]).0 == 9
 }
 
 fn stop(child: &Child) {
@@ -85,4 +128,108 @@ fn a_command_whose_lock_is_taken_away_is_killed() {
     assert!(is_dead, "{grandchild} still runs");
     let (_, out, _) = node.lock(&["show", "deploy"]);
     assert!(out.contains("taken away") && out.contains("it hangs"), "{out}");
+}
+
+#[test]
+fn the_lock_is_held_until_all_processes_of_the_command_have_ended() {
+    let node = Node::start();
+    let child = "sh -c 'trap \"echo told\" TERM; echo runs; until read x; do :; done'; true";
+    let mut job = Running::script(&node, &[], child);
+    job.signal(Signal::TERM);
+    job.prints("told\n");
+    assert!(is_held(&node), "the script has ended, and its child has not");
+    job.enter();
+    assert_eq!(job.code(), Some(128 + 15));
+    let mut job = Running::script(&node, &[], "exec 3<&0; (echo runs; read x <&3) & exit 4");
+    assert!(is_held(&node), "a process in the background runs");
+    job.enter();
+    assert_eq!(job.code(), Some(4));
+    assert!(!is_held(&node));
+}
+
+#[test]
+fn signals_reach_the_command_which_keeps_its_lock() {
+    let node = Node::start();
+    let script = "for s in USR1 USR2 ALRM TERM; do trap \"echo $s\" $s; done; \
+                  echo runs; until read x; do :; done";
+    let mut job = Running::script(&node, &[], script);
+    let signals = [Signal::USR1, Signal::USR2, Signal::ALARM, Signal::TERM];
+    for (signal, name) in signals.into_iter().zip(["USR1\n", "USR2\n", "ALRM\n", "TERM\n"]) {
+        job.signal(signal);
+        // The shell runs a trap late if the signal comes just before its `read`.
+        assert!(is_held(&node), "{name}");
+        job.prints(name);
+    }
+    job.enter();
+    assert_eq!(job.code(), Some(0));
+}
+
+#[test]
+fn under_nohup_a_hangup_ends_nothing() {
+    let node = Node::start();
+    let script = "echo runs; read x; kill -HUP $$; echo lives";
+    let args = [HANDFAST, "lock", "run", "job", "--", "sh", "-c", script];
+    let mut job = Running::start(&node, program("nohup", &args));
+    job.signal(Signal::HUP);
+    assert!(is_held(&node));
+    job.enter();
+    job.prints("lives\n");
+    assert_eq!(job.code(), Some(0));
+}
+
+#[test]
+fn the_command_does_not_outlive_a_killed_lock_run() {
+    let node = Node::start();
+    let mut job = Running::script(&node, &[], "sleep 0.1; echo runs; sleep 60; echo alone");
+    job.signal(Signal::KILL);
+    let mut rest = String::new();
+    job.0.stdout.as_mut().unwrap().read_to_string(&mut rest).unwrap();
+    assert_eq!((rest.as_str(), job.code()), ("", None));
+}
+
+#[test]
+fn a_held_lock_is_told_from_a_node_that_refuses() {
+    let node = Node::start();
+    let mut job = Running::script(&node, &[], "echo runs; read x");
+    let second = |flags: &[&str]| node.lock(&[&["run", "job"], flags, &["--", "false"]].concat());
+    let (code, _, err) = second(&["--wait", "0s", "--conflict-exit-code", "75"]);
+    assert!(code == 75 && err.contains("held"), "{code} {err}");
+    assert_eq!(second(&["--wait", "0s", "-E", "0"]), (0, String::new(), String::new()));
+    assert_eq!(second(&["--ttl", "1000years", "-E", "0"]).0, 125);
+    job.enter();
+    assert_eq!(job.code(), Some(0));
+}
+
+#[test]
+fn a_short_job_that_starts_on_several_hosts_runs_once() {
+    let node = Node::start();
+    let job = Running::script(&node, &["--min-hold", "1h"], "echo runs; exit 3");
+    assert!(is_held(&node));
+    let again = ["run", "job", "--min-hold", "1h", "-E", "0", "--", "echo", "again"];
+    assert_eq!(node.lock(&again), (0, String::new(), String::new()));
+    job.signal(Signal::TERM);
+    assert_eq!(job.code(), Some(3));
+    assert_eq!(node.lock(&["run", "job", "--min-hold", "50ms", "--", "echo", "x"]).1, "x\n");
+    assert!(!is_held(&node));
+}
+
+#[test]
+fn the_log_of_a_refused_request_has_no_lease() {
+    let directory = tempfile::tempdir().unwrap();
+    let data = directory.path().to_str().unwrap();
+    let mut serve = handfast(&["serve", "--data-dir", data, "--listen", "127.0.0.1:0"]);
+    let mut node = serve.stderr(Stdio::piped()).spawn().unwrap();
+    let mut log = BufReader::new(node.stderr.take().unwrap()).lines().map(Result::unwrap);
+    let listens = log.find(|line| line.contains("listening")).unwrap();
+    let port = listens.split("127.0.0.1:").nth(1).unwrap();
+    let port: String = port.chars().take_while(char::is_ascii_digit).collect();
+    let logged =
+        ["POST /v1/leases/7.am9i.secret:renew", "DELETE /v1/leases/7.am9i.secret"].map(|line| {
+            let mut stream = std::net::TcpStream::connect(format!("127.0.0.1:{port}")).unwrap();
+            write!(stream, "{line} HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
+            log.find(|line| line.contains("/v1/leases/")).unwrap()
+        });
+    node.kill().unwrap();
+    node.wait().unwrap();
+    assert!(logged.iter().all(|line| !line.contains("secret")), "{logged:?}");
 }

@@ -2,7 +2,7 @@
 
 use std::{ffi::OsString, time::Duration};
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Args, Subcommand, ValueEnum, builder::ArgPredicate};
 use handfast_client::wire::{LockMode, Permits};
 
 use super::Node;
@@ -65,7 +65,15 @@ pub struct RunLocked {
     pub ttl: Duration,
     /// How long to wait while others hold the lock; 0s for not at all.
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = time)]
+    #[arg(default_value_if("min_hold", ArgPredicate::IsPresent, "0s"))]
     pub wait: Duration,
+    /// The exit status if others hold the lock. Other failures to acquire it still give 125.
+    #[arg(short = 'E', long, value_name = "STATUS")]
+    pub conflict_exit_code: Option<u8>,
+    /// Hold the lock for at least this time, even if the command ends earlier, so that a job that
+    /// starts on several hosts runs once. Makes 0s the default of --wait.
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    pub min_hold: Option<Duration>,
     /// `exclusive`, `shared`, or permits such as `1/5`: one of five.
     #[arg(long, default_value = "exclusive", value_parser = mode)]
     pub mode: LockMode,

@@ -1,8 +1,11 @@
 //! `handfast lock`: distributed locks.
 
 mod guard;
+mod job;
 mod page;
 mod run;
+mod signals;
+mod terminal;
 
 use handfast_client::wire::{LockFilter, LockPage};
 

@@ -1,0 +1,96 @@
+//! `lock run` at a terminal.
+#![allow(unsafe_code, reason = "the standard library has no pseudo-terminals")]
+
+use std::{
+    fs::File,
+    io::{Read as _, Write as _},
+    os::{fd::FromRawFd as _, unix::process::CommandExt as _},
+    process::Child,
+    ptr::null_mut,
+};
+
+use rustix::{
+    io::{FdFlags, fcntl_setfd},
+    process::{ioctl_tiocsctty, setsid},
+    termios::{LocalModes, tcgetattr},
+};
+
+use crate::{HANDFAST, live::Node, program};
+
+/// Asks for a password as `psql -W` does: at the terminal, whatever its input is.
+const PROMPT: &str = "exec </dev/tty; stty -echo; echo password:; read word; stty echo; \
+                      echo letters: ${#word}.";
+
+/// A shell with a terminal of its own.
+struct Session {
+    shell: Child,
+    terminal: File,
+    shown: String,
+}
+
+impl Session {
+    /// In the script, `run` runs [`PROMPT`] under a lock.
+    fn start(node: &Node, script: &str) -> Self {
+        let (mut near, mut far) = (0, 0);
+        // SAFETY: the call fills in two new descriptors, and each gets one owner.
+        let (terminal, far) = unsafe {
+            assert_eq!(libc::openpty(&mut near, &mut far, null_mut(), null_mut(), null_mut()), 0);
+            (File::from_raw_fd(near), File::from_raw_fd(far))
+        };
+        [&terminal, &far].iter().for_each(|file| fcntl_setfd(file, FdFlags::CLOEXEC).unwrap());
+        let script = format!("run() {{ \"$0\" lock run job -- sh -c \"$ASK\"; }}; {script}");
+        let mut shell = program("sh", &["-c", &script, HANDFAST]);
+        shell.env("HANDFAST_SERVER", &node.url).env("ASK", PROMPT);
+        let stream = || far.try_clone().unwrap();
+        shell.stdin(stream()).stdout(stream()).stderr(stream());
+        // SAFETY: both are plain system calls.
+        unsafe { shell.pre_exec(move || Ok(setsid().and_then(|_| ioctl_tiocsctty(&far))?)) };
+        Self { shell: shell.spawn().unwrap(), terminal, shown: String::new() }
+    }
+
+    fn shows(&mut self, text: &str) {
+        let mut byte = [0];
+        while !self.shown.ends_with(text) {
+            assert!(self.terminal.read_exact(&mut byte).is_ok(), "no {text:?}: {}", self.shown);
+            self.shown.push(byte[0].into());
+        }
+    }
+
+    fn types(&mut self, keys: &str) {
+        self.terminal.write_all(keys.as_bytes()).unwrap();
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        let _ = self.shell.kill();
+        let _ = self.shell.wait();
+    }
+}
+
+#[test]
+fn a_command_asks_for_a_password_whatever_its_input_is() {
+    let node = Node::start();
+    for run in ["run", "run </dev/null", "set -m; run </dev/null", "echo | run | cat"] {
+        let mut session = Session::start(&node, &format!("{run}; read next; echo then $next."));
+        session.shows("password:");
+        session.types("secret\n");
+        session.shows("letters: 6.");
+        session.types("more\n");
+        session.shows("then more.");
+        assert!(!session.shown.contains("secret"), "{run}: {}", session.shown);
+    }
+}
+
+#[test]
+fn ctrl_z_does_not_stop_the_command_and_ctrl_c_reaches_its_caller() {
+    let node = Node::start();
+    let mut session = Session::start(&node, "trap 'echo told' INT; run; echo status $?.; read x");
+    session.shows("password:");
+    session.types("\x1a");
+    session.types("\x03");
+    session.shows("told");
+    session.shows("status 130.");
+    assert!(tcgetattr(&session.terminal).unwrap().local_modes.contains(LocalModes::ECHO));
+    assert_eq!(node.lock(&["ls"]).1, "no lock is held\n");
+}
