@@ -108,6 +108,11 @@ impl<S: Store> Idempotency<S> {
         self.rules.push(Arc::new(rule));
         Ok(self)
     }
+
+    /// As [`has_key`], but with the [header](Rule::key_header) that the request's rule names.
+    pub fn has_key<B>(&self, request: &Request<B>) -> bool {
+        matches!(self.way(request), Way::Exchange(_))
+    }
 }
 
 impl<S: Clone, H> Layer<H> for Idempotency<S> {
@@ -126,7 +131,8 @@ pub struct IdempotencyService<S, H> {
 }
 
 /// Whether the layer does this request once: it has a key, and a method that changes something. Its
-/// body is then read before it runs, unless it has a [`BodyDigest`].
+/// body is then read before it runs, unless it has a [`BodyDigest`]. If rules name other headers
+/// than `Idempotency-Key`, use [`Idempotency::has_key`].
 pub fn has_key<B>(request: &Request<B>) -> bool {
     changes(request.method()) && request.headers().contains_key(KEY)
 }
@@ -150,10 +156,10 @@ impl<S> Idempotency<S> {
             let rule = self.rule_of(&polled.method, &polled.path);
             return Way::Poll(polled, rule);
         }
-        if has_key(request) {
-            return Way::Exchange(self.rule_of(method, path));
-        }
         let rule = self.rule_of(method, path);
+        if changes(method) && request.headers().contains_key(&rule.key_header) {
+            return Way::Exchange(rule);
+        }
         match rule.rule.key_required && changes(method) {
             true => Way::Refuse(Refusal::NoKey, rule),
             false => Way::Pass,
@@ -194,7 +200,7 @@ where
                 return EitherFuture::Left(answer.map_ok(pass));
             }
             Way::Refuse(refusal, rule) => {
-                Box::pin(async move { Ok(whole(refusal.response(&rule.rule.docs))) })
+                Box::pin(async move { Ok(whole(refusal.under(&rule.rule))) })
             }
             Way::Poll(polled, rule) => {
                 let caller = caller(&rule, request.headers());

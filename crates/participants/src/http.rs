@@ -6,6 +6,7 @@
 mod call;
 mod claim;
 pub mod content;
+mod early_answer;
 mod pool;
 pub mod wire;
 

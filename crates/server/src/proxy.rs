@@ -6,12 +6,15 @@
 //! 2. `spool`: if it has a key and a large body, the body is written to a file.
 //! 3. [`Idempotency`]: if it has a key, it runs, or gets the answer of an earlier one. The keys are
 //!    in this process (`keys`) or at a node.
-//! 4. `forward`: it goes to the `upstream`, and the answer comes back.
+//! 4. `forward`: it goes to the `upstream`, and the answer comes back, after `interim` ones.
+//! 5. `cors`: the answer gets the headers that a browser needs.
 
 mod admin;
 mod config;
+mod cors;
 mod forward;
 mod headers;
+mod interim;
 mod keys;
 mod network;
 mod problem;
@@ -41,10 +44,15 @@ use prometheus_client::registry::Registry;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tower::{Layer as _, Service, ServiceExt as _, util::BoxCloneSyncService};
 
-pub use self::config::{Host, Settings};
+pub use self::{
+    config::{Host, Settings},
+    cors::Origin,
+};
 use self::{
+    cors::Cors,
     forward::Forward,
     headers::{Client, Wanted},
+    interim::InterimReceiver,
     keys::{OwnKeys, Watched},
     network::Network,
     silence::Patient,
@@ -133,9 +141,13 @@ pub struct Proxy {
 /// Passes a request on, with or without a key.
 type Exchange = BoxCloneSyncService<Request<Patient<Body>>, Response<Body>, Infallible>;
 
+/// Whether a request has a key, by its rule.
+type HasKey = Box<dyn Fn(&Request<Patient<Body>>) -> bool + Send + Sync>;
+
 /// What all requests pass first.
 struct Front {
     exchange: Exchange,
+    has_key: HasKey,
     spool: Spool,
     places: Semaphore,
     settings: Settings,
@@ -171,7 +183,7 @@ impl Proxy {
         let (runs, running) = mpsc::channel(1);
         let (log_failed, broken) = oneshot::channel();
         let rules = config.settings.rules.clone();
-        let (exchange, own_keys) = match config.keys {
+        let ((exchange, has_key), own_keys) = match config.keys {
             KeysAt::Own => {
                 let retention = Duration::from_millis(config.settings.retention_ms);
                 let on_broken = |error| drop(log_failed.send(error));
@@ -186,11 +198,12 @@ impl Proxy {
             }
             KeysAt::Nowhere => {
                 let plain = |request: Request<_>| request.map(Either::Left);
-                (exchange(forward.map_request(plain)), None)
+                ((exchange(forward.map_request(plain)), Box::new(has_key) as HasKey), None)
             }
         };
         let front = Front {
             exchange,
+            has_key,
             spool: Spool::new(config.data_dir, &rules),
             places: Semaphore::new(room.requests),
             settings: config.settings,
@@ -244,10 +257,15 @@ async fn ended(clients: Connections, mut running: mpsc::Receiver<Infallible>) {
 async fn answer(
     State(front): State<Arc<Front>>,
     ConnectInfo(address): ConnectInfo<SocketAddr>,
-    request: Request<Body>,
+    mut request: Request<Body>,
 ) -> Response<Body> {
-    let answer = front.answer(address, request).await;
-    answer.unwrap_or_else(|refused| refused.map(Body::from))
+    let cors = Cors::of(&front.settings.allowed_origins, &request);
+    let answer = InterimReceiver::of(&mut request).until(front.answer(address, request)).await;
+    let answer = answer.unwrap_or_else(|refused| refused.map(Body::from));
+    match cors {
+        Some(cors) => cors.allow(answer),
+        None => answer,
+    }
 }
 
 impl Front {
@@ -264,7 +282,7 @@ impl Front {
         headers::of_request(&mut parts, client).map_err(|why| problem::BAD_REQUEST.answer(why))?;
         let body_timeout = Duration::from_millis(self.settings.answer_timeout_ms);
         let mut request = Request::from_parts(parts, Patient::new(body, body_timeout));
-        if has_key(&request) {
+        if (self.has_key)(&request) {
             // An answer in another protocol could not be stored.
             request.extensions_mut().remove::<Wanted>();
             if Spool::is_needed(&request) {
@@ -297,12 +315,12 @@ fn with_keys<K: KeySystem + Clone>(
     runs: mpsc::Sender<Infallible>,
     rules: &[Rule],
     forward: Forward,
-) -> Result<Exchange, ProxyError> {
+) -> Result<(Exchange, HasKey), ProxyError> {
     let mut keys = Idempotency::new(Watched::new(store, runs));
     for rule in rules {
         keys = keys.rule(rule.clone()).map_err(|why| ProxyError::Config(why.to_string()))?;
     }
-    Ok(exchange(keys.layer(forward)))
+    Ok((exchange(keys.layer(forward)), Box::new(move |request| keys.has_key(request))))
 }
 
 /// Hides the type of a service and of its bodies.

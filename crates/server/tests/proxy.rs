@@ -1,7 +1,9 @@
 //! The proxy before real services on loopback.
 
+mod browsers;
 mod forward;
 mod keys;
+mod streams;
 mod wire;
 
 use std::net::SocketAddr;

@@ -9,12 +9,12 @@ use std::{
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Either, Full, LengthLimitError, Limited};
-use hyper::{Request, Response, body::Body};
+use hyper::{HeaderMap, Request, Response, body::Body};
 use tokio::sync::oneshot;
 use tower_service::Service;
 
 use super::{
-    Begun, BodyDigest, RequestBody, ResponseBody, Store, StoreError,
+    Begun, BodyDigest, KEY, RequestBody, ResponseBody, Store, StoreError,
     answer::{accepted, mark_lost, replayed},
     fingerprint::{self, Fingerprint, caller, fingerprint, without_fields},
     polling::Polled,
@@ -24,7 +24,7 @@ use super::{
     work::{finish, work},
 };
 use crate::{
-    barrier::call::idempotency_key,
+    barrier::{BadCall, call::idempotency_key},
     wire::{BeginKey, KeyEnd},
 };
 
@@ -92,7 +92,7 @@ impl<S: Store, H> Exchange<S, H> {
         R: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
     {
         let rule = Arc::clone(&self.rule);
-        let refuse = |refusal: Refusal| Ok(whole(refusal.response(&rule.rule.docs)));
+        let refuse = |refusal: Refusal| Ok(whole(refusal.under(&rule.rule)));
         let Asked { key, begin, is_whole, request } = match read(&rule, request).await {
             Ok(asked) => asked,
             Err(refusal) => return refuse(refusal),
@@ -156,7 +156,7 @@ impl<S: Store, H> Exchange<S, H> {
                 }
             }
         };
-        caller.tell(refusal.response(&rule.docs));
+        caller.tell(refusal.under(rule));
     }
 }
 
@@ -173,7 +173,7 @@ where
 {
     let rule = &checked.rule;
     let (head, body) = request.into_parts();
-    let key = idempotency_key(&head.headers).map_err(Refusal::BadKey)?;
+    let key = key(checked, &head.headers).map_err(Refusal::BadKey)?;
     let caller = caller(checked, &head.headers);
     if caller.is_none() && rule.caller_required {
         return Err(Refusal::NoCaller(rule.caller.join(", ")));
@@ -202,6 +202,14 @@ where
         ..BeginKey::default()
     };
     Ok(Asked { key, begin, is_whole, request: Request::from_parts(head, body) })
+}
+
+fn key(checked: &Checked, headers: &HeaderMap) -> Result<String, BadCall> {
+    if checked.key_header == KEY {
+        return idempotency_key(headers);
+    }
+    let values = headers.get_all(&checked.key_header).iter();
+    idempotency_key(&values.map(|value| (KEY, value.clone())).collect())
 }
 
 async fn collected<B>(body: B, most: usize) -> Result<Bytes, Refusal>

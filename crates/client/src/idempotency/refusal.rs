@@ -10,6 +10,7 @@ use hyper::{
     header::{CONTENT_LANGUAGE, CONTENT_TYPE, HeaderValue, LINK, RETRY_AFTER},
 };
 
+use super::{KEY, Rule};
 use crate::{barrier::BadCall, link::json, wire::Problem};
 
 /// Why a request has no answer of the service.
@@ -139,6 +140,21 @@ impl Refusal {
 
     /// The response. `docs` is the address of the service's own documentation, or empty.
     pub fn response(&self, docs: &str) -> Response<Bytes> {
+        self.naming("", docs)
+    }
+
+    /// The response to a request under this rule.
+    pub fn under(&self, rule: &Rule) -> Response<Bytes> {
+        self.naming(&rule.key_header, &rule.docs)
+    }
+
+    fn naming(&self, key_header: &str, docs: &str) -> Response<Bytes> {
+        let named = |text: &str| match key_header {
+            "" => text.into(),
+            _ => {
+                text.replace(KEY.as_str(), "Idempotency-Key").replace("Idempotency-Key", key_header)
+            }
+        };
         let (status, code, retryable, title) = self.kind();
         let (detail, cure) = self.text();
         let kind = if docs.is_empty() { "about:blank" } else { docs };
@@ -146,9 +162,9 @@ impl Refusal {
             kind: kind.into(),
             status,
             code: code.into(),
-            title: title.into(),
-            detail,
-            cure: cure.into(),
+            title: named(title),
+            detail: named(&detail),
+            cure: named(cure),
             retryable,
             differs: match self {
                 Self::Differs(parts) => parts.clone(),

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use hyper::{Method, header::HeaderName};
 use serde::{Deserialize, Serialize};
 
-use super::json::Pointer;
+use super::{KEY, json::Pointer};
 use crate::{fence::header::decoded, wire::IfUnknown};
 
 /// The most headers and fields that a rule can name, and the longest name.
@@ -48,6 +48,9 @@ pub struct Rule {
     pub route: String,
     /// Whether requests without a key are refused. They pass by default.
     pub key_required: bool,
+    /// The header with the key, such as `Webhook-Id`. Empty (default): `Idempotency-Key`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub key_header: String,
     /// The headers that tell who sends a request. Keys of different callers are different keys.
     /// `cookie:session` stands for the cookie `session`. Default: `authorization` and `cookie`.
     pub caller: Vec<String>,
@@ -110,6 +113,7 @@ impl Default for Rule {
         Self {
             route: String::new(),
             key_required: false,
+            key_header: String::new(),
             caller: vec!["authorization".into(), "cookie".into()],
             caller_required: false,
             headers: Vec::new(),
@@ -154,6 +158,7 @@ fn name(route: &str) -> String {
 #[derive(Debug)]
 pub(super) struct Checked {
     pub rule: Rule,
+    pub key_header: HeaderName,
     pub caller: Vec<Source>,
     pub headers: Vec<HeaderName>,
     pub fields: Vec<Pointer>,
@@ -187,6 +192,10 @@ impl Checked {
     pub fn new(rule: Rule) -> Result<Self, BadRule> {
         let bad = |field, why| BadRule { route: rule.route.clone(), field, why };
         let route = rule.route.parse().map_err(|why| bad("route", why))?;
+        let key_header = match &*rule.key_header {
+            "" => KEY,
+            name => header(name).map_err(|why| bad("key_header", why))?,
+        };
         let caller = all(&rule.caller, source).map_err(|why| bad("caller", why))?;
         let headers = all(&rule.headers, header).map_err(|why| bad("headers", why))?;
         let fields = all(&rule.fields, Pointer::new).map_err(|why| bad("fields", why))?;
@@ -207,7 +216,7 @@ impl Checked {
         if rule.caller_required && caller.is_empty() {
             return Err(bad("caller", "it is empty, but a caller is required".into()));
         }
-        Ok(Self { rule, caller, headers, fields, route })
+        Ok(Self { rule, key_header, caller, headers, fields, route })
     }
 
     pub fn applies(&self, method: &Method, path: &str) -> bool {

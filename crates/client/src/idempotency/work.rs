@@ -50,7 +50,7 @@ pub async fn work<S, H, B, R>(
         }
         Err(_) => {
             let refusal = running.break_off().await;
-            caller.tell(refusal.response(&rule.rule.docs));
+            caller.tell(refusal.under(&rule.rule));
         }
     }
 }

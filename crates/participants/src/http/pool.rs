@@ -20,7 +20,7 @@ use rustls::ClientConfig;
 use tokio::time::{Instant, sleep_until, timeout};
 use tower::ServiceExt as _;
 
-use super::{CallError, call::connector};
+use super::{CallError, call::connector, early_answer::EarlyAnswer};
 use crate::{lock, refusal::with_causes};
 
 /// How long a kept connection may take to be at rest after its last answer.
@@ -114,7 +114,7 @@ where
     async fn connect(&self) -> Result<SendRequest<B>, CallError> {
         let stream = self.connector.clone().oneshot(self.address.clone()).await;
         let stream = stream.map_err(|error| CallError::NotSent(why(&*error)))?;
-        let made = http1::handshake(stream).await;
+        let made = http1::handshake(EarlyAnswer::new(stream)).await;
         let (sender, connection) = made.map_err(|error| CallError::NotSent(why(&error)))?;
         // Its error also reaches the caller that waits for an answer.
         tokio::spawn(connection.with_upgrades());

@@ -4,6 +4,7 @@
 //! Handshakes and requests run in tasks of their own, so that a slow client does not delay others.
 
 mod guests;
+mod interim;
 mod stream;
 
 use std::{
@@ -32,6 +33,7 @@ use tokio_rustls::TlsAcceptor;
 use tower::ServiceExt as _;
 
 pub use self::guests::Patience;
+pub(crate) use self::interim::Interim;
 use self::{
     guests::{Guest, Guests, Place},
     stream::{Body, Sent, Stream},
@@ -258,6 +260,7 @@ where
             }
             let mut request = request.map(|body| Body::new(body, Arc::clone(&guest)));
             request.extensions_mut().insert(ConnectInfo(guest.client));
+            request.extensions_mut().insert(guest.interim.clone());
             let answer = app.oneshot(request).await.map_err(|never| match never {});
             answer.map(|answer| {
                 guest.is_endless.store(answer.extensions().get::<Endless>().is_some(), Relaxed);

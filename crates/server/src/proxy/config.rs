@@ -5,7 +5,7 @@ use std::path::Path;
 use handfast_client::idempotency::{BadRule, Idempotency, Memory, Rule};
 use serde::Deserialize;
 
-use super::{KeysAt, Network, headers};
+use super::{KeysAt, Network, Origin, headers};
 use crate::{
     keys::{RESPONSE_BYTES_MAX, RETAIN_MS_MIN},
     nearest::nearest,
@@ -31,6 +31,8 @@ pub struct Settings {
     /// The proxies before this one: addresses or networks. They say truly where a request comes
     /// from.
     pub trusted_proxies: Vec<Network>,
+    /// The origins of web pages that may call the service, and read the answers (CORS).
+    pub allowed_origins: Vec<Origin>,
     /// How long answers are kept at most, and by default. With `--server`, the node decides.
     pub retention_ms: u64,
     /// Which requests need a key, and what makes two of them the same. The first one that applies
@@ -57,6 +59,7 @@ impl Default for Settings {
             answer_timeout_ms: 60_000,
             host: Host::Client,
             trusted_proxies: local.into(),
+            allowed_origins: Vec::new(),
             retention_ms: DAY_MS,
             rules: Vec::new(),
         }
@@ -94,7 +97,11 @@ impl Settings {
             if matches!(keys, KeysAt::Node(..)) { RETENTION_MS_MAX } else { self.retention_ms };
         for rule in &self.rules {
             let bad = |field, why| BadRule { route: rule.route.clone(), field, why }.to_string();
-            for (field, names) in [("caller", &rule.caller), ("headers", &rule.headers)] {
+            for (field, names) in [
+                ("caller", &rule.caller[..]),
+                ("headers", &rule.headers),
+                ("key_header", std::slice::from_ref(&rule.key_header)),
+            ] {
                 if let Some(name) = names.iter().find(|name| headers::ends_here(name)) {
                     return Err(bad(field, format!("the header `{name}` ends at the proxy")));
                 }
@@ -146,6 +153,9 @@ mod tests {
             ("\n[[rules]]\nrout = \"/a\"", ["line 3", "did you mean `route`?"]),
             ("host = \"clent\"", ["line 1", "did you mean `client`?"]),
             ("trusted_proxies = [\"10.0.0.0/99\"]", ["line 1", "such as 10.0.0.0/8"]),
+            ("allowed_origins = [\"https://a.example/\"]", ["line 1", "without a path"]),
+            ("[[rules]]\nkey_header = \"a b\"", ["`key_header`", "not the name of a header"]),
+            ("[[rules]]\nkey_header = \"TE\"", ["`key_header`", "ends at the proxy"]),
             ("answer_timeout_ms = -1", ["line 1", "invalid value"]),
             ("answer_timeout_ms = 0", ["`answer_timeout_ms` is 0", "1 to"]),
             ("[[rules]]\nroute = \"GET /a\"", ["`GET /a`", "`route` is wrong"]),

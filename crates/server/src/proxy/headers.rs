@@ -178,7 +178,7 @@ fn says_origin(name: &HeaderName) -> bool {
 }
 
 /// Adds to a list in a header. Several headers with the same name are one list.
-fn add_to(headers: &mut HeaderMap, name: HeaderName, value: &HeaderValue) {
+pub(super) fn add_to(headers: &mut HeaderMap, name: HeaderName, value: &HeaderValue) {
     let values = headers.get_all(&name).iter().chain([value]);
     let all: Vec<&[u8]> = values.map(HeaderValue::as_bytes).collect();
     if let [_, _, ..] = all[..] {

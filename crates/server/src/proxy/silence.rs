@@ -3,7 +3,7 @@
 use std::{
     pin::Pin,
     sync::{
-        Arc,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     task::{Context, Poll, ready},
@@ -59,7 +59,7 @@ impl<B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Unpin> HttpBody for Pati
     }
 }
 
-/// When a part of a request's body was sent last.
+/// When a part of a request's body was sent last, or an interim answer came.
 #[derive(Clone)]
 pub(super) struct Progress {
     began: Instant,
@@ -76,36 +76,61 @@ impl Progress {
         self.began + Duration::from_millis(self.last.load(Relaxed))
     }
 
-    fn note(&self) {
+    pub fn note(&self) {
         let ms = u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX);
         self.last.store(ms, Relaxed);
     }
 }
 
-/// A body that notes when a part of it is sent.
+/// A body that notes when a part of it is sent, and that can be cancelled. Clones share it.
 pub(super) struct Upload<B> {
-    pub inner: B,
-    pub progress: Progress,
+    /// `None` after it was cancelled.
+    inner: Arc<Mutex<Option<B>>>,
+    progress: Progress,
 }
 
-impl<B: HttpBody + Unpin> HttpBody for Upload<B> {
+impl<B> Upload<B> {
+    pub fn new(inner: B, progress: Progress) -> Self {
+        Self { inner: Arc::new(Mutex::new(Some(inner))), progress }
+    }
+
+    /// Drops the body, also while the connection that sends it is blocked.
+    pub fn cancel(&self) {
+        self.inner().take();
+    }
+
+    fn inner(&self) -> MutexGuard<'_, Option<B>> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<B> Clone for Upload<B> {
+    fn clone(&self) -> Self {
+        Self { inner: Arc::clone(&self.inner), progress: self.progress.clone() }
+    }
+}
+
+impl<B: HttpBody<Error: Into<BoxError>> + Unpin> HttpBody for Upload<B> {
     type Data = B::Data;
-    type Error = B::Error;
+    type Error = BoxError;
 
     fn poll_frame(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
-        let frame = ready!(Pin::new(&mut self.inner).poll_frame(cx));
+    ) -> Poll<Option<Result<Frame<B::Data>, BoxError>>> {
+        let Some(inner) = &mut *self.inner() else {
+            return Poll::Ready(Some(Err("the service has refused the request".into())));
+        };
+        let frame = ready!(Pin::new(inner).poll_frame(cx));
         self.progress.note();
-        Poll::Ready(frame)
+        Poll::Ready(frame.map(|frame| frame.map_err(Into::into)))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.inner.is_end_stream()
+        self.inner().as_ref().is_some_and(B::is_end_stream)
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.inner.size_hint()
+        self.inner().as_ref().map(B::size_hint).unwrap_or_default()
     }
 }

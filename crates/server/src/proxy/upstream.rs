@@ -10,7 +10,11 @@ use std::{
 use axum::{
     BoxError,
     body::{Body, Bytes, HttpBody},
-    http::{HeaderValue, Request, Response, Uri, header::HOST, uri::PathAndQuery},
+    http::{
+        HeaderValue, Request, Response, Uri,
+        header::{CONTENT_LENGTH, HOST, TRANSFER_ENCODING},
+        uri::PathAndQuery,
+    },
 };
 use handfast_client::idempotency::RequestBody;
 use handfast_participants::http::{CallError, Pool};
@@ -23,6 +27,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{
     config::{Host, Settings},
+    interim::InterimSender,
     silence::{Patient, Progress, Upload},
 };
 
@@ -74,15 +79,22 @@ impl Upstream {
         if let Some(host) = &self.host {
             request.headers_mut().insert(HOST, host.clone());
         }
+        // Without the header, hyper would leave out a GET's body of unknown length.
+        let has_length = request.body().size_hint().exact().is_some();
+        if !has_length && !request.headers().contains_key(CONTENT_LENGTH) {
+            request.headers_mut().insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
+        }
         let progress = Progress::begin();
-        let request = request.map(|inner| Upload { inner, progress: progress.clone() });
+        watch_interim(&mut request, progress.clone());
+        let request = request.map(|body| Upload::new(body, progress.clone()));
+        let upload = request.body().clone();
         let mut may_be_sent = false;
         let answer = {
             let mut exchange = pin!(self.pool.send(request, &mut may_be_sent));
             loop {
                 match timeout_at(progress.last() + self.answer_timeout, &mut exchange).await {
                     Ok(answer) => break Some(answer),
-                    // If not, a part of the body was sent in the meantime.
+                    // If not, there was progress in the meantime.
                     Err(_) if progress.last() + self.answer_timeout <= Instant::now() => {
                         break None;
                     }
@@ -91,12 +103,14 @@ impl Upstream {
             }
         };
         let (connection, answer) = answer.ok_or_else(|| {
+            upload.cancel();
             let why = format!("nothing came for {} ms", self.answer_timeout.as_millis());
             if may_be_sent { Fault::NoAnswer(why) } else { Fault::NotSent(why) }
         })??;
+        let refused = (!answer.status().is_success()).then_some(upload);
         Ok(answer.map(|body| {
             let body = Patient::new(body, self.answer_timeout);
-            let mut body = Download { body, lent: Some((Arc::clone(self), connection)) };
+            let mut body = Download { body, lent: Some((Arc::clone(self), connection)), refused };
             body.give_back(false);
             body
         }))
@@ -114,6 +128,15 @@ impl Upstream {
     }
 }
 
+/// Counts interim answers as progress, and passes them to the client.
+fn watch_interim(request: &mut Request<Asked>, progress: Progress) {
+    let client = request.extensions_mut().remove::<InterimSender>();
+    hyper::ext::on_informational(request, move |answer| {
+        progress.note();
+        client.iter().for_each(|client| client.send(answer.status(), answer.headers()));
+    });
+}
+
 impl From<CallError> for Fault {
     fn from(error: CallError) -> Self {
         match error {
@@ -128,6 +151,15 @@ impl From<CallError> for Fault {
 pub(super) struct Download {
     body: Patient<Incoming>,
     lent: Option<(Arc<Upstream>, SendRequest<Upload<Asked>>)>,
+    /// The body of a request that was refused. The service may never read the rest of it, and many
+    /// clients read no answer before they have sent everything.
+    refused: Option<Upload<Asked>>,
+}
+
+impl Drop for Download {
+    fn drop(&mut self) {
+        self.refused.iter().for_each(Upload::cancel);
+    }
 }
 
 impl Download {

@@ -346,3 +346,26 @@ async fn a_proxy_over_a_node_checks_its_scope_and_creates_its_directory() {
     open(&"s".repeat(183)).await.unwrap();
     assert!(data_dir.is_dir());
 }
+
+#[tokio::test]
+async fn a_rule_can_name_another_header_as_its_key() {
+    let (shop, directory) = (Shop::open().await, TempDir::new().unwrap());
+    let (route, key_header) = ("POST /hooks".into(), "Webhook-Id".into());
+    let rule = Rule { route, key_header, key_required: true, ..Rule::default() };
+    let proxy = Running::start(&shop.url, directory.path(), KeysAt::Own, rule).await;
+    let hook = async |path: &str, id: &str, body: &str| {
+        let request = request(path, id, body).replace("idempotency-key", "webhook-id");
+        Wire::connect(proxy.address).await.ask(&request).await
+    };
+    for (id, body) in [("msg_1", "x".into()), ("msg_2", "x".repeat(3 << 19))] {
+        assert_eq!(status(&hook("/hooks", id, &body).await), "201");
+        assert!(hook("/hooks", id, &body).await.contains("idempotency-replayed: true"));
+    }
+    let reused = hook("/hooks", "msg_1", "y").await;
+    assert!(reused.contains("Webhook-Id is already used"), "{reused}");
+    let missing = proxy.ask("/hooks", "a", "x").await;
+    assert!(missing.contains("Webhook-Id is missing"), "{missing}");
+    assert_eq!(shop.effects(), 2);
+    assert!(!hook("/orders", "msg_1", "x").await.contains("idempotency-"), "it is no key there");
+    assert_eq!(shop.effects(), 3);
+}

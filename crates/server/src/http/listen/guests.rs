@@ -13,6 +13,8 @@ use std::{
 
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
+use super::Interim;
+
 /// How long a connection may keep its place without progress.
 #[derive(Clone, Copy, Debug)]
 pub struct Patience {
@@ -53,6 +55,7 @@ pub(super) struct Guest {
     pub still_sends: AtomicBool,
     /// Whether the last answer is [`Endless`](super::Endless).
     pub is_endless: AtomicBool,
+    pub interim: Interim,
 }
 
 const BUSY: u64 = u64::MAX;
@@ -93,6 +96,7 @@ impl Guests {
             leaves: Notify::new(),
             still_sends: AtomicBool::new(false),
             is_endless: AtomicBool::new(false),
+            interim: Interim::default(),
         });
         let mut all = self.lock();
         let number = all.last_key_value().map_or(0, |(last, _)| last + 1);

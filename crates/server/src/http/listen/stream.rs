@@ -31,11 +31,13 @@ pub(super) struct Stream<S> {
     patience: Option<Pin<Box<Sleep>>>,
     /// When our side of the connection was closed.
     shut: Option<Instant>,
+    /// The rest of an interim answer. It is written before anything else.
+    interim: Vec<u8>,
 }
 
 impl<S> Stream<S> {
     pub fn new(inner: S, guest: Arc<Guest>) -> Self {
-        Self { inner, guest, patience: None, shut: None }
+        Self { inner, guest, patience: None, shut: None, interim: Vec::new() }
     }
 
     fn is_over(&mut self, cx: &mut Context<'_>, timeout: Duration) -> bool {
@@ -58,6 +60,19 @@ impl<S> Stream<S> {
     }
 }
 
+impl<S: AsyncWrite + Unpin> Stream<S> {
+    fn poll_interim(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.interim.is_empty() {
+            let now = Pin::new(&mut self.inner).poll_write(cx, &self.interim);
+            match ready!(self.written(cx, now))? {
+                0 => return Poll::Ready(Err(ErrorKind::WriteZero.into())),
+                count => drop(self.interim.drain(..count)),
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
 impl<S: AsyncRead + Unpin> AsyncRead for Stream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
@@ -74,6 +89,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Stream<S> {
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
+        ready!(self.poll_interim(cx))?;
         let now = Pin::new(&mut self.inner).poll_write(cx, buf);
         self.written(cx, now)
     }
@@ -83,6 +99,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Stream<S> {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        ready!(self.poll_interim(cx))?;
         let now = Pin::new(&mut self.inner).poll_write_vectored(cx, bufs);
         self.written(cx, now)
     }
@@ -92,6 +109,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Stream<S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.interim.is_empty() {
+            self.interim = self.guest.interim.take();
+        }
+        ready!(self.poll_interim(cx))?;
         let now = Pin::new(&mut self.inner).poll_flush(cx);
         self.written(cx, now)
     }
