@@ -259,7 +259,7 @@ async fn a_body_is_read_as_it_declares_itself_and_never_taken_for_a_text() {
     const GZIP: &str = "200\ncontent-encoding: gzip\r\n";
     let cases = [
         (GZIP, gzip(br#"{"id":1.10}"#), "done {\"id\":1.10}"),
-        (GZIP, gzip(&vec![b'7'; 10_000_000]), "more than"),
+        (GZIP, gzip(&vec![b'7'; 10_000_000]), r#"done {"handfast.omitted":true}"#),
         (GZIP, b"{}".to_vec(), "not: "),
         ("200\ncontent-encoding: br\r\n", b"{}".to_vec(), "`br`"),
         (JSON, b"\xef\xbb\xbf{\"id\":1}".to_vec(), "done {\"id\":1}"),
