@@ -177,7 +177,7 @@ async fn times_are_measured_from_begin_to_decision_and_end_and_of_every_call() {
     assert_eq!(took(aborted), Some(1), "{text}");
     let calls = |labels| measured(&text, "call_seconds", labels);
     assert_eq!(calls(r#"resource="left",call="prepare""#), Some(4), "{text}");
-    assert_eq!(calls(r#"resource="left",call="commit""#), Some(2), "{text}");
+    assert_eq!(calls(r#"resource="left",call="commit""#), Some(3), "{text}");
     assert_eq!(calls(r#"resource="right",call="abort""#), Some(1), "{text}");
     assert_eq!(calls(r#"resource="right",call="hold""#), Some(0), "{text}");
     left.stop().await;

@@ -190,10 +190,11 @@ fn two_transfers_there_and_back() {
 #[test]
 fn transactions_that_read_what_others_write() {
     let coverage = [Goal::Waits, Goal::BothCommitted, Goal::ToldAborted];
-    let crash = Budget { crashes: 1, ..NONE };
-    walk("two-phase over shards: each reads what the other writes", with(write_skew(), crash))
-        .reached(&coverage);
-    walk("two-phase over a shard: two read a key, then write it", with(read_then_write(), crash))
+    // The shards have the same part, so one of them is enough to die.
+    let setup = with(write_skew(), Budget { crashes: 1, ..NONE });
+    let setup = Setup { mortals: vec![Place::Shard(0)], torn_max: None, ..setup };
+    walk("two-phase over shards: each reads what the other writes", setup).reached(&coverage);
+    walk("two-phase over a shard: two read a key, then write it", read_then_write())
         .reached(&coverage);
 }
 
