@@ -1,15 +1,17 @@
 //! The rows of a table as JSON.
 
 use handfast_core::work::Param;
-use mysql_async::{Column, consts::ColumnType, prelude::Queryable as _};
+use mysql_async::{Column, Row, consts::ColumnType, prelude::Queryable as _};
 use serde_json::{Value, from_str};
 use tokio::sync::mpsc::Sender;
 
 use super::{connect::Address, values};
 use crate::{Settings, table};
 
-/// The same row must always give the same text, and the reader may wait for its node.
-const SETTINGS: &str = "SET time_zone = '+00:00', net_write_timeout = 600";
+/// The same row must always give the same text, and the reader may wait for its node. A server's
+/// `sql_select_limit` would end the rows early, without an error.
+const SETTINGS: &str = "SET time_zone = '+00:00', net_write_timeout = 600, \
+                        sql_select_limit = 18446744073709551615";
 
 pub(crate) async fn read(
     settings: &Settings,
@@ -19,7 +21,18 @@ pub(crate) async fn read(
     let said = |error: mysql_async::Error| error.to_string();
     let mut conn = Address::new(settings)?.connect().await.map_err(|refusal| refusal.message)?;
     conn.query_drop(SETTINGS).await.map_err(said)?;
-    let query = format!("SELECT * FROM {}", table::quoted(name, "`"));
+    let name = table::quoted(name, "`");
+    // It fails for a user who may read only some columns. The list below would lack the others.
+    conn.query_drop(format!("SELECT * FROM {name} LIMIT 0")).await.map_err(said)?;
+    // `*` leaves out INVISIBLE columns.
+    let columns: Vec<Row> = conn.query(format!("SHOW COLUMNS FROM {name}")).await.map_err(said)?;
+    let quoted = |column: &Row| {
+        let name = column.get_opt::<String, _>(0)?.ok()?;
+        Some(format!("`{}`", name.replace('`', "``")))
+    };
+    let columns: Option<Vec<_>> = columns.iter().map(quoted).collect();
+    let columns = columns.ok_or("the name of a column is not UTF-8")?;
+    let query = format!("SELECT {} FROM {name}", columns.join(", "));
     let mut rows = conn.exec_iter(query, ()).await.map_err(said)?;
     while let Some(row) = rows.next().await.map_err(said)? {
         let columns = row.columns();

@@ -4,12 +4,15 @@ use std::pin::pin;
 
 use futures_util::TryStreamExt as _;
 use tokio::sync::mpsc::Sender;
+use tokio_postgres::error::SqlState;
 
 use super::connect::Connector;
 use crate::{Settings, refusal::with_causes, table::quoted};
 
-/// The same row must always give the same text, and the query may run for hours.
-const SETTINGS: &str = "SET timezone = 'UTC'; SET bytea_output = hex; SET statement_timeout = 0";
+/// The same row must always give the same text, with all digits, and the query may run for hours.
+/// With `row_security` off, a query fails if a policy could hide rows from it.
+const SETTINGS: &str = "SET timezone = 'UTC'; SET bytea_output = hex; SET extra_float_digits = 3; \
+                        SET statement_timeout = 0; SET row_security = off";
 
 pub(crate) async fn read(
     settings: &Settings,
@@ -27,5 +30,12 @@ pub(crate) async fn read(
         {}
         Ok(())
     };
-    read.await.map_err(|error: tokio_postgres::Error| with_causes(&error))
+    read.await.map_err(|error: tokio_postgres::Error| match error.code() {
+        Some(&SqlState::INSUFFICIENT_PRIVILEGE) => format!(
+            "{}; an import must see all rows and columns: use a role with SELECT on the table, and \
+             with BYPASSRLS if it has row-level security",
+            with_causes(&error)
+        ),
+        _ => with_causes(&error),
+    })
 }
