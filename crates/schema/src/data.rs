@@ -51,6 +51,19 @@ impl<'a> Data<'a> {
         }
     }
 
+    /// The number of parsed values in this one, and their levels.
+    pub fn size(&self) -> (usize, usize) {
+        let add = |(count, depth): (usize, usize), inner: &Self| {
+            let (more, deeper) = inner.size();
+            (count + more, depth.max(deeper + 1))
+        };
+        match self {
+            Self::Text(_) => (1, 0),
+            Self::Object(fields) => fields.values().fold((1, 1), add),
+            Self::List(list) => list.iter().fold((1, 1), add),
+        }
+    }
+
     /// The value at `path`, if there is one.
     pub fn at(&mut self, path: &[String]) -> Option<&mut Self> {
         path.iter().try_fold(self, |data, name| data.object()?.get_mut(name.as_str()))
@@ -99,6 +112,12 @@ impl Pointer {
     /// The way to the object that has the field, and the name of the field.
     pub(crate) fn split(&self) -> (&[String], &str) {
         self.0.split_last().map_or((&[][..], ""), |(name, parents)| (parents, name.as_str()))
+    }
+
+    /// The same place, seen from the field `name`, if it is within that field.
+    pub(crate) fn within(&self, name: &str) -> Option<Self> {
+        let (first, rest) = self.0.split_first()?;
+        (first == name && !rest.is_empty()).then(|| Self(rest.into()))
     }
 
     /// The field `name` of the same object.

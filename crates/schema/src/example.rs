@@ -12,8 +12,8 @@ use jsonschema::{
 use serde_json::{Map, Number, Value, json};
 
 use crate::{
-    parts::LARGE,
-    schema::{is_valid, options},
+    budget::{Budget, weight},
+    schema::{compiled, is_valid},
 };
 
 /// The maximum number of values for one part of a schema.
@@ -24,6 +24,10 @@ const BYTES_MAX: usize = 500_000;
 const OBJECTS_MAX: usize = 240;
 /// The maximum length of texts and lists that are made.
 const LENGTH_MAX: u64 = 1_000;
+/// The maximum weight of a value. Lists within lists would multiply their lengths.
+const WEIGHT_MAX: usize = 64_000;
+/// The maximum number of references that are followed within each other.
+const REFERENCES_MAX: usize = 3;
 
 /// A value of each format that has one form only.
 const OF_FORMATS: [&str; 17] = [
@@ -52,25 +56,30 @@ pub struct Examples<'a> {
     hints: &'a [Value],
     /// What is left of `BYTES_MAX`.
     bytes: Cell<usize>,
+    /// The references that are being followed.
+    references: Cell<usize>,
+    budget: &'a Budget<'a>,
 }
 
 impl<'a> Examples<'a> {
-    pub fn new(hints: &'a [Value]) -> Self {
-        Self { hints, bytes: Cell::new(BYTES_MAX) }
+    pub fn new(hints: &'a [Value], budget: &'a Budget<'a>) -> Self {
+        Self { hints, bytes: Cell::new(BYTES_MAX), references: Cell::new(0), budget }
     }
 
     /// Some values that a schema accepts, simple ones first.
     pub fn of(&self, schema: &CanonicalSchema) -> Vec<Value> {
+        if self.bytes.get() == 0 || self.budget.is_spent() {
+            return Vec::new();
+        }
         let written = schema.to_json_schema();
         let bytes = self.bytes.get().checked_sub(written.to_string().len());
         self.bytes.set(bytes.unwrap_or(0));
-        if bytes.is_none() {
+        if bytes.is_none() || !self.budget.spend(weight(&written)) {
             return Vec::new();
         }
         let tried = match schema.view() {
-            CanonicalView::False | CanonicalView::Raw(_) | CanonicalView::Reference(_) => {
-                return Vec::new();
-            }
+            CanonicalView::False | CanonicalView::Raw(_) => return Vec::new(),
+            CanonicalView::Reference(uri) => return self.of_target(schema.definition(&uri)),
             CanonicalView::Const(value) => return vec![value],
             CanonicalView::Enum(mut values) => {
                 values.truncate(VALUES_MAX);
@@ -105,17 +114,31 @@ impl<'a> Examples<'a> {
             CanonicalView::Array(view) => self.lists(&view),
             CanonicalView::Object(view) => self.objects(&view),
         };
-        let Ok(validator) = options(&LARGE).build(&written) else {
-            return Vec::new();
-        };
+        self.accepted(tried, &written)
+    }
+
+    fn accepted(&self, tried: Vec<Value>, schema: &Value) -> Vec<Value> {
+        let Some(validator) = compiled(schema) else { return Vec::new() };
         let mut values: Vec<Value> = Vec::new();
         for value in tried {
-            if values.len() < VALUES_MAX && !values.contains(&value) && is_valid(&validator, &value)
-            {
+            if values.len() == VALUES_MAX {
+                break;
+            }
+            let weight = weight(&value);
+            // Values are much cheaper to read than schemas.
+            let is_small = weight <= WEIGHT_MAX && self.budget.spend(weight / 4);
+            if is_small && !values.contains(&value) && is_valid(&validator, &value) {
                 values.push(value);
             }
         }
         values
+    }
+
+    fn of_target(&self, target: Option<CanonicalSchema>) -> Vec<Value> {
+        let before = self.references.replace(self.references.get() + 1);
+        let values = target.filter(|_| before < REFERENCES_MAX).map(|target| self.of(&target));
+        self.references.set(before);
+        values.unwrap_or_default()
     }
 
     fn texts(&self, view: &StringView) -> Vec<Value> {
@@ -183,14 +206,20 @@ impl<'a> Examples<'a> {
             return Vec::new();
         }
         let list = |length: u64, from: usize, by: usize| -> Option<Value> {
-            let mut list: Vec<Value> = Vec::new();
+            let (mut list, mut room) = (Vec::<Value>::new(), WEIGHT_MAX);
+            let mut copy = |value: &Value| {
+                room = room.checked_sub(weight(value))?;
+                Some(value.clone())
+            };
             for (held, values) in held.iter().filter(|_| first.is_empty()) {
                 let times = size(&held.min_contains).unwrap_or(1).min(LENGTH_MAX) as usize;
-                list.extend(values.iter().cycle().take(times * values.len().min(1)).cloned());
+                for value in values.iter().cycle().take(times) {
+                    list.push(copy(value)?);
+                }
             }
             for index in list.len()..length as usize {
                 let values = first.get(index).unwrap_or(&others);
-                list.push(values.get((from + index * by) % values.len().max(1))?.clone());
+                list.push(copy(values.get((from + index * by) % values.len().max(1))?)?);
             }
             if view.distinctness == Distinctness::SomeRepeated && list.len() > 1 {
                 let last = list.len() - 1;
@@ -218,11 +247,12 @@ impl<'a> Examples<'a> {
         let required: Vec<_> = view.required.iter().map(with_values).collect();
         let optional = view.properties.keys().filter(|name| !view.required.contains(name));
         let mut fields: Vec<_> = optional.map(with_values).collect();
-        let other = of_name(&String::new());
+        let mut other = of_name(&String::new());
         let names = view.property_names.iter().flat_map(|names| self.of(names));
         let names: Vec<_> = names.filter_map(|name| Some(name.as_str()?.to_owned())).collect();
         fields.extend(names.iter().map(with_values));
         let min = view.min_properties.as_ref().and_then(Number::as_u64).unwrap_or(0);
+        other.retain(|value| weight(value) <= WEIGHT_MAX / min.clamp(1, LENGTH_MAX) as usize);
         let others: Vec<_> =
             (0..min.clamp(1, LENGTH_MAX)).map(|index| format!("other{index}")).collect();
         fields.extend(others.iter().map(|name| (name, other.clone())));
@@ -250,10 +280,8 @@ impl<'a> Examples<'a> {
         let mut broken = smallest.clone();
         broken.extend(view.violations.iter().filter_map(|rule| self.breach(rule)));
         let bases = [smallest, full, broken];
-        let mut objects: Vec<_> = bases.iter().cloned().map(Value::Object).collect();
         fields.extend(required);
-        objects.extend(variants(&bases, &fields));
-        objects
+        with_variants(bases.into(), &fields)
     }
 
     /// A field that breaks a rule.
@@ -266,7 +294,7 @@ impl<'a> Examples<'a> {
             ObjectViolationView::NameFails(schema) => {
                 let names = simple().into_iter().chain(self.hints.iter().cloned());
                 let names = names.chain(["A", "a b", "0", "é"].map(Value::from));
-                let rule = options(&LARGE).build(&schema.to_json_schema()).ok()?;
+                let rule = compiled(&schema.to_json_schema())?;
                 let name = names
                     .filter(|name| !is_valid(&rule, name))
                     .find_map(|name| Some(name.as_str()?.to_owned()))?;
@@ -286,8 +314,12 @@ impl<'a> Examples<'a> {
     }
 }
 
-/// Objects in which one field has another value, first all their first ones.
-fn variants(bases: &[Map<String, Value>], fields: &[(&String, Vec<Value>)]) -> Vec<Value> {
+/// The bases, and objects in which one field has another value, first all their first ones.
+fn with_variants(
+    mut bases: Vec<Map<String, Value>>,
+    fields: &[(&String, Vec<Value>)],
+) -> Vec<Value> {
+    bases.retain(|base| base.values().map(weight).sum::<usize>() <= WEIGHT_MAX);
     let rounds = (0..VALUES_MAX).flat_map(|round| {
         fields.iter().filter_map(move |(name, values)| Some((*name, values.get(round)?)))
     });
@@ -298,7 +330,7 @@ fn variants(bases: &[Map<String, Value>], fields: &[(&String, Vec<Value>)]) -> V
             Value::Object(object)
         })
     });
-    with.take(OBJECTS_MAX).collect()
+    bases.iter().cloned().map(Value::Object).chain(with.take(OBJECTS_MAX)).collect()
 }
 
 /// One simple value of each type.

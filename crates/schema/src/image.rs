@@ -10,8 +10,11 @@ use jsonschema::{
 use serde_json::{Value, json, value::RawValue};
 
 use crate::{
-    compare::{is_within, reduce},
+    budget::Budget,
+    compare::reduce,
     data::Pointer,
+    proof::is_within,
+    refs::{definitions, has_references},
     shape::{Alternative, Fields, alternatives, any, constant, listed, written},
     step::{Step, Type, apply},
 };
@@ -23,9 +26,12 @@ const OF_NUMBER: &str = r"^-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?$";
 
 /// Computes schemas of upcast data.
 #[derive(Clone, Copy)]
-pub struct Image {
+pub struct Image<'b> {
     /// The draft of the schemas.
     pub draft: Draft,
+    /// What their references lead to.
+    pub definitions: Option<&'b Value>,
+    pub budget: &'b Budget<'b>,
 }
 
 /// A field that was taken out of objects.
@@ -36,7 +42,14 @@ struct Taken {
     rest: Value,
 }
 
-impl Image {
+impl Image<'_> {
+    /// The canonical form; `None` if there is none, or the budget is spent.
+    pub fn reduce(self, schema: &Value) -> Option<CanonicalSchema> {
+        let whole = self.definitions.filter(|_| has_references(schema));
+        let whole = whole.map(|all| json!({ "allOf": [schema], definitions(self.draft): all }));
+        reduce(whole.as_ref().unwrap_or(schema), Some(self.draft), self.budget).ok()
+    }
+
     /// The schema of the data after all steps.
     pub fn of<'a>(self, schema: Value, steps: impl IntoIterator<Item = &'a Step>) -> Value {
         steps.into_iter().fold(schema, |schema, step| self.step(&schema, step))
@@ -46,7 +59,8 @@ impl Image {
         if let Some(values) = self.values(schema) {
             let after = |value: &Value| {
                 let json = value.to_string();
-                apply([step], &json).ok().and_then(|json| serde_json::from_str(&json).ok())
+                let upcast = apply([step], &json).ok()?;
+                self.budget.spend(upcast.len()).then(|| serde_json::from_str(&upcast).ok())?
             };
             return values.iter().map(after).collect::<Option<_>>().map_or(json!(true), listed);
         }
@@ -54,10 +68,14 @@ impl Image {
             Alternative::Others(schema) => schema,
             Alternative::Objects(fields) => self.step_on_objects(fields.json(), step),
         };
-        any(alternatives(schema, self.draft).into_iter().map(after))
+        any(alternatives(self.reduce(schema)).into_iter().map(after))
     }
 
     fn step_on_objects(self, schema: Value, step: &Step) -> Value {
+        // Where the object is missing, nothing is taken and so nothing is put.
+        if let Some((name, inner)) = step.within_one_field() {
+            return self.edit(&schema, &[name], &|object| self.step(object, &inner));
+        }
         match step {
             Step::Rename { field, to } => self.relocate(schema, field, &field.beside(to)),
             Step::Move { field, to } => self.relocate(schema, field, to),
@@ -100,7 +118,7 @@ impl Image {
 
     /// The values that a schema accepts, if it lists them.
     fn values(self, schema: &Value) -> Option<Vec<Value>> {
-        match reduce(schema, Some(self.draft)).ok()?.view() {
+        match self.reduce(schema)?.view() {
             CanonicalView::Const(value) => Some(vec![value]),
             CanonicalView::Enum(values) => Some(values),
             _ => None,
@@ -109,7 +127,7 @@ impl Image {
 
     /// Changes what a schema says about objects.
     fn each_alternative(self, schema: &Value, change: &dyn Fn(Fields) -> Value) -> Value {
-        any(alternatives(schema, self.draft).into_iter().map(|alternative| match alternative {
+        any(alternatives(self.reduce(schema)).into_iter().map(|alternative| match alternative {
             Alternative::Objects(fields) => change(fields),
             Alternative::Others(schema) => schema,
         }))
@@ -128,7 +146,7 @@ impl Image {
     fn take(self, schema: &Value, path: &[String]) -> Taken {
         let mut taken = Taken { value: json!(false), always: true, rest: json!(false) };
         let Some((name, inner)) = path.split_first() else { return taken };
-        for alternative in alternatives(schema, self.draft) {
+        for alternative in alternatives(self.reduce(schema)) {
             let (value, always, rest) = match alternative {
                 Alternative::Others(schema) => (json!(false), false, schema),
                 Alternative::Objects(mut fields) => {
@@ -159,7 +177,7 @@ impl Image {
         let Some((name, inner)) = path.split_first() else { return (value.clone(), true) };
         let mut fits = true;
         let mut parts = Vec::new();
-        for alternative in alternatives(schema, self.draft) {
+        for alternative in alternatives(self.reduce(schema)) {
             let mut fields = match alternative {
                 Alternative::Objects(fields) => fields,
                 Alternative::Others(schema) => {
@@ -197,7 +215,9 @@ impl Image {
 
     fn convert(self, schema: &Value, to: Type, otherwise: Option<&RawValue>) -> Value {
         if let Some(values) = self.values(schema) {
-            return convert_each(values, to, otherwise);
+            let bytes = values.len() * otherwise.map_or(0, |value| value.get().len());
+            let is_allowed = self.budget.spend(bytes);
+            return if is_allowed { convert_each(values, to, otherwise) } else { json!(true) };
         }
         let kind = |kind: &str| json!({ "type": kind });
         let texts = |pattern: &str| json!({ "type": "string", "pattern": pattern });
@@ -228,7 +248,7 @@ impl Image {
 
     /// Applies steps to the elements of lists.
     fn each(self, schema: &Value, steps: &[Step]) -> Value {
-        let Ok(schema) = reduce(schema, Some(self.draft)) else { return json!(true) };
+        let Some(schema) = self.reduce(schema) else { return json!(true) };
         self.each_of(&schema, steps)
     }
 
@@ -269,6 +289,9 @@ impl Image {
                     .into_iter()
                     .chain((!others.is_empty()).then(|| json!({ "type": others }))))
             }
+            CanonicalView::Reference(uri) => {
+                schema.definition(&uri).map_or(json!(true), |target| self.each_of(&target, steps))
+            }
             CanonicalView::TypedGroup(group) => self.each_of(&group.body, steps),
             CanonicalView::AnyOf(parts) | CanonicalView::OneOf(parts) => {
                 any(parts.iter().map(|part| self.each_of(part, steps)))
@@ -285,8 +308,8 @@ impl Image {
 
     /// Whether all that `schema` accepts is proved to be accepted by `other`.
     fn is_within(self, schema: &Value, other: &Value) -> bool {
-        let reduced = |schema| reduce(schema, Some(self.draft));
-        is_within(&reduced(schema), &reduced(other))
+        let both = self.reduce(schema).zip(self.reduce(other));
+        both.is_some_and(|(schema, other)| is_within(&schema, &other, self.budget))
     }
 }
 

@@ -3,11 +3,12 @@
 //! Read in this order:
 //!
 //! 1. [`Schema`]: one JSON Schema, compiled, with limits for its size and for the time of a check.
+//!    `refs` resolves its references first, and `guard` limits the work that they cause.
 //! 2. [`Version`] and [`Versions`]: the data of an event type changes over years. Each version has
 //!    a schema, and steps that turn data of the version before into its own.
 //! 3. [`Step`]: what an upcaster can do.
 //! 4. `compare`: whether a version can read all data of another one. It uses `example`, which makes
-//!    data for a schema, and `image`, which computes the schema of upcast data.
+//!    data for a schema, `image`, which computes the schema of upcast data, and `proof`.
 //!
 //! ```
 //! use handfast_schema::{Compatibility, Version, Versions};
@@ -41,20 +42,29 @@
 //! ```
 #![forbid(unsafe_code)]
 
+mod budget;
 mod compare;
 mod cure;
 mod data;
 mod example;
+mod formats;
+mod guard;
 mod image;
+mod keywords;
 mod parts;
+mod pattern;
+mod proof;
+mod refs;
 mod schema;
 mod shape;
 mod step;
+mod types;
 mod version;
 
 pub use data::Pointer;
 pub use schema::{QUICK_STEPS_MAX, SHOWN_MAX, Schema, parts, shortened};
 pub use step::{Step, Type};
+pub use types::Types;
 pub use version::{
     Compatibility, Declared, Incompatible, Refused, VERSIONS_MAX, Version, Versions,
 };

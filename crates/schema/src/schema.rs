@@ -3,14 +3,19 @@
 use std::sync::Arc;
 
 use jsonschema::{
-    PatternOptions, Retrieve, Uri, ValidationError, ValidationOptions, Validator,
+    Keyword, PatternOptions, Retrieve, Uri, ValidationError, ValidationOptions, Validator,
     error::ValidationErrorKind, json::JsonText,
 };
 use serde_json::Value;
 
 use crate::{
     data::escaped,
+    formats,
+    guard::{self, Guard, Overrun, PASSES_MAX},
+    keywords::{self, anywhere},
     parts::{KEPT, LARGE, PARTS_MAX, Parts, Pattern, SMALL},
+    pattern::{self, BACKTRACKS_MAX, TEXT_BYTES_MAX, has_look_around},
+    refs::{self, has_references},
 };
 
 /// The maximum length of a message, in characters.
@@ -24,14 +29,26 @@ pub const QUICK_STEPS_MAX: usize = 1_000_000;
 /// bytes.
 const GATHERED_STEPS_MAX: usize = 50_000;
 
+/// The work with references that every check may do, however small its data. A check that collects
+/// errors may do no more.
+const REFERENCE_WORK_MIN: usize = 20_000;
+
 /// The options for schemas whose regular expressions are not larger than `largest`.
 pub(crate) fn options(
     largest: &Pattern,
+    has_look_around: bool,
 ) -> ValidationOptions<'static, Arc<dyn Retrieve>, JsonText> {
-    jsonschema::options_for()
-        .should_validate_formats(true)
-        .with_pattern_options(patterns(largest))
-        .with_retriever(Nothing)
+    let options = jsonschema::options_for().should_validate_formats(true).with_retriever(Nothing);
+    let linear = PatternOptions::regex().size_limit(largest.bytes_max);
+    match has_look_around {
+        true => options.with_pattern_options(backtracking(largest)),
+        false => options.with_pattern_options(linear.dfa_size_limit(SMALL.bytes_max)),
+    }
+}
+
+/// Compiles a part of a schema that was accepted, for small values.
+pub(crate) fn compiled(schema: &Value) -> Option<Validator<JsonText>> {
+    options(&KEPT, has_look_around(schema)).build(schema).ok()
 }
 
 /// Whether a value fits a schema that was compiled with these options.
@@ -39,9 +56,41 @@ pub(crate) fn is_valid(validator: &Validator<JsonText>, value: &Value) -> bool {
     JsonText::parse(value.to_string().as_bytes()).is_ok_and(|json| validator.is_valid(json.root()))
 }
 
-/// The options for regular expressions that are not larger than `largest`.
-pub(crate) fn patterns(largest: &Pattern) -> PatternOptions<jsonschema::Regex> {
-    PatternOptions::regex().size_limit(largest.bytes_max).dfa_size_limit(SMALL.bytes_max)
+/// The options for regular expressions that may have look-around.
+pub(crate) fn backtracking(largest: &Pattern) -> PatternOptions<jsonschema::FancyRegex> {
+    let options = PatternOptions::fancy_regex().backtrack_limit(BACKTRACKS_MAX);
+    options.size_limit(largest.bytes_max).dfa_size_limit(SMALL.bytes_max)
+}
+
+/// A schema that accepts the same, with its references resolved and its switches applied.
+pub(crate) fn normalized(declared: &Value) -> Result<Value, String> {
+    let mut schema = declared.clone();
+    formats::apply_switches(&mut schema, true);
+    if has_references(&schema) {
+        schema = refs::resolved(&schema)?;
+        // A reference can lead under a keyword that is not known to hold schemas.
+        if declared[formats::SWITCH] == false
+            && !anywhere(declared, &|one| one[formats::SWITCH] == true)
+        {
+            formats::apply_switches(&mut schema, false);
+        }
+    }
+    Ok(schema)
+}
+
+/// Refuses the expressions whose time has no bound, with the engine that backtracks.
+fn check_patterns(schema: &Value, largest: &Pattern) -> Result<(), String> {
+    for text in keywords::patterns(schema) {
+        let scanned = pattern::scan(text);
+        let plain = serde_json::json!({ "pattern": scanned.plain });
+        let why = match scanned.is_nested {
+            true => "has a look-around within another one",
+            false if options(largest, false).build(&plain).is_ok() => continue,
+            false => "is wrong, too large, or has a back-reference",
+        };
+        return Err(format!("the pattern {:?} {why}", shortened(text.into(), SHOWN_MAX / 2)));
+    }
+    keywords::children(schema).into_iter().try_for_each(|(_, one)| check_patterns(one, largest))
 }
 
 /// Refuses every reference to another document. A schema must not make the process that checks it
@@ -59,11 +108,14 @@ impl Retrieve for Nothing {
 
 /// A compiled JSON Schema. It is compiled once, for all values that it checks.
 ///
-/// `format` is checked. References (`$ref`) are refused.
+/// `format` is checked, unless `x-check-formats` is `false`. References (`$ref`) must stay within
+/// the schema.
 pub struct Schema {
     /// It reads text, so no tree is built for the data of an event.
     validator: Validator<JsonText>,
     pub(crate) parts: Parts,
+    /// How often a check may go over the data.
+    passes: usize,
 }
 
 impl Schema {
@@ -84,25 +136,52 @@ impl Schema {
         Self::within(schema, usize::MAX, &KEPT)
     }
 
-    fn within(schema: &Value, parts_max: usize, largest: &Pattern) -> Result<Self, String> {
-        let parts = Parts::of(schema, parts_max)?;
-        let validator = options(largest).build(schema).map_err(|error| told(&error))?;
-        Ok(Self { validator, parts })
+    fn within(declared: &Value, parts_max: usize, largest: &Pattern) -> Result<Self, String> {
+        let (mut schema, parts) = measured(declared, parts_max)?;
+        let (is_backtracking, has_references) = (has_look_around(&schema), has_references(&schema));
+        if is_backtracking {
+            check_patterns(&schema, largest)?;
+            guard::guard_patterns(&mut schema);
+        }
+        let mut options = options(largest, is_backtracking);
+        if has_references {
+            let definitions = refs::definitions(refs::draft_of(&schema));
+            guard::guard_definitions(&mut schema[definitions]);
+        }
+        if is_backtracking || has_references {
+            options = options.with_keyword(guard::KEYWORD, |_, kind, _| {
+                let guard = Guard { is_pattern: kind == "pattern" };
+                Ok(Box::new(guard) as Box<dyn for<'i> Keyword<'i, JsonText>>)
+            });
+        }
+        let validator = options.build(&schema).map_err(|error| told(&error))?;
+        Ok(Self { validator, parts, passes: if has_references { PASSES_MAX } else { 1 } })
+    }
+
+    /// The maximum number of steps of a check for each byte of the data.
+    pub(crate) fn cost(&self) -> usize {
+        self.parts.steps.saturating_mul(self.passes)
     }
 
     /// Whether the check of a value takes no longer than reading it.
     pub fn is_quick(&self, value: &Value) -> bool {
-        self.parts.steps.saturating_mul(length(value)) <= QUICK_STEPS_MAX
+        self.cost().saturating_mul(length(value)) <= QUICK_STEPS_MAX
     }
 
     /// Whether a value fits. This needs no memory for errors.
     pub fn accepts(&self, value: &Value) -> bool {
-        is_valid(&self.validator, value)
+        self.accepts_text(&value.to_string())
     }
 
     /// Whether a text is JSON that fits.
     pub(crate) fn accepts_text(&self, json: &str) -> bool {
-        JsonText::parse(json.as_bytes()).is_ok_and(|json| self.validator.is_valid(json.root()))
+        self.fits(json).unwrap_or(false)
+    }
+
+    fn fits(&self, text: &str) -> Result<bool, Overrun> {
+        let Ok(json) = JsonText::parse(text.as_bytes()) else { return Ok(false) };
+        let work = REFERENCE_WORK_MIN + text.len() * PASSES_MAX;
+        guard::within(work, || self.validator.is_valid(json.root()))
     }
 
     /// Checks whether a value fits. `name` is what messages call the value, such as `the input`.
@@ -110,14 +189,19 @@ impl Schema {
     /// # Errors
     /// Why it does not, as far as this can be said with limited memory.
     pub fn check(&self, value: &Value, name: &str) -> Result<(), Vec<String>> {
-        match self.accepts(value) {
-            true => Ok(()),
-            false => Err(self.errors(value, name)),
-        }
+        let why = match self.fits(&value.to_string()) {
+            Ok(true) => return Ok(()),
+            Ok(false) => return Err(self.errors(value, name)),
+            Err(Overrun::Work) => "the references of its schema need too much work for it".into(),
+            Err(Overrun::LongText) => {
+                format!("a pattern with look-around takes no text over {TEXT_BYTES_MAX} bytes")
+            }
+        };
+        Err(vec![format!("{name} cannot be checked: {why}")])
     }
 
     fn errors(&self, value: &Value, name: &str) -> Vec<String> {
-        let Self { validator, parts } = self;
+        let Self { validator, parts, .. } = self;
         let mut errors = Vec::new();
         let mut tell = |error: &ValidationError<'_>| {
             if errors.len() < MESSAGES_MAX {
@@ -130,31 +214,45 @@ impl Schema {
             Err(why) => return vec![format!("{name} cannot be read: {why}")],
         };
         let (value, bytes) = (json.root(), text.len());
-        if parts.steps * bytes <= GATHERED_STEPS_MAX {
-            validator.iter_errors(value).for_each(|error| causes(&error, &mut tell));
-        } else if parts.of_choices * bytes <= GATHERED_STEPS_MAX
-            && let Err(first) = validator.validate(value)
-        {
-            causes(&first, &mut tell);
-        }
+        // If this is too much work, there are no errors.
+        let _ = guard::within(REFERENCE_WORK_MIN, || {
+            if parts.steps * bytes <= GATHERED_STEPS_MAX {
+                validator.iter_errors(value).for_each(|error| causes(&error, &mut tell));
+            } else if parts.of_choices * bytes <= GATHERED_STEPS_MAX
+                && let Err(first) = validator.validate(value)
+            {
+                causes(&first, &mut tell);
+            }
+        });
         if errors.is_empty() {
             errors
                 .push(format!("{name} does not fit; it and its schema are too large to say where"));
         }
         errors
     }
+}
 
-    /// The first reason why a value does not fit. `None` if it fits.
-    pub(crate) fn first_error(&self, value: &Value, name: &str) -> Option<Error> {
-        let text = value.to_string();
-        let json = JsonText::parse(text.as_bytes()).ok()?;
-        let error = self.validator.validate(json.root()).err()?;
-        let mut first = None;
-        causes(&error, &mut |error: &ValidationError<'_>| {
-            first.get_or_insert_with(|| Error::of(error, name));
-        });
-        first
-    }
+/// A schema as it is compiled, and its size.
+fn measured(declared: &Value, parts_max: usize) -> Result<(Value, Parts), String> {
+    let parts = Parts::of(declared, parts_max)?;
+    let schema = normalized(declared)?;
+    let parts = match has_references(declared) {
+        true => parts.with_resolved(&schema, parts_max)?,
+        false => parts,
+    };
+    Ok((schema, parts))
+}
+
+/// The first reason why a value does not fit. `None` if it fits.
+pub(crate) fn first_error(validator: &Validator<JsonText>, value: &Value) -> Option<Error> {
+    let text = value.to_string();
+    let json = JsonText::parse(text.as_bytes()).ok()?;
+    let error = validator.validate(json.root()).err()?;
+    let mut first = None;
+    causes(&error, &mut |error: &ValidationError<'_>| {
+        first.get_or_insert_with(|| Error::of(error, "the data"));
+    });
+    first
 }
 
 /// Why a value does not fit.
@@ -203,7 +301,7 @@ impl Error {
 /// The size of a new schema, which limits its memory and the time of a check. It is 0 for a stored
 /// schema that is larger than a new one may be.
 pub fn parts(schema: &Value) -> usize {
-    Parts::of(schema, PARTS_MAX).map_or(0, |parts| parts.all)
+    measured(schema, PARTS_MAX).map_or(0, |(_, parts)| parts.all)
 }
 
 /// Reports the errors that have no further causes. These say what is wrong; the others say only

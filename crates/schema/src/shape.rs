@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jsonschema::{
-    Draft, JsonType,
+    JsonType,
     canonical::{CanonicalSchema, CanonicalView, ObjectView},
 };
 use serde_json::{Number, Value, json, value::RawValue};
 
 use crate::{
-    compare::reduce,
-    parts::KEPT,
-    schema::{is_valid, options},
+    keywords::DEFINITIONS,
+    refs::has_references,
+    schema::{compiled, is_valid},
 };
 
 /// The objects that an alternative of a schema accepts.
@@ -36,20 +36,18 @@ pub enum Alternative {
     Others(Value),
 }
 
-/// The alternatives that together accept at least what a schema accepts.
-pub fn alternatives(schema: &Value, draft: Draft) -> Vec<Alternative> {
+/// The alternatives that together accept at least what a schema accepts. Without a schema, they
+/// accept anything.
+pub fn alternatives(schema: Option<CanonicalSchema>) -> Vec<Alternative> {
     let anything = || vec![Alternative::Objects(Fields::any()), others(&OTHER_TYPES)];
-    let Ok(schema) = reduce(schema, Some(draft)) else { return anything() };
-    alternatives_of(&schema).unwrap_or_else(anything)
+    schema.as_ref().and_then(alternatives_of).unwrap_or_else(anything)
 }
 
 /// `None` for anything.
 fn alternatives_of(schema: &CanonicalSchema) -> Option<Vec<Alternative>> {
     Some(match schema.view() {
-        CanonicalView::True
-        | CanonicalView::Not(_)
-        | CanonicalView::Reference(_)
-        | CanonicalView::Raw(_) => return None,
+        CanonicalView::True | CanonicalView::Not(_) | CanonicalView::Raw(_) => return None,
+        CanonicalView::Reference(uri) => return alternatives_of(&schema.definition(&uri)?),
         CanonicalView::False => Vec::new(),
         CanonicalView::Object(view) => vec![Alternative::Objects(Fields::of(&view))],
         CanonicalView::TypedGroup(group) => return alternatives_of(&group.body),
@@ -116,11 +114,13 @@ impl Fields {
         let all = |schemas: &BTreeMap<String, CanonicalSchema>| {
             schemas.iter().map(|(name, schema)| (name.clone(), written(schema))).collect()
         };
+        // Names are tried on this schema by itself, where a reference would lead nowhere.
+        let names = view.property_names.as_ref().map(written).filter(|it| !has_references(it));
         Self {
             properties: all(&view.properties),
             patterns: all(&view.pattern_properties),
             others: view.additional_properties.as_ref().map_or(json!(true), written),
-            names: view.property_names.as_ref().map_or(json!(true), written),
+            names: names.unwrap_or(json!(true)),
             required: view.required.iter().cloned().collect(),
             min: view.min_properties.as_ref().and_then(Number::as_u64).unwrap_or(0),
             max: view.max_properties.as_ref().and_then(Number::as_u64),
@@ -219,21 +219,25 @@ pub fn constant(value: &RawValue) -> Value {
 }
 
 /// Whether a pattern applies to a name.
-fn is_match(pattern: &str, name: &str) -> bool {
+pub fn is_match(pattern: &str, name: &str) -> bool {
     accepts(&json!({ "pattern": pattern }), name)
 }
 
 /// Whether a schema accepts a name.
-fn accepts(schema: &Value, name: &str) -> bool {
-    let compiled = options(&KEPT).build(schema);
-    *schema == json!(true) || compiled.is_ok_and(|schema| is_valid(&schema, &name.into()))
+pub fn accepts(schema: &Value, name: &str) -> bool {
+    if let Some(names) =
+        schema["enum"].as_array().filter(|_| schema.as_object().is_some_and(|all| all.len() == 1))
+    {
+        return names.iter().any(|listed| listed == name);
+    }
+    *schema == json!(true) || compiled(schema).is_some_and(|it| is_valid(&it, &name.into()))
 }
 
-/// A schema as part of another one.
+/// A schema as part of another one, whose root has the definitions.
 pub fn written(schema: &CanonicalSchema) -> Value {
     let mut schema = schema.to_json_schema();
     if let Some(object) = schema.as_object_mut() {
-        object.remove("$schema");
+        object.retain(|key, _| key != "$schema" && !DEFINITIONS.contains(&key.as_str()));
     }
     schema
 }

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 use serde_json::value::RawValue;
 
 use crate::data::{Data, Pointer};
@@ -11,6 +11,13 @@ use crate::data::{Data, Pointer};
 const STEPS_MAX: usize = 100;
 /// The maximum number of fields that `split` makes.
 const PARTS_MAX: usize = 16;
+/// The work of upcasting one event: each step that is applied counts 1, and each field that is made
+/// counts [`FIELD_BYTES`] and the bytes of its name and value.
+const WORK_MAX: usize = 16 << 20;
+/// About the memory of a field.
+const FIELD_BYTES: usize = 64;
+/// The maximum number of levels that a field is moved down to.
+const DEPTH_MAX: usize = 128;
 
 /// One step of an upcaster. A step whose field is missing does nothing.
 ///
@@ -95,11 +102,11 @@ pub enum Step {
 pub enum Type {
     /// A number becomes a text with the same digits; `true` becomes `"true"`.
     String,
-    /// A text such as `"12.50"` becomes a number with the same digits.
+    /// A text such as `"12.50"` or `" +5 "` becomes a number with the same digits.
     Number,
-    /// A text such as `"12"` becomes a number with the same digits.
+    /// A text such as `"12"` or `"12.00"` becomes a whole number with the same digits.
     Integer,
-    /// The texts `"true"` and `"false"` become booleans.
+    /// The texts `"true"` and `"false"`, in any case, become booleans.
     Boolean,
 }
 
@@ -138,7 +145,7 @@ pub fn check(steps: &[Step]) -> Result<(), String> {
 /// Applies steps to JSON.
 ///
 /// # Errors
-/// It is not JSON.
+/// It is not JSON, or the result would be too large.
 pub fn apply<'a>(
     steps: impl IntoIterator<Item = &'a Step>,
     json: &'a str,
@@ -147,39 +154,117 @@ pub fn apply<'a>(
     if steps.peek().is_none() {
         return Ok(Cow::Borrowed(json));
     }
-    let mut data = Data::from(serde_json::from_str::<&RawValue>(json)?);
-    steps.for_each(|step| step.apply(&mut data));
-    serde_json::to_string(&data).map(Cow::Owned)
+    let mut upcast = Upcast::of(json)?;
+    upcast.apply(steps)?;
+    upcast.json().map(Cow::Owned)
+}
+
+/// The data of one event on its way through versions.
+pub struct Upcast<'a> {
+    data: Data<'a>,
+    work: Work,
+}
+
+impl<'a> Upcast<'a> {
+    pub fn of(json: &'a str) -> Result<Self, serde_json::Error> {
+        let data = Data::from(serde_json::from_str::<&RawValue>(json)?);
+        Ok(Self { data, work: Work(WORK_MAX) })
+    }
+
+    pub fn apply(
+        &mut self,
+        steps: impl IntoIterator<Item = &'a Step>,
+    ) -> Result<(), serde_json::Error> {
+        let done =
+            steps.into_iter().try_for_each(|step| step.apply(&mut self.data, &mut self.work));
+        done.ok_or_else(|| {
+            serde_json::Error::custom(format!(
+                "its upcast would add more than {} MiB, or have more than {DEPTH_MAX} levels",
+                WORK_MAX >> 20
+            ))
+        })
+    }
+
+    pub fn json(&self) -> Result<String, serde_json::Error> {
+        serde_json::to_string(&self.data)
+    }
+}
+
+/// What is left of [`WORK_MAX`].
+struct Work(usize);
+
+impl Work {
+    fn spend(&mut self, work: usize) -> Option<()> {
+        self.0 = self.0.checked_sub(work)?;
+        Some(())
+    }
+
+    /// For a field at this place, and the objects on the way to it.
+    fn spend_on(&mut self, place: &[String]) -> Option<()> {
+        self.spend(place.iter().map(|name| name.len() + FIELD_BYTES).sum())
+    }
 }
 
 impl Step {
-    fn apply<'a>(&'a self, data: &mut Data<'a>) {
+    /// `None` if it is too much work.
+    fn apply<'a>(&'a self, data: &mut Data<'a>, work: &mut Work) -> Option<()> {
+        work.spend(1)?;
         match self {
-            Self::Rename { field, to } => relocate(data, field, &field.beside(to)),
-            Self::Move { field, to } => relocate(data, field, to),
+            Self::Rename { field, to } => relocate(data, field, &field.beside(to), work)?,
+            Self::Move { field, to } => relocate(data, field, to, work)?,
             Self::Default { field, value } => {
                 let (parents, name) = field.split();
-                if let Some(fields) = data.at(parents).and_then(Data::object) {
-                    fields.entry(Cow::Borrowed(name)).or_insert_with(|| Data::from(&**value));
+                if let Some(fields) = data.at(parents).and_then(Data::object)
+                    && !fields.contains_key(name)
+                {
+                    work.spend(FIELD_BYTES + name.len() + value.get().len())?;
+                    fields.insert(Cow::Borrowed(name), Data::from(&**value));
                 }
             }
             Self::Remove { field } => drop(take(data, field)),
-            Self::Split { field, at, into } => split(data, field, at, into),
+            Self::Split { field, at, into } => split(data, field, at, into, work)?,
             Self::Convert { field, to, otherwise } => {
                 if let Some(value) = data.at(field.names()) {
+                    work.spend(if let Data::Text(text) = value { text.len() / 16 } else { 0 })?;
                     match (to.convert(value), otherwise) {
                         (Some(converted), _) => *value = converted,
-                        (None, Some(otherwise)) => *value = Data::from(&**otherwise),
+                        (None, Some(otherwise)) => {
+                            work.spend(otherwise.get().len())?;
+                            *value = Data::from(&**otherwise);
+                        }
                         (None, None) => {}
                     }
                 }
             }
             Self::Each { field, steps } => {
                 for element in data.at(field.names()).and_then(Data::list).into_iter().flatten() {
-                    steps.iter().for_each(|step| step.apply(element));
+                    work.spend(1)?;
+                    steps.iter().try_for_each(|step| step.apply(element, work))?;
                 }
             }
         }
+        Some(())
+    }
+
+    /// If the step moves data within one field: its name, and the step as seen from there.
+    pub(crate) fn within_one_field(&self) -> Option<(String, Self)> {
+        let (Self::Rename { field, .. } | Self::Move { field, .. } | Self::Split { field, .. }) =
+            self
+        else {
+            return None;
+        };
+        let name = field.names().first()?;
+        let field = field.within(name)?;
+        let inner = match self {
+            Self::Rename { to, .. } => Self::Rename { field, to: to.clone() },
+            Self::Move { to, .. } => Self::Move { field, to: to.within(name)? },
+            Self::Split { at, into, .. } => {
+                let into = into.iter().map(|to| to.within(name)).collect::<Option<_>>()?;
+                Self::Split { field, at: at.clone(), into }
+            }
+            _ => return None,
+        };
+        Some((name.clone(), inner))
     }
 }
 
@@ -189,12 +274,22 @@ fn take<'a>(data: &mut Data<'a>, field: &Pointer) -> Option<Data<'a>> {
 }
 
 /// Moves a field, if it is there and its new place can be reached.
-fn relocate<'a>(data: &mut Data<'a>, from: &Pointer, to: &Pointer) {
-    let Some(value) = take(data, from) else { return };
-    if let Err(value) = put(data, to.names(), value) {
-        // Its old place can be reached, as it has just been taken from there.
-        drop(put(data, from.names(), value));
+fn relocate(data: &mut Data<'_>, from: &Pointer, to: &Pointer, work: &mut Work) -> Option<()> {
+    let Some(value) = take(data, from) else { return Some(()) };
+    let (old, new) = (from.names(), to.names());
+    if new.len() > old.len() {
+        let (count, depth) = value.size();
+        work.spend(count).filter(|()| new.len() + depth <= DEPTH_MAX)?;
     }
+    let (parents, name) = to.split();
+    let made = (0..parents.len()).find(|last| data.at(&parents[..=*last]).is_none());
+    work.spend_on(&parents[made.unwrap_or(parents.len())..])?;
+    work.spend(name.len().saturating_sub(from.split().1.len()))?;
+    if let Err(value) = put(data, new, value) {
+        // Its old place can be reached, as it has just been taken from there.
+        drop(put(data, old, value));
+    }
+    Some(())
 }
 
 /// Puts a value into a place. Gives it back if something on the way is not an object.
@@ -212,9 +307,17 @@ fn put<'a>(data: &mut Data<'a>, path: &[String], value: Data<'a>) -> Result<(), 
     put(fields.entry(name).or_insert_with(|| Data::Object(Default::default())), rest, value)
 }
 
-fn split<'a>(data: &mut Data<'a>, field: &Pointer, at: &str, into: &[Pointer]) {
-    let Some(Data::Text(json)) = data.at(field.names()) else { return };
-    let Ok(text) = serde_json::from_str::<String>(json) else { return };
+fn split(
+    data: &mut Data<'_>,
+    field: &Pointer,
+    at: &str,
+    into: &[Pointer],
+    work: &mut Work,
+) -> Option<()> {
+    let Some(Data::Text(json)) = data.at(field.names()) else { return Some(()) };
+    let Ok(text) = serde_json::from_str::<String>(json) else { return Some(()) };
+    work.spend(data.size().0 + text.len() / 16)?;
+    into.iter().try_for_each(|to| work.spend_on(to.names()))?;
     let mut whole = data.clone();
     take(&mut whole, field);
     let parts = text.splitn(into.len(), at);
@@ -225,6 +328,7 @@ fn split<'a>(data: &mut Data<'a>, field: &Pointer, at: &str, into: &[Pointer]) {
     if is_put {
         *data = whole;
     }
+    Some(())
 }
 
 impl Type {
@@ -252,27 +356,34 @@ impl Type {
         Some(Data::Text(Cow::Owned(converted)))
     }
 
-    /// Reads a text as a value of this type.
+    /// Reads a text as a value of this type. Forms that depend on the country, such as `1,200`, are
+    /// not read.
     fn read(self, text: &str) -> Option<String> {
+        let text = text.trim();
         if self == Self::Boolean {
-            return matches!(text, "true" | "false").then(|| text.to_owned());
+            let is_written = |word: &&str| text.eq_ignore_ascii_case(word);
+            return ["true", "false"].into_iter().find(is_written).map(Into::into);
         }
-        let (sign, digits) = match text.strip_prefix('-') {
+        let (sign, digits) = match text.strip_prefix(['-', '−']) {
             Some(digits) => ("-", digits),
-            None => ("", text),
+            None => ("", text.strip_prefix('+').unwrap_or(text)),
         };
-        // JSON has no leading zeros.
-        let zeros = digits.bytes().take_while(|byte| *byte == b'0').count();
-        let ends = |rest: &str| !rest.starts_with(|next: char| next.is_ascii_digit());
-        let kept = match zeros > 0 && ends(&digits[zeros..]) {
-            true => &digits[zeros - 1..],
-            false => &digits[zeros..],
+        let (digits, exponent) = digits.split_at(digits.find(['e', 'E']).unwrap_or(digits.len()));
+        let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+        let mut all = whole.bytes().chain(fraction.bytes()).peekable();
+        if all.peek().is_none() || !all.all(|byte| byte.is_ascii_digit()) {
+            return None;
+        }
+        // JSON has no leading zeros, and a digit on each side of the point.
+        let whole = Some(whole.trim_start_matches('0')).filter(|it| !it.is_empty()).unwrap_or("0");
+        let number = match self {
+            Self::Number if fraction.is_empty() => format!("{sign}{whole}{exponent}"),
+            Self::Number => format!("{sign}{whole}.{fraction}{exponent}"),
+            // In many countries, `1.000` is a thousand.
+            _ if !exponent.is_empty() || fraction.len() == 3 => return None,
+            _ if fraction.bytes().all(|byte| byte == b'0') => format!("{sign}{whole}"),
+            _ => return None,
         };
-        let number = format!("{sign}{kept}");
-        let is_plain = self == Self::Number || kept.bytes().all(|byte| byte.is_ascii_digit());
-        let is_read = serde_json::from_str::<serde_json::Number>(&number).is_ok();
-        // A parser ignores white space, which is not part of a number.
-        let is_bare = !number.contains(|c: char| c.is_ascii_whitespace());
-        (is_plain && is_read && is_bare).then_some(number)
+        serde_json::from_str::<serde_json::Number>(&number).is_ok().then_some(number)
     }
 }

@@ -6,13 +6,16 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::{
-    compare::{Refusal, Side, compare},
+    budget::Budget,
+    compare::{Refusal, compare},
     schema::Schema,
-    step::{self, Step},
+    step::{self, Step, Upcast},
 };
 
-/// The maximum number of versions of an event type. A new version is compared with all of them.
+/// The maximum number of versions of an event type.
 pub const VERSIONS_MAX: usize = 100;
+/// The comparison of a version ends after so many refusals.
+const REFUSALS_MAX: usize = 4;
 
 /// All versions of an event type, as a file or a request declares them.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -35,6 +38,19 @@ impl Declared {
     /// # Errors
     /// A known version is declared otherwise, or a new one is refused.
     pub fn after(&self, known: &Versions) -> Result<Versions, Refused> {
+        self.after_unless(known, &|| false)
+    }
+
+    /// As [`Declared::after`], but it ends soon after `is_cancelled` returns true.
+    ///
+    /// # Errors
+    /// As for [`Declared::after`]. Work that was cancelled is refused as too much.
+    pub fn after_unless(
+        &self,
+        known: &Versions,
+        is_cancelled: &dyn Fn() -> bool,
+    ) -> Result<Versions, Refused> {
+        let budget = Budget::new(is_cancelled);
         if self.versions.is_empty() {
             return Err(Refused::Invalid("`versions` is empty: give at least one".into()));
         }
@@ -50,10 +66,12 @@ impl Declared {
         for (number, version) in (1..).zip(&self.versions).skip(known.last()) {
             let mut version = version.clone();
             let compatibility = *version.compatibility.get_or_insert(self.compatibility);
-            versions.take(version, compatibility).map_err(|refused| match refused {
-                Refused::Invalid(why) => Refused::Invalid(format!("version {number}: {why}")),
-                other => other,
-            })?;
+            versions.take_within(version, compatibility, &budget).map_err(
+                |refused| match refused {
+                    Refused::Invalid(why) => Refused::Invalid(format!("version {number}: {why}")),
+                    other => other,
+                },
+            )?;
         }
         Ok(versions)
     }
@@ -117,6 +135,11 @@ impl Compatibility {
             true => self != Self::None,
             false => self.is_backward() && (self.is_transitive() || writer + 1 == reader),
         }
+    }
+
+    /// The versions that a new one is compared with, the latest first.
+    fn earlier(self, new: usize) -> impl Iterator<Item = usize> {
+        (1..new).rev().take(if self.is_transitive() { new } else { 1 })
     }
 
     fn is_backward(self) -> bool {
@@ -185,7 +208,30 @@ impl fmt::Display for Incompatible {
 
 /// All versions of an event type's data, compiled. The first one is version 1.
 #[derive(Clone, Default)]
-pub struct Versions(Vec<(Version, Arc<Schema>)>);
+pub struct Versions(Vec<Arc<Taken>>);
+
+struct Taken {
+    version: Version,
+    schema: Schema,
+    /// The earlier versions whose data this one is proved to read, as the bits of their numbers.
+    reads: u128,
+    /// The earlier versions that are proved to read its data.
+    read_by: u128,
+}
+
+impl Taken {
+    /// The version `number`, for which `compatibility` is proved.
+    fn new(number: usize, version: Version, schema: Schema, compatibility: Compatibility) -> Self {
+        let earlier = compatibility.earlier(number).fold(0, |bits, old| bits | bit(old));
+        let reads = if compatibility.is_backward() { earlier } else { 0 };
+        let read_by = if compatibility.is_forward() { earlier } else { 0 };
+        Self { version, schema, reads, read_by }
+    }
+}
+
+fn bit(version: usize) -> u128 {
+    1_u128.unbounded_shl(version as u32)
+}
 
 impl Versions {
     /// Compiles versions that were taken before.
@@ -193,16 +239,17 @@ impl Versions {
     /// # Errors
     /// Why one of them cannot be used.
     pub fn stored(versions: impl IntoIterator<Item = Version>) -> Result<Self, String> {
-        let compiled = versions.into_iter().map(|version| {
+        let compiled = (1..).zip(versions).map(|(number, version)| {
             let schema = Schema::stored(&version.schema)?;
-            Ok((version, Arc::new(schema)))
+            let proved = version.compatibility.unwrap_or(Compatibility::None);
+            Ok(Arc::new(Taken::new(number, version, schema, proved)))
         });
         compiled.collect::<Result<_, String>>().map(Self)
     }
 
     /// The versions, as they were declared.
     pub fn all(&self) -> impl ExactSizeIterator<Item = &Version> {
-        self.0.iter().map(|(version, _)| version)
+        self.0.iter().map(|taken| &taken.version)
     }
 
     /// The number of the last version; 0 if there is none.
@@ -219,6 +266,15 @@ impl Versions {
         version: Version,
         compatibility: Compatibility,
     ) -> Result<usize, Refused> {
+        self.take_within(version, compatibility, &Budget::new(&|| false))
+    }
+
+    fn take_within(
+        &mut self,
+        version: Version,
+        compatibility: Compatibility,
+        budget: &Budget<'_>,
+    ) -> Result<usize, Refused> {
         let invalid = Refused::Invalid;
         if self.last() == VERSIONS_MAX {
             return Err(invalid(format!("there are {VERSIONS_MAX} versions already")));
@@ -232,15 +288,22 @@ impl Versions {
                 "the first version has nothing to upcast: leave out `upcast`".into(),
             ));
         }
-        self.0.push((version, Arc::new(schema)));
-        let refused = self.incompatible(compatibility);
-        match refused.is_empty() {
-            true => Ok(self.last()),
-            false => {
-                self.0.pop();
-                Err(Refused::Incompatible(refused))
-            }
-        }
+        // Compiled schemas take memory, even if nothing is compared.
+        budget.spend(schema.parts.all * 64 + schema.parts.large_patterns * (1 << 20));
+        self.0.push(Arc::new(Taken::new(self.last() + 1, version, schema, compatibility)));
+        let found = self.incompatible(compatibility, budget);
+        let refused = match found.is_empty() {
+            // A refusal with an example is right, however much work was left undone.
+            _ if budget.is_spent() && found.iter().all(|one| one.example.is_none()) => invalid(
+                "comparing the versions is too much work: register fewer of them at once, make \
+                 their schemas or steps smaller, or set `compatibility` to `none`"
+                    .into(),
+            ),
+            true => return Ok(self.last()),
+            false => Refused::Incompatible(found),
+        };
+        self.0.pop();
+        Err(refused)
     }
 
     /// Whether data of the version `writer` is also data of the earlier version `reader`, because
@@ -255,12 +318,12 @@ impl Versions {
 
     /// The size of all schemas, which limits their memory.
     pub fn parts(&self) -> usize {
-        self.0.iter().map(|(_, schema)| schema.parts.all).sum()
+        self.0.iter().map(|taken| taken.schema.parts.all).sum()
     }
 
     /// The most steps that a check with a version takes for each byte of the data.
     pub fn cost(&self, version: usize) -> usize {
-        self.0.get(version.wrapping_sub(1)).map_or(0, |(_, schema)| schema.parts.steps)
+        self.0.get(version.wrapping_sub(1)).map_or(0, |taken| taken.schema.cost())
     }
 
     /// Checks data of a new event against a version. A missing version accepts nothing.
@@ -269,7 +332,8 @@ impl Versions {
     /// Why the data does not fit.
     pub fn check(&self, version: usize, data: &str) -> Result<(), Vec<String>> {
         let schema = version.checked_sub(1).and_then(|index| self.0.get(index));
-        let (_, schema) = schema.ok_or_else(|| vec![format!("there is no version {version}")])?;
+        let taken = schema.ok_or_else(|| vec![format!("there is no version {version}")])?;
+        let schema = &taken.schema;
         if schema.accepts_text(data) {
             return Ok(());
         }
@@ -282,7 +346,7 @@ impl Versions {
     /// same version, or of a later one, stays as it is.
     ///
     /// # Errors
-    /// The data is not JSON.
+    /// The data is not JSON, or the steps would make it too large.
     pub fn upcast<'a>(
         &'a self,
         data: &'a str,
@@ -292,33 +356,76 @@ impl Versions {
         step::apply(self.steps(from, to), data)
     }
 
-    fn steps(&self, from: usize, to: usize) -> impl Iterator<Item = &Step> {
-        self.0.iter().take(to).skip(from).flat_map(|(version, _)| &version.upcast)
+    /// Checks that the versions after the `known` ones read an event of the version `writer`, as
+    /// far as their compatibility says that they must.
+    ///
+    /// # Errors
+    /// The first version that does not, and why.
+    pub fn check_stored(
+        &self,
+        data: &str,
+        writer: usize,
+        known: usize,
+    ) -> Result<(), (usize, Vec<String>)> {
+        let (mut upcast, mut reached) = (None, writer);
+        let mut json = Cow::Borrowed(data);
+        for (reader, version) in (1..).zip(self.all()).skip(known.max(writer - 1)) {
+            if !version.compatibility.unwrap_or_default().must_read(writer, reader) {
+                continue;
+            }
+            let failed = |why: serde_json::Error| (reader, vec![why.to_string()]);
+            if self.steps(reached, reader).next().is_some() {
+                let upcast = match &mut upcast {
+                    Some(upcast) => upcast,
+                    None => upcast.insert(Upcast::of(data).map_err(failed)?),
+                };
+                upcast.apply(self.steps(reached, reader)).map_err(failed)?;
+                json = upcast.json().map_err(failed)?.into();
+            }
+            reached = reader;
+            self.check(reader, &json).map_err(|why| (reader, why))?;
+        }
+        Ok(())
     }
 
-    /// Compares the last version with earlier ones, the latest first.
-    fn incompatible(&self, compatibility: Compatibility) -> Vec<Incompatible> {
+    fn steps(&self, from: usize, to: usize) -> impl Iterator<Item = &Step> {
+        self.0.iter().take(to).skip(from).flat_map(|taken| &taken.version.upcast)
+    }
+
+    /// Compares the last version with earlier ones, the latest first. A version that reads another
+    /// one also reads what that one reads, so one comparison is usually enough.
+    fn incompatible(&self, compatibility: Compatibility, budget: &Budget<'_>) -> Vec<Incompatible> {
         let new = self.last();
-        let count = if compatibility.is_transitive() { new } else { 1 };
-        let mut refused = Vec::new();
-        for old in (1..new).rev().take(count) {
-            if compatibility.is_backward() {
-                refused.extend(self.compare(old, new).err());
+        let (mut reads, mut read_by, mut refused) = (0, 0, Vec::new());
+        for old in compatibility.earlier(new) {
+            if compatibility.is_backward() && reads & bit(old) == 0 {
+                match self.compare(old, new, budget) {
+                    Ok(()) => reads |= self.0[old - 1].reads,
+                    Err(why) => refused.push(why),
+                }
             }
-            if compatibility.is_forward() {
-                refused.extend(self.compare(new, old).err());
+            if compatibility.is_forward() && read_by & bit(old) == 0 {
+                match self.compare(new, old, budget) {
+                    Ok(()) => read_by |= self.0[old - 1].read_by,
+                    Err(why) => refused.push(why),
+                }
+            }
+            if refused.len() >= REFUSALS_MAX {
+                break;
             }
         }
         refused
     }
 
-    fn compare(&self, writer: usize, reader: usize) -> Result<(), Incompatible> {
-        let side = |version: usize| {
-            let (version, compiled) = &self.0[version - 1];
-            Side { declared: &version.schema, compiled }
-        };
+    fn compare(
+        &self,
+        writer: usize,
+        reader: usize,
+        budget: &Budget<'_>,
+    ) -> Result<(), Incompatible> {
+        let schema = |version: usize| &self.0[version - 1].version.schema;
         let steps: Vec<_> = self.steps(writer, reader).collect();
-        compare(side(writer), side(reader), &steps).map_err(|refusal| {
+        compare(schema(writer), schema(reader), &steps, budget).map_err(|refusal| {
             let Refusal { place, why, cure, example } = refusal;
             // Upcasters do not help earlier versions.
             let cure = if writer > reader && example.is_some() { String::new() } else { cure };

@@ -150,3 +150,26 @@ fn each_mode_asks_its_own_question() {
         FullTransitive
     );
 }
+
+#[test]
+fn a_field_may_be_declared_where_it_changes_nothing() {
+    let text = json!({ "type": "string" });
+    let mut old = of_field(text.clone());
+    old["$schema"] = "http://json-schema.org/draft-07/schema#".into();
+    let patterns = json!({ "type": "object", "patternProperties": { "^n": text } });
+    let mut only_patterns = patterns.clone();
+    only_patterns["additionalProperties"] = false.into();
+    for (old, field) in [
+        (old, json!({ "type": "string", "format": "uuid" })),
+        (json!({ "type": "object", "additionalProperties": text }), text.clone()),
+        (json!({ "additionalProperties": text }), json!({ "type": ["string", "null"] })),
+        (patterns, text.clone()),
+        (only_patterns, text.clone()),
+    ] {
+        let mut new = old.clone();
+        new["properties"]["note"] = field;
+        assert_eq!(told(old.clone(), new.clone(), json!([])), [""; 0], "{old} {new}");
+        let list = |items| of_field(json!({ "type": "array", "items": items }));
+        assert!(old.get("$schema").is_some() || told(list(old), list(new), json!([])).is_empty());
+    }
+}

@@ -2,7 +2,9 @@
 #![allow(clippy::unwrap_used)]
 
 mod compatible;
+mod limits;
 mod random;
+mod references;
 mod schema;
 mod upcast;
 

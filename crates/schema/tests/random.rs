@@ -338,3 +338,30 @@ fn no_answer_about_upcast_data_is_wrong() {
     }
     assert!(seen.compatible > 300 && seen.data > 800 && seen.with_example > 250, "{seen:?}");
 }
+
+/// Lets a field of an event hold the event itself, or a list of them.
+fn recursive(mut event: Value, name: &str, is_list: bool) -> Value {
+    let itself = json!({ "$ref": "#" });
+    if event.is_object() {
+        event["properties"][name] = if is_list { json!({ "items": itself }) } else { itself };
+    }
+    event
+}
+
+#[test]
+fn no_answer_about_recursive_schemas_is_wrong() {
+    let (mut random, mut seen) = (Random(13), Seen::default());
+    for round in 0..150 {
+        let (name, is_list) = (random.one(&NAMES), round % 3 == 0);
+        let plain = event(&mut random);
+        let new = recursive(changed(&mut random, &plain, 2), name, is_list);
+        let old = recursive(plain, name, is_list);
+        let steps = random.some(1, step).into();
+        check(&mut random, &old, &new, steps, &mut seen);
+        let (ours, theirs) = (handfast_schema::Schema::new(&old).unwrap(), validator(&old));
+        for data in random.some(20, |random| object(random, 3)) {
+            assert_eq!(ours.accepts(&data), theirs.is_valid(&data), "{data} {old}");
+        }
+    }
+    assert!(seen.compatible > 35 && seen.with_example > 10, "{seen:?}");
+}

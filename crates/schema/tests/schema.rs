@@ -18,8 +18,8 @@ fn data_that_does_not_fit_is_told_field_by_field() {
 #[test]
 fn a_schema_stays_inside_of_itself() {
     let refused = |schema| Schema::new(&schema).map(drop).unwrap_err();
-    let why = refused(json!({ "items": { "$ref": "#/$defs/line" } }));
-    assert_eq!(why, "it has `$ref`: write out what it refers to");
+    let why = refused(json!({ "items": { "$ref": "urn:line" } }));
+    assert!(why.contains("\"urn:line\" is outside of the schema"), "{why}");
     let why = refused(json!({ "$schema": "urn:other" }));
     assert!(why.contains("urn:other"), "{why}");
 }

@@ -58,11 +58,19 @@ fn values_are_converted_or_stay() {
     for (to, from, expected) in [
         ("number", r#""0012.50""#, "12.50"),
         ("number", r#""-0""#, "-0"),
-        ("number", r#"" 1""#, r#"" 1""#),
+        ("number", r#"" 12 ""#, "12"),
+        ("number", r#""+5""#, "5"),
+        ("number", r#"".5""#, "0.5"),
+        ("number", r#""1,200""#, r#""1,200""#),
+        ("number", r#""+-5""#, r#""+-5""#),
+        ("number", r#""1e""#, r#""1e""#),
+        ("boolean", r#""TRUE ""#, "true"),
         ("number", r#""1e999""#, r#""1e999""#),
         ("number", "null", "null"),
         ("integer", r#""007""#, "7"),
-        ("integer", r#""1.0""#, r#""1.0""#),
+        ("integer", r#""1.0""#, "1"),
+        ("integer", r#""1.000""#, r#""1.000""#),
+        ("integer", r#""1.5""#, r#""1.5""#),
         ("integer", "1.5", "1.5"),
         ("string", "1.50", r#""1.50""#),
         ("string", "true", r#""true""#),
@@ -230,5 +238,20 @@ fn a_wrong_declaration_is_refused() {
         let text = format!(r#"{{"schema":true,"upcast":{steps}}}"#);
         let error = serde_json::from_str::<Version>(&text).unwrap_err().to_string();
         assert!(error.contains(why), "{error}");
+    }
+}
+
+#[test]
+fn a_field_is_moved_within_an_object_that_may_be_missing() {
+    let with = |name: &str| {
+        let address = closed(json!({ name: { "type": "string" } }), json!([name]));
+        closed(json!({ "a": address, "b": { "anyOf": [address, { "type": "null" }] } }), json!([]))
+    };
+    let rename = json!({ "rename": { "field": "/a/street", "to": "road" } });
+    for step in [
+        json!({ "rename": { "field": "/b/street", "to": "road" } }),
+        json!({ "move": { "field": "/b/street", "to": "/b/road" } }),
+    ] {
+        assert_eq!(told(with("street"), with("road"), json!([rename, step])), [""; 0]);
     }
 }
