@@ -1,6 +1,7 @@
 //! The schemas of events: checked when they are registered, and applied at appends and reads.
 
 mod apply;
+mod cancel;
 mod history;
 mod registry;
 

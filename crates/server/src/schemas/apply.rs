@@ -80,14 +80,23 @@ impl Schemas {
         })
     }
 
-    /// The data of an event for a reader, and its version: 0 if its type has no schema.
+    /// As [`Schemas::try_upcast`], but data that cannot be upcast stays in its own version.
     pub(crate) fn upcast<'a>(
         &'a self,
         event: &Recorded<'a>,
         upcast: &Upcast,
     ) -> (Cow<'a, [u8]>, usize) {
+        self.try_upcast(event, upcast).unwrap_or((event.data.into(), written_in(event)))
+    }
+
+    /// The data of an event for a reader, and its version: 0 if its type has no schema.
+    pub(crate) fn try_upcast<'a>(
+        &'a self,
+        event: &Recorded<'a>,
+        upcast: &Upcast,
+    ) -> Result<(Cow<'a, [u8]>, usize), Problem> {
         let Some(versions) = self.0.get(event.event_type) else {
-            return (event.data.into(), event.schema as usize);
+            return Ok((event.data.into(), event.schema as usize));
         };
         let from = written_in(event);
         let to = match upcast {
@@ -96,9 +105,16 @@ impl Schemas {
             Upcast::To(to) => to.get(event.event_type).map_or(versions.last(), |to| *to as usize),
         };
         match versions.upcast(json(event.data), from, to) {
-            Ok(Cow::Owned(data)) => (data.into_bytes().into(), to),
-            Ok(_) if from <= to || versions.is_also(from, to) => (event.data.into(), to),
-            _ => (event.data.into(), from),
+            Ok(Cow::Owned(data)) => Ok((data.into_bytes().into(), to)),
+            Ok(_) if from <= to || versions.is_also(from, to) => Ok((event.data.into(), to)),
+            Ok(_) => Ok((event.data.into(), from)),
+            Err(why) => {
+                let position = event.position;
+                let detail = format!("version {to} cannot read the event at position {position}");
+                let cure = "Read it with `upcast=none`, or in an earlier version.";
+                Err(Problem::new(&codes::SCHEMA_INCOMPATIBLE, format!("{detail}: {why}"))
+                    .cure(cure))
+            }
         }
     }
 }

@@ -7,38 +7,44 @@ use handfast_events::{
 };
 use handfast_schema::{SHOWN_MAX, Versions, shortened};
 
-use super::apply::{json, written_in};
+use super::{
+    apply::{json, written_in},
+    cancel::Cancel,
+};
 use crate::{
-    events::{Events, flow},
+    events::flow,
     http::{Problem, codes},
 };
 
 /// How many events are tried if the type has a schema already. They all fit their versions, so the
 /// comparison of the versions decides; these only give a real event for the refusal.
 const SAMPLE: u64 = 100_000;
+/// The same in bytes, where an event counts once for each new version.
+const SAMPLE_BYTES: usize = 256 << 20;
 const PAGE: usize = 1_000;
 
 /// Checks that the versions after the `known` ones read the stored events that they must read.
 /// Returns how many events were tried. Blocks.
 pub(super) fn try_on(
-    events: &Events,
     store: &Engine,
     event_type: &str,
     versions: &Versions,
     known: usize,
+    cancel: &Cancel,
 ) -> Result<u64, Problem> {
     let items = vec![Item { types: vec![event_type.into()], tags: Vec::new() }];
     let filter = Filter { query: Query { items }, ..Filter::default() };
-    let (mut after, mut tried, mut refusal) = (0, 0, None);
+    let (mut after, mut tried, mut bytes, mut refusal) = (0, 0, 0, None);
+    let wants_more = |tried, bytes| known == 0 || (tried < SAMPLE && bytes < SAMPLE_BYTES);
     let last = store.last_position();
-    while after < last && (known == 0 || tried < SAMPLE) {
-        // A stop of the node must not wait for millions of events.
-        events.store()?;
+    while after < last && wants_more(tried, bytes) {
         after = store.read(after, &filter, PAGE, &mut |event| {
             tried += 1;
+            bytes += event.data.len() * versions.last().saturating_sub(known);
             refusal = try_one(&event, versions, known).err();
-            flow(refusal.is_none())
+            flow(refusal.is_none() && !cancel.is_set() && wants_more(tried, bytes))
         })?;
+        cancel.check()?;
         if let Some(why) = refusal {
             return Err(Problem::new(&codes::SCHEMA_INCOMPATIBLE, why));
         }
@@ -48,20 +54,13 @@ pub(super) fn try_on(
 
 fn try_one(event: &Recorded<'_>, versions: &Versions, known: usize) -> Result<(), String> {
     let (writer, data) = (written_in(event), json(event.data));
-    for (reader, version) in (1..).zip(versions.all()).skip(known.max(writer - 1)) {
-        if !version.compatibility.unwrap_or_default().must_read(writer, reader) {
-            continue;
-        }
-        let upcast = versions.upcast(data, writer, reader).map_err(|why| vec![why.to_string()]);
-        upcast.and_then(|data| versions.check(reader, &data)).map_err(|why| {
-            let Recorded { position, stream, .. } = event;
-            format!(
-                "version {reader} cannot read the event at position {position} in stream \
-                 `{stream}`: {}. Its data, in version {writer}: {}",
-                why.join("; "),
-                shortened(data.into(), SHOWN_MAX),
-            )
-        })?;
-    }
-    Ok(())
+    versions.check_stored(data, writer, known).map_err(|(reader, why)| {
+        let Recorded { position, stream, .. } = event;
+        format!(
+            "version {reader} cannot read the event at position {position} in stream `{stream}`: \
+             {}. Its data, in version {writer}: {}",
+            why.join("; "),
+            shortened(data.into(), SHOWN_MAX),
+        )
+    })
 }

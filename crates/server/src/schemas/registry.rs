@@ -4,7 +4,10 @@ use std::{
     collections::BTreeMap,
     error::Error,
     path::Path,
-    sync::{Arc, PoisonError, RwLock},
+    sync::{
+        Arc, PoisonError, RwLock,
+        atomic::{AtomicUsize, Ordering},
+    },
 };
 
 use handfast_client::wire::AcceptedSchema;
@@ -18,7 +21,11 @@ use handfast_runtime::stop_point;
 use handfast_schema::{Declared, Refused, Version, Versions};
 use tokio::sync::Mutex;
 
-use super::{Schemas, history};
+use super::{
+    Schemas,
+    cancel::{self, Cancel},
+    history,
+};
 use crate::{
     events::{Events, SideStore, flow},
     http::{Problem, codes},
@@ -35,8 +42,12 @@ const PARTS_MAX: usize = 1_000_000;
 pub(crate) struct Registry {
     store: SideStore,
     now: RwLock<Arc<Schemas>>,
-    /// One schema is checked at a time.
-    turn: Arc<Mutex<()>>,
+    /// The parts of all schemas.
+    parts: AtomicUsize,
+    /// One schema is registered at a time.
+    adding: Arc<Mutex<()>>,
+    /// One is only checked at a time. Readers may ask for that, so it must not delay the other.
+    checking: Arc<Mutex<()>>,
 }
 
 impl Registry {
@@ -46,11 +57,10 @@ impl Registry {
         let store = SideStore::open(dir.clone())?;
         let now = store.engine().map(|engine| read(&engine)).transpose();
         let now = now.map_err(|why| LogError::Damaged { file: dir, what: why.to_string() })?;
-        Ok(Self {
-            store,
-            now: RwLock::new(Arc::new(now.unwrap_or_default())),
-            turn: Arc::default(),
-        })
+        let now = Arc::new(now.unwrap_or_default());
+        let parts = AtomicUsize::new(now.0.values().map(|versions| versions.parts()).sum());
+        let (adding, checking) = Default::default();
+        Ok(Self { store, now: RwLock::new(now), parts, adding, checking })
     }
 
     pub(crate) fn now(&self) -> Arc<Schemas> {
@@ -62,8 +72,8 @@ impl Registry {
     }
 
     /// Stores the versions of a type after the `known` ones, and then uses them.
-    fn keep(&self, schemas: Schemas, event_type: &str, known: usize) -> Result<(), Problem> {
-        let events = schemas.0[event_type].all().skip(known).map(|version| Event {
+    fn keep(&self, event_type: &str, versions: Versions, known: &Versions) -> Result<(), Problem> {
+        let events = versions.all().skip(known.last()).map(|version| Event {
             stream: event_type.into(),
             event_type: "Registered".into(),
             data: serde_json::to_vec(version).expect("its keys are texts"),
@@ -71,8 +81,23 @@ impl Registry {
         });
         self.store.append(Append { events: events.collect(), ..Append::default() })?;
         stop_point::reach("after_schema_sync");
-        *self.now.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(schemas);
+        self.parts.fetch_add(versions.parts() - known.parts(), Ordering::Relaxed);
+        // The other types are copied only if a request is using them.
+        let mut now = self.now.write().unwrap_or_else(PoisonError::into_inner);
+        Arc::make_mut(&mut now).0.insert(event_type.into(), Arc::new(versions));
         Ok(())
+    }
+
+    fn check_room(&self, versions: &Versions, known: &Versions) -> Result<(), Problem> {
+        if known.last() == 0 && self.now().0.len() >= TYPES_MAX {
+            return Err(bad(format!("{TYPES_MAX} event types have a schema, which is the limit")));
+        }
+        match self.parts.load(Ordering::Relaxed) + versions.parts() - known.parts() {
+            ..=PARTS_MAX => Ok(()),
+            parts => {
+                Err(bad(format!("all schemas would have {parts} parts; the limit is {PARTS_MAX}")))
+            }
+        }
     }
 }
 
@@ -100,19 +125,19 @@ pub(super) async fn offer(
     keeps: bool,
 ) -> Result<AcceptedSchema, Problem> {
     limits::name("type", &declared.event_type).map_err(|why| bad(why.to_string()))?;
-    let (turn, reader) = (Arc::clone(&events.schemas().turn).lock_owned().await, events.clone());
+    let Registry { adding, checking, .. } = events.schemas();
+    let turn = Arc::clone(if keeps { adding } else { checking }).lock_owned().await;
+    let ((_caller, cancel), reader) = (cancel::pair(events.ending()), events.clone());
     let offer = move |store: &Engine| {
-        // The work goes on if the caller hangs up.
-        let _turn = turn;
-        let mut schemas = Schemas::clone(&events.schemas().now());
-        let known = schemas.0.get(&declared.event_type).cloned().unwrap_or_default();
-        let (versions, events_tried) = checked(&events, store, &declared, &known)?;
+        // The turn lasts until the work has noticed that its caller is gone.
+        let (_turn, registry) = (turn, events.schemas());
+        let known = registry.now().0.get(&declared.event_type).cloned().unwrap_or_default();
+        let (versions, events_tried) = checked(store, &declared, &known, &cancel)?;
         let (version, new) = (versions.last() as u32, (versions.last() - known.last()) as u32);
         let event_type = declared.event_type;
-        schemas.0.insert(event_type.clone(), Arc::new(versions));
-        check_room(&schemas)?;
+        registry.check_room(&versions, &known)?;
         if keeps && new > 0 {
-            events.schemas().keep(schemas, &event_type, known.last())?;
+            registry.keep(&event_type, versions, &known)?;
             events.refresh();
             tracing::info!(event_type, version, "a schema was registered");
         }
@@ -123,15 +148,17 @@ pub(super) async fn offer(
 
 /// All versions of a type, and how many stored events were tried with the new ones.
 fn checked(
-    events: &Events,
     store: &Engine,
     declared: &Declared,
     known: &Versions,
+    cancel: &Cancel,
 ) -> Result<(Versions, u64), Problem> {
     let try_on = |versions: &Versions| {
-        history::try_on(events, store, &declared.event_type, versions, known.last())
+        history::try_on(store, &declared.event_type, versions, known.last(), cancel)
     };
-    let refused = match declared.after(known) {
+    let compared = declared.after_unless(known, &|| cancel.is_set());
+    cancel.check()?;
+    let refused = match compared {
         Ok(versions) if versions.last() == known.last() => return Ok((versions, 0)),
         Ok(versions) => return try_on(&versions).map(|tried| (versions, tried)),
         Err(refused) => refused,
@@ -153,18 +180,6 @@ fn checked(
     });
     let real = Versions::stored(versions).ok().and_then(|versions| try_on(&versions).err());
     Err(real.unwrap_or_else(|| Problem::new(&codes::SCHEMA_INCOMPATIBLE, detail)))
-}
-
-fn check_room(Schemas(types): &Schemas) -> Result<(), Problem> {
-    if types.len() > TYPES_MAX {
-        return Err(bad(format!("{TYPES_MAX} event types have a schema, which is the limit")));
-    }
-    match types.values().map(|versions| versions.parts()).sum() {
-        ..=PARTS_MAX => Ok(()),
-        parts => {
-            Err(bad(format!("all schemas would have {parts} parts; the limit is {PARTS_MAX}")))
-        }
-    }
 }
 
 fn bad(why: String) -> Problem {
