@@ -155,3 +155,26 @@ fn pictures_are_drawn_of_files_of_what_is_kept_and_of_transactions() {
     let (code, out, _) = run(&["tx", "show", "t-1", "--graph", file, "--server", &url]);
     assert_eq!((code, out.contains("t-1  running"), drawn(&picture)), (0, true, true));
 }
+
+#[test]
+fn an_input_is_read_as_it_is_meant_or_refused() {
+    let node = crate::live::Node::start();
+    let saga = "name: echo\nversion: 1\ninput:\n  $defs: {text: {type: string}}\n  \
+                properties: {qty: {type: integer}}\n  \
+                additionalProperties: {$ref: '#/$defs/text'}\n\
+                branches:\n  - {name: note, resource: events, \
+                events: [{stream: echo, type: Echo, data: '{{input}}'}]}";
+    assert_eq!(node.run(&["saga", "apply", &node.file("echo.yaml", saga)]).0, 0);
+    let run = |name: &str, text: &str| {
+        let input = format!("@{}", node.file(name, text));
+        node.run(&["saga", "run", "echo", "--wait", "60", "--input", &input])
+    };
+    for name in ["order.json", "ORDER.JSON", "order.yaml", "order"] {
+        let (code, _, err) = run(name, r#"{"qty": 1,200}"#);
+        assert!(code == 2 && err.contains("line 1, column 11"), "{name}: {err}");
+    }
+    assert_eq!(run("in.yaml", "phone: +4930123456\nver: 1.10\nsku: 12e3\nqty: 2").0, 0);
+    let [event] = &node.events(&[])[..] else { panic!("one run was begun") };
+    let wanted = json!({ "phone": "+4930123456", "ver": "1.10", "sku": "12e3", "qty": 2 });
+    assert_eq!(event.data.read::<Value>().unwrap(), wanted);
+}

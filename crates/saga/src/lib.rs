@@ -17,7 +17,9 @@ pub use check::{known, validate, without_kind};
 pub use graph::{graph, graph_of};
 pub use lint::lint;
 pub use order::{BRANCHES_MAX, Misplaced, Order, kind_word};
-pub use parse::{Format, Unreadable, json, parse, parse_as, request, text, why_not};
+pub use parse::{
+    Format, Unreadable, json, parse, parse_as, request, text, texts_by_schema, why_not,
+};
 pub use schema::{Schema, parts};
 
 use handfast_client::wire::{FindingLevel, SagaFinding};

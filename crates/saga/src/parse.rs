@@ -3,8 +3,10 @@
 
 mod found;
 mod scan;
+mod typed;
 
 pub use found::why_not;
+pub use typed::texts_by_schema;
 
 use std::{borrow::Cow, fmt};
 
@@ -98,24 +100,27 @@ pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Unreadable> {
     parse_as(text, Format::of(text))
 }
 
-/// As [`parse`], if it is known which format is meant. If the text is in neither format, the error
-/// is that of this format.
+/// As [`parse`], if it is known which format is meant. What is meant as JSON must be JSON: YAML
+/// would read `1,200` as 1 and another key, and `NaN` as a text.
 ///
 /// # Errors
 /// As for [`parse`].
 pub fn parse_as<T: DeserializeOwned>(text: &str, meant: Format) -> Result<T, Unreadable> {
     // YAML would accept JSON too, but would not report errors in the terms of JSON.
-    let not_json = match json(text) {
-        Err(not_json) if not_json.is_malformed => not_json,
+    match json(text) {
+        Err(not_json) if not_json.is_malformed && meant == Format::Yaml => {}
         read => return read,
-    };
-    if meant == Format::Json && is_text_in_yaml(rest(text, not_json.at)) {
-        return Err(not_json);
     }
-    yaml(text).map_err(|not_yaml| match meant {
-        Format::Json => not_json,
-        Format::Yaml => not_yaml,
-    })
+    let read = yaml(text)?;
+    match scan::misread_in_braces(text) {
+        None => Ok(read),
+        Some((at, why)) => Err(Unreadable {
+            read_as: Format::Yaml,
+            is_malformed: true,
+            at: Some(place(text, at)),
+            why: shortened(why, SHOWN_MAX),
+        }),
+    }
 }
 
 /// Reads JSON that people write. It refuses what JSON parsers accept silently: a key that is there
@@ -151,7 +156,7 @@ fn read_json<T: DeserializeOwned>(
         Ok(_) => Value::Null,
         Err(_) => serde_json::from_str(text).map_err(|error| {
             let at = (error.line(), error.column());
-            let why = match foreign(rest(text, Some(at))) {
+            let why = match foreign(rest(text, Some(at))).or_else(|| comma_in_number(text, at)) {
                 Some(why) => why.into(),
                 None => without_place(&error.to_string()),
             };
@@ -159,9 +164,7 @@ fn read_json<T: DeserializeOwned>(
         })?,
     };
     if let Some((at, why)) = passed_over(text) {
-        let before = text[..at].rsplit('\n').next().unwrap_or_default();
-        let line = text[..at].matches('\n').count() + 1;
-        return Err(unreadable(false, (line, before.len() + 1), why));
+        return Err(unreadable(false, place(text, at), why));
     }
     read.map_err(|error| {
         let why = why_not::<T>(&value, false);
@@ -170,11 +173,23 @@ fn read_json<T: DeserializeOwned>(
     })
 }
 
+/// The line and column of a position in bytes.
+fn place(text: &str, at: usize) -> (usize, usize) {
+    let before = text[..at].rsplit('\n').next().unwrap_or_default();
+    (text[..at].matches('\n').count() + 1, before.len() + 1)
+}
+
+/// A YAML text in which numbers and booleans are texts, as they are written.
+fn written(text: &str) -> Option<Value> {
+    document(&scan::typed_scalars_quoted(text)).ok()
+}
+
 fn yaml<T: DeserializeOwned>(text: &str) -> Result<T, Unreadable> {
     let text = &scan::long_numbers_quoted(text);
     document(text).or_else(|error| {
         let value = document::<Value>(text);
-        let why = match value.as_ref().map(|value| found::read(value, true)) {
+        let written = written(text).unwrap_or_default();
+        let why = match value.as_ref().map(|value| found::read(value, &written, true)) {
             // It has JSON that is kept as text, which the reader of YAML cannot make.
             Ok(Ok(read)) => return Ok(read),
             Ok(Err(why)) => Some(why),
@@ -260,6 +275,13 @@ fn foreign(rest: &str) -> Option<&'static str> {
         return Some("no word of JSON, which has `true`, `false`, `null` and finite numbers");
     }
     None
+}
+
+fn comma_in_number(text: &str, (line, column): (usize, usize)) -> Option<&'static str> {
+    let line = text.lines().nth(line.checked_sub(1)?)?.as_bytes();
+    let [before, b',', after] = line.get(column.checked_sub(3)?..column)? else { return None };
+    (before.is_ascii_digit() && after.is_ascii_digit())
+        .then_some("a comma in a number; JSON has a decimal point, and no thousands separator")
 }
 
 /// Whether a line has an unquoted `{{` where YAML reads it as the beginning of a map: at the

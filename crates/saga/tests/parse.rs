@@ -177,10 +177,7 @@ fn what_does_not_belong_into_json_is_named() {
     ] {
         let json = json::<BeginTransaction>(text).unwrap_err();
         assert!(json.is_malformed && json.to_string().contains(said), "{text}: {json}");
-        // Other than these, YAML would take it as it is meant.
-        if !said.contains("no word") {
-            assert_eq!(parse::<BeginTransaction>(text), Err(json), "{text}");
-        }
+        assert_eq!(parse::<BeginTransaction>(text), Err(json), "{text}");
     }
     let single = "{'gid': 'g'} # in YAML";
     assert!(json::<Value>(single).unwrap_err().why.contains("single quote"));
@@ -198,4 +195,33 @@ fn yaml_is_read_within_limits() {
             assert!(parse::<SagaDefinition>(&text).is_err(), "{open}");
         }
     }
+}
+
+#[test]
+fn broken_json_is_not_read_as_yaml() {
+    for text in [
+        r#"{"id": "20", "qty": 1,200}"#,
+        r#"{"amount": 12,50}"#,
+        r#"{"amount": NaN}"#,
+        r#"[{"lines": [{"qty": 1,200, "a": 1}]}]"#,
+        "{'coupon': None, 'gift': False, 'amount': nan}",
+        "order: {qty: 1,200}",
+    ] {
+        for meant in [Format::Json, Format::Yaml] {
+            let error = parse_as::<Value>(text, meant).unwrap_err();
+            assert!(error.is_malformed && error.at.is_some(), "{text}: {error}");
+        }
+    }
+    assert!(json::<Value>(r#"{"qty": 1,200}"#).unwrap_err().why.contains("comma in a number"));
+    assert!(parse_as::<Value>("a: 1", Format::Json).is_err());
+    let fine = json!({ "a": null, "b": [1, 200], "c": "None" });
+    assert_eq!(parse::<Value>("{a: , b: [1,200], c: None, }").unwrap(), fine);
+}
+
+#[test]
+fn a_text_keeps_its_spelling_beside_json_that_is_kept() {
+    let yaml = "{name: 1.10, resource: events, events: [{stream: +49, type: 12e3, data: {a: 1}}]}";
+    let branch = serde_json::to_value(parse::<Branch>(yaml).unwrap()).unwrap();
+    assert_eq!(branch["name"], "1.10");
+    assert_eq!(branch["events"], json!([{ "stream": "+49", "type": "12e3", "data": { "a": 1 } }]));
 }

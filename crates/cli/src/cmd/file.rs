@@ -4,6 +4,7 @@ use std::{io::Read as _, path::Path};
 
 use handfast_saga::{Format, Unreadable};
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use crate::exit::{Exit, Failure};
 
@@ -21,21 +22,45 @@ pub fn read(file: &Path) -> Result<String, Failure> {
     handfast_saga::text(&bytes).map(Into::into).map_err(failed)
 }
 
-/// Parses a file that is JSON or YAML. If it is neither, the error is that of the format that its
-/// name says, or else that its first characters suggest.
-pub fn described<T: DeserializeOwned>(file: &Path) -> Result<Result<T, Unreadable>, Failure> {
-    let text = read(file)?;
-    let meant = match file.extension().and_then(|extension| extension.to_str()) {
+/// The format that the name of a file says, or else that its first characters suggest.
+fn format(file: &Path, text: &str) -> Format {
+    match file
+        .extension()
+        .and_then(|extension| extension.to_str())
+        .map(str::to_lowercase)
+        .as_deref()
+    {
         Some("json") => Format::Json,
         Some("yaml" | "yml") => Format::Yaml,
-        _ => Format::of(&text),
-    };
-    Ok(handfast_saga::parse_as(&text, meant))
+        _ => Format::of(text),
+    }
+}
+
+/// Parses a file that is JSON or YAML.
+pub fn described<T: DeserializeOwned>(file: &Path) -> Result<Result<T, Unreadable>, Failure> {
+    let text = read(file)?;
+    Ok(handfast_saga::parse_as(&text, format(file, &text)))
 }
 
 /// The same, but a parse error is a [`Failure`].
 pub fn parsed<T: DeserializeOwned>(file: &Path) -> Result<T, Failure> {
-    described(file)?.map_err(|e| Failure::new(Exit::Usage, format!("{}: {e}", file.display())))
+    described(file)?.map_err(|error| unreadable(file, &error))
+}
+
+fn unreadable(file: &Path, error: &Unreadable) -> Failure {
+    Failure::new(Exit::Usage, format!("{}: {error}", file.display()))
+}
+
+/// As [`given`], for an object. If it is written in YAML, the text is returned too.
+pub fn given_object(flag: &str, value: &str) -> Result<(Value, Option<String>), Failure> {
+    let Some(file) = value.strip_prefix('@').map(Path::new) else {
+        return Ok((Value::Object(given(flag, value)?), None));
+    };
+    let text = read(file)?;
+    let object = handfast_saga::parse_as(&text, format(file, &text));
+    let object = object.map_err(|error| unreadable(file, &error))?;
+    let is_yaml = serde_json::from_str::<Value>(&text).is_err();
+    Ok((Value::Object(object), is_yaml.then_some(text)))
 }
 
 /// The value of a flag: JSON, or `@` and a file of JSON or YAML.

@@ -35,10 +35,14 @@ pub async fn run(args: Saga, output: &Output) -> Result<Exit, Failure> {
         }
         SagaCommand::Lint { file, strict } => lint(&file, strict, output),
         SagaCommand::Run { name, input, gid, version, wait } => {
-            let input = input.map(|input| file::given("--input", &input)).transpose()?;
-            let input = input.map(Value::Object);
+            let given = input.map(|input| file::given_object("--input", &input)).transpose()?;
+            let hf = hf()?;
+            let input = match given {
+                Some((input, Some(yaml))) => Some(typed(&hf, &name, version, input, &yaml).await?),
+                given => given.map(|(input, _)| input),
+            };
             let run = RunSaga { gid, input, version, ..RunSaga::default() };
-            begin(&hf()?, &name, run, wait.map(Duration::from_secs), output).await
+            begin(&hf, &name, run, wait.map(Duration::from_secs), output).await
         }
         SagaCommand::Graph { what, version, tx, out } => {
             let svg = match (tx, what) {
@@ -97,6 +101,20 @@ fn lint(file: &Path, strict: bool, output: &Output) -> Result<Exit, Failure> {
     let worst = findings.iter().map(|finding| finding.level).max();
     let bad = if strict { FindingLevel::Warning } else { FindingLevel::Error };
     Ok(if worst >= Some(bad) { Exit::No } else { Exit::Ok })
+}
+
+/// An input in YAML, with texts where the saga's schema wants them.
+async fn typed(
+    hf: &Handfast,
+    name: &str,
+    version: Option<u32>,
+    mut input: Value,
+    yaml: &str,
+) -> Result<Value, Failure> {
+    if let Some(schema) = hf.sagas().get(name, version).await?.definition.input {
+        handfast_saga::texts_by_schema(&mut input, yaml, &schema);
+    }
+    Ok(input)
 }
 
 async fn begin(

@@ -10,7 +10,7 @@ use serde::{
     },
     forward_to_deserialize_any,
 };
-use serde_json::Value;
+use serde_json::{Value, value::Index};
 
 use super::shortened;
 
@@ -20,19 +20,25 @@ const FOUND_MAX: usize = 100;
 /// Why `value` is not a `T`; `None` if it is one. In YAML a text needs no quotes, so a number is
 /// accepted as a text.
 pub fn why_not<T: DeserializeOwned>(value: &Value, is_yaml: bool) -> Option<String> {
-    read::<T>(value, is_yaml).err()
+    read::<T>(value, &Value::Null, is_yaml).err()
 }
 
-/// Reads a `T` from a value.
+/// Reads a `T` from a value. `written` has its numbers as they were written, if that is known.
 ///
 /// # Errors
 /// As [`why_not`].
-pub(super) fn read<T: DeserializeOwned>(value: &Value, is_yaml: bool) -> Result<T, String> {
-    serde_path_to_error::deserialize(Found { value, is_yaml }).map_err(|error| {
-        match error.path().to_string().as_str() {
-            "." => format!("it{}", error.inner()),
-            path => format!("`{}`{}", shortened(path.into(), FOUND_MAX), error.inner()),
-        }
+pub(super) fn read<T: DeserializeOwned>(
+    value: &Value,
+    written: &Value,
+    is_yaml: bool,
+) -> Result<T, String> {
+    serde_path_to_error::deserialize(Found { value, written, is_yaml }).map_err(|error| match error
+        .path()
+        .to_string()
+        .as_str()
+    {
+        "." => format!("it{}", error.inner()),
+        path => format!("`{}`{}", shortened(path.into(), FOUND_MAX), error.inner()),
     })
 }
 
@@ -142,10 +148,15 @@ fn list(names: &[&str], last: &str) -> String {
 #[derive(Clone, Copy)]
 struct Found<'de> {
     value: &'de Value,
+    written: &'de Value,
     is_yaml: bool,
 }
 
 impl<'de> Found<'de> {
+    fn at(self, index: impl Index) -> Self {
+        Self { value: &self.value[&index], written: &self.written[&index], ..self }
+    }
+
     fn unexpected(self) -> Unexpected<'de> {
         match self.value {
             Value::Null => Unexpected::Unit,
@@ -174,15 +185,14 @@ impl<'de> Deserializer<'de> for Found<'de> {
     type Error = Wrong;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Wrong> {
-        let inner = |value| Found { value, ..self };
         match (self.value, self.unexpected()) {
             (Value::Array(list), _) => {
-                let mut items = SeqDeserializer::new(list.iter().map(inner));
+                let mut items = SeqDeserializer::new((0..list.len()).map(|index| self.at(index)));
                 let read = visitor.visit_seq(&mut items)?;
                 items.end().map(|()| read)
             }
             (Value::Object(object), _) => {
-                let fields = object.iter().map(|(key, value)| (key.as_str(), inner(value)));
+                let fields = object.keys().map(|key| (key.as_str(), self.at(key)));
                 visitor.visit_map(MapDeserializer::new(fields))
             }
             (_, Unexpected::Bool(found)) => visitor.visit_bool(found),
@@ -223,7 +233,7 @@ impl<'de> Deserializer<'de> for Found<'de> {
             Value::String(found) => visitor.visit_enum(found.as_str().into_deserializer()),
             // A variant with fields.
             Value::Object(object) if object.len() == 1 => {
-                let only = object.iter().map(|(key, value)| (&**key, Found { value, ..self }));
+                let only = object.keys().map(|key| (key.as_str(), self.at(key)));
                 visitor.visit_enum(MapAccessDeserializer::new(MapDeserializer::new(only)))
             }
             _ => Err(Wrong::is(self.unexpected(), &any_of(variants))),
@@ -245,7 +255,8 @@ impl<'de> Deserializer<'de> for Found<'de> {
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Wrong> {
         match self.value {
             Value::Bool(_) | Value::Number(_) if self.is_yaml => {
-                visitor.visit_string(self.value.to_string())
+                let written = self.written.as_str().map(Into::into);
+                visitor.visit_string(written.unwrap_or_else(|| self.value.to_string()))
             }
             _ => self.deserialize_any(visitor),
         }

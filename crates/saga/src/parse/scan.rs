@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, collections::BTreeSet};
 
-use granit_parser::{Parser, ScalarStyle};
+use granit_parser::{Event, Parser, ScalarStyle, StructureStyle};
 
 /// The number of digits that every number keeps.
 const DIGITS_KEPT: usize = 15;
@@ -89,23 +89,76 @@ pub fn long_numbers_quoted(text: &str) -> Cow<'_, str> {
     if !is_long {
         return Cow::Borrowed(text);
     }
-    let mut quoted = String::new();
-    let mut done = 0;
-    for (event, place) in Parser::new_from_str(text).map_while(Result::ok) {
-        let (Some((number, ScalarStyle::Plain { .. })), Some(begin)) =
-            (event.scalar(), place.start.byte_offset())
-        else {
-            continue;
-        };
+    Cow::Owned(quoted_if(text, |number| {
         // The YAML parser does not read whole numbers beyond 64 bits as floating-point numbers.
         let is_whole = number.trim_start_matches(['-', '+']).bytes().all(|b| b.is_ascii_digit());
         let is_kept = if is_whole { has_64_bits(number) } else { is_kept(number) };
-        if number.parse::<f64>().is_ok() && !is_kept {
-            quoted += &format!("{}'{number}'", &text[done..begin]);
-            done = begin + number.len();
+        number.parse::<f64>().is_ok() && !is_kept
+    }))
+}
+
+/// Puts quotes around everything in a YAML text that may be read as a number or a boolean.
+pub fn typed_scalars_quoted(text: &str) -> String {
+    quoted_if(text, |scalar| {
+        let is_number = scalar.starts_with(|c: char| c.is_ascii_digit() || "+-.".contains(c))
+            && scalar.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c));
+        is_number || ["true", "false"].iter().any(|word| scalar.eq_ignore_ascii_case(word))
+    })
+}
+
+fn quoted_if(text: &str, needs_quotes: impl Fn(&str) -> bool) -> String {
+    let mut quoted = String::new();
+    let mut done = 0;
+    for (event, place) in Parser::new_from_str(text).map_while(Result::ok) {
+        if let Event::Scalar { value, style: ScalarStyle::Plain { .. }, tag: None, .. } = &event
+            && let Some(begin) = place.start.byte_offset()
+            && needs_quotes(value)
+        {
+            quoted += &format!("{}'{value}'", &text[done..begin]);
+            done = begin + value.len();
         }
     }
-    Cow::Owned(quoted + &text[done..])
+    quoted + &text[done..]
+}
+
+/// The words with which Python and JavaScript print what JSON does not have.
+const FOREIGN_WORDS: [&str; 8] =
+    ["None", "nan", "NaN", "inf", "-inf", "Infinity", "-Infinity", "undefined"];
+
+/// Finds what is valid YAML within `{ … }`, but never meant: a key without a colon, as in `1,200`,
+/// and a word of another language after a quoted key. Returns the position in bytes, and a
+/// description.
+pub fn misread_in_braces(text: &str) -> Option<(usize, String)> {
+    // For each open collection: if it is a map in braces, the number of its nodes so far.
+    let (mut open, mut is_after_quotes) = (Vec::<Option<usize>>::new(), false);
+    for (event, place) in Parser::new_from_str(text).map_while(Result::ok) {
+        let (begin, end) = (place.start.byte_offset()?, place.end.byte_offset()?);
+        if let Some(Some(nodes)) = open.last_mut().filter(|_| event.is_node()) {
+            *nodes += 1;
+            let (scalar, style) = event.scalar().unzip();
+            let (scalar, is_plain) =
+                (scalar.unwrap_or_default(), matches!(style, Some(ScalarStyle::Plain { .. })));
+            if *nodes % 2 == 1
+                && style.is_some()
+                && text[end..].trim_start().starts_with([',', '}'])
+            {
+                let cure = "within `{ … }` a comma ends a value, so put such a value in quotes";
+                return Some((begin, format!("`{scalar}` is a key without a value; {cure}")));
+            }
+            if *nodes % 2 == 0 && is_after_quotes && is_plain && FOREIGN_WORDS.contains(&scalar) {
+                let cure = "write `null` or a number, or put it in quotes";
+                return Some((begin, format!("`{scalar}` would be read as a text: {cure}")));
+            }
+            is_after_quotes = !is_plain;
+        }
+        match event {
+            Event::MappingStart { style: StructureStyle::Flow, .. } => open.push(Some(0)),
+            Event::MappingStart { .. } | Event::SequenceStart { .. } => open.push(None),
+            Event::MappingEnd { .. } | Event::SequenceEnd { .. } => drop(open.pop()),
+            _ => {}
+        }
+    }
+    None
 }
 
 /// Whether a number stays the same when it is read: it is a whole number of 64 bits, or a
