@@ -52,13 +52,11 @@ fn client(node: &Node) -> Result<Handfast, Failure> {
 }
 
 fn token(file: &Path) -> Result<String, Failure> {
-    match std::fs::read_to_string(file) {
-        Ok(text) => Ok(text.trim_start_matches('\u{feff}').trim().into()),
-        Err(e) => {
-            let what = format!("failed to read {}: {e}", file.display());
-            Err(Failure::new(Exit::Usage, what))
-        }
-    }
+    let bytes = std::fs::read(file).map_err(|error| error.to_string());
+    let token = bytes.and_then(|bytes| Ok(handfast_saga::text(&bytes)?.trim().into()));
+    token.map_err(|why| {
+        Failure::new(Exit::Usage, format!("failed to read {}: {why}", file.display()))
+    })
 }
 
 /// The environment variables that may be settings of a server: those that are valid text, without

@@ -8,6 +8,8 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
+use encoding_rs::{Encoding, UTF_8};
+
 use crate::lock;
 
 /// A file is looked at this often at most.
@@ -33,9 +35,17 @@ impl Secret {
             Self::Text(text) => return Ok(text.clone()),
             Self::File(file) => file,
         };
-        let text = fs::read_to_string(file)
+        let bytes = fs::read(file)
             .map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
-        let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
+        // PowerShell's `>` writes UTF-16 with a byte order mark.
+        let (encoding, mark) = Encoding::for_bom(&bytes).unwrap_or((UTF_8, 0));
+        let text = encoding.decode_without_bom_handling_and_without_replacement(&bytes[mark..]);
+        let is_unmarked_utf_16 =
+            |text: &str| text.chars().filter(|c| *c == '\0').count() * 2 == text.len();
+        let text =
+            text.filter(|text| text.is_empty() || !is_unmarked_utf_16(text)).ok_or_else(|| {
+                format!("{} is not {}: save it as UTF-8", file.display(), encoding.name())
+            })?;
         match text.trim_end_matches(['\r', '\n']) {
             "" => Err(format!("{} holds nothing", file.display())),
             secret => Ok(secret.into()),

@@ -438,3 +438,44 @@ fn a_database_is_told_the_file_of_its_password() {
         given.load().unwrap().resources(&Cluster::new("c").unwrap(), Default::default()).remove(0);
     assert!(matches!(made.secret, Some(Secret::File(path)) if path == file));
 }
+
+#[test]
+fn the_variables_of_kubernetes_services_are_no_settings() {
+    let links = [
+        ("HANDFAST_PORT", "tcp://10.0.0.1:7400"),
+        ("HANDFAST_SERVICE_HOST", "10.0.0.1"),
+        ("HANDFAST_SERVICE_PORT_HTTP", "7400"),
+        ("HANDFAST_PORT_7400_TCP_ADDR", "10.0.0.1"),
+        ("HANDFAST_SHARD_A_SERVICE_PORT", "7401"),
+    ];
+    links
+        .iter()
+        .fold(Given::nothing(), |given, (name, value)| given.env(name, value))
+        .load()
+        .unwrap();
+    assert!(Given::nothing().env("HANDFAST_PORT", "8080").error().contains("no such setting"));
+}
+
+#[test]
+fn files_are_found_beside_the_configuration_and_may_be_utf_16() {
+    let given = Given::nothing().file("");
+    let write = |name: &str, text: &str| {
+        let utf16 = format!("\u{feff}{text}\r\n")
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect::<Vec<_>>();
+        fs::write(given.dir.path().join(name), utf16).unwrap();
+    };
+    let load = |data: &str| {
+        let resource = "[resources.a]\nurl = 'postgres://u@127.0.0.1/d'\nsecret_file = 'pw'";
+        write("handfast.toml", &format!("data_dir = '{data}'\n{resource}"));
+        given.load().unwrap()
+    };
+    write("pw", "secret");
+    ["kept", "src"].iter().for_each(|name| fs::create_dir(given.dir.path().join(name)).unwrap());
+    assert_eq!(load("kept").resources[0].secret.as_ref().unwrap().read().unwrap(), "secret");
+    assert_eq!(load("kept").data_dir, given.dir.path().join("kept"));
+    assert_eq!(load("new").data_dir, Path::new("new"));
+    // The working directory of the test has one, too.
+    assert_eq!(load("src").data_dir, Path::new("src"));
+}

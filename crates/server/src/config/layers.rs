@@ -1,6 +1,8 @@
 //! The layers of the configuration: the value of each key, from flags, variables or the file.
 
-use std::{collections::BTreeMap, fmt, path::Path};
+mod platform;
+
+use std::{collections::BTreeMap, fmt, io::ErrorKind, path::Path};
 
 use super::{
     ConfigError, Fault,
@@ -10,11 +12,13 @@ use crate::nearest::nearest;
 
 /// Variables with the prefix `HANDFAST_` that are not settings: those of the command line, and
 /// those of tests.
-const OTHERS: [&str; 6] = [
+const OTHERS: [&str; 8] = [
     "HANDFAST_SERVER",
     "HANDFAST_TOKEN",
     "HANDFAST_TOKEN_FILE",
     "HANDFAST_CONFIG",
+    "HANDFAST_LOCK",
+    "HANDFAST_FENCE",
     "HANDFAST_KILL_AT",
     "HANDFAST_KILL_PID",
 ];
@@ -75,6 +79,9 @@ impl Layers {
         let known = flags.iter().filter(|(key, _)| table::find(key).is_some());
         for (key, text) in known {
             layers.put(key.clone(), text.clone(), Origin::Flag);
+        }
+        if let Some(path) = file {
+            layers.find_paths_beside(path);
         }
         layers
     }
@@ -201,6 +208,29 @@ impl Layers {
         }
     }
 
+    /// A relative path in the file is looked for in the working directory first, so that data which
+    /// is there stays in use, and then beside the file.
+    fn find_paths_beside(&mut self, file: &Path) {
+        let dir = file.parent().unwrap_or(Path::new(""));
+        for (key, Given { text, origin }) in &mut self.given {
+            let is_path = (key.ends_with("_file") || key.ends_with("_dir")) && !text.is_empty();
+            if !is_path || !matches!(origin, Origin::File(_)) {
+                continue;
+            }
+            let (here, beside) = (Path::new(text), dir.join(&text));
+            let Ok(found) = beside.canonicalize() else { continue };
+            // A link that leads nowhere is there, too: its volume may only be missing for now.
+            if here.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound) {
+                *text = beside.display().to_string();
+            } else if here.canonicalize().is_ok_and(|used| used != found) {
+                self.warnings.push(format!(
+                    "`{key}`: {text} in the working directory is used, and not {}",
+                    beside.display()
+                ));
+            }
+        }
+    }
+
     fn read_table(&mut self, prefix: &str, table: toml::Table, place: &str) {
         for (word, value) in table {
             let key = format!("{prefix}{word}");
@@ -267,6 +297,7 @@ impl Layers {
         for (variable, text) in ours {
             match key_of(&variable, &names) {
                 Some(key) => self.put(key, text, Origin::Variable(variable)),
+                None if platform::is_service_link(&variable, &text) => {}
                 None => strangers.push(variable),
             }
         }
@@ -335,6 +366,6 @@ pub(super) fn read_text(path: &Path) -> Result<String, String> {
     if size > FILE_BYTES_MAX {
         return Err(format!("longer than {FILE_BYTES_MAX} bytes"));
     }
-    let text = std::fs::read_to_string(path).map_err(|e| format!("cannot be read: {e}"))?;
-    Ok(text.strip_prefix('\u{feff}').map_or_else(|| text.clone(), Into::into))
+    let bytes = std::fs::read(path).map_err(|e| format!("cannot be read: {e}"))?;
+    handfast_saga::text(&bytes).map(Into::into).map_err(|why| format!("cannot be read: {why}"))
 }
