@@ -190,3 +190,18 @@ async fn what_is_documented_is_answered_and_what_is_answered_is_documented() {
         assert!(known, "{method} {path} is not in docs/openapi.json");
     }
 }
+
+/// What openapi-python-client and openapi-typescript cannot read.
+#[test]
+fn the_document_suits_code_generators() {
+    let text = features::document();
+    assert!(!text.contains("\"items\": false"));
+    let schemas = &serde_json::from_str::<Json>(&text).unwrap()["components"]["schemas"];
+    for name in ["Call", "BegunKey"] {
+        let mut variants = schemas[name]["oneOf"].as_array().unwrap().iter();
+        assert!(variants.all(|one| one["$ref"].is_string() || one["type"] == "string"), "{name}");
+    }
+    for form in schemas["Statement"]["oneOf"].as_array().unwrap() {
+        assert_eq!(form["minItems"], form["prefixItems"].as_array().unwrap().len());
+    }
+}

@@ -25,6 +25,11 @@ async fn every_released_name_is_still_there() {
     }
     for (name, schema) in document["components"]["schemas"].as_object().unwrap() {
         fields(name, schema, &mut names);
+        // An alternative may have been given a name of its own since.
+        for part in schema["oneOf"].as_array().into_iter().flatten() {
+            let target = part["$ref"].as_str().and_then(|to| document.pointer(&to[1..]));
+            target.into_iter().for_each(|target| fields(name, target, &mut names));
+        }
     }
     let codes = page("errors.md");
     names.extend(

@@ -3,8 +3,7 @@
 use utoipa::{
     PartialSchema, ToSchema,
     openapi::{
-        ArrayBuilder, Object, ObjectBuilder, OneOfBuilder, RefOr, Schema, Type,
-        schema::{ArrayItems, SchemaType},
+        ArrayBuilder, Object, ObjectBuilder, OneOfBuilder, RefOr, Schema, Type, schema::SchemaType,
     },
 };
 
@@ -33,14 +32,16 @@ impl PartialSchema for Statement {
         let description = "`[\"text\", [parameters], {\"rows\": 1, \"returns\": true}]`; the last \
                            two may be left out.\n\nParameters are null, booleans, numbers, \
                            strings, `{\"bytes\": \"<base64>\"}` or `{\"output\": \
-                           \"branch.field\"}`.";
-        ArrayBuilder::new()
-            .description(Some(description))
-            .max_items(Some(items.len()))
-            .prefix_items(items)
-            .items(ArrayItems::False)
-            .min_items(Some(1))
-            .into()
+                           \"branch.field\"}`, or lists. A list is an array for PostgreSQL \
+                           (`= ANY($1)`), and fills `IN (?)` for MariaDB and MySQL.";
+        // Code generators take every item of a tuple for required, so each length is a form of its
+        // own. Some write all lists in the first form, so that is the longest.
+        let forms = (1..=items.len()).rev().map(|length| {
+            let form = ArrayBuilder::new().prefix_items(items[..length].iter().cloned());
+            let form = form.items(Object::with_type(SchemaType::AnyValue));
+            form.min_items(Some(length)).max_items(Some(length))
+        });
+        forms.fold(OneOfBuilder::new().description(Some(description)), OneOfBuilder::item).into()
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use axum::{
     extract::{FromRequestParts, Query},
-    http::request::Parts,
+    http::{Uri, request::Parts},
 };
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
@@ -17,19 +17,42 @@ pub(crate) struct Asked<T>(pub T);
 impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Asked<T> {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let query = Query::from_request_parts(parts, state).await;
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
+        let joined = lists_joined(&parts.uri);
+        let uri = joined.as_ref().unwrap_or(&parts.uri);
+        let query = Query::try_from_uri(uri);
         let Query(asked) = query.map_err(|error| {
-            let why = why_not::<T>(parts).unwrap_or_else(|| error.body_text());
+            let why = why_not::<T>(uri).unwrap_or_else(|| error.body_text());
             Problem::new(&codes::BAD_QUERY, why)
         })?;
         Ok(Self(asked))
     }
 }
 
+/// The parameters that are lists with commas.
+const LISTS: [&str; 3] = ["types", "tags", "upcast"];
+
+/// Turns `types=A&types=B`, as generated clients write a list, into `types=A,B`. `None` if no list
+/// is written that way.
+fn lists_joined(uri: &Uri) -> Option<Uri> {
+    let pairs = uri.query()?.split('&');
+    let values = |list: &'static str| {
+        pairs.clone().filter_map(move |pair| pair.strip_prefix(list)?.strip_prefix('='))
+    };
+    let repeated: Vec<_> = LISTS.into_iter().filter(|list| values(list).count() > 1).collect();
+    if repeated.is_empty() {
+        return None;
+    }
+    let is_other =
+        |pair: &&str| pair.split_once('=').is_none_or(|(name, _)| !repeated.contains(&name));
+    let joined = |list: &&'static str| format!("{list}={}", Vec::from_iter(values(list)).join(","));
+    let all = pairs.clone().filter(is_other).map(String::from).chain(repeated.iter().map(joined));
+    format!("/?{}", Vec::from_iter(all).join("&")).parse().ok()
+}
+
 /// Why a query is not a `T`: the parameter, what it is, and what it may be.
-fn why_not<T: DeserializeOwned>(parts: &Parts) -> Option<String> {
-    let Query(given) = Query::<Vec<(String, String)>>::try_from_uri(&parts.uri).ok()?;
+fn why_not<T: DeserializeOwned>(uri: &Uri) -> Option<String> {
+    let Query(given) = Query::<Vec<(String, String)>>::try_from_uri(uri).ok()?;
     let mut seen = BTreeSet::new();
     if let Some((name, _)) = given.iter().find(|(name, _)| !seen.insert(name)) {
         return Some(format!("`{name}` is there twice"));

@@ -33,6 +33,7 @@ struct Common;
 impl Modify for Common {
     fn modify(&self, document: &mut OpenApi) {
         null::take_out(document);
+        name_variants(document);
         let bearer = SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer));
         document.components.get_or_insert_default().add_security_scheme("token", bearer);
         // Either a token, or nothing if no tokens are configured.
@@ -51,6 +52,22 @@ impl Modify for Common {
                 body_may_be_absent(operation);
                 dry_run_has_its_own_answer(operation);
             }
+        }
+    }
+}
+
+/// The alternatives of a schema that code generators can use only under a name of their own.
+const NAMED_VARIANTS: [(&str, usize, &str); 3] =
+    [("Call", 1, "CallObject"), ("BegunKey", 0, "RunningKey"), ("BegunKey", 1, "DoneKey")];
+
+fn name_variants(document: &mut OpenApi) {
+    let Some(components) = &mut document.components else { return };
+    for (schema, index, name) in NAMED_VARIANTS {
+        if let Some(RefOr::T(Schema::OneOf(either))) = components.schemas.get_mut(schema)
+            && let Some(variant) = either.items.get_mut(index)
+        {
+            let variant = std::mem::replace(variant, Ref::from_schema_name(name).into());
+            components.schemas.insert(name.into(), variant);
         }
     }
 }

@@ -174,3 +174,36 @@ async fn no_schema_lets_in_what_readers_cannot_read() {
         assert_eq!(world.post("/v1/events:append", body).await.status, 422, "{data}");
     }
 }
+
+#[tokio::test]
+async fn a_list_in_a_query_may_be_repeated() {
+    let world = World::new(&[]);
+    let event = |kind: &str| json!({ "stream": "s", "type": kind, "tags": ["x", kind] });
+    world.post("/v1/events:append", json!({ "events": (["A", "B", "C"].map(event)) })).await;
+    for (query, count) in
+        [("types=A&limit=9&types=B", 2), ("types=A,B&types=C", 3), ("tags=x&tags=B", 1)]
+    {
+        let page = world.get(&format!("/v1/events?{query}")).await.body;
+        assert_eq!(page["events"].as_array().map(Vec::len), Some(count), "{query}: {page}");
+    }
+    assert_eq!(world.get("/v1/events?limit=1&limit=2").await.code(), "bad_query");
+}
+
+#[tokio::test]
+async fn an_upcast_that_would_multiply_an_event_is_refused() {
+    let world = World::new(&[]);
+    let event = paid(json!({ "l": vec![json!({}); 6_000] }));
+    world.post("/v1/events:append", json!({ "events": [event] })).await;
+    let steps = json!([{ "default": { "field": "/a", "value": "x".repeat(500_000) } }]);
+    let second =
+        json!({ "schema": true, "upcast": [{ "each": { "field": "/l", "steps": steps } }] });
+    let mut declared = json!({ "type": "Paid", "versions": [{ "schema": true }, second] });
+    refused(
+        &world.post("/v1/schemas:check", declared.clone()).await,
+        "schema_incompatible",
+        &["16 MiB"],
+    );
+    declared["compatibility"] = "none".into();
+    assert_eq!(world.post("/v1/schemas", declared).await.body["version"], 2);
+    assert_eq!(world.get("/v1/events?upcast=none").await.body["events"][0]["schema_version"], 1);
+}
