@@ -25,7 +25,7 @@ use self::time::since;
 pub use self::{
     demo::{DemoPart, Demos, LocksDemo, SagaDemo, WorkerArgs},
     group::{Group, GroupCommand},
-    import::Import,
+    import::{CsvOptions, Decimal, Import, Times},
     key::{Key, KeyCommand, OneKey},
     lock::{Guarded, Lock, LockCommand, RunLocked},
     projection::{Projection, ProjectionCommand},

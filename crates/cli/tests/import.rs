@@ -1,5 +1,6 @@
 //! `stream import` and `export` against a real node and real databases.
 
+use handfast_client::wire::NewEvent;
 use mysql_async::prelude::Queryable as _;
 
 use crate::live::Node;
@@ -26,7 +27,7 @@ fn an_import_goes_on_after_a_failure_and_doubles_nothing() {
     assert!(import(&node, changed, &["--skip-existing"]).1.contains("1 rows skipped"));
     for (rows, flags, why) in [
         ("{\"id\": -1}\n{\"id\": -1}", &[][..], "unique key"),
-        ("id,name\n1,Ada", &[], "JSON Lines"),
+        ("{\"id\": -1}\n7", &[], "JSON Lines"),
         ("{\"id\": -1, \"name\": 1}", &["--personal", "nmae"], "no column `nmae`"),
         ("{\"id\": -1}", &["--personal", "id"], "never be forgotten"),
     ] {
@@ -45,25 +46,67 @@ fn an_export_is_imported_as_it_was() {
     assert_eq!(from.run(&["subject", "forget", "c-2", "--reason", "asked"]).0, 0);
     let file = from.file("export.jsonl", "old");
     assert_eq!(from.stream(&["export", "-o", &file]).2, "4 events exported, up to position 4\n");
-    assert_eq!(to.done(&["import", &file]), "4 events appended\n");
-    assert_eq!(to.done(&["import", &file]), "0 events appended, 4 were there already\n");
-    let [before, after] = [&from, &to].map(|node| {
-        Vec::from_iter(node.events(&[]).into_iter().map(handfast_client::wire::NewEvent::from))
-    });
-    assert_eq!(before, after);
+    // The notice that a subject was forgotten is the node's own.
+    let (_, out, err) = to.stream(&["import", &file]);
+    assert!(out == "3 events appended\n" && err.contains("1 events of"), "{out}{err}");
+    assert_eq!(to.done(&["import", &file]), "0 events appended, 3 were there already\n");
+    for (before, mut after) in from.events(&[]).into_iter().zip(to.events(&[])) {
+        let time = chrono::DateTime::parse_from_rfc3339(&after.time.take().unwrap()).unwrap();
+        assert_eq!(time.timestamp_millis() as u64, before.at_ms);
+        assert_eq!(NewEvent::from(before), NewEvent::from(after));
+    }
     let text = to.done(&["read"]);
     assert!(text.contains(r#"{"id":1,"sum":1.10}  c-1={"name":"Ada"}  id:1"#), "{text}");
     assert!(text.contains("c-2=(forgotten)"), "{text}");
 }
 
-#[tokio::test]
-async fn tables_of_all_databases_give_the_same_events() {
+/// The addresses of PostgreSQL and of MariaDB or MySQL.
+fn databases() -> Option<(String, String)> {
     let urls = ["POSTGRES", "MYSQL"].map(|name| std::env::var(format!("HANDFAST_TEST_{name}")));
     let [Ok(postgres), Ok(mysql)] = urls else {
         assert!(std::env::var_os("HANDFAST_TEST_REQUIRED").is_none(), "there are no databases");
-        return eprintln!("NOT RUN: import of tables: there are no databases");
+        eprintln!("NOT RUN: import of tables: there are no databases");
+        return None;
     };
-    let postgres = postgres.split(',').next().unwrap();
+    Some((postgres.split(',').next().unwrap().into(), mysql))
+}
+
+#[tokio::test]
+async fn a_table_is_imported_whole_or_not_at_all() {
+    let Some((postgres, mysql)) = databases() else { return };
+    let (client, connection) =
+        tokio_postgres::connect(&postgres, tokio_postgres::NoTls).await.unwrap();
+    tokio::spawn(connection);
+    let create = "DROP TABLE IF EXISTS hf_policy; DROP ROLE IF EXISTS hf_tenant; \
+                  CREATE ROLE hf_tenant LOGIN PASSWORD 'tenant'; \
+                  CREATE TABLE hf_policy AS SELECT generate_series(1, 3) AS id; \
+                  GRANT SELECT ON hf_policy TO hf_tenant; \
+                  ALTER TABLE hf_policy ENABLE ROW LEVEL SECURITY; \
+                  CREATE POLICY own ON hf_policy USING (id = 1)";
+    client.batch_execute(create).await.unwrap();
+    let node = Node::start();
+    let import =
+        |table, from| node.stream(&[&ROWS[..], &["--table", table, "--from", from]].concat());
+    let tenant = format!("postgres://hf_tenant:tenant@{}", postgres.rsplit_once('@').unwrap().1);
+    let (code, _, err) = import("hf_policy", &tenant);
+    assert!(code == 2 && err.contains("BYPASSRLS") && node.events(&[]).is_empty(), "{err}");
+    client.batch_execute("ALTER ROLE hf_tenant BYPASSRLS").await.unwrap();
+    assert_eq!(import("hf_policy", &tenant).1, "3 events appended\n");
+
+    let mut conn = mysql_async::Conn::from_url(mysql.replace("mariadb:", "mysql:")).await.unwrap();
+    let create = "DROP TABLE IF EXISTS hf_hidden; \
+                  CREATE TABLE hf_hidden (id int, `a.``b` int INVISIBLE); \
+                  INSERT INTO hf_hidden (id, `a.``b`) VALUES (4, 5)";
+    conn.query_drop(create).await.unwrap();
+    conn.disconnect().await.unwrap();
+    assert_eq!(import("hf_hidden", &mysql).0, 0);
+    assert_eq!(node.events(&[])[3].data.text(), r#"{"id":4,"a.`b":5}"#);
+}
+
+#[tokio::test]
+async fn tables_of_all_databases_give_the_same_events() {
+    let Some((postgres, mysql)) = databases() else { return };
+    let postgres = postgres.as_str();
     let create = |bytes: &str, value: &str| {
         format!(
             "DROP TABLE IF EXISTS hf_import; CREATE TABLE hf_import \

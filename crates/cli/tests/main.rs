@@ -6,6 +6,7 @@ mod demo_locks;
 mod demo_saga;
 mod group;
 mod import;
+mod import_files;
 mod key;
 #[cfg(feature = "kill-points")]
 mod kill;

@@ -4,21 +4,27 @@
 //! *n* and its content. So an import never adds to a stream that others have written to, and it can
 //! be run again, also with its rows in another order.
 
-use std::collections::{BTreeMap, HashMap};
+mod csv;
+mod encoding;
+mod source;
+pub(super) mod time;
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    io::Write as _,
+};
 
 use handfast_client::{
     Error, Handfast,
-    wire::{AppendEvents, EventCheck, Expect, NewEvent, StreamCheck},
+    wire::{
+        AppendEvents, EventCheck, Expect, FORGOTTEN_STREAM, NewEvent, StoredEvent, StreamCheck,
+    },
 };
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
-use super::{
-    BATCH_BYTES, PAGE,
-    lines::{self, Lines},
-    page, row,
-    table::Table,
-};
+use self::source::Source;
+use super::{BATCH_BYTES, PAGE, lines, page, row};
 use crate::{
     args::Import,
     exit::{Exit, Failure},
@@ -31,11 +37,6 @@ pub struct Imported {
     /// By an earlier run.
     pub repeated: usize,
     pub skipped: usize,
-}
-
-enum Source {
-    File(Lines),
-    Table(Table),
 }
 
 struct Entry {
@@ -59,13 +60,7 @@ pub async fn run(hf: &Handfast, import: &Import) -> Result<Imported, Failure> {
     if import.stream.as_ref().is_some_and(|pattern| !pattern.contains('{')) {
         return Err(wrong("--stream needs the key of a row, such as 'customer-{id}'".into()));
     }
-    let source = match (&import.file, &import.table, &import.from) {
-        (Some(file), ..) => Source::File(Lines::open(file)?),
-        (_, Some(table), Some(from)) => Source::Table(
-            Table::open(table.clone(), from, import.config.as_deref()).map_err(wrong)?,
-        ),
-        _ => unreachable!("clap requires a file or a table"),
-    };
+    let source = Source::open(hf, import).await?;
     let mut run =
         Run { hf, import, source, streams: HashMap::new(), imported: Imported::default() };
     match run.all().await {
@@ -84,31 +79,43 @@ pub async fn run(hf: &Handfast, import: &Import) -> Result<Imported, Failure> {
 
 impl Run<'_> {
     async fn all(&mut self) -> Result<(), Failure> {
-        let (mut batch, mut bytes) = (Vec::new(), 0);
-        loop {
-            let (text, place) = match &mut self.source {
-                Source::File(lines) => (lines.next(), format!("line {}", lines.number)),
-                Source::Table(table) => (table.next().await, format!("row {}", table.number)),
-            };
-            let Some(text) = text.map_err(wrong)? else { return self.append(&batch).await };
-            let read = self.read(&text).map_err(|why| wrong(format!("{place}: {why}")));
-            batch.push(read.map(|(event, before)| Entry { event, before, place })?);
+        let (mut batch, mut bytes, mut notices) = (Vec::new(), 0, 0);
+        while let Some((text, place)) = self.source.next().await.map_err(wrong)? {
+            let (event, before) =
+                self.read(&text).map_err(|why| wrong(format!("{place}: {why}")))?;
+            // Only a node writes that stream. What was forgotten is not in an export anyway.
+            if event.stream == FORGOTTEN_STREAM && self.import.stream.is_none() {
+                notices += 1;
+                continue;
+            }
+            batch.push(Entry { event, before, place });
             bytes += text.len();
             if batch.len() == PAGE || bytes >= BATCH_BYTES {
                 self.append(&batch).await?;
                 (batch, bytes) = (Vec::new(), 0);
             }
         }
+        if notices > 0 {
+            say(&format!(
+                "{notices} events of `{FORGOTTEN_STREAM}` are left out: only a node writes them"
+            ));
+        }
+        self.append(&batch).await
     }
 
     /// The event, and how many are before it in its stream.
     fn read(&mut self, text: &str) -> Result<(NewEvent, u64), String> {
         if !text.trim_start().starts_with('{') {
-            return Err("it is not a JSON object: JSON Lines has one object on each line".into());
+            return Err(
+                "it is not a JSON object: JSON Lines has one object on each line, and CSV \
+                        needs --stream and --type"
+                    .into(),
+            );
         }
         let mut event = match &self.import.stream {
             Some(stream) => row::event(self.import, stream, text)?,
-            None => lines::event(text).map_err(|why| why + "; rows need --stream and --type")?,
+            None => lines::event_with(text, with_its_time)
+                .map_err(|why| why + "; rows need --stream and --type")?,
         };
         let NewEvent { stream, event_type, tags, data, id, .. } = &mut event;
         let count = self.streams.entry(hash(&stream)).or_default();
@@ -151,6 +158,17 @@ impl Run<'_> {
         }
         Ok(())
     }
+}
+
+/// An exported event keeps the time at which it was appended, unless it has one of its own.
+fn with_its_time(mut stored: StoredEvent) -> NewEvent {
+    stored.time = stored.time.or_else(|| time::of_millis(stored.at_ms));
+    stored.into()
+}
+
+/// Tells the user how the input is read.
+fn say(text: &str) {
+    let _ = writeln!(std::io::stderr(), "{text}");
 }
 
 fn request(entries: &[Entry]) -> AppendEvents {

@@ -22,15 +22,27 @@ pub struct Lines {
     pub number: u64,
 }
 
+/// Opens a file; stdin, if its name is `-`.
+pub fn reader(file: &Path) -> Result<Box<dyn BufRead + Send>, Failure> {
+    if file.as_os_str() == "-" {
+        return Ok(Box::new(BufReader::new(io::stdin())));
+    }
+    let opened = File::open(file).map_err(|error| unreadable(file, &error.to_string()))?;
+    Ok(Box::new(BufReader::new(opened)))
+}
+
+fn unreadable(file: &Path, why: &str) -> Failure {
+    Failure::new(Exit::Usage, format!("failed to read {}: {why}", file.display()))
+}
+
 impl Lines {
     pub fn open(file: &Path) -> Result<Self, Failure> {
-        let failed = |why: String| {
-            Failure::new(Exit::Usage, format!("failed to read {}: {why}", file.display()))
-        };
-        let mut reader: Box<dyn BufRead + Send> = match file.as_os_str() == "-" {
-            true => Box::new(BufReader::new(io::stdin())),
-            false => Box::new(BufReader::new(File::open(file).map_err(|e| failed(e.to_string()))?)),
-        };
+        Self::of(reader(file)?, file)
+    }
+
+    /// `file` is only for messages.
+    pub fn of(mut reader: Box<dyn BufRead + Send>, file: &Path) -> Result<Self, Failure> {
+        let failed = |why: String| unreadable(file, &why);
         let start = reader.fill_buf().map_err(|e| failed(e.to_string()))?;
         if start.starts_with(&[0xef, 0xbb, 0xbf]) {
             reader.consume(3);
@@ -84,7 +96,12 @@ const STORED_FIELDS: [&str; 12] = [
 
 /// Reads a new event, or one as it was read from a store.
 pub fn event(line: &str) -> Result<NewEvent, String> {
-    let stored = || handfast_saga::request::<StoredEvent>(line).map(NewEvent::from);
+    event_with(line, NewEvent::from)
+}
+
+/// The same, with another way to make a new event of a stored one.
+pub fn event_with(line: &str, renew: fn(StoredEvent) -> NewEvent) -> Result<NewEvent, String> {
+    let stored = || handfast_saga::request::<StoredEvent>(line).map(renew);
     // Errors take long to make, so exports are recognised first.
     if line.starts_with("{\"position\":")
         && let Ok(event) = stored()
