@@ -312,6 +312,9 @@ impl Log for Sqlite {
             Ok((removed, tables.prunings))
         })?;
         self.prunings = prunings;
+        if removed > 0 {
+            self.follower.pruned();
+        }
         // The database had everything, and some of it is gone.
         self.recent = Recent::default();
         Ok(removed)

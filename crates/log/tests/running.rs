@@ -146,3 +146,27 @@ fn every_file_is_its_owners_alone() {
     let _log = scratch.open().unwrap();
     is_private();
 }
+
+#[test]
+fn a_removed_record_is_erased_from_the_database_of_an_idle_log() {
+    let scratch = Scratch::new();
+    let mut log = scratch.open().unwrap();
+    // The long one has pages of its own.
+    let bodies = [1, 2_000].map(|times| format!(r#"{{"answer":"{}"}}"#, "secret".repeat(times)));
+    log.append(&batch("key", &[&bodies[0], &bodies[1]], false), 1_000).unwrap();
+    log.append(&batch("stays", &["{}"], true), 1_000).unwrap();
+    log.close().unwrap();
+    // Another process reads it: closing a file here would release the locks of SQLite.
+    let has_secret = || {
+        let mut search = Command::new("grep");
+        search.args(["-q", "secret[s\"]"]).arg(scratch.path("log.db")).status().unwrap().success()
+    };
+    assert!(has_secret());
+    let mut log = scratch.open().unwrap();
+    assert_eq!(log.prune(u64::MAX, 10).unwrap(), 1);
+    let is_erased = (0..1_200).any(|_| {
+        std::thread::sleep(Duration::from_millis(100));
+        !has_secret()
+    });
+    assert!(is_erased);
+}

@@ -54,6 +54,8 @@ pub(super) struct Index {
     moved: AtomicU64,
     /// Held during a checkpoint.
     moving: Mutex<()>,
+    /// Streams were removed since the last checkpoint, so the database's own file still has them.
+    is_pruned: AtomicBool,
     /// The thread could not write.
     has_failed: AtomicBool,
     is_closing: AtomicBool,
@@ -131,6 +133,7 @@ impl Index {
             && Tables::checkpoint(&tables.connection)?
         {
             self.moved.store(tables.at, SeqCst);
+            self.is_pruned.store(false, SeqCst);
             // A file that cannot be removed is released again after the next start.
             let _ = self.segments.release(tables.at);
         }
@@ -159,7 +162,7 @@ impl Index {
                 thread::current().unpark();
             }
             let (lag, unmoved) = (self.lag(), self.unmoved());
-            if lag == 0 && unmoved == 0 {
+            if lag == 0 && unmoved == 0 && !self.is_pruned.load(SeqCst) {
                 thread::park();
                 moved_at = Instant::now();
             } else if self.has(next) || moved_at.elapsed() >= CHECKPOINT_EVERY {
@@ -209,6 +212,7 @@ impl Follower {
             written: AtomicU64::new(tables.at),
             moved: AtomicU64::new(tables.at),
             moving: Mutex::default(),
+            is_pruned: AtomicBool::new(false),
             has_failed: AtomicBool::new(false),
             is_closing: AtomicBool::new(false),
             tables: Mutex::new(Some(tables)),
@@ -233,6 +237,12 @@ impl Follower {
         if self.index.has(before) {
             self.wake();
         }
+    }
+
+    /// Tells that streams were removed. A checkpoint follows, also if nothing is appended.
+    pub fn pruned(&self) {
+        self.index.is_pruned.store(true, SeqCst);
+        self.wake();
     }
 
     /// Helps the thread if the database is far behind, or if the thread has failed.

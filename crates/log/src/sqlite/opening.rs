@@ -151,6 +151,8 @@ pub(super) fn keep_wal(connection: &Connection, keep: bool) -> rusqlite::Result<
 fn configure(connection: &Connection, pages_max: Option<u32>) -> rusqlite::Result<()> {
     connection.pragma_update(None, "journal_mode", "WAL")?;
     connection.pragma_update(None, "synchronous", "FULL")?;
+    // Removed records hold requests and answers, which must not stay readable in free pages.
+    connection.pragma_update(None, "secure_delete", "ON")?;
     // The follower does it.
     connection.pragma_update(None, "wal_autocheckpoint", 0)?;
     // A long-running reader lets the write-ahead file grow. Afterwards it is truncated to this
