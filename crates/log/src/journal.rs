@@ -11,7 +11,8 @@
 //!
 //! One thread writes: [`Journal::push`] adds a group, [`Journal::sync`] makes all of them durable.
 //! Any thread reads, through [`Segments`] and [`Scan`]. [`Segments::release`] gives up the oldest
-//! segments, whose files are used again.
+//! segments, whose files are used again. [`Replacements`] overwrites frames, and a [`Reclaimer`]
+//! gives their space back.
 //!
 //! **After a crash** the journal ends with the last whole group. What follows a frame that is not
 //! whole was never acknowledged, unless a watermark or a later frame says that it was synced.
@@ -21,8 +22,6 @@
 //! watermark of another kind calls [`read`] and [`Journal::start`].
 
 use std::{
-    fs::File,
-    os::unix::fs::FileExt,
     path::{Path, PathBuf},
     sync::Arc,
     thread::{self, JoinHandle},
@@ -35,16 +34,21 @@ use crate::{
     watermark::{Mark, Watermark},
 };
 
+mod file;
 mod frame;
+mod reclaim;
 mod replace;
 mod scan;
 mod segments;
 
+pub use file::FORMAT;
+use file::SegmentFile;
 pub use frame::Frame;
 use frame::{HEAD, LAST, SEAL};
+pub use reclaim::Reclaimer;
 pub use replace::Replacements;
 pub use scan::Scan;
-pub use segments::{FORMAT, Segment, Segments};
+pub use segments::{Segment, Segments};
 
 /// A place in the journal.
 pub type Address = u64;
@@ -58,8 +62,9 @@ pub const GROUP_BYTES_MAX: usize = 12 << 20;
 const UNSYNCED_MAX: usize = 16 << 20;
 /// The length of the first segment; each next one is twice as long, up to a maximum.
 const SEGMENT_MIN: u64 = 1 << 20;
-/// The maximum of a journal that [`Opening`] opens.
-const SEGMENT_MAX: u64 = 64 << 20;
+/// The maximum of a journal that [`Opening`] opens. The segment that is written and the next one
+/// take their whole length, however much is deleted.
+const SEGMENT_MAX: u64 = 32 << 20;
 
 const _: () = assert!(GROUP_BYTES_MAX < UNSYNCED_MAX && UNSYNCED_MAX < SEGMENT_MAX as usize);
 // `Segments::survivor` relies on it.
@@ -128,7 +133,7 @@ pub struct Journal {
     synced: Address,
     /// The segment that is written, and its file.
     segment: Segment,
-    file: Arc<File>,
+    file: Arc<SegmentFile>,
     place: Files,
     /// Frames that are not in the file yet; they begin at `written`.
     buffer: Vec<u8>,
@@ -257,11 +262,11 @@ impl Journal {
             }
         };
         let end = end.max(segment.first());
-        let file = segments.file(segment)?;
+        let file = segments.plain_file(segment)?;
         // What was read may be in the system's cache only, if the last process was killed.
-        file.sync_data().map_err(fault("sync", &segments.path(segment)))?;
+        file.file.sync_data().map_err(fault("sync", &segments.path(segment)))?;
         Ok(Self {
-            place: Files::opened(&file, segments.path(segment))?,
+            place: Files::opened(&file.file, segments.path(segment))?,
             segments,
             segment_max,
             watermark: None,
@@ -341,7 +346,7 @@ impl Journal {
         if self.is_broken {
             return Err(LogError::Broken);
         }
-        let written = self.file.write_all_at(&self.buffer, self.written - self.segment.start);
+        let written = self.file.write(&self.buffer, self.written - self.segment.start);
         self.is_broken = written.is_err();
         written.map_err(|error| fault("write", &self.path())(error))?;
         self.written += self.buffer.len() as u64;
@@ -361,7 +366,7 @@ impl Journal {
     }
 
     fn sync_file(&mut self, now_ms: u64) -> Result<(), LogError> {
-        self.file.sync_data().map_err(|error| fault("sync", &self.path())(error))?;
+        self.file.file.sync_data().map_err(|error| fault("sync", &self.path())(error))?;
         self.check()?;
         self.synced = self.written;
         match &mut self.watermark {
@@ -413,8 +418,8 @@ impl Journal {
                 next
             }
         };
-        let file = self.segments.file(next)?;
-        let place = Files::opened(&file, self.segments.path(next))?;
+        let file = self.segments.plain_file(next)?;
+        let place = Files::opened(&file.file, self.segments.path(next))?;
         let (at, synced) = (self.end(), self.synced.max(self.segment.start));
         frame::write(self.segments.id, at, synced, SEAL, &[], &mut self.buffer);
         self.sync(0)?;

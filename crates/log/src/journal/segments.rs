@@ -1,7 +1,7 @@
 //! The files of a journal, and the reading of frames from them.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     fs::{self, File},
     io,
     os::unix::fs::FileExt,
@@ -16,12 +16,11 @@ use rustix::{
 
 use super::{
     Address, Fault, UNSYNCED_MAX,
+    file::{Head, SegmentFile, trailing_zeros},
     frame::{self, Frame, HEAD, Parsed, Place},
 };
 use crate::{fault::fault, files::private, log::LogError};
 
-/// The format that this program writes. Each segment says which one it has.
-pub const FORMAT: u32 = 1;
 /// Bytes before the first frame of a segment.
 pub const SEGMENT_HEAD: u64 = 64;
 
@@ -33,10 +32,11 @@ const OPEN_MAX: usize = 128;
 const GUESS: usize = 1_024;
 /// How much is searched at once for a frame.
 const WINDOW: usize = 1 << 20;
-const MAGIC: &[u8; 8] = b"hfstseg\n";
 const EXTENSION: &str = "segment";
+/// The extension of a segment's new file, until it is whole.
+pub(super) const REWRITTEN: &str = "rewritten";
 
-/// A file with frames. It never changes its length.
+/// A range of addresses, whose frames are in one file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Segment {
     /// The address of its first byte. Addresses go on from one segment to the next.
@@ -66,11 +66,13 @@ pub struct Segments {
     list: RwLock<Vec<Segment>>,
     /// Released segments.
     spare: Mutex<Vec<Segment>>,
-    files: Mutex<HashMap<Address, Arc<File>>>,
+    files: Mutex<HashMap<Address, Arc<SegmentFile>>>,
     /// Held while a frame is replaced, which a reader could otherwise see half done.
     replacing: Mutex<()>,
     /// Held while the file of replacements is used.
     pub(super) replacements: Mutex<()>,
+    /// By the start of a segment, how many zeros replacements have left in it.
+    pub(super) replaced: Mutex<BTreeMap<Address, u64>>,
 }
 
 impl Segments {
@@ -87,8 +89,8 @@ impl Segments {
             let name = path.file_stem().and_then(|name| name.to_str()?.parse::<u64>().ok());
             let Some(start) = name.filter(|_| is_segment) else { continue };
             let file = File::open(&path).map_err(fault("open", &path))?;
-            let length = file.metadata().map_err(fault("read", &path))?.len();
-            match read_head(&file, &path, start)? {
+            let SegmentFile { length, id: found, .. } = SegmentFile::new(file, &path, start)?;
+            match found {
                 Some(found) if id.is_some_and(|id| id != found) => {
                     let what = "it belongs to another journal than the files beside it".into();
                     return Err(LogError::Damaged { file: path, what });
@@ -108,6 +110,7 @@ impl Segments {
             files: Mutex::default(),
             replacing: Mutex::default(),
             replacements: Mutex::default(),
+            replaced: Mutex::default(),
         })
     }
 
@@ -170,7 +173,7 @@ impl Segments {
     /// checksum covers its address.
     fn reuse(&self, old: Segment, segment: Segment) -> io::Result<()> {
         let file = private().write(true).open(self.path(old))?;
-        file.write_all_at(&head(self.id, segment.start), 0)?;
+        file.write_all_at(&Head::new(self.id, segment).bytes(), 0)?;
         file.sync_data()?;
         fs::rename(self.path(old), self.path(segment))?;
         File::open(&self.dir)?.sync_all()
@@ -202,7 +205,7 @@ impl Segments {
             if let Err(errno @ (Errno::NOSPC | Errno::DQUOT)) = allocated {
                 return Err(errno.into());
             }
-            file.write_all_at(&head(self.id, segment.start), 0)?;
+            file.write_all_at(&Head::new(self.id, segment).bytes(), 0)?;
             let mut at = SEGMENT_HEAD;
             while at < segment.length {
                 let count = (segment.length - at).min(PIECE - at % PIECE);
@@ -224,10 +227,7 @@ impl Segments {
     }
 
     /// The file of a segment, open for reading and writing.
-    ///
-    /// # Errors
-    /// It cannot be opened.
-    pub fn file(&self, segment: Segment) -> Result<Arc<File>, LogError> {
+    pub(super) fn file(&self, segment: Segment) -> Result<Arc<SegmentFile>, LogError> {
         let mut files = lock(&self.files);
         if let Some(file) = files.get(&segment.start) {
             return Ok(Arc::clone(file));
@@ -237,9 +237,55 @@ impl Segments {
         }
         let path = self.path(segment);
         let file = private().read(true).write(true).open(&path).map_err(fault("open", &path))?;
-        let file = Arc::new(file);
+        let file = Arc::new(SegmentFile::new(file, &path, segment.start)?);
         files.insert(segment.start, Arc::clone(&file));
         Ok(file)
+    }
+
+    /// The file of a segment that gets new frames. Only after a loss can that be a packed one.
+    pub(super) fn plain_file(&self, segment: Segment) -> Result<Arc<SegmentFile>, LogError> {
+        while self.file(segment)?.is_packed() {
+            lock(&self.replaced).remove(&segment.start);
+            self.rewrite(segment, |old, new| old.unpack(Head::new(self.id, segment), new))?;
+        }
+        self.file(segment)
+    }
+
+    /// Gives a segment another file, which `write` fills with the same content. Returns false, and
+    /// changes nothing, if the segment is in `replaced` by then: the copy may have old frames.
+    pub(super) fn rewrite(
+        &self,
+        segment: Segment,
+        write: impl FnOnce(&SegmentFile, &File) -> io::Result<()>,
+    ) -> Result<bool, LogError> {
+        let (path, partial) = (self.path(segment), self.path(segment).with_extension(REWRITTEN));
+        let old = self.file(segment)?;
+        let rewrite = || {
+            let new = private().read(true).write(true).create(true).truncate(true).open(&partial);
+            let new = new.and_then(|new| write(&old, &new).and(new.sync_all()).map(|()| new));
+            let new = new.map_err(fault("write", &partial))?;
+            let new = SegmentFile::new(new, &partial, segment.start)?;
+            let checksums = old.checksum().and_then(|old| Ok((old, new.checksum()?)));
+            let (before, after) = checksums.map_err(fault("read", &path))?;
+            let _alone = lock(&self.replacements);
+            if lock(&self.replaced).contains_key(&segment.start) {
+                return Ok(false);
+            }
+            if before != after {
+                return Err(fault("write", &partial)(io::Error::other("it reads back otherwise")));
+            }
+            // Readers that have the old file go on with it.
+            let mut files = lock(&self.files);
+            fs::rename(&partial, &path).map_err(fault("write", &path))?;
+            files.remove(&segment.start);
+            drop(files);
+            // Before the next replacement, which a crash would otherwise undo.
+            File::open(&self.dir).and_then(|dir| dir.sync_all()).map_err(fault("sync", &path))?;
+            Ok(true)
+        };
+        let rewritten = rewrite();
+        let _ = fs::remove_file(&partial);
+        rewritten
     }
 
     /// Reads the frame at `at`, with `buffer` for its bytes.
@@ -291,25 +337,14 @@ impl Segments {
     pub(super) fn fill(
         &self,
         segment: Segment,
-        file: &File,
+        file: &SegmentFile,
         at: Address,
         length: usize,
         buffer: &mut Vec<u8>,
     ) -> Result<(), LogError> {
         let length = length.min((segment.end() - at) as usize);
         buffer.resize(length, 0);
-        let mut done = 0;
-        while done < length {
-            match file.read_at(&mut buffer[done..], at - segment.start + done as u64) {
-                // The file was cut. What is missing reads as zeros, which are no frame.
-                Ok(0) => break,
-                Ok(count) => done += count,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(fault("read", &self.path(segment))(error)),
-            }
-        }
-        buffer[done..].fill(0);
-        Ok(())
+        file.read(buffer, at - segment.start).map_err(|why| fault("read", &self.path(segment))(why))
     }
 
     /// Writes a frame over the one at `at`, and returns its segment. Only
@@ -318,7 +353,8 @@ impl Segments {
         let Some(segment) = self.find(at) else { return Ok(None) };
         let file = self.file(segment)?;
         let _replacing = lock(&self.replacing);
-        let written = file.write_all_at(frame, at - segment.start);
+        let written = file.write(frame, at - segment.start);
+        *lock(&self.replaced).entry(segment.start).or_default() += trailing_zeros(frame) as u64;
         written.map(|()| Some(segment)).map_err(fault("write", &self.path(segment)))
     }
 
@@ -327,7 +363,7 @@ impl Segments {
     /// # Errors
     /// They may not be.
     pub fn sync(&self, segment: Segment) -> Result<(), LogError> {
-        self.file(segment)?.sync_data().map_err(fault("sync", &self.path(segment)))
+        self.file(segment)?.file.sync_data().map_err(fault("sync", &self.path(segment)))
     }
 
     /// Looks for the next frame at or after `at` that is whole, and passes over everything else. It
@@ -386,7 +422,7 @@ impl Segments {
     /// It may still be there.
     pub fn wipe(&self, at: Address) -> Result<(), LogError> {
         let Some(segment) = self.find(at) else { return Ok(()) };
-        let written = self.file(segment)?.write_all_at(&[0; HEAD], at - segment.start);
+        let written = self.file(segment)?.write(&[0; HEAD], at - segment.start);
         written.map_err(fault("write", &self.path(segment)))?;
         self.sync(segment)
     }
@@ -398,36 +434,6 @@ impl Segments {
         let next = list.iter().find(|segment| segment.start > at).map(|segment| segment.start);
         next.or(list.last().map(|last| last.end())).unwrap_or(0) + SEGMENT_HEAD
     }
-}
-
-fn head(id: u64, start: Address) -> [u8; SEGMENT_HEAD as usize] {
-    let mut head = [0; SEGMENT_HEAD as usize];
-    head[..8].copy_from_slice(MAGIC);
-    head[8..12].copy_from_slice(&FORMAT.to_le_bytes());
-    head[12..20].copy_from_slice(&id.to_le_bytes());
-    head[20..28].copy_from_slice(&start.to_le_bytes());
-    let checksum = crc32fast::hash(&head[..28]);
-    head[28..32].copy_from_slice(&checksum.to_le_bytes());
-    head
-}
-
-/// The journal's id in a segment's head; `None` if the head is damaged.
-fn read_head(file: &File, path: &Path, start: Address) -> Result<Option<u64>, LogError> {
-    let mut found = [0; SEGMENT_HEAD as usize];
-    match file.read_exact_at(&mut found, 0) {
-        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
-        read => read.map_err(fault("read", path))?,
-    }
-    let word = |at: usize| <[u8; 4]>::try_from(&found[at..at + 4]).expect("four bytes");
-    let long = |at: usize| <[u8; 8]>::try_from(&found[at..at + 8]).expect("eight bytes");
-    if u32::from_le_bytes(word(28)) != crc32fast::hash(&found[..28]) || &found[..8] != MAGIC {
-        return Ok(None);
-    }
-    let format = u32::from_le_bytes(word(8));
-    if format > FORMAT {
-        return Err(LogError::Newer { file: path.into(), found: format, known: FORMAT });
-    }
-    Ok(Some(u64::from_le_bytes(long(12))).filter(|_| u64::from_le_bytes(long(20)) == start))
 }
 
 /// Each change under these locks leaves the value whole.
