@@ -20,6 +20,8 @@
 //! * If an event fails too often, its key is **parked**: the group goes on without its events. When
 //!   an operator has them tried again, they are found in the store. So a parked key takes the same
 //!   room, however many events it has.
+//! * A key that is being tried again holds up no other key. If it would, it falls behind like a
+//!   parked one, and only its first event stays in memory.
 //! * A lease that ends by time may have ended because an event killed its worker. Its events are
 //!   then given one by one, and one whose lease ends again has failed.
 //! * Everything has a limit. With [`PARKED_MAX`] parked keys, the group hands out no new events.
@@ -56,7 +58,7 @@ use crate::{
 };
 
 /// Most events that a group has read and not passed, and keys that are found again after an event
-/// was skipped or tried again. So one slow event holds others up only after this many. As many
+/// was skipped or tried again. So one slow handler holds others up only after this many. As many
 /// events again are of keys that were parked.
 pub const AHEAD_MAX: usize = 4_096;
 /// Most parked keys. With as many, no events of other keys are given to workers.

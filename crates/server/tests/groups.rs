@@ -1,5 +1,6 @@
 //! Consumer groups over the API.
 
+mod failing;
 mod worker;
 
 use serde_json::{Value as Json, json};

@@ -4,7 +4,8 @@ use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 
 use super::{
     AHEAD_MAX, Answer, Behind, Effect, Event, EventKey, GIVEN_BYTES_MAX, Given, Lease, Live,
-    PARKED_MAX, PASSED_MIN, READ_MS_MAX, Record, Resuming, Saved, Step, WAITING_MAX, Waiting,
+    PARKED_MAX, PASSED_MIN, Parked, READ_MS_MAX, Record, Resuming, Saved, Step, WAITING_MAX,
+    Waiting,
 };
 use crate::time::Timer;
 
@@ -91,6 +92,7 @@ impl Step<'_> {
         if self.saved.group.is_none() {
             return;
         }
+        self.set_failing_aside();
         self.catch_up();
         while let Some(first) = self.live.waiting.first() {
             let events = self.next_events(first.limit);
@@ -112,11 +114,53 @@ impl Step<'_> {
         self.live.waiting = waiting;
     }
 
+    /// How much of [`AHEAD_MAX`] is used.
+    fn ahead(&self) -> usize {
+        // Keys are found again one by one. If events are skipped faster, the list would grow.
+        self.live.events.len() + self.saved.done.len() + self.live.resuming.len()
+    }
+
+    /// If there is no room to read on, lets the group go on without the keys that are being tried
+    /// again. Of each, only the event that fails stays; the others are found again after it.
+    fn set_failing_aside(&mut self) {
+        if self.live.failing.is_empty() || self.ahead() < AHEAD_MAX {
+            return;
+        }
+        let mut first = BTreeMap::<EventKey, u64>::new();
+        let mut room = PARKED_MAX.saturating_sub(self.saved.behind.len());
+        let Live { events, failing, holders, .. } = &mut *self.live;
+        events.retain(|position, Event { key, .. }| {
+            if first.contains_key(key) {
+                return false;
+            }
+            let waits = failing.get(key).is_some_and(|failing| failing.tries > 0)
+                && !holders.contains_key(key);
+            let needs = usize::from(waits && !self.saved.behind.contains_key(key));
+            if waits && needs <= room {
+                room -= needs;
+                first.insert(Arc::clone(key), *position);
+            }
+            true
+        });
+        for (key, position) in first {
+            if !self.saved.behind.contains_key(&key) {
+                // Together, these say that the key is behind from this event on.
+                let at = self.now.stamp;
+                let parked = Parked { position, tries: 0, reason: "".into(), at };
+                self.force(Record::Parked { key: Arc::clone(&key), parked });
+                self.force(Record::Resumed { key: Some(Arc::clone(&key)), at });
+            }
+            self.live.resuming.insert(key, Resuming { to: position, left: 1, is_complete: false });
+        }
+    }
+
     /// Looks which keys are no longer behind, and records how far the group is if that is worth it.
     fn catch_up(&mut self) {
         let read_to = self.read_to();
-        for resuming in self.live.resuming.values_mut() {
-            resuming.is_complete |= resuming.to >= read_to;
+        for (key, resuming) in &mut self.live.resuming {
+            let fails = || self.live.failing.get(key).is_some_and(|failing| failing.tries > 0);
+            // The group would wait for its events again.
+            resuming.is_complete |= resuming.to >= read_to && (resuming.left == 0 || !fails());
         }
         let position = self.live.passed(&self.saved);
         let is_there = |(key, resuming): &(&EventKey, &Resuming)| {
@@ -213,9 +257,7 @@ impl Step<'_> {
             return;
         };
         let (read_to, read) = (self.read_to(), self.live.events.len());
-        // Keys are found again one by one. If events are skipped faster, the list would grow.
-        let ahead = read + self.saved.done.len() + self.live.resuming.len();
-        if !self.live.is_reading && ahead < AHEAD_MAX {
+        if !self.live.is_reading && self.ahead() < AHEAD_MAX {
             self.live.is_reading = true;
             self.out.effect(Effect::Read { group: Arc::clone(&group), after: read_to });
         }
