@@ -77,6 +77,8 @@ pub struct Config {
 pub struct Limits {
     /// The maximum length of a body.
     pub body_bytes_max: usize,
+    /// The memory for the bodies and responses of all requests together.
+    pub memory_bytes_max: usize,
     /// The maximum number of branches in a transaction.
     pub branches_max: usize,
     /// The maximum number of statements or key operations in a branch.
@@ -264,6 +266,7 @@ impl Limits {
     fn read(from: &mut Layers) -> Self {
         Self {
             body_bytes_max: count(from, "limits.body_bytes_max"),
+            memory_bytes_max: count(from, "limits.memory_bytes_max"),
             branches_max: count(from, "limits.branches_max"),
             statements_max: count(from, "limits.statements_max"),
             params_max: count(from, "limits.params_max"),

@@ -158,7 +158,7 @@ impl Services {
         self.node.limit_queue(room.requests);
         let door = Door::new(auth, room, config.limits.body_bytes_max);
         let rules = Rules::new(config, self.node.cluster());
-        let door = door.of(self.node.clone());
+        let door = door.with_memory(config.limits.memory_bytes_max).of(self.node.clone());
         door.guard(routes(), Arc::new(Shared { services: self.clone(), rules }))
     }
 

@@ -11,6 +11,7 @@ pub mod room;
 
 pub(crate) mod asked;
 pub(crate) mod body;
+mod memory;
 pub(crate) mod path_param;
 mod problem;
 

@@ -31,7 +31,7 @@ use crate::{
         },
         body::{self, Bound, Json},
         codes,
-        door::{Access, Place, Routes},
+        door::{Access, Place, Routes, Unchanged},
         path_param::PathParam,
     },
     transactions::checks::needed_reason,
@@ -136,7 +136,8 @@ async fn begin(
         // If not, the run ends with its lease.
         place.check_alone().await?;
     }
-    Ok(Json(begun).into_response())
+    let unchanged = matches!(begun, wire::BegunKey::Done(_)).then_some(Extension(Unchanged));
+    Ok((unchanged, Json(begun)).into_response())
 }
 
 /// Extends the lease of a run.

@@ -3,11 +3,12 @@
 //! Defaults are text, and pass the same checks as given values. The reference page docs/settings.md
 //! is generated from this table.
 
-use std::fmt::Write as _;
+mod page;
 
 use handfast_core::limits::{BRANCHES_MAX, NAME_BYTES_MAX};
 
-use crate::{features, http::door::Listed, keys::RETAIN_MS_MIN};
+pub use self::page::markdown;
+use crate::keys::RETAIN_MS_MIN;
 
 /// A setting.
 #[derive(Clone, Copy, Debug)]
@@ -183,6 +184,14 @@ pub const SETTINGS: &[Setting] = &[
         (1024, 64 << 20, "bytes"),
         "1048576",
         "Longest body of a request.",
+    ),
+    number(
+        "limits.memory_bytes_max",
+        (16 << 20, 1 << 40, "bytes"),
+        "268435456",
+        "Memory for all requests together. A body of more than 8 KiB counts four times its length \
+         until it is answered, and a response of more than 32 KiB counts until it is sent. Above \
+         it, a request waits for up to 20 s and then gets 503.",
     ),
     number(
         "limits.branches_max",
@@ -414,87 +423,3 @@ pub fn variable(key: &str) -> String {
     let letter = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_uppercase() } else { '_' };
     format!("HANDFAST_{}", key.chars().map(letter).collect::<String>())
 }
-
-/// The reference page, docs/settings.md.
-pub fn markdown() -> String {
-    let mut page = String::from(PREFACE);
-    let mut section = "";
-    for setting in SETTINGS {
-        let of = match setting.key.rsplit_once('.') {
-            Some((section, _)) => section,
-            None => "The node",
-        };
-        if of != section {
-            section = of;
-            let heading = if of.contains(' ') { of.into() } else { format!("`{of}`") };
-            let _ = write!(page, "\n## {heading}\n\n");
-            page.push_str("| setting | default | allowed | what it does |\n|---|---|---|---|\n");
-        }
-        let default = match setting.default {
-            "" => "–".into(),
-            value => format!("`{value}`"),
-        };
-        let name = setting.key.rsplit('.').next().unwrap_or(setting.key);
-        let allowed = setting.kind.allowed();
-        let _ = writeln!(page, "| `{name}` | {default} | {allowed} | {} |", setting.doc);
-    }
-    page.push_str(ROLES);
-    for Listed { method, path, role } in features::listed() {
-        let role = role.map_or("–".into(), |role| format!("`{}`", role.name()));
-        let _ = writeln!(page, "| `{method} {path}` | {role} |");
-    }
-    page
-}
-
-const ROLES: &str = "
-## What each role may send
-
-`write` may send what `read` may, and `operate` everything.
-A request marked – needs no token.
-A path that is not listed is answered with 404 or 405, whatever the token's role.
-
-| request | least role |
-|---|---|
-";
-
-const PREFACE: &str = "# Settings
-
-<!-- Generated from crates/server/src/config/table.rs. \
-Do not edit; run its tests with HANDFAST_BLESS=1. -->
-
-A setting is given as a flag, as a variable, or in a TOML file, and otherwise has its default.
-Where it is given twice, the flag wins over the variable, and the variable over the file.
-A key that is not listed here is an error that names the nearest one.
-All errors are shown at once, with what is allowed; values that may hold a secret are never shown.
-
-```toml
-listen = \"127.0.0.1:7400\"
-
-[limits]
-body_bytes_max = 2097152
-
-[resources.checking]
-url = \"postgres://handfast@db1.internal:5432/bank\"
-secret_file = \"/run/secrets/checking\"
-
-[auth.tokens.shop]
-role = \"write\"
-token_env = \"SHOP_TOKEN\"
-```
-
-The variable of a setting is its key in capitals after `HANDFAST_`, with `_` for everything that \
-is \
-neither a letter nor a digit: \
-`HANDFAST_LISTEN`, `HANDFAST_LIMITS_BODY_BYTES_MAX`, `HANDFAST_RESOURCES_CHECKING_URL`.
-Where the flags or the file name a resource or token that fits, the variable means that one; \
-otherwise \
-its name is in small letters.
-As a flag, any setting is `--set key=value`.
-
-A secret is read from a file, without the line ends behind it, or from a variable.
-The files of resources (`secret_file`, `signing_secret_file`) are read again when they change, so \
-that a password can be changed without a restart: new connections and calls use the new one.
-Everything else is read once, at the start.
-A file with a secret that other users can read is logged, with the line that mends it.
-A token has at least 16 characters.
-";

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use axum::{
-    body::{Bytes, HttpBody as _},
+    body::{Body, Bytes, HttpBody as _},
     extract::Request,
     http::{HeaderValue, header},
     response::{IntoResponse, Response},
@@ -12,11 +12,16 @@ use axum::{
 use handfast_participants::http::content::decompressed;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use serde::{Serialize, de::DeserializeOwned};
+use tokio::time::{Instant, timeout_at};
 
-use super::{codes, problem::Problem};
+use super::{codes, door::Place, problem::Problem};
 
 /// The time limit for receiving a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Longer bodies count in the memory budget.
+const FREE_BYTES: usize = 8 << 10;
+/// About how many copies of its body a request has at once: as text, parsed, and as records.
+const COPIES: usize = 4;
 
 /// The maximum length of a request's body. If a request has no such limit, it cannot have a body.
 #[derive(Clone, Copy)]
@@ -61,35 +66,79 @@ impl<T: Serialize> IntoResponse for Json<T> {
 
 async fn bytes(request: Request) -> Result<Bytes, Problem> {
     let max = request.extensions().get().map_or(0, |Bound(max)| *max);
-    let too_large = || {
-        let detail = format!("the body is longer than {max} bytes");
-        Problem::new(&codes::BODY_TOO_LARGE, detail).up_to("limits.body_bytes_max", max)
-    };
     // A client that announces its body and waits for permission to send it gets this answer before
     // it sends it.
     if request.body().size_hint().lower() > max as u64 {
-        return Err(too_large());
+        return Err(too_large(max));
     }
-    let is_encoded = request.headers().contains_key(header::CONTENT_ENCODING);
-    let headers = is_encoded.then(|| request.headers().clone());
-    let body = Limited::new(request.into_body(), max).collect();
-    match tokio::time::timeout(BODY_TIMEOUT, body).await {
-        Ok(Ok(body)) => match headers {
-            None => Ok(body.to_bytes()),
-            Some(headers) => match decompressed(&headers, body.to_bytes(), max) {
-                Ok((body, true)) => Ok(body),
-                Ok((_, false)) => Err(too_large()),
-                Err(why) => Err(Problem::new(&codes::WRONG_CONTENT_TYPE, why)
-                    .cure("Send it as it is, or with `Content-Encoding: gzip`.")),
-            },
-        },
-        Ok(Err(error)) if error.is::<LengthLimitError>() => Err(too_large()),
-        Ok(Err(_)) => Err(Problem::new(&codes::MALFORMED_JSON, "the body broke off")),
-        Err(_) => {
-            let detail = format!("not complete after {} s", BODY_TIMEOUT.as_secs());
-            Err(Problem::new(&codes::SLOW_BODY, detail))
+    let (parts, body) = request.into_parts();
+    let place = parts.extensions.get::<Place>();
+    let is_encoded = parts.headers.contains_key(header::CONTENT_ENCODING);
+    let declared = body.size_hint().exact().filter(|_| !is_encoded);
+    let longest = declared.map_or(max, |length| length as usize);
+    let mut bytes = receive(body, max, reserve(place, longest)).await?;
+    if is_encoded {
+        if bytes.len() <= FREE_BYTES {
+            reserve(place, longest).await?;
         }
+        bytes = match decompressed(&parts.headers, bytes, max) {
+            Ok((bytes, true)) => bytes,
+            Ok((_, false)) => return Err(too_large(max)),
+            Err(why) => {
+                return Err(Problem::new(&codes::WRONG_CONTENT_TYPE, why)
+                    .cure("Send it as it is, or with `Content-Encoding: gzip`."));
+            }
+        };
     }
+    if let Some(place) = place.filter(|_| declared.is_none()) {
+        place.shrink_to(bytes.len() * COPIES);
+    }
+    Ok(bytes)
+}
+
+/// Waits for the memory that a body of this length needs.
+async fn reserve(place: Option<&Place>, length: usize) -> Result<(), Problem> {
+    match place {
+        Some(place) => place.reserve(length * COPIES).await,
+        None => Ok(()),
+    }
+}
+
+/// Receives a body. Beyond [`FREE_BYTES`] it first waits for `reserve`, and so does the client.
+async fn receive(
+    body: Body,
+    max: usize,
+    reserve: impl Future<Output = Result<(), Problem>>,
+) -> Result<Bytes, Problem> {
+    let declared = body.size_hint().lower() as usize;
+    let (mut body, mut bytes) = (Limited::new(body, max), Vec::new());
+    let (mut until, mut reserve) = (Instant::now() + BODY_TIMEOUT, Some(reserve));
+    loop {
+        let data = match timeout_at(until, body.frame()).await {
+            Ok(None) => return Ok(bytes.into()),
+            Ok(Some(Ok(frame))) => frame.into_data().unwrap_or_default(),
+            Ok(Some(Err(error))) if error.is::<LengthLimitError>() => return Err(too_large(max)),
+            Ok(Some(Err(_))) => {
+                return Err(Problem::new(&codes::MALFORMED_JSON, "the body broke off"));
+            }
+            Err(_) => {
+                let detail = format!("not complete after {} s", BODY_TIMEOUT.as_secs());
+                return Err(Problem::new(&codes::SLOW_BODY, detail));
+            }
+        };
+        if let Some(reserve) = reserve.take_if(|_| bytes.len() + data.len() > FREE_BYTES) {
+            let began = Instant::now();
+            reserve.await?;
+            until += began.elapsed();
+            bytes.reserve_exact(declared.saturating_sub(bytes.len()));
+        }
+        bytes.extend_from_slice(&data);
+    }
+}
+
+fn too_large(max: usize) -> Problem {
+    let detail = format!("the body is longer than {max} bytes");
+    Problem::new(&codes::BODY_TOO_LARGE, detail).up_to("limits.body_bytes_max", max)
 }
 
 fn check_content_type(request: &Request) -> Result<(), Problem> {

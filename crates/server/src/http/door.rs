@@ -9,12 +9,13 @@ mod routes;
 
 use std::{
     panic::AssertUnwindSafe,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Instant,
 };
 
 use axum::{
     Router,
+    body::{Bytes, HttpBody as _},
     extract::{Request, State},
     handler::Handler as _,
     http::{HeaderMap, HeaderName, HeaderValue, Method, Uri},
@@ -24,6 +25,7 @@ use axum::{
 use futures_util::FutureExt;
 use handfast_core::id::check_name;
 use handfast_participants::http::BODY_BYTES_MAX;
+use http_body_util::BodyExt as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tracing::Instrument;
 
@@ -33,6 +35,7 @@ use super::{
     auth::{Auth, Role},
     body::Bound,
     codes,
+    memory::{self, Memory, Reservation},
     room::Room,
 };
 use crate::node::Node;
@@ -42,6 +45,8 @@ const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 const ALWAYS_TOLD: [&str; 4] = ["/v1/resources", "/metrics", "/openapi.json", "/docs/errors.md"];
 /// The maximum length of a path in the log, in characters.
 const LOGGED_CHARS_MAX: usize = 256;
+/// Longer responses count in the memory budget.
+const FREE_RESPONSE_BYTES: usize = 32 << 10;
 
 /// Decides which requests reach a handler.
 pub struct Door {
@@ -51,6 +56,8 @@ pub struct Door {
     /// need for it.
     peers: Arc<Semaphore>,
     waiting: Arc<Semaphore>,
+    memory: Arc<Memory>,
+    peers_memory: Arc<Memory>,
     body_bytes_max: usize,
     /// Set for a node, which must not act while another node of its cluster may be at work.
     node: Option<Node>,
@@ -77,12 +84,36 @@ impl From<App> for Router {
 #[derive(Clone)]
 pub(crate) struct Gid(pub String);
 
+/// Marks the response to a request other than GET that has changed nothing. If there is no memory
+/// for it, the caller can be told to ask again.
+#[derive(Clone)]
+pub(crate) struct Unchanged;
+
 /// The place that a request takes while it is served.
 #[derive(Clone)]
 pub(crate) struct Place {
-    taken: Arc<Mutex<OwnedSemaphorePermit>>,
+    taken: Arc<Mutex<Taken>>,
     waiting: Arc<Semaphore>,
+    memory: Arc<Memory>,
     node: Option<Node>,
+}
+
+/// What a request has until it is answered.
+struct Taken {
+    place: OwnedSemaphorePermit,
+    memory: Option<Reservation>,
+}
+
+/// The body of a response, which keeps its memory until the connection drops it.
+struct Reserved {
+    bytes: Bytes,
+    _memory: Reservation,
+}
+
+impl AsRef<[u8]> for Reserved {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 impl Place {
@@ -92,8 +123,54 @@ impl Place {
         let place = Arc::clone(&self.waiting).try_acquire_owned().map_err(|_| {
             Problem::new(&codes::BUSY, "as many requests wait for other callers as may be at once")
         })?;
-        *self.taken.lock().unwrap_or_else(PoisonError::into_inner) = place;
+        self.taken().place = place;
         Ok(())
+    }
+
+    /// Waits until the request may use so much memory.
+    pub(crate) async fn reserve(&self, bytes: usize) -> Result<(), Problem> {
+        // Requests that wait while they have memory could wait for each other.
+        self.taken().memory = None;
+        let memory = self.memory.reserve(bytes).await?;
+        self.taken().memory = Some(memory);
+        Ok(())
+    }
+
+    /// Frees what the request has reserved beyond so many bytes.
+    pub(crate) fn shrink_to(&self, bytes: usize) {
+        self.taken().memory.iter_mut().for_each(|memory| memory.shrink_to(bytes));
+    }
+
+    /// Reserves memory for a response of this length, without waiting.
+    pub(crate) fn reserve_response(&self, bytes: usize) -> Result<(), Problem> {
+        let has = self.taken().memory.as_ref().map_or(0, Reservation::bytes);
+        if bytes > FREE_RESPONSE_BYTES.max(has) {
+            self.taken().memory = Some(self.memory.try_reserve(bytes)?);
+        }
+        Ok(())
+    }
+
+    /// Counts a long response in the budget while it is sent. The outcome of a change is sent even
+    /// if there is no memory for it.
+    async fn charge(&self, response: Response, is_get: bool) -> Response {
+        let length = response.body().size_hint().exact().unwrap_or(0) as usize;
+        if length <= FREE_RESPONSE_BYTES {
+            return response;
+        }
+        if let Err(busy) = self.reserve_response(length)
+            && (is_get || response.extensions().get::<Unchanged>().is_some())
+        {
+            return busy.into_response();
+        }
+        self.shrink_to(length);
+        let Some(memory) = self.taken().memory.take() else { return response };
+        let (parts, body) = response.into_parts();
+        let bytes = body.collect().await.expect("it is in memory").to_bytes();
+        Response::from_parts(parts, Bytes::from_owner(Reserved { bytes, _memory: memory }).into())
+    }
+
+    fn taken(&self) -> MutexGuard<'_, Taken> {
+        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Checks that the node may act. After a wait, another one of its cluster may be at work.
@@ -115,7 +192,13 @@ impl Door {
     pub fn new(auth: Auth, room: Room, body_bytes_max: usize) -> Self {
         let [callers, peers, waiting] = [room.requests, room.peers, room.waiting]
             .map(|places| Arc::new(Semaphore::new(places)));
-        Self { auth, callers, peers, waiting, body_bytes_max, node: None }
+        let [memory, peers_memory] = [(); 2].map(|()| Arc::new(Memory::new(memory::DEFAULT_BYTES)));
+        Self { auth, callers, peers, waiting, memory, peers_memory, body_bytes_max, node: None }
+    }
+
+    /// Sets the memory budget of the callers' requests.
+    pub fn with_memory(self, bytes: usize) -> Self {
+        Self { memory: Arc::new(Memory::new(bytes)), ..self }
     }
 
     /// Adds the node. While it must not act, all requests about transactions are refused.
@@ -143,19 +226,20 @@ impl Door {
     /// Checks a request: first for free capacity, then for a token with the right role, then
     /// whether the node may act.
     async fn admit(&self, access: Access, mut request: Request, next: Next) -> Response {
-        let (places, body_bytes_max) = match access {
+        let (places, memory, body_bytes_max) = match access {
             Access::Everybody => return next.run(request).await,
             // Peers may send as much as the protocol allows, whatever the limit for callers is.
-            Access::Peers(_) => (&self.peers, BODY_BYTES_MAX),
-            Access::Role(_) | Access::Verb(_) => (&self.callers, self.body_bytes_max),
+            Access::Peers(_) => (&self.peers, &self.peers_memory, BODY_BYTES_MAX),
+            Access::Role(_) | Access::Verb(_) => (&self.callers, &self.memory, self.body_bytes_max),
         };
         let Ok(place) = Arc::clone(places).try_acquire_owned() else {
             let detail = "as many requests are served as may be at once";
             return Problem::new(&codes::BUSY, detail).into_response();
         };
         // It is kept until the request is answered.
-        let (taken, waiting) = (Arc::new(Mutex::new(place)), Arc::clone(&self.waiting));
-        let place = Place { taken, waiting, node: self.node.clone() };
+        let taken = Arc::new(Mutex::new(Taken { place, memory: None }));
+        let (waiting, memory) = (Arc::clone(&self.waiting), Arc::clone(memory));
+        let place = Place { taken, waiting, memory, node: self.node.clone() };
         match self.auth.admit(request.headers(), access.role(request.uri().path())) {
             Ok(caller) => {
                 let is_told = ALWAYS_TOLD.contains(&request.uri().path());
@@ -165,7 +249,8 @@ impl Door {
                 request.extensions_mut().insert(caller);
                 request.extensions_mut().insert(Bound(body_bytes_max));
                 request.extensions_mut().insert(place.clone());
-                next.run(request).await
+                let is_get = request.method() == Method::GET;
+                place.charge(next.run(request).await, is_get).await
             }
             Err(denied) => Problem::from(denied).into_response(),
         }
@@ -178,7 +263,7 @@ async fn enter(State(entrance): State<Entrance>, request: Request, next: Next) -
     let Entrance { door, access } = entrance;
     let id = request_id(request.headers());
     let (method, uri) = (request.method().clone(), request.uri().clone());
-    let path = || uri.path().chars().take(LOGGED_CHARS_MAX).collect::<String>();
+    let path = || logged(uri.path());
     // At the level `debug`, all lines of a request carry its id and gid.
     let span = tracing::debug_span!("request", %id, gid = tracing::field::Empty);
     let began = Instant::now();
@@ -202,6 +287,15 @@ async fn enter(State(entrance): State<Entrance>, request: Request, next: Next) -
         response.headers_mut().insert(REQUEST_ID, id);
     }
     response
+}
+
+/// A path for the log. Whoever knows a lease can renew and release it, so the lease is left out.
+fn logged(path: &str) -> String {
+    match path.split_once("/v1/leases/") {
+        Some((_, rest)) if rest.ends_with(":renew") => "/v1/leases/{lease}:renew".into(),
+        Some(_) => "/v1/leases/{lease}".into(),
+        None => path.chars().take(LOGGED_CHARS_MAX).collect(),
+    }
 }
 
 /// The id that the caller sent, if it can be logged, or a new one.

@@ -55,6 +55,12 @@ impl Problem {
         self
     }
 
+    /// Adds a sentence to the cure.
+    pub(crate) fn or_cure(mut self, cure: &str) -> Self {
+        self.0.cure = format!("{} {cure}", self.0.cure);
+        self
+    }
+
     /// For a limit that a setting defines. If the setting already has its maximum, the cure does
     /// not say to raise it.
     pub fn up_to(mut self, key: &str, bound: impl TryInto<u64>) -> Self {

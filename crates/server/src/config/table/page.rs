@@ -1,0 +1,90 @@
+//! The reference page of the settings.
+
+use std::fmt::Write as _;
+
+use super::SETTINGS;
+use crate::{features, http::door::Listed};
+
+/// The reference page, docs/settings.md.
+pub fn markdown() -> String {
+    let mut page = String::from(PREFACE);
+    let mut section = "";
+    for setting in SETTINGS {
+        let of = match setting.key.rsplit_once('.') {
+            Some((section, _)) => section,
+            None => "The node",
+        };
+        if of != section {
+            section = of;
+            let heading = if of.contains(' ') { of.into() } else { format!("`{of}`") };
+            let _ = write!(page, "\n## {heading}\n\n");
+            page.push_str("| setting | default | allowed | what it does |\n|---|---|---|---|\n");
+        }
+        let default = match setting.default {
+            "" => "–".into(),
+            value => format!("`{value}`"),
+        };
+        let name = setting.key.rsplit('.').next().unwrap_or(setting.key);
+        let allowed = setting.kind.allowed();
+        let _ = writeln!(page, "| `{name}` | {default} | {allowed} | {} |", setting.doc);
+    }
+    page.push_str(ROLES);
+    for Listed { method, path, role } in features::listed() {
+        let role = role.map_or("–".into(), |role| format!("`{}`", role.name()));
+        let _ = writeln!(page, "| `{method} {path}` | {role} |");
+    }
+    page
+}
+
+const ROLES: &str = "
+## What each role may send
+
+`write` may send what `read` may, and `operate` everything.
+A request marked – needs no token.
+A path that is not listed is answered with 404 or 405, whatever the token's role.
+
+| request | least role |
+|---|---|
+";
+
+const PREFACE: &str = "# Settings
+
+<!-- Generated from crates/server/src/config/table.rs. \
+Do not edit; run its tests with HANDFAST_BLESS=1. -->
+
+A setting is given as a flag, as a variable, or in a TOML file, and otherwise has its default.
+Where it is given twice, the flag wins over the variable, and the variable over the file.
+A key that is not listed here is an error that names the nearest one.
+All errors are shown at once, with what is allowed; values that may hold a secret are never shown.
+
+```toml
+listen = \"127.0.0.1:7400\"
+
+[limits]
+body_bytes_max = 2097152
+
+[resources.checking]
+url = \"postgres://handfast@db1.internal:5432/bank\"
+secret_file = \"/run/secrets/checking\"
+
+[auth.tokens.shop]
+role = \"write\"
+token_env = \"SHOP_TOKEN\"
+```
+
+The variable of a setting is its key in capitals after `HANDFAST_`, with `_` for everything that \
+is \
+neither a letter nor a digit: \
+`HANDFAST_LISTEN`, `HANDFAST_LIMITS_BODY_BYTES_MAX`, `HANDFAST_RESOURCES_CHECKING_URL`.
+Where the flags or the file name a resource or token that fits, the variable means that one; \
+otherwise \
+its name is in small letters.
+As a flag, any setting is `--set key=value`.
+
+A secret is read from a file, without the line ends behind it, or from a variable.
+The files of resources (`secret_file`, `signing_secret_file`) are read again when they change, so \
+that a password can be changed without a restart: new connections and calls use the new one.
+Everything else is read once, at the start.
+A file with a secret that other users can read is logged, with the line that mends it.
+A token has at least 16 characters.
+";
