@@ -34,7 +34,7 @@ pub use self::{
     saga::{Saga, SagaCommand},
     schema::{Schema, SchemaCommand},
     service::{CheckCommand, CheckKey, CheckService, Checks},
-    stream::{Append, Change, Stream, StreamCommand, Which},
+    stream::{Append, Change, Retain, Stream, StreamCommand, Which},
     subject::{Subject, SubjectCommand},
     tx::{Edit, Told, Tx, TxCommand, Wait, Whom},
 };

@@ -340,3 +340,38 @@ fn an_export_goes_where_a_dash_or_a_link_points() {
     export("link");
     assert_eq!(fs::read_to_string(dir.path().join("file")).unwrap(), printed);
 }
+
+#[test]
+fn the_last_matching_event_is_read_backwards() {
+    let node = Node::start();
+    for (stream, event_type) in [("a", "Paid"), ("b", "Paid"), ("a", "Paid"), ("b", "Sent")] {
+        node.done(&["append", stream, event_type, "--time", "2019-03-01T14:30:00+01:00"]);
+    }
+    let positions = |args: &[&str]| {
+        let events = node.events(&[&["--backwards"], args].concat());
+        events.iter().map(|event| event.position).collect::<Vec<_>>()
+    };
+    assert_eq!(positions(&[]), [4, 3, 2, 1]);
+    assert_eq!(positions(&["b", "--type", "Paid", "--limit", "1"]), [2]);
+    assert_eq!(positions(&["--before", "4", "--after", "1"]), [3, 2]);
+    assert!(node.done(&["read", "a"]).contains("time=2019-03-01T14:30:00+01:00"));
+}
+
+#[test]
+fn an_operator_sets_retention_and_resets_a_fence() {
+    let node = Node::start();
+    node.done(&["retain", "--prefix", "log-", "--max-age", "30d", "--max-count", "5"]);
+    node.done(&["retain", "log-audit", "--forever"]);
+    let rules = node.done(&["retention"]);
+    let words: Vec<_> = rules.lines().skip(1).flat_map(str::split_whitespace).collect();
+    assert_eq!(words, ["log-audit", "-", "-", "log-*", "30days", "5"]);
+    assert!(!node.done(&["retain", "log-audit", "--remove"]).contains("audit"));
+    assert_eq!(node.stream(&["retain", "log-audit"]).0, 2, "a rule needs a limit");
+
+    node.done(&["append", "s", "T", "--fence", "l=1798000000000000000"]);
+    let holder = ["append", "s", "T", "--fence", "l=1798000000000000"];
+    assert!(node.stream(&holder).2.contains("reset-fence"));
+    node.done(&["reset-fence", "l", "--reason", "nanoseconds"]);
+    node.done(&holder);
+    assert!(node.done(&["reset-clock", "--reason", "a test"]).contains("not ahead"));
+}

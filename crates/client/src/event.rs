@@ -23,6 +23,7 @@
 //! ```
 
 mod follow;
+mod operate;
 mod progress;
 mod schema;
 mod sse;
@@ -166,8 +167,19 @@ impl Handfast {
         Ok(self.read_events(&filter).await?.next)
     }
 
-    /// The events of all streams that are there now, in their order, page by page.
+    /// The last event that passes a filter.
+    ///
+    /// # Errors
+    /// The events could not be read.
+    pub async fn last_event(&self, filter: EventFilter) -> Result<Option<StoredEvent>, Error> {
+        self.events(EventFilter { backwards: true, limit: Some(1), ..filter }).try_next().await
+    }
+
+    /// The events of all streams that are there now, in their order or backwards, page by page.
     pub fn events(&self, filter: EventFilter) -> Events {
+        if filter.backwards {
+            return self.events_backwards(filter);
+        }
         let hf = self.clone();
         let pages = stream::try_unfold(Some((filter, None)), move |state| {
             let hf = hf.clone();
@@ -187,6 +199,19 @@ impl Handfast {
             }
         });
         one_by_one(pages)
+    }
+
+    fn events_backwards(&self, filter: EventFilter) -> Events {
+        let hf = self.clone();
+        one_by_one(stream::try_unfold(Some(filter), move |filter| {
+            let hf = hf.clone();
+            async move {
+                let Some(mut filter) = filter else { return Ok(None) };
+                let page = hf.read_events(&filter).await?;
+                let goes_on = filter.before.replace(page.next) != Some(page.next) && page.next > 1;
+                Ok(Some((page.events, goes_on.then_some(filter))))
+            }
+        }))
     }
 
     /// The events of all streams, and then those that are appended later, without an end.
@@ -323,7 +348,7 @@ fn path_of_events(filter: &EventFilter) -> String {
     let EventFilter { after, since_ms, prefix, types, tags, query: queries, limit, follow, .. } =
         filter;
     let upcast = (!filter.upcast.is_latest()).then(|| filter.upcast.to_string());
-    let wait_ms = filter.wait_ms.map(|ms| ms.to_string());
+    let [wait_ms, before] = [filter.wait_ms, filter.before].map(|n| n.map(|n| n.to_string()));
     let [after, since_ms, limit] = [*after, *since_ms, limit.map(|limit| limit as u64)]
         .map(|number| number.map(|number| number.to_string()));
     // A query can have names with commas, and lists cannot. The node refuses both together.
@@ -338,6 +363,8 @@ fn path_of_events(filter: &EventFilter) -> String {
     let query = query([
         ("after", after.as_deref()),
         ("since_ms", since_ms.as_deref()),
+        ("backwards", filter.backwards.then_some("true")),
+        ("before", before.as_deref()),
         ("prefix", Some(prefix.as_str()).filter(|text| given(text))),
         ("types", Some(types.as_str()).filter(|text| given(text))),
         ("tags", Some(tags.as_str()).filter(|text| given(text))),

@@ -9,6 +9,7 @@ use utoipa::ToSchema;
 
 mod dry_run;
 mod event;
+mod event_store;
 mod group;
 mod key;
 mod lock;
@@ -28,6 +29,7 @@ mod work;
 
 pub use dry_run::*;
 pub use event::*;
+pub use event_store::*;
 pub use group::*;
 pub use key::*;
 pub use lock::*;

@@ -5,6 +5,7 @@
 //! | `*.segment` | the [`journal`](handfast_log::journal), with the [records](crate::record) |
 //! | `watermark` | how far the journal was synced |
 //! | `replacements` | only during a deletion: the frames that are being overwritten |
+//! | `slack` | a cache: how much space each segment would give back if it were packed |
 //! | `owner` | the lock of the process that uses the directory |
 //! | `index/` | the [`index`](crate::index); if it is missing or damaged, it is made again |
 //!
@@ -31,15 +32,17 @@ use handfast_log::{
 use crate::{
     fault::fault,
     index::Index,
-    journal::{Address, Replacements, Segments},
+    journal::{Address, Reclaimer, Replacements, Segments},
     limits,
     query::Filter,
+    record,
     store::{
         self, Check, Command, Done, From, Position, ReadError, Receipt, Refusal, Store, Stream,
         Streams, Visit,
     },
 };
 
+mod budget;
 mod cuts;
 mod decide;
 mod holds;
@@ -52,11 +55,14 @@ mod terms;
 mod view;
 mod writer;
 
+pub use budget::Budget;
 use cuts::Cuts;
+use decide::Looked;
 use queue::{Message, Queue, Request};
 pub use queue::{QUEUE_BYTES_MAX, QUEUE_MAX};
 use recover::recover;
-use view::View;
+use state::State;
+use view::{Search, View};
 use writer::Writer;
 
 /// The engine. Dropping it ends its threads after what was submitted.
@@ -65,6 +71,7 @@ pub struct Engine {
     queue: Arc<Queue>,
     writer: Option<JoinHandle<Result<(), LogError>>>,
     cutter: Option<JoinHandle<()>>,
+    reclaimer: Mutex<Reclaimer>,
     loss: Option<Loss>,
     // The last field, so that the directory is released after everything else has ended.
     _owner: Owner,
@@ -79,6 +86,20 @@ pub struct Loss {
     pub last: Position,
 }
 
+/// What [`Engine::search`] has found out about a command.
+#[derive(Debug)]
+pub struct Searched {
+    bytes: usize,
+    looked: Option<Vec<Looked>>,
+}
+
+impl Searched {
+    /// Whether the budget was enough. If not, the command is refused unless it was done before.
+    pub fn is_complete(&self) -> bool {
+        self.looked.is_some()
+    }
+}
+
 /// What all threads use.
 #[derive(Debug)]
 struct Shared {
@@ -86,6 +107,8 @@ struct Shared {
     index: Arc<Index>,
     cuts: Cuts,
     published: Mutex<Published>,
+    /// Where the clock was set back, and to which time.
+    clock_resets: Mutex<Vec<(Position, u64)>>,
     is_changed: Condvar,
     failure: OnceLock<Arc<LogError>>,
 }
@@ -94,6 +117,7 @@ struct Shared {
 #[derive(Clone, Copy, Debug, Default)]
 struct Published {
     last: Position,
+    at_ms: u64,
     end: Address,
 }
 
@@ -119,6 +143,7 @@ impl Engine {
             index: Arc::clone(flusher.index()),
             cuts: Cuts::default(),
             published: Mutex::default(),
+            clock_resets: Mutex::default(),
             is_changed: Condvar::new(),
             failure: OnceLock::new(),
         });
@@ -141,6 +166,7 @@ impl Engine {
         let cause = if is_accepted { "`accept-loss` was there" } else { "`watermark` was missing" };
         Ok(Self {
             loss: accepts_loss.then_some(Loss { cause, last }),
+            reclaimer: Mutex::new(Reclaimer::new(Arc::clone(&shared.segments), record::is_deleted)),
             shared,
             queue,
             writer: Some(thread::spawn(move || writing.run())),
@@ -165,6 +191,38 @@ impl Engine {
     /// Whether events that were cut from a stream may still be on disk.
     pub fn is_deleting(&self, stream: &str) -> bool {
         self.shared.cuts.get().iter().any(|cut| cut.stream == stream)
+    }
+
+    /// The time of the last event. No later one gets an earlier time.
+    pub fn last_time_ms(&self) -> u64 {
+        self.shared.published().at_ms
+    }
+
+    /// As [`Store::read`] for the events between two positions, the newest first. Returns the
+    /// position down to which it has looked, before which to go on. That is `before` itself only at
+    /// the end.
+    ///
+    /// # Errors
+    /// As for [`Store::read`].
+    pub fn read_backwards(
+        &self,
+        (after, before): (Position, Position),
+        filter: &Filter,
+        limit: usize,
+        visit: &mut Visit<'_>,
+    ) -> Result<Position, ReadError> {
+        self.shared.view().read_backwards((after, before), filter, limit, visit)
+    }
+
+    /// Gives back some of the disk space of deleted events: it reads or rewrites one file, while
+    /// appends and reads go on. Returns false if there is nothing to do for now.
+    ///
+    /// # Errors
+    /// The file stays as it was.
+    pub fn reclaim(&self) -> Result<bool, LogError> {
+        let end = self.shared.published().end;
+        // The segment with the end is written, even if it is full.
+        lock(&self.reclaimer).step(end.saturating_sub(1))
     }
 
     /// Finishes what was submitted, and leaves little work for the next opening.
@@ -192,8 +250,9 @@ impl Drop for Engine {
 }
 
 impl Shared {
-    fn publish(&self, last: Position, end: Address) {
-        *self.published() = Published { last, end };
+    fn publish(&self, state: &State, end: Address) {
+        lock(&self.clock_resets).clone_from(&state.clock_resets);
+        *self.published() = Published { last: state.position, at_ms: state.at_ms, end };
         self.is_changed.notify_all();
     }
 
@@ -224,7 +283,7 @@ impl Shared {
 
     /// What readers see now.
     fn view(&self) -> View<'_> {
-        let Published { last, end } = *self.published();
+        let Published { last, end, .. } = *self.published();
         let cuts = self.cuts.get();
         let (segments, index) = (&self.segments, &*self.index);
         View { segments, index, last, end, unwritten: (end, &[]), cuts }
@@ -232,40 +291,59 @@ impl Shared {
 }
 
 impl Engine {
-    /// Puts a command on the queue. If the caller waits for the result, it may carry out the
-    /// command itself.
-    fn push(&self, command: Command, at_ms: u64, waits: bool, done: Done) {
-        let bytes = match limits::check(&command) {
-            Ok(bytes) => bytes,
-            Err(invalid) => return done(Err(Refusal::Invalid(invalid))),
-        };
-        let checks = match &command {
-            Command::Append(append) | Command::Prepare { append, .. } => &append.checks[..],
-            Command::Commit { .. } | Command::Rollback { .. } => &[],
-        };
-        // A query may have much to look through. The writer only looks at what is new since.
+    /// Checks a command against the limits, and searches for the queries of its checks. The writer
+    /// then only looks at what is new since.
+    ///
+    /// # Errors
+    /// The command is refused.
+    pub fn search(&self, command: &Command, mut budget: Budget) -> Result<Searched, Refusal> {
+        let bytes = limits::check(command).map_err(Refusal::Invalid)?;
         let mut looked = Vec::new();
-        for check in checks {
-            if let Check::Nothing { query, after } = check {
-                let view = self.shared.view();
-                match view.find(query, *after) {
-                    Ok(found) => looked.push((view.last, found)),
-                    Err(error) => return done(Err(self.shared.refusal(error))),
-                }
+        for check in command.checks() {
+            let Check::Nothing { query, after } = check else { continue };
+            let view = self.shared.view();
+            match view.find(query, *after, &mut budget).map_err(|why| self.shared.refusal(why))? {
+                Search::Ended(found) => looked.push((view.last, found)),
+                Search::Unfinished => return Ok(Searched { bytes, looked: None }),
             }
         }
-        let request = Request { command, at_ms, looked, done };
-        self.queue.push(Message::Request(request), bytes, waits);
+        Ok(Searched { bytes, looked: Some(looked) })
+    }
+
+    /// As [`Store::submit`], with the result of [`Engine::search`] for this command.
+    pub fn submit_searched(&self, command: Command, searched: Searched, at_ms: u64, done: Done) {
+        let request = Request { command, at_ms, looked: searched.looked, done };
+        self.queue.push(Message::Request(request), searched.bytes, false);
+    }
+
+    /// As [`Store::carry_out`], with the result of [`Engine::search`] for this command.
+    ///
+    /// # Errors
+    /// As [`Refusal`] says.
+    pub fn carry_out_searched(
+        &self,
+        command: Command,
+        searched: Searched,
+        at_ms: u64,
+    ) -> Result<Receipt, Refusal> {
+        store::wait_for(|done| {
+            let request = Request { command, at_ms, looked: searched.looked, done };
+            self.queue.push(Message::Request(request), searched.bytes, true);
+        })
     }
 }
 
 impl Store for Engine {
     fn submit(&self, command: Command, at_ms: u64, done: Done) {
-        self.push(command, at_ms, false, done);
+        match self.search(&command, Budget::FULL) {
+            Ok(searched) => self.submit_searched(command, searched, at_ms, done),
+            Err(refusal) => done(Err(refusal)),
+        }
     }
 
     fn carry_out(&self, command: Command, at_ms: u64) -> Result<Receipt, Refusal> {
-        store::wait_for(|done| self.push(command, at_ms, true, done))
+        let searched = self.search(&command, Budget::FULL)?;
+        self.carry_out_searched(command, searched, at_ms)
     }
 
     fn read_stream(
@@ -293,7 +371,11 @@ impl Store for Engine {
     }
 
     fn position_before(&self, at_ms: u64) -> Result<Position, ReadError> {
-        self.shared.view().position_before(at_ms)
+        let view = self.shared.view();
+        // All events before a reset count as no newer than it.
+        let is_earlier = |reset: &&(Position, u64)| reset.0 <= view.last && reset.1 < at_ms;
+        let reset = lock(&self.shared.clock_resets).iter().rfind(is_earlier).copied();
+        view.position_before(at_ms, reset.map_or(0, |(position, _)| position))
     }
 
     fn last_position(&self) -> Position {

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use crate::{
     query::Query,
-    store::{Append, Check, Command, Event},
+    store::{Append, Check, Command, Event, Reset},
 };
 
 /// Longest name of a stream, a type, a tag, a lock or a branch, and longest id, in bytes.
@@ -50,6 +50,8 @@ pub fn check(command: &Command) -> Result<usize, Invalid> {
         Command::Append(append) => check_append(append),
         Command::Prepare { branch, append } => Ok(name("branch", branch)? + check_append(append)?),
         Command::Commit { branch } | Command::Rollback { branch } => name("branch", branch),
+        Command::Reset(Reset::Fence { lock, .. }) => name("lock", lock),
+        Command::Reset(Reset::Clock) => Ok(0),
     }
 }
 

@@ -12,6 +12,7 @@
 //! Numbers have variable length; texts and bytes have their length before them. An event that has
 //! a schema version or sealed bytes ends with both, and one with a time of its own with all three.
 //! A deleted event with an id ends with as much of its [`content_hash`] as there is room for.
+//! One that is older than the event before it stands for a reset of the clock.
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -144,6 +145,11 @@ pub fn skipped(position: Position, version: Version, at_ms: u64, to: &mut Vec<u8
         varint::write(number, to);
     }
     to.push(0);
+}
+
+/// Whether this is what remains of a deleted event. It never changes again.
+pub fn is_deleted(payload: &[u8]) -> bool {
+    payload.first() == Some(&DELETED)
 }
 
 /// By which the index has an event's id.

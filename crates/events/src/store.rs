@@ -26,7 +26,8 @@ pub trait Store: Send + Sync {
     /// when the result is durable. It must not block.
     ///
     /// `at_ms` is the time of the events, in milliseconds since 1970. An event is never older than
-    /// the one before it: if the clock goes back, that one's time is taken.
+    /// the one before it: if the clock goes back, that one's time is taken, until a
+    /// [`Reset::Clock`].
     ///
     /// This call may read, and so block for a short time.
     fn submit(&self, command: Command, at_ms: u64, done: Done);
@@ -132,6 +133,33 @@ pub enum Command {
         /// The branch. The store need not know it.
         branch: String,
     },
+    /// Lowers a number that otherwise only rises.
+    Reset(Reset),
+}
+
+/// What an operator corrects after a wrong value got into the store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reset {
+    /// Sets the newest token of a lock.
+    Fence {
+        /// The lock's name.
+        lock: String,
+        /// The lowest token that passes from now on.
+        token: u64,
+    },
+    /// Later events get their times from the time of this command on. Earlier ones keep theirs, but
+    /// count as no newer in [`Store::position_before`]. It uses up one position.
+    Clock,
+}
+
+impl Command {
+    /// Its conditions.
+    pub fn checks(&self) -> &[Check] {
+        match self {
+            Self::Append(append) | Self::Prepare { append, .. } => &append.checks,
+            Self::Commit { .. } | Self::Rollback { .. } | Self::Reset(_) => &[],
+        }
+    }
 }
 
 /// Events for any streams, with conditions: all of it happens, or nothing.

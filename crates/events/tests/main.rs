@@ -7,4 +7,6 @@ mod scratch;
 mod damage;
 mod engines;
 mod kill;
+mod reclaim;
 mod schedules;
+mod searches;

@@ -11,8 +11,8 @@ use handfast_events::{
     query::Filter,
     store::{
         Append, BranchState, Change, Check, Command, Conflict, Done, Event, Expect, Found, From,
-        Part, Position, ReadError, Receipt, Recorded, Refusal, Store, Stream, Streams, Version,
-        Visit,
+        Part, Position, ReadError, Receipt, Recorded, Refusal, Reset, Store, Stream, Streams,
+        Version, Visit,
     },
 };
 use handfast_log::LogError;
@@ -121,6 +121,18 @@ impl State {
                     Ok(Receipt::default())
                 }
             },
+            Command::Reset(Reset::Fence { lock, token }) => {
+                self.tokens.insert(lock, token);
+                Ok(Receipt::default())
+            }
+            Command::Reset(Reset::Clock) => {
+                if self.events.last().is_none_or(|last| last.at_ms <= at_ms) {
+                    return Ok(repeated);
+                }
+                let event = Event::default();
+                self.events.push(Stored { event, version: 0, at_ms, is_deleted: true });
+                Ok(Receipt { first: self.events.len() as u64, ..Receipt::default() })
+            }
         }
     }
 

@@ -3,14 +3,19 @@
 mod admit;
 mod change;
 mod checks;
+mod clock;
 mod depth;
 mod follow;
+mod maintenance;
 mod open;
+mod operate;
 mod pages;
 mod participant;
 mod parts;
 mod recent;
 mod refusal;
+mod retention;
+mod search;
 mod service;
 mod side;
 mod text;
@@ -37,6 +42,9 @@ use self::{
     checks::{Begin, bad_query},
 };
 pub(crate) use self::{
+    maintenance::maintain,
+    operate::check_reason,
+    pages::version_after,
     participant::{EVENTS, EventStore, checked},
     recent::flow,
     side::SideStore,
@@ -76,12 +84,30 @@ where
         .on(GET, "/v1/streams", Read, list)
         .on(GET, "/v1/streams/{*stream}", Read, read_stream)
         .on(POST, "/v1/streams/{*stream}", to_stream, tell)
+        .on(POST, "/v1/events:reset-fence", Operate, operate::reset_fence)
+        .on(POST, "/v1/events:reset-clock", Operate, operate::reset_clock)
+        .on(GET, "/v1/retention", Read, operate::list_retention)
+        .on(POST, "/v1/retention:set", Operate, operate::set_retention)
+        .on(POST, "/v1/retention:remove", Operate, operate::remove_retention)
 }
 
 /// The part of the OpenAPI document for this feature.
 #[cfg(feature = "openapi")]
 #[derive(utoipa::OpenApi)]
-#[openapi(paths(append, read, list, read_stream, close, cut, delete))]
+#[openapi(paths(
+    append,
+    read,
+    list,
+    read_stream,
+    close,
+    cut,
+    delete,
+    operate::reset_fence,
+    operate::reset_clock,
+    operate::list_retention,
+    operate::set_retention,
+    operate::remove_retention
+))]
 pub(crate) struct Document;
 
 /// Appends events to one or more streams, if all checks hold. All of it happens, or nothing.
@@ -115,7 +141,7 @@ async fn append(
     Ok(Json(appended))
 }
 
-/// Reads the events of all streams, in the order in which they were appended.
+/// Reads the events of all streams, in the order in which they were appended, or backwards.
 ///
 /// With `follow`, or with the header `Accept: text/event-stream`, the answer has no end: it is a
 /// `text/event-stream` with each event as it is appended. Its `id` is the position, and its `data`
@@ -134,13 +160,27 @@ async fn read(
 ) -> Result<Response, Problem> {
     let (follows, limit) = (filter.follow || wants_stream(&headers), filter.limit);
     let (wait_ms, writer) = (filter.wait_ms, events.writer(filter.upcast.clone())?);
+    let (backwards, before) = (filter.backwards, filter.before);
     let (mut begin, filter) = checks::filter(filter)?;
+    if backwards {
+        if follows || wait_ms.is_some() {
+            return bad_query(
+                "`backwards` cannot be given with `wait_ms`, or when events are followed",
+            );
+        }
+        let (range, limit) = ((begin, before.unwrap_or(u64::MAX)), checks::limit(limit)?);
+        let page = move |store: &_| pages::backwards(store, &writer, range, &filter, limit);
+        return Ok(json(events.read_page(page).await??));
+    }
+    if before.is_some() {
+        return bad_query("`before` is only for reading with `backwards=true`");
+    }
     if !follows {
         let limit = checks::limit(limit)?;
         if let Some(wait_ms) = wait_ms {
             wait(&events, &place, begin, wait_ms).await?;
         }
-        let page = events.read(move |store| pages::all(store, &writer, begin, &filter, limit));
+        let page = events.read_page(move |store| pages::all(store, &writer, begin, &filter, limit));
         return Ok(json(page.await??));
     }
     if limit.is_some() {
@@ -179,7 +219,9 @@ fn wants_stream(headers: &HeaderMap) -> bool {
 }
 
 /// An answer that is JSON already.
-fn json(text: Vec<u8>) -> Response {
+fn json(mut text: Vec<u8>) -> Response {
+    // The memory budget counts its length.
+    text.shrink_to_fit();
     let kind = HeaderValue::from_static("application/json");
     ([(header::CONTENT_TYPE, kind)], text).into_response()
 }
@@ -219,7 +261,8 @@ async fn read_stream(
 ) -> Result<Response, Problem> {
     let limit = checks::limit(asked.limit)?;
     let writer = events.writer(asked.upcast.clone())?;
-    Ok(json(events.read(move |store| pages::stream(store, &writer, name, asked, limit)).await??))
+    let page = events.read_page(move |store| pages::stream(store, &writer, name, asked, limit));
+    Ok(json(page.await??))
 }
 
 /// Passes `POST /v1/streams/{stream}:verb` to the handler of the verb.
@@ -259,7 +302,7 @@ async fn close(
     request: Request,
 ) -> Result<Json<wire::StreamState>, Problem> {
     let only_if = body::json_or_empty(request).await?;
-    if name == crate::subjects::FORGOTTEN {
+    if name == wire::FORGOTTEN_STREAM {
         return Err(Problem::new(&codes::BAD_EVENTS, "the node itself appends to this stream"));
     }
     change(events, by, Change::Close { stream: name.into() }, only_if).await

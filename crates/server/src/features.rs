@@ -147,6 +147,7 @@ impl Services {
             on_broken: Box::new(on_broken),
         })?;
         tokio::spawn(subjects::recover(events.clone()));
+        tokio::spawn(events::maintain(events.clone()));
         let projections = Arc::new(Projections::open(&config.data_dir));
         Ok(Self { node, sagas: Arc::new(sagas), locks, keys, events, groups, projections })
     }

@@ -202,7 +202,7 @@ async fn take(
         // It may wait for a long time, and must not keep others from being served.
         place.wait()?;
     }
-    let taken = groups.take(name, take).await?;
+    let taken = groups.take(name, take, place).await?;
     if waits {
         // If not, the lease ends by itself.
         place.check_alone().await?;

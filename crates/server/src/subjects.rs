@@ -11,13 +11,15 @@ use axum::{
     http::Method,
 };
 use handfast_client::wire;
-use handfast_core::limits::REASON_BYTES_MAX;
-use handfast_events::limits;
+use handfast_events::{
+    limits,
+    store::{Append, Command, Event},
+};
 
 use self::keys::Forgotten;
 pub(crate) use self::{cipher::Key, keys::Subjects, sealed::Personal};
 use crate::{
-    events::Events,
+    events::{Events, check_reason},
     features::Api,
     http::{
         Problem,
@@ -33,8 +35,15 @@ use crate::{
     },
 };
 
-/// The stream that tells read models of subjects that were forgotten.
-pub(crate) const FORGOTTEN: &str = "handfast-forgotten";
+/// How the id of an event `SubjectForgotten` begins. Two numbers follow.
+const ANNOUNCEMENT: &str = "forgotten:";
+
+/// Whether the node may give this id to an event `SubjectForgotten`.
+pub(crate) fn is_announcement_id(id: &str) -> bool {
+    let numbers = id.strip_prefix(ANNOUNCEMENT).and_then(|rest| rest.split_once(':'));
+    numbers
+        .is_some_and(|(position, at_ms)| [position, at_ms].iter().all(|n| n.parse::<u64>().is_ok()))
+}
 
 pub(crate) fn routes() -> Routes<Api> {
     const SUBJECT: &str = "/v1/subjects/{*name}";
@@ -90,10 +99,7 @@ async fn forget(
     };
     limits::name("name", &name)?;
     let wire::ForgetSubject { reason, anyway } = body::json(request).await?;
-    if reason.trim().is_empty() || reason.len() > REASON_BYTES_MAX {
-        let detail = format!("`reason` must have 1 to {REASON_BYTES_MAX} bytes");
-        return Err(Problem::new(&codes::BAD_REASON, detail));
-    }
+    check_reason(&reason)?;
     let why = serde_json::json!({ "reason": reason, "by": by }).to_string();
     // In a task, so that it is finished also if the caller hangs up.
     let forgotten = tokio::spawn(async move {
@@ -111,13 +117,17 @@ async fn forget(
 async fn announce(events: &Events, forgotten: Forgotten) -> Result<wire::Subject, Problem> {
     let Forgotten { subject, position, at_ms, why } = forgotten;
     let data = wire::ForgottenSubject { subject };
-    let event = wire::NewEvent {
-        id: Some(format!("forgotten:{position}:{at_ms}")),
-        metadata: why,
-        ..wire::NewEvent::new(FORGOTTEN, wire::SUBJECT_FORGOTTEN, &data).expect("it is JSON")
+    // No schema is asked: one that a user has registered must not keep it from being appended.
+    let event = Event {
+        stream: wire::FORGOTTEN_STREAM.into(),
+        id: Some(format!("{ANNOUNCEMENT}{position}:{at_ms}")),
+        event_type: wire::SUBJECT_FORGOTTEN.into(),
+        data: serde_json::to_vec(&data).expect("it is JSON"),
+        metadata: if why.is_null() { Vec::new() } else { why.text().into() },
+        ..Event::default()
     };
-    let told = events.append(wire::AppendEvents { events: vec![event], ..Default::default() });
-    told.await.map_err(|why| {
+    let append = Append { events: vec![event], ..Append::default() };
+    events.carry_out(Command::Append(append)).await.map_err(Problem::from).map_err(|why| {
         let detail = format!("the key is destroyed, but read models are not told: {}", why.line());
         Problem::new(&codes::NOT_WRITTEN, detail).cure("Send the same again.")
     })?;

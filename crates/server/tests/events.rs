@@ -2,6 +2,8 @@
 
 pub mod damage;
 mod followers;
+mod limits;
+mod operate;
 mod personal;
 mod refusals;
 mod schemas;
@@ -247,6 +249,28 @@ async fn a_stream_is_read_in_pages_in_both_directions() {
     assert_eq!(world.get(&format!("{path}?from=6")).await.body["events"], json!([]));
     let absent = world.get("/v1/streams/none").await;
     assert_eq!((absent.status.as_u16(), absent.code()), (404, "no_such_stream"));
+}
+
+#[tokio::test]
+async fn all_streams_are_read_backwards() {
+    let world = World::new(&[]);
+    assert_eq!(world.positions("backwards=true").await, (vec![], 1));
+    let events = [("a", "Paid"), ("b", "Paid"), ("a", "Sent")].map(|(of, is)| event(of, is));
+    world.appended(json!({ "events": events })).await;
+    for (query, found, next) in [
+        ("", &[3, 2, 1][..], 1),
+        ("&types=Paid&limit=1", &[2], 2),
+        ("&types=Paid&before=2", &[1], 1),
+        ("&prefix=a&after=1", &[3], 2),
+        ("&before=1", &[], 1),
+        ("&since_ms=9999999999999", &[], 4),
+    ] {
+        let page = world.positions(&format!("backwards=true{query}")).await;
+        assert_eq!(page, (found.into(), next), "{query}");
+    }
+    for wrong in ["before=2", "backwards=true&follow=true", "backwards=true&wait_ms=1"] {
+        assert_eq!(world.get(&format!("/v1/events?{wrong}")).await.code(), "bad_query", "{wrong}");
+    }
 }
 
 #[tokio::test]

@@ -26,12 +26,14 @@ fn restore(from: &Path, to: &Path) {
     let text = fs::read_to_string(from).unwrap();
     if from.ends_with("log.sql") {
         Connection::open(to.with_extension("db")).unwrap().execute_batch(&text).unwrap();
-    } else if from.ends_with("segment.hex") {
+    } else if from.ends_with("segment.hex") || from.ends_with("packed.hex") {
         let digits = text.lines().flat_map(|line| line.as_bytes().chunks(2));
         let byte = |digits| u8::from_str_radix(str::from_utf8(digits).unwrap(), 16).unwrap();
         let mut segment: Vec<u8> = digits.map(byte).collect();
-        // The rest of a segment is zeros.
-        segment.resize(1 << 20, 0);
+        // The rest of a plain segment is zeros.
+        if from.ends_with("segment.hex") {
+            segment.resize(1 << 20, 0);
+        }
         fs::write(to.with_file_name("00000000000000000000.segment"), segment).unwrap();
     } else {
         fs::write(to, text).unwrap();
@@ -70,6 +72,20 @@ async fn keys_and_events_of_their_first_release_open() {
     }
     let next = world.post("/v1/events:append", json!({ "events": event("cut"), "expect": 3 }));
     assert_eq!(next.await.body, json!({ "position": 7, "versions": { "cut": 4 } }));
+}
+
+#[tokio::test]
+async fn a_packed_segment_opens() {
+    let world = World::over(data_directory(&[("events-2", "data/events")]), &[]);
+    let page = world.get("/v1/events").await.body;
+    let events = page["events"].as_array().unwrap().iter();
+    let events = events.map(|event| json!([event["position"], event["data"], event["time"]]));
+    let expected = [json!([1, "first", "2019-03-01T14:30:00+01:00"]), json!([3, "last", null])];
+    assert_eq!(events.collect::<Vec<_>>(), expected);
+    let append = |id: &str| json!({ "events": [{ "stream": "gone", "type": "T", "id": id }] });
+    assert_eq!(world.post("/v1/events:append", append("gone-1")).await.code(), "events_conflict");
+    let next = world.post("/v1/events:append", append("new")).await.body;
+    assert_eq!(next, json!({ "position": 4, "versions": { "gone": 2 } }));
 }
 
 #[tokio::test]

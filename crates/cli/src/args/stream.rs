@@ -1,6 +1,9 @@
 //! `handfast stream`.
 
-use std::{path::PathBuf, time::SystemTime};
+use std::{
+    path::PathBuf,
+    time::{Duration, SystemTime},
+};
 
 use clap::{Args, Subcommand};
 use handfast_client::wire::{Expect, Fence, Upcast};
@@ -42,15 +45,18 @@ pub enum StreamCommand {
         #[arg(conflicts_with_all = FILTERS)]
         from: Option<u64>,
         /// Newest events first.
-        #[arg(long, requires = "stream", conflicts_with_all = FILTERS)]
+        #[arg(long)]
         backwards: bool,
+        /// With --backwards: only events before this position.
+        #[arg(long, value_name = "POSITION", requires = "backwards", conflicts_with = "from")]
+        before: Option<u64>,
         /// Most events to print; all by default.
         #[arg(long, value_name = "N")]
         limit: Option<usize>,
     },
     /// Print events as they are appended, until Ctrl-C. Connects again if the node was away.
     Watch(Which),
-    /// Begin new streams from a table, or a CSV or JSON file. Run it again to go on after a failure.
+    /// Begin new streams from a table, or a CSV or JSON file. After a failure, run it again.
     Import(Import),
     /// Write the events that are there now as JSON Lines, as `import` takes them.
     Export {
@@ -72,6 +78,51 @@ pub enum StreamCommand {
     },
     /// Delete all events of a stream. Cannot be undone.
     Delete(Change),
+    /// Delete events by age or count from now on, in one stream or all with a prefix.
+    Retain(Retain),
+    /// List the retention rules.
+    Retention,
+    /// Lower the newest token that the event store knows of a lock, after a wrong one was used.
+    ResetFence {
+        /// The lock.
+        lock: String,
+        /// The lowest token that passes: that of the present holder. With 0, all tokens pass until
+        /// the next fenced write.
+        #[arg(long, default_value_t = 0)]
+        token: u64,
+        /// Why, for the node's log.
+        #[arg(long)]
+        reason: String,
+    },
+    /// Give new events the time of the node's machine again, after its clock was ahead.
+    ResetClock {
+        /// Why, for the node's log.
+        #[arg(long)]
+        reason: String,
+    },
+}
+
+#[derive(Args)]
+#[command(group = clap::ArgGroup::new("rule").required(true).multiple(true))]
+pub struct Retain {
+    /// The stream.
+    #[arg(required_unless_present = "prefix")]
+    pub stream: Option<String>,
+    /// All streams that begin with this, unless a more specific rule applies to them.
+    #[arg(long, conflicts_with = "stream")]
+    pub prefix: Option<String>,
+    /// Delete events that were appended longer ago, such as 30d or 12h.
+    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration, group = "rule")]
+    pub max_age: Option<Duration>,
+    /// Keep only so many of the newest events of each stream.
+    #[arg(long, value_name = "N", group = "rule")]
+    pub max_count: Option<u64>,
+    /// Keep all events, whatever the rules of shorter prefixes say.
+    #[arg(long, group = "rule", conflicts_with_all = ["max_age", "max_count"])]
+    pub forever: bool,
+    /// Remove the rule.
+    #[arg(long, group = "rule", conflicts_with_all = ["max_age", "max_count", "forever"])]
+    pub remove: bool,
 }
 
 /// What a version of a stream does not go with.

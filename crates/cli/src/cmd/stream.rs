@@ -4,6 +4,7 @@ mod append;
 mod export;
 mod import;
 mod lines;
+mod operate;
 mod page;
 mod row;
 mod table;
@@ -14,7 +15,8 @@ use futures_util::TryStreamExt as _;
 use handfast_client::{
     Events, Handfast,
     wire::{
-        ChangeStream, CutStream, EventFilter, ReadStream, StoredEvent, StreamFilter, StreamList,
+        ChangeStream, CutStream, EventFilter, ReadStream, ResetClock, ResetFence, StoredEvent,
+        StreamFilter, StreamList,
     },
 };
 
@@ -40,18 +42,10 @@ pub async fn run(Stream { node, command }: Stream, output: &Output) -> Result<Ex
             list(&hf, StreamFilter { prefix, after, limit: None }, limit, output).await?;
         }
         StreamCommand::Append(append) => return append::run(&hf, append, output).await,
-        StreamCommand::Read { which, from, backwards, limit } => {
+        StreamCommand::Read { which, from, backwards, before, limit } => {
             let page = Some(PAGE.min(limit.unwrap_or(PAGE)));
-            let filter = EventFilter { limit: page, ..which.filter() };
-            let selects = !filter.types.is_empty() || !filter.tags.is_empty();
-            let events = match &which.stream {
-                Some(stream) if !selects && filter.after.or(filter.since_ms).is_none() => hf
-                    .events_of(
-                        stream,
-                        ReadStream { from, backwards, limit: page, upcast: filter.upcast },
-                    ),
-                _ => which.check_stream(&hf).await.map(|()| hf.events(filter))?,
-            };
+            let filter = EventFilter { limit: page, backwards, before, ..which.filter() };
+            let events = read(&hf, &which, from, filter).await?;
             print(events, &which, limit, output).await?;
         }
         StreamCommand::Watch(which) => watch(&hf, &which, output).await?,
@@ -74,8 +68,35 @@ pub async fn run(Stream { node, command }: Stream, output: &Output) -> Result<Ex
             let deleted = hf.delete_stream(&stream, &ChangeStream { expect, fence }).await;
             output.data(&deleted.map_err(failed)?, page::stream);
         }
+        StreamCommand::Retain(rule) => operate::retain(&hf, rule, output).await?,
+        StreamCommand::Retention => output.data(&hf.retention().await?, operate::rules),
+        StreamCommand::ResetFence { lock, token, reason } => {
+            operate::reset_fence(&hf, &ResetFence { lock, token, reason }, output).await?;
+        }
+        StreamCommand::ResetClock { reason } => {
+            operate::reset_clock(&hf, &ResetClock { reason }, output).await?;
+        }
     }
     Ok(Exit::Ok)
+}
+
+/// The events for `read`: of one stream if that is all that is asked for, or else of all streams.
+async fn read(
+    hf: &Handfast,
+    which: &Which,
+    from: Option<u64>,
+    filter: EventFilter,
+) -> Result<Events, Failure> {
+    let selects = !filter.types.is_empty()
+        || !filter.tags.is_empty()
+        || filter.after.or(filter.since_ms).or(filter.before).is_some();
+    match &which.stream {
+        Some(stream) if !selects => {
+            let EventFilter { backwards, limit, upcast, .. } = filter;
+            Ok(hf.events_of(stream, ReadStream { from, backwards, limit, upcast }))
+        }
+        _ => which.check_stream(hf).await.map(|()| hf.events(filter)),
+    }
 }
 
 impl Which {

@@ -249,6 +249,13 @@ pub struct EventFilter {
     /// chooses where to begin: with a time that is still to come, a follower gets all new events.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since_ms: Option<u64>,
+    /// Newest events first. With `limit=1` this finds the last event that passes the filter. Not
+    /// with `follow` or `wait_ms`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub backwards: bool,
+    /// With `backwards`: only events before this position, the value of `next` on the page before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub before: Option<u64>,
     /// Only streams whose names begin with this.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub prefix: String,
@@ -287,7 +294,8 @@ pub struct EventFilter {
 pub struct EventPage {
     /// The events. There may be fewer than asked for, or none, though more pages follow.
     pub events: Vec<StoredEvent>,
-    /// The value of `after` for the next page. At the end it is the `after` of this page.
+    /// The value of `after` for the next page. At the end it is the `after` of this page. With
+    /// `backwards`, the same holds for `before`.
     pub next: u64,
 }
 

@@ -3,11 +3,16 @@
 use std::collections::{BTreeMap, btree_map::Entry};
 
 use super::{
+    budget::Budget,
     holds::Holds,
-    view::{Seen, View},
+    view::{Search, Seen, View},
 };
-use crate::store::{
-    Append, Change, Check, Conflict, Found, Part, Position, ReadError, Receipt, Stream, Version,
+use crate::{
+    limits::Invalid,
+    store::{
+        Append, Change, Check, Conflict, Found, Part, Position, ReadError, Receipt, Refusal,
+        Stream, Version,
+    },
 };
 
 /// What becomes of an append.
@@ -16,7 +21,7 @@ pub enum Verdict<'a> {
     /// It was carried out before.
     Repeated(Receipt),
     /// It cannot be carried out.
-    Refused(Vec<Conflict>),
+    Refused(Refusal),
     /// It can.
     Accepted(Plan<'a>),
 }
@@ -35,12 +40,13 @@ pub struct Plan<'a> {
 /// How far the query of a check was looked for before the writer's turn, and what was found.
 pub type Looked = (Position, Option<Position>);
 
-/// Decides. `looked` has an entry for each check with a query.
+/// Decides. `looked` has an entry for each check with a query; it is `None` if their search was
+/// given up.
 pub fn decide<'a>(
     view: &View<'_>,
     holds: &Holds,
     append: &'a Append,
-    looked: &[Looked],
+    looked: Option<&[Looked]>,
     is_prepared: bool,
 ) -> Result<Verdict<'a>, ReadError> {
     let mut conflicts = Vec::new();
@@ -48,13 +54,18 @@ pub fn decide<'a>(
     if let Some(receipt) = repeated(&seen, append).filter(|_| !is_prepared) {
         return Ok(Verdict::Repeated(receipt));
     }
+    // Only now: a refusal must prove that the append was not done before.
+    let Some(looked) = looked else { return Ok(Verdict::Refused(too_much_work())) };
+    if holds.is_costly(append, is_prepared) {
+        return Ok(Verdict::Refused(Refusal::Busy("too many queries and events are prepared")));
+    }
     conflicts.extend(seen.iter().map(|(index, seen)| Conflict {
         part: Part::Event(*index),
         found: Found::Id(seen.position),
     }));
     let mut streams = Streams { view, known: BTreeMap::new() };
     let mut tokens = Vec::new();
-    let mut looked = looked.iter();
+    let (mut looked, mut budget) = (looked.iter(), Budget::IN_TURN);
     for (index, check) in append.checks.iter().enumerate() {
         let found = match check {
             Check::Stream { stream, expect } => {
@@ -63,7 +74,11 @@ pub fn decide<'a>(
             }
             Check::Nothing { query, after } => {
                 let (to, before) = looked.next().copied().unwrap_or_default();
-                view.find(query, to.max(*after))?.or(before).map(Found::Event)
+                let Search::Ended(found) = view.find(query, to.max(*after), &mut budget)? else {
+                    let why = "too much was appended while the queries were checked";
+                    return Ok(Verdict::Refused(Refusal::Busy(why)));
+                };
+                found.or(before).map(Found::Event)
             }
             Check::Fence { lock, token } => {
                 let newest = view.token(lock)?;
@@ -77,6 +92,27 @@ pub fn decide<'a>(
     }
     // A lock can be there twice. The newest token is written last.
     tokens.sort_by_key(|(_, token)| *token);
+    let versions = versions(&mut streams, append, &mut conflicts)?;
+    let changed = change(&mut streams, &append.changes, &mut conflicts)?;
+    conflicts.extend(holds.conflicts(append, is_prepared));
+    Ok(match conflicts.is_empty() {
+        true => Verdict::Accepted(Plan { versions, changed, tokens }),
+        false => Verdict::Refused(Refusal::Conflict(conflicts)),
+    })
+}
+
+fn too_much_work() -> Refusal {
+    let why = "have queries that take too long to search: use fewer checks, types or tags, or a \
+               later `after`";
+    Refusal::Invalid(Invalid { field: "checks".into(), why: why.into() })
+}
+
+/// The versions that the events get.
+fn versions<'a>(
+    streams: &mut Streams<'a, '_>,
+    append: &'a Append,
+    conflicts: &mut Vec<Conflict>,
+) -> Result<Vec<Version>, ReadError> {
     let mut versions = Vec::with_capacity(append.events.len());
     for (index, event) in append.events.iter().enumerate() {
         let stream = streams.get(&event.stream)?;
@@ -88,12 +124,7 @@ pub fn decide<'a>(
         stream.last += 1;
         versions.push(stream.last);
     }
-    let changed = change(&mut streams, &append.changes, &mut conflicts)?;
-    conflicts.extend(holds.conflicts(append, is_prepared));
-    Ok(match conflicts.is_empty() {
-        true => Verdict::Accepted(Plan { versions, changed, tokens }),
-        false => Verdict::Refused(conflicts),
-    })
+    Ok(versions)
 }
 
 /// The states of streams, as they are after what was decided so far.

@@ -9,6 +9,9 @@ use crate::{
     store::{Append, Check, Conflict, Event, Expect, Found, Part},
 };
 
+/// Most comparisons of names between the queries and events of an append and the prepared ones.
+const COMPARISONS_MAX: u64 = 200_000_000;
+
 /// All prepared branches.
 #[derive(Debug, Default)]
 pub struct Holds {
@@ -20,6 +23,26 @@ pub struct Holds {
     /// Queries that must go on to find nothing.
     queries: Vec<(String, Query)>,
     events: usize,
+    names: Names,
+}
+
+/// How many types and tags queries and events have.
+#[derive(Clone, Copy, Debug, Default)]
+struct Names {
+    of_queries: u64,
+    of_events: u64,
+}
+
+impl Names {
+    fn of(append: &Append) -> Self {
+        let items = append.checks.iter().flat_map(|check| match check {
+            Check::Nothing { query, .. } => &query.items[..],
+            Check::Stream { .. } | Check::Fence { .. } => &[],
+        });
+        let of_queries = items.map(|item| (item.types.len() + item.tags.len()) as u64).sum();
+        let of_events = append.events.iter().map(|event| 1 + event.tags.len() as u64).sum();
+        Self { of_queries, of_events }
+    }
 }
 
 /// A prepared branch.
@@ -62,6 +85,16 @@ impl Holds {
         }
     }
 
+    /// Whether [`Holds::conflicts`] could keep the writer for long.
+    pub fn is_costly(&self, append: &Append, is_prepared: bool) -> bool {
+        if self.branches.is_empty() {
+            return false;
+        }
+        let new = Names::of(append);
+        let of_queries = if is_prepared { new.of_queries * self.names.of_events } else { 0 };
+        of_queries + new.of_events * self.names.of_queries > COMPARISONS_MAX
+    }
+
     /// Adds a branch.
     pub fn add(&mut self, branch: &str, at: Address, at_ms: u64, mut append: Append) {
         for event in &mut append.events {
@@ -83,6 +116,9 @@ impl Holds {
             }
         }
         self.events += append.events.len();
+        let names = Names::of(&append);
+        self.names.of_queries += names.of_queries;
+        self.names.of_events += names.of_events;
         self.branches.insert(branch.into(), Prepared { at, at_ms, append });
     }
 
@@ -91,6 +127,9 @@ impl Holds {
         let prepared = self.branches.remove(branch)?;
         let append = &prepared.append;
         self.events -= append.events.len();
+        let names = Names::of(append);
+        self.names.of_queries -= names.of_queries;
+        self.names.of_events -= names.of_events;
         for (stream, _) in held_streams(append) {
             release(&mut self.streams, stream, branch);
         }

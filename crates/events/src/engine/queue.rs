@@ -35,8 +35,8 @@ pub enum Message {
 pub struct Request {
     pub command: Command,
     pub at_ms: u64,
-    /// For each check with a query.
-    pub looked: Vec<Looked>,
+    /// For each check with a query; `None` if their search was given up.
+    pub looked: Option<Vec<Looked>>,
     pub done: Done,
 }
 

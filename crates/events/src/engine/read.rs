@@ -2,17 +2,25 @@
 
 use std::ops::ControlFlow;
 
-use super::{matches::Matches, terms::term, view::View};
+use super::{
+    budget::record_work,
+    matches::{Match, Matches},
+    terms::term,
+    view::View,
+};
 use crate::{
     index::Listing,
-    journal::Fault,
+    journal::{Address, Fault},
     query::Filter,
     record::Record,
     store::{From, Position, ReadError, Recorded, Stream, Streams, Visit},
 };
 
-/// Most events that are looked at for one page. A filter that few pass does not make it long.
+/// Most streams that are looked at for one page.
 const LOOKED_MAX: usize = 20_000;
+/// Most [work](super::budget) for one page of events: 20,000 short ones, or a million that are
+/// deleted. So a filter that few pass does not make a page long.
+const PAGE_WORK: u64 = 10_000_000;
 /// How many entries of a stream are read at once.
 const ENTRIES: usize = 512;
 
@@ -79,10 +87,29 @@ impl View<'_> {
         if after >= self.last {
             return Ok(after);
         }
-        let mut page = Page { view: self, filter, left: limit, looked: 0, visit };
+        let mut page = Page { view: self, filter, left: limit, work: 0, visit };
         match filter.query.finds_all() {
             true => page.scan(after),
             false => page.find(after),
+        }
+    }
+
+    /// As [`Engine::read_backwards`](crate::Engine::read_backwards).
+    pub fn read_backwards(
+        &self,
+        (after, before): (Position, Position),
+        filter: &Filter,
+        limit: usize,
+        visit: &mut Visit<'_>,
+    ) -> Result<Position, ReadError> {
+        let (low, end) = (after.saturating_add(1), before.min(self.last + 1));
+        if end <= low {
+            return Ok(before.min(low));
+        }
+        let mut page = Page { view: self, filter, left: limit, work: 0, visit };
+        match filter.query.finds_all() {
+            true => page.scan_backwards(low, end),
+            false => page.find_backwards(low, end),
         }
     }
 
@@ -115,9 +142,9 @@ impl View<'_> {
         Ok(Streams { streams, next })
     }
 
-    /// As [`Store::position_before`](crate::Store::position_before).
-    pub fn position_before(&self, at_ms: u64) -> Result<Position, ReadError> {
-        let (mut low, mut high) = (0, self.last);
+    /// As [`Store::position_before`](crate::Store::position_before), which is at least `low`.
+    pub fn position_before(&self, at_ms: u64, low: Position) -> Result<Position, ReadError> {
+        let (mut low, mut high) = (low, self.last);
         while low < high {
             let middle = low + (high - low).div_ceil(2);
             match self.first_from(middle)? {
@@ -153,23 +180,33 @@ struct Page<'p, 'v, 'f> {
     view: &'p View<'p>,
     filter: &'p Filter,
     left: usize,
-    looked: usize,
+    work: u64,
     visit: &'v mut Visit<'f>,
 }
 
 impl Page<'_, '_, '_> {
     /// Shows an event to the reader, if it passes. Break if the page ends with it.
     fn show(&mut self, event: Recorded<'_>) -> ControlFlow<()> {
-        self.looked += 1;
+        self.work += 500 + (event.data.len() + event.metadata.len()) as u64 / 8;
         let is_wanted = event.stream.starts_with(&self.filter.prefix) && !self.view.is_cut(&event);
         if is_wanted {
             self.left = self.left.saturating_sub(1);
             (self.visit)(event)?;
         }
-        match self.left == 0 || self.looked >= LOOKED_MAX {
-            true => ControlFlow::Break(()),
-            false => ControlFlow::Continue(()),
+        if self.is_full() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+
+    fn is_full(&self) -> bool {
+        self.left == 0 || self.work >= PAGE_WORK
+    }
+
+    /// Shows the event at an address, unless it is deleted. Break if the page ends with it.
+    fn show_at(&mut self, at: Address, buffer: &mut Vec<u8>) -> Result<ControlFlow<()>, Fault> {
+        if let Record::Event(event) = self.view.record(at, buffer)? {
+            return Ok(self.show(event));
         }
+        self.work += record_work(buffer.len());
+        Ok(if self.is_full() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     }
 
     /// Reads all events in the order of the journal.
@@ -182,7 +219,10 @@ impl Page<'_, '_, '_> {
                     return Err(ReadError::Damaged { after: last, next: None });
                 }
                 Ok(None) => return Ok(self.view.last),
-                Ok(Some(frame)) => crate::record::read(frame.payload),
+                Ok(Some(frame)) => {
+                    self.work += frame.payload.len() as u64 / 128;
+                    crate::record::read(frame.payload)
+                }
                 Err(Fault::Damaged { .. }) => None,
                 Err(Fault::Log(error)) => return Err(error.into()),
             };
@@ -208,9 +248,12 @@ impl Page<'_, '_, '_> {
                 };
             }
             (last, is_damaged) = (position, false);
-            if let Some(Record::Event(event)) = record
-                && self.show(event).is_break()
-            {
+            self.work += 10;
+            let ends = match record {
+                Some(Record::Event(event)) => self.show(event).is_break(),
+                _ => self.is_full(),
+            };
+            if ends {
                 return Ok(last);
             }
         }
@@ -221,21 +264,109 @@ impl Page<'_, '_, '_> {
         let view = self.view;
         let mut matches = Matches::up(&self.filter.query, after + 1, view.last);
         let (mut last, mut buffer) = (after, Vec::new());
-        while let Some((position, at)) =
-            matches.next(view.index).map_err(|fault| view.unread(fault))?
-        {
-            match view.record(at, &mut buffer) {
-                Ok(Record::Event(event)) => {
-                    last = position;
-                    if self.show(event).is_break() {
-                        return Ok(last);
-                    }
-                }
-                Ok(_) => last = position,
+        while let Some(found) = matches.next(view.index).map_err(|fault| view.unread(fault))? {
+            self.work += matches.take_work();
+            let (position, at) = match found {
+                Match::Event(entry) => entry,
+                Match::Paused(next) if self.is_full() => return Ok(next - 1),
+                Match::Paused(_) => continue,
+            };
+            match self.show_at(at, &mut buffer) {
+                Ok(ControlFlow::Break(())) => return Ok(position),
+                Ok(ControlFlow::Continue(())) => last = position,
                 Err(Fault::Damaged { .. }) if last > after => return Ok(position - 1),
                 Err(fault) => return Err(view.unread_event(fault, position)),
             }
         }
         Ok(view.last)
     }
+
+    /// As [`Page::find`], from before `end` down to `low`.
+    fn find_backwards(&mut self, low: Position, end: Position) -> Result<Position, ReadError> {
+        let view = self.view;
+        let mut matches = Matches::down(&self.filter.query, low, end - 1);
+        let (mut last, mut buffer) = (end, Vec::new());
+        while let Some(found) = matches.next(view.index).map_err(|fault| view.unread(fault))? {
+            self.work += matches.take_work();
+            let (position, at) = match found {
+                Match::Event(entry) => entry,
+                Match::Paused(next) if self.is_full() => return Ok(next + 1),
+                Match::Paused(_) => continue,
+            };
+            match self.show_at(at, &mut buffer) {
+                Ok(ControlFlow::Break(())) => return Ok(position),
+                Ok(ControlFlow::Continue(())) => last = position,
+                Err(Fault::Damaged { .. }) if last < end => return Ok(position + 1),
+                Err(fault) => return Err(view.unread_event(fault, position)),
+            }
+        }
+        Ok(low)
+    }
+
+    /// As [`Page::scan`], from before `end` down to `low`. Frames can only be read forwards, so
+    /// this goes back by a few kilobytes at a time.
+    fn scan_backwards(&mut self, low: Position, end: Position) -> Result<Position, ReadError> {
+        let (view, mut last, mut buffer) = (self.view, end, Vec::new());
+        while last > low && (last == end || !self.is_full()) {
+            let (from, events) = self.part_before(last)?;
+            for (position, at) in events.into_iter().rev().take_while(|event| event.0 >= low) {
+                let shown = at.map(|at| self.show_at(at, &mut buffer));
+                match shown {
+                    Ok(Ok(ControlFlow::Break(()))) => return Ok(position),
+                    Ok(Ok(ControlFlow::Continue(()))) => {}
+                    Ok(Err(Fault::Log(error))) => return Err(error.into()),
+                    // The next page names the damage.
+                    _ if position + 1 < end => return Ok(position + 1),
+                    Ok(Err(fault)) => return Err(view.unread_event(fault, position)),
+                    Err(after) => {
+                        let next = Some(end).filter(|next| *next <= view.last);
+                        return Err(ReadError::Damaged { after, next });
+                    }
+                }
+            }
+            last = from;
+        }
+        Ok(last.max(low))
+    }
+
+    /// The events of a few kilobytes before a position, and the position at which they begin.
+    fn part_before(&mut self, end: Position) -> Result<(Position, Vec<Located>), ReadError> {
+        let view = self.view;
+        let (from, mut scan) = view.scan_from(end - 1).map_err(|fault| view.unread(fault))?;
+        let (mut events, mut last, mut is_damaged) = (Vec::new(), from - 1, false);
+        while last + 1 < end {
+            let (position, at) = match scan.next_frame() {
+                Ok(None) => (end, None),
+                Ok(Some(frame)) => {
+                    self.work += 10 + frame.payload.len() as u64 / 128;
+                    match crate::record::read(frame.payload) {
+                        Some(Record::Event(event)) => (event.position, Some(frame.at)),
+                        Some(Record::Deleted { position, .. }) => (position, None),
+                        other => {
+                            is_damaged |= other.is_none();
+                            continue;
+                        }
+                    }
+                }
+                Err(Fault::Damaged { .. }) => {
+                    is_damaged = true;
+                    continue;
+                }
+                Err(Fault::Log(error)) => return Err(error.into()),
+            };
+            // Otherwise it was only prepared.
+            if position > last {
+                if is_damaged && position > last + 1 {
+                    events.push((position.min(end) - 1, Err(last)));
+                }
+                events.extend(at.filter(|_| position < end).map(|at| (position, Ok(at))));
+                (last, is_damaged) = (position, false);
+            }
+        }
+        Ok((from, events))
+    }
 }
+
+/// The position of an event and its address; or of the last one of damaged events, and the position
+/// before them.
+type Located = (Position, Result<Address, Position>);

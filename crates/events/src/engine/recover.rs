@@ -35,7 +35,7 @@ pub fn recover(
         prepared.map_err(|fault| refusal(dir, segments, fault))?;
     }
     (state.position, state.at_ms) = (note.position, note.at_ms);
-    (state.cuts, state.last) = (note.cuts, checkpoint.last);
+    (state.cuts, state.last, state.clock_resets) = (note.cuts, checkpoint.last, note.clock_resets);
     let mut flusher = Flusher::new(Arc::new(index));
     let opening = Opening { dir, last: checkpoint.last, accepts_loss };
     let opened = opening.open(Arc::clone(segments), &mut |group| {

@@ -17,6 +17,8 @@ pub struct State {
     pub position: Position,
     /// The time of the last event.
     pub at_ms: u64,
+    /// Where the clock was set back, and to which time.
+    pub clock_resets: Vec<(Position, u64)>,
     /// The last record.
     pub last: Option<Address>,
     /// The prepared branches.
@@ -48,6 +50,9 @@ pub struct Note {
     pub position: Position,
     /// The time of the last event.
     pub at_ms: u64,
+    /// Where the clock was set back, and to which time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub clock_resets: Vec<(Position, u64)>,
     /// Where the records of the prepared branches are.
     pub prepared: Vec<Address>,
     /// Deletions that are not done.
@@ -68,6 +73,9 @@ impl State {
             }
             Record::Event(Recorded { position, at_ms, .. })
             | Record::Deleted { position, at_ms, .. } => {
+                if *at_ms < self.at_ms {
+                    self.clock_resets.push((*position, *at_ms));
+                }
                 (self.position, self.at_ms) = (*position, *at_ms);
             }
             Record::Stream { name, before, first, .. } if before < first => {
@@ -121,6 +129,7 @@ impl State {
         let note = Note {
             position: self.position,
             at_ms: self.at_ms,
+            clock_resets: self.clock_resets.clone(),
             prepared: self.holds.branches().values().map(|prepared| prepared.at).collect(),
             cuts: [cuts, &self.cuts].concat(),
         };

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use handfast_log::LogError;
 
 use super::{
+    budget::{Budget, record_work},
     cuts::Cut,
-    matches::Matches,
+    matches::{Match, Matches},
     terms::{self, term},
 };
 use crate::{
@@ -39,6 +40,15 @@ pub struct Seen {
     /// Whether it has the same content, as far as anybody can tell. Metadata may differ: it often
     /// has the time or the trace of a request.
     pub is_same: bool,
+}
+
+/// The result of a search for the last event that a query finds.
+#[derive(Clone, Copy, Debug)]
+pub enum Search {
+    /// It is over, and has found this event, or none.
+    Ended(Option<Position>),
+    /// Its budget is used up.
+    Unfinished,
 }
 
 impl View<'_> {
@@ -141,24 +151,33 @@ impl View<'_> {
     }
 
     /// The last event after a position that a query finds.
-    pub fn find(&self, query: &Query, after: Position) -> Result<Option<Position>, ReadError> {
+    pub fn find(
+        &self,
+        query: &Query,
+        after: Position,
+        budget: &mut Budget,
+    ) -> Result<Search, ReadError> {
         if self.last <= after || query.finds_all() {
-            return Ok(Some(self.last).filter(|last| *last > after));
+            return Ok(Search::Ended(Some(self.last).filter(|last| *last > after)));
         }
-        let mut matches = Matches::down(query, after);
-        let mut buffer = Vec::new();
-        while let Some((position, at)) = matches.next(self.index).map_err(|why| self.unread(why))? {
-            if at >= self.end {
-                continue;
-            }
-            let record = self.record(at, &mut buffer);
-            if let Record::Event(event) = record.map_err(|why| self.unread_event(why, position))?
-                && !self.is_cut(&event)
-            {
-                return Ok(Some(position));
+        let (mut matches, mut buffer) = (Matches::down(query, after + 1, self.last), Vec::new());
+        while !budget.is_used_up() {
+            let next = matches.next(self.index).map_err(|why| self.unread(why))?;
+            budget.spend(matches.take_work());
+            let (position, at) = match next {
+                None => return Ok(Search::Ended(None)),
+                Some(Match::Event((position, at))) if at < self.end => (position, at),
+                Some(_) => continue,
+            };
+            let record =
+                self.record(at, &mut buffer).map_err(|why| self.unread_event(why, position));
+            let is_there = matches!(record?, Record::Event(event) if !self.is_cut(&event));
+            budget.spend(record_work(buffer.len()));
+            if is_there {
+                return Ok(Search::Ended(Some(position)));
             }
         }
-        Ok(None)
+        Ok(Search::Unfinished)
     }
 
     /// Whether an event is deleted, though it is still on disk.
@@ -168,11 +187,16 @@ impl View<'_> {
 
     /// Reads the journal from an event on, or a little before it.
     pub fn scan(&self, position: Position) -> Result<Scan, Fault> {
+        Ok(self.scan_from(position)?.1)
+    }
+
+    /// As [`View::scan`], with a position before which the scan has no events.
+    pub fn scan_from(&self, position: Position) -> Result<(Position, Scan), Fault> {
         let mut found = Vec::new();
         self.index.list(b"p", Listing::last(position), &mut found)?;
-        let first = self.segments.list().first().map_or(0, |segment| segment.first());
-        let at = found.pop().map_or(first, |(_, at)| at);
-        Ok(Scan::new(Arc::clone(self.segments), at, self.end))
+        let first = || (1, self.segments.list().first().map_or(0, |segment| segment.first()));
+        let (from, at) = found.pop().unwrap_or_else(first);
+        Ok((from, Scan::new(Arc::clone(self.segments), at, self.end)))
     }
 }
 

@@ -21,7 +21,7 @@ use crate::{
     index::Flusher,
     journal::{Address, Fault, Group, Journal, Replacements, Scan},
     record::{self, Record},
-    store::{Append, BranchState, Change, Command, Position, Receipt, Refusal},
+    store::{Append, BranchState, Change, Command, Position, Receipt, Refusal, Reset},
 };
 
 /// Most branches that have ended, and whose prepared events are still on disk.
@@ -128,7 +128,7 @@ impl Writer {
                 (Message::Request(request), None) => {
                     let Request { command, at_ms, looked, done } = request;
                     now_ms = at_ms;
-                    results.push((done, self.carry_out(&command, at_ms, &looked)));
+                    results.push((done, self.carry_out(&command, at_ms, looked.as_deref())));
                 }
                 (Message::Request(request), Some(error)) => {
                     (request.done)(Err(Refusal::Unwritten(Arc::clone(error))));
@@ -180,7 +180,7 @@ impl Writer {
     /// Shows readers everything, which must be synced.
     pub fn publish(&mut self) {
         self.begin_cuts();
-        self.shared.publish(self.state.position, self.journal.synced());
+        self.shared.publish(&self.state, self.journal.synced());
     }
 
     /// Lets the other thread delete what was cut.
@@ -197,25 +197,39 @@ impl Writer {
         &mut self,
         command: &Command,
         at_ms: u64,
-        looked: &[Looked],
+        looked: Option<&[Looked]>,
     ) -> Result<Receipt, Refusal> {
         match command {
             Command::Append(append) => self.append(append, at_ms, looked),
             Command::Prepare { branch, append } => self.prepare(branch, append, at_ms, looked),
             Command::Commit { branch } => self.commit(branch, at_ms),
             Command::Rollback { branch } => self.roll_back(branch),
+            Command::Reset(Reset::Fence { lock, token }) => {
+                self.finish(0, Plan { tokens: vec![(lock, *token)], ..Plan::default() })
+            }
+            Command::Reset(Reset::Clock) => self.reset_clock(at_ms),
         }
+    }
+
+    /// A deleted event that is older than the one before it sets the clock back.
+    fn reset_clock(&mut self, at_ms: u64) -> Result<Receipt, Refusal> {
+        if at_ms >= self.state.at_ms {
+            return Ok(Receipt { is_repeated: true, ..Receipt::default() });
+        }
+        let first = self.state.position + 1;
+        self.group.add(|to| record::skipped(first, 0, at_ms, to));
+        self.finish(0, Plan::default()).map(|receipt| Receipt { first, ..receipt })
     }
 
     fn append(
         &mut self,
         append: &Append,
         at_ms: u64,
-        looked: &[Looked],
+        looked: Option<&[Looked]>,
     ) -> Result<Receipt, Refusal> {
         let plan = match self.decide(append, looked, false)? {
             Verdict::Accepted(plan) => plan,
-            Verdict::Refused(conflicts) => return Err(Refusal::Conflict(conflicts)),
+            Verdict::Refused(refusal) => return Err(refusal),
             Verdict::Repeated(receipt) => return Ok(receipt),
         };
         let (first, at_ms) = (self.state.position + 1, at_ms.max(self.state.at_ms));
@@ -231,7 +245,7 @@ impl Writer {
         branch: &str,
         append: &Append,
         at_ms: u64,
-        looked: &[Looked],
+        looked: Option<&[Looked]>,
     ) -> Result<Receipt, Refusal> {
         if self.state.holds.branches().contains_key(branch) {
             return Ok(Receipt { is_repeated: true, ..Receipt::default() });
@@ -246,7 +260,7 @@ impl Writer {
         }
         let plan = match self.decide(append, looked, true)? {
             Verdict::Accepted(plan) => plan,
-            Verdict::Refused(conflicts) => return Err(Refusal::Conflict(conflicts)),
+            Verdict::Refused(refusal) => return Err(refusal),
             Verdict::Repeated(_) => unreachable!("prepared appends are never taken for repeated"),
         };
         self.group.add(|to| record::prepared(branch, at_ms, append, to));
@@ -269,7 +283,7 @@ impl Writer {
         let append = Append { checks: Vec::new(), ..prepared.append.clone() };
         let at = prepared.at;
         let view = self.view();
-        let plan = match decide(&view, &Holds::default(), &append, &[], false) {
+        let plan = match decide(&view, &Holds::default(), &append, Some(&[]), false) {
             Ok(Verdict::Accepted(plan)) => plan,
             Ok(_) => return self.end_again(branch, &append),
             Err(error) => return Err(self.shared.refusal(error)),
@@ -380,7 +394,7 @@ impl Writer {
     fn decide<'a>(
         &self,
         append: &'a Append,
-        looked: &[Looked],
+        looked: Option<&[Looked]>,
         is_prepared: bool,
     ) -> Result<Verdict<'a>, Refusal> {
         let cuts = append.changes.iter().any(|change| matches!(change, Change::Cut { .. }));

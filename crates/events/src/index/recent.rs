@@ -35,7 +35,12 @@ struct Term {
 struct Linked {
     entry: Entry,
     before: u32,
+    /// The list's last entry in an earlier [`SECTION`], by which a search passes over this one.
+    skip: u32,
 }
+
+/// How many entries, of all lists, make a section.
+const SECTION: u32 = 512;
 
 /// Instead of the index of an entry.
 const NONE: u32 = u32::MAX;
@@ -83,7 +88,9 @@ impl Recent {
                 NONE
             }
         };
-        entries.push(Linked { entry, before });
+        let is_near = before / SECTION == last / SECTION;
+        let skip = if is_near { entries[before as usize].skip } else { before };
+        entries.push(Linked { entry, before, skip });
     }
 
     /// Adds the entries that are wanted to `found`.
@@ -92,16 +99,35 @@ impl Recent {
         let Some(there) = self.terms.find(hash, |there| there.of(&self.bytes) == term) else {
             return;
         };
-        let wanted = self.newest_first(there.last).skip_while(|(order, _)| *order > listing.to);
-        let wanted = wanted.take_while(|(order, _)| *order >= listing.from);
-        let start = found.len();
-        if listing.newest_first {
-            found.extend(wanted.take(listing.limit.saturating_sub(start)));
-        } else {
-            found.extend(wanted);
-            found[start..].reverse();
-            found.truncate(listing.limit.max(start));
+        let get = |index: u32| self.entries.get(index as usize);
+        let mut last = there.last;
+        while let Some(skip) = get(last).map(|linked| linked.skip)
+            && get(skip).is_some_and(|earlier| earlier.entry.0 > listing.to)
+        {
+            last = skip;
         }
+        let wanted = |last, from| {
+            let wanted = self.newest_first(last).skip_while(|(order, _)| *order > listing.to);
+            wanted.take_while(move |(order, _)| *order >= from)
+        };
+        if listing.newest_first {
+            let room = listing.limit.saturating_sub(found.len());
+            return found.extend(wanted(last, listing.from).take(room));
+        }
+        let sections = std::iter::successors(Some(last), |last| Some(get(*last)?.skip));
+        let sections = sections.map_while(|last| Some((last, get(last)?.entry.0)));
+        let sections: Vec<_> = sections.take_while(|(_, order)| *order >= listing.from).collect();
+        let (limit, mut from) = (listing.limit.max(found.len()), listing.from);
+        for (last, order) in sections.into_iter().rev() {
+            if found.len() >= limit {
+                break;
+            }
+            let start = found.len();
+            found.extend(wanted(last, from));
+            found[start..].reverse();
+            from = order.saturating_add(1);
+        }
+        found.truncate(limit);
     }
 
     fn newest_first(&self, last: u32) -> impl Iterator<Item = Entry> {
@@ -148,5 +174,34 @@ impl Recent {
         let mut wanted = wanted.collect::<Vec<_>>();
         wanted.sort_unstable();
         wanted.into_iter().take(limit).map(<[u8]>::to_vec).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_part_of_a_long_list_is_found() {
+        let mut recent = Recent::default();
+        let term = |order: u64| {
+            [u8::from(order.is_multiple_of(700)) + u8::from(!order.is_multiple_of(7)) * 2]
+        };
+        (1..=5_000).for_each(|order| recent.add(&term(order), (order, order)));
+        let ends = [0, 1, 511, 512, 513, 700, 1_025, 3_000, 4_999, 5_000, u64::MAX];
+        for (from, to) in ends.iter().flat_map(|from| ends.map(|to| (*from, to))) {
+            for (name, limit, newest_first) in (0..18).map(|n| (n % 3, n / 6, n % 6 < 3)) {
+                let listing = Listing { from, to, newest_first, limit: [1, 600, 9_000][limit] };
+                let all = (1..=5_000).filter(|n| term(*n) == [name as u8] && listing.has(*n));
+                let mut expected: Vec<Entry> = all.map(|order| (order, order)).collect();
+                if newest_first {
+                    expected.reverse();
+                }
+                expected.truncate(listing.limit);
+                let mut found = Vec::new();
+                recent.list(&[name as u8], listing, &mut found);
+                assert_eq!(found, expected, "{name} {listing:?}");
+            }
+        }
     }
 }

@@ -14,7 +14,7 @@ use super::{
 use crate::{
     http::{Problem, codes},
     schemas::Schemas,
-    subjects::Personal,
+    subjects::{self, Personal},
 };
 
 /// Most entries of a page.
@@ -97,6 +97,7 @@ fn event(index: usize, event: wire::NewEvent, schemas: &Schemas) -> Result<Event
     if schema_version == Some(0) {
         return invalid(format!("events[{index}].schema_version"), "is 0; the first version is 1");
     }
+    check_not_reserved(index, &stream, &event_type, id.as_deref())?;
     // Most clients and proxies change paths with such a segment, so nobody could read the stream.
     if matches!(&*stream, "." | "..") {
         return invalid(format!("events[{index}].stream"), format!("cannot be `{stream}`"));
@@ -115,6 +116,27 @@ fn event(index: usize, event: wire::NewEvent, schemas: &Schemas) -> Result<Event
     let (data, metadata) = (json("data", data, is_read_later)?, json("metadata", metadata, false)?);
     let schema = schema_version.unwrap_or(0);
     Ok(Event { stream, id, event_type, tags, data, metadata, schema, sealed: Vec::new(), time })
+}
+
+/// Read models erase data when they get `SubjectForgotten`, in whichever stream. And an event with
+/// the id of a future one would keep the node from appending it.
+fn check_not_reserved(
+    index: usize,
+    stream: &str,
+    event_type: &str,
+    id: Option<&str>,
+) -> Result<(), Invalid> {
+    let (field, name) = match id {
+        _ if stream == wire::FORGOTTEN_STREAM => ("stream", stream),
+        _ if event_type == wire::SUBJECT_FORGOTTEN => ("type", event_type),
+        Some(id) if subjects::is_announcement_id(id) => ("id", id),
+        _ => return Ok(()),
+    };
+    let why = format!(
+        "is `{name}`, which only the node appends, when it forgets a subject: use another name, or \
+         `handfast subject forget`"
+    );
+    invalid(format!("events[{index}].{field}"), why)
 }
 
 fn time(index: usize, time: String) -> Result<String, Invalid> {

@@ -3,7 +3,7 @@
 //! A follower is the body of an answer. It reads when its connection can take more, so a slow one
 //! costs no memory and delays nobody. When its client hangs up, it is dropped with its place.
 
-use std::{convert::Infallible, time::Duration};
+use std::{convert::Infallible, ops::ControlFlow, time::Duration};
 
 use axum::{
     Extension,
@@ -149,11 +149,17 @@ fn chunk(
     after: Position,
     filter: &Filter,
 ) -> Result<Chunk, Problem> {
-    let mut text = writer.text();
+    let (mut text, mut left_out) = (writer.text(), None);
     let last = store.read(after, filter, CHUNK, &mut |event| {
+        let length = text.bytes.len();
         text.sent(&event);
+        if length > 0 && text.remove_failed(length) {
+            left_out = Some(event.position);
+            return ControlFlow::Break(());
+        }
         text.up_to(CHUNK_BYTES)
     })?;
+    let last = left_out.map_or(last, |position| position - 1);
     // Without spare capacity.
-    Ok(Chunk { text: text.end()?.into_boxed_slice().into(), last })
+    Ok(Chunk { text: text.end_page()?.into_boxed_slice().into(), last })
 }

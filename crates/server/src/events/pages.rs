@@ -6,7 +6,7 @@ use handfast_client::wire;
 use handfast_events::{
     Engine, Store,
     query::Filter,
-    store::{From, Position, Recorded, Version},
+    store::{From, Position, ReadError, Recorded, Version},
 };
 
 use super::{
@@ -48,6 +48,28 @@ pub(super) fn all(
         true => after,
         false => store.read(after, filter, limit, &mut |event| page.add(&event))?,
     };
+    let next = page.left_out.map_or(next, |position| position - 1);
+    field("],\"next\":", &next, &mut page.text.bytes);
+    page.end()
+}
+
+/// As [`all`], from before a position down to where `begin` would begin.
+pub(super) fn backwards(
+    store: &Engine,
+    writer: &Writer,
+    (begin, before): (Begin, Position),
+    filter: &Filter,
+    limit: usize,
+) -> Result<Vec<u8>, Problem> {
+    let (range, mut page) = ((position(store, begin)?, before), Page::begin(writer));
+    let read = store.read_backwards(range, filter, limit, &mut |event| page.add(&event));
+    let next = read.map_err(|error| match error {
+        ReadError::Damaged { after, .. } => {
+            Problem::from(error).or_cure(&format!("Backwards, go on with `before={}`.", after + 1))
+        }
+        error => error.into(),
+    })?;
+    let next = page.left_out.map_or(next, |position| position + 1);
     field("],\"next\":", &next, &mut page.text.bytes);
     page.end()
 }
@@ -66,8 +88,11 @@ pub(super) fn stream(
     };
     let (mut page, mut last) = (Page::begin(writer), None);
     let stream = store.read_stream(&name, from, limit, &mut |event| {
-        last = Some(event.version);
-        page.add(&event)
+        let flow = page.add(&event);
+        if page.left_out.is_none() {
+            last = Some(event.version);
+        }
+        flow
     })?;
     if stream.last == 0 {
         return Err(no_such_stream(&name));
@@ -83,6 +108,35 @@ pub(super) fn stream(
     page.end()
 }
 
+/// The first version of a stream after a position.
+pub(crate) fn version_after(
+    store: &Engine,
+    stream: &str,
+    after: Position,
+) -> Result<Version, ReadError> {
+    let position = |version| {
+        let mut found = None;
+        let stream = store.read_stream(stream, From::Up(version), 1, &mut |event| {
+            found = Some(event.position);
+            ControlFlow::Break(())
+        })?;
+        Ok::<_, ReadError>((stream, found))
+    };
+    let (stream, first) = position(0)?;
+    if first.is_some_and(|first| first > after) {
+        return Ok(stream.first);
+    }
+    let (mut low, mut high) = (stream.first, stream.last + 1);
+    while low < high {
+        let middle = low + (high - low) / 2;
+        match position(middle)?.1 {
+            Some(found) if found <= after => low = middle + 1,
+            _ => high = middle,
+        }
+    }
+    Ok(low)
+}
+
 pub(super) fn no_such_stream(name: &str) -> Problem {
     Problem::new(&codes::NO_SUCH_STREAM, format!("stream `{name}` never had an event"))
 }
@@ -91,26 +145,33 @@ pub(super) fn no_such_stream(name: &str) -> Problem {
 struct Page<'a> {
     text: Text<'a>,
     is_empty: bool,
+    /// The position of an event that could not be written, and before which the page ends.
+    left_out: Option<Position>,
 }
 
 impl<'a> Page<'a> {
     fn begin(writer: &'a Writer) -> Self {
         let mut text = writer.text();
         text.bytes.extend(b"{\"events\":[");
-        Self { text, is_empty: true }
+        Self { text, is_empty: true, left_out: None }
     }
 
     /// Adds an event. The page may end with it.
     fn add(&mut self, event: &Recorded<'_>) -> ControlFlow<()> {
-        if !std::mem::take(&mut self.is_empty) {
+        let (length, is_first) = (self.text.bytes.len(), std::mem::take(&mut self.is_empty));
+        if !is_first {
             self.text.bytes.push(b',');
         }
         self.text.event(event);
+        if !is_first && self.text.remove_failed(length) {
+            self.left_out = Some(event.position);
+            return ControlFlow::Break(());
+        }
         self.text.up_to(PAGE_BYTES)
     }
 
     fn end(mut self) -> Result<Vec<u8>, Problem> {
         self.text.bytes.push(b'}');
-        self.text.end()
+        self.text.end_page()
     }
 }

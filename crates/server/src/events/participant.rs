@@ -26,7 +26,7 @@ use handfast_participants::{
 use handfast_runtime::now_ms;
 use tokio::{sync::broadcast, time::Instant};
 
-use super::{Events, checks, parts::Parts, refusal::line};
+use super::{Events, checks, clock, parts::Parts, refusal::line};
 
 /// The name of the resource that every node has, and its kind.
 pub(crate) const EVENTS: &str = "events";
@@ -255,11 +255,15 @@ impl Participant for EventStore {
     fn check(&self) -> Pending<'_, Vec<Finding>> {
         Box::pin(async {
             let last = |store: &Engine| match store.failure() {
-                None => Ok(store.last_position()),
+                None => Ok((store.last_position(), clock::ahead_ms(store))),
                 Some(error) => Err(error.to_string()),
             };
             let (level, message, cure) = match self.ask(last).await {
-                Ok(last) => (Level::Ok, format!("it works; its last position is {last}"), ""),
+                Ok((_, ahead_ms)) if ahead_ms > clock::TOLERANCE_MS => {
+                    let message = format!("its clock is {} s ahead", ahead_ms / 1_000);
+                    (Level::Warning, message, clock::CURE)
+                }
+                Ok((last, _)) => (Level::Ok, format!("it works; its last position is {last}"), ""),
                 Err(why) => (Level::Error, why.to_string(), "see the node's log"),
             };
             vec![Finding { level, code: "event_store", message, cure: cure.into() }]

@@ -18,6 +18,9 @@ const DAMAGED_CURE: &str = "Put back a copy of the directory `events`: see \"The
 const UNKNOWN_CURE: &str = "Wait for the node's next start. If each event has an `id`, send the \
                             same again: it is done once. Otherwise read the stream first.";
 
+const TOKEN_CURE: &str = "The newer token is far above those of Handfast's locks. If that is a \
+                          mistake, an operator can run `handfast stream reset-fence`.";
+
 impl From<Invalid> for Problem {
     fn from(Invalid { field, why }: Invalid) -> Self {
         Self::new(&codes::BAD_EVENTS, format!("`{}` {why}", as_sent(&field)))
@@ -76,6 +79,7 @@ pub(super) fn refused(refusal: Refusal, parts: &Parts) -> Problem {
             let failed = parts.failed(&conflicts);
             let problem = Problem::new(code(&conflicts), line(&failed)).failed_checks(failed);
             match conflicts.iter().find_map(cure) {
+                _ if conflicts.iter().any(has_impossible_token) => problem.or_cure(TOKEN_CURE),
                 Some(cure) if code(&conflicts).name == codes::EVENTS_CONFLICT.name => {
                     problem.cure(cure)
                 }
@@ -92,6 +96,11 @@ pub(super) fn refused(refusal: Refusal, parts: &Parts) -> Problem {
         // Only branches of transactions get this.
         Refusal::Branch(_) => Problem::new(&codes::BUG_HERE, detail),
     }
+}
+
+/// The tokens of Handfast's locks are about the time in microseconds.
+fn has_impossible_token(conflict: &Conflict) -> bool {
+    matches!(conflict.found, Found::Token(token) if token / 2_000 > handfast_runtime::now_ms())
 }
 
 /// What to do about a conflict that a new decision does not solve.

@@ -13,8 +13,7 @@ use std::{
 use handfast_client::wire::Upcast;
 use handfast_events::{
     Engine, Store,
-    limits::Invalid,
-    store::{Append, Check, Command, Position, Receipt, Refusal},
+    store::{Append, Command, Position, Receipt, Refusal},
 };
 use handfast_log::LogError;
 use handfast_runtime::{now_ms, stop_point};
@@ -24,13 +23,14 @@ use prometheus_client::{
 };
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
-    sync::{Notify, oneshot, watch},
+    sync::{Notify, Semaphore, oneshot, watch},
     task::{block_in_place, spawn_blocking},
 };
 
 use super::{
-    Writer, open,
+    Writer, clock, open,
     recent::{self, Recent},
+    retention::Retention,
 };
 use crate::{http::Problem, schemas, snapshots::Snapshots, subjects::Subjects};
 
@@ -38,6 +38,8 @@ use crate::{http::Problem, schemas, snapshots::Snapshots, subjects::Subjects};
 const DIR: &str = "events";
 /// How often [`Events::stop`] looks whether the last reader has ended.
 const READERS_WAIT: Duration = Duration::from_millis(1);
+/// Most pages that are read at once. Only a page that is complete counts in the memory budget.
+const PAGES_MAX: usize = 16;
 
 /// The event store of a node, in a directory of its own. Cheap to clone.
 #[derive(Clone)]
@@ -53,6 +55,9 @@ struct Shared {
     /// For readers that want the latest versions.
     writer: Writer,
     snapshots: Snapshots,
+    retention: Retention,
+    pages: Arc<Semaphore>,
+    slow_searches: Arc<Semaphore>,
     /// Whether followers must end.
     ending: watch::Sender<bool>,
 }
@@ -79,6 +84,11 @@ impl Done {
                 self.appended.notify_waiters();
                 self.appends.inc();
                 self.events.inc_by(versions.len() as u64);
+            }
+            // A reset of the clock has used a position.
+            Ok(Receipt { first: 1.., is_repeated: false, .. }) => {
+                self.recent.tell();
+                self.appended.notify_waiters();
             }
             Err(Refusal::Conflict(_)) => drop(self.conflicts.inc()),
             _ => {}
@@ -112,6 +122,7 @@ impl Events {
         let registry = Arc::new(schemas::Registry::open(&dir)?);
         let subjects = Arc::new(Subjects::open(data_dir)?);
         let snapshots = Snapshots::new(data_dir, Arc::clone(&subjects));
+        let retention = Retention::open(&dir)?;
         let writer = Writer { registry, subjects, upcast: Upcast::Latest };
         let recent =
             recent::start(&engine, writer.clone(), move |error| on_broken(failed(file, error)));
@@ -123,6 +134,9 @@ impl Events {
             done: Arc::new(Done { recent, appended: Notify::new(), appends, events, conflicts }),
             writer,
             snapshots,
+            retention,
+            pages: Arc::new(Semaphore::new(PAGES_MAX)),
+            slow_searches: Arc::new(Semaphore::new(1)),
             ending: watch::Sender::new(false),
         })))
     }
@@ -148,48 +162,45 @@ impl Events {
         spawn_blocking(move || read(&store)).await.map_err(|_| Closed)
     }
 
+    /// As [`Events::read`], for a read that may need some megabytes.
+    pub(crate) async fn read_page<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Engine) -> T + Send + 'static,
+    ) -> Result<T, Closed> {
+        let turn = Arc::clone(&self.0.pages).acquire_owned().await;
+        // The turn is over when the page is taken or dropped.
+        self.read(move |store| (read(store), turn)).await.map(|(page, _)| page)
+    }
+
     /// Carries out a command. Its result is durable on return. If the returned future is dropped,
-    /// the command is carried out all the same.
+    /// the command may be carried out all the same.
     ///
     /// # Errors
     /// As [`Refusal`] says.
     pub async fn carry_out(&self, command: Command) -> Result<Receipt, Refusal> {
-        let Ok(store) = self.store() else { return Err(Refusal::Busy("it is being closed")) };
-        let queries = queries(&command);
-        if let Some((index, after)) = queries.iter().max_by_key(|(_, after)| *after) {
-            let last = store.last_position();
-            if *after > last {
-                // The check would find nothing for a long time, whatever happens.
-                let field = format!("checks[{index}].after");
-                let why = format!("is {after}, and the last position is {last}");
-                return Err(Refusal::Invalid(Invalid { field, why }));
-            }
-        }
+        let store = self.store()?;
+        let may_block = Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;
+        let is_idle = self.0.running.load(Relaxed) == 0;
+        let (command, searched) = self.search(&store, command, may_block && is_idle).await?;
         stop_point::reach("before_event_write");
         let deletes = deletes(&command);
         let running = Running::begin(&self.0.running);
         // Whoever is alone writes and syncs itself, which saves two wake-ups of threads. All others
         // share the syncs of the store's thread.
-        if running.is_alone && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
-            let result = block_in_place(|| store.carry_out(command, now_ms()));
+        if running.is_alone && may_block {
+            let result = block_in_place(|| store.carry_out_searched(command, searched, now_ms()));
             self.0.done.tell(deletes, &result);
             return result;
         }
         let (answer, result) = oneshot::channel();
         let done = Arc::clone(&self.0.done);
-        let submit = move || {
-            let tell = move |result| {
-                done.tell(deletes, &result);
-                // The caller may have gone.
-                drop(answer.send(result));
-            };
-            store.submit(command, now_ms(), Box::new(tell));
+        let tell = move |result| {
+            done.tell(deletes, &result);
+            // The caller may have gone.
+            drop(answer.send(result));
         };
-        // For a query, the store reads before it takes the command.
-        match queries.is_empty() {
-            true => submit(),
-            false => drop(spawn_blocking(submit)),
-        }
+        store.submit_searched(command, searched, now_ms(), Box::new(tell));
+        drop(store);
         // Without a result, the store has failed.
         result.await.unwrap_or_else(|_| Err(Refusal::Unknown(Arc::new(LogError::Broken))))
     }
@@ -222,6 +233,14 @@ impl Events {
 
     pub(crate) fn snapshots(&self) -> &Snapshots {
         &self.0.snapshots
+    }
+
+    pub(super) fn retention(&self) -> &Retention {
+        &self.0.retention
+    }
+
+    pub(super) fn slow_searches(&self) -> Arc<Semaphore> {
+        Arc::clone(&self.0.slow_searches)
     }
 
     /// Writes events for a reader that wants these versions, which must exist.
@@ -264,7 +283,9 @@ impl Events {
         };
         // Whoever uses one of these holds the engine, too.
         let Writer { registry, subjects, .. } = self.0.writer.clone();
+        let events = self.clone();
         let close = move || {
+            events.retention().close();
             registry.close();
             subjects.close();
             engine.close()
@@ -292,8 +313,13 @@ impl Events {
         let followers = gauge(recent.followers() as u64);
         metrics.register("event_followers", "Callers that follow events", followers);
         let dir = self.0.dir.clone();
-        let read = self.read(move |store| (store.last_position(), size(&dir).unwrap_or(0)));
-        if let Ok((last, bytes)) = read.await {
+        let read = self.read(move |store| {
+            (store.last_position(), clock::ahead_ms(store), size(&dir).unwrap_or(0))
+        });
+        if let Ok((last, ahead_ms, bytes)) = read.await {
+            let help = "How far the times of new events are ahead of the machine's clock";
+            let ahead = gauge(ahead_ms / 1_000);
+            metrics.register_with_unit("event_clock_ahead", help, Unit::Seconds, ahead);
             metrics.register("event_last_position", "Position of the last event", gauge(last));
             let help = "Size of the event store on disk";
             metrics.register_with_unit("event_store", help, Unit::Bytes, gauge(bytes));
@@ -317,20 +343,6 @@ impl Drop for Running<'_> {
     fn drop(&mut self) {
         self.count.fetch_sub(1, Relaxed);
     }
-}
-
-/// The checks that have a query: the place of each in the list, and the position after which it
-/// must find nothing.
-fn queries(command: &Command) -> Vec<(usize, Position)> {
-    let checks = match command {
-        Command::Append(append) | Command::Prepare { append, .. } => &append.checks[..],
-        Command::Commit { .. } | Command::Rollback { .. } => &[],
-    };
-    let after = |(index, check): (usize, &Check)| match check {
-        Check::Nothing { after, .. } => Some((index, *after)),
-        Check::Stream { .. } | Check::Fence { .. } => None,
-    };
-    checks.iter().enumerate().filter_map(after).collect()
 }
 
 /// Whether the command may delete events.

@@ -5,7 +5,7 @@
 
 use std::{io::Write as _, ops::ControlFlow, sync::Arc};
 
-use handfast_client::wire::Upcast;
+use handfast_client::wire::{FORGOTTEN_STREAM, Upcast};
 use handfast_events::store::Recorded;
 use serde::Serialize;
 
@@ -28,7 +28,8 @@ pub(crate) struct Text<'a> {
     pub(super) bytes: Vec<u8>,
     writer: &'a Writer,
     schemas: Arc<Schemas>,
-    failure: Option<Problem>,
+    /// An event that could not be written: why, its position and its version.
+    failure: Option<(Problem, u64, u64)>,
 }
 
 impl Writer {
@@ -41,6 +42,12 @@ impl Writer {
 impl Text<'_> {
     /// Adds an event as a [`StoredEvent`](handfast_client::wire::StoredEvent). This may block.
     pub(crate) fn event(&mut self, event: &Recorded<'_>) {
+        if let Err(problem) = self.write(event) {
+            self.failure = Some((problem, event.position, event.version));
+        }
+    }
+
+    fn write(&mut self, event: &Recorded<'_>) -> Result<(), Problem> {
         let Recorded { position, version, at_ms, stream, id, event_type, tags, .. } = event;
         let to = &mut self.bytes;
         field("{\"position\":", position, to);
@@ -54,12 +61,12 @@ impl Text<'_> {
         if !tags.is_empty() {
             field(",\"tags\":", tags, to);
         }
-        if self.writer.upcast != Upcast::None
-            && let Err(lost) = self.schemas.check_known(event)
-        {
-            self.failure = Some(lost);
+        // An upcaster could make it name another subject.
+        let upcast = if *stream == FORGOTTEN_STREAM { &Upcast::None } else { &self.writer.upcast };
+        if *upcast != Upcast::None {
+            self.schemas.check_known(event)?;
         }
-        let (data, schema) = self.schemas.upcast(event, &self.writer.upcast);
+        let (data, schema) = self.schemas.upcast(event, upcast);
         to.extend(b",\"data\":");
         // Null is stored as nothing.
         to.extend(if data.is_empty() { b"null" } else { &*data });
@@ -71,15 +78,19 @@ impl Text<'_> {
             field(",\"schema_version\":", &schema, to);
         }
         if !event.sealed.is_empty() {
-            match self.writer.subjects.unseal(event) {
-                Ok(personal) => field(",\"personal\":", &personal, to),
-                Err(problem) => self.failure = Some(problem),
-            }
+            field(",\"personal\":", &self.writer.subjects.unseal(event)?, to);
         }
         if !event.time.is_empty() {
             field(",\"time\":", &event.time, to);
         }
         to.push(b'}');
+        Ok(())
+    }
+
+    /// If the last event could not be written, removes it: the text is `length` long again. The
+    /// events before it can be sent then, and the next read names it.
+    pub(super) fn remove_failed(&mut self, length: usize) -> bool {
+        self.failure.take().inspect(|_| self.bytes.truncate(length)).is_some()
     }
 
     /// Adds an event as a server-sent event.
@@ -104,7 +115,17 @@ impl Text<'_> {
 
     /// The text, unless an event could not be written.
     pub(crate) fn end(self) -> Result<Vec<u8>, Problem> {
-        self.failure.map_or(Ok(self.bytes), Err)
+        self.failure.map_or(Ok(self.bytes), |(problem, ..)| Err(problem))
+    }
+
+    /// As [`Text::end`], for a reader that can go on after the event.
+    pub(super) fn end_page(self) -> Result<Vec<u8>, Problem> {
+        let Some((problem, position, version)) = self.failure else { return Ok(self.bytes) };
+        let (next, before) = (version + 1, version - 1);
+        Err(problem.or_cure(&format!(
+            "To go on without the event, read all streams with `after={position}` (backwards: \
+             `before={position}`), or its stream with `from={next}` (backwards: `from={before}`)."
+        )))
     }
 }
 

@@ -63,6 +63,13 @@ pub(super) fn read(
     found.into_iter().map(written).collect()
 }
 
+/// About how long events are as JSON.
+pub(super) fn length<'a>(events: impl Iterator<Item = &'a StoredEvent>) -> usize {
+    let json =
+        |event: &'a StoredEvent| event.personal.values().chain([&event.data, &event.metadata]);
+    events.flat_map(json).map(|json| json.text().len()).sum()
+}
+
 fn stored(event: &Recorded<'_>, writer: &Writer) -> Result<StoredEvent, Problem> {
     let mut text = writer.text();
     text.event(event);

@@ -6,8 +6,10 @@ use handfast_core::group::{Event, EventKey, Settings};
 use handfast_events::{
     Engine, Store,
     query::{Filter, Item, Query},
-    store::{From, Position, ReadError, Recorded, Version},
+    store::{From, Position, ReadError, Recorded},
 };
+
+use crate::events::version_after;
 
 /// With keys that are tags, the key of an event without such a tag is this and its stream.
 pub(super) const STREAM: &str = "stream:";
@@ -91,28 +93,6 @@ fn read_stream(
     })?;
     // A short page need not be the last one: it also ends before a damaged event.
     Ok((1..found.last).contains(&version).then_some(last))
-}
-
-/// The first version of a stream after a position.
-fn version_after(store: &Engine, stream: &str, after: Position) -> Result<Version, ReadError> {
-    let position = |version| {
-        let mut found = None;
-        let stream = store.read_stream(stream, From::Up(version), 1, &mut |event| {
-            found = Some(event.position);
-            ControlFlow::Break(())
-        })?;
-        Ok::<_, ReadError>((stream, found))
-    };
-    let (stream, _) = position(0)?;
-    let (mut low, mut high) = (stream.first, stream.last + 1);
-    while low < high {
-        let middle = low + (high - low) / 2;
-        match position(middle)?.1 {
-            Some(found) if found <= after => low = middle + 1,
-            _ => high = middle,
-        }
-    }
-    Ok(low)
 }
 
 /// Finds the events of a group; only those with this tag, if there is one.

@@ -19,7 +19,7 @@ use handfast_events::{Store as _, store::Position};
 use handfast_log::LogError;
 use handfast_runtime::{Armed, Effects};
 use prometheus_client::metrics::counter::Counter;
-use tokio::{runtime::Handle, sync::Semaphore, task::spawn_blocking};
+use tokio::{runtime::Handle, sync::Semaphore};
 
 use super::{
     bodies::{self, Unreadable},
@@ -30,7 +30,7 @@ use super::{
 use crate::{
     Partition,
     events::{Events, Writer},
-    http::{Problem, codes},
+    http::{Problem, codes, door::Place},
     machines::{Answered, Machines, NotAsked},
     stop_point,
 };
@@ -148,6 +148,7 @@ impl Groups {
         &self,
         name: &Arc<str>,
         take: wire::TakeEvents,
+        place: &Place,
     ) -> Result<TakenEvents, Problem> {
         let writer = self.0.events.writer(take.upcast.clone())?;
         let mut waiting = checks::take(take, self.0.machines.now(), self.last()?)?;
@@ -164,10 +165,10 @@ impl Groups {
                 Answer::Nothing => return Ok(TakenEvents::default()),
                 other => return Err(view::refused(name, other)),
             };
+            let back = Ask::Done { lease, events: Some(Vec::new()), is_last: true };
             let found = match self.bodies(&events, writer.clone()).await? {
                 Ok(found) => found,
                 Err(unreadable) => {
-                    let back = Ask::Done { lease, events: Some(Vec::new()), is_last: true };
                     self.ask(name, back).await?;
                     // The events before it are handed out.
                     waiting.limit = events.range(..=unreadable.after).count();
@@ -179,6 +180,11 @@ impl Groups {
                 }
             };
             self.0.troubles.succeeded(name, Reading::Bodies);
+            // The events, and the text that is made of them.
+            if let Err(busy) = place.reserve_response(2 * bodies::length(found.values())) {
+                self.ask(name, back).await?;
+                return Err(busy);
+            }
             let events = self.taken(name, lease, events, found).await?;
             if !events.is_empty() {
                 self.0.given.inc_by(events.len() as u64);
@@ -193,10 +199,8 @@ impl Groups {
         events: &BTreeMap<Position, Given>,
         writer: Writer,
     ) -> Result<Result<BTreeMap<Position, StoredEvent>, Box<Unreadable>>, Problem> {
-        let store = self.0.events.store()?;
         let positions: Vec<Position> = events.keys().copied().collect();
-        let read = spawn_blocking(move || bodies::read(&store, &writer, &positions)).await;
-        read.map_err(|_| NotAsked::Unknown.into())
+        Ok(self.0.events.read_page(move |store| bodies::read(store, &writer, &positions)).await?)
     }
 
     /// The events of a lease with their bodies. Those that were deleted since they were looked for

@@ -116,3 +116,47 @@ async fn first_appends_at_once_agree_on_a_key() {
         assert_eq!(world.append(of(wrong)).await.code(), "bad_events");
     }
 }
+
+#[tokio::test]
+async fn the_events_beside_one_with_a_lost_key_can_be_read() {
+    let world = World::new(&[]);
+    for personal in [json!({}), json!({ "c": ada() }), json!({})] {
+        world.appended(of(personal)).await;
+    }
+    let world =
+        world.restart_after(|data| fs::remove_dir_all(data.join("subjects")).unwrap()).await;
+    assert_eq!(world.positions("").await, (vec![1], 1));
+    assert_eq!(world.positions("backwards=true").await, (vec![3], 3));
+    assert_eq!(world.get("/v1/streams/s").await.body["next"], 2);
+    assert_eq!(Follower::begin(&world, "follow=true", None).await.event().await["position"], 1);
+    for path in ["/v1/events?after=1", "/v1/streams/s?from=2"] {
+        let lost = world.get(path).await;
+        let cure = lost.body["cure"].as_str().unwrap();
+        assert_eq!(lost.code(), "subject_key_lost");
+        assert!(cure.contains("`after=2`") && cure.contains("`from=3`"), "{cure}");
+    }
+    assert_eq!(world.positions("after=2").await.0, [3]);
+}
+
+#[tokio::test]
+async fn only_the_node_says_that_a_subject_is_forgotten() {
+    let world = World::new(&[]);
+    world.appended(of(json!({ "c": ada() }))).await;
+    for event in [
+        json!({ "stream": "handfast-forgotten", "type": "SubjectForgotten" }),
+        json!({ "stream": "handfast-forgotten", "type": "T" }),
+        json!({ "stream": "s", "type": "SubjectForgotten", "data": { "subject": "c" } }),
+        json!({ "stream": "s", "type": "T", "id": "forgotten:2:1798000000000" }),
+    ] {
+        assert_eq!(
+            world.append(json!({ "events": [event] })).await.code(),
+            "bad_events",
+            "{event}"
+        );
+        let branch = json!({ "name": "note", "resource": "events", "events": [event] });
+        let begun = world.post("/v1/transactions", json!({ "branches": [branch] })).await;
+        assert_eq!(begun.code(), "bad_events", "{event}");
+    }
+    assert_eq!(world.post("/v1/subjects/c:forget", json!({ "reason": "asked" })).await.status, 200);
+    assert_eq!(world.positions("types=SubjectForgotten").await.0, [2]);
+}

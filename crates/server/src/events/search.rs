@@ -1,0 +1,98 @@
+//! Searches for the queries of an append's checks.
+//!
+//! Most searches are quick. The others run one at a time, so that they leave processors for all
+//! other work, and end when their caller leaves or the node stops.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use handfast_events::{
+    Engine, Store as _,
+    engine::{Budget, Searched},
+    limits::Invalid,
+    store::{Check, Command, Position, Refusal},
+};
+use tokio::{task::block_in_place, time::timeout};
+
+use super::{Closed, Events};
+
+/// How long a slow search waits for its turn.
+const TURN_WAIT: Duration = Duration::from_secs(10);
+
+/// Cancels a search when it is dropped.
+#[derive(Default)]
+struct Cancel(Arc<AtomicBool>);
+
+impl Drop for Cancel {
+    fn drop(&mut self) {
+        self.0.store(true, Relaxed);
+    }
+}
+
+impl From<Closed> for Refusal {
+    fn from(_: Closed) -> Self {
+        Self::Busy("it is being closed")
+    }
+}
+
+impl Events {
+    /// Searches. With `in_place`, a quick search may block this thread.
+    pub(super) async fn search(
+        &self,
+        store: &Engine,
+        command: Command,
+        in_place: bool,
+    ) -> Result<(Command, Searched), Refusal> {
+        let Some((index, after)) = latest_query(&command) else {
+            return store.search(&command, Budget::QUICK).map(|searched| (command, searched));
+        };
+        let last = store.last_position();
+        if after > last {
+            // The check would find nothing for a long time, whatever happens.
+            let field = format!("checks[{index}].after");
+            let why = format!("is {after}, and the last position is {last}");
+            return Err(Refusal::Invalid(Invalid { field, why }));
+        }
+        let quick = |store: &Engine| {
+            store.search(&command, Budget::QUICK).map(|searched| (command, searched))
+        };
+        let (command, searched) = match in_place {
+            true => block_in_place(|| quick(store))?,
+            false => self.read(quick).await??,
+        };
+        if searched.is_complete() {
+            return Ok((command, searched));
+        }
+        let mut ending = self.ending();
+        tokio::select! {
+            searched = self.search_slowly(command) => searched,
+            _ = ending.wait_for(|ending| *ending) => Err(Closed.into()),
+        }
+    }
+
+    async fn search_slowly(&self, command: Command) -> Result<(Command, Searched), Refusal> {
+        let turn = timeout(TURN_WAIT, self.slow_searches().acquire_owned()).await;
+        let turn = turn.map_err(|_| Refusal::Busy("too many appends have slow queries"))?;
+        let cancel = Cancel::default();
+        let budget = Budget::FULL.until(Arc::clone(&cancel.0));
+        self.read(move |store| {
+            let _turn = turn;
+            store.search(&command, budget).map(|searched| (command, searched))
+        })
+        .await?
+    }
+}
+
+/// Of the checks with a query, that with the highest `after`: its index, and that position.
+fn latest_query(command: &Command) -> Option<(usize, Position)> {
+    let after = |(index, check): (usize, &Check)| match check {
+        Check::Nothing { after, .. } => Some((index, *after)),
+        Check::Stream { .. } | Check::Fence { .. } => None,
+    };
+    command.checks().iter().enumerate().filter_map(after).max_by_key(|(_, after)| *after)
+}
