@@ -66,7 +66,7 @@ impl Text<'_> {
         if *upcast != Upcast::None {
             self.schemas.check_known(event)?;
         }
-        let (data, schema) = self.schemas.upcast(event, upcast);
+        let (data, schema) = self.schemas.try_upcast(event, upcast)?;
         to.extend(b",\"data\":");
         // Null is stored as nothing.
         to.extend(if data.is_empty() { b"null" } else { &*data });
