@@ -1,5 +1,6 @@
 //! Private database servers, for this crate's tasks and for tests that kill them.
 
+pub mod conda;
 pub mod install;
 pub mod process;
 pub mod servers;

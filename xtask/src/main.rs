@@ -24,6 +24,9 @@ enum Task {
         /// Keep their directories and logs.
         #[arg(long)]
         keep: bool,
+        /// Start MySQL and the newest PostgreSQL instead; needs micromamba.
+        #[arg(long)]
+        newest: bool,
     },
     /// Measure Handfast and its yardsticks side by side, and print a table; --record keeps it.
     Bench(bench::Options),
@@ -36,7 +39,7 @@ enum Task {
 fn main() -> std::process::ExitCode {
     let done = match Task::parse() {
         Task::Test(options) => test::run(&options),
-        Task::Servers { keep } => servers::run(keep),
+        Task::Servers { keep, newest } => servers::run(keep, newest),
         Task::Bench(options) => bench::run(&options),
         Task::Tidy => tidy::run(),
         Task::Audit => audit::run(),

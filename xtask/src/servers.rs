@@ -19,7 +19,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use self::{
-    kinds::{KINDS, Recipe, Site},
+    kinds::{KINDS, NEWEST_VARIABLE, Recipe, Site},
     user::User,
 };
 use crate::{
@@ -27,7 +27,7 @@ use crate::{
     process::{Interrupt, Running, output},
 };
 
-pub use self::kinds::{ETCD, Kind, MARIADB, POSTGRES, REDIS, ZOOKEEPER};
+pub use self::kinds::{ETCD, Kind, MARIADB, NEWEST, POSTGRES, REDIS, ZOOKEEPER};
 
 /// The longest time from the start of a server to its first answer.
 const READY_WITHIN: Duration = Duration::from_secs(60);
@@ -52,6 +52,11 @@ impl Default for Options {
 }
 
 impl Options {
+    /// What the second round of the tests needs: MySQL and the newest PostgreSQL.
+    pub fn newest() -> Self {
+        Self::of(NEWEST.iter().flat_map(|kind| vec![*kind; kind.count]))
+    }
+
     /// Only these servers.
     pub fn of(kinds: impl IntoIterator<Item = &'static Kind>) -> Self {
         Self { kinds: kinds.into_iter().collect(), arguments: Vec::new(), keep: false }
@@ -104,6 +109,9 @@ impl Servers {
     /// The environment variables from which tests read the addresses.
     pub fn variables(&self) -> Vec<(&'static str, String)> {
         let mut variables = vec![("HANDFAST_TEST_REQUIRED", "1".to_owned())];
+        if self.0.iter().any(|server| server.kind.conda.is_some()) {
+            variables.push((NEWEST_VARIABLE, "1".to_owned()));
+        }
         for Server { kind, url, .. } in &self.0 {
             match variables.iter_mut().find(|(name, _)| *name == kind.variable) {
                 Some((_, urls)) => *urls += &format!(",{url}"),
@@ -115,9 +123,10 @@ impl Servers {
 }
 
 /// The task `servers`, for developers who run single tests again and again.
-pub fn run(keep: bool) -> Result<()> {
+pub fn run(keep: bool, newest: bool) -> Result<()> {
     let interrupt = Interrupt::listen()?;
-    let mut servers = Servers::start(&Options { keep, ..Options::default() }, &interrupt)?;
+    let wanted = if newest { Options::newest() } else { Options::default() };
+    let mut servers = Servers::start(&Options { keep, ..wanted }, &interrupt)?;
     for server in &servers.0 {
         println!("# {} in {}", server.version, server.directory.path().display());
     }
@@ -148,7 +157,9 @@ struct Beginning {
 impl Beginning {
     fn new(kind: &'static Kind, user: &User, options: &Options) -> Result<Self> {
         let directory = user.directory(options.keep)?;
-        let site = Site { directory: directory.path(), port: free_port()?, user };
+        let programs = kind.conda.map(|conda| conda.install()).transpose()?;
+        let (programs, port) = (programs.as_deref(), free_port()?);
+        let site = Site { directory: directory.path(), port, programs, user };
         let mut recipe = (kind.recipe)(&site)?;
         recipe.serve.args(&options.arguments);
         let initialize = recipe.initialize.take();

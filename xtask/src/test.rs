@@ -1,11 +1,12 @@
 //! The task `test`: every suite of the workspace, against real servers.
 //!
 //! Cargo builds the test binaries. They run here one by one, so that the summary can show each
-//! suite with its time and its servers.
+//! suite with its time and its servers. A second round repeats the tests of databases on MySQL and
+//! on the newest PostgreSQL.
 
 use std::{
     collections::BTreeMap,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::Command,
     time::{Duration, Instant},
 };
@@ -14,7 +15,7 @@ use serde_json::Value;
 
 use crate::{
     Result,
-    process::{Interrupt, Stream, follow},
+    process::{Interrupt, Stream, follow, output},
     repo,
     servers::{self, Servers},
 };
@@ -25,6 +26,11 @@ const BUILD_WITHIN: Duration = Duration::from_secs(60 * 60);
 const SUITE_WITHIN: Duration = Duration::from_secs(20 * 60);
 /// What is tested: the whole workspace, with the points at which kill tests stop a process.
 const WHAT: [&str; 3] = ["--workspace", "--features", "handfast-cli/kill-points"];
+/// The suites of the second round, and which of their tests run in it.
+const SECOND_ROUND: [(&str, &[&str]); 2] = [
+    ("handfast-participants tests", &["mysql::", "postgres::", "waits::"]),
+    ("handfast-cli tests", &["start::"]),
+];
 
 /// Options of the task.
 #[derive(clap::Args)]
@@ -40,20 +46,58 @@ pub struct Options {
 /// Runs everything, and fails if anything failed or did not run.
 pub fn run(options: &Options) -> Result<()> {
     let interrupt = Interrupt::listen()?;
-    let suites = build(&interrupt)?;
-    let wanted = servers::Options { keep: options.keep, ..servers::Options::default() };
-    let servers = Servers::start(&wanted, &interrupt)?;
-    for server in &servers.0 {
-        println!("started {} at {}", server.version, server.url);
+    let mut suites = build(&interrupt)?;
+    let again = second_round(&suites, options.filter.as_deref())?;
+    for suite in &mut suites {
+        suite.command.args(&options.filter);
     }
-    let mut reports = Vec::new();
-    for suite in suites {
-        println!("\n=== {}", suite.name);
-        reports.push(suite.run(options, &servers, &interrupt)?);
+    suites.push(documentation(options));
+    let (mut summary, keep) = (Summary::default(), options.keep);
+    summary.run(suites, &servers::Options { keep, ..servers::Options::default() }, &interrupt)?;
+    if !again.is_empty() {
+        let mut packages = servers::NEWEST.iter().filter_map(|kind| kind.conda);
+        match packages.try_for_each(|conda| conda.install().map(drop)) {
+            Ok(()) => {
+                let wanted = servers::Options { keep, ..servers::Options::newest() };
+                summary.run(again, &wanted, &interrupt)?;
+            }
+            Err(why) => {
+                let what = "the tests on MySQL and on the newest PostgreSQL";
+                summary.left_out = Some(format!("{what}: {why}"));
+            }
+        }
     }
-    println!("\n=== documentation");
-    reports.push(documentation(options).run(options, &servers, &interrupt)?);
-    summarize(&reports, &servers)
+    summary.print(std::env::var_os("CI").is_some())
+}
+
+/// The suites of the second round, each with the names of its tests that match the filter.
+fn second_round(suites: &[Suite], filter: Option<&str>) -> Result<Vec<Suite>> {
+    let mut again = Vec::new();
+    for (name, areas) in SECOND_ROUND {
+        let suite = suites.iter().find(|suite| suite.name == name);
+        let first = &suite.ok_or_else(|| format!("there is no suite `{name}`"))?.command;
+        let listed = output(Command::new(first.get_program()).arg("--list"))?;
+        let tests = listed.lines().filter_map(|line| line.strip_suffix(": test"));
+        let mut tests: Vec<_> =
+            tests.filter(|test| areas.iter().any(|area| test.starts_with(area))).collect();
+        if tests.is_empty() {
+            return Err(format!("`{name}` has no tests for the second round").into());
+        }
+        tests.retain(|test| test.contains(filter.unwrap_or_default()));
+        if let Some(home) = first.get_current_dir().filter(|_| !tests.is_empty()) {
+            let mut command = in_package(Path::new(first.get_program()), home);
+            command.arg("--exact").args(tests);
+            again.push(Suite { name: format!("{name}, second round"), command });
+        }
+    }
+    Ok(again)
+}
+
+/// As with `cargo test`, a suite runs in its package's directory.
+fn in_package(executable: &Path, home: &Path) -> Command {
+    let mut command = Command::new(executable);
+    command.current_dir(home).env("CARGO_MANIFEST_DIR", home);
+    command
 }
 
 /// A command whose output is that of a test binary.
@@ -97,9 +141,7 @@ fn suite(message: &Value) -> Option<Suite> {
         "bin" => "unit tests of the binary",
         _ => "unit tests",
     };
-    let mut command = Command::new(executable);
-    // As with `cargo test`, a suite runs in its package's directory.
-    command.current_dir(home).env("CARGO_MANIFEST_DIR", home);
+    let command = in_package(Path::new(executable), home);
     Some(Suite { name: format!("{package} {kind}"), command })
 }
 
@@ -107,8 +149,8 @@ fn suite(message: &Value) -> Option<Suite> {
 fn documentation(options: &Options) -> Suite {
     let mut command = repo::cargo();
     command.args(["test", "--doc", "--no-fail-fast"]).args(WHAT);
-    if options.filter.is_some() {
-        command.arg("--");
+    if let Some(filter) = &options.filter {
+        command.args(["--", filter]);
     }
     Suite { name: "documentation".into(), command }
 }
@@ -121,13 +163,8 @@ struct Report {
 }
 
 impl Suite {
-    fn run(
-        mut self,
-        options: &Options,
-        servers: &Servers,
-        interrupt: &Interrupt,
-    ) -> Result<Report> {
-        self.command.args(&options.filter).envs(servers.variables());
+    fn run(mut self, servers: &Servers, interrupt: &Interrupt) -> Result<Report> {
+        self.command.envs(servers.variables());
         let started = Instant::now();
         let mut tally = Tally::default();
         let ended = follow(&mut self.command, interrupt, SUITE_WITHIN, |stream, line| {
@@ -196,11 +233,53 @@ impl Tally {
     }
 }
 
-fn summarize(reports: &[Report], servers: &Servers) -> Result<()> {
-    println!("\n================ summary ================");
-    for server in &servers.0 {
-        println!("ran against {} ({})", server.version, server.url);
+/// The results of all rounds.
+#[derive(Default)]
+struct Summary {
+    servers: Vec<String>,
+    reports: Vec<Report>,
+    /// What could not run on this machine, and why.
+    left_out: Option<String>,
+}
+
+impl Summary {
+    /// Runs one round on servers of its own.
+    fn run(
+        &mut self,
+        suites: Vec<Suite>,
+        wanted: &servers::Options,
+        interrupt: &Interrupt,
+    ) -> Result<()> {
+        let servers = Servers::start(wanted, interrupt)?;
+        for server in &servers.0 {
+            println!("started {} at {}", server.version, server.url);
+            self.servers.push(format!("{} ({})", server.version, server.url));
+        }
+        for suite in suites {
+            println!("\n=== {}", suite.name);
+            self.reports.push(suite.run(&servers, interrupt)?);
+        }
+        Ok(())
     }
+
+    /// Fails if a test failed, or, where `all_required`, if something was left out.
+    fn print(&self, all_required: bool) -> Result<()> {
+        println!("\n================ summary ================");
+        for server in &self.servers {
+            println!("ran against {server}");
+        }
+        if let Some(what) = &self.left_out {
+            println!("LEFT OUT: {what}");
+        }
+        print_reports(&self.reports)?;
+        match &self.left_out {
+            Some(what) if all_required => Err(format!("left out: {what}").into()),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn print_reports(reports: &[Report]) -> Result<()> {
     println!("\n{:<44} {:>6} {:>6} {:>8}", "suite", "passed", "failed", "seconds");
     for Report { name, tally, took } in reports {
         let Tally { passed, failed, areas, .. } = tally;
@@ -231,6 +310,17 @@ fn summarize(reports: &[Report], servers: &Servers) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_round_that_was_left_out_fails_only_where_all_is_required() {
+        let tally = Tally { passed: 1, ..Tally::default() };
+        let reports = vec![Report { name: "one".into(), tally, took: Duration::ZERO }];
+        let mut summary = Summary { reports, ..Summary::default() };
+        assert!(summary.print(true).is_ok());
+        summary.left_out = Some("MySQL".into());
+        assert!(summary.print(false).is_ok());
+        assert_eq!(summary.print(true).unwrap_err().to_string(), "left out: MySQL");
+    }
 
     #[test]
     fn results_are_summed_and_silence_is_heard() {

@@ -4,7 +4,7 @@ use std::{
     fs,
     io::{Read as _, Write as _},
     net::TcpStream,
-    path::Path,
+    path::{Path, PathBuf},
     process::Command,
     time::Duration,
 };
@@ -14,12 +14,19 @@ use rustix::process::Signal;
 use super::{free_port, user::User};
 use crate::{
     Result,
+    conda::Conda,
     install::{Needs, find_in_path},
     process::output,
 };
 
 /// Every kind that tests use. Another kind needs an entry here, and nothing else.
 pub const KINDS: [&Kind; 6] = [&POSTGRES, &MARIADB, &REDIS, &ZOOKEEPER, &ETCD, &HANDFAST];
+
+/// The kinds that take the places of [`POSTGRES`] and [`MARIADB`] in the second round of the tests.
+pub const NEWEST: [&Kind; 2] = [&NEWEST_POSTGRES, &MYSQL];
+
+/// Set in the second round of the tests.
+pub const NEWEST_VARIABLE: &str = "HANDFAST_TEST_NEWEST";
 
 /// A kind of server.
 pub struct Kind {
@@ -31,8 +38,19 @@ pub struct Kind {
     pub count: usize,
     /// What must be installed.
     pub needs: Needs,
+    /// Where its programs come from, if not from the system.
+    pub conda: Option<Conda>,
     /// How to run one.
     pub recipe: fn(&Site) -> Result<Recipe>,
+}
+
+impl Kind {
+    /// The kind that has this one's place in the running round of the tests.
+    pub fn in_this_round(&'static self) -> &'static Self {
+        let is_second = std::env::var_os(NEWEST_VARIABLE).is_some();
+        let newest = NEWEST.into_iter().find(|kind| is_second && kind.variable == self.variable);
+        newest.unwrap_or(self)
+    }
 }
 
 /// Where one server runs.
@@ -41,6 +59,8 @@ pub struct Site<'a> {
     pub directory: &'a Path,
     /// A free port for its clients.
     pub port: u16,
+    /// The directory of its programs, if they are not the system's.
+    pub(super) programs: Option<&'a Path>,
     pub(super) user: &'a User,
 }
 
@@ -70,6 +90,7 @@ pub const POSTGRES: Kind = Kind {
         programs: &["initdb", "postgres", "psql", "pgbouncer"],
         packages: &["postgresql", "pgbouncer"],
     },
+    conda: None,
     recipe: |site| {
         let Site { directory, port, .. } = site;
         let mut initialize = site.command("initdb")?;
@@ -86,7 +107,7 @@ pub const POSTGRES: Kind = Kind {
             serve.args(["-c", setting]);
         }
         let url = format!("postgres://postgres@127.0.0.1:{port}/postgres");
-        let mut ask = Command::new(program("psql")?);
+        let mut ask = Command::new(site.program("psql")?);
         ask.args(["-XAtq", "-c", "SHOW server_version"]).arg(&url);
         // SIGQUIT stops it at once, without a last checkpoint. The data are not needed any more.
         let stop = Signal::QUIT;
@@ -94,7 +115,11 @@ pub const POSTGRES: Kind = Kind {
     },
 };
 
-/// MariaDB, in the place of MySQL.
+/// The newest PostgreSQL.
+pub const NEWEST_POSTGRES: Kind =
+    Kind { conda: Some(Conda { name: "postgresql", packages: &["postgresql"] }), ..POSTGRES };
+
+/// MariaDB.
 pub const MARIADB: Kind = Kind {
     name: "MariaDB",
     variable: "HANDFAST_TEST_MYSQL",
@@ -103,6 +128,7 @@ pub const MARIADB: Kind = Kind {
         programs: &["mariadb-install-db", "mariadbd", "mariadb"],
         packages: &["mariadb-server"],
     },
+    conda: None,
     recipe: |site| {
         let Site { directory, port, .. } = site;
         let data = format!("--datadir={}", directory.join("data").display());
@@ -118,9 +144,46 @@ pub const MARIADB: Kind = Kind {
         ]);
         serve.args(["--max-connections=300", "--innodb-buffer-pool-size=64M"]);
         serve.arg("--innodb-flush-log-at-trx-commit=1");
-        let mut ask = Command::new(program("mariadb")?);
+        let mut ask = Command::new(site.program("mariadb")?);
         ask.args(["--no-defaults", "--host=127.0.0.1", &format!("--port={port}"), "--user=root"]);
         ask.args(["-Ne", "CREATE DATABASE IF NOT EXISTS test; SELECT VERSION()"]);
+        let url = format!("mysql://root@127.0.0.1:{port}/test");
+        let stop = Signal::KILL;
+        Ok(Recipe { initialize: Some(initialize), serve, stop, ask: first_word(ask), url })
+    },
+};
+
+/// The newest MySQL.
+pub const MYSQL: Kind = Kind {
+    name: "MySQL",
+    variable: MARIADB.variable,
+    count: 1,
+    needs: Needs { programs: &[], packages: &[] },
+    conda: Some(Conda { name: "mysql", packages: &["mysql-server", "mysql-client"] }),
+    recipe: |site| {
+        let Site { directory, port, .. } = site;
+        let option =
+            |name: &str, file: &str| format!("--{name}={}", directory.join(file).display());
+        // Without the lookup of names, `root@localhost` can log in only through the socket.
+        let first = "CREATE USER root@'127.0.0.1';\n\
+                     GRANT ALL ON *.* TO root@'127.0.0.1' WITH GRANT OPTION;\n\
+                     CREATE DATABASE test;\n";
+        fs::write(directory.join("first.sql"), first)?;
+        let mysqld = || {
+            let mut mysqld = site.command("mysqld")?;
+            mysqld.args(["--no-defaults", &option("datadir", "data"), "--skip-name-resolve"]);
+            mysqld.args(["--innodb-buffer-pool-size=64M", "--innodb-redo-log-capacity=32M"]);
+            Result::Ok(mysqld)
+        };
+        let (mut initialize, mut serve) = (mysqld()?, mysqld()?);
+        initialize.args(["--initialize-insecure", &option("init-file", "first.sql")]);
+        initialize.args(["--innodb-flush-method=nosync", "--innodb-doublewrite=OFF"]);
+        serve.args(["--bind-address=127.0.0.1", &format!("--port={port}"), "--mysqlx=OFF"]);
+        serve.args([option("socket", "socket"), option("pid-file", "pid")]);
+        serve.arg("--max-connections=300");
+        let mut ask = Command::new(site.program("mysql")?);
+        ask.args(["--no-defaults", "--host=127.0.0.1", &format!("--port={port}"), "--user=root"]);
+        ask.args(["-Ne", "SELECT VERSION()"]);
         let url = format!("mysql://root@127.0.0.1:{port}/test");
         let stop = Signal::KILL;
         Ok(Recipe { initialize: Some(initialize), serve, stop, ask: first_word(ask), url })
@@ -133,6 +196,7 @@ pub const REDIS: Kind = Kind {
     variable: "HANDFAST_TEST_REDIS",
     count: 3,
     needs: Needs { programs: &["redis-server"], packages: &["redis-server"] },
+    conda: None,
     recipe: |site| {
         let port = site.port;
         let mut serve = site.command("redis-server")?;
@@ -154,6 +218,7 @@ pub const ZOOKEEPER: Kind = Kind {
         // Not `zookeeper`, whose Java has windows and so needs much more.
         packages: &["default-jre-headless", "libzookeeper-java"],
     },
+    conda: None,
     recipe: |site| {
         let Site { directory, port, .. } = site;
         let settings = format!(
@@ -181,6 +246,7 @@ pub const ETCD: Kind = Kind {
     variable: "HANDFAST_TEST_ETCD",
     count: 1,
     needs: Needs { programs: &["etcd"], packages: &["etcd-server"] },
+    conda: None,
     recipe: |site| {
         let url = format!("http://127.0.0.1:{}", site.port);
         let peer = format!("http://127.0.0.1:{}", free_port()?);
@@ -201,6 +267,7 @@ pub const HANDFAST: Kind = Kind {
     variable: "HANDFAST_TEST_NODE",
     count: 1,
     needs: Needs { programs: &[], packages: &[] },
+    conda: None,
     recipe: |site| {
         let program = std::env::current_exe()?.with_file_name("handfast");
         if !program.is_file() {
@@ -222,14 +289,18 @@ pub const HANDFAST: Kind = Kind {
 impl Site<'_> {
     /// A command that runs as the servers' user, in the server's directory.
     fn command(&self, name: &str) -> Result<Command> {
-        let mut command = self.user.command(&program(name)?);
+        let mut command = self.user.command(&self.program(name)?);
         command.current_dir(self.directory).env("HOME", self.directory).env("LC_ALL", "C");
+        // A MariaDB that starts removes the temporary files of others.
+        command.env("TMPDIR", self.directory);
         Ok(command)
     }
-}
 
-fn program(name: &str) -> Result<std::path::PathBuf> {
-    find_in_path(name).ok_or_else(|| format!("there is no program `{name}`").into())
+    fn program(&self, name: &str) -> Result<PathBuf> {
+        let found =
+            self.programs.map(|programs| programs.join(name)).or_else(|| find_in_path(name));
+        found.ok_or_else(|| format!("there is no program `{name}`").into())
+    }
 }
 
 /// The first word that a client prints.
