@@ -23,6 +23,7 @@ mod schema;
 mod serve;
 mod service;
 mod show;
+mod start;
 mod stream;
 mod tx;
 mod usage;

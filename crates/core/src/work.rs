@@ -83,6 +83,8 @@ pub enum Param {
     Bytes(Vec<u8>),
     /// The output of another branch, or the transaction's input: `book.id`, `input.amount`.
     Output(String),
+    /// A list of values, or of lists. It holds no output.
+    List(Vec<Param>),
 }
 
 /// An `f64` with the total order of its bits, so that work can be compared and hashed.

@@ -16,6 +16,7 @@ pub mod service;
 mod sql;
 pub mod table;
 pub mod tls;
+mod trial;
 
 use std::{
     future::Future,
@@ -38,6 +39,7 @@ use refusal::WRONG_WORK;
 pub use refusal::refusal;
 pub use secret::Secret;
 pub use service::{Absent, ServiceCall, ServiceSettings};
+pub use trial::try_branch;
 
 /// A future that an adapter returns; boxed, so that adapters of all kinds fit one map.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -54,7 +56,8 @@ pub trait Participant: Send + Sync {
     /// `postgres`, `mysql`, `http`, `service` or `events`.
     fn kind(&self) -> &'static str;
 
-    /// Whether [`Participant::hold`] and [`Participant::commit_one_phase`] work here.
+    /// Whether a new transaction should use [`Participant::hold`] and
+    /// [`Participant::commit_one_phase`] here. The answer may change with the server's state.
     fn one_phase(&self) -> bool {
         false
     }
@@ -246,6 +249,8 @@ pub struct InDoubt {
     /// The number of a start of the node that was here and is not known to this one, because its
     /// log is lost or an old copy. None if the system does not tell.
     pub later: Option<u32>,
+    /// Whether the server is set to take no writes.
+    pub read_only: bool,
 }
 
 impl InDoubt {
@@ -364,6 +369,8 @@ pub enum TlsMode {
     Off,
     /// Always, with the server's certificate verified against its name.
     Verify,
+    /// Always, with the server's certificate verified against `ca_file`, whatever names it has.
+    VerifyCa,
 }
 
 /// Makes the adapter that the address asks for. Does not connect yet.

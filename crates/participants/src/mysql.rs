@@ -13,6 +13,7 @@ mod connect;
 mod engines;
 mod errors;
 mod finish;
+mod lists;
 mod marker;
 mod numbers;
 mod proof;
@@ -20,8 +21,10 @@ mod sessions;
 mod statements;
 pub(crate) mod table;
 mod tokens;
+mod tunnel;
 mod values;
 mod waits;
+mod warnings;
 mod work;
 mod xa;
 
@@ -129,7 +132,7 @@ impl Participant for Mysql {
     fn in_doubt(&self) -> Asked<'_, InDoubt> {
         Box::pin(async move {
             let found = self.ask(async |session: &mut Session| self.list(session).await).await;
-            if self.pruning.is_due(found.is_ok()) {
+            if self.pruning.is_due(found.as_ref().is_ok_and(|found| !found.read_only)) {
                 self.prune();
             }
             found
@@ -151,7 +154,7 @@ impl Participant for Mysql {
     }
 
     fn claim(&self) -> Asked<'_, Claim> {
-        Box::pin(within(self.finish_timeout, self.claimer.claim(&self.sessions.address)))
+        Box::pin(within(self.finish_timeout, self.claimer.claim(&self.sessions)))
     }
 
     fn waits(&self) -> Asked<'_, Vec<Wait>> {
@@ -230,11 +233,31 @@ impl Mysql {
                     self.sessions.forget_idle();
                     continue;
                 }
+                // A new connection may lead to the new primary.
+                Err(Fault::Refused(why)) if session.reused && errors::says_read_only(&why) => {
+                    // If it does not, the next session needs the name lock at once.
+                    drop(session.batch(xa::UNLOCK).await);
+                    continue;
+                }
                 begun => begun?,
             };
+            if begun.read_only {
+                session.leave_server();
+                if session.reused {
+                    task.undo(session).await;
+                    continue;
+                }
+            }
             let ran = async {
+                let read_only = || Fault::Refused(refusal::read_only("read_only"));
+                if begun.read_only && !begun.seems_to_read() {
+                    return Err(read_only());
+                }
                 let rows = task.run(&mut session).await?;
-                Ok((rows, task.has_effects(&mut session, &begun).await?))
+                match task.has_effects(&mut session, &begun).await? {
+                    true if begun.read_only => Err(read_only()),
+                    has_effects => Ok((rows, has_effects)),
+                }
             };
             return match ran.await {
                 Ok((rows, true)) => Ok((session, rows, begun.proof)),
@@ -284,8 +307,8 @@ impl Mysql {
         };
         if let Some(session) = held {
             let server = session.identity.clone();
-            if let Some(ack) = self.end_held(session, &end.command(branch)).await {
-                if end != End::RollBack {
+            if let Some(ack) = self.end_held(session, branch, end).await {
+                if end != End::RollBack && ack == Ack::Finished {
                     self.witness.set(&branch.to_string(), &server);
                 }
                 return ack;
@@ -296,18 +319,25 @@ impl Mysql {
 
     /// Ends a branch on the session that worked on it. `None`: it is not known to be ended, and the
     /// session is closed.
-    async fn end_held(&self, mut session: Session, command: &str) -> Option<Ack> {
+    async fn end_held(&self, mut session: Session, branch: &BranchId, end: End) -> Option<Ack> {
         // From here on it must not be killed when it is dropped: it may be committing.
         session.works_on(None);
-        let text = format!("{command}; SHOW WARNINGS; {}", xa::UNLOCK);
+        let text = format!("{}; SHOW WARNINGS; {}", end.command(branch), xa::UNLOCK);
         match timeout(self.finish_timeout, session.batch(&text)).await {
             Ok(Ok(sets)) => {
                 let stays = session.warns_that_something_stays(&sets);
                 session.give_back();
                 Some(if stays { Ack::Heuristic(STAYS.into()) } else { Ack::Finished })
             }
-            Ok(Err(stopped)) => (stopped.done > 0).then_some(Ack::Finished),
-            Err(_) => None,
+            Ok(Err(stopped)) if stopped.done > 0 => Some(Ack::Finished),
+            // The commit was refused before it began, and the branch ends with this session. The
+            // next session may be on the new primary, which could not prove that.
+            Ok(Err(Stopped { error, .. }))
+                if end == End::CommitOnePhase && errors::is_read_only(&error) =>
+            {
+                Some(Ack::Heuristic(format!("it was rolled back: {}", errors::in_words(&error))))
+            }
+            Ok(Err(_)) | Err(_) => None,
         }
     }
 
@@ -340,7 +370,8 @@ impl Mysql {
         let prepared = xa::prepared(session).await?;
         let later = self.marker.later_start(session).await?;
         let server = Some(session.identity.to_string());
-        let mut found = InDoubt { server, later, ..InDoubt::default() };
+        let read_only = !session.takes_writes().await?;
+        let mut found = InDoubt { server, later, read_only, ..InDoubt::default() };
         for branch in prepared {
             found.add(&self.marker.cluster, branch, None);
         }

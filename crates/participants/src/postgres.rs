@@ -6,10 +6,13 @@
 mod check;
 mod claim;
 mod connect;
+mod effects;
 mod errors;
 mod finish;
 mod marker;
+mod params;
 mod pool;
+mod role;
 mod session;
 mod statements;
 pub(crate) mod table;
@@ -18,7 +21,10 @@ mod values;
 mod waits;
 mod work;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use handfast_core::{
     id::BranchId,
@@ -33,7 +39,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use self::{
     claim::Claimer,
-    errors::Fault,
+    errors::{Fault, READ_ONLY},
     finish::not_finished,
     pool::{Lease, Pool},
     session::{Cleaning, Session},
@@ -76,8 +82,10 @@ impl Participant for Postgres {
         "postgres"
     }
 
+    /// A standby that takes over cannot prove that a commit which it lacks was never answered. A
+    /// prepared branch needs no such proof: it is on the standby before the decision.
     fn one_phase(&self) -> bool {
-        true
+        !self.pool.shared.has_standbys.load(Relaxed)
     }
 
     fn capacity(&self) -> Option<Capacity> {
@@ -111,7 +119,11 @@ impl Participant for Postgres {
     fn in_doubt(&self) -> Asked<'_, InDoubt> {
         Box::pin(async move {
             let list = self.ask(async |session: &Session| session.in_doubt().await).await;
-            if self.pruning.is_due(list.is_ok()) {
+            let read_only = list.as_ref().is_ok_and(|list| list.read_only);
+            if read_only {
+                self.pool.forget_idle();
+            }
+            if self.pruning.is_due(list.is_ok() && !read_only) {
                 let pool = self.pool.clone();
                 tokio::spawn(timeout(self.finish_timeout + PRUNE_TIMEOUT, async move {
                     if let Ok(lease) = pool.finish().await
@@ -139,7 +151,7 @@ impl Participant for Postgres {
 
     fn claim(&self) -> Asked<'_, Claim> {
         Box::pin(within(self.finish_timeout, async {
-            self.claimer.claim(&self.pool.connector).await.map_err(Fault::message)
+            self.claimer.claim(&self.pool).await.map_err(Fault::message)
         }))
     }
 
@@ -246,6 +258,13 @@ impl Postgres {
                 }
                 Ok(Err(fault)) if may_be_prepared => return Err(Prepared::lost(fault.refusal())),
                 Ok(Err(Fault::Broken(_))) if lease.reused && !lease.session.answered => continue,
+                // A new connection may lead to the new primary.
+                Ok(Err(fault))
+                    if lease.reused && fault.state() == READ_ONLY && lease.session.is_closed() =>
+                {
+                    self.pool.forget_idle();
+                    continue;
+                }
                 Ok(Err(fault)) => fault,
             };
             if let Fault::Refused { .. } = fault {

@@ -61,6 +61,14 @@ pub fn refusal(code: &str, cause: Cause, message: impl Into<String>) -> Refusal 
     Refusal { code: code.into(), message: bounded(message), cause }
 }
 
+/// The refusal of a branch that writes to a read-only database. `setting` is what makes it so.
+pub(crate) fn read_only(setting: &str) -> Refusal {
+    let message = format!(
+        "the database is read-only ({setting} is on), as an old primary is after a switch-over"
+    );
+    refusal(PERMISSION, Cause::Passing, message)
+}
+
 /// `text`, cut to the longest reason that is kept.
 pub(crate) fn bounded(text: impl Into<String>) -> String {
     let mut text = text.into();

@@ -1,5 +1,7 @@
 //! TLS towards participants: which authorities are trusted. Shared by every adapter.
 
+mod database;
+
 use std::{path::Path, sync::Arc};
 
 use rustls::{
@@ -9,7 +11,12 @@ use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
 };
 
-use crate::Settings;
+use crate::{Settings, TlsMode};
+
+/// The cure for a database that cannot be reached.
+pub(crate) const UNREACHABLE_CURE: &str = "start the server, or correct the address; if its \
+    certificate is refused, put it or its authority into ca_file, and set tls = \"verify-ca\" \
+    if it does not name the host";
 
 /// A client configuration that verifies the server's certificate and name, against `ca_file` if
 /// there is one and the public authorities otherwise.
@@ -37,6 +44,28 @@ pub(crate) fn client_config(
     verifying
         .with_client_auth_cert(chain, key)
         .map_err(|why| format!("{} cannot be shown: {why}", certificate_file.display()))
+}
+
+/// The configuration for a database. With a `ca_file` it accepts the certificates that libpq
+/// accepts.
+pub(crate) fn database_config(settings: &Settings) -> Result<ClientConfig, String> {
+    let mut config = client_config(settings, None)?;
+    let checks_name = settings.tls != TlsMode::VerifyCa;
+    match &settings.ca_file {
+        Some(path) => {
+            let verifier = database::Verifier {
+                trusted: certificates(path)?,
+                roots: roots_of(path)?,
+                checks_name,
+                algorithms: config.crypto_provider().signature_verification_algorithms,
+            };
+            config.dangerous().set_certificate_verifier(Arc::new(verifier));
+        }
+        // A public authority signs a certificate for anybody.
+        None if !checks_name => return Err("tls = \"verify-ca\" needs a ca_file".into()),
+        None => {}
+    }
+    Ok(config)
 }
 
 fn verifying(

@@ -23,7 +23,7 @@ use handfast_core::{
     work::{Sql, Statement, Work},
 };
 
-use handfast_participants::{Branch, Participant, Pending, Prepared};
+use handfast_participants::{Branch, Level, Participant, Pending, Prepared, try_branch};
 
 /// A database to try an adapter on, with one table of keys and integers. It holds the keys
 /// [`KEYS`], each with the value [`START`]; a value below 0 violates a constraint.
@@ -133,6 +133,28 @@ pub async fn refused(
     assert_eq!(own(participant).await, [], "something is prepared after a no");
 }
 
+/// Prepares and commits work; the error is the reason of a no.
+pub async fn commit_work(db: &dyn Participant, bed: &dyn Bed, work: Work) -> Result<(), Refusal> {
+    let id = branch(bed);
+    let proof = match db.prepare(ask(&id), work, AMPLE).await.vote {
+        Vote::Yes(proof) => proof,
+        Vote::No(refusal) => return Err(refusal),
+        vote => panic!("expected a yes or a no, got {vote:?}"),
+    };
+    assert_eq!(db.commit(id, proof).await, Ack::Finished);
+    Ok(())
+}
+
+/// A check finds no error, and its trial branch leaves nothing behind.
+pub async fn a_trial_branch_is_rolled_back(bed: &dyn Bed) {
+    let db = bed.participant(2);
+    let found = db.check().await;
+    assert!(found.iter().all(|one| one.level != Level::Error), "{found:?}");
+    let tried = try_branch(&*db, branch(bed)).await;
+    assert_eq!((tried.level, tried.code), (Level::Ok, "branch_works"), "{tried:?}");
+    assert_eq!(own(&*db).await, []);
+}
+
 /// The bed's branches that are prepared.
 pub async fn own(participant: &dyn Participant) -> Vec<BranchId> {
     let list = participant.in_doubt().await.expect("the server is there");
@@ -155,6 +177,7 @@ pub async fn until_known(mut command: impl AsyncFnMut() -> Ack) -> Ack {
 macro_rules! conformance {
     ($make:path) => {
         $crate::conformance::conformance! { $make =>
+            a_trial_branch_is_rolled_back
             prepared_work_commits
             prepared_work_aborts
             a_restarted_node_finishes

@@ -2,9 +2,11 @@
 //! and `HANDFAST_TEST_MYSQL` (one) say where they are; `cargo xtask test` starts them.
 #![allow(clippy::unwrap_used, missing_docs)]
 
+mod certificates;
 mod conformance;
 mod http;
 mod mysql;
 mod postgres;
+mod relay;
 mod service;
 mod waits;

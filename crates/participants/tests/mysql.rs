@@ -7,6 +7,8 @@ mod engines;
 mod exact;
 mod locks;
 mod marks;
+mod switch;
+mod tls;
 mod traps;
 mod values;
 

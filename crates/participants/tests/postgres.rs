@@ -4,11 +4,14 @@ pub mod bed;
 mod connections;
 mod disasters;
 mod marks;
+mod migrations;
 mod reach;
 mod server;
+mod switch;
+mod tls;
 mod traps;
 mod values;
 
-use self::bed::bed;
+use self::bed::documented;
 
-crate::conformance::conformance!(bed);
+crate::conformance::conformance!(documented);

@@ -16,6 +16,11 @@ async fn until_told(db: &dyn Participant, mut wanted: Vec<Wait>) {
             let mut waits = db.waits().await.unwrap();
             // Other tests have branches there, too.
             waits.retain(|wait| wanted.iter().any(|one| one.waiter == wait.waiter));
+            // MySQL does not tell which prepared branch is waited for.
+            waits.retain(|wait| match (&wait.waiter, &wait.holder) {
+                (Party::Branch(waiter), Party::Branch(holder)) => waiter.cluster == holder.cluster,
+                _ => true,
+            });
             waits.sort();
             if waits == wanted {
                 return;
@@ -53,7 +58,7 @@ async fn tells(bed: &impl Bed) {
 
 #[tokio::test]
 async fn postgres() {
-    let Some(bed) = crate::postgres::bed::bed("waits").await else { return };
+    let Some(bed) = crate::postgres::bed::documented("waits").await else { return };
     tells(&bed).await;
 }
 

@@ -81,7 +81,7 @@ async fn a_wrong_request_is_refused_before_anything_runs() {
         (sql(json!(["SELECT 1 -- and so on, too long"])), "bad_text"),
         (sql(json!(["SELECT 1", [1, 2, 3]])), "too_many_params"),
         (sql(json!(["SELECT 1", [u64::MAX]])), "bad_parameter"),
-        (sql(json!(["SELECT 1", [[1]]])), "bad_parameter"),
+        (sql(json!(["SELECT 1", [[[[[[[[1]]]]]]]]])), "bad_parameter"),
         (sql(json!(["SELECT 1", [{ "bytes": "not base64!" }]])), "bad_parameter"),
         (sql(json!(["SELECT 1", [{ "bytes": "AA==", "more": 1 }]])), "bad_parameter"),
         (sql(json!(["SELECT 1", [], { "row": 1 }])), "wrong_shape"),

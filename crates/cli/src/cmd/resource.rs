@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The timeout for the check of one resource. It is longer than the node's own limit.
-const CHECKED_WITHIN: Duration = Duration::from_secs(10);
+const CHECKED_WITHIN: Duration = Duration::from_secs(20);
 /// The timeout for one page of a comparison.
 const PATIENCE: Duration = Duration::from_secs(60);
 

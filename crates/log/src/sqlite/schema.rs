@@ -67,6 +67,9 @@ pub const MIGRATIONS: &[&str] = &[
     -- The journal has what is not here yet. `meta` says which journal it is (journal), where its
     -- first batch is that is not here (journal_from), and how often streams were pruned (prunings).
 ",
+    "
+    -- A parameter of a statement in a record may be a list.
+",
 ];
 
 /// Migrates the database at `file` through `migrations`, all of them or none; returns whether it

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::timeout;
 
 use super::{
-    connect::Server,
+    connect::{Server, WARNINGS_KEPT, Warnings},
     engines::Engines,
     errors,
     marker::{Form, Marker},
@@ -30,7 +30,8 @@ const NAMED_MAX: usize = 5;
 const SETTINGS: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin', 'read_only', \
     'super_read_only', 'innodb_read_only', 'innodb_flush_log_at_trx_commit', 'sync_binlog', \
     'wsrep_on', 'default_storage_engine', 'xa_detach_on_prepare', 'binlog_do_db', \
-    'binlog_ignore_db', 'binlog_format') OR Variable_name LIKE 'replicate\\_%'";
+    'binlog_ignore_db', 'binlog_format', 'performance_schema') \
+    OR Variable_name LIKE 'replicate\\_%'";
 
 /// Connects and looks.
 pub(super) async fn check(
@@ -49,7 +50,7 @@ pub(super) async fn check(
                 return vec![Finding::new(Error, "login_refused", why.message, cure)];
             }
             Err(why) => {
-                let cure = "start the server, or correct the address";
+                let cure = crate::tls::UNREACHABLE_CURE;
                 return vec![Finding::new(Error, "unreachable", why.message, cure)];
             }
         };
@@ -104,7 +105,10 @@ async fn findings(
         let cure = seeing_waits(session.server.mariadb, &user);
         found.push(Finding::new(Warning, "waits_hidden", message, cure));
     }
-    found.extend(rights(session, marker, &user).await?);
+    // An administrator's session could write even to a read-only server.
+    if session.takes_writes().await? {
+        found.extend(rights(session, marker, &user).await?);
+    }
     engines.read(session).await?;
     found.extend(lasting(engines, marker));
     Ok(found)
@@ -207,6 +211,21 @@ fn judge(server: Server, settings: &BTreeMap<String, String>) -> Vec<Finding> {
     if !facts.is("default_storage_engine", "InnoDB") {
         let message = "new tables do not take part in transactions (default_storage_engine)";
         add(Warning, "default_engine", message, facts.set("default_storage_engine", "InnoDB"));
+    }
+    if !server.mariadb && facts.is("performance_schema", "OFF") {
+        let message = "performance_schema is off, so the server does not show who waits for whose \
+                       locks: a deadlock that runs through several databases ends only when a lock \
+                       wait times out";
+        let cure = "set performance_schema = ON in the server's option file, and restart it";
+        add(Warning, "performance_schema_off", message, cure.into());
+    }
+    if let Warnings::Limited(kept) = server.warnings {
+        let message = format!(
+            "the server keeps only {kept} warnings of a statement (max_error_count): a statement \
+             with so many is refused, because it may have changed a value"
+        );
+        let cure = facts.set("max_error_count", &WARNINGS_KEPT.to_string());
+        add(Warning, "warnings_hidden", &message, cure);
     }
     found.extend(binary_log(facts));
     found
@@ -339,6 +358,9 @@ mod tests {
         assert_eq!(codes(true, (10, 4, 30), &[]), ["version_too_old"]);
         assert_eq!(codes(false, (8, 0, 29), &[]), ["version_too_old"]);
         assert_eq!(codes(false, (8, 4, 0), &[]), ["attached"]);
+        let hidden = [("xa_detach_on_prepare", "ON"), ("performance_schema", "OFF")];
+        assert_eq!(codes(false, (8, 4, 0), &hidden), ["performance_schema_off"]);
+        assert_eq!(maria(&hidden), [""; 0], "MariaDB shows its waits elsewhere");
         assert_eq!(maria(&[("wsrep_on", "ON")]), ["galera"]);
         assert_eq!(maria(&[("read_only", "NO_LOCK")]), ["read_only"]);
         assert_eq!(maria(&[("innodb_flush_log_at_trx_commit", "2")]), ["not_durable"]);

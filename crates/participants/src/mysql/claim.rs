@@ -9,8 +9,8 @@ use mysql_async::{Conn, Error, prelude::Queryable};
 use sha2::{Digest, Sha256};
 use tokio::sync::Mutex;
 
-use super::{connect::Address, errors};
-use crate::{CLAIM_LASTS, Claim};
+use super::{connect::Connected, errors, sessions::Sessions};
+use crate::{CLAIM_LASTS, Claim, lock};
 
 /// How long a session that was cut may take to give up its claim, in seconds.
 const ENDING_S: u32 = 1;
@@ -19,7 +19,7 @@ const ENDING_S: u32 = 1;
 pub(super) struct Claimer {
     /// The name of the lock.
     lock: String,
-    conn: Mutex<Option<Conn>>,
+    conn: Mutex<Option<Connected>>,
 }
 
 impl Claimer {
@@ -28,24 +28,35 @@ impl Claimer {
         Self { lock: lock_name(cluster, database, resource), conn: Mutex::default() }
     }
 
-    /// Takes or renews the claim.
-    pub(super) async fn claim(&self, address: &Address) -> Result<Claim, String> {
+    /// Takes or renews the claim. After a switch-over the old server may still run. The claim then
+    /// follows the other sessions.
+    pub(super) async fn claim(&self, sessions: &Sessions) -> Result<Claim, String> {
         let mut kept = self.conn.lock().await;
         // Out of its place while it is used: a claim that is given up in the middle closes it.
-        if let Some(mut conn) = kept.take()
-            && let Ok(claim) = self.ask(&mut conn).await
+        let mut renewed = None;
+        if let Some(mut old) = kept.take()
+            && let Ok(claim) = self.ask(&mut old.conn).await
         {
-            *kept = Some(conn);
+            let server = old.identity.clone();
+            *kept = Some(old);
+            if lock(&sessions.newest_server).as_ref().is_none_or(|newest| *newest == server) {
+                return Ok(claim);
+            }
+            renewed = Some((claim, server));
+        }
+        let mut new = sessions.address.connected().await.map_err(|why| why.message)?;
+        if let Some((claim, server)) = renewed.filter(|(_, server)| *server == new.identity) {
+            // The address leads here, so it is the other sessions that must move.
+            *lock(&sessions.newest_server) = Some(server);
             return Ok(claim);
         }
-        let mut conn = address.connect().await.map_err(|why| why.message)?;
         let silence = format!("SET SESSION wait_timeout = {}", CLAIM_LASTS.as_secs());
         let claim = async {
-            conn.query_drop(silence).await?;
-            self.ask(&mut conn).await
+            new.conn.query_drop(silence).await?;
+            self.ask(&mut new.conn).await
         };
         let claim = claim.await.map_err(|error| errors::in_words(&error))?;
-        *kept = Some(conn);
+        *kept = Some(new);
         Ok(claim)
     }
 

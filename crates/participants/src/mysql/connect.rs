@@ -1,15 +1,27 @@
 //! New connections: the address, its checks, and the properties of the server.
 
-use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    fmt, io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use handfast_core::vote::{Cause::Passing, Refusal};
-use mysql_async::{Conn, DriverError, Error, Opts, OptsBuilder, SslOpts, prelude::Queryable};
+use mysql_async::{
+    Conn, DriverError, Error, IoError, Opts, OptsBuilder, SslOpts, prelude::Queryable,
+};
+use rustls::ClientConfig;
 use tokio::time::timeout;
 
-use super::errors;
+use super::{errors, tunnel};
 use crate::{
     Secret, Settings, TlsMode,
     refusal::{self, refusal},
+    tls,
 };
 
 /// Most prepared statements that one connection keeps.
@@ -17,13 +29,23 @@ const STATEMENTS_MAX: usize = 64;
 /// The settings that a session begins with and that make a difference. Not every server has each.
 const SETTINGS: &str = "SHOW VARIABLES WHERE Variable_name IN ('tx_isolation', \
     'transaction_isolation', 'sql_mode', 'log_bin', 'binlog_format', 'xa_detach_on_prepare', \
-    'max_connections', 'max_user_connections')";
+    'max_connections', 'max_user_connections', 'max_error_count')";
+/// Whether the server is read-only. It does not enforce `read_only` against administrators, so its
+/// errors alone do not tell. Newer MariaDB has words for the values.
+pub(super) const IS_READ_ONLY: &str =
+    "(CAST(@@GLOBAL.read_only AS CHAR) NOT IN ('0', 'OFF') OR @@GLOBAL.innodb_read_only)";
+/// How many warnings of one statement a session should keep. This is MySQL's default.
+pub(super) const WARNINGS_KEPT: usize = 1024;
 
 /// Where the server is, and how to get in.
 pub(super) struct Address {
     opts: Opts,
     /// Read for each new connection; wins over a password in the address.
     secret: Option<Secret>,
+    /// The rules for a certificate that the driver refuses; only with a `ca_file`.
+    tls: Option<Arc<ClientConfig>>,
+    /// Whether the driver has refused the server's certificate.
+    needs_tunnel: AtomicBool,
     pub(super) connect_timeout: Duration,
 }
 
@@ -53,6 +75,18 @@ pub(super) struct Server {
     pub(super) logs_statements: bool,
     /// Most connections that it gives to this user.
     pub(super) connections: usize,
+    pub(super) warnings: Warnings,
+}
+
+/// Whether a session keeps [`WARNINGS_KEPT`] warnings.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Warnings {
+    #[default]
+    Kept,
+    /// Only if the session sets `max_error_count`.
+    KeptIfSet,
+    /// It keeps only so many. MySQL lets no ordinary user set `max_error_count`.
+    Limited(usize),
 }
 
 /// One run of one server.
@@ -79,7 +113,12 @@ impl Address {
             secret.read()?;
         }
         let (secret, connect_timeout) = (settings.secret.clone(), settings.connect_timeout);
-        Ok(Self { opts: opts(settings)?, secret, connect_timeout })
+        let tls = match (settings.tls, &settings.ca_file) {
+            (TlsMode::Off, _) | (TlsMode::Verify, None) => None,
+            _ => Some(Arc::new(tls::database_config(settings)?)),
+        };
+        let needs_tunnel = AtomicBool::new(false);
+        Ok(Self { opts: opts(settings)?, secret, tls, needs_tunnel, connect_timeout })
     }
 
     /// The name of the database that the address names.
@@ -94,7 +133,23 @@ impl Address {
             let refused = |why| refusal(refusal::LOGIN_REFUSED, Passing, why);
             opts = opts.pass(Some(secret.read().map_err(refused)?));
         }
-        self.in_time(Conn::new(opts)).await
+        self.in_time(self.log_in(opts.into())).await
+    }
+
+    async fn log_in(&self, opts: Opts) -> Result<Conn, Error> {
+        let Some(tls) = &self.tls else { return Conn::new(opts).await };
+        if !self.needs_tunnel.load(Relaxed) {
+            match Conn::new(opts.clone()).await {
+                // This is how a failed TLS handshake is reported.
+                Err(Error::Io(IoError::Io(error)))
+                    if error.kind() == io::ErrorKind::InvalidData =>
+                {
+                    self.needs_tunnel.store(true, Relaxed);
+                }
+                connected => return connected,
+            }
+        }
+        tunnel::connect(opts, tls.clone()).await
     }
 
     /// Connects, and reads the server's properties.
@@ -127,7 +182,18 @@ impl Connected {
         // Zero is no limit.
         let limit = |name: &str| told.get(name)?.parse().ok().filter(|&most| most > 0);
         let limits = [limit("max_connections"), limit("max_user_connections")];
+        let kept = told.get("max_error_count").and_then(|kept| kept.parse().ok());
+        let warnings = match kept.filter(|&kept| kept < WARNINGS_KEPT) {
+            None => Warnings::Kept,
+            Some(kept) => {
+                match conn.query_drop(format!("SET max_error_count = {WARNINGS_KEPT}")).await {
+                    Err(Error::Server(_)) => Warnings::Limited(kept),
+                    set => set.map(|()| Warnings::KeptIfSet)?,
+                }
+            }
+        };
         let server = Server {
+            warnings,
             mariadb: text.to_ascii_lowercase().contains("mariadb"),
             version: conn.server_version(),
             detaches: is("xa_detach_on_prepare", "ON"),
@@ -198,8 +264,9 @@ fn opts(settings: &Settings) -> Result<Opts, String> {
     if address.db_name().is_none_or(str::is_empty) {
         return Err("the address names no database: mysql://user@host:3306/database".into());
     }
-    if settings.tls == TlsMode::Verify
-        && let Some(weaker) = weaker(rest, &address)
+    let checks_name = settings.tls != TlsMode::VerifyCa;
+    if settings.tls != TlsMode::Off
+        && let Some(weaker) = weaker(rest, &address, checks_name)
     {
         return Err(format!(
             "the address says {weaker}, but the setting `tls` asks for a verified connection; take \
@@ -211,7 +278,7 @@ fn opts(settings: &Settings) -> Result<Opts, String> {
         .client_found_rows(true)
         .prefer_socket(false)
         .stmt_cache_size(Some(STATEMENTS_MAX));
-    if address.ssl_opts().is_some() || settings.tls == TlsMode::Verify {
+    if address.ssl_opts().is_some() || settings.tls != TlsMode::Off {
         // The driver takes the provider of the process. If there is one already, that stays.
         drop(rustls::crypto::ring::default_provider().install_default());
         let mut ssl = address.ssl_opts().cloned().unwrap_or_else(SslOpts::default);
@@ -224,13 +291,15 @@ fn opts(settings: &Settings) -> Result<Opts, String> {
 }
 
 /// The parameter of an address that makes less of a verified connection.
-fn weaker(address: &str, read: &Opts) -> Option<&'static str> {
+fn weaker(address: &str, read: &Opts, checks_name: bool) -> Option<&'static str> {
     let (_, query) = address.split_once('?')?;
-    let parameters = ["require_ssl=false", "verify_ca=false", "verify_identity=false"];
+    let parameters = ["require_ssl=false", "verify_ca=false"];
     let said = parameters.into_iter().find(|weak| query.split(['&', '#']).any(|one| one == *weak));
     // However it was written.
     let ssl = read.ssl_opts();
+    let skips_name = ssl.is_some_and(SslOpts::skip_domain_validation)
+        || query.split(['&', '#']).any(|one| one == "verify_identity=false");
     said.or_else(|| ssl?.accept_invalid_certs().then_some("verify_ca=false"))
-        .or_else(|| ssl?.skip_domain_validation().then_some("verify_identity=false"))
+        .or_else(|| (checks_name && skips_name).then_some("verify_identity=false"))
         .or_else(|| read.socket().map(|_| "socket=…"))
 }

@@ -26,6 +26,8 @@ pub(super) const UNREADABLE: u16 = 1292;
 pub(super) const LOCK_TIMEOUT: u16 = 1205;
 /// A lock was not granted at once: MySQL.
 pub(super) const LOCK_NOWAIT: u16 = 3572;
+/// The server or the transaction is read-only.
+const READ_ONLY: [u16; 3] = [1290, 1792, 1836];
 /// A check constraint is violated: MySQL and MariaDB.
 const CHECKS: [u16; 2] = [3819, 4025];
 
@@ -36,6 +38,16 @@ pub(super) const FULL: &str = refusal::SQL_ERROR;
 /// The branch was rolled back, for whatever reason: the range of the XA_RB codes.
 pub(super) fn is_rolled_back(code: u16) -> bool {
     matches!(code, 1402 | 1613 | 1614)
+}
+
+/// Whether the server refused a write because it is read-only.
+pub(super) fn is_read_only(error: &Error) -> bool {
+    READ_ONLY.contains(&number(error))
+}
+
+/// The same, of a refusal: a missing right is no passing cause.
+pub(super) fn says_read_only(why: &Refusal) -> bool {
+    why.code == refusal::PERMISSION && why.cause == Passing
 }
 
 /// The number of the server's error; 0 if the server did not answer.
@@ -112,11 +124,13 @@ fn meaning(said: &ServerError) -> (&'static str, Cause) {
         }
         // The statement would commit, is not for prepared statements, or ends the branch.
         1179 | 1295 | 1399 | 1400 | 1422 => (refusal::SQL_NOT_ALLOWED, Request),
+        // MySQL with GTIDs: a write to a table that does not roll back.
+        1785 => (refusal::SQL_NOT_ALLOWED, Request),
         // MySQL: a temporary table within XA. In MariaDB the number is an unknown sequence's.
         4091 if said.state == "HY000" => (refusal::SQL_NOT_ALLOWED, Request),
         1044 | 1142 | 1143 | 1227 | 1370 | 1410 => (refusal::PERMISSION, Request),
         // Read-only mode: an operator's doing, and he can end it.
-        1290 | 1792 | 1836 => (refusal::PERMISSION, Passing),
+        code if READ_ONLY.contains(&code) => (refusal::PERMISSION, Passing),
         1210 => (refusal::SQL_PARAMETER, Request),
         // SIGNAL in a trigger or procedure of the schema.
         1644 => (refusal::SQL_ERROR, Business),

@@ -19,6 +19,7 @@ use handfast_core::{
 use mysql_async::{Error, Row};
 
 use super::{
+    connect::IS_READ_ONLY,
     errors,
     proof::Missing,
     sessions::{Session, Stopped},
@@ -113,7 +114,7 @@ impl Marker {
     /// Notes since when the cluster uses the table, unless that is known, and by which start of the
     /// node. Must not be called within a transaction.
     pub(super) async fn note_use(&self, session: &mut Session) -> Result<(), Stopped> {
-        if self.is_noted.load(Relaxed) {
+        if self.is_noted.load(Relaxed) || !session.takes_writes().await? {
             return Ok(());
         }
         // A table of the first released form may be full of marks: it is as old as the oldest.
@@ -216,7 +217,8 @@ impl Marker {
     /// Leaves a mark that stands for no branch, as a witness of the data's age. To be run outside
     /// of any transaction.
     pub(super) fn insert_witness(&self, witness: &str) -> String {
-        format!("INSERT IGNORE INTO {} (branch) VALUES ('{witness}')", self.name)
+        let row = format!("SELECT '{witness}' FROM DUAL WHERE NOT {IS_READ_ONLY}");
+        format!("INSERT IGNORE INTO {} (branch) {row}", self.name)
     }
 
     /// Leaves a mark and takes it back, in a branch of this session that is never prepared.

@@ -26,7 +26,7 @@ use crate::{
 
 /// The most digits of a decimal, and the most behind its point, that both servers take.
 const DIGITS_MAX: usize = 65;
-const DECIMALS_MAX: usize = 30;
+pub(super) const DECIMALS_MAX: usize = 30;
 /// Operators beside `+ - * / %`.
 const OPERATORS: [&str; 2] = ["DIV", "MOD"];
 /// Functions that calculate with their first argument.
@@ -68,6 +68,26 @@ pub(super) fn with_exact_decimals(
     }
     exact += &text[done..];
     Ok(exact.into())
+}
+
+/// Whether the statement divides, and calculates with a text. MySQL takes the digits of a quotient
+/// from the dividend alone, so there `div_precision_increment` must give it more.
+pub(super) fn divides_text(statement: &Statement, backslash: bool) -> bool {
+    statement.text.contains('/')
+        && tokens(&statement.text, backslash).any(|(_, token)| token == Sign('/'))
+        && with_exact_decimals(statement, backslash).is_ok_and(|text| text != statement.text)
+}
+
+/// Whether a parameter begins like a number and is none, as `1.000,50`. Dates, times and UUIDs do
+/// not count.
+pub(super) fn has_broken_number(statement: &Statement) -> bool {
+    statement.params.iter().any(|param| {
+        let Param::Text(text) = param else { return false };
+        let rest = text.trim_start().trim_start_matches(['-', '+', '.']);
+        rest.starts_with(|c: char| c.is_ascii_digit())
+            && !rest.contains(['-', ':'])
+            && text.trim().parse::<f64>().is_err()
+    })
 }
 
 fn not_a_number(statement: &Statement, value: &str) -> Refusal {

@@ -20,8 +20,8 @@ use tokio::{
 };
 
 use super::{
-    connect::{Address, Connected, Identity, Server},
-    errors::FULL,
+    connect::{Address, Connected, IS_READ_ONLY, Identity, Server},
+    errors::{self, FULL},
     xa,
 };
 use crate::{Capacity, Settings, lock};
@@ -48,6 +48,9 @@ pub(super) struct Sessions {
     work_max: usize,
     /// The properties of the server at the last connect.
     server: Mutex<Option<Server>>,
+    /// The server of the newest connection. Sessions on other servers are not used again, and the
+    /// claim follows it.
+    pub(super) newest_server: Mutex<Option<Arc<Identity>>>,
     /// How many sessions are in use.
     used: AtomicUsize,
     /// How many wait for a session to finish a branch, although they have a permit: the server
@@ -115,6 +118,7 @@ impl Sessions {
             connections_max,
             work_max: connections_max - reserved,
             server: Mutex::default(),
+            newest_server: Mutex::default(),
             used: AtomicUsize::new(0),
             finishers: AtomicUsize::new(0),
             full: Mutex::default(),
@@ -177,7 +181,7 @@ impl Sessions {
         permit: OwnedSemaphorePermit,
         finishes: bool,
     ) -> Result<Session, Refusal> {
-        let (start, mut waiting) = (Instant::now(), None);
+        let (mut start, mut waiting) = (Instant::now(), None);
         loop {
             // Made before it is looked, so that nothing is missed.
             let freed = self.freed.notified();
@@ -186,16 +190,16 @@ impl Sessions {
             {
                 return Ok(self.begin(connected, permit, true));
             }
-            match self.connect().await {
+            let connected = self.connect().await;
+            // One of ours will be free again.
+            if self.used.load(Relaxed) > 0 || !lock(&self.idle).is_empty() {
+                start = Instant::now();
+            }
+            match connected {
                 Ok(connected) => return Ok(self.begin(connected, permit, false)),
                 Err(why) if why.code != FULL => return Err(why),
                 // Others have them all, and may keep them.
-                Err(why)
-                    if self.used.load(Relaxed) == 0
-                        && start.elapsed() > self.address.connect_timeout =>
-                {
-                    return Err(why);
-                }
+                Err(why) if start.elapsed() > self.address.connect_timeout => return Err(why),
                 Err(why) => *lock(&self.full) = Some(why.message),
             }
             if finishes && waiting.is_none() {
@@ -209,7 +213,8 @@ impl Sessions {
     async fn reuse(&self) -> Option<Connected> {
         let idle = lock(&self.idle).pop().filter(|idle| idle.since.elapsed() < IDLE_MAX);
         let Idle { mut connected, worked, .. } = idle?;
-        let reset = async { !worked || connected.reset().await.is_ok() };
+        let is_here = lock(&self.newest_server).as_ref() == Some(&connected.identity);
+        let reset = async { is_here && (!worked || connected.reset().await.is_ok()) };
         if matches!(timeout(self.address.connect_timeout, reset).await, Ok(true)) {
             return Some(connected);
         }
@@ -220,6 +225,7 @@ impl Sessions {
     async fn connect(&self) -> Result<Connected, Refusal> {
         let connected = self.address.connected().await?;
         *lock(&self.server) = Some(connected.server);
+        *lock(&self.newest_server) = Some(connected.identity.clone());
         *lock(&self.full) = None;
         Ok(connected)
     }
@@ -272,6 +278,7 @@ impl Session {
 
     /// Names the branch that it works on from now, or none.
     pub(super) fn works_on(&mut self, branch: Option<&BranchId>) {
+        self.worked |= branch.is_some();
         self.kill.branch = branch.cloned();
     }
 
@@ -292,8 +299,30 @@ impl Session {
         self.kill.in_flight = matches!(&ended, Err(error) if error.is_fatal());
         match ended {
             Ok(()) => Ok(sets),
-            Err(error) => Err(Stopped { done, error }),
+            Err(error) => {
+                if errors::is_read_only(&error) {
+                    self.leave_server();
+                }
+                Err(Stopped { done, error })
+            }
         }
+    }
+
+    /// Whether the server takes writes. If not, the session leaves it.
+    pub(super) async fn takes_writes(&mut self) -> Result<bool, Stopped> {
+        let read_only =
+            xa::cell(&self.batch(&format!("SELECT {IS_READ_ONLY}")).await?, 0) == Some(1);
+        if read_only {
+            self.leave_server();
+        }
+        Ok(!read_only)
+    }
+
+    /// Keeps this session and the idle ones from being used again, because their server is
+    /// read-only. After a switch-over, a new connection leads to the new primary.
+    pub(super) fn leave_server(&mut self) {
+        self.is_tainted = true;
+        self.kill.sessions.forget_idle();
     }
 
     /// The driver's connection. Call [`Session::answered`] after the last answer: a session that is

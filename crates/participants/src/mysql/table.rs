@@ -53,7 +53,8 @@ fn json(column: &Column, value: Param) -> String {
         // Decimals keep all their digits.
         Param::Text(text) if is_json && from_str::<Value>(&text).is_ok() => return text,
         Param::Text(text) | Param::Output(text) => text.into(),
-        Param::Null => Value::Null,
+        // No column is read as a list.
+        Param::Null | Param::List(_) => Value::Null,
         Param::Bool(truth) => truth.into(),
         Param::Int(number) => number.into(),
         Param::Real(number) => f64::from(number).into(),

@@ -32,6 +32,9 @@ fn value(param: &Param) -> Result<Value, Refusal> {
             let message = format!("the output `{name}` is not known");
             return Err(refusal(refusal::SQL_PARAMETER, Request, message));
         }
+        Param::List(_) => {
+            return Err(refusal(refusal::SQL_PARAMETER, Request, "a list was not expanded"));
+        }
     })
 }
 

@@ -17,15 +17,13 @@ use tokio::time::timeout;
 
 use super::{
     Mysql,
-    connect::Server,
-    errors,
+    connect::{IS_READ_ONLY, Server, WARNINGS_KEPT, Warnings},
+    errors, lists,
     marker::Form,
     numbers,
     proof::Origin,
     sessions::{Session, Stopped},
-    statements,
-    tokens::tokens,
-    values, xa,
+    statements, values, warnings, xa,
 };
 use crate::{
     Branch, Prepared,
@@ -47,10 +45,6 @@ const DONE: &str = "SHOW SESSION STATUS WHERE Variable_name IN \
 const NOT_UNDONE: u16 = 1196;
 /// The message for a branch that was rolled back with that warning.
 pub(super) const STAYS: &str = "what it wrote to a table that does not roll back is still there";
-
-/// The warnings that a value was changed: null for a column that takes none; out of range;
-/// truncated; not readable as its type; too long; no date; a date out of range.
-const CHANGED: [u16; 8] = [errors::NULL, 1264, 1265, errors::UNREADABLE, 1366, 1406, 1411, 1441];
 
 /// The work of one branch.
 pub(super) struct Task<'a> {
@@ -103,6 +97,15 @@ pub(super) struct Begun {
     done: Option<u64>,
     /// Tells later how the branch ended.
     pub(super) proof: Proof,
+    /// Whether the server is read-only.
+    pub(super) read_only: bool,
+}
+
+impl Begun {
+    /// Whether its statements look as if they only read.
+    pub(super) fn seems_to_read(&self) -> bool {
+        self.done.is_some()
+    }
 }
 
 impl Task<'_> {
@@ -116,13 +119,16 @@ impl Task<'_> {
                            branch stop its replicas: SET GLOBAL binlog_format = ROW";
             return Err(Fault::Refused(refusal(refusal::SQL_NOT_ALLOWED, Passing, message)));
         }
-        self.db.marker.note_use(session).await?;
+        if !self.branch.is_trial() {
+            self.db.marker.note_use(session).await?;
+        }
         let locks = match self.sql.isolation {
             Some(level) => level == Isolation::Serializable,
             None => session.server.serializable,
         };
         let statements = &self.sql.statements;
-        let reads_only = !locks && statements.iter().all(statements::only_reads);
+        let reads_only =
+            !locks && !self.branch.is_trial() && statements.iter().all(statements::only_reads);
         session.has_temporary_tables = statements.iter().any(statements::makes_temporary_table);
         session.is_tainted |= !statements.iter().all(statements::is_tidy);
         let known = self.db.witness.get(&session.identity).filter(|_| self.held);
@@ -145,7 +151,8 @@ impl Task<'_> {
                 });
             }
         };
-        if let Some(made) = &made {
+        let read_only = xa::cell(&sets, 2) == Some(1);
+        if let Some(made) = made.as_ref().filter(|_| !read_only) {
             self.db.witness.set(made, &session.identity);
         }
         let origin = Origin {
@@ -155,7 +162,7 @@ impl Task<'_> {
             witness: known.or(made),
             table: Some(self.db.marker.table.clone()),
         };
-        Ok(Begun { done: reads_only.then(|| done(&sets)), proof: origin.proof() })
+        Ok(Begun { done: reads_only.then(|| done(&sets)), proof: origin.proof(), read_only })
     }
 
     /// Makes sure that there is a marker table that can prove anything.
@@ -294,9 +301,10 @@ impl Task<'_> {
             format!("max_execution_time = {}", statement_ms.min(u32::MAX.into()))
         };
         let mut text = format!(
-            "{}, UNIX_TIMESTAMP(); SET innodb_lock_wait_timeout = {lock_s}, \
-             lock_wait_timeout = {lock_s}, sql_notes = 0, max_error_count = 1024, {limit}; ",
+            "{}, UNIX_TIMESTAMP(), {IS_READ_ONLY}; SET innodb_lock_wait_timeout = {lock_s}, \
+             lock_wait_timeout = {lock_s}, {limit}, {}; ",
             xa::lock(&self.branch.id, 0),
+            self.exactness(server),
         );
         if let Some(witness) = witness {
             text += &format!("{}; ", self.db.marker.insert_witness(witness));
@@ -309,6 +317,21 @@ impl Task<'_> {
             text += &format!("; {DONE}");
         }
         text
+    }
+
+    /// The settings by which values are exact, or their change is seen.
+    fn exactness(&self, server: Server) -> String {
+        let statements = &self.sql.statements;
+        let needs_notes = !server.mariadb && statements.iter().any(numbers::has_broken_number);
+        let mut settings = format!("sql_notes = {}", u8::from(needs_notes));
+        if server.warnings == Warnings::KeptIfSet {
+            settings += &format!(", max_error_count = {WARNINGS_KEPT}");
+        }
+        let divides = |statement| numbers::divides_text(statement, server.backslash);
+        if !server.mariadb && statements.iter().any(divides) {
+            settings += &format!(", div_precision_increment = {}", numbers::DECIMALS_MAX);
+        }
+        settings
     }
 
     /// The level of the branch. Below the highest, MariaDB gives up shared locks at the prepare.
@@ -332,16 +355,20 @@ async fn run(
     statement: &Statement,
     room: &mut usize,
 ) -> Result<Option<Rows>, Fault> {
-    let text = numbers::with_exact_decimals(statement, session.server.backslash)
+    let expanded = lists::expand(statement, session.server.backslash).map_err(Fault::Refused)?;
+    let text = numbers::with_exact_decimals(&expanded, session.server.backslash)
         .map_err(Fault::Refused)?;
-    let params = values::bound(&statement.params).map_err(Fault::Refused)?;
+    let params = values::bound(&expanded.params).map_err(Fault::Refused)?;
     let ran = fetch(session.ask(), &text, params, statement.returns.then_some(room)).await;
     if !matches!(&ran, Err(Fault::Dead(_))) {
         session.answered();
     }
+    if matches!(&ran, Err(Fault::Refused(why)) if errors::says_read_only(why)) {
+        session.leave_server();
+    }
     let Fetched { count, rows, warned } = ran.map_err(|fault| with_cure(fault, statement))?;
     if warned {
-        check_warnings(session, statement).await?;
+        warnings::check(session, statement).await?;
     }
     match statement.rows {
         Some(wanted) if wanted != count => {
@@ -351,46 +378,6 @@ async fn run(
         }
         _ => Ok(rows),
     }
-}
-
-/// Refuses a statement after which the server warned that a value is not what was given.
-///
-/// Outside of its strict mode a server stores another value than it was given: the nearest that
-/// fits, or the digits before the first that is none. In any mode it reads text as a number to
-/// compare it with one, so that `id = 0` finds `'bob'`. What else a mode allows stays allowed, such
-/// as a column without a default that is left out.
-async fn check_warnings(session: &mut Session, statement: &Statement) -> Result<(), Fault> {
-    let says = |keywords: &[&str]| {
-        tokens(&statement.text, session.server.backslash).any(|(_, token)| token.is_any(keywords))
-    };
-    // IGNORE asks for the nearest value, and a cast in a SELECT for what can be read.
-    let reads = statements::is_select(statement);
-    if says(&["IGNORE"]) || (reads && says(&["CAST", "CONVERT"])) {
-        return Ok(());
-    }
-    let sets = session.batch("SHOW WARNINGS").await?;
-    let Some(warning) = sets.iter().flatten().find_map(|row| changed(row, reads)) else {
-        return Ok(());
-    };
-    let message = format!("{warning}; in: {}", excerpt(&statement.text));
-    Err(Fault::Refused(refusal(refusal::SQL_VALUE, Business, message)))
-}
-
-/// The text of a warning that says that a value is not what was given. The columns are level, code
-/// and message.
-fn changed(row: &Row, reads: bool) -> Option<String> {
-    let code = row.get_opt::<u16, usize>(1)?.ok()?;
-    let message = row.get_opt::<String, usize>(2)?.ok()?;
-    if !CHANGED.contains(&code) {
-        return None;
-    }
-    // The text was compared with a number, or calculated with.
-    if code == errors::UNREADABLE && ["DOUBLE", "DECIMAL"].iter().any(|one| message.contains(one)) {
-        return Some(format!(
-            "text was taken for a number ({message}): compare text with text, numbers with numbers"
-        ));
-    }
-    (!reads).then(|| format!("{message} (warning {code})"))
 }
 
 /// Adds how parameters are written, if the statement has them as for PostgreSQL.

@@ -8,6 +8,7 @@ use super::{
     errors::{FULL, Fault},
     marker::Marks,
     pool::Pool,
+    role::{READ_ONLY, Role},
     waits::SESSIONS,
 };
 use crate::{
@@ -51,9 +52,13 @@ pub(super) async fn check(pool: &Pool, connections_max: usize) -> Vec<Finding> {
 
 fn unreachable(fault: Fault) -> Finding {
     let (code, cure) = match &fault {
-        Fault::Broken(_) => {
-            ("unreachable", "start the server, or correct the address, tls or ca_file")
-        }
+        // The driver has tried each of several hosts.
+        Fault::Broken(why) if why.contains("does not allow writes") => (
+            "unreachable",
+            "name the primary in the address: a standby takes no writes, nor does a database with \
+             default_transaction_read_only = on",
+        ),
+        Fault::Broken(_) => ("unreachable", crate::tls::UNREACHABLE_CURE),
         full if full.state() == FULL => (
             "connections_exhausted",
             "raise max_connections, the role's CONNECTION LIMIT or the pooler's size",
@@ -163,12 +168,51 @@ async fn marks(client: &Client, marks: &Marks) -> Result<Vec<Finding>, Fault> {
     if standby {
         return Ok(Vec::new());
     }
-    let Err(why) = marks.resolve(client).await? else { return Ok(Vec::new()) };
+    if Role::prepare(client).await?.1.is_read_only {
+        let cure = format!(
+            "give the address of the primary; if this is it, set {READ_ONLY} = off where it was \
+             set: by ALTER SYSTEM, ALTER DATABASE or ALTER ROLE"
+        );
+        return Ok(vec![Finding::new(Error, "read_only", Fault::read_only().message(), cure)]);
+    }
+    let table = marks.resolve(client, true).await?;
+    let mut found = Vec::from_iter(confirmation(client, &user, table.is_ok()).await?);
+    let Err(why) = table else { return Ok(found) };
     let message = format!(
         "branches leave no mark, since {why}; after a crash, a restore or a fail-over of the \
          server, a branch whose last answer was lost is not proved to be committed or rolled back"
     );
-    Ok(vec![Finding::new(Warning, "marks_off", message, marks.cure(&user))])
+    found.push(Finding::new(Warning, "marks_off", message, marks.cure(&user)));
+    Ok(found)
+}
+
+/// Whether a commit whose answer was lost can be confirmed: see `Session::confirm`.
+async fn confirmation(
+    client: &Client,
+    user: &str,
+    has_marks: bool,
+) -> Result<Option<Finding>, Fault> {
+    const LOOK: &str = "SELECT oid::regprocedure::text, has_function_privilege(oid, 'execute') \
+        FROM pg_proc WHERE proname = 'pg_logical_emit_message' \
+        AND proargtypes[2] = 'text'::regtype AND pronamespace = 'pg_catalog'::regnamespace";
+    let grant = match client.query_opt(LOOK, &[]).await? {
+        Some(row) if row.try_get(1)? => return Ok(None),
+        Some(row) => {
+            let (function, user): (&str, _) = (row.try_get(0)?, user.replace('"', "\"\""));
+            format!("GRANT EXECUTE ON FUNCTION {function} TO \"{user}\"")
+        }
+        None => "let this user write marks".into(),
+    };
+    let lacks = format!("user {user} may not call pg_logical_emit_message");
+    Ok(Some(if has_marks {
+        let message = format!("{lacks}; a write to the marker table confirms commits instead");
+        Finding::new(Fine, "confirmed_by_marks", message, "")
+    } else {
+        let message = format!(
+            "{lacks}, nor write marks, so a committed branch whose last answer was lost is stuck"
+        );
+        Finding::new(Error, "permission", message, grant)
+    }))
 }
 
 async fn waits(client: &Client) -> Result<Vec<Finding>, Fault> {

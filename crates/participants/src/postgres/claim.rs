@@ -5,18 +5,16 @@ use handfast_core::id::Cluster;
 use tokio::sync::Mutex;
 use tokio_postgres::error::SqlState;
 
-use super::{
-    connect::{Connection, Connector},
-    errors::Fault,
-};
-use crate::{CLAIM_LASTS, Claim};
+use super::{connect::Connection, errors::Fault, pool::Pool, session::STARTED};
+use crate::{CLAIM_LASTS, Claim, lock};
 
 /// The claim of one resource. It takes no permit of the pool: a claim must not wait behind work.
 pub(super) struct Claimer {
     /// What is claimed. The resource's name is part of it, since one node may use a database under
     /// two names.
     name: String,
-    holder: Mutex<Option<Connection>>,
+    /// The connection that has the claim, and when its server was started.
+    holder: Mutex<Option<(Connection, String)>>,
 }
 
 impl Claimer {
@@ -26,19 +24,33 @@ impl Claimer {
     }
 
     /// Claims the database, or renews the claim. Dropping the future gives the claim up.
-    pub(super) async fn claim(&self, connector: &Connector) -> Result<Claim, Fault> {
+    ///
+    /// After a switch-over the old server may still run. The claim then follows the pool.
+    pub(super) async fn claim(&self, pool: &Pool) -> Result<Claim, Fault> {
         let mut holder = self.holder.lock().await;
-        if let Some(connection) = holder.take()
+        if let Some((connection, server)) = holder.take()
             && connection.client.batch_execute("SELECT").await.is_ok()
         {
-            *holder = Some(connection);
+            let newest = lock(&pool.shared.newest_server).clone();
+            let has_moved = newest.is_some_and(|newest| newest != server);
+            *holder = Some((connection, server));
+            if !has_moved {
+                return Ok(Claim::Ours);
+            }
+        }
+        let connection = pool.connector.connect().await?;
+        let started = format!("SELECT {STARTED}");
+        let server: String = connection.client.query_one_scalar(&started, &[]).await?;
+        if holder.as_ref().is_some_and(|(_, claimed)| *claimed == server) {
+            // The address leads here, so it is the pool that must move.
+            *lock(&pool.shared.newest_server) = Some(server);
             return Ok(Claim::Ours);
         }
-        let connection = connector.connect().await?;
+        *holder = None;
         expire(&connection).await?;
         const LOCK: &str = "SELECT pg_try_advisory_lock(hashtextextended($1, 0))";
         if connection.client.query_one_scalar(LOCK, &[&self.name]).await? {
-            *holder = Some(connection);
+            *holder = Some((connection, server));
             return Ok(Claim::Ours);
         }
         // The holder may go in between; then the next call gets the claim.

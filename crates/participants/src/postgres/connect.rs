@@ -78,14 +78,14 @@ impl Connector {
             .tcp_user_timeout(2 * KEEPALIVE)
             .ssl_mode(match settings.tls {
                 TlsMode::Off => SslMode::Disable,
-                TlsMode::Verify => SslMode::Require,
+                TlsMode::Verify | TlsMode::VerifyCa => SslMode::Require,
             });
         let tls = match settings.tls {
             TlsMode::Off => None,
-            TlsMode::Verify => Some(MakeRustlsConnect::new(tls::client_config(settings, None)?)),
+            _ => Some(MakeRustlsConnect::new(tls::database_config(settings)?)),
         };
         let is_socket = |host: &Host| matches!(host, Host::Unix(_));
-        if settings.tls == TlsMode::Verify && config.get_hosts().iter().any(is_socket) {
+        if settings.tls != TlsMode::Off && config.get_hosts().iter().any(is_socket) {
             return Err("a Unix socket takes no TLS; set tls = \"off\"".into());
         }
         if config.get_hosts().len().max(config.get_hostaddrs().len()) > 1 {
@@ -152,7 +152,11 @@ fn judge_sslmode(mode: &str, tls: TlsMode) -> Result<(), String> {
         // `allow` and `prefer` leave it open.
         (_, "allow" | "prefer")
         | (TlsMode::Off, "disable")
-        | (TlsMode::Verify, "require" | "verify-ca" | "verify-full") => Ok(()),
+        | (TlsMode::Verify, "require" | "verify-ca" | "verify-full")
+        | (TlsMode::VerifyCa, "require" | "verify-ca") => Ok(()),
+        (TlsMode::VerifyCa, "disable" | "verify-full") => Err(format!(
+            "the address has sslmode={mode}, but tls is \"verify-ca\"; leave sslmode out"
+        )),
         (TlsMode::Off, "require" | "verify-ca" | "verify-full") => Err(format!(
             "the address asks for TLS (sslmode={mode}), but tls is off, as is the default for this \
              machine; set tls = \"verify\", or leave sslmode out"

@@ -9,6 +9,7 @@ use handfast_core::{
 };
 use tokio_postgres::error::{DbError, Error, Severity};
 
+use super::role;
 use crate::{
     fence,
     refusal::{self, bounded, refusal, with_causes},
@@ -17,6 +18,9 @@ use crate::{
 
 /// "too_many_connections": the server, the role or a pooler takes no more.
 pub(super) const FULL: &str = "53300";
+
+/// "read_only_sql_transaction".
+pub(super) const READ_ONLY: &str = "25006";
 
 /// Why a command failed.
 #[derive(Debug)]
@@ -42,6 +46,11 @@ impl Fault {
     pub(super) fn renamed() -> Self {
         let why = "a statement, function or trigger changed application_name or ended the block";
         Self::ours(refusal::SQL_NOT_ALLOWED, Request, why)
+    }
+
+    /// The branch writes, and the database is read-only.
+    pub(super) fn read_only() -> Self {
+        Self::Refused { state: READ_ONLY.into(), refusal: refusal::read_only(role::READ_ONLY) }
     }
 
     /// The SQLSTATE, or nothing.

@@ -308,7 +308,8 @@ impl Session {
              (extract(epoch FROM clock_timestamp() - prepared) * 1000)::bigint \
              FROM pg_prepared_xacts WHERE database = current_database() ORDER BY prepared";
         let (server, later) = (Some(self.server.instance()), self.later_start().await?);
-        let mut list = InDoubt { server, later, ..InDoubt::default() };
+        let read_only = !self.refresh_role().await?;
+        let mut list = InDoubt { server, later, read_only, ..InDoubt::default() };
         for row in self.client().query(LIST, &[]).await? {
             let (gid, age_ms): (&str, i64) = (row.try_get(0)?, row.try_get(1)?);
             list.add(&self.shared.marks.cluster, BranchId::parse(gid), u64::try_from(age_ms).ok());

@@ -87,10 +87,15 @@ impl Marks {
     }
 
     /// Finds the table, or makes it, and notes since when our cluster uses it. Called on a session
-    /// that no caller has used.
-    pub(super) async fn resolve(&self, client: &Client) -> Result<Table, Fault> {
+    /// that no caller has used. A database that takes no writes is only searched.
+    pub(super) async fn resolve(
+        &self,
+        client: &Client,
+        takes_writes: bool,
+    ) -> Result<Table, Fault> {
         let table = match self.find(client).await? {
             Some(found) => found,
+            None if !takes_writes => Err(format!("the table {} does not exist", self.table)),
             None => {
                 let make = format!("BEGIN READ WRITE; {}; COMMIT", self.definition());
                 let why = match client.batch_execute(&make).await.map_err(Fault::from) {
@@ -106,7 +111,7 @@ impl Marks {
                 self.find(client).await?.unwrap_or_else(missing)
             }
         };
-        if let Ok(name) = &table {
+        if takes_writes && let Ok(name) = &table {
             // A table that was made by hand may lack the key.
             let birth = marks::birth(&self.cluster);
             let row = format!(
@@ -181,7 +186,7 @@ impl Session {
     pub(super) async fn note_start(&self) -> Result<(), Fault> {
         let marks = &self.shared.marks;
         let Ok(table) = &self.table else { return Ok(()) };
-        if !marks.is_start_noted.load(Relaxed) {
+        if !marks.is_start_noted.load(Relaxed) && self.takes_writes().await? {
             let (key, start) = (start_key(&marks.cluster), marks.start);
             let row = format!(
                 "DELETE FROM {table} WHERE branch = '{key}'; INSERT INTO {table} (branch, gid) \
@@ -210,7 +215,7 @@ impl Session {
         let server = self.server.instance();
         let known = lock(&marks.witness).clone();
         let is_young = |one: &Witness| one.server == server && one.seen.elapsed() < WITNESS_LASTS;
-        if known.as_ref().is_some_and(is_young) {
+        if known.as_ref().is_some_and(is_young) || !self.takes_writes().await? {
             return Ok(());
         }
         let text = format!(
@@ -297,6 +302,16 @@ async fn note(client: &Client, rows: &str) -> Result<bool, Fault> {
         Err(_) => Ok(client.batch_execute("ROLLBACK").await.map(|()| false)?),
         Ok(()) => Ok(true),
     }
+}
+
+/// A transaction that writes to the server's log, and leaves the table as it was. It has no BEGIN,
+/// so an error leaves no failed block behind.
+pub(super) fn empty_write(table: &str, cluster: &Cluster) -> String {
+    let name = format!("'confirm_{cluster}_' || pg_backend_pid()");
+    format!(
+        "SET TRANSACTION READ WRITE; INSERT INTO {table} (branch, gid) VALUES ({name}, ''); \
+         DELETE FROM {table} WHERE branch = {name}"
+    )
 }
 
 /// The name of the row that tells which start of the node has worked here last.

@@ -5,7 +5,7 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, atomic::AtomicBool},
     time::{Duration, Instant},
 };
 
@@ -55,6 +55,11 @@ pub(super) struct Shared {
     /// Most time of a statement in a block, where the branch says nothing, in ms.
     pub(super) statement_timeout_ms: u64,
     pub(super) marks: Marks,
+    /// Whether the server had standbys when it was last asked.
+    pub(super) has_standbys: AtomicBool,
+    /// When the server of the newest session was started. Sessions on other servers are not used
+    /// again, and the claim follows it.
+    pub(super) newest_server: Mutex<Option<String>>,
 }
 
 /// An idle session, maybe still being cleaned.
@@ -102,6 +107,8 @@ impl Pool {
                     settings.cluster.clone(),
                     settings.start,
                 )?,
+                has_standbys: AtomicBool::new(false),
+                newest_server: Mutex::default(),
             }),
             connector: Connector::new(settings)?,
             idle: Mutex::default(),
@@ -160,6 +167,12 @@ impl Pool {
         lock(&self.idle).push_back((session, cleaning));
         drop((permit, working));
         self.returned.notify_one();
+    }
+
+    /// Closes all idle sessions, so that the next one is connected anew.
+    pub(super) fn forget_idle(&self) {
+        let idle = std::mem::take(&mut *lock(&self.idle));
+        drop(idle);
     }
 
     async fn lease(

@@ -25,11 +25,12 @@ use super::{
     errors::Fault,
     marker::{self, Table},
     pool::Shared,
+    role::Role,
     statements::Statements,
     work::PROBE,
 };
 use crate::{
-    Branch,
+    Branch, lock,
     refusal::{self, refusal},
 };
 
@@ -37,10 +38,11 @@ use crate::{
 /// something only together with the first two, and so does a mark that is missing.
 const SYSTEM: &str = "SELECT system_identifier::text FROM pg_control_system()";
 const SERVER: &str = "SELECT CASE WHEN pg_is_in_recovery() THEN NULL ELSE {timeline} END, \
-                      to_char(pg_postmaster_start_time() AT TIME ZONE 'UTC', \
-                      'YYYY-MM-DD\"T\"HH24:MI:SS.US\"Z\"'), \
-                      extract(epoch FROM pg_postmaster_start_time())::bigint, \
+                      {started}, extract(epoch FROM pg_postmaster_start_time())::bigint, \
                       current_setting('synchronous_commit')";
+/// When the server was started, to the microsecond.
+pub(super) const STARTED: &str = "to_char(pg_postmaster_start_time() AT TIME ZONE 'UTC', \
+                                  'YYYY-MM-DD\"T\"HH24:MI:SS.US\"Z\"')";
 const TIMELINE: &str = "substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)";
 /// The timeline of a server that does not tell it.
 const UNKNOWN: &str = "unknown";
@@ -102,6 +104,10 @@ pub(super) struct Session {
     pub(super) statements: Statements,
     /// The prepared form of [`PROBE`].
     pub(super) probe: Statement,
+    /// The prepared query for the server's role.
+    pub(super) role_query: Statement,
+    /// Whether the database was read-only when the session began. Its blocks are read-only then.
+    pub(super) is_read_only: bool,
     pub(super) server: Server,
     pub(super) table: Table,
     /// Whether our own statements are prepared on it, and no statement of a caller has run since
@@ -109,8 +115,8 @@ pub(super) struct Session {
     pub(super) has_prepared: bool,
     /// How durable a commit is here: `on`, or what the server's administrator has chosen beyond.
     synchronous: String,
-    /// Whether the marker table, or the statement that writes to it, is not as it was when the
-    /// session began.
+    /// Whether the server's role, the marker table or one of our statements is not as it was when
+    /// the session began.
     is_outdated: AtomicBool,
     /// Whether the server answered anything in the current work; if not, it may have been dead
     /// before.
@@ -180,11 +186,12 @@ impl Session {
             Err(fault) if fault.state() == "42501" => None,
             Err(fault) => return Err(fault),
         };
-        let ask = SERVER.replace("{timeline}", TIMELINE);
+        let server = SERVER.replace("{started}", STARTED);
+        let ask = server.replace("{timeline}", TIMELINE);
         let row = match client.query_one(&ask, &[]).await.map_err(Fault::from) {
             // Aurora has no log of its own, and some hide theirs.
             Err(Fault::Refused { .. }) => {
-                let ask = SERVER.replace("{timeline}", &format!("'{UNKNOWN}'"));
+                let ask = server.replace("{timeline}", &format!("'{UNKNOWN}'"));
                 client.query_one(&ask, &[]).await?
             }
             row => row?,
@@ -192,9 +199,13 @@ impl Session {
         let Some(timeline) = row.try_get(0)? else {
             return Err(Fault::Broken("the server is a standby".into()));
         };
-        let (started, started_s) = (row.try_get(1)?, row.try_get(2)?);
-        let table = shared.marks.resolve(client).await?;
-        Ok(Self {
+        let (started, started_s): (String, _) = (row.try_get(1)?, row.try_get(2)?);
+        let (role_query, role) = Role::prepare(client).await?;
+        let table = shared.marks.resolve(client, !role.is_read_only).await?;
+        *lock(&shared.newest_server) = Some(started.clone());
+        let session = Self {
+            role_query,
+            is_read_only: role.is_read_only,
             server: Server { system, timeline, started, started_s },
             synchronous: row.try_get(3)?,
             has_prepared: prepare_ours(client, &shared, &table).await?,
@@ -208,12 +219,24 @@ impl Session {
             answered: false,
             touched: false,
             prepare_sent: false,
-        })
+        };
+        session.note_role(role);
+        Ok(session)
     }
 
     /// Whether it cannot be used again.
     pub(super) fn is_closed(&self) -> bool {
-        self.client().is_closed() || self.is_outdated.load(Relaxed)
+        let has_moved = lock(&self.shared.newest_server).as_ref() != Some(&self.server.started);
+        has_moved || self.client().is_closed() || self.is_outdated.load(Relaxed)
+    }
+
+    /// Keeps it from being used again.
+    pub(super) fn retire(&self) {
+        self.is_outdated.store(true, Relaxed);
+    }
+
+    pub(super) fn shared_client(&self) -> Arc<Client> {
+        self.connection.client.clone()
     }
 
     pub(super) fn client(&self) -> &Client {
@@ -295,13 +318,13 @@ impl Session {
                 refusal(refusal::BRANCH_REUSED, Request, "this branch was committed before")
             }
             "42P01" | "42501" | "42703" if said.message().contains(name) => {
-                self.is_outdated.store(true, Relaxed);
+                self.retire();
                 let why = format!("the marker table was changed: {}", said.message());
                 refusal(refusal::SQL_ERROR, Passing, why)
             }
             // A trigger has removed the prepared statement.
             "26000" => {
-                self.is_outdated.store(true, Relaxed);
+                self.retire();
                 refusal(refusal::SQL_ERROR, Passing, said.message())
             }
             _ => return error.into(),
@@ -340,7 +363,15 @@ impl Session {
         // The smallest transaction that writes. A commit waits for all that was written before it.
         const WRITE: &str = "SELECT pg_logical_emit_message(true, 'handfast', '')";
         self.connection.warned.store(false, Relaxed);
-        self.client().batch_execute(WRITE).await?;
+        let written = self.client().batch_execute(WRITE).await.map_err(Fault::from);
+        match (written, &self.table) {
+            // The right to call the function was revoked, or the server lacks it.
+            (Err(Fault::Refused { .. }), Ok(table)) => {
+                let write = marker::empty_write(table, &self.shared.marks.cluster);
+                self.client().batch_execute(&write).await?;
+            }
+            (written, _) => written?,
+        }
         match self.connection.warned.load(Relaxed) {
             true => Err(Fault::Broken("the wait for a synchronous standby was cancelled".into())),
             false => Ok(()),

@@ -1,8 +1,18 @@
 //! The prepared statements of one connection: a bounded cache, least recently used out first.
 
-use std::collections::HashMap;
+use std::{
+    collections::HashMap,
+    time::{Duration, Instant},
+};
 
+use handfast_core::work::Statement as Asked;
 use tokio_postgres::Statement;
+
+use super::params::is_exact;
+
+/// How long the types of exact parameters are trusted. A migration cannot change their values, but
+/// it can change how they compare, as from `text` to `citext`.
+const TYPES_LAST: Duration = Duration::from_secs(1);
 
 /// Most statements that one connection keeps prepared.
 const STATEMENTS_MAX: usize = 128;
@@ -16,8 +26,19 @@ pub(super) struct Statements {
     clock: u64,
 }
 
+/// A statement from the cache.
+pub(super) struct Cached {
+    pub(super) parsed: Statement,
+    /// Whether it must be checked that its parameters still have the same types. After a
+    /// migration the server plans a statement again, but reads the parameters as before: a time as
+    /// a `date`, or 5000000000 as an `integer`.
+    pub(super) is_doubtful: bool,
+}
+
 struct Known {
     statement: Statement,
+    /// When the types of its parameters were last checked.
+    checked: Instant,
     used: u64,
     /// Whether its last run did not meet an expectation, such as a count of rows.
     missed: bool,
@@ -27,11 +48,17 @@ struct Known {
 
 impl Statements {
     /// Finds a statement and marks it as used.
-    pub(super) fn touch(&mut self, text: &str) -> Option<Statement> {
+    pub(super) fn reuse(&mut self, ask: &Asked) -> Option<Cached> {
         self.clock += 1;
-        let known = self.known.get_mut(text)?;
+        let known = self.known.get_mut(&ask.text)?;
         known.used = self.clock;
-        Some(known.statement.clone())
+        let mut params = ask.params.iter().zip(known.statement.params());
+        let is_old = !ask.params.is_empty() && known.checked.elapsed() > TYPES_LAST;
+        let is_doubtful = is_old || !params.all(|(param, ty)| is_exact(param, ty));
+        if is_doubtful {
+            known.checked = Instant::now();
+        }
+        Some(Cached { parsed: known.statement.clone(), is_doubtful })
     }
 
     /// Whether the last run met the expectations, or there was none.
@@ -64,7 +91,8 @@ impl Statements {
             self.known.remove(&oldest);
         }
         self.clock += 1;
-        let known = Known { statement, used: self.clock, missed: false, has_effects };
+        let (checked, used) = (Instant::now(), self.clock);
+        let known = Known { statement, checked, used, missed: false, has_effects };
         self.known.insert(text.into(), known);
     }
 }

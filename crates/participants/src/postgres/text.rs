@@ -22,9 +22,15 @@ pub(super) const COMMIT_READS: &str =
 
 /// Opens a branch's block. Its name is shown in `pg_stat_activity` for as long as the block is
 /// open: by it an abort, even of another process, finds the session that still works on it.
-pub(super) fn begin(branch: &BranchId, sql: &Sql, statement_timeout_ms: u64) -> String {
+pub(super) fn begin(
+    branch: &BranchId,
+    sql: &Sql,
+    statement_timeout_ms: u64,
+    read_only: bool,
+) -> String {
+    let access = if read_only { "READ ONLY" } else { "READ WRITE" };
     let level = sql.isolation.map(level).unwrap_or_default();
-    let mut text = format!("BEGIN {level} READ WRITE; SET LOCAL application_name = '{branch}'");
+    let mut text = format!("BEGIN {level} {access}; SET LOCAL application_name = '{branch}'");
     let statement_timeout_ms = sql.statement_timeout_ms.unwrap_or(statement_timeout_ms);
     let timeouts =
         [("statement_timeout", Some(statement_timeout_ms)), ("lock_timeout", sql.lock_timeout_ms)];

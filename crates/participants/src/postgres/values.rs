@@ -1,73 +1,14 @@
-//! Values on their way to PostgreSQL and back.
+//! Values that PostgreSQL returns.
 //!
-//! Parameters travel as text and the server reads them as the types it inferred, so every type
-//! works. Results travel in binary, because the driver asks for it; the common types are decoded
-//! here into what PostgreSQL itself would print, in UTC.
+//! They travel in binary, because the driver asks for it; the common types are decoded here into
+//! what PostgreSQL itself would print, in UTC.
 
-use std::{
-    error::Error,
-    fmt::{self, Write},
-};
+use std::error::Error;
 
-use bytes::{BufMut, BytesMut};
 use handfast_core::work::{Param, Real};
-use tokio_postgres::types::{Format, FromSql, IsNull, Kind, ToSql, Type, to_sql_checked};
+use tokio_postgres::types::{FromSql, Kind, Type};
 
-type Failure = Box<dyn Error + Sync + Send>;
-
-/// A parameter to bind.
-pub(super) struct Bound<'a>(pub(super) &'a Param);
-
-impl Bound<'_> {
-    /// What it is, if the server's type cannot take it. Text goes for every type: it is how
-    /// decimals, dates and the like are written, and the server checks it.
-    pub(super) fn misfit(&self, wanted: &Type) -> Option<&'static str> {
-        let wanted = base(wanted);
-        let (name, fits) = match self.0 {
-            Param::Null | Param::Text(_) => ("text", true),
-            Param::Bool(_) => ("a truth value", *wanted == Type::BOOL),
-            Param::Int(_) => ("a whole number", is_whole(wanted) || is_real(wanted)),
-            Param::Real(_) => ("a floating-point number", is_real(wanted)),
-            Param::Bytes(_) => ("bytes", *wanted == Type::BYTEA),
-            // The runtime puts the value in its place before the branch is called.
-            Param::Output(_) => ("an output that is not known", false),
-        };
-        (!fits).then_some(name)
-    }
-}
-
-/// Values never reach a log, which the driver writes with this.
-impl fmt::Debug for Bound<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("…")
-    }
-}
-
-impl ToSql for Bound<'_> {
-    fn to_sql(&self, _: &Type, out: &mut BytesMut) -> Result<IsNull, Failure> {
-        match self.0 {
-            Param::Null => return Ok(IsNull::Yes),
-            Param::Bool(truth) => write!(out, "{truth}")?,
-            Param::Int(number) => write!(out, "{number}")?,
-            // The `Debug` form is the shortest that reads back as the same number.
-            Param::Real(number) => write!(out, "{:?}", f64::from(*number))?,
-            Param::Text(text) => out.put_slice(text.as_bytes()),
-            Param::Bytes(bytes) => out.put_slice(bytes),
-            Param::Output(name) => return Err(format!("the output `{name}` is not known").into()),
-        }
-        Ok(IsNull::No)
-    }
-
-    fn accepts(_: &Type) -> bool {
-        true
-    }
-
-    fn encode_format(&self, _: &Type) -> Format {
-        if matches!(self.0, Param::Bytes(_)) { Format::Binary } else { Format::Text }
-    }
-
-    to_sql_checked!();
-}
+pub(super) type Failure = Box<dyn Error + Sync + Send>;
 
 /// A returned value.
 pub(super) struct Returned(pub(super) Param);
@@ -94,16 +35,16 @@ pub(super) fn is_returned(ty: &Type) -> bool {
     is_whole(ty) || is_real(ty) || is_text(ty) || others.contains(ty) || times.contains(ty)
 }
 
-fn is_whole(ty: &Type) -> bool {
+pub(super) fn is_whole(ty: &Type) -> bool {
     [Type::INT8, Type::INT4, Type::INT2, Type::OID].contains(ty)
 }
 
-fn is_real(ty: &Type) -> bool {
+pub(super) fn is_real(ty: &Type) -> bool {
     [Type::NUMERIC, Type::FLOAT8, Type::FLOAT4].contains(ty)
 }
 
 /// Types whose binary form is their text.
-fn is_text(ty: &Type) -> bool {
+pub(super) fn is_text(ty: &Type) -> bool {
     let texts = [Type::TEXT, Type::VARCHAR, Type::BPCHAR, Type::NAME, Type::JSON, Type::XML];
     texts.contains(ty)
         || *ty == Type::UNKNOWN
@@ -113,7 +54,7 @@ fn is_text(ty: &Type) -> bool {
 }
 
 /// The type that a domain is over.
-fn base(mut ty: &Type) -> &Type {
+pub(super) fn base(mut ty: &Type) -> &Type {
     while let Kind::Domain(under) = ty.kind() {
         ty = under;
     }

@@ -6,7 +6,6 @@
 //! anybody says no. Statements new to the connection cost one more round trip.
 
 use std::{
-    collections::HashSet,
     pin::pin,
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
 };
@@ -26,12 +25,12 @@ use tokio::sync::Notify;
 use tokio_postgres::Statement;
 
 use super::{
-    errors::Fault,
-    marker,
+    errors::{Fault, READ_ONLY},
+    params::{self, Bound, check_types},
     session::{Cleaning, Session},
-    statements::Statements,
+    statements::{Cached, Statements},
     text,
-    values::{Bound, Returned, is_returned},
+    values::Returned,
 };
 use crate::{
     Branch, refusal,
@@ -94,13 +93,13 @@ struct Ran {
 }
 
 /// What [`PROBE`] answers.
-struct Probed {
+pub(super) struct Probed {
     /// The transaction's id, if it has one.
-    xid: Option<String>,
+    pub(super) xid: Option<String>,
     /// The block's name.
     name: String,
     /// Whether the database has foreign tables at all.
-    foreign: bool,
+    pub(super) foreign: bool,
 }
 
 /// How many bytes of rows may still be returned.
@@ -126,12 +125,36 @@ impl Session {
         }
         texts(sql).try_for_each(text::check)?;
         (self.answered, self.prepare_sent) = (false, false);
-        self.note_start().await?;
+        if !branch.is_trial() {
+            self.note_start().await?;
+        }
         // A prepared branch outlives a crash by itself, and a plain read leaves nothing to prove.
         if held && !texts(sql).all(text::is_bare_read) {
             self.refresh_witness().await?;
         }
-        let begin = text::begin(&branch.id, sql, self.shared.statement_timeout_ms);
+        let (role, worked) = join(self.ask_role(), self.attempts(branch, sql, held)).await;
+        let refusal = match role.map(|role| self.note_role(role)) {
+            Ok(true) => return worked,
+            Ok(false) => match &worked {
+                Ok(Worked { wrote: Wrote::Nothing, .. }) => return worked,
+                Err(fault) if fault.state() != READ_ONLY => return worked,
+                _ => Fault::read_only(),
+            },
+            Err(fault) => {
+                self.retire();
+                fault
+            }
+        };
+        if let Ok(Worked { wrote: Wrote::Prepared(prepared), .. }) = worked {
+            self.take_back(branch, prepared).await;
+        }
+        Err(refusal)
+    }
+
+    /// Does the work, and does it again if it may have failed because of how it was sent.
+    async fn attempts(&mut self, branch: &Branch, sql: &Sql, held: bool) -> Result<Worked, Fault> {
+        let timeout_ms = self.shared.statement_timeout_ms;
+        let begin = text::begin(&branch.id, sql, timeout_ms, self.is_read_only);
         let again = format!("ROLLBACK; {begin}");
         let reused = texts(sql).any(|one| self.statements.knows(one));
         let mut worked = self.attempt(branch, sql, &begin, held, TOGETHER_MAX).await;
@@ -167,7 +190,10 @@ impl Session {
         let last = chunks.len().saturating_sub(1);
         for (number, chunk) in chunks.enumerate() {
             let known = self.prepare_statements(&mut begin, chunk).await?;
-            check_types(chunk, &known)?;
+            chunk
+                .iter()
+                .zip(&known)
+                .try_for_each(|(ask, known)| check_types(ask, &known.parsed))?;
             self.touched =
                 texts(sql).any(|one| !text::is_plain(one) || self.statements.has_effects(one));
             self.has_prepared &= !self.touched;
@@ -193,40 +219,10 @@ impl Session {
         let wrote = match probed.xid {
             Some(xid) if held => Wrote::Marked(marked.unwrap_or_else(|| self.proof(&xid))),
             Some(_) => Wrote::Something,
-            None if locked && !held => Wrote::Something,
+            None if (locked && !held) || branch.is_trial() => Wrote::Something,
             None => Wrote::Nothing,
         };
         Ok(Worked { rows, wrote })
-    }
-
-    /// Whether a branch that wrote nothing holds locks that others notice, so that it must be
-    /// prepared like one that wrote. Refuses one that wrote to a foreign table: that has no part in
-    /// the transaction's id, nor in its end.
-    ///
-    /// To look at locks takes the server milliseconds, so plain reads are spared it.
-    async fn find_locks(&mut self, sql: &Sql, probed: &Probed, held: bool) -> Result<bool, Fault> {
-        const LOCKS: &str = "SELECT coalesce(bool_or(locktype = 'advisory' OR mode NOT IN \
-            ('AccessShareLock', 'RowShareLock', 'RowExclusiveLock')), false), \
-            coalesce(bool_or(mode = 'RowExclusiveLock' \
-            AND relation IN (SELECT ftrelid FROM pg_foreign_table)), false) \
-            FROM pg_locks WHERE pid = pg_backend_pid() AND locktype IN ('relation', 'advisory')";
-        let acts = texts(sql).any(|one| !text::only_reads(one) || self.statements.has_effects(one));
-        // A held branch is the only one of its transaction: its locks guard nothing.
-        let matters = if held { probed.foreign } else { probed.xid.is_none() };
-        if !acts || !matters {
-            return Ok(false);
-        }
-        // Locks of the session end with the branch's work, whatever becomes of it.
-        let unlock = self.batch(Some("SELECT pg_advisory_unlock_all()"));
-        let (unlocked, row) = join(unlock, self.client().query_one(LOCKS, &[])).await;
-        unlocked?;
-        let row = row?;
-        if row.try_get(1)? {
-            let why = "it writes to a foreign table, which does not take part in the transaction; \
-                       give the database behind it a resource of its own";
-            return Err(Fault::ours(refusal::SQL_NOT_ALLOWED, Request, why));
-        }
-        Ok(texts(sql).any(text::locks_table) || row.try_get(0)?)
     }
 
     /// Plain statements that change rows need no probe, and most branches are of that kind. They
@@ -235,6 +231,7 @@ impl Session {
     fn behind_last(&self, sql: &Sql, held: bool) -> Behind {
         let is_trusted = || texts(sql).all(|one| self.statements.is_trusted(one));
         match held {
+            _ if self.is_read_only => Behind::Probe,
             true if texts(sql).any(sets_read_only) => Behind::HoldReads,
             true => Behind::Hold,
             false if !texts(sql).all(text::is_plain) => Behind::Probe,
@@ -250,7 +247,7 @@ impl Session {
         branch: &Branch,
         begin: Option<&str>,
         chunk: &[Asked],
-        known: &[Statement],
+        known: &[Cached],
         behind: Behind,
         room: &Room,
     ) -> Result<Ran, Fault> {
@@ -338,8 +335,8 @@ impl Session {
         &mut self,
         begin: &mut Option<&str>,
         chunk: &[Asked],
-    ) -> Result<Vec<Statement>, Fault> {
-        let known: Vec<_> = chunk.iter().map(|ask| self.statements.touch(&ask.text)).collect();
+    ) -> Result<Vec<Cached>, Fault> {
+        let known: Vec<_> = chunk.iter().map(|ask| self.statements.reuse(ask)).collect();
         let unknown = chunk.iter().zip(&known).filter(|(_, known)| known.is_none());
         let mut new: Vec<&str> = unknown.map(|(ask, _)| ask.text.as_str()).collect();
         new.sort_unstable();
@@ -361,37 +358,40 @@ impl Session {
             }
         }
         let known = known.into_iter().zip(chunk).map(|(known, ask)| {
-            let known = known.or_else(|| self.statements.touch(&ask.text));
-            known.expect("the cache holds a whole chunk")
+            known.unwrap_or_else(|| {
+                let known = self.statements.reuse(ask).expect("the cache holds a whole chunk");
+                Cached { is_doubtful: false, ..known }
+            })
         });
         Ok(known.collect())
     }
 
-    /// The functions named in these texts that may do more than read.
-    async fn acting(&self, texts: &[&str]) -> Result<HashSet<String>, Fault> {
-        let names: HashSet<String> = texts.iter().flat_map(|text| text::calls(text)).collect();
-        if names.is_empty() {
-            return Ok(names);
-        }
-        let quoted = names.iter().map(|name| format!("'{}'", name.replace(['\'', '\\'], "")));
-        let look = format!(
-            "SELECT DISTINCT proname FROM pg_proc WHERE proname IN ({}) \
-             AND (provolatile = 'v' OR pronamespace <> 'pg_catalog'::regnamespace)",
-            quoted.collect::<Vec<_>>().join(", ")
-        );
-        let answers = self.client().simple_query(&look).await?;
-        Ok(marker::rows(&answers).filter_map(|row| Some(row.get(0)?.to_owned())).collect())
-    }
-
-    async fn batch(&self, text: Option<&str>) -> Result<(), Fault> {
+    pub(super) async fn batch(&self, text: Option<&str>) -> Result<(), Fault> {
         match text {
             Some(text) => Ok(self.client().batch_execute(text).await?),
             None => Ok(()),
         }
     }
 
-    /// Runs one statement; answers the count of its rows, and the rows if they are asked for.
+    /// As [`Session::fetch`]. If the types of its parameters are in doubt, the statement is parsed
+    /// again in the same round trip, and fails if they have changed.
     async fn run(
+        &self,
+        ask: &Asked,
+        known: &Cached,
+        room: &Room,
+    ) -> Result<(u64, Option<Rows>), Fault> {
+        let fetch = self.fetch(ask, &known.parsed, room);
+        if !known.is_doubtful {
+            return fetch.await;
+        }
+        let (parsed, fetched) = join(self.client().prepare(&ask.text), fetch).await;
+        params::check_unchanged(ask, &known.parsed, parsed.map_err(Fault::from))?;
+        fetched
+    }
+
+    /// Runs one statement; answers the count of its rows, and the rows if they are asked for.
+    async fn fetch(
         &self,
         ask: &Asked,
         known: &Statement,
@@ -430,7 +430,7 @@ impl Session {
     }
 }
 
-fn texts(sql: &Sql) -> impl Iterator<Item = &str> {
+pub(super) fn texts(sql: &Sql) -> impl Iterator<Item = &str> {
     sql.statements.iter().map(|ask| ask.text.as_str())
 }
 
@@ -440,32 +440,4 @@ fn sets_read_only(text: &str) -> bool {
     let words: Vec<&str> = lower.split(|c: char| !c.is_alphanumeric()).collect();
     let words: Vec<&str> = words.into_iter().filter(|word| !word.is_empty()).collect();
     !text::is_plain(text) && words.windows(2).any(|pair| pair == ["read", "only"])
-}
-
-/// Checks parameters and returned columns against the types that the server inferred.
-fn check_types(chunk: &[Asked], known: &[Statement]) -> Result<(), Fault> {
-    for (ask, known) in chunk.iter().zip(known) {
-        let (wanted, given) = (known.params().len(), ask.params.len());
-        let misfit =
-            known.params().iter().zip(&ask.params).zip(1..).find_map(|((ty, param), at)| {
-                let is = Bound(param).misfit(ty)?;
-                Some(format!("${at} is {is}, but {} is wanted", ty.name()))
-            });
-        let wrong = if wanted == given {
-            misfit
-        } else {
-            Some(format!("{wanted} parameters are wanted, {given} given"))
-        };
-        if let Some(wrong) = wrong {
-            let message = format!("{wrong}, by: {}", excerpt(&ask.text));
-            return Err(Fault::ours(refusal::SQL_PARAMETER, Request, message));
-        }
-        let odd = known.columns().iter().find(|column| !is_returned(column.type_()));
-        if let Some(odd) = odd.filter(|_| ask.returns) {
-            let (name, ty) = (odd.name(), odd.type_().name());
-            let message = format!("column `{name}` is of type {ty}; return `{name}::text` instead");
-            return Err(Fault::ours(refusal::RESULT_TYPE, Request, message));
-        }
-    }
-    Ok(())
 }

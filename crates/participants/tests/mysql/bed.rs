@@ -29,6 +29,8 @@ pub struct Mysql {
     pub name: String,
     pub db: String,
     conn: Mutex<Conn>,
+    /// Whether adapters log in as the administrator, and not as the user of the bed.
+    is_root: bool,
 }
 
 /// A bed on the server; `None` if there is none.
@@ -43,10 +45,24 @@ pub async fn bed(case: &str) -> Option<Mysql> {
     Some(Mysql::new(url.replacen("mariadb://", "mysql://", 1)).await)
 }
 
+/// As [`bed`], for tests that need more rights than the manual lists.
+pub async fn root_bed(case: &str) -> Option<Mysql> {
+    Some(Mysql { is_root: true, ..bed(case).await? })
+}
+
 impl Mysql {
     pub async fn new(url: String) -> Self {
         static NUMBER: AtomicU64 = AtomicU64::new(0);
         let name = format!("m{}-{}", std::process::id(), NUMBER.fetch_add(1, Relaxed));
+        Self::named(url, name).await
+    }
+
+    /// The same bed on another server.
+    pub async fn twin(&self, url: String) -> Self {
+        Self::named(url, self.name.clone()).await
+    }
+
+    async fn named(url: String, name: String) -> Self {
         let db = format!("hf_{}", name.replace('-', "_"));
         let mut conn = connect(&url, None).await;
         let rows: Vec<_> = KEYS.map(|key| format!("({key}, {START})")).collect();
@@ -57,15 +73,43 @@ impl Mysql {
             rows.join(",")
         );
         conn.query_drop(make).await.unwrap();
-        Self { url, name, db, conn: Mutex::new(conn) }
+        let bed = Self { url, name, db, conn: Mutex::new(conn), is_root: false };
+        bed.make_user().await;
+        bed
+    }
+
+    /// Makes the user of the adapters. It has the name of the database, the rights that the manual
+    /// lists, and those that the statements of tests need.
+    async fn make_user(&self) {
+        let (db, user) = (&self.db, format!("'{}'@'%'", self.db));
+        self.sql(&format!("DROP USER IF EXISTS {user}; CREATE USER {user}")).await;
+        let mut rights = vec![
+            format!("SELECT, INSERT, UPDATE, DELETE, EXECUTE, CREATE TEMPORARY TABLES ON {db}.*"),
+            format!("CREATE, ALTER ON {db}.handfast_marker"),
+            "PROCESS ON *.*".into(),
+        ];
+        if !self.is_mariadb().await {
+            rights.push("XA_RECOVER_ADMIN ON *.*".into());
+            rights.push("SELECT ON performance_schema.data_lock_waits".into());
+        }
+        for right in rights {
+            self.sql(&format!("GRANT {right} TO {user}")).await;
+        }
+    }
+
+    /// Lets the adapter log in as the administrator.
+    pub fn as_root(settings: &mut Settings) {
+        let (_, place) = settings.url.split_once('@').expect("an address with a user");
+        settings.url = format!("mysql://root@{place}");
     }
 
     pub fn settings(&self) -> Settings {
-        let (_, rest) = self.url.split_once("://").expect("an address");
+        let (_, rest) = self.url.split_once('@').expect("an address with a user");
         let server = rest.split('/').next().expect("the first of at least one");
+        let user = if self.is_root { "root" } else { self.db.as_str() };
         Settings {
             name: "test".into(),
-            url: format!("mysql://{server}/{}", self.db),
+            url: format!("mysql://{user}@{server}/{}", self.db),
             secret: None,
             ca_file: None,
             tls: TlsMode::Off,

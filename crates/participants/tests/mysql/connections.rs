@@ -97,12 +97,14 @@ async fn fewer_connections_than_allowed_are_shared() {
 }
 
 /// A result that is too large is refused when that is known, not when its last row is read.
-#[tokio::test]
+// The driver reads on in a task of its own until the session is killed, which takes a thread.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_large_result_is_not_read_to_its_end() {
     let Some(bed) = bed("a_large_result_is_not_read_to_its_end").await else { return };
     let db = bed.participant(2);
-    // 32 to the power of 6 rows take longer than any test.
-    let endless = "SELECT a.id, a.v FROM t a, t b, t c, t d, t e, t f";
+    // 32 to the power of 6 rows take longer than any test. MySQL's hash join would not
+    // send the first of them for as long.
+    let endless = "SELECT /*+ NO_BNL() */ a.id, a.v FROM t a, t b, t c, t d, t e, t f";
     let endless = handfast_core::work::Statement { returns: true, ..plain(endless) };
     for _ in 0..3 {
         let refused = no(db.prepare(ask(&branch(&bed)), work([endless.clone()]), AMPLE).await);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use handfast_core::vote::{Ack, Cause::Request, Proof, Vote};
 use handfast_participants::{Level, Mark};
 
-use super::bed::bed;
+use super::bed::{bed, root_bed};
 use crate::conformance::{Bed, START, ask, branch, no, plain, refused, work, yes};
 
 const AMPLE: Duration = Duration::from_secs(30);
@@ -13,7 +13,9 @@ const AMPLE: Duration = Duration::from_secs(30);
 /// Whatever writes to one is refused before it runs, and the table is named.
 #[tokio::test]
 async fn tables_that_do_not_roll_back_are_not_written_to() {
-    let Some(bed) = bed("tables_that_do_not_roll_back_are_not_written_to").await else { return };
+    let Some(bed) = root_bed("tables_that_do_not_roll_back_are_not_written_to").await else {
+        return;
+    };
     let name = &bed.db;
     for make in [
         "CREATE TABLE {0}.m (id INT PRIMARY KEY, v INT) ENGINE = MyISAM",
@@ -22,7 +24,7 @@ async fn tables_that_do_not_roll_back_are_not_written_to() {
         "CREATE VIEW {0}.seen AS SELECT id, v FROM {0}.m",
         "CREATE TRIGGER {0}.logs AFTER INSERT ON {0}.logged FOR EACH ROW \
          INSERT INTO m VALUES (NEW.id, 0)",
-        "CREATE FUNCTION {0}.counted() RETURNS INT MODIFIES SQL DATA BEGIN \
+        "CREATE FUNCTION {0}.counted() RETURNS INT DETERMINISTIC MODIFIES SQL DATA BEGIN \
          UPDATE m SET v = v + 1; RETURN 1; END",
         "CREATE PROCEDURE {0}.adds() INSERT INTO logged VALUES (7)",
     ] {
@@ -63,7 +65,7 @@ async fn tables_that_do_not_roll_back_are_not_written_to() {
 #[tokio::test]
 async fn a_trigger_that_archives_deletions_lets_others_write() {
     let case = "a_trigger_that_archives_deletions_lets_others_write";
-    let Some(bed) = bed(case).await else { return };
+    let Some(bed) = root_bed(case).await else { return };
     for make in [
         "CREATE TABLE {0}.archive (id BIGINT) ENGINE = MyISAM",
         "CREATE VIEW {0}.seen AS SELECT id, v FROM {0}.t",
@@ -98,6 +100,11 @@ async fn procedures_may_use_temporary_tables() {
         bed.db
     ))
     .await;
+    if bed.detaches().await {
+        // Where a session lets go of what it prepared, it cannot have temporary tables there.
+        let call = work([plain("CALL transfer()")]);
+        return refused(&*bed.participant(4), &bed, call, "sql_not_allowed", Request).await;
+    }
     for other in [false, true] {
         if other {
             bed.sql(&format!("CREATE TABLE {}.m (id INT) ENGINE = MyISAM", bed.db)).await;
@@ -158,7 +165,7 @@ async fn marks_must_roll_back() {
 /// branches that are older; of later ones it does. One of the first released form knows them.
 #[tokio::test]
 async fn another_marker_table_loses_no_commits() {
-    let Some(bed) = bed("another_marker_table_loses_no_commits").await else { return };
+    let Some(bed) = root_bed("another_marker_table_loses_no_commits").await else { return };
     let make = "(branch VARCHAR(64) CHARACTER SET ascii COLLATE ascii_bin NOT NULL PRIMARY KEY, \
                 at TIMESTAMP NOT NULL DEFAULT CURRENT_TIMESTAMP, KEY (at))";
     bed.sql(&format!(

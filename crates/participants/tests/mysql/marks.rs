@@ -8,7 +8,7 @@ use handfast_core::{
     vote::{Ack, Proof},
 };
 use handfast_participants::{Branch, CLAIM_LASTS, Claim, Level, Mark, Participant};
-use mysql_async::prelude::Queryable;
+use mysql_async::{Row, prelude::Queryable};
 use xtask::{
     process::Interrupt,
     servers::{MARIADB, Options, Server, Servers},
@@ -19,20 +19,19 @@ use crate::conformance::{self, Bed, START, ask, branch, until_known, work, yes};
 
 const AMPLE: Duration = Duration::from_secs(30);
 
-/// MariaDB servers of this test alone. They live as long as the test's thread.
+/// Servers of this test alone. They live as long as the test's thread.
 pub fn servers(count: usize, arguments: &[&str]) -> Vec<Server> {
     let arguments = arguments.iter().map(|&one| one.into()).collect();
-    let options = Options { arguments, ..Options::of(vec![&MARIADB; count]) };
+    let options = Options { arguments, ..Options::of(vec![MARIADB.in_this_round(); count]) };
     Servers::start(&options, &Interrupt::default()).unwrap().0
 }
 
 /// Kills a server, and not in the second in which it started: that is how exactly it tells since
 /// when it runs.
 async fn kill(server: &mut Server, bed: &Mysql) {
-    let uptime = "SELECT VARIABLE_VALUE > 1 FROM information_schema.global_status \
-                  WHERE VARIABLE_NAME = 'Uptime'";
+    let uptime = "SHOW GLOBAL STATUS WHERE Variable_name = 'Uptime' AND Value > 1";
     let mut conn = bed.connect().await;
-    while conn.query_first(uptime).await.unwrap() != Some(1) {
+    while conn.query_first::<Row, _>(uptime).await.unwrap().is_none() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     server.crash().unwrap();
@@ -122,13 +121,17 @@ async fn a_replica_that_is_behind_proves_no_rollback() {
     let bed = Mysql::new(primary.url.clone()).await;
     let port = primary.url.rsplit(['/', ':']).nth(1).unwrap();
     let mut there = super::bed::connect(&replica.url, None).await;
-    there
-        .query_drop(format!(
+    let follow = match bed.is_mariadb().await {
+        true => format!(
             "CHANGE MASTER TO master_host = '127.0.0.1', master_port = {port}, \
-             master_user = 'root', master_use_gtid = slave_pos; START SLAVE"
-        ))
-        .await
-        .unwrap();
+             master_user = 'root', master_use_gtid = slave_pos"
+        ),
+        false => format!(
+            "CHANGE REPLICATION SOURCE TO source_host = '127.0.0.1', source_port = {port}, \
+             source_user = 'root'"
+        ),
+    };
+    there.query_drop(format!("{follow}; START REPLICA")).await.unwrap();
     let db = bed.participant(4);
     let first = held(&*db, &bed, 1).await;
     assert_eq!(commit_held(&*db, &first).await, Ack::Finished);
@@ -136,7 +139,7 @@ async fn a_replica_that_is_behind_proves_no_rollback() {
     while there.query_first(&look).await.ok().flatten() != Some(START + 1) {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    there.query_drop("STOP SLAVE SQL_THREAD").await.unwrap();
+    there.query_drop("STOP REPLICA SQL_THREAD").await.unwrap();
     let behind = held(&*db, &bed, 2).await;
     assert_eq!(commit_held(&*db, &behind).await, Ack::Finished);
 
@@ -144,9 +147,12 @@ async fn a_replica_that_is_behind_proves_no_rollback() {
         settings.url = settings.url.replace(port, replica.url.rsplit(['/', ':']).nth(1).unwrap())
     });
     assert_eq!(commit_held(&*moved, &first).await, Ack::Finished);
-    is_broken(&commit_held(&*moved, &behind).await, "server 2");
+    let name = if bed.is_mariadb().await { "server_id" } else { "server_uuid" };
+    let name = there.query_first(format!("SELECT CONCAT('this is server ', @@{name})")).await;
+    let name: String = name.unwrap().unwrap();
+    is_broken(&commit_held(&*moved, &behind).await, &name);
     assert_eq!(moved.marks(vec![behind.clone()]).await.unwrap(), [Mark::Missing]);
-    there.query_drop("START SLAVE SQL_THREAD").await.unwrap();
+    there.query_drop("START REPLICA SQL_THREAD").await.unwrap();
     while commit_held(&*moved, &behind).await != Ack::Finished {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
@@ -194,6 +200,9 @@ async fn a_marker_table_without_gids_is_used() {
         bed.db
     ))
     .await;
+    if !bed.is_mariadb().await {
+        bed.sql(&format!("GRANT XA_RECOVER_ADMIN ON *.* TO '{user}'@'%'")).await;
+    }
     let plain = bed.open(|settings| {
         let (_, server) = settings.url.rsplit_once('@').expect("an address with a user");
         settings.url = format!("mysql://{user}@{server}");
@@ -265,7 +274,7 @@ async fn one_node_claims_a_server() {
     while since.elapsed() < CLAIM_LASTS + Duration::from_secs(1) {
         assert_eq!(first.claim().await.unwrap(), Claim::Ours);
         let other = copy.claim().await.unwrap();
-        assert!(matches!(&other, Claim::Others(who) if who.contains("root")), "{other:?}");
+        assert!(matches!(&other, Claim::Others(who) if who.contains(&bed.db)), "{other:?}");
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
     let one = held(&*first, &bed, 1).await;

@@ -14,7 +14,7 @@ use handfast_core::{
 use handfast_participants::{Participant, Prepared};
 use mysql_async::{Error, prelude::Queryable};
 
-use super::bed::{FORMAT, Mysql, bed};
+use super::bed::{FORMAT, Mysql, bed, root_bed};
 use crate::conformance::{self, Bed, START, ask, branch, plain, sql, until_known, work, yes};
 
 const AMPLE: Duration = Duration::from_secs(30);
@@ -278,7 +278,7 @@ async fn settings_do_not_leak() {
 /// without a word of it in the caller's text, is not seen by the next branch either.
 #[tokio::test]
 async fn nothing_leaks_that_no_statement_shows() {
-    let Some(bed) = bed("nothing_leaks_that_no_statement_shows").await else { return };
+    let Some(bed) = root_bed("nothing_leaks_that_no_statement_shows").await else { return };
     let db = bed.participant(2);
     let name = &bed.db;
     bed.sql(&format!("CREATE TABLE {name}.counted (id INT AUTO_INCREMENT PRIMARY KEY, v INT)"))
@@ -292,7 +292,7 @@ async fn nothing_leaks_that_no_statement_shows() {
          CREATE TEMPORARY TABLE shadowed (a INT); RETURN 1; END"
     ))
     .await;
-    bed.sql(&format!("CREATE ROLE {name}; GRANT {name} TO CURRENT_USER()")).await;
+    bed.sql(&format!("CREATE ROLE {name}_r; GRANT {name}_r TO CURRENT_USER()")).await;
     // A caller's own word of a variable would cost the session.
     bed.sql(&format!("CREATE FUNCTION {name}.leaked() RETURNS INT READS SQL DATA RETURN @leak"))
         .await;
@@ -316,7 +316,7 @@ async fn nothing_leaks_that_no_statement_shows() {
     assert_eq!(done(&*db, &bed, look()).await.rows, before);
     assert_eq!(bed.sessions().await, 1, "the session is used again");
     // This outlives even a reset of the session.
-    done(&*db, &bed, work([plain(&format!("SET ROLE {name}")), bed.add(1, 1)])).await;
+    done(&*db, &bed, work([plain(&format!("SET ROLE {name}_r")), bed.add(1, 1)])).await;
     assert_eq!(done(&*db, &bed, look()).await.rows, before);
     let shadowed = work([returning("SELECT * FROM shadowed"), bed.add(1, 1)]);
     conformance::refused(&*db, &bed, shadowed, "sql_syntax", Request).await;
@@ -325,7 +325,7 @@ async fn nothing_leaks_that_no_statement_shows() {
 /// What commits by itself is refused, and so is what would end or prepare the branch.
 #[tokio::test]
 async fn nothing_commits_from_within() {
-    let Some(bed) = bed("nothing_commits_from_within").await else { return };
+    let Some(bed) = root_bed("nothing_commits_from_within").await else { return };
     let db = bed.participant(4);
     let xa = format!("XA END 'x','',{FORMAT}");
     let hidden = format!("EXECUTE IMMEDIATE \"{xa}\"");
@@ -375,17 +375,23 @@ async fn isolation_is_the_branchs() {
 
 /// What a branch reads before and after the value is changed by another session.
 async fn read_twice(db: &dyn Participant, bed: &Mysql, isolation: Option<Isolation>) -> Vec<Param> {
+    // The branch waits for this lock between its reads.
+    let name = &bed.db;
+    assert_eq!(bed.number(&format!("SELECT GET_LOCK('{name}', 30)")).await, Some(1));
     let change = async {
-        bed.sql(&format!(
-            "SELECT SLEEP(0.15) FROM DUAL; UPDATE {}.t SET v = v + 1 WHERE id = 1",
-            bed.db
-        ))
-        .await;
+        let waiting = format!(
+            "SELECT COUNT(*) FROM information_schema.processlist \
+             WHERE db = '{name}' AND state = 'User lock'"
+        );
+        while bed.number(&waiting).await == Some(0) {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+        let update = format!("UPDATE {name}.t SET v = v + 1 WHERE id = 1");
+        bed.sql(&format!("{update}; DO RELEASE_LOCK('{name}')")).await;
     };
-    let read = [bed.read(1), bed.sleep(0.4), bed.read(1)];
+    let read = [bed.read(1), plain(&format!("SELECT GET_LOCK('{name}', 30)")), bed.read(1)];
     let work = Work::Sql(Sql { isolation, ..sql(read) });
-    let (prepared, ()) = join(db.prepare(ask(&branch(bed)), work, AMPLE), change).await;
-    assert_eq!(prepared.vote, Vote::ReadOnly);
+    let (prepared, ()) = join(done(db, bed, work), change).await;
     prepared.rows.iter().map(|rows| rows.rows[0][0].clone()).collect()
 }
 

@@ -77,3 +77,36 @@ async fn a_value_that_does_not_fit_is_refused() {
         crate::conformance::no(db.prepare(ask(&branch(&bed)), work([wrong]), AMPLE).await);
     assert_eq!(refusal.code, "sql_value", "{}", refusal.message);
 }
+
+#[tokio::test]
+async fn a_list_fills_an_in() {
+    let Some(bed) = bed("a_list_fills_an_in").await else { return };
+    let db = bed.participant(4);
+    let ints = |ints: &[i64]| Param::List(ints.iter().copied().map(Param::Int).collect());
+    let count = |condition: &str, list: Param| {
+        let text = format!("SELECT COUNT(*) FROM t WHERE '?' <> ? AND {condition} AND v > ?");
+        let params = [Param::Text("a".into()), list, Param::Int(0)];
+        work([Statement { returns: true, ..bed.statement(&text, &params) }])
+    };
+    for (condition, list, wanted) in [
+        ("id IN (?)", ints(&[1, 2, 99]), 2),
+        ("id not in ( ? )", ints(&[1]), 31),
+        ("id IN (?)", ints(&[]), 0),
+        ("id NOT IN (?)", ints(&[]), 32),
+        ("(id, v) IN (?)", Param::List(vec![ints(&[1, 100]), ints(&[2, 7])]), 1),
+        ("HEX(id) IN (?)", Param::List(vec![Param::Text("1','2".into())]), 0),
+    ] {
+        let read = db.prepare(ask(&branch(&bed)), count(condition, list), AMPLE).await;
+        assert_eq!(
+            read.rows.first().map(|all| &all.rows[0][0]),
+            Some(&Param::Int(wanted)),
+            "{read:?}"
+        );
+    }
+    let many = Param::List(vec![Param::Int(1); 70_000]);
+    for (condition, list) in
+        [("id = ?", ints(&[1])), ("id IN (?, 1)", ints(&[])), ("id IN (?)", many)]
+    {
+        refused(&*db, &bed, count(condition, list), "sql_parameter", Request).await;
+    }
+}

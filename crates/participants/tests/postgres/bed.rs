@@ -23,11 +23,18 @@ pub struct Postgres {
     pub url: String,
     pub name: String,
     pub client: Client,
+    /// Whether adapters log in as a user of the bed, and not as the superuser.
+    has_user: bool,
 }
 
 /// A bed on the first server; `None` if there is none.
 pub async fn bed(case: &str) -> Option<Postgres> {
     Some(Postgres::new(servers(case)?[0].clone()).await)
+}
+
+/// As [`bed`], but its adapters have only the rights that the manual lists.
+pub async fn documented(case: &str) -> Option<Postgres> {
+    Some(bed(case).await?.with_user().await)
 }
 
 /// A bed on the second server, which only destructive tests use, one at a time: see [`alone`].
@@ -54,7 +61,7 @@ fn servers(case: &str) -> Option<Vec<String>> {
 }
 
 impl Postgres {
-    async fn new(url: String) -> Self {
+    pub async fn new(url: String) -> Self {
         static NUMBER: AtomicU64 = AtomicU64::new(0);
         let name = format!("b{}-{}", std::process::id(), NUMBER.fetch_add(1, Relaxed));
         let client = connect(&url).await;
@@ -65,7 +72,20 @@ impl Postgres {
              INSERT INTO {table} SELECT id, {START} FROM generate_series({first}, {last}) AS id"
         );
         client.batch_execute(&make).await.unwrap();
-        Self { url, name, client }
+        Self { url, name, client, has_user: false }
+    }
+
+    /// Makes a user with the name of the table, and a marker table for it.
+    pub async fn with_user(self) -> Self {
+        let name = self.table();
+        let make = format!(
+            "CREATE USER {name}; GRANT SELECT, INSERT, UPDATE, DELETE ON {name} TO {name}; \
+             CREATE TABLE {name}_marks (branch text PRIMARY KEY, gid text NOT NULL, \
+             at timestamptz NOT NULL DEFAULT now()); \
+             GRANT SELECT, INSERT, DELETE ON {name}_marks TO {name}"
+        );
+        self.client.batch_execute(&make).await.unwrap();
+        Self { has_user: true, ..self }
     }
 
     pub fn table(&self) -> String {
@@ -73,9 +93,13 @@ impl Postgres {
     }
 
     pub fn settings(&self) -> Settings {
+        let (url, marker_table) = match self.has_user {
+            true => (self.url_for(&self.table(), None), format!("{}_marks", self.table())),
+            false => (self.url.clone(), "handfast_marker".into()),
+        };
         Settings {
             name: "test".into(),
-            url: self.url.clone(),
+            url,
             secret: None,
             ca_file: None,
             tls: TlsMode::Off,
@@ -83,7 +107,7 @@ impl Postgres {
             connect_timeout: Duration::from_secs(5),
             statement_timeout: Duration::from_secs(30),
             lock_timeout: Duration::from_secs(20),
-            marker_table: "handfast_marker".into(),
+            marker_table,
             service: Default::default(),
             cluster: self.cluster(),
             start: Default::default(),

@@ -86,7 +86,10 @@ async fn what_does_not_fit_is_refused_by_name() {
     let Some(bed) = bed("values").await else { return };
     let db = bed.participant(2);
     let table = [
-        ("text", Param::Int(1)),
+        ("text", Param::List(vec![Param::Int(1)])),
+        ("integer[]", Param::Int(1)),
+        ("integer[]", Param::List(vec![Param::Bool(true)])),
+        ("integer[]", Param::List(vec![Param::Text("1,2".into())])),
         ("boolean", Param::Int(1)),
         ("integer", Param::Real(Real::from(1.5))),
         ("integer", Param::Bool(true)),
@@ -97,11 +100,53 @@ async fn what_does_not_fit_is_refused_by_name() {
         ("text", Param::Text("a\0b".into())),
     ];
     for (ty, param) in table {
-        let wrong = select(format!("SELECT $1::{ty}"), vec![param]);
+        let wrong = select(format!("SELECT ($1::{ty})::text"), vec![param]);
         refused(&*db, &bed, work([bed.add(1, 1), wrong]), "sql_parameter", Request).await;
     }
     let array = select("SELECT ARRAY[1, 2]".into(), Vec::new());
     refused(&*db, &bed, work([array]), "result_type", Request).await;
     let long = Statement { returns: true, ..plain("SELECT repeat('x', 2000000)") };
     refused(&*db, &bed, work([long]), "result_too_large", Request).await;
+}
+
+#[tokio::test]
+async fn numbers_are_taken_as_text_and_lists_as_arrays() {
+    let Some(bed) = bed("values").await else { return };
+    let db = bed.participant(2);
+    let (text, list) = (|text: &str| Param::Text(text.into()), Param::List);
+    let ints = |ints: &[i64]| list(ints.iter().copied().map(Param::Int).collect());
+    let table = [
+        ("$1::text", Param::Int(42), "42"),
+        ("$1::varchar", Param::Real(Real::from(1.5)), "1.5"),
+        ("$1::text", Param::Bool(true), "true"),
+        ("$1::jsonb", Param::Int(42), "42"),
+        ("2 = ANY($1)", ints(&[1, 2]), "true"),
+        ("2 = ANY($1)", ints(&[]), "false"),
+        ("$1::bigint[]", list(vec![ints(&[1, 2]), ints(&[3, 4])]), "{{1,2},{3,4}}"),
+        ("$1::bytea[]", list(vec![Param::Bytes(vec![0, 255])]), r#"{"\\x00ff"}"#),
+        ("$1::jsonb", list(vec![Param::Null, text("a\n"), ints(&[1])]), r#"[null, "a\n", [1]]"#),
+        // The output of a step is JSON.
+        ("$1::numeric[]", text("[0.10000000000000000001, null]"), "{0.10000000000000000001,NULL}"),
+        ("$1::text[]", text(r#"["a\"b"]"#), r#"{"a\"b"}"#),
+        ("$1::integer[]", text("[2:3]={1,2}"), "[2:3]={1,2}"),
+    ];
+    for (expression, param, wanted) in table {
+        let got =
+            row(&*db, &bed, select(format!("SELECT ({expression})::text"), vec![param])).await;
+        assert_eq!(got, [text(wanted)], "{expression}");
+    }
+}
+
+/// No text can end its item, or add another.
+#[tokio::test]
+async fn the_texts_of_a_list_arrive_as_they_were_sent() {
+    let Some(bed) = bed("values").await else { return };
+    let db = bed.participant(2);
+    let pieces = ["\"", "\\", ",", "{", "}", "NULL", " ", "'", "ü", "\n", ""];
+    let pairs = pieces.iter().flat_map(|one| pieces.map(|two| Param::Text(format!("{one}{two}"))));
+    let items: Vec<_> = pairs.chain([Param::Null]).collect();
+    let read = select("SELECT unnest($1::text[])".into(), vec![Param::List(items.clone())]);
+    let read = work([Statement { rows: None, ..read }]);
+    let mut prepared = db.prepare(ask(&branch(&bed)), read, AMPLE).await;
+    assert_eq!(prepared.rows.remove(0).rows.concat(), items);
 }

@@ -129,6 +129,7 @@ impl Resource {
         }
         let tls = match from.choice(&key("tls")).as_deref() {
             Some("verify") => TlsMode::Verify,
+            Some("verify-ca") => TlsMode::VerifyCa,
             Some("auto") if !is_loopback(&url) => TlsMode::Verify,
             _ => TlsMode::Off,
         };

@@ -310,11 +310,11 @@ pub const SETTINGS: &[Setting] = &[
     ),
     choice(
         "resources.<name>.tls",
-        &["auto", "off", "verify"],
+        &["auto", "off", "verify", "verify-ca"],
         "auto",
-        "Whether a database connection is encrypted and the server's certificate verified. \
-        `auto`: not to \
-         a loopback address, otherwise verified. HTTP goes by its address.",
+        "Whether a database connection is encrypted. `verify` checks the certificate's authority \
+         and host name, `verify-ca` only its authority in `ca_file`. `auto` is `off` for a \
+         loopback address, otherwise `verify`. HTTP goes by its address.",
     ),
     number(
         "resources.<name>.connections_max",

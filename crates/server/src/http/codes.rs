@@ -253,7 +253,8 @@ codes! {
         "Move data into parameters.";
     BAD_PARAMETER "bad_parameter" 422 "A parameter cannot be bound"
         "A parameter is null, a boolean, a number, a string, or `{\"bytes\": \"<base64>\"}`, or \
-         `{\"output\": \"branch.field\"}`; whole numbers have 64 bits with sign."
+         `{\"output\": \"branch.field\"}`; whole numbers have 64 bits with sign. It may also be a \
+         list of such values, without outputs."
         "Send large numbers, decimals, dates and JSON as strings.";
     BAD_KEY "bad_key" 422 "A key or value of a shard cannot be used"
         "A key has 1 to 256 bytes; a value is a 64-bit integer, a string, or `{\"bytes\": \
@@ -280,7 +281,8 @@ codes! {
         "Try the statement in the database's own client.";
     SQL_PARAMETER "sql_parameter" 422 "The database does not take a parameter"
         "The number or the types of the parameters do not fit the statement."
-        "Fit them to the placeholders, or cast in the statement.";
+        "Fit them to the placeholders, or send the value as a string: the database reads it as the \
+         type that it needs.";
     SQL_NOT_ALLOWED "sql_not_allowed" 422 "The statement cannot take part"
         "It would end or leave the transaction (such as COMMIT or most DDL on MariaDB), it uses \
          what cannot be prepared, such as temporary tables on PostgreSQL and MySQL, or it writes \
@@ -293,8 +295,9 @@ codes! {
         "A statement returns more than can be handed back with an outcome."
         "Return less; read large results outside of the transaction.";
     PERMISSION "permission" 422 "The database's user lacks a right"
-        "The configured user may not run the statement."
-        "Grant the right; `handfast resource check` names what two-phase commit needs.";
+        "The configured user may not run the statement, or the database is read-only."
+        "Grant the right, or let the address lead to the primary; `handfast resource check` names \
+         what is missing.";
 
     NOT_AN_INTEGER "not_an_integer" 422 "The key holds no integer"
         "`add` works on integers, and the key holds bytes."

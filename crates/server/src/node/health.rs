@@ -10,7 +10,7 @@ use std::{
 use handfast_client::wire;
 use handfast_core::id::{BranchId, RunId};
 use handfast_log::{Line, ListQuery, LogError, Readers};
-use handfast_participants::{Finding, InDoubt, Level};
+use handfast_participants::{Finding, InDoubt, Level, try_branch};
 use handfast_runtime::now_ms;
 
 use super::{Inner, Node, Rejected, reconcile, resource::Resource, runs::Runs, view};
@@ -32,6 +32,8 @@ struct Found {
     /// The server that was checked.
     checked: Option<String>,
     checked_at_ms: u64,
+    /// Whether it was read-only at the last search.
+    read_only: bool,
     /// What keeps it from taking part.
     unfit: Option<String>,
 }
@@ -51,7 +53,9 @@ impl Health {
         let prepared = listed.own.iter().map(since).collect();
         (found.prepared, found.searched_at_ms) = (prepared, now_ms);
         let is_old = found.unfit.is_some() && now_ms > found.checked_at_ms + CHECK_EVERY_MS;
-        let is_due = listed.server.is_some() && (found.checked != listed.server || is_old);
+        let is_changed = found.checked != listed.server || found.read_only != listed.read_only;
+        found.read_only = listed.read_only;
+        let is_due = listed.server.is_some() && (is_changed || is_old);
         if is_due {
             (found.checked, found.checked_at_ms) = (listed.server.clone(), now_ms);
         }
@@ -111,6 +115,24 @@ async fn check(inner: &Inner, resource: &Resource) -> Vec<Finding> {
     findings
 }
 
+/// Runs a trial branch in a database. Only a check that somebody asks for does this.
+async fn trial(inner: Arc<Inner>, resource: Arc<Resource>) -> Finding {
+    inner.alone.asked().await;
+    if resource.down().is_some() {
+        // It has just answered the check, so this may be out of date.
+        let _ = resource.scan().await;
+    }
+    if let Some(why) = resource.refuses(&inner).await {
+        return Finding::trial_failed(&why);
+    }
+    let Some(run) = inner.runs.begin(&"".into()) else {
+        return Finding::trial_failed("too many transactions are open");
+    };
+    // The run is neither open nor decided, so a search rolls back what a crash leaves of it.
+    inner.runs.remove(run);
+    try_branch(&*resource.participant, inner.branch_id(run, 0)).await
+}
+
 impl Inner {
     /// How long the oldest branch at a resource has been in doubt, in ms. This is known even while
     /// the resource is down, and between two searches.
@@ -154,6 +176,14 @@ impl Node {
     pub async fn check(&self, resource: &str) -> Result<Vec<wire::Finding>, Rejected> {
         let found = self.inner.resources.get(resource);
         let found = found.ok_or_else(|| Rejected::NoSuchResource(resource.into()))?;
-        Ok(check(&self.inner, found).await.into_iter().map(view::finding).collect())
+        let mut findings = check(&self.inner, found).await;
+        let is_database = matches!(found.participant.kind(), "postgres" | "mysql");
+        if is_database && findings.iter().all(|finding| finding.level != Level::Error) {
+            // A task of its own, so that it is rolled back even if the caller goes away.
+            let tried = tokio::spawn(trial(Arc::clone(&self.inner), Arc::clone(found))).await;
+            findings.push(tried.unwrap_or_else(|why| Finding::trial_failed(&why.to_string())));
+            self.inner.health.checked(resource, &findings);
+        }
+        Ok(findings.into_iter().map(view::finding).collect())
     }
 }

@@ -73,6 +73,9 @@ struct Seen {
     prepared: u64,
     foreign: u64,
     peer: Option<String>,
+    /// The server that answered the last scan.
+    server: Option<String>,
+    read_only: bool,
 }
 
 impl Seen {
@@ -300,7 +303,7 @@ impl Resource {
         let is_fresh = self.seen().is_claimed(CLAIM_FRESH);
         let claimed = if is_fresh { Ok(()) } else { self.claim().await };
         let found = match claimed {
-            Ok(()) => within(self.participant.in_doubt()).await,
+            Ok(()) => self.list().await,
             Err(fault) => Err(fault),
         };
         let mut seen = self.seen();
@@ -311,10 +314,25 @@ impl Resource {
                 seen.prepared = found.own.len() as u64;
                 seen.foreign = found.foreign;
                 seen.peer = found.peer.clone();
+                seen.server = found.server.clone();
+                if found.read_only && !seen.read_only {
+                    tracing::warn!(resource = self.name, "the resource is read-only");
+                }
+                seen.read_only = found.read_only;
             }
             Err(fault) => seen.fails(&self.name, fault),
         }
         found
+    }
+
+    /// Lists what is prepared. If another server answers than before, that one is claimed at once.
+    async fn list(&self) -> Result<InDoubt, Unreachable> {
+        let found = within(self.participant.in_doubt()).await?;
+        let before = self.seen().server.clone();
+        if before.is_some() && before != found.server {
+            self.claim().await?;
+        }
+        Ok(found)
     }
 
     /// Retries at once everything that waits for this resource.

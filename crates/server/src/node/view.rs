@@ -280,5 +280,6 @@ fn value(param: Param) -> serde_json::Value {
         Param::Real(real) => f64::from(real).into(),
         Param::Text(text) | Param::Output(text) => text.into(),
         Param::Bytes(bytes) => serde_json::json!({ "bytes": BASE64.encode(&bytes) }),
+        Param::List(items) => items.into_iter().map(value).collect(),
     }
 }

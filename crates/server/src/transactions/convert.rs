@@ -129,7 +129,7 @@ fn statement(
         .into_iter()
         .enumerate()
         .map(|(place, value)| {
-            param(value).map_err(|problem| {
+            param(value, 0).map_err(|problem| {
                 let place = place + 1;
                 let detail = format!("parameter {place} of statement {which} {problem}");
                 Problem::new(&codes::BAD_PARAMETER, detail)
@@ -139,7 +139,10 @@ fn statement(
     Ok(Statement { text, params, rows: options.rows, returns: options.returns })
 }
 
-fn param(value: Json) -> Result<Param, &'static str> {
+/// `depth` is the number of lists around the value.
+fn param(value: Json, depth: usize) -> Result<Param, &'static str> {
+    /// PostgreSQL's arrays have no more dimensions.
+    const DEPTH_MAX: usize = 6;
     match value {
         Json::Null => Ok(Param::Null),
         Json::Bool(truth) => Ok(Param::Bool(truth)),
@@ -150,11 +153,18 @@ fn param(value: Json) -> Result<Param, &'static str> {
             _ => Err("is a whole number beyond 64 bits with sign; send it as a string"),
         },
         Json::Object(object) if object.len() == 1 && object.contains_key("output") => {
+            if depth > 0 {
+                return Err("has an output in a list; an output must be a whole parameter");
+            }
             let name = object["output"].as_str().ok_or("names an output with what is no text")?;
             Ok(Param::Output(name.into()))
         }
         value @ Json::Object(_) => bytes(&value).map(Param::Bytes),
-        Json::Array(_) => Err("is a list; send what the database shall read as a string"),
+        Json::Array(_) if depth == DEPTH_MAX => Err("has lists that are nested more than 6 deep"),
+        Json::Array(items) => {
+            let items = items.into_iter().map(|item| param(item, depth + 1));
+            items.collect::<Result<_, _>>().map(Param::List)
+        }
     }
 }
 

@@ -1,0 +1,94 @@
+//! The role of a server: whether it takes writes, and whether it has standbys.
+//!
+//! A switch-over often leaves the old primary running with `default_transaction_read_only = on`.
+//! That is only a default, which our sessions override, so the server would not refuse their
+//! writes. And `ALTER DATABASE` does not change sessions that are open. So the setting is read
+//! again with every branch, in the same round trip.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use tokio_postgres::{Client, Row, Statement};
+
+use super::{errors::Fault, session::Session};
+
+/// The setting that makes a database read-only.
+pub(super) const READ_ONLY: &str = "default_transaction_read_only";
+
+/// Null resets the setting, for this statement only, to the value without our override.
+const SETTINGS: &str = "SELECT current_setting('synchronous_standby_names') <> '', \
+                        set_config('default_transaction_read_only', NULL, true)::bool";
+/// What `ALTER ROLE` and `ALTER DATABASE` give a new session, in the server's order of precedence.
+const CATALOG: &str = "coalesce((SELECT split_part(setting, '=', 2)::bool \
+    FROM pg_db_role_setting, unnest(setconfig) AS setting \
+    WHERE starts_with(setting, 'default_transaction_read_only=') \
+    AND setrole IN (0, (SELECT quote_ident(session_user)::regrole::oid)) \
+    AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database())) \
+    ORDER BY setrole = 0, setdatabase = 0 LIMIT 1), false)";
+
+/// The role of a server at one moment.
+#[derive(Clone, Copy)]
+pub(super) struct Role {
+    pub(super) is_read_only: bool,
+    /// Whether its commits wait for standbys.
+    pub(super) is_synchronous: bool,
+}
+
+impl Role {
+    /// Prepares the query for the role, and runs it once.
+    pub(super) async fn prepare(client: &Client) -> Result<(Statement, Self), Fault> {
+        let run = async |text: &str| {
+            let query = client.prepare(text).await?;
+            let role = Self::read(&client.query_one(&query, &[]).await?)?;
+            Ok::<_, Fault>((query, role))
+        };
+        match run(&format!("{SETTINGS} OR {CATALOG}")).await {
+            // The right to read the catalog was revoked.
+            Err(Fault::Refused { .. }) => run(SETTINGS).await,
+            prepared => prepared,
+        }
+    }
+
+    fn read(row: &Row) -> Result<Self, Fault> {
+        Ok(Self { is_synchronous: row.try_get(0)?, is_read_only: row.try_get(1)? })
+    }
+}
+
+impl Session {
+    /// Asks for the server's role. Must be sent outside of a block. The future does not borrow the
+    /// session, so that it can run together with a branch.
+    pub(super) fn ask_role(&self) -> impl Future<Output = Result<Role, Fault>> + use<> {
+        let (client, query) = (self.shared_client(), self.role_query.clone());
+        async move { Role::read(&client.query_one(&query, &[]).await?) }
+    }
+
+    /// Notes the role, and returns whether the server takes writes. If not, the session is not
+    /// used again: a new connection may lead to the new primary.
+    pub(super) fn note_role(&self, role: Role) -> bool {
+        if role.is_synchronous {
+            self.shared.has_standbys.store(true, Relaxed);
+        }
+        let takes_writes = !role.is_read_only && !self.is_read_only;
+        if !takes_writes {
+            self.retire();
+        }
+        takes_writes
+    }
+
+    /// Whether the server takes writes now.
+    pub(super) async fn takes_writes(&self) -> Result<bool, Fault> {
+        Ok(self.note_role(self.ask_role().await?))
+    }
+
+    /// As [`Session::takes_writes`], and also looks whether the server has standbys.
+    pub(super) async fn refresh_role(&self) -> Result<bool, Fault> {
+        const STREAMS: &str = "SELECT EXISTS (SELECT FROM pg_stat_replication)";
+        let role = self.ask_role().await?;
+        let streams = match self.client().query_one_scalar(STREAMS, &[]).await.map_err(Fault::from)
+        {
+            Err(Fault::Refused { .. }) => false,
+            streams => streams?,
+        };
+        self.shared.has_standbys.store(role.is_synchronous || streams, Relaxed);
+        Ok(self.note_role(role))
+    }
+}

@@ -1,0 +1,61 @@
+//! The certificates that `psql` accepts are accepted, and those that it refuses are refused.
+
+use std::fs;
+
+use handfast_participants::{
+    Settings,
+    TlsMode::{Verify, VerifyCa},
+};
+
+use super::{bed::Postgres, server::Server};
+use crate::certificates::make;
+
+#[tokio::test]
+async fn certificates_are_verified_as_libpq_does() {
+    let Some(mut server) = Server::new("tls", &[]).await else { return };
+    let (bed, directory) = (Postgres::new(server.url()).await, server.directory().to_owned());
+    fs::write(directory.join("names"), "subjectAltName = IP:127.0.0.2").unwrap();
+    for (name, common_name, issuer, more) in [
+        ("own", "127.0.0.1", None, ""),
+        ("other", "127.0.0.1", None, ""),
+        ("named", "db", None, "-addext subjectAltName=IP:127.0.0.1"),
+        ("root", "root", None, ""),
+        ("forged", "root", None, ""),
+        ("signed", "127.0.0.1", Some("root"), ""),
+        ("elsewhere", "db", Some("root"), ""),
+        ("misnamed", "127.0.0.1", Some("root"), "-extfile names"),
+        ("expired", "127.0.0.1", Some("root"), "-days 0"),
+    ] {
+        make(&directory, name, common_name, issuer, more);
+    }
+    // For each certificate of the server: the file, and whether each mode accepts it.
+    let cases: [(&str, &str, &[(&str, bool, bool)]); 7] = [
+        ("own", "TLSv1.3", &[("own", true, true), ("other", false, false)]),
+        ("own", "TLSv1.2", &[("own", true, true), ("other", false, false)]),
+        ("named", "TLSv1.3", &[("named", true, true)]),
+        ("signed", "TLSv1.2", &[("root", true, true), ("forged", false, false)]),
+        ("elsewhere", "TLSv1.3", &[("root", false, true), ("elsewhere", false, true)]),
+        ("misnamed", "TLSv1.3", &[("root", false, true), ("forged", false, false)]),
+        ("expired", "TLSv1.3", &[("root", false, false), ("expired", false, false)]),
+    ];
+    for (shown, version, files) in cases {
+        let settings = format!(
+            "ssl = on\nssl_cert_file = '../{shown}.crt'\nssl_key_file = '../{shown}.key'\n\
+             ssl_max_protocol_version = '{version}'\n"
+        );
+        server.crash();
+        fs::write(directory.join("data/postgresql.auto.conf"), settings).unwrap();
+        server.start().await;
+        for &(file, by_name, by_authority) in files {
+            for (tls, accepted) in [(Verify, by_name), (VerifyCa, by_authority)] {
+                let ca_file = Some(directory.join(format!("{file}.crt")));
+                let db = bed.open(|settings| (settings.tls, settings.ca_file) = (tls, ca_file));
+                let refusal = db.in_doubt().await.err().map(|why| why.0);
+                assert_eq!(refusal.is_none(), accepted, "{shown}, {file}, {tls:?}: {refusal:?}");
+                assert!(refusal.is_none_or(|why| why.contains("certificate")));
+            }
+        }
+    }
+    let public = handfast_participants::open(Settings { tls: VerifyCa, ..bed.settings() });
+    assert!(public.err().unwrap().contains("needs a ca_file"));
+}
