@@ -1,6 +1,6 @@
 //! The certificates that `psql` accepts are accepted, and those that it refuses are refused.
 
-use std::fs;
+use std::{fs, time::Duration};
 
 use handfast_participants::{
     Settings,
@@ -28,6 +28,8 @@ async fn certificates_are_verified_as_libpq_does() {
     ] {
         make(&directory, name, common_name, issuer, more);
     }
+    // A certificate for 0 days is valid to the end of the second in which it was made.
+    tokio::time::sleep(Duration::from_millis(1100)).await;
     // For each certificate of the server: the file, and whether each mode accepts it.
     let cases: [(&str, &str, &[(&str, bool, bool)]); 7] = [
         ("own", "TLSv1.3", &[("own", true, true), ("other", false, false)]),
