@@ -320,7 +320,8 @@ pub const SETTINGS: &[Setting] = &[
         "resources.<name>.connections_max",
         (1, 10_000, "connections"),
         "32",
-        "Most connections to it at once; of a service, most calls: others wait in line.",
+        "Most connections to it at once; of a service, most calls: others wait in line. A database \
+         or shard gets at least two: one for work, and one to finish branches.",
     ),
     number(
         "resources.<name>.connect_timeout_ms",
@@ -356,7 +357,7 @@ pub const SETTINGS: &[Setting] = &[
     secret(
         "resources.<name>.headers",
         "lines of `name: value`",
-        "Services: headers of every call. Such as hold a secret are better kept in `headers_file`.",
+        "Services: headers of every call. Put secret headers in `headers_file`.",
     ),
     text(
         "resources.<name>.headers_file",

@@ -68,7 +68,7 @@ codes! {
          is none; or it says otherwise than the body."
         "Use the parameters that /openapi.json describes.";
     NO_FILTER "no_filter" 400 "It is not said which transactions are meant"
-        "One word to many needs a filter; `limit` and `after` are none."
+        "A bulk command needs a filter: `state`, `resource`, `saga` or `prefix`."
         "Give the filter a `state`, `resource`, `saga` or `prefix`.";
     BAD_BRANCH_ID "bad_branch_id" 400 "Not a branch id"
         "The text is not the name that Handfast gives to a branch at a participant."
@@ -77,7 +77,7 @@ codes! {
         "`three_phase` and `paxos` need branches on shards that know each other: started with a \
          `--name` that is the resource's, and with `--peer` for each other. They cannot be held, \
          and `paxos` needs its acceptors."
-        "See the message; decide by `log`, or see docs/operating.md for how to start the shards.";
+        "See the message; decide by `log`, or see docs/reference/shards.md.";
     DOUBLED_HEADER "doubled_header" 400 "A header comes twice"
         "`Authorization`, `Host`, `Origin` or `Content-Type` is there more than once. Two readers \
          of the request might each go by another one."
@@ -101,8 +101,9 @@ codes! {
     NO_SUCH_TRANSACTION "no_such_transaction" 404 "No such transaction"
         "No transaction of that gid is known to this node: it never began here, was aborted by a \
          crash before it was recorded, or finished longer ago than `retention_ms`."
-        "Check the gid. What was sent to this node, and is not known, did not commit, unless it is \
-         that old. Of what was sent to another node this one knows nothing: ask that one, and do \
+        "Check the gid. If the node does not know a gid, that transaction did not commit, or it \
+         ended before the retention period. \
+         Of what was sent to another node this one knows nothing: ask that one, and do \
          not send it again before it has answered.";
     NO_SUCH_BRANCH "no_such_branch" 404 "No such branch"
         "The transaction has no branch of that name."
@@ -221,10 +222,10 @@ codes! {
         "`{{input.field}}` must be in the transaction's `input` when it begins."
         "Give the field.";
     BAD_INPUT "bad_input" 422 "The input does not fit"
-        "`input` is an object of at most 65,536 bytes as JSON; that of a saga fits its schema, and \
-         is the shorter the larger the schema is."
+        "`input` is an object of at most 65,536 bytes as JSON; that of a saga fits its schema. \
+         The size limit of the input falls as the schema grows."
         "Mend the input at the place that is named.";
-    BAD_ASK "bad_ask" 422 "It cannot be asked back"
+    BAD_ASK "bad_ask" 422 "`ask` is not valid for this transaction"
         "`ask` goes with `open` and with steps and deliveries only, names a service, and its call \
          uses the input only."
         "Begin the transaction with `open`, and ask the service that keeps the marker.";
@@ -273,7 +274,7 @@ codes! {
     OTHER_CONTENT "other_content" 422 "The gid was used with other content"
         "A transaction of this gid exists, and its branches, `hold`, `decide`, `open`, `input` or \
          `ask` differ from this request's; or a branch of that name was added with other content. \
-         A gid names one transaction for ever."
+         A gid names one transaction for the retention period (`retention_ms`)."
         "Use a new gid for a new transaction.";
 
     SQL_SYNTAX "sql_syntax" 422 "The database does not understand a statement"
@@ -311,7 +312,7 @@ codes! {
 
     WRONG_STATE "wrong_state" 409 "Not in this state"
         "The transaction's state does not allow it: for example, it is decided, or not held."
-        "Look at the transaction, and at docs/operating.md.";
+        "Look at the transaction, and at docs/how-to/runbook.md.";
     ENDS_BY_ITSELF "ends_by_itself" 409 "The branch can still end by itself"
         "Its resource is away. What is declared and corrected by hand now may be done twice."
         "Wait for it; or see `tx resolve --anyway`, which is `?anyway=true`.";
@@ -334,7 +335,7 @@ codes! {
         "A service answered a reservation with a status that is neither success, refusal nor \
          passing trouble; the message shows it."
         "Mend the call, or the service.";
-    MISSING_OUTPUT "missing_output" 409 "An output has not what is used of it"
+    MISSING_OUTPUT "missing_output" 409 "A field is missing from an earlier branch's output"
         "A call uses a field that an earlier branch's output does not have. It was not made, and \
          an edit that asks for it changes nothing."
         "Use what the service really answers; `handfast tx show` prints outputs.";
@@ -359,8 +360,7 @@ codes! {
          all had voted."
         "Send it again under a new gid.";
     RESOLVED "resolved" 409 "An operator declared a branch rolled back"
-        "The branch's own end is the decision, nobody could tell it any more, and an operator \
-         looked."
+        "The outcome of the only branch could not be proved, and an operator declared it."
         "See the reason that the operator gave.";
     CALLER_ABORT "caller_abort" 409 "Aborted as asked"
         "A caller or an operator aborted it."
