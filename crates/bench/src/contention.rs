@@ -152,10 +152,17 @@ async fn in_doubt(args: &Args, bank: &Bank) -> Result<Vec<Line>> {
         // It would time out if the crowd had the connections.
         bank.transfer(operator, &OTHERS).await?;
         let crowded_ms = resolve(bank, operator, "crowded").await?;
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        Result::Ok((crowded_ms, tally.done.get() as f64))
+        // The queued requests are near their timeouts, so new ones keep the row busy.
+        let second_half = async {
+            tokio::time::sleep(Duration::from_millis(500)).await;
+            let before = tally.done.get();
+            tokio::time::sleep(Duration::from_millis(500)).await;
+            Result::Ok(2.0 * (tally.done.get() - before) as f64)
+        };
+        let (_, recovered) = try_join(rate(bank, &HOT, 16, 1.0, tally), second_half).await?;
+        Result::Ok((crowded_ms, recovered))
     };
-    let (_, (crowded_ms, first_second)) = try_join(crowd, meanwhile).await?;
+    let (_, (crowded_ms, recovered)) = try_join(crowd, meanwhile).await?;
     let (refused, aborted) = (tally.refused.get(), tally.aborted.get());
     let what = format!("{} requests for a row in doubt", QUEUED.0);
     Ok(vec![
@@ -167,8 +174,8 @@ async fn in_doubt(args: &Args, bank: &Bank) -> Result<Vec<Line>> {
             aim: "near 1",
         },
         Line {
-            what: format!("{what}, {refused} refused, {aborted} aborted: the next second"),
-            ours: first_second,
+            what: format!("{what}, {refused} refused, {aborted} aborted: 0.5 to 1 s later"),
+            ours: recovered,
             yardstick: one_caller,
             unit: "transfers/s, against one caller",
             aim: "floor 0.7",
