@@ -80,15 +80,6 @@ impl Schemas {
         })
     }
 
-    /// As [`Schemas::try_upcast`], but data that cannot be upcast stays in its own version.
-    pub(crate) fn upcast<'a>(
-        &'a self,
-        event: &Recorded<'a>,
-        upcast: &Upcast,
-    ) -> (Cow<'a, [u8]>, usize) {
-        self.try_upcast(event, upcast).unwrap_or((event.data.into(), written_in(event)))
-    }
-
     /// The data of an event for a reader, and its version: 0 if its type has no schema.
     pub(crate) fn try_upcast<'a>(
         &'a self,

@@ -205,5 +205,6 @@ async fn an_upcast_that_would_multiply_an_event_is_refused() {
     );
     declared["compatibility"] = "none".into();
     assert_eq!(world.post("/v1/schemas", declared).await.body["version"], 2);
+    refused(&world.get("/v1/events").await, "schema_incompatible", &["position 1", "16 MiB"]);
     assert_eq!(world.get("/v1/events?upcast=none").await.body["events"][0]["schema_version"], 1);
 }
