@@ -100,7 +100,8 @@ async fn a_lost_key_does_not_pass_for_a_forgotten_one() {
     let world = world.restart_after(|data| copy(&data.join("subjects"), &data.join("old"))).await;
     world.appended(of(json!({ "c": ada() }))).await;
     let world = world.restart_after(|data| copy(&data.join("old"), &data.join("subjects"))).await;
-    assert_eq!(world.get("/v1/events").await.code(), "subject_key_lost");
+    assert_eq!(world.positions("").await, (vec![1, 2], 2));
+    assert_eq!(world.get("/v1/events?after=2").await.code(), "subject_key_lost");
     world.post("/v1/subjects/c:forget", json!({ "reason": "lost", "anyway": true })).await;
     assert_eq!(personal(&world).await.len(), 2);
 }
