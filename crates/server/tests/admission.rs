@@ -48,6 +48,12 @@ impl Bank {
         json!({ "gid": gid, "timeout_ms": AMPLE_MS, "ack": "applied", "branches": branches })
     }
 
+    /// A transfer whose rows are not predicted.
+    fn hidden_transfer(&self, gid: &str, row: i32) -> Json {
+        let transfer = self.transfer(gid, row).to_string();
+        serde_json::from_str(&transfer.replace("WHERE id = ", "WHERE id = 0 + ")).unwrap()
+    }
+
     async fn run(&self, request: Json) -> Answer {
         self.world.post("/v1/transactions", request).await
     }
@@ -190,13 +196,31 @@ async fn a_queued_transaction_is_shown_and_runs_once() {
 async fn no_deadlock_runs_through_a_pool() {
     for (other, connections_max) in [(POSTGRES, "1"), (POSTGRES, "2"), (MYSQL, "2"), (MYSQL, "8")] {
         let Some(bank) = Bank::new(other, connections_max).await else { return };
-        let hidden = |number: i32| {
-            let transfer = bank.transfer(&format!("t{number}"), 1).to_string();
-            serde_json::from_str(&transfer.replace("WHERE id = ", "WHERE id = 0 + ")).unwrap()
-        };
+        let hidden = |number: i32| bank.hidden_transfer(&format!("t{number}"), 1);
         join_all((0..30).map(|number| bank.commits(hidden(number)))).await;
         bank.assert_moved(30).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hot_row_that_no_statement_names_is_learnt() {
+    let Some(bank) = Bank::new(POSTGRES, "8").await else { return };
+    bank.hold().await;
+    let hot = |number: i32| bank.commits(bank.hidden_transfer(&format!("t{number}"), 1));
+    let meanwhile = async {
+        // Six got a connection before the row was known. The others must not take their places.
+        until(async || bank.metric("queue_length{waits_for=\"row\"}").await >= 20).await;
+        assert_eq!(bank.metric("queue_length{waits_for=\"connection\"}").await, 4);
+        let beside = bank.commits(bank.hidden_transfer("beside", 2));
+        let release = async {
+            // It is behind those four, and not behind the crowd.
+            until(async || bank.waits_for("beside").await.contains("and 4 queued")).await;
+            bank.release().await;
+        };
+        join(beside, release).await;
+    };
+    join(join_all((0..30).map(hot)), meanwhile).await;
+    bank.assert_moved(31).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -9,6 +9,7 @@
 //! that has begun already waits before its prepares: one with steps, one whose caller does not
 //! wait, and one that runs again.
 
+mod hidden;
 mod line;
 mod metrics;
 mod needs;
@@ -29,6 +30,7 @@ use handfast_core::{
     vote::{Refusal, Vote},
     work::Work,
 };
+use handfast_participants::{Party, Wait};
 use handfast_runtime::now_ms;
 use prometheus_client::registry::Registry;
 use tokio::{sync::watch, time::timeout_at};
@@ -38,7 +40,7 @@ use self::{
     needs::Needs,
     tickets::{Status, Tickets},
 };
-use super::{Begin, Inner, Node, Rejected, callers::first};
+use super::{Begin, Inner, Node, Rejected, callers::first, resource::Resource};
 
 /// The queue of a node.
 pub(super) struct Admission(Mutex<Tickets>);
@@ -143,6 +145,23 @@ impl Node {
 }
 
 impl Inner {
+    /// Looks for hot rows if half of the connections of a resource wait for locks.
+    pub(super) fn learn_hot_rows(&self, resource: &Resource, waits: &[Wait]) {
+        let ours = |party: &Party| match party {
+            Party::Branch(id) if id.cluster == self.cluster => Some((first(id.run), id.index)),
+            _ => None,
+        };
+        // A session of others stands in no ticket, but connects those that wait for it.
+        let other = (RunId { epoch: 0, number: 0 }, 0);
+        let pair = |wait: &Wait| Some((ours(&wait.waiter)?, ours(&wait.holder).unwrap_or(other)));
+        let mut waits: Vec<_> = waits.iter().filter_map(pair).collect();
+        waits.sort_unstable();
+        waits.dedup_by_key(|(waiter, _)| *waiter);
+        if resource.participant.capacity().is_some_and(|all| 2 * waits.len() >= all.branches) {
+            self.admission.lock().learn(&waits, Instant::now());
+        }
+    }
+
     /// The turn that a branch must wait for before it prepares; `None` if it need not. `voting` is
     /// asked for the plan of a run that has no ticket yet.
     pub(super) fn turn<'a>(

@@ -185,6 +185,7 @@ async fn ask(inner: Arc<Inner>, resource: Arc<Resource>) {
         if resource.is_orderly() && answer.iter().flatten().any(is_between_branches) {
             resource.collided();
         }
+        inner.learn_hot_rows(&resource, answer.as_deref().unwrap_or_default());
         {
             let mut all = inner.deadlocks.lock();
             let Some(watched) = all.get_mut(&resource.name) else { return };

@@ -17,6 +17,8 @@ use crate::{
 pub(in crate::node) struct Needs {
     /// Each row once, with a branch that locks it.
     pub(super) rows: Vec<(Row, Index)>,
+    /// Of branches with statements whose rows are not known: their features.
+    pub(super) features: Vec<(Index, Vec<u64>)>,
     pub(super) connections: Vec<Connection>,
     /// The number of branches that vote.
     pub(super) voters: usize,
@@ -55,8 +57,9 @@ impl Needs {
                 continue;
             }
             needs.voters += 1;
-            let rows = rows::of(name, filled(work, values).as_ref().unwrap_or(work));
+            let (rows, features) = rows::of(name, filled(work, values).as_ref().unwrap_or(work));
             needs.rows.extend(rows.into_iter().map(|row| (row, branch)));
+            needs.features.extend((!features.is_empty()).then_some((branch, features)));
             needs.keeps_rows |=
                 matches!(work, Work::Sql(sql) if sql.isolation > Some(Isolation::ReadCommitted));
             let capacity = inner.resources.get(name).and_then(|at| at.participant.capacity());

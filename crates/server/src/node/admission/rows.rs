@@ -15,7 +15,7 @@ use super::tokens::{
     find, parenthesis, split, split_once, tokens,
 };
 
-/// Most rows that are predicted for one branch.
+/// Most rows, and most features, of one branch.
 const ROWS_MAX: usize = 64;
 /// Most parentheses around a condition.
 const DEPTH_MAX: usize = 8;
@@ -29,10 +29,11 @@ pub(super) struct Row {
     pub(super) is_shared: bool,
 }
 
-/// The rows that this work will lock at the resource with this name.
-pub(super) fn of(resource: &str, work: &Work) -> Vec<Row> {
+/// The rows that this work will lock at the resource with this name, and the features of those
+/// statements whose rows are not known, for [`super::hidden`].
+pub(super) fn of(resource: &str, work: &Work) -> (Vec<Row>, Vec<u64>) {
     let mut scope = hash(resource);
-    let mut rows = Vec::new();
+    let (mut rows, mut features) = (Vec::new(), Vec::new());
     match work {
         Work::Sql(sql) => {
             let mut all = Vec::with_capacity(32);
@@ -43,7 +44,12 @@ pub(super) fn of(resource: &str, work: &Work) -> Vec<Row> {
                     // With another search path or tenant, the same text means other rows.
                     scope = hash((scope, &statement.text, &statement.params));
                 }
-                let locked = locked(&all, statement).into_iter().flatten();
+                let Some(locked) = locked(&all, statement) else {
+                    let room = ROWS_MAX - features.len();
+                    features.extend(self::features(scope, &all, &statement.params).take(room));
+                    continue;
+                };
+                let locked = locked.into_iter();
                 rows.extend(locked.map(|row| Row { id: hash((scope, row.id)), ..row }));
             }
         }
@@ -59,7 +65,19 @@ pub(super) fn of(resource: &str, work: &Work) -> Vec<Row> {
         Work::Calls(_) | Work::Events(_) => {}
     }
     rows.truncate(ROWS_MAX);
-    rows
+    (rows, features)
+}
+
+/// The hashes of a statement without its values, and of each value with its position.
+fn features(scope: u64, statement: &[Token], params: &[Param]) -> impl Iterator<Item = u64> {
+    let names = statement.iter().filter_map(|token| token.name());
+    let shape = names.fold(scope, |shape, name| hash((shape, name)));
+    let values = statement.iter().enumerate().filter_map(move |(at, token)| match token {
+        Literal(literal) => Some(hash((shape, at, literal))),
+        Token::Param(number) => Some(hash((shape, at, params.get(*number)?))),
+        _ => None,
+    });
+    std::iter::once(shape).chain(values)
 }
 
 fn changes_settings(statement: &[Token]) -> bool {

@@ -3,9 +3,9 @@
 //!
 //! A transaction that cannot have its rows joins the longest line of those that block it, and no
 //! other. So while it waits for a hot row, it does not delay the users of its other rows. Once it
-//! is first there, it also joins the line of the next row that blocks it, and keeps its first place.
-//! Lines are in the order of arrival. The oldest transaction therefore waits only for running ones:
-//! there is no deadlock, and none starves.
+//! is first there, it also joins the line of the next row that blocks it, and keeps its first
+//! place. Lines are in the order of arrival. The oldest transaction therefore waits only for
+//! running ones: there is no deadlock, and none starves.
 
 use std::{
     collections::{BTreeMap, HashMap},

@@ -20,6 +20,7 @@ use handfast_core::{
 use tokio::sync::watch;
 
 use super::{
+    hidden::HiddenRows,
     line::Number,
     metrics::QueueMetrics,
     needs::Needs,
@@ -31,6 +32,9 @@ use crate::node::branches::refusal;
 /// One line then takes at most eight ninths of them, and short lines always find room (Choudhury
 /// and Hahne 1998, "Dynamic queue length thresholds for shared-memory packet switches").
 const LINE_PER_FREE_PLACE: usize = 8;
+
+/// The first run of a branch, and its index.
+type BranchKey = (RunId, Index);
 
 /// The state of a ticket.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +51,7 @@ pub(in crate::node) enum Status {
 pub(super) struct Tickets {
     pub(super) scheduler: Scheduler,
     pub(super) metrics: QueueMetrics,
+    hidden: HiddenRows,
     /// How many callers can wait.
     pub(super) places: usize,
     /// How many do.
@@ -115,6 +120,7 @@ impl Tickets {
     pub(super) fn resume(&mut self, number: Number, now: Instant) {
         let paused = self.all.get_mut(&number).filter(|ticket| ticket.status == Status::Paused);
         let Some(ticket) = paused else { return };
+        ticket.add_hidden_rows(&self.hidden, number, now);
         let Needs { rows, connections, voters, .. } = &ticket.needs;
         (ticket.status, ticket.unvoted, ticket.prepared) = (Status::Waiting, *voters, 0);
         connections.iter().for_each(|one| self.scheduler.set_capacity(one.resource, one.capacity));
@@ -123,8 +129,32 @@ impl Tickets {
         self.scheduler.add(number, (rows, connections), ticket.deadline, now);
         self.settle(now);
         if let Some(ticket) = self.all.get_mut(&number).filter(|it| it.status == Status::Waiting) {
-            ticket.waiting = Some((now, watch::Sender::new(Status::Waiting)));
+            ticket.waiting.get_or_insert_with(|| (now, watch::Sender::new(Status::Waiting)));
         }
+    }
+
+    /// Learns from the branches that wait for each other in a database. Waiting tickets that turn
+    /// out to want a hot row then wait for it.
+    pub(super) fn learn(&mut self, waits: &[(BranchKey, BranchKey)], now: Instant) {
+        let features = |(run, branch): BranchKey| {
+            let ticket = self.by_run.get(&run).and_then(|number| self.all.get(number));
+            let mut all = ticket.into_iter().flat_map(|ticket| &ticket.needs.features);
+            all.find(|one| one.0 == branch).map(|one| one.1.clone()).unwrap_or_default()
+        };
+        if !self.hidden.learn(waits, features, now) {
+            return;
+        }
+        let mut moved = Vec::new();
+        for (&number, ticket) in &mut self.all {
+            if ticket.status == Status::Waiting && ticket.add_hidden_rows(&self.hidden, number, now)
+            {
+                ticket.status = Status::Paused;
+                self.scheduler.remove(number);
+                moved.push(number);
+            }
+        }
+        moved.sort_unstable();
+        moved.into_iter().for_each(|number| self.resume(number, now));
     }
 
     pub(super) fn get(&self, number: Number) -> Option<&Ticket> {
@@ -293,6 +323,18 @@ impl Tickets {
 }
 
 impl Ticket {
+    /// Adds the learnt rows that it wants; returns whether one of them is new.
+    fn add_hidden_rows(&mut self, hidden: &HiddenRows, number: Number, now: Instant) -> bool {
+        let Needs { rows, features, .. } = &mut self.needs;
+        let before = rows.len();
+        for (branch, features) in features.iter() {
+            let row = hidden.row(features, number, now);
+            let new = row.filter(|row| rows.iter().all(|(known, _)| known.id != row.id));
+            rows.extend(new.map(|row| (row, *branch)));
+        }
+        rows.len() > before
+    }
+
     /// Tells the end of its wait; `None` if it does not wait.
     pub(super) fn listen(&self) -> Option<watch::Receiver<Status>> {
         self.waiting.as_ref().map(|(_, listeners)| listeners.subscribe())

@@ -11,6 +11,10 @@ fn branch(statements: &[(&str, &[i64])]) -> Work {
     Work::Sql(Sql { statements: statements.iter().map(statement).collect(), ..Sql::default() })
 }
 
+fn of(resource: &str, work: &Work) -> Vec<Row> {
+    super::of(resource, work).0
+}
+
 fn rows(text: &str, params: &[i64]) -> Vec<Row> {
     of("bank", &branch(&[(text, params)]))
 }
