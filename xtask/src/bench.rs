@@ -29,8 +29,8 @@ pub struct Options {
     /// Length of one round, in seconds.
     #[arg(long, default_value_t = 3.0)]
     seconds: f64,
-    /// Write the report to docs/internals/benchmarks.md and the chart beside it. If only `saga` runs, it has
-    /// a section and a chart of its own.
+    /// Write the report to docs/internals/benchmarks.md and the chart beside it. If only `saga`
+    /// runs, it has a section and a chart of its own.
     #[arg(long)]
     record: bool,
 }

@@ -21,6 +21,7 @@ use std::path::PathBuf;
 
 use clap::Parser;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::runtime::Runtime;
 
 /// The same allocator as in the measured program. The processor time that it saves in the callers
 /// and their service is left for that program.
@@ -114,9 +115,8 @@ fn main() -> Result<()> {
 
 /// Runs the benchmarks that are wanted.
 fn measure(args: &Args) -> Result<Vec<Line>> {
-    let runtime = tokio::runtime::Runtime::new()?;
-    let named = |name: &str| args.only.iter().any(|only| only == name);
-    let wanted = |name: &str| args.only.is_empty() || named(name);
+    let runtime = Runtime::new()?;
+    let wanted = |name: &str| args.only.is_empty() || args.only.iter().any(|only| only == name);
     let mut lines = Vec::new();
     if wanted("decisions") {
         eprintln!("decisions: the log alone …");
@@ -159,20 +159,28 @@ fn measure(args: &Args) -> Result<Vec<Line>> {
         eprintln!("projection: into PostgreSQL …");
         lines.push(one_thread()?.block_on(events::projection::run(args))?);
     }
-    if wanted("saga") {
-        eprintln!("saga: two steps over a service, against dtmrs, Restate and DBOS …");
-        lines.extend(one_thread()?.block_on(saga::run(args))?);
-    }
-    if named("saga-systems") && !wanted("saga") {
-        lines.extend(one_thread()?.block_on(saga::compare_systems(args))?);
-    }
-    if named("in-flight") && !wanted("saga") {
-        eprintln!("saga: in flight …");
-        lines.extend(runtime.block_on(saga::in_flight(args))?);
-    }
+    lines.extend(measure_sagas(args, &runtime, &one_thread()?)?);
     if wanted("instructions") {
         eprintln!("instructions: counted by callgrind …");
         lines.extend(one_thread()?.block_on(instructions::run(args))?);
+    }
+    Ok(lines)
+}
+
+/// Runs the benchmark of sagas, or the parts of it that are named.
+fn measure_sagas(args: &Args, runtime: &Runtime, one_thread: &Runtime) -> Result<Vec<Line>> {
+    let named = |name: &str| args.only.iter().any(|only| only == name);
+    if args.only.is_empty() || named("saga") {
+        eprintln!("saga: two steps over a service, against dtmrs, Restate and DBOS …");
+        return one_thread.block_on(saga::run(args));
+    }
+    let mut lines = Vec::new();
+    if named("saga-systems") {
+        lines.extend(one_thread.block_on(saga::compare_systems(args))?);
+    }
+    if named("in-flight") {
+        eprintln!("saga: in flight …");
+        lines.extend(runtime.block_on(saga::in_flight(args))?);
     }
     Ok(lines)
 }

@@ -133,17 +133,16 @@ impl Node {
         };
         let has_outputs = begin.terms.is_some() || appends(&branches);
         let protocol = terms.map(|terms| terms.protocol(&inner.cluster, run, &gid, &branches));
-        let in_order = inner.goes_in_order(&branches);
         let input = Input::Begin(handfast_core::transaction::Begin {
             request: waiting.request,
             run,
             fingerprint: begin.fingerprint.clone(),
             one_phase: inner.commits_in_one_phase(&branches),
+            in_order: inner.goes_in_order(&branches),
             branches,
             timeout_ms: begin.timeout_ms,
             ack,
             hold: begin.hold,
-            in_order,
             protocol,
             terms: begin.terms,
         });

@@ -186,15 +186,7 @@ impl Turn<'_> {
                 let voting = || self.partition.machine(&gid)?.1.voting.as_ref();
                 let turn = self.inner.turn(&gid, run, voting);
                 let call = self.branch(gid, run, branch, resource, context);
-                let done = Arc::clone(self.prepares);
-                // The lock is held over spawn and insert, so that the task cannot remove its entry
-                // before it is there.
-                let mut running = self.prepares.lock().unwrap_or_else(PoisonError::into_inner);
-                let task = tokio::spawn(async move {
-                    call.prepare(turn, work, one_phase, within, protocol).await;
-                    done.lock().unwrap_or_else(PoisonError::into_inner).remove(&(run, branch));
-                });
-                running.insert((run, branch), task);
+                self.spawn((run, branch), call.prepare(turn, work, one_phase, within, protocol));
             }
             Effect::Commit { run, branch, resource, proof, one_phase } => {
                 // In one-phase commit, the commit of the branch *is* the decision, if it succeeds.
@@ -228,6 +220,19 @@ impl Turn<'_> {
             }
             _ => {}
         }
+    }
+
+    /// Runs a prepare in a task that an abort can stop.
+    fn spawn(&self, branch: (RunId, Index), prepare: impl Future<Output = ()> + Send + 'static) {
+        let done = Arc::clone(self.prepares);
+        // The lock is held over spawn and insert, so that the task cannot remove its entry before
+        // it is there.
+        let mut running = self.prepares.lock().unwrap_or_else(PoisonError::into_inner);
+        let task = tokio::spawn(async move {
+            prepare.await;
+            done.lock().unwrap_or_else(PoisonError::into_inner).remove(&branch);
+        });
+        running.insert(branch, task);
     }
 
     fn branch(

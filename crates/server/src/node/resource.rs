@@ -33,8 +33,8 @@ const PROBE_WITHIN: Duration = Duration::from_secs(5);
 /// Time between two probes of a resource that is down.
 const PROBE_EVERY: Duration = Duration::from_millis(250);
 
-/// For this long after a collision, transactions with this resource prepare their branches one after
-/// the other. It is longer than the time between two searches for deadlocks, which prolong it.
+/// For this long after a collision, transactions with this resource prepare their branches one
+/// after the other. It is longer than the pause between searches for deadlocks, which prolong it.
 const ORDERLY: Duration = Duration::from_secs(2);
 /// A scan does not renew a claim that is younger than this.
 const CLAIM_FRESH: Duration = Duration::from_secs(1);
