@@ -49,7 +49,7 @@ fn an_export_is_imported_as_it_was() {
     // The notice that a subject was forgotten is the node's own.
     let (_, out, err) = to.stream(&["import", &file]);
     assert!(out == "3 events appended\n" && err.contains("1 events of"), "{out}{err}");
-    assert_eq!(to.done(&["import", &file]), "0 events appended, 3 were there already\n");
+    assert_eq!(to.stream(&["import", &file]).1, "0 events appended, 3 were there already\n");
     for (before, mut after) in from.events(&[]).into_iter().zip(to.events(&[])) {
         let time = chrono::DateTime::parse_from_rfc3339(&after.time.take().unwrap()).unwrap();
         assert_eq!(time.timestamp_millis() as u64, before.at_ms);

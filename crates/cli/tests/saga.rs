@@ -167,7 +167,7 @@ fn an_input_is_read_as_it_is_meant_or_refused() {
     assert_eq!(node.run(&["saga", "apply", &node.file("echo.yaml", saga)]).0, 0);
     let run = |name: &str, text: &str| {
         let input = format!("@{}", node.file(name, text));
-        node.run(&["saga", "run", "echo", "--wait", "60", "--input", &input])
+        node.run(&["saga", "run", "echo", "--wait=60", "--input", &input])
     };
     for name in ["order.json", "ORDER.JSON", "order.yaml", "order"] {
         let (code, _, err) = run(name, r#"{"qty": 1,200}"#);

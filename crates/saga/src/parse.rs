@@ -12,7 +12,7 @@ use std::{borrow::Cow, fmt};
 
 use encoding_rs::{Encoding, UTF_8};
 use handfast_schema::{SHOWN_MAX, shortened};
-use serde::de::{DeserializeOwned, Error as _};
+use serde::de::{DeserializeOwned, Error as _, IgnoredAny};
 use serde_json::Value;
 use serde_saphyr::{Location, alias_limits, budget, options};
 
@@ -31,17 +31,27 @@ pub enum Format {
 }
 
 impl Format {
-    /// The format that a text is probably meant to have: JSON if it begins with a quoted key.
+    /// The format that a text is probably meant to have: JSON if it begins with a quoted key,
+    /// and does not go on with a key without quotes.
     pub fn of(text: &str) -> Self {
         let text = text.trim_start();
         let rest = text.strip_prefix('{').map(str::trim_start);
         match rest {
             Some("") => Self::Json,
+            Some(_) if has_bare_key(text) => Self::Yaml,
             Some(rest) if rest.starts_with(['"', '}']) || is_text_in_yaml(rest) => Self::Json,
             None if is_text_in_yaml(text) => Self::Json,
             _ => Self::Yaml,
         }
     }
+}
+
+/// Whether the first thing in a text that is not JSON is a word where a key should be.
+fn has_bare_key(text: &str) -> bool {
+    serde_json::from_str::<IgnoredAny>(text).is_err_and(|error| {
+        let rest = rest(text, Some((error.line(), error.column())));
+        error.to_string().starts_with("key must be") && rest.starts_with(char::is_alphabetic)
+    })
 }
 
 /// Why a text cannot be read, and where.

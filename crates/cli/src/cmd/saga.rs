@@ -111,10 +111,21 @@ async fn typed(
     mut input: Value,
     yaml: &str,
 ) -> Result<Value, Failure> {
-    if let Some(schema) = hf.sagas().get(name, version).await?.definition.input {
+    if has_typed_values(&input)
+        && let Some(schema) = hf.sagas().get(name, version).await?.definition.input
+    {
         handfast_saga::texts_by_schema(&mut input, yaml, &schema);
     }
     Ok(input)
+}
+
+/// Whether there is a number or a boolean, which may have been meant as a text.
+fn has_typed_values(value: &Value) -> bool {
+    match value {
+        Value::Object(fields) => fields.values().any(has_typed_values),
+        Value::Array(list) => list.iter().any(has_typed_values),
+        value => value.is_number() || value.is_boolean(),
+    }
 }
 
 async fn begin(
