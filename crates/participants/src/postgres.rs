@@ -85,7 +85,7 @@ impl Participant for Postgres {
     /// A standby that takes over cannot prove that a commit which it lacks was never answered. A
     /// prepared branch needs no such proof: it is on the standby before the decision.
     fn one_phase(&self) -> bool {
-        !self.pool.shared.has_standbys.load(Relaxed)
+        !self.pool.shared.needs_two_phases.load(Relaxed)
     }
 
     fn capacity(&self) -> Option<Capacity> {

@@ -55,8 +55,8 @@ pub(super) struct Shared {
     /// Most time of a statement in a block, where the branch says nothing, in ms.
     pub(super) statement_timeout_ms: u64,
     pub(super) marks: Marks,
-    /// Whether the server had standbys when it was last asked.
-    pub(super) has_standbys: AtomicBool,
+    /// Whether the server had standbys and could prepare when it was last asked.
+    pub(super) needs_two_phases: AtomicBool,
     /// When the server of the newest session was started. Sessions on other servers are not used
     /// again, and the claim follows it.
     pub(super) newest_server: Mutex<Option<String>>,
@@ -107,7 +107,7 @@ impl Pool {
                     settings.cluster.clone(),
                     settings.start,
                 )?,
-                has_standbys: AtomicBool::new(false),
+                needs_two_phases: AtomicBool::new(false),
                 newest_server: Mutex::default(),
             }),
             connector: Connector::new(settings)?,

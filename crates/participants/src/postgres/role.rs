@@ -16,6 +16,7 @@ pub(super) const READ_ONLY: &str = "default_transaction_read_only";
 
 /// Null resets the setting, for this statement only, to the value without our override.
 const SETTINGS: &str = "SELECT current_setting('synchronous_standby_names') <> '', \
+                        current_setting('max_prepared_transactions') <> '0', \
                         set_config('default_transaction_read_only', NULL, true)::bool";
 /// What `ALTER ROLE` and `ALTER DATABASE` give a new session, in the server's order of precedence.
 const CATALOG: &str = "coalesce((SELECT split_part(setting, '=', 2)::bool \
@@ -31,6 +32,8 @@ pub(super) struct Role {
     pub(super) is_read_only: bool,
     /// Whether its commits wait for standbys.
     pub(super) is_synchronous: bool,
+    /// Without prepared transactions, one phase is the only way to commit, also with standbys.
+    can_prepare: bool,
 }
 
 impl Role {
@@ -49,7 +52,8 @@ impl Role {
     }
 
     fn read(row: &Row) -> Result<Self, Fault> {
-        Ok(Self { is_synchronous: row.try_get(0)?, is_read_only: row.try_get(1)? })
+        let (is_synchronous, can_prepare) = (row.try_get(0)?, row.try_get(1)?);
+        Ok(Self { is_synchronous, can_prepare, is_read_only: row.try_get(2)? })
     }
 }
 
@@ -64,8 +68,8 @@ impl Session {
     /// Notes the role, and returns whether the server takes writes. If not, the session is not
     /// used again: a new connection may lead to the new primary.
     pub(super) fn note_role(&self, role: Role) -> bool {
-        if role.is_synchronous {
-            self.shared.has_standbys.store(true, Relaxed);
+        if role.is_synchronous && role.can_prepare {
+            self.shared.needs_two_phases.store(true, Relaxed);
         }
         let takes_writes = !role.is_read_only && !self.is_read_only;
         if !takes_writes {
@@ -88,7 +92,9 @@ impl Session {
             Err(Fault::Refused { .. }) => false,
             streams => streams?,
         };
-        self.shared.has_standbys.store(role.is_synchronous || streams, Relaxed);
+        self.shared
+            .needs_two_phases
+            .store((role.is_synchronous || streams) && role.can_prepare, Relaxed);
         Ok(self.note_role(role))
     }
 }

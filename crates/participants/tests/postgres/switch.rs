@@ -122,6 +122,20 @@ async fn a_server_with_standbys_commits_in_two_phases() {
 }
 
 #[tokio::test]
+async fn a_server_that_cannot_prepare_commits_in_one_phase_also_with_standbys() {
+    let off = ["max_prepared_transactions = 0"];
+    let Some(server) = Server::new("cannot prepare", &off).await else { return };
+    let bed = bed_on(&server).await;
+    let mut standby = server.backup(true);
+    standby.start().await;
+    let streams = "SELECT EXISTS (SELECT FROM pg_stat_replication)";
+    while !bed.client.query_one_scalar::<bool, _>(streams, &[]).await.unwrap() {}
+    let db = bed.participant(2);
+    db.in_doubt().await.unwrap();
+    assert!(db.one_phase());
+}
+
+#[tokio::test]
 async fn a_commit_is_proved_without_the_rights_that_everybody_has_by_default() {
     let Some(server) = Server::new("revoked", &[]).await else { return };
     let bed = bed_on(&server).await;
