@@ -20,8 +20,8 @@ pub struct Options {
     /// The benchmarks to run: databases, shards, contention, decisions, recovery, locks, keys,
     /// events, schemas, projection, saga, instructions; all of them by default.
     /// `saga-systems` is the first part of saga alone, and `in-flight` the last. The parts of
-    /// contention are `contention/postgres`, `/mariadb`, `/shards`, `/locks`, `/functions` and
-    /// `/overload`.
+    /// contention are `contention/postgres`, `/mariadb`, `/shards`, `/locks`, `/functions`,
+    /// `/sagas` and `/overload`.
     only: Vec<String>,
     /// Rounds of each measurement; the median counts.
     #[arg(long, default_value_t = 3)]

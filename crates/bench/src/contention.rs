@@ -19,12 +19,13 @@ use self::{
 };
 use crate::{Args, Line, Result, figure, median, saga::Connection};
 
-const KINDS: [(&str, Kind); 5] = [
+const KINDS: [(&str, Kind); 6] = [
     ("postgres", Kind::Postgres),
     ("mariadb", Kind::Mariadb),
     ("shards", Kind::Shards),
     ("locks", Kind::Locks),
     ("functions", Kind::Functions),
+    ("sagas", Kind::Sagas),
 ];
 const CALLERS: [usize; 5] = [1, 16, 64, 256, 1_024];
 const HOT: Accounts = [1..=1, 1..=1];

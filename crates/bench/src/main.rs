@@ -36,8 +36,8 @@ struct Args {
     /// The benchmarks to run: databases, shards, contention, decisions, recovery, locks, keys,
     /// events, schemas, projection, saga, instructions; all of them by default.
     /// `saga-systems` is the first part of saga alone, and `in-flight` the last. The parts of
-    /// contention are `contention/postgres`, `/mariadb`, `/shards`, `/locks`, `/functions` and
-    /// `/overload`.
+    /// contention are `contention/postgres`, `/mariadb`, `/shards`, `/locks`, `/functions`,
+    /// `/sagas` and `/overload`.
     only: Vec<String>,
     /// The binary to measure.
     #[arg(long)]

@@ -190,6 +190,23 @@ async fn a_queued_transaction_is_shown_and_runs_once() {
     bank.assert_moved(5).await;
 }
 
+/// Such rollbacks would take the connections from commits just when the node is overloaded.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_that_times_out_in_the_queue_calls_no_database() {
+    let Some(bank) = Bank::new(POSTGRES, "32").await else { return };
+    bank.hold().await;
+    bank.run(with(bank.transfer("first", 1), "wait", "none")).await;
+    bank.run(with(with(bank.transfer("late", 1), "open", true), "timeout_ms", 50)).await;
+    let late = bank.world.post("/v1/transactions/late:commit", "{}").await;
+    assert_eq!(late.status, StatusCode::CONFLICT, "{}", late.body);
+    bank.release().await;
+    bank.assert_moved(2).await;
+    for resource in ["one", "other"] {
+        let aborts = format!("call_seconds_count{{resource=\"{resource}\",call=\"abort\"}}");
+        assert_eq!(bank.metric(&aborts).await, 0);
+    }
+}
+
 /// The rows of these statements are not predicted. With one connection for work, a transaction that
 /// waits for a connection can close a cycle that no database sees.
 #[tokio::test(flavor = "multi_thread")]

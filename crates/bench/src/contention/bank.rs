@@ -18,7 +18,7 @@ use tokio_postgres::{NoTls, SimpleQueryMessage};
 use crate::{
     Args, Result,
     node::{self, Process},
-    saga::Connection,
+    saga::{Connection, Service},
 };
 
 /// The number of accounts at each resource.
@@ -33,6 +33,8 @@ pub enum Kind {
     Functions,
     /// The same, and each transfer takes a lock for each of its accounts.
     Locks,
+    /// The same as the first, and each transfer begins with a step at a service.
+    Sagas,
     /// Two databases of a MariaDB server.
     Mariadb,
     /// Two shards.
@@ -63,6 +65,7 @@ impl Kind {
             Self::Postgres => "PostgreSQL",
             Self::Functions => "PostgreSQL, through a function",
             Self::Locks => "PostgreSQL, with locks",
+            Self::Sagas => "PostgreSQL, after a step",
             Self::Mariadb => "MariaDB",
             Self::Shards => "shards",
         }
@@ -79,6 +82,10 @@ impl Bank {
     pub async fn start_as(program: Command, args: &Args, kind: Kind) -> Result<Self> {
         let (dir, mut shards, mut urls) = (node::directory()?, Vec::new(), Vec::new());
         let mut flags = Vec::new();
+        if kind == Kind::Sagas {
+            let service = format!("noop=service+http://127.0.0.1:{}", Service::start(0)?.port);
+            flags.extend(["--resource".into(), service]);
+        }
         for (side, name) in ["a", "b"].into_iter().enumerate() {
             let url = match kind {
                 Kind::Shards => {
@@ -116,6 +123,11 @@ impl Bank {
         match self.kind {
             Kind::Locks => {
                 json!({ "branches": branches, "locks": [format!("a-{from}"), format!("b-{to}")] })
+            }
+            Kind::Sagas => {
+                let step = json!({ "name": "one", "resource": "noop", "kind": "step",
+                    "do": "POST /one", "undo": "POST /one-undo" });
+                json!({ "branches": [step, branches[0], branches[1]] })
             }
             _ => json!({ "branches": branches }),
         }

@@ -71,6 +71,12 @@ fn patience(timeout_ms: u64) -> Duration {
     Duration::from_millis(timeout_ms - timeout_ms / 10)
 }
 
+/// Whether a transaction has steps or reservations.
+fn calls_first(begin: &Begin) -> bool {
+    let mut planned = begin.branches.iter().map(|branch| &branch.planned);
+    planned.any(|planned| matches!(planned.work, Work::Calls(_)) && planned.kind != Kind::Deliver)
+}
+
 impl Node {
     /// Waits until it is the turn of a new transaction, or until its caller wants an answer. The
     /// wait is subtracted from its times.
@@ -82,6 +88,16 @@ impl Node {
         let admission = &self.inner.admission;
         let no_entry = Entry { admission, number: None };
         let Some(needs) = self.needs(begin)? else { return Ok(no_entry) };
+        if calls_first(begin) {
+            // It queues after its steps. If that is hopeless now, they would only be undone.
+            let too_slow = admission.lock().too_slow(&needs, patience(begin.timeout_ms));
+            return match too_slow {
+                Some(why) if begin.is_new || self.look(gid).await?.is_none() => {
+                    Err(Rejected::Overloaded(why))
+                }
+                _ => Ok(no_entry),
+            };
+        }
         let since = Instant::now();
         let deadline_ms = begin.terms.as_ref().and_then(|terms| terms.deadline_ms);
         let left_ms = deadline_ms.map_or(u64::MAX, |at_ms| at_ms.saturating_sub(now_ms()));
@@ -111,17 +127,14 @@ impl Node {
 
     /// What a new transaction needs before it begins; `None` if nothing.
     fn needs(&self, begin: &Begin) -> Result<Option<Needs>, Rejected> {
-        let planned = || begin.branches.iter().map(|branch| &branch.planned);
-        if planned().all(|planned| matches!(planned.work, Work::Calls(_))) {
+        if begin.branches.iter().all(|branch| matches!(branch.planned.work, Work::Calls(_))) {
             return Ok(None);
         }
         let branches = begin.branches.iter().map(|one| (&*one.resource, &one.planned.work));
         let input = begin.terms.as_ref().map_or("", |terms| &terms.input);
         let mut needs = Needs::of(&self.inner, branches, (input, &[]))
             .map_err(|refusal| Rejected::TooManyBranches(refusal.message))?;
-        let calls_first = planned()
-            .any(|planned| matches!(planned.work, Work::Calls(_)) && planned.kind != Kind::Deliver);
-        if calls_first || needs.is_empty() || begin.terms.as_ref().is_some_and(|terms| terms.open) {
+        if needs.is_empty() || begin.terms.as_ref().is_some_and(|terms| terms.open) {
             return Ok(None);
         }
         // A held transaction may be decided much later.
@@ -285,6 +298,13 @@ impl Admission {
     /// The decision leaves.
     pub(super) fn decided(&self, run: RunId) {
         self.change(run, Tickets::decided);
+    }
+
+    /// Whether a run was aborted before its turn came, so that no branch has anything of it.
+    pub(super) fn never_prepared(&self, run: RunId) -> bool {
+        let tickets = self.lock();
+        let ticket = tickets.of_run(first(run)).and_then(|number| tickets.get(number));
+        ticket.is_some_and(|it| !it.was_admitted && matches!(it.status, Status::Refused(_)))
     }
 
     /// A branch has answered the decision.

@@ -156,6 +156,10 @@ impl Call {
             let _ = prepare.await;
         }
         let mut ack = AckOnce::new(&self);
+        // Under overload, these rollbacks would take the connections that commits need.
+        if self.inner.admission.never_prepared(self.run) {
+            return ack.give(Ack::Finished);
+        }
         let Some(resource) = self.open_resource(&mut ack).await else { return };
         let asked = self.ask(&resource, metrics::Call::Abort);
         stop_point::reach(format_args!("before_abort.{}", self.branch));

@@ -33,11 +33,15 @@ pub(super) fn unknown(gid: &str) -> wire::Transaction {
 
 /// A transaction that waits for its turn. Its branches have no ids yet.
 pub(super) fn queued(gid: &str, Queued { branches, waits_for }: Queued) -> wire::Transaction {
-    let branch = |(name, resource): &(String, String)| {
-        branch::bare(name, resource, String::new(), BranchState::Working)
+    let blocked = waits_for.as_ref().map(|(at, _)| usize::from(*at));
+    let branch = |(at, (name, resource)): (usize, &(String, String))| {
+        let state = if blocked == Some(at) { BranchState::Working } else { BranchState::Waiting };
+        branch::bare(name, resource, String::new(), state)
     };
-    let mut view =
-        wire::Transaction { branches: branches.iter().map(branch).collect(), ..unknown(gid) };
+    let mut view = wire::Transaction {
+        branches: branches.iter().enumerate().map(branch).collect(),
+        ..unknown(gid)
+    };
     waits::add_turn(&mut view, waits_for);
     view
 }

@@ -189,6 +189,12 @@ impl Scheduler {
         Some(Position { blocker, ahead: line.ahead_of(number) })
     }
 
+    /// How long a new transaction would wait for a row; zero if that is not known.
+    pub(super) fn wait_for(&self, row: Row) -> Duration {
+        let line = self.rows.get(&row.id).and_then(|row| row.line.as_deref());
+        line.map_or(Duration::ZERO, Line::expected_wait)
+    }
+
     /// How many transactions wait for a row, and how many for connections.
     pub(super) fn counts(&self) -> (usize, usize) {
         let for_rows = self.requests.values().filter(|one| matches!(one.stage, Stage::Rows(_)));

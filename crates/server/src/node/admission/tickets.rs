@@ -80,6 +80,8 @@ pub(super) struct Ticket {
     /// Branches that are prepared, and have not answered the decision.
     prepared: usize,
     is_decided: bool,
+    /// If it never was, no branch was asked to prepare.
+    pub(super) was_admitted: bool,
 }
 
 impl Tickets {
@@ -109,6 +111,7 @@ impl Tickets {
             unvoted: 0,
             prepared: 0,
             is_decided: false,
+            was_admitted: false,
         };
         self.all.insert(number, ticket);
         self.by_gid.entry(Arc::clone(gid)).or_insert(number);
@@ -229,6 +232,14 @@ impl Tickets {
             Some(ticket) if ticket.needs.keeps_rows && ticket.prepared > 0 => {
                 ticket.is_decided = true;
             }
+            // It stays until the run is closed, as the proof that nothing has to be rolled back.
+            Some(ticket) if !ticket.was_admitted => {
+                self.scheduler.remove(number);
+                let (aborted, now) =
+                    (refusal("aborted", "it was aborted in the queue"), Instant::now());
+                self.tell(number, Status::Refused(aborted), now);
+                self.settle(now);
+            }
             _ => self.remove(number),
         }
     }
@@ -262,6 +273,19 @@ impl Tickets {
         }
         self.scheduler.remove(number);
         self.settle(Instant::now());
+    }
+
+    /// Why a transaction with these needs would not get its rows within this time, if that is known.
+    pub(super) fn too_slow(&self, needs: &Needs, within: Duration) -> Option<String> {
+        let waits =
+            needs.rows.iter().map(|(row, branch)| (self.scheduler.wait_for(*row), row.id, branch));
+        let (wait, id, branch) = waits.max().filter(|(wait, ..)| *wait > within)?;
+        self.metrics.refused(Blocker::Row(id, 0));
+        let wait_ms = wait.as_millis();
+        Some(format!(
+            "`branches[{branch}]` would wait {wait_ms} ms for queued transactions that use the same \
+             row, too long for its `timeout_ms`"
+        ))
     }
 
     /// The branch that has to wait, and for what.
@@ -318,6 +342,7 @@ impl Tickets {
             self.metrics.waited(now.duration_since(since));
             listeners.send_replace(status.clone());
         }
+        ticket.was_admitted |= status == Status::Admitted;
         ticket.status = status;
     }
 }
