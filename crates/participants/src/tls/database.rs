@@ -46,6 +46,9 @@ impl ServerCertVerifier for Verifier {
         } else if content.version == Version::V1 {
             self.check_issuer(&certificate)?;
             check_time(content, now)?;
+        } else if content.issuer == content.subject && self.check_issuer(&certificate).is_err() {
+            // rustls would only say that it is an authority.
+            return Err(CertificateError::UnknownIssuer.into());
         } else {
             let (parsed, all) = (ParsedCertificate::try_from(shown)?, self.algorithms.all);
             verify_server_cert_signed_by_trust_anchor(
