@@ -291,7 +291,8 @@ async fn enter(State(entrance): State<Entrance>, request: Request, next: Next) -
 
 /// A path for the log. Whoever knows a lease can renew and release it, so the lease is left out.
 fn logged(path: &str) -> String {
-    match path.split_once("/v1/leases/") {
+    // Also with the usual typing mistake, `/v1/lease/`.
+    match path.split_once("/v1/leases/").or_else(|| path.split_once("/v1/lease/")) {
         Some((_, rest)) if rest.ends_with(":renew") => "/v1/leases/{lease}:renew".into(),
         Some(_) => "/v1/leases/{lease}".into(),
         None => path.chars().take(LOGGED_CHARS_MAX).collect(),
