@@ -37,7 +37,7 @@ pub fn group(group: &ConsumerGroup) -> String {
         _ => writeln!(text, "  position {}, {lag} events behind the store", group.position),
     };
     if group.resuming > 0 {
-        let _ = writeln!(text, "  keys that were parked and go on: {}", group.resuming);
+        let _ = writeln!(text, "  keys that catch up after failures: {}", group.resuming);
     }
     let _ = writeln!(text, "  next: {}", next(group));
     if let Some(trouble) = &group.trouble {
