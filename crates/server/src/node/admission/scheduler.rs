@@ -20,6 +20,9 @@ use super::{
 };
 use crate::node::resource::Place;
 
+/// Most refusals for one change of a line. Thousands at once would hold up the work of the others.
+const REFUSALS_PER_CHANGE: usize = 4;
+
 /// The resource of each branch that needs a connection, sorted.
 pub(super) type Connections = Vec<Place>;
 
@@ -161,7 +164,7 @@ impl Scheduler {
                 self.lines.get_mut(&connections).into_iter().for_each(|line| line.served(now));
                 self.leave_line(number, &connections);
                 self.connect(number);
-                while self.refuse_last(|all| all.lines.get(&connections), now) {}
+                self.refuse_late(|all| all.lines.get(&connections), now);
             } else {
                 return;
             }
@@ -225,7 +228,7 @@ impl Scheduler {
                     .get_or_insert_default()
                     .waiting
                     .insert(number);
-                while self.refuse_last(|all| all.rows.get(&id)?.line.as_deref(), now) {}
+                self.refuse_late(|all| all.rows.get(&id)?.line.as_deref(), now);
             }
             None => {
                 let lines = std::mem::take(lines);
@@ -240,7 +243,7 @@ impl Scheduler {
                 self.leave_rows(number, lines.iter().copied());
                 self.try_connections(number, now);
                 for id in lines {
-                    while self.refuse_last(|all| all.rows.get(&id)?.line.as_deref(), now) {}
+                    self.refuse_late(|all| all.rows.get(&id)?.line.as_deref(), now);
                 }
             }
         }
@@ -253,7 +256,7 @@ impl Scheduler {
         }
         let connections = connections.clone();
         self.lines.entry(connections.clone()).or_default().waiting.insert(number);
-        while self.refuse_last(|all| all.lines.get(&connections), now) {}
+        self.refuse_late(|all| all.lines.get(&connections), now);
     }
 
     /// The oldest transaction that can have its connections without taking one that the first of
@@ -281,6 +284,15 @@ impl Scheduler {
         request.connections.iter().for_each(|at| self.pools[usize::from(*at)].0 += 1);
         request.stage = Stage::Admitted;
         self.events.push(Event::Admitted(number));
+    }
+
+    /// Removes transactions from the end of a line whose turn would come too late.
+    fn refuse_late(&mut self, line: impl Fn(&Self) -> Option<&Line>, now: Instant) {
+        for _ in 0..REFUSALS_PER_CHANGE {
+            if !self.refuse_last(&line, now) {
+                return;
+            }
+        }
     }
 
     /// Removes the last transaction of a line if its turn would come too late.

@@ -84,7 +84,7 @@ fn only_those_are_refused_whose_turn_would_come_too_late() {
         bed.add(number, &[1], &[0]);
     }
     let mut running = 1;
-    while bed.now < start + 1_600 * MS {
+    while bed.now < start + 2_200 * MS {
         bed.now += if running == 20 { 1_002 * MS } else { 2 * MS };
         running = bed.end(running)[0];
     }
