@@ -35,6 +35,10 @@ const PAUSE_PER_ANSWER: u32 = 20;
 /// list its waits.
 const LONG_PAUSE: Duration = Duration::from_secs(1);
 
+/// If so many runs wait beside a deadlock, all of them run again in order. Otherwise each would
+/// cause the next deadlock, and only one is found with each question.
+const CROWD: usize = 6;
+
 /// The resources that have slow prepares.
 #[derive(Default)]
 pub(super) struct Deadlocks(Mutex<BTreeMap<String, Watched>>);
@@ -136,10 +140,36 @@ impl Inner {
                 && began(node).is_none()
         };
         let waits = waits.into_iter().filter(|edge| !is_gone(&edge.from) && !is_gone(&edge.to));
-        for (run, branch) in victims(waits.collect(), began) {
+        let waits: Vec<_> = waits.collect();
+        let waiting = waits.iter().filter_map(|edge| match &edge.from {
+            Node::Run(cluster, run) if *cluster == self.cluster => Some((*run, edge.branch)),
+            _ => None,
+        });
+        let waiting: BTreeMap<RunId, Index> = waiting.collect();
+        let mut victims = victims(waits, began);
+        if !victims.is_empty() && waiting.len() >= CROWD {
+            victims.extend(self.unordered(waiting).await);
+        }
+        for (run, branch) in victims {
             let why = "it waited for a lock in a deadlock that runs through several resources";
             self.lose(run, branch, refusal("deadlock", why));
         }
+    }
+
+    /// Those of these runs whose branches prepare side by side, and that can run again in order.
+    async fn unordered(&self, runs: BTreeMap<RunId, Index>) -> Vec<(RunId, Index)> {
+        let named = runs.into_iter().filter_map(|run| Some((self.runs.gid(run.0)?, run)));
+        let named: Vec<_> = named.collect();
+        let unordered = self.ask(move |partition| {
+            let is_unordered = |gid: &str| {
+                let voting = partition.machine(gid).and_then(|(_, live)| live.voting.as_ref());
+                voting.is_some_and(|it| {
+                    it.again.is_some() && it.is_at_once() && it.branches.len() > 1
+                })
+            };
+            named.into_iter().filter(|(gid, _)| is_unordered(gid)).map(|(_, run)| run).collect()
+        });
+        unordered.await.unwrap_or_default()
     }
 
     /// Ends a run in which one branch waits for a lock of another. The lock is kept until both have
