@@ -22,7 +22,6 @@ const FOLLOWS_WITHIN: Duration = Duration::from_secs(1);
 
 /// The counts on the benchmark page. A change that raises one by more than 5 % needs a reason.
 const SAGA: f64 = 336_000.0;
-const TRANSFER: f64 = 1.0;
 const KEY: f64 = 220_000.0;
 const EVENT: f64 = 58_300.0;
 
@@ -64,7 +63,11 @@ pub async fn run(args: &Args) -> Result<Vec<Line>> {
     };
     Ok(vec![
         line("a saga of two steps", saga, SAGA),
-        line("a transfer between two PostgreSQL", transfer, TRANSFER),
+        Line {
+            unit: "instructions, against a saga in this run",
+            aim: "none",
+            ..line("a transfer between two PostgreSQL", transfer, saga)
+        },
         line("a request with a new key", key, KEY),
         line("an append of one event", event, EVENT),
     ])
