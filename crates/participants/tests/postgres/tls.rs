@@ -31,7 +31,8 @@ async fn certificates_are_verified_as_libpq_does() {
     // A certificate for 0 days is valid to the end of the second in which it was made.
     tokio::time::sleep(Duration::from_millis(1100)).await;
     // For each certificate of the server: the file, and whether each mode accepts it.
-    let cases: [(_, _, &[(&str, bool, bool)]); 7] = [
+    type Files<'a> = &'a [(&'a str, bool, bool)];
+    let cases: [(&str, &str, Files); 7] = [
         ("own", "TLSv1.3", &[("own", true, true), ("other", false, false)]),
         ("own", "TLSv1.2", &[("own", true, true), ("other", false, false)]),
         ("named", "TLSv1.3", &[("named", true, true)]),

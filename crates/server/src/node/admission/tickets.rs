@@ -275,7 +275,7 @@ impl Tickets {
         self.settle(Instant::now());
     }
 
-    /// Why a transaction with these needs would not get its rows within this time, if that is known.
+    /// Why a transaction with these needs would not get its rows in time, if that is known.
     pub(super) fn too_slow(&self, needs: &Needs, within: Duration) -> Option<String> {
         let waits =
             needs.rows.iter().map(|(row, branch)| (self.scheduler.wait_for(*row), row.id, branch));
@@ -283,8 +283,8 @@ impl Tickets {
         self.metrics.refused(Blocker::Row(id, 0));
         let wait_ms = wait.as_millis();
         Some(format!(
-            "`branches[{branch}]` would wait {wait_ms} ms for queued transactions that use the same \
-             row, too long for its `timeout_ms`"
+            "`branches[{branch}]` would wait {wait_ms} ms for queued transactions that use the \
+             same row, too long for its `timeout_ms`"
         ))
     }
 
