@@ -2,6 +2,9 @@
 //!
 //! Unlike Handfast and dtmrs, they run the user's code, so each has a Node.js process. Both run
 //! with their default durability, without telemetry, and log only errors.
+//!
+//! At its start, Restate's server asks GitHub for its latest release. No setting turns that off,
+//! and it works without an answer.
 
 use std::{
     env::consts::ARCH,
@@ -53,9 +56,6 @@ pub async fn start_restate(peers: &Path, dir: &Path, service: u16) -> Result<(Pr
     program.env("RESTATE_INGRESS__BIND_ADDRESS", format!("127.0.0.1:{ingress}"));
     program.env("RESTATE_ADMIN__BIND_ADDRESS", format!("127.0.0.1:{admin}"));
     program.env("DO_NOT_TRACK", "1").env("RESTATE_DISABLE_TELEMETRY", "true");
-    // No setting turns off its check for a newer release. A proxy that nobody serves does.
-    program.env("HTTPS_PROXY", format!("http://127.0.0.1:{}", node::free_port()?));
-    program.env("NO_PROXY", "127.0.0.1");
     let server = Process::listening(&mut program, ingress).await?;
     let deployment = json!({ "uri": application.url }).to_string();
     retry(async || Connection::open(admin).await?.post("/deployments", deployment.clone()).await)
