@@ -13,7 +13,7 @@
 //!     .layer(Idempotency::new(Memory::new()));
 //! ```
 //!
-//! `docs/idempotency.md` is the manual.
+//! `docs/reference/idempotency.md` is the manual.
 //!
 //! # What is stored
 //!

@@ -60,8 +60,8 @@ pub enum Isolation {
     ReadCommitted,
     /// Sees what was committed before the first statement.
     RepeatableRead,
-    /// As if it ran alone, within this database. See `docs/postgresql.md` for what that costs in
-    /// doubt.
+    /// As if it ran alone, within this database. See `docs/reference/postgresql.md` for what that
+    /// costs in doubt.
     Serializable,
 }
 

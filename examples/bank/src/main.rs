@@ -1,4 +1,4 @@
-//! A bank made of events. docs/examples.md shows how to run it.
+//! A bank made of events. docs/tutorials/examples.md shows how to run it.
 
 mod account;
 mod balances;
