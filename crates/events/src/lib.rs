@@ -13,6 +13,9 @@
 
 pub mod store;
 
+pub mod node_store;
+pub mod transfer;
+
 pub mod limits;
 pub mod query;
 
@@ -24,4 +27,5 @@ pub mod record;
 
 pub use engine::Engine;
 use handfast_log::{fault, journal, varint};
+pub use node_store::NodeStore;
 pub use store::Store;

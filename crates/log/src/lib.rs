@@ -19,6 +19,10 @@
 
 pub mod log;
 
+pub mod documents;
+pub mod node_log;
+pub mod transfer;
+
 pub mod journal;
 
 pub mod sqlite;
@@ -32,6 +36,8 @@ pub mod owner;
 pub mod varint;
 pub mod watermark;
 
+pub use documents::Documents;
+pub use node_log::{LogReader, NodeLog};
 pub use log::{Batch, Change, Entry, Log, LogError, Position};
 pub use memory::Memory;
 pub use sqlite::{Line, ListQuery, Page, Reader, Readers, Sqlite, SqliteOptions};

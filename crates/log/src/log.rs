@@ -293,6 +293,38 @@ pub enum LogError {
         /// Why.
         cause: serde_json::Error,
     },
+    /// Another owner has opened the storage. This one can never write again.
+    #[error("another node has taken over {location}")]
+    Deposed {
+        /// The storage: a path, or an address without secrets.
+        location: String,
+    },
+    /// The storage does not answer.
+    #[error("{location} is not available: {cause}")]
+    Unavailable {
+        /// The storage: a path, or an address without secrets.
+        location: String,
+        /// Why.
+        cause: String,
+    },
+    /// The storage cannot be used as it is. Nothing was changed.
+    #[error("{location} cannot be used: {cause}. {cure}")]
+    Unusable {
+        /// The storage or its part: a path, or an address without secrets.
+        location: String,
+        /// What is wrong with it.
+        cause: String,
+        /// What to do, as a sentence.
+        cure: String,
+    },
+    /// A thread or task of the node panicked, so its state in memory cannot be trusted.
+    #[error("{place} panicked: {message}. This is a defect; the next start reads the true state")]
+    Panicked {
+        /// The thread or task.
+        place: &'static str,
+        /// The panic's message.
+        message: String,
+    },
     /// An earlier call failed.
     #[error(
         "the log failed before, and nothing is known of it since: stop the process, mend the cause \

@@ -42,7 +42,7 @@ use std::{
 };
 
 use futures_util::FutureExt as _;
-use handfast_client::wire;
+use handfast_wire as wire;
 use handfast_core::{
     id::{BranchId, Cluster},
     transaction::{AckWhen, Answer, Branch, Input, Live, Saved, Transaction},

@@ -4,7 +4,7 @@ use axum::{
     http::{HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use handfast_client::wire;
+use handfast_wire as wire;
 use handfast_core::{
     limits::REASON_BYTES_MAX,
     vote::{Cause, Refusal},

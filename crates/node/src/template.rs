@@ -12,7 +12,7 @@ mod shorten;
 
 use std::{borrow::Cow, collections::BTreeMap};
 
-use handfast_client::template::{Name, Piece, pieces};
+use handfast_wire::template::{Name, Piece, pieces};
 use handfast_core::{
     plan::Call,
     vote::Proof,

@@ -6,7 +6,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures_util::{StreamExt, stream};
-use handfast_client::wire;
+use handfast_wire as wire;
 use handfast_runtime::now_ms;
 
 use super::{check_limit, checks};

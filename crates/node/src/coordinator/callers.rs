@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use handfast_client::wire;
+use handfast_wire as wire;
 use handfast_core::{
     id::RunId,
     transaction::{Answer, Index, Input, Transaction},

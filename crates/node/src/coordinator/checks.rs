@@ -9,7 +9,7 @@ mod trace;
 
 use std::{borrow::Cow, collections::BTreeMap, time::Duration};
 
-use handfast_client::wire::{self, AckWhen, BeginTransaction, Decide, Wait};
+use handfast_wire::{self, AckWhen, BeginTransaction, Decide, Wait};
 use handfast_core::{
     id::{Cluster, check_name},
     plan::Terms,
@@ -22,7 +22,7 @@ use super::convert;
 use crate::{
     config::{Config, Limits, Speaks},
     events::EVENTS,
-    http::{Problem, codes},
+    problem::{Problem, codes},
     locks,
     nearest::nearest,
     node::{Begin, WantedLocks},

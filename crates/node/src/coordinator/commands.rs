@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use handfast_client::wire;
+use handfast_wire as wire;
 use handfast_core::{
     id::{RequestId, RunId},
     transaction::{

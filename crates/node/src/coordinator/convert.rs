@@ -3,7 +3,7 @@
 use std::io;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
-use handfast_client::wire;
+use handfast_wire as wire;
 use handfast_core::{
     limits::{KEY_BYTES_MAX, KEYS_JSON_BYTES_MAX, VALUE_BYTES_MAX},
     work::{Isolation, KeyOp, Param, Sql, Statement, Value, Work},
@@ -13,7 +13,7 @@ use serde_json::Value as Json;
 use crate::{
     config::Limits,
     events,
-    http::{Problem, codes},
+    problem::{Problem, codes},
 };
 
 /// Converts statements for a database.

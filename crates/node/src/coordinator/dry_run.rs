@@ -4,7 +4,7 @@ mod leaving;
 
 use std::collections::VecDeque;
 
-use handfast_client::wire::{DryRun, DryStep};
+use handfast_wire::{DryRun, DryStep};
 use handfast_core::{
     id::RequestId,
     machine::{Machine, Output},

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use handfast_client::wire::AppendEvents;
+use handfast_wire::AppendEvents;
 use handfast_core::{
     id::BranchId,
     limits::OUTPUT_BYTES_MAX,

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use handfast_client::wire;
+use handfast_wire as wire;
 use handfast_core::id::{BranchId, RunId};
 use handfast_log::{Line, ListQuery, LogError, Readers};
 use handfast_participants::{Finding, InDoubt, Level, try_branch};

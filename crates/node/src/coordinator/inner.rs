@@ -3,7 +3,7 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use futures_util::future::join_all;
-use handfast_client::wire;
+use handfast_wire as wire;
 use handfast_core::{
     id::{BranchId, RequestId, RunId},
     transaction::{Answer, Branch, Index, Input, Live, Saved, Transaction},

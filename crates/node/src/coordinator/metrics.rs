@@ -2,7 +2,7 @@
 
 use std::{fmt::Write as _, time::Duration};
 
-use handfast_client::wire;
+use handfast_wire as wire;
 use handfast_core::{plan::Verb, transaction::Answer, vote::Reply};
 use prometheus_client::{
     encoding::{EncodeLabelSet, text::encode_registry},

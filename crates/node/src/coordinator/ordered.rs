@@ -231,7 +231,7 @@ mod tests {
     use handfast_core::plan::Verb;
 
     use super::*;
-    use crate::node::filling::Filling;
+    use crate::coordinator::filling::Filling;
 
     fn delivery(number: u64, branch: Index) -> Request {
         Request {

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use handfast_client::wire::Decide;
+use handfast_wire::Decide;
 use handfast_core::{
     id::{Cluster, RunId},
     protocol::{Algorithm, Content, Message, Peer, Protocol},

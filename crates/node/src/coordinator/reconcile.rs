@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use handfast_client::wire;
+use handfast_wire as wire;
 use handfast_core::{
     id::{BranchId, RunId},
     transaction::{Index, Input, Known, Live, Saved},

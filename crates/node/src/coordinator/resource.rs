@@ -13,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use handfast_client::wire;
+use handfast_wire as wire;
 use handfast_core::{transaction::Input, vote::Reply};
 use handfast_participants::{Claim, InDoubt, Participant, Pending, Unreachable};
 use handfast_runtime::{TURN_MAX, now_ms};

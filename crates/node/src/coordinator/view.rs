@@ -8,7 +8,7 @@ mod timeline;
 mod waits;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
-use handfast_client::wire;
+use handfast_wire as wire;
 use handfast_core::{
     id::{BranchId, Cluster, RunId},
     limits::REASON_BYTES_MAX,

@@ -1,13 +1,13 @@
 //! Makes an append of a request: its data is checked against schemas, and personal data is sealed.
 
-use handfast_client::wire;
+use handfast_wire as wire;
 use handfast_events::{
     limits,
     store::{Append, Check, Command, Expect, Refusal, Version},
 };
 
 use super::{Events, checks, parts::Parts, refusal::refused};
-use crate::http::Problem;
+use crate::problem::Problem;
 
 impl Events {
     /// Appends the events of a request.

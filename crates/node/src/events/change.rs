@@ -1,6 +1,6 @@
 //! Closes streams, and deletes their events.
 
-use handfast_client::wire;
+use handfast_wire as wire;
 use handfast_events::{
     Store,
     store::{Append, Change, Check, Command, Conflict, Expect, Found, From, Part, Refusal},

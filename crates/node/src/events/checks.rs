@@ -1,6 +1,6 @@
 //! Reads requests to the event store, and refuses what it can never carry out.
 
-use handfast_client::wire::{self, EventCheck, RawJson};
+use handfast_wire::{self, EventCheck, RawJson};
 use handfast_events::{
     limits::{self, Invalid},
     query::{Filter, Item, Query},
@@ -12,7 +12,7 @@ use super::{
     parts::Parts,
 };
 use crate::{
-    http::{Problem, codes},
+    problem::{Problem, codes},
     schemas::Schemas,
     subjects::{self, Personal},
 };

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use handfast_client::wire::RetentionRule;
+use handfast_wire::RetentionRule;
 use handfast_events::{
     Engine, Store as _,
     store::{Append, Change, Command, From, Part, Position, ReadError, Refusal, Stream, Streams},
@@ -12,7 +12,7 @@ use handfast_runtime::now_ms;
 use tokio::time::{sleep, timeout};
 
 use super::{Events, clock::ClockWatch, flow, retention::Target, version_after};
-use crate::http::{Problem, codes};
+use crate::problem::{Problem, codes};
 
 const TICK: Duration = Duration::from_secs(1);
 const AFTER_FAILURE: Duration = Duration::from_secs(60);

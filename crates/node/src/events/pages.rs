@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use handfast_client::wire;
+use handfast_wire as wire;
 use handfast_events::{
     Engine, Store,
     query::Filter,
@@ -14,7 +14,7 @@ use super::{
     parts::state,
     text::{Text, Writer, field},
 };
-use crate::http::{Problem, codes};
+use crate::problem::{Problem, codes};
 
 /// A page ends after the event with which it has so many bytes.
 const PAGE_BYTES: usize = 1 << 20;

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use handfast_client::wire::{AppendEvents, AppendedEvents};
+use handfast_wire::{AppendEvents, AppendedEvents};
 use handfast_core::{
     id::{BranchId, Cluster},
     vote::{Ack, Cause, Proof, Refusal, Vote},

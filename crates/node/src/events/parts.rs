@@ -1,6 +1,6 @@
 //! Names the parts of an append in its answer.
 
-use handfast_client::wire;
+use handfast_wire as wire;
 use handfast_events::store::{Check, Conflict, Event, Found, Part, Receipt, Stream};
 
 /// The parts of an append, as its request names them.

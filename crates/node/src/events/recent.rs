@@ -22,7 +22,7 @@ use handfast_log::LogError;
 use tokio::sync::{Semaphore, watch};
 
 use super::text::Writer;
-use crate::http::Problem;
+use crate::problem::Problem;
 
 /// Most events, and about the most bytes, that are read at once for followers. Each one that does
 /// not read its answer holds so much.

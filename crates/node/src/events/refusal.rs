@@ -1,13 +1,13 @@
 //! Why a request to the event store was refused, as a problem.
 
-use handfast_client::wire::FailedCheck;
+use handfast_wire::FailedCheck;
 use handfast_events::{
     limits::Invalid,
     store::{Conflict, Found, Part, ReadError, Refusal},
 };
 
 use super::{checks::as_sent, parts::Parts, service::Closed};
-use crate::http::{Problem, codes};
+use crate::problem::{Problem, codes};
 
 /// What to do if events are damaged. The rest of the data directory must stay: an old copy of the
 /// log would undo transactions.

@@ -12,7 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use handfast_client::wire::{FORGOTTEN_STREAM, RetentionRule, RetentionRules};
+use handfast_wire::{FORGOTTEN_STREAM, RetentionRule, RetentionRules};
 use handfast_events::{
     Store as _,
     limits::{self, Invalid},
@@ -24,7 +24,7 @@ use handfast_runtime::now_ms;
 use tokio::sync::Notify;
 
 use super::SideStore;
-use crate::http::Problem;
+use crate::problem::Problem;
 
 /// The directory within that of the events.
 const DIR: &str = "retention";

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use handfast_client::wire::Upcast;
+use handfast_wire::Upcast;
 use handfast_events::{
     Engine, Store,
     store::{Append, Command, Position, Receipt, Refusal},

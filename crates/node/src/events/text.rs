@@ -5,12 +5,12 @@
 
 use std::{io::Write as _, ops::ControlFlow, sync::Arc};
 
-use handfast_client::wire::{FORGOTTEN_STREAM, Upcast};
+use handfast_wire::{FORGOTTEN_STREAM, Upcast};
 use handfast_events::store::Recorded;
 use serde::Serialize;
 
 use crate::{
-    http::Problem,
+    problem::Problem,
     schemas::{Registry, Schemas},
     subjects::Subjects,
 };
@@ -40,7 +40,7 @@ impl Writer {
 }
 
 impl Text<'_> {
-    /// Adds an event as a [`StoredEvent`](handfast_client::wire::StoredEvent). This may block.
+    /// Adds an event as a [`StoredEvent`](handfast_wire::StoredEvent). This may block.
     pub(crate) fn event(&mut self, event: &Recorded<'_>) {
         if let Err(problem) = self.write(event) {
             self.failure = Some((problem, event.position, event.version));

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
-use handfast_client::wire;
+use handfast_wire as wire;
 use handfast_core::key::{Begin, End, Point, Response};
 
 use super::{error::KeyError, secret::CALLER_BYTES};

@@ -1,12 +1,12 @@
 //! Why a request about an idempotency key was refused.
 
-use handfast_client::wire::KeyEnd;
+use handfast_wire::KeyEnd;
 use handfast_core::key::{Answer, End};
 use handfast_log::LogError;
 use handfast_runtime::NotTaken;
 
 use crate::{
-    http::{Problem, codes},
+    problem::{Problem, codes},
     machines::NotAsked,
 };
 

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use handfast_client::wire::{
+use handfast_wire::{
     BeginKey, BegunKey, CheckpointKey, CompleteKey, EndedKey, IdempotencyKey, KeyFilter, KeyLease,
     KeyPage, KeyReplay, KeyRun, KeyState, ReleaseKey, RenewKey,
 };

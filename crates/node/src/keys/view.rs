@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use handfast_client::wire;
+use handfast_wire as wire;
 use handfast_core::{
     key::{End, Live, Point, Response, Run, Saved},
     time::Now,

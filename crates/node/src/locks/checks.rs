@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
-use handfast_client::wire;
+use handfast_wire as wire;
 use handfast_core::lock::{Mode, Wanted};
 use sha2::{Digest as _, Sha256};
 
-use crate::http::{Problem, codes};
+use crate::problem::{Problem, codes};
 
 /// Longest name of a lock, in bytes.
 const NAME_BYTES_MAX: usize = 200;

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use handfast_client::wire;
+use handfast_wire as wire;
 use handfast_core::{
     id::{Cluster, RequestId},
     lock::{Answer, Effect, Input, Lock, REMEMBERED_US, Record, Wanted},

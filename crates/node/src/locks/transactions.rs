@@ -8,13 +8,13 @@ use std::{
     time::Duration,
 };
 
-use handfast_client::wire;
+use handfast_wire as wire;
 use handfast_core::lock::{Answer, Mode, Saved, Wanted};
 use tokio::time::Instant;
 
 use super::service::Locks;
 use crate::{
-    http::{Problem, codes},
+    problem::{Problem, codes},
     machines::NotAsked,
 };
 

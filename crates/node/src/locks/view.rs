@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use handfast_client::wire;
+use handfast_wire as wire;
 use handfast_core::{
     lock::{End, Ended, Lease, Live, Lock, Mode, Saved, Waiter, Wanted},
     time::Now,

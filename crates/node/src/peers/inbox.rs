@@ -13,7 +13,7 @@ use handfast_participants::http::wire::MESSAGES_MAX;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use crate::http::{Problem, codes};
+use crate::problem::{Problem, codes};
 
 /// Messages from peers.
 // Each message is parsed by itself, so that one from a later version does not cause the others to

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use handfast_client::wire::{BeginTransaction, Saga, SagaFinding, SagaLine};
+use handfast_wire::{BeginTransaction, Saga, SagaFinding, SagaLine};
 use handfast_log::files::private;
 use handfast_saga::Schema;
 use serde_json::Value as Json;

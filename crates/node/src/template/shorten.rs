@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use handfast_client::template::{Name, Piece, pieces};
+use handfast_wire::template::{Name, Piece, pieces};
 use handfast_core::{
     limits::OUTPUT_BYTES_MAX,
     plan::Plan,

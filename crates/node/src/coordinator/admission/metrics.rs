@@ -8,7 +8,7 @@ use prometheus_client::{
 };
 
 use super::scheduler::Blocker;
-use crate::node::metrics::seconds;
+use crate::coordinator::metrics::seconds;
 
 type WaitsFor = [(&'static str, &'static str); 1];
 

@@ -1,6 +1,6 @@
 //! Checks branches of services: which calls each kind has, and what a call can contain.
 
-use handfast_client::wire::{self, BranchKind};
+use handfast_wire::{self, BranchKind};
 use handfast_core::{
     plan::{Call, Calls},
     work::Work,

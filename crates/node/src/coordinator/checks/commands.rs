@@ -1,6 +1,6 @@
 //! Checks branches that are added to a transaction, and changes of its branches.
 
-use handfast_client::wire::{self, BranchKind};
+use handfast_wire::{self, BranchKind};
 use handfast_core::{
     limits::REASON_BYTES_MAX,
     plan::{Kind, Planned},
@@ -11,7 +11,7 @@ use handfast_core::{
 
 use super::{Rules, calls, codes, fence, plan, retry, within};
 use crate::{
-    http::Problem,
+    problem::Problem,
     node::{Command, Present},
 };
 

@@ -22,7 +22,7 @@ use handfast_core::{
 };
 
 use super::codes;
-use crate::{config::Speaks, http::Problem};
+use crate::{config::Speaks, problem::Problem};
 
 /// The longest name of a lock, in bytes. The tables of fences have room for it.
 const LOCK_BYTES_MAX: usize = 256;

@@ -20,7 +20,7 @@ use handfast_saga::{
 use serde_json::Value as Json;
 
 use super::{Rules, Trace, codes, retry, within};
-use crate::{config::Speaks, http::Problem, template::check};
+use crate::{config::Speaks, problem::Problem, template::check};
 
 /// The maximum time in which a transaction must be decided: 30 days.
 pub(super) const DEADLINE_MS_MAX: u64 = 30 * 24 * 3_600_000;

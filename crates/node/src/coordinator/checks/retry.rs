@@ -1,10 +1,10 @@
 //! Retries of branches.
 
-use handfast_client::wire::{self, BranchKind, Retry};
+use handfast_wire::{self, BranchKind, Retry};
 use handfast_core::{plan::Patience, retry};
 
 use super::{codes, plan::kind};
-use crate::http::Problem;
+use crate::problem::Problem;
 
 const ATTEMPTS_MAX: u32 = 1000;
 /// The highest time limit for one call.

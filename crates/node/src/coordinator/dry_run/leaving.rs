@@ -1,13 +1,13 @@
 //! Effects of a dry run, as the steps that it shows.
 
-use handfast_client::wire::{DryStep, DryWhen};
+use handfast_wire::{DryStep, DryWhen};
 use handfast_core::{
     protocol::{Content, Message, Peer},
     transaction::{Effect, Index, Input, Known},
     vote::{Refusal, Vote},
 };
 
-use crate::node::{Inner, branches, calls, filling::Filling, metrics::Call};
+use crate::coordinator::{Inner, branches, calls, filling::Filling, metrics::Call};
 
 /// An effect that would be visible outside of the node.
 pub(super) struct Leaving {

@@ -1,6 +1,6 @@
 //! Converts the state of one branch into the types of the API.
 
-use handfast_client::wire::{self, BranchKind, BranchView, CallView, Transaction};
+use handfast_wire::{self, BranchKind, BranchView, CallView, Transaction};
 use handfast_core::{
     plan::{Call, Kind, Plan},
     transaction::{BranchState, Index, Known, Live, NotDone, Progress, Voter},

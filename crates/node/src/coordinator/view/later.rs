@@ -1,6 +1,6 @@
 //! What a transaction will do after the steps that leave now, as far as that is known.
 
-use handfast_client::wire::{
+use handfast_wire::{
     BranchKind, BranchState, BranchView, DryStep, DryWhen, Outcome, State, Transaction,
 };
 use handfast_core::transaction::Index;

@@ -5,7 +5,7 @@
 
 use std::{cmp::Reverse, sync::Arc};
 
-use handfast_client::wire;
+use handfast_wire as wire;
 use handfast_core::{
     id::RunId,
     transaction::{Transaction, Voting},

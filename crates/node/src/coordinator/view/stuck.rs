@@ -1,6 +1,6 @@
 //! The branches of a transaction that wait for an operator, as a list shows them.
 
-use handfast_client::wire::StuckAt;
+use handfast_wire::StuckAt;
 use handfast_core::transaction::{Index, Known, KnownBranch, Live, Saved};
 use handfast_log::{Entry, Reader};
 

@@ -1,6 +1,6 @@
 //! The timeline of a transaction: its records, and the calls that this process made.
 
-use handfast_client::wire::{self, BranchKind, BranchState};
+use handfast_wire::{self, BranchKind, BranchState};
 use handfast_core::{
     plan::{Kind, Plan, Planned},
     transaction::{
@@ -10,7 +10,7 @@ use handfast_core::{
 use handfast_log::Entry;
 
 use super::message;
-use crate::node::{attempts::Attempt, metrics::Call};
+use crate::coordinator::{attempts::Attempt, metrics::Call};
 
 /// Most characters of an output that a timeline shows.
 const OUTPUT_CHARS_MAX: usize = 256;

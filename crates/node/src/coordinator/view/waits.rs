@@ -1,13 +1,13 @@
 //! What a transaction waits for, as far as only this process knows: its timers, queues and locks.
 
-use handfast_client::wire::{self, BranchKind, BranchState};
+use handfast_wire::{self, BranchKind, BranchState};
 use handfast_core::{
     plan::Kind,
     transaction::{Activity, Index, Known, Live, Saved, Timer},
     work::Work,
 };
 
-use crate::node::{Inner, ordered};
+use crate::coordinator::{Inner, ordered};
 
 /// Adds what a transaction waits for in the queue, to the branch that has to wait.
 pub(super) fn add_turn(view: &mut wire::Transaction, waits_for: Option<(Index, String)>) {

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
-use handfast_client::wire::StoredEvent;
+use handfast_wire::StoredEvent;
 use handfast_events::{
     Engine, Store as _,
     query::Filter,
@@ -11,7 +11,7 @@ use handfast_events::{
 
 use crate::{
     events::Writer,
-    http::{Problem, codes},
+    problem::{Problem, codes},
 };
 
 /// Events that are not wanted are read along if there are at most so many in between.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use handfast_client::wire::{
+use handfast_wire::{
     GroupGivesUp, GroupKey, GroupRetry, GroupSettings, GroupStart, TakeEvents,
 };
 use handfast_core::{
@@ -17,7 +17,7 @@ use handfast_events::{
 };
 
 use super::keys::STREAM;
-use crate::http::{Problem, codes};
+use crate::problem::{Problem, codes};
 
 /// Longest name of a worker or a request, and longest reason of a failure that is kept, in bytes.
 const TEXT_BYTES_MAX: usize = 200;

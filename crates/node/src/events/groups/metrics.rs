@@ -1,6 +1,6 @@
 //! The metrics of consumer groups.
 
-use handfast_client::wire::GroupFilter;
+use handfast_wire::GroupFilter;
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{family::Family, gauge::Gauge},

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use handfast_client::wire::{self, StoredEvent, TakenEvent, TakenEvents};
+use handfast_wire::{self, StoredEvent, TakenEvent, TakenEvents};
 use handfast_core::{
     group::{Answer, Ask, Consumers, Effect, Given, Input, Record, Waiting},
     id::Cluster,

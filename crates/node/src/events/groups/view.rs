@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use handfast_client::wire;
+use handfast_wire as wire;
 use handfast_core::{
     group::{Answer, Consumers, First, Live, Saved, Settings},
     time::Now,
@@ -11,7 +11,7 @@ use handfast_events::store::Position;
 
 use crate::{
     Partition,
-    http::{Problem, codes},
+    problem::{Problem, codes},
 };
 
 /// A page of groups. `last` is the last position of the event store.

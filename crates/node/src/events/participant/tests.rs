@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicU64, Ordering::Relaxed},
 };
 
-use handfast_client::wire::{EventCheck, Expect, Fence, NewEvent, StreamCheck};
+use handfast_wire::{EventCheck, Expect, Fence, NewEvent, StreamCheck};
 use handfast_core::id::RunId;
 use serde_json::json;
 use tempfile::TempDir;

@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use handfast_client::wire::{ProjectionProgress, ProjectionState};
+use handfast_wire::{ProjectionProgress, ProjectionState};
 use handfast_events::{Engine, Store as _, query::Filter};
 use handfast_runtime::now_ms;
 use prometheus_client::{
@@ -20,7 +20,7 @@ use tokio::{sync::Mutex, task::spawn_blocking};
 
 use crate::{
     events::{Closed, Events, flow},
-    http::{Problem, codes},
+    problem::{Problem, codes},
 };
 
 const FILE: &str = "projections.json";

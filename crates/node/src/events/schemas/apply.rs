@@ -2,11 +2,11 @@
 
 use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
-use handfast_client::wire::Upcast;
+use handfast_wire::Upcast;
 use handfast_events::store::{Event, Recorded};
 use handfast_schema::{QUICK_STEPS_MAX, Versions};
 
-use crate::http::{Problem, codes};
+use crate::problem::{Problem, codes};
 
 /// The steps that each event adds to a check that counts as quick: enough for small events with a
 /// usual schema, for which another thread would cost more than it saves.

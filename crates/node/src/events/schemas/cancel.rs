@@ -7,7 +7,7 @@ use std::sync::{
 
 use tokio::sync::watch;
 
-use crate::http::{Problem, codes};
+use crate::problem::{Problem, codes};
 
 /// Held by the request. Dropping it cancels the work.
 pub(super) struct Caller(Arc<AtomicBool>);

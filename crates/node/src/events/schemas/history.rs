@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     events::flow,
-    http::{Problem, codes},
+    problem::{Problem, codes},
 };
 
 /// How many events are tried if the type has a schema already. They all fit their versions, so the

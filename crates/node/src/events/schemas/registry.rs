@@ -10,7 +10,7 @@ use std::{
     },
 };
 
-use handfast_client::wire::AcceptedSchema;
+use handfast_wire::AcceptedSchema;
 use handfast_events::{
     Engine, Store as _, limits,
     query::Filter,
@@ -28,7 +28,7 @@ use super::{
 };
 use crate::{
     events::{Events, SideStore, flow},
-    http::{Problem, codes},
+    problem::{Problem, codes},
 };
 
 /// The directory within that of the events, so that a copy of the events has their schemas.

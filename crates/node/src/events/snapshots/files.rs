@@ -9,13 +9,13 @@ use std::{
     sync::Arc,
 };
 
-use handfast_client::wire::Snapshot;
+use handfast_wire::Snapshot;
 use handfast_events::{Engine, Store as _, store::From};
 use sha2::{Digest as _, Sha256};
 
 use crate::{
     events::flow,
-    http::{Problem, codes},
+    problem::{Problem, codes},
     subjects::Subjects,
 };
 

@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use handfast_client::wire;
+use handfast_wire as wire;
 use handfast_events::{
     Store as _,
     limits::EVENTS_MAX,
@@ -23,7 +23,7 @@ use handfast_runtime::stop_point;
 use super::Key;
 use crate::{
     events::{SideStore, flow},
-    http::{Problem, codes},
+    problem::{Problem, codes},
 };
 
 /// The directory within the data directory. It is not within that of the events, because their

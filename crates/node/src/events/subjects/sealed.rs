@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use handfast_client::wire::RawJson;
+use handfast_wire::RawJson;
 use handfast_events::store::{Event, Recorded};
 use handfast_log::varint;
 
 use super::{Subjects, keys::Stored};
-use crate::http::{Problem, codes};
+use crate::problem::{Problem, codes};
 
 /// The personal data of an event, by subject.
 pub(crate) type Personal = BTreeMap<String, RawJson>;

@@ -1,0 +1,106 @@
+//! What a node needs of a log besides [`Log`]: identity, ageing, accepted losses and a read side.
+//!
+//! These are traits of their own so that engines written against [`Log`] alone keep compiling.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use handfast_core::id::Cluster;
+
+use crate::{
+    log::{Entry, Log, LogError, Position},
+    sqlite::{AcceptedLoss, ListQuery, Page},
+    transfer::{Export, LogItem},
+};
+
+/// A log that a node can run on. `Box<dyn NodeLog>` is a [`Log`], too.
+pub trait NodeLog: Log + Send {
+    /// The cluster that the log belongs to.
+    fn cluster(&self) -> &Cluster;
+
+    /// Distinguishes this log from all others of its cluster. Copies of the log have the same id.
+    fn id(&self) -> u64;
+
+    /// A random secret, for names that nobody else can make up. Copies of the log have the same.
+    ///
+    /// # Errors
+    /// It could not be read.
+    fn secret(&self) -> Result<[u8; 32], LogError>;
+
+    /// How long the log was open, in all openings before this one. After a crash, some seconds may
+    /// be missing, but never too many are counted.
+    ///
+    /// # Errors
+    /// It could not be read.
+    fn open_before(&self) -> Result<Duration, LogError>;
+
+    /// Adds the time that has passed since the last call, or since the log was opened. Returns the
+    /// last position that is older than `kept`, for [`Log::prune`]. Only the time while the log is
+    /// open counts; clocks do not matter.
+    ///
+    /// # Errors
+    /// As for [`Log::append`].
+    fn aged(&mut self, passed: Duration, kept: Duration) -> Result<Position, LogError>;
+
+    /// The last loss that was accepted, if there ever was one.
+    fn accepted_loss(&self) -> Option<AcceptedLoss>;
+
+    /// Streams that were open at an accepted loss, and were not released since.
+    ///
+    /// # Errors
+    /// They could not be read.
+    fn held(&self) -> Result<Vec<String>, LogError>;
+
+    /// Records durably that a stream from [`NodeLog::held`] may continue.
+    ///
+    /// # Errors
+    /// As for [`Log::append`].
+    fn release(&mut self, stream: &str) -> Result<(), LogError>;
+
+    /// The read side, for other threads.
+    fn reader(&self) -> Arc<dyn LogReader>;
+
+    /// [`Log::close`], for a boxed log.
+    ///
+    /// # Errors
+    /// As for [`Log::close`].
+    fn close_boxed(self: Box<Self>) -> Result<(), LogError>;
+}
+
+/// The read side of an open log. Its calls block, and see everything that was acknowledged.
+///
+/// Each fails if the log could not be read, or if the answer might be another log's.
+pub trait LogReader: Send + Sync {
+    /// A page of streams, the last changed first.
+    ///
+    /// # Errors
+    /// See the trait.
+    fn list(&self, query: &ListQuery) -> Result<Page, LogError>;
+
+    /// For each word in the labels that begins with `starts`: how many open streams have it. The
+    /// keys are the words without `starts`.
+    ///
+    /// # Errors
+    /// See the trait.
+    fn count_open(&self, starts: &str) -> Result<BTreeMap<String, u64>, LogError>;
+
+    /// The name of the stream with this [mark](handfast_core::machine::Summary::mark).
+    ///
+    /// # Errors
+    /// See the trait.
+    fn marked(&self, mark: &str) -> Result<Option<String>, LogError>;
+
+    /// A stream's records, from its last snapshot on; empty if there is none.
+    ///
+    /// # Errors
+    /// See the trait.
+    fn stream(&self, name: &str) -> Result<Vec<Entry>, LogError>;
+
+    /// The whole log as it is at this call. Appends go on while it is read.
+    ///
+    /// # Errors
+    /// See the trait.
+    fn export(&self) -> Result<Box<dyn Export<LogItem>>, LogError>;
+
+    /// Gives back idle connections, and keeps none from now on, so that the log can close whole.
+    fn close(&self) {}
+}

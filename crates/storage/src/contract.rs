@@ -1,0 +1,166 @@
+//! The contract of a storage, and the names of its parts.
+
+use std::{fmt, sync::Arc};
+
+use handfast_core::id::Cluster;
+use handfast_events::NodeStore;
+use handfast_log::{Documents, LogError, NodeLog};
+
+/// Everything that a node stores.
+///
+/// Opening a storage takes ownership of all its parts at once. It must either refuse a second
+/// opening while the first owner may still write, or make every later write and
+/// [`check`](Storage::check) of the first one fail.
+pub trait Storage: Send + Sync {
+    /// A path, or an address without secrets, for messages.
+    fn location(&self) -> String;
+
+    /// The cluster that it belongs to.
+    fn cluster(&self) -> &Cluster;
+
+    /// Hands out a log. Its taker closes it.
+    ///
+    /// # Errors
+    /// It was taken before, or this storage does not have it.
+    fn take_log(&self, name: LogName) -> Result<Box<dyn NodeLog>, LogError>;
+
+    /// An event store; `None` if it was never made. Does not block.
+    fn store(&self, name: StoreName) -> Option<Arc<dyn NodeStore>>;
+
+    /// An event store, which is made if it is not there. A store that is never used costs nothing.
+    ///
+    /// # Errors
+    /// It could not be made.
+    fn make_store(&self, name: StoreName) -> Result<Arc<dyn NodeStore>, LogError>;
+
+    /// A collection of documents. Does not block.
+    fn documents(&self, collection: Collection) -> Arc<dyn Documents>;
+
+    /// Checks that this is still the owner.
+    ///
+    /// # Errors
+    /// It is not, or that is not known.
+    fn check(&self) -> Result<(), LogError>;
+
+    /// Closes the event stores and the logs that were not taken, and gives up the ownership. The
+    /// taken logs must be closed before. Later writes fail. May be repeated.
+    ///
+    /// # Errors
+    /// The next opening has more to do. Nothing that was acknowledged is lost.
+    fn close(&self) -> Result<(), LogError>;
+}
+
+/// The logs of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LogName {
+    /// Transactions and sagas.
+    Transactions,
+    /// Locks.
+    Locks,
+    /// Idempotency keys.
+    Keys,
+    /// Consumer groups.
+    Groups,
+}
+
+/// The event stores of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum StoreName {
+    /// The users' events.
+    Events,
+    /// The schemas of events.
+    Schemas,
+    /// The rules for the retention of events.
+    Retention,
+    /// The keys of subjects.
+    Subjects,
+}
+
+/// The collections of documents of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Collection {
+    /// Saga definitions. Only this collection must be durable on return.
+    Sagas,
+    /// Snapshots of streams, each named by 64 hexadecimal digits.
+    Snapshots,
+    /// Single documents: [`Collection::PROJECTIONS`] and [`Collection::RETENTION_CLOCK`].
+    State,
+}
+
+/// Any part of a storage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Part {
+    /// A log.
+    Log(LogName),
+    /// An event store.
+    Store(StoreName),
+    /// A collection of documents.
+    Documents(Collection),
+}
+
+impl LogName {
+    /// All of them.
+    pub const ALL: [Self; 4] = [Self::Transactions, Self::Locks, Self::Keys, Self::Groups];
+}
+
+impl StoreName {
+    /// All of them.
+    pub const ALL: [Self; 4] = [Self::Events, Self::Schemas, Self::Retention, Self::Subjects];
+}
+
+impl Collection {
+    /// All of them.
+    pub const ALL: [Self; 3] = [Self::Sagas, Self::Snapshots, Self::State];
+    /// The document with the reports of projections.
+    pub const PROJECTIONS: &str = "projections";
+    /// The document with the clock by which events are retained.
+    pub const RETENTION_CLOCK: &str = "retention-clock";
+}
+
+impl Part {
+    /// All of them.
+    pub fn all() -> impl Iterator<Item = Self> {
+        let (logs, stores) = (LogName::ALL.map(Self::Log), StoreName::ALL.map(Self::Store));
+        logs.into_iter().chain(stores).chain(Collection::ALL.map(Self::Documents))
+    }
+
+    /// Its name in messages and in stored formats, so it never changes.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Log(LogName::Transactions) => "transactions",
+            Self::Log(LogName::Locks) => "locks",
+            Self::Log(LogName::Keys) => "keys",
+            Self::Log(LogName::Groups) => "groups",
+            Self::Store(StoreName::Events) => "events",
+            Self::Store(StoreName::Schemas) => "schemas",
+            Self::Store(StoreName::Retention) => "retention",
+            Self::Store(StoreName::Subjects) => "subjects",
+            Self::Documents(Collection::Sagas) => "sagas",
+            Self::Documents(Collection::Snapshots) => "snapshots",
+            Self::Documents(Collection::State) => "state",
+        }
+    }
+}
+
+impl fmt::Display for Part {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+/// Why a storage was not opened.
+#[derive(Debug, thiserror::Error)]
+#[error("{error}")]
+pub struct OpenError {
+    /// The part that could not be opened.
+    pub part: Part,
+    /// Why.
+    pub error: LogError,
+}
+
+impl OpenError {
+    /// Converts an error of this part.
+    pub fn of(part: Part) -> impl FnOnce(LogError) -> Self {
+        move |error| Self { part, error }
+    }
+}

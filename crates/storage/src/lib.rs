@@ -1,0 +1,19 @@
+//! Everything that a node of Handfast stores, behind one contract.
+//!
+//! 1. [`Storage`]: the contract. It hands out logs, event stores and documents by name.
+//! 2. [`Directory`]: a data directory. No other code knows its layout.
+//! 3. [`InMemory`]: for tests; it opens in milliseconds and can be opened again.
+//! 4. [`conformance`]: the suite that every storage passes.
+//!
+//! Calls block, and there is no async code here.
+#![forbid(unsafe_code)]
+
+pub mod conformance;
+mod contract;
+pub mod directory;
+mod files;
+mod memory;
+
+pub use contract::{Collection, LogName, OpenError, Part, Storage, StoreName};
+pub use directory::Directory;
+pub use memory::{InMemory, Memory};
