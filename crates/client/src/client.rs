@@ -16,6 +16,8 @@ use crate::{
 pub(crate) const TRANSACTION_TIMEOUT_MS: u64 = 5_000;
 /// How long a transaction waits for its locks, if it does not say it.
 const LOCK_WAIT_MS: u64 = 5_000;
+/// The default time limit for all attempts of a step.
+const STEP_WITHIN_MS: u64 = 30_000;
 pub(crate) const POLL_FIRST: Duration = Duration::from_millis(20);
 pub(crate) const POLL_LONGEST: Duration = Duration::from_secs(1);
 
@@ -223,6 +225,13 @@ fn until_decided(begin: &BeginTransaction) -> Duration {
         _ => Duration::from_millis(begin.lock_wait_ms.unwrap_or(LOCK_WAIT_MS)),
     };
     let votes = Duration::from_millis(begin.timeout_ms.unwrap_or(TRANSACTION_TIMEOUT_MS));
-    let all = begin.branches.iter().fold(votes, |sum, branch| sum.saturating_add(branch.within()));
+    let all =
+        begin.branches.iter().fold(votes, |sum, branch| sum.saturating_add(step_time(branch)));
     locks + begin.deadline_ms.map_or(all, |most| all.min(Duration::from_millis(most)))
+}
+
+/// The maximum time until the branch is done or given up; zero if it is not a step.
+pub(crate) fn step_time(branch: &wire::Branch) -> Duration {
+    let most = branch.retry.and_then(|retry| retry.within_ms).unwrap_or(STEP_WITHIN_MS);
+    Duration::from_millis(if branch.kind == Some(wire::BranchKind::Step) { most } else { 0 })
 }

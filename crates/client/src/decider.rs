@@ -43,9 +43,7 @@ mod execute;
 mod load;
 mod snapshots;
 
-use std::collections::BTreeMap;
-
-use serde::{Serialize, de::DeserializeOwned, ser::Error as _};
+use serde::{Serialize, de::DeserializeOwned};
 
 pub use self::{
     execute::Executed,
@@ -54,7 +52,7 @@ pub use self::{
 };
 use crate::{
     Handfast,
-    wire::{NewEvent, RawJson, StoredEvent},
+    wire::{NewEvent, StoredEvent},
 };
 
 /// The state of a stream, and the rules for changing it. [`Default`] is the state without events.
@@ -144,32 +142,4 @@ pub enum Error<R> {
     /// An event or a state cannot be written as JSON.
     #[error("it cannot be written as JSON: {0}")]
     Unwritable(#[from] serde_json::Error),
-}
-
-impl NewEvent {
-    /// An event from a variant of an enum: its name is the type, and its content the data.
-    ///
-    /// # Errors
-    /// It is not written as serde writes an enum by default.
-    pub fn of_variant(stream: &str, variant: &impl Serialize) -> Result<Self, serde_json::Error> {
-        let json = RawJson::of(variant)?;
-        if let Ok(event_type) = json.read::<String>() {
-            return Self::new(stream, event_type, &());
-        }
-        let mut fields: BTreeMap<String, RawJson> = json.read().unwrap_or_default();
-        match fields.pop_first() {
-            Some((event_type, data)) if fields.is_empty() => Self::new(stream, event_type, &data),
-            _ => Err(serde_json::Error::custom("events must be an enum without `#[serde(tag)]`")),
-        }
-    }
-}
-
-impl StoredEvent {
-    /// Reads the event as a variant of an enum, as [`NewEvent::of_variant`] writes it.
-    ///
-    /// # Errors
-    /// The enum has no such variant, or the data does not fit it.
-    pub fn variant<T: DeserializeOwned>(&self) -> Result<T, serde_json::Error> {
-        RawJson::of(&BTreeMap::from([(&self.event_type, &self.data)]))?.read()
-    }
 }

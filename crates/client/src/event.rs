@@ -47,62 +47,12 @@ use crate::{
     link::{escape, json, query},
     wire::{
         AppendEvents, AppendedEvents, ChangeStream, CutStream, EventFilter, EventPage, EventQuery,
-        NewEvent, RawJson, ReadStream, StoredEvent, StreamFilter, StreamList, StreamPage,
-        StreamState,
+        ReadStream, StoredEvent, StreamFilter, StreamList, StreamPage, StreamState,
     },
 };
 
 /// Events, one after the other. They are read as fast as they are taken.
 pub type Events = BoxStream<'static, Result<StoredEvent, Error>>;
-
-impl NewEvent {
-    /// An event with its stream, its type and its data.
-    ///
-    /// # Errors
-    /// The data cannot be written as JSON.
-    pub fn new(
-        stream: impl Into<String>,
-        event_type: impl Into<String>,
-        data: &impl Serialize,
-    ) -> Result<Self, serde_json::Error> {
-        let (stream, event_type) = (stream.into(), event_type.into());
-        Ok(Self { stream, event_type, data: RawJson::of(data)?, ..Self::default() })
-    }
-
-    /// Adds a tag: what the event is about, such as `customer:7`.
-    pub fn tag(mut self, tag: impl Into<String>) -> Self {
-        self.tags.push(tag.into());
-        self
-    }
-
-    /// Says when it happened, in RFC 3339 with a zone, such as `2019-03-01T14:30:00+01:00`.
-    pub fn time(mut self, time: impl Into<String>) -> Self {
-        self.time = Some(time.into());
-        self
-    }
-
-    /// Adds personal data, which can be read until its subject is [forgotten](Handfast::forget).
-    ///
-    /// # Errors
-    /// The data cannot be written as JSON.
-    pub fn personal(
-        mut self,
-        subject: impl Into<String>,
-        data: &impl Serialize,
-    ) -> Result<Self, serde_json::Error> {
-        self.personal.insert(subject.into(), RawJson::of(data)?);
-        Ok(self)
-    }
-}
-
-/// To append an event to another store, where it gets another position and `at_ms`.
-impl From<StoredEvent> for NewEvent {
-    fn from(event: StoredEvent) -> Self {
-        let StoredEvent { stream, event_type, id, tags, data, metadata, .. } = event;
-        let StoredEvent { schema_version, personal, time, .. } = event;
-        Self { stream, event_type, id, tags, data, metadata, schema_version, personal, time }
-    }
-}
 
 impl Handfast {
     /// Appends events, if all checks hold: all of it happens, or nothing.

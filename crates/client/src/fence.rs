@@ -28,7 +28,6 @@
 mod axum;
 #[cfg(feature = "barrier-rusqlite")]
 pub mod blocking;
-pub(crate) mod header;
 #[cfg(any(
     feature = "barrier-sqlx-mysql",
     feature = "barrier-sqlx-postgres",
@@ -40,13 +39,13 @@ mod tokio_postgres;
 
 use std::{error::Error as StdError, iter::successors};
 
-#[cfg(feature = "barrier-axum")]
-pub use self::axum::BadFence;
 use crate::barrier::{Dialect, Verdict};
-pub use crate::wire::Fence;
-
-/// The highest fencing token: JSON, Lua and JavaScript hold no higher number exactly.
-pub const TOKEN_MAX: u64 = (1 << 53) - 1;
+#[cfg(feature = "barrier-axum")]
+pub use crate::wire::axum::BadFence;
+pub use crate::wire::{
+    Fence,
+    fence::{TOKEN_MAX, statement},
+};
 
 /// The guard for Redis: a Lua script that checks the token and carries out the write in one step.
 /// Its first lines say how to call it.
@@ -62,29 +61,6 @@ pub fn schema(dialect: Dialect) -> &'static str {
         Dialect::Postgres => include_str!("fence/postgres.sql"),
         Dialect::Mysql => include_str!("fence/mysql.sql"),
         Dialect::Sqlite => include_str!("fence/sqlite.sql"),
-    }
-}
-
-/// The statement that [`guard`] runs. Its parameters are the name of the lock and the token; in
-/// MySQL the token is given twice.
-///
-/// It locks the row of the lock until the transaction ends, also if the token is the same again.
-pub fn statement(dialect: Dialect) -> &'static str {
-    match dialect {
-        Dialect::Postgres => {
-            "INSERT INTO handfast_fence (lock_name, token) VALUES ($1, $2) ON CONFLICT (lock_name) \
-             DO UPDATE SET previous = handfast_fence.token, token = excluded.token"
-        }
-        // The assignments run in this order. The name is always stored in the same encoding,
-        // whatever the connection's is.
-        Dialect::Mysql => {
-            "INSERT INTO handfast_fence (lock_name, token) VALUES (CONVERT(? USING utf8mb4), ?) \
-             ON DUPLICATE KEY UPDATE previous = token, token = ?"
-        }
-        Dialect::Sqlite => {
-            "INSERT INTO handfast_fence (lock_name, token) VALUES (?, ?) ON CONFLICT (lock_name) \
-             DO UPDATE SET previous = handfast_fence.token, token = excluded.token"
-        }
     }
 }
 

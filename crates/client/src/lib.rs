@@ -30,7 +30,6 @@
 //! never an error.
 
 pub mod barrier;
-mod branch;
 mod client;
 pub mod decider;
 mod event;
@@ -58,17 +57,17 @@ mod saga;
 mod shard;
 #[cfg(feature = "signature")]
 pub mod signature;
-pub mod template;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod transaction;
 #[cfg(any(feature = "idempotency-redis", feature = "locks-etcd", feature = "locks-redis"))]
 mod undo;
-pub mod wire;
 
 pub use client::Handfast;
 pub use event::Events;
 pub use group::{Group, Worker};
+pub use handfast_wire as wire;
+pub use handfast_wire::template;
 pub use link::Builder;
 pub use open::{Adding, NotDone, Open};
 pub use operate::Command;

@@ -7,7 +7,6 @@ use tokio::time::Instant;
 
 use crate::{
     Abort, Error, Handfast, Outcome, Unknown, Value,
-    branch::branch_words,
     client::{POLL_FIRST, POLL_LONGEST},
     link::{escape, json},
     outcome::put_out,
@@ -163,7 +162,7 @@ impl Adding<'_> {
 
     async fn done(self) -> Result<Value, NotDone> {
         let Self { open: Open { handfast, gid, .. }, branch } = self;
-        let within = branch.within();
+        let within = crate::client::step_time(&branch);
         let deadline = Instant::now() + within + handfast.link.timeout;
         let path = format!("/v1/transactions/{}/branches", escape(gid));
         let body = Some(json(&branch));
@@ -190,7 +189,7 @@ impl Adding<'_> {
     }
 }
 
-branch_words!(Adding<'_>);
+handfast_wire::branch_methods!(Adding<'_>);
 
 impl<'o> IntoFuture for Adding<'o> {
     type Output = Result<Value, NotDone>;

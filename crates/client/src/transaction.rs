@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use crate::{
     Error, Handfast, NotDone, Open, Outcome, Value,
-    branch::{self, branch_words},
     wire::{AckWhen, Ask, BeginTransaction, Branch, Call, Decide, KeyOp, Message, Statement, Wait},
 };
 
@@ -54,8 +53,11 @@ impl Transaction {
         event_type: &str,
         data: impl Into<Value>,
     ) -> Self {
-        let event = branch::event(stream, event_type, data);
-        self.branch(branch, branch::EVENTS).events.get_or_insert_default().push(event);
+        let Branch { resource, events, .. } = Branch::event(branch, stream, event_type, data);
+        self.branch(branch, &resource)
+            .events
+            .get_or_insert_default()
+            .extend(events.unwrap_or_default());
         self
     }
 
@@ -227,7 +229,7 @@ impl Transaction {
     }
 }
 
-branch_words!(Transaction);
+handfast_wire::branch_methods!(Transaction);
 
 pub(crate) fn ms(time: Duration) -> u64 {
     time.as_millis().try_into().unwrap_or(u64::MAX)

@@ -1,8 +1,8 @@
 //! Begins a run of a definition.
 
-use handfast_client::{
+use handfast_wire::{
+    BeginTransaction, Branch, FindingLevel, SagaDefinition, SagaFinding,
     template::{Name, Piece, pieces, whole},
-    wire::{BeginTransaction, Branch, FindingLevel, SagaDefinition, SagaFinding},
 };
 use serde_json::{Map, Value, json};
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use handfast_client::{
+use handfast_wire::{
+    Branch, BranchKind, Call, FindingLevel, SagaDefinition, SagaFinding,
     template::{Name, Piece, pieces},
-    wire::{Branch, BranchKind, Call, FindingLevel, SagaDefinition, SagaFinding},
 };
 
 use crate::{

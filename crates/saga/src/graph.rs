@@ -4,7 +4,7 @@
 mod layout;
 mod svg;
 
-use handfast_client::wire::{
+use handfast_wire::{
     Branch, BranchKind, BranchState, BranchView, Call, Outcome, SagaDefinition, SagaFinding, State,
     TimelineEntry, Transaction,
 };

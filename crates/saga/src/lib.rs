@@ -22,7 +22,7 @@ pub use parse::{
 };
 pub use schema::{Schema, parts};
 
-use handfast_client::wire::{FindingLevel, SagaFinding};
+use handfast_wire::{FindingLevel, SagaFinding};
 
 fn finding(
     level: FindingLevel,

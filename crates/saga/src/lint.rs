@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use handfast_client::{
-    template::Name,
-    wire::{Branch, BranchKind, Compensation, FindingLevel, SagaDefinition, SagaFinding},
+use handfast_wire::{
+    Branch, BranchKind, Compensation, FindingLevel, SagaDefinition, SagaFinding, template::Name,
 };
 use serde_json::Value;
 

@@ -1,6 +1,6 @@
 //! The order of branches.
 
-use handfast_client::wire::{Branch, BranchKind};
+use handfast_wire::{Branch, BranchKind};
 
 /// The maximum number of branches in a transaction.
 pub const BRANCHES_MAX: usize = 64;

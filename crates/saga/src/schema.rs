@@ -1,6 +1,6 @@
 //! The JSON Schema for the input of a run.
 
-use handfast_client::wire::{FindingLevel, SagaDefinition, SagaFinding};
+use handfast_wire::{FindingLevel, SagaDefinition, SagaFinding};
 use serde_json::Value;
 
 use crate::finding;

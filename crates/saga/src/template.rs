@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
-use handfast_client::{
+use handfast_wire::{
+    Branch, Call, EventCheck, KeyOp, NewEvent,
     template::{Name, Piece, pieces, whole},
-    wire::{Branch, Call, EventCheck, KeyOp, NewEvent},
 };
 use serde_json::Value;
 

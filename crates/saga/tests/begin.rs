@@ -1,7 +1,7 @@
 //! Runs of a definition.
 
-use handfast_client::wire::{BeginTransaction, FindingLevel, SagaDefinition, SagaFinding};
 use handfast_saga::{Schema, parse, validate};
+use handfast_wire::{BeginTransaction, FindingLevel, SagaDefinition, SagaFinding};
 use serde_json::{Value, json};
 
 use crate::{codes, example, saga};

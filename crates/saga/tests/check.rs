@@ -1,7 +1,7 @@
 //! What keeps a definition from running.
 
-use handfast_client::wire::{Branch, FindingLevel, SagaDefinition};
 use handfast_saga::{parse, validate};
+use handfast_wire::{Branch, FindingLevel, SagaDefinition};
 
 use crate::{codes, saga};
 

@@ -1,7 +1,7 @@
 //! The page for users, and what it says.
 
-use handfast_client::wire::SagaDefinition;
 use handfast_saga::{Format, parse, parse_as};
+use handfast_wire::SagaDefinition;
 use serde_json::json;
 
 use crate::example;

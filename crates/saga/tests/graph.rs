@@ -1,7 +1,7 @@
 //! Pictures.
 
-use handfast_client::wire::Transaction;
 use handfast_saga::{graph, graph_of};
+use handfast_wire::Transaction;
 use serde_json::{Value, json};
 
 use crate::{example, saga};

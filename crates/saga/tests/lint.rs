@@ -1,7 +1,7 @@
 //! What had better be otherwise.
 
-use handfast_client::wire::{FindingLevel, SagaDefinition, SagaFinding};
 use handfast_saga::{lint, parse};
+use handfast_wire::{FindingLevel, SagaDefinition, SagaFinding};
 
 use crate::{codes, saga};
 

@@ -11,7 +11,7 @@ mod parse;
 mod schema;
 mod template;
 
-use handfast_client::wire::{FindingLevel, SagaDefinition, SagaFinding};
+use handfast_wire::{FindingLevel, SagaDefinition, SagaFinding};
 
 /// The example of docs/reference/sagas.md.
 fn example() -> SagaDefinition {

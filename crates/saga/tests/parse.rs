@@ -1,7 +1,7 @@
 //! Texts as people and programs write them.
 
-use handfast_client::wire::{BeginTransaction, Branch, SagaDefinition};
 use handfast_saga::{Format, json, parse, parse_as, text};
+use handfast_wire::{BeginTransaction, Branch, SagaDefinition};
 use serde_json::{Value, json};
 
 fn why<T: serde::de::DeserializeOwned>(text: &str) -> String {

@@ -1,7 +1,7 @@
 //! Schemas and inputs that were written to be slow, and those that look so and are not.
 
-use handfast_client::wire::{SagaDefinition, SagaFinding};
 use handfast_saga::Schema;
+use handfast_wire::{SagaDefinition, SagaFinding};
 use serde_json::{Value, json};
 
 use crate::saga;

@@ -7,12 +7,18 @@ use serde::{Deserialize, Serialize};
 #[cfg(feature = "openapi")]
 use utoipa::ToSchema;
 
+#[cfg(feature = "axum")]
+pub mod axum;
+mod branch;
 mod dry_run;
 mod event;
 mod event_store;
+pub mod fence;
 mod group;
+pub mod header;
 mod key;
 mod lock;
+mod new_event;
 mod not_null;
 #[cfg(feature = "openapi")]
 mod openapi;
@@ -24,6 +30,7 @@ mod schema;
 mod service;
 mod snapshot;
 mod subject;
+pub mod template;
 mod transaction;
 mod work;
 

@@ -1,5 +1,8 @@
 //! The call that a request makes, read from its headers.
 
+pub use handfast_wire::header::BadCall;
+pub(crate) use handfast_wire::header::one;
+use handfast_wire::header::unquoted;
 use hyper::HeaderMap;
 
 /// The maximum length of a gid or branch, in bytes.
@@ -40,26 +43,6 @@ pub enum CallKind {
     Cancel,
     /// Asks whether the local transaction of a two-phase message has committed.
     Ask,
-}
-
-/// Why headers or names are not a call of Handfast.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum BadCall {
-    /// The header is missing.
-    #[error("the header `{0}` is missing")]
-    Missing(&'static str),
-    /// The header is there more than once.
-    #[error("the header `{0}` is there more than once")]
-    Repeated(&'static str),
-    /// The value is not allowed.
-    #[error("`{name}` must be {must}")]
-    Invalid {
-        /// The header.
-        name: &'static str,
-        /// What the value must be.
-        must: &'static str,
-    },
 }
 
 impl Call {
@@ -154,15 +137,6 @@ impl CallKind {
     }
 }
 
-pub(crate) fn one<'h>(headers: &'h HeaderMap, name: &'static str) -> Result<&'h str, BadCall> {
-    let mut values = headers.get_all(name).iter();
-    let value = values.next().ok_or(BadCall::Missing(name))?;
-    if values.next().is_some() {
-        return Err(BadCall::Repeated(name));
-    }
-    value.to_str().map_err(|_| BadCall::Invalid { name, must: "visible ASCII" })
-}
-
 /// The idempotency key of a request, also of one that is not from Handfast.
 pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<String, BadCall> {
     let key = key(one(headers, KEY)?)?;
@@ -198,18 +172,4 @@ fn fitting(key: Option<String>) -> Result<String, BadCall> {
         (1..=KEY_BYTES_MAX).contains(&key.len()) && key.bytes().all(|b| matches!(b, b' '..=b'~'))
     };
     key.filter(fits).ok_or(BadCall::Invalid { name: KEY, must: "1 to 255 of visible ASCII" })
-}
-
-/// The text before the closing quote, and the parameters after it.
-pub(crate) fn unquoted(text: &str) -> Option<(String, &str)> {
-    let (mut value, mut rest) = (String::with_capacity(text.len()), text.chars());
-    loop {
-        match rest.next()? {
-            '"' => break,
-            '\\' => value.push(rest.next().filter(|c| ['"', '\\'].contains(c))?),
-            c => value.push(c),
-        }
-    }
-    let after = rest.as_str().trim_start();
-    (after.is_empty() || after.starts_with(';')).then_some((value, after))
 }

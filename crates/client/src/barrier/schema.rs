@@ -1,15 +1,6 @@
 //! The table of the barrier.
 
-/// The SQL dialect of a database.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Dialect {
-    /// PostgreSQL.
-    Postgres,
-    /// MySQL and MariaDB.
-    Mysql,
-    /// SQLite.
-    Sqlite,
-}
+pub use handfast_wire::fence::Dialect;
 
 /// The statements that create the barrier's table. Run them once, with the right to create tables.
 /// If the table exists, they do nothing.

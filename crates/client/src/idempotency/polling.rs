@@ -12,7 +12,10 @@ use super::{
     refusal::Refusal,
     rule::{Checked, IfRunning},
 };
-use crate::{fence::header::decoded, link::escape, wire::BeginKey};
+use crate::{
+    link::escape,
+    wire::{BeginKey, header::decoded},
+};
 
 /// What such an address begins with. The key, the method and the path of the request follow.
 const PREFIX: &str = "/.handfast/keys/";

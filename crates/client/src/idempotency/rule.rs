@@ -6,7 +6,7 @@ use hyper::{Method, header::HeaderName};
 use serde::{Deserialize, Serialize};
 
 use super::{KEY, json::Pointer};
-use crate::{fence::header::decoded, wire::IfUnknown};
+use crate::wire::{IfUnknown, header::decoded};
 
 /// The most headers and fields that a rule can name, and the longest name.
 const PARTS_MAX: usize = 24;

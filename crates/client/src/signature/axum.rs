@@ -7,7 +7,7 @@ use axum_core::{
 use bytes::Bytes;
 
 use super::{BadSignature, Verifier};
-use crate::barrier::axum::problem;
+use crate::wire::axum::problem;
 
 /// The body of a request with a valid signature. The handler's state must contain the [`Verifier`].
 ///

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use handfast_client::wire::BranchKind;
+use handfast_wire::BranchKind;
 
 use super::{
     Node,

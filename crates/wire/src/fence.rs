@@ -1,12 +1,49 @@
-//! The header `Handfast-Fence`, an item as defined for structured fields (RFC 9651).
+//! How a fence reaches a resource: in a statement, or in the header `Handfast-Fence`, an item as
+//! defined for structured fields (RFC 9651).
 
-use hyper::HeaderMap;
+use http::HeaderMap;
 
-use super::{Fence, TOKEN_MAX};
-use crate::barrier::{
-    BadCall,
-    call::{one, unquoted},
+use crate::{
+    Fence,
+    header::{BadCall, decoded, one, unquoted},
 };
+
+/// The highest fencing token: JSON, Lua and JavaScript hold no higher number exactly.
+pub const TOKEN_MAX: u64 = (1 << 53) - 1;
+
+/// The SQL dialect of a database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dialect {
+    /// PostgreSQL.
+    Postgres,
+    /// MySQL and MariaDB.
+    Mysql,
+    /// SQLite.
+    Sqlite,
+}
+
+/// The statement that guards a transaction. Its parameters are the name of the lock and the token;
+/// in MySQL the token is given twice.
+///
+/// It locks the row of the lock until the transaction ends, also if the token is the same again.
+pub fn statement(dialect: Dialect) -> &'static str {
+    match dialect {
+        Dialect::Postgres => {
+            "INSERT INTO handfast_fence (lock_name, token) VALUES ($1, $2) ON CONFLICT (lock_name) \
+             DO UPDATE SET previous = handfast_fence.token, token = excluded.token"
+        }
+        // The assignments run in this order. The name is always stored in the same encoding,
+        // whatever the connection's is.
+        Dialect::Mysql => {
+            "INSERT INTO handfast_fence (lock_name, token) VALUES (CONVERT(? USING utf8mb4), ?) \
+             ON DUPLICATE KEY UPDATE previous = token, token = ?"
+        }
+        Dialect::Sqlite => {
+            "INSERT INTO handfast_fence (lock_name, token) VALUES (?, ?) ON CONFLICT (lock_name) \
+             DO UPDATE SET previous = handfast_fence.token, token = excluded.token"
+        }
+    }
+}
 
 impl Fence {
     /// The name of the header.
@@ -28,6 +65,7 @@ impl Fence {
         if lock.bytes().all(is_plain) {
             return format!("\"{lock}\";token=\"{token}\"");
         }
+        // Display strings need lower-case digits, which `percent_encoding` does not write.
         let encoded = lock.bytes().map(|byte| match is_plain(byte) && byte != b'%' {
             true => char::from(byte).into(),
             false => format!("%{byte:02x}"),
@@ -59,16 +97,4 @@ impl Fence {
         let token = token.parse().ok().filter(|token| is_number && (1..=TOKEN_MAX).contains(token));
         Some(Self { lock, token: token? }).filter(|fence| !fence.lock.is_empty())
     }
-}
-
-/// The text of a display string, or of a part of a path.
-pub(crate) fn decoded(text: &str) -> Option<String> {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        let digits = part.get(..2).filter(|digits| !digits.starts_with('+'))?;
-        bytes.push(u8::from_str_radix(digits, 16).ok()?);
-        bytes.extend(&part.as_bytes()[2..]);
-    }
-    String::from_utf8(bytes).ok()
 }

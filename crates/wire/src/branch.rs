@@ -1,19 +1,12 @@
-//! Methods that describe one branch. They are the same for a branch on its own, for the last branch
-//! of a [`Transaction`](crate::Transaction), and for a branch that is [added](crate::Adding) to an
-//! open transaction.
+//! Methods that describe one branch. They are the same for a branch on its own, and in the client
+//! for the last branch of a transaction and for a branch that is added to an open one.
 
-use std::time::Duration;
+use serde_json::Value;
 
-use crate::{
-    Value,
-    wire::{Branch, BranchKind, Call, Message, NewEvent, RawJson, Statement},
-};
+use crate::{Branch, BranchKind, Call, Message, NewEvent, RawJson, Statement};
 
 /// The resource that every node has: its event store.
-pub(crate) const EVENTS: &str = "events";
-
-/// The default time limit for all attempts of a step.
-const STEP_WITHIN_MS: u64 = 30_000;
+const EVENTS: &str = "events";
 
 impl Branch {
     /// A step: it is done before the decision, and undone if the transaction aborts.
@@ -64,18 +57,8 @@ impl Branch {
         Self { events: Some(events), ..Self::new(name, EVENTS, BranchKind::Prepare) }
     }
 
-    /// The maximum time until the branch is done or given up; zero if it is not a step.
-    pub(crate) fn within(&self) -> Duration {
-        let most = self.retry.and_then(|retry| retry.within_ms).unwrap_or(STEP_WITHIN_MS);
-        Duration::from_millis(if self.kind == Some(BranchKind::Step) { most } else { 0 })
-    }
-
     fn last_branch(&mut self) -> Option<&mut Self> {
         Some(self)
-    }
-
-    pub(crate) fn last_statement(&mut self) -> Option<&mut Statement> {
-        self.sql.as_mut()?.last_mut()
     }
 
     fn new(name: &str, resource: &str, kind: BranchKind) -> Self {
@@ -84,19 +67,21 @@ impl Branch {
     }
 }
 
-pub(crate) fn event(stream: &str, event_type: &str, data: impl Into<Value>) -> NewEvent {
+fn event(stream: &str, event_type: &str, data: impl Into<Value>) -> NewEvent {
     let data = RawJson::of(&data.into()).expect("a JSON value can be written as JSON");
     NewEvent { stream: stream.into(), event_type: event_type.into(), data, ..NewEvent::default() }
 }
 
 /// Implements these methods for a type whose `last_branch` returns the branch to change, if there
 /// is one.
-macro_rules! branch_words {
+#[doc(hidden)]
+#[macro_export]
+macro_rules! branch_methods {
     ($builder:ty) => {
         impl $builder {
             /// The call that undoes the step if the transaction aborts. It may be called even if
             /// the step was not done, or only in part.
-            pub fn undo(mut self, call: impl Into<$crate::wire::Call>) -> Self {
+            pub fn undo(mut self, call: impl Into<$crate::Call>) -> Self {
                 if let Some(branch) = self.last_branch() {
                     branch.undo = Some(call.into());
                 }
@@ -113,7 +98,7 @@ macro_rules! branch_words {
             }
 
             /// Retries of the step, reservation or delivery.
-            pub fn retry(mut self, retry: $crate::wire::Retry) -> Self {
+            pub fn retry(mut self, retry: $crate::Retry) -> Self {
                 if let Some(branch) = self.last_branch() {
                     branch.retry = Some(retry);
                 }
@@ -121,7 +106,7 @@ macro_rules! branch_words {
             }
 
             /// Retries of the undo, confirm or cancel.
-            pub fn undo_retry(mut self, retry: $crate::wire::Retry) -> Self {
+            pub fn undo_retry(mut self, retry: $crate::Retry) -> Self {
                 if let Some(branch) = self.last_branch() {
                     branch.undo_retry = Some(retry);
                 }
@@ -149,14 +134,15 @@ macro_rules! branch_words {
             /// The number of rows that the last statement must affect or return. Otherwise the
             /// transaction aborts.
             pub fn expect_rows(mut self, rows: u64) -> Self {
-                if let Some(statement) = self.last_branch().and_then(|b| b.last_statement()) {
+                let last = self.last_branch().and_then(|branch| branch.sql.as_mut()?.last_mut());
+                if let Some(statement) = last {
                     statement.2.rows = Some(rows);
                 }
                 self
             }
 
             /// How the stream of the branch's events must be. Otherwise the transaction aborts.
-            pub fn expect(mut self, expect: $crate::wire::Expect) -> Self {
+            pub fn expect(mut self, expect: $crate::Expect) -> Self {
                 if let Some(branch) = self.last_branch() {
                     branch.expect = Some(expect);
                 }
@@ -165,7 +151,7 @@ macro_rules! branch_words {
 
             /// What must be true of the event store until the transaction is decided. Otherwise the
             /// transaction aborts.
-            pub fn check(mut self, check: $crate::wire::EventCheck) -> Self {
+            pub fn check(mut self, check: $crate::EventCheck) -> Self {
                 if let Some(branch) = self.last_branch() {
                     branch.checks.push(check);
                 }
@@ -174,7 +160,8 @@ macro_rules! branch_words {
 
             /// Returns the rows of the last statement in `results` of the committed transaction.
             pub fn returning(mut self) -> Self {
-                if let Some(statement) = self.last_branch().and_then(|b| b.last_statement()) {
+                let last = self.last_branch().and_then(|branch| branch.sql.as_mut()?.last_mut());
+                if let Some(statement) = last {
                     statement.2.returns = true;
                 }
                 self
@@ -184,13 +171,13 @@ macro_rules! branch_words {
             /// this lock.
             pub fn fence(mut self, lock: &str, token: u64) -> Self {
                 if let Some(branch) = self.last_branch() {
-                    branch.fence = Some($crate::fence::Fence::new(lock, token));
+                    branch.fence = Some($crate::Fence::new(lock, token));
                 }
                 self
             }
 
             /// The isolation level of the branch in its database.
-            pub fn isolation(mut self, isolation: $crate::wire::Isolation) -> Self {
+            pub fn isolation(mut self, isolation: $crate::Isolation) -> Self {
                 if let Some(branch) = self.last_branch() {
                     branch.isolation = Some(isolation);
                 }
@@ -200,6 +187,4 @@ macro_rules! branch_words {
     };
 }
 
-pub(crate) use branch_words;
-
-branch_words!(Branch);
+branch_methods!(Branch);
