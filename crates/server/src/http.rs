@@ -1,8 +1,7 @@
-//! What all APIs of Handfast share: the listener, the access checks, the reading of requests, and
-//! the answers for errors.
+//! What all APIs of Handfast share: the listener, the access checks, and the reading of requests.
+//! It knows no feature.
 
 pub mod auth;
-pub mod codes;
 pub mod door;
 pub mod listen;
 #[cfg(feature = "openapi")]
@@ -13,6 +12,5 @@ pub(crate) mod asked;
 pub(crate) mod body;
 mod memory;
 pub(crate) mod path_param;
-mod problem;
 
-pub use self::problem::Problem;
+pub use handfast_node::problem::{Problem, codes};

@@ -32,12 +32,17 @@ use axum::{
     extract::{ConnectInfo, State},
     http::{Request, Response, Uri},
 };
+use futures_util::FutureExt as _;
 use handfast_client::{
     Handfast,
     idempotency::{Idempotency, Node, Rule, has_key, system::KeySystem},
 };
 use handfast_core::id::Cluster;
 use handfast_log::LogError;
+use handfast_node::{
+    config::TlsFiles,
+    keys::{Keys, check_scope},
+};
 use handfast_participants::tls;
 use http_body_util::Either;
 use prometheus_client::registry::Registry;
@@ -55,18 +60,14 @@ use self::{
     interim::InterimReceiver,
     keys::{OwnKeys, Watched},
     network::Network,
-    silence::Patient,
+    silence::IdleTimeoutBody,
     spool::{Spool, Unread},
     upstream::Upstream,
 };
-use crate::{
-    config::TlsFiles,
-    http::{
-        door::App,
-        listen::{Connections, ListenError, Listener, Patience},
-        room::{self, Room},
-    },
-    keys::{Keys, check_scope},
+use crate::http::{
+    door::App,
+    listen::{ListenError, Listener, Patience},
+    room::{self, Room},
 };
 
 /// Most connections of clients.
@@ -139,10 +140,10 @@ pub struct Proxy {
 }
 
 /// Passes a request on, with or without a key.
-type Exchange = BoxCloneSyncService<Request<Patient<Body>>, Response<Body>, Infallible>;
+type Exchange = BoxCloneSyncService<Request<IdleTimeoutBody<Body>>, Response<Body>, Infallible>;
 
 /// Whether a request has a key, by its rule.
-type HasKey = Box<dyn Fn(&Request<Patient<Body>>) -> bool + Send + Sync>;
+type HasKey = Box<dyn Fn(&Request<IdleTimeoutBody<Body>>) -> bool + Send + Sync>;
 
 /// What all requests pass first.
 struct Front {
@@ -225,33 +226,24 @@ impl Proxy {
     /// The log failed.
     pub async fn serve(self, shutdown: impl Future<Output = ()>) -> Result<(), ProxyError> {
         let [address, admin] = self.addresses();
-        let Self { listener, front, admin: (for_operators, api), own_keys, running, broken } = self;
+        let Self { listener, front, admin: (for_operators, api), own_keys, mut running, broken } =
+            self;
         tracing::info!(%address, scheme = front.scheme, %admin, "the proxy listens");
         let operators = tokio::spawn(for_operators.serve(api, std::future::pending()));
         let app = App::of_proxy(Router::new().fallback(answer).with_state(Arc::new(front)));
-        let mut failed = None;
-        let until = async {
-            tokio::select! {
-                () = shutdown => tracing::info!("the proxy stops"),
-                Ok(error) = broken => failed = Some(error),
-            }
+        let stopped = listener.serve_until(app, shutdown, async { broken.await.ok() }).await;
+        let ended = match stopped.failure {
+            // Their answers could not be stored, so requests are not waited for.
+            Some(error) => Err(error),
+            // Requests whose clients have gone may still run.
+            None => stopped.finish(GRACE, running.recv().map(drop)).await,
         };
-        let clients = listener.serve(app, until).await;
-        if failed.is_none() && tokio::time::timeout(GRACE, ended(clients, running)).await.is_err() {
-            tracing::warn!("requests were still running when the grace was over");
-        }
         operators.abort();
         if let Some(keys) = own_keys {
             keys.stop().await;
         }
-        failed.map_or(Ok(()), |error| Err(ProxyError::Log(error)))
+        Ok(ended?)
     }
-}
-
-/// Returns when all requests have ended, also those whose clients have gone.
-async fn ended(clients: Connections, mut running: mpsc::Receiver<Infallible>) {
-    clients.shutdown().await;
-    running.recv().await;
 }
 
 async fn answer(
@@ -274,14 +266,16 @@ impl Front {
         address: SocketAddr,
         request: Request<Body>,
     ) -> Result<Response<Body>, Response<Bytes>> {
-        let busy = || problem::BUSY.answer("as many requests are running as may be at once");
+        let busy =
+            || problem::answer(&problem::BUSY, "as many requests are running as may be at once");
         let _place = self.places.try_acquire().map_err(|_| busy())?;
         let (mut parts, body) = request.into_parts();
         let is_trusted = self.settings.trusted_proxies.iter().any(|all| all.contains(address.ip()));
         let client = Client { address, is_trusted, scheme: self.scheme };
-        headers::of_request(&mut parts, client).map_err(|why| problem::BAD_REQUEST.answer(why))?;
+        headers::of_request(&mut parts, client)
+            .map_err(|why| problem::answer(&problem::BAD_REQUEST, why))?;
         let body_timeout = Duration::from_millis(self.settings.answer_timeout_ms);
-        let mut request = Request::from_parts(parts, Patient::new(body, body_timeout));
+        let mut request = Request::from_parts(parts, IdleTimeoutBody::new(body, body_timeout));
         if (self.has_key)(&request) {
             // An answer in another protocol could not be stored.
             request.extensions_mut().remove::<Wanted>();
@@ -297,7 +291,7 @@ impl Front {
 }
 
 fn refused(unread: Unread) -> Response<Bytes> {
-    let kind = match &unread {
+    let code = match &unread {
         Unread::TooLong(_) => problem::TOO_LONG,
         Unread::Busy => problem::BUSY,
         Unread::File(error) => {
@@ -306,7 +300,7 @@ fn refused(unread: Unread) -> Response<Bytes> {
         }
         Unread::BrokeOff(_) => problem::BROKEN,
     };
-    kind.answer(unread.to_string())
+    problem::answer(&code, unread.to_string())
 }
 
 /// Puts the layer for idempotency keys before the service.
@@ -326,7 +320,7 @@ fn with_keys<K: KeySystem + Clone>(
 /// Hides the type of a service and of its bodies.
 fn exchange<S, B>(service: S) -> Exchange
 where
-    S: Service<Request<Patient<Body>>, Response = Response<B>, Error = Infallible>,
+    S: Service<Request<IdleTimeoutBody<Body>>, Response = Response<B>, Error = Infallible>,
     S: Clone + Send + Sync + 'static,
     S::Future: Send,
     B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + 'static,

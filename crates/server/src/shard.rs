@@ -11,35 +11,31 @@ mod claims;
 mod peers;
 
 use std::{
-    collections::BTreeMap,
-    future::Future,
-    net::SocketAddr,
-    path::PathBuf,
-    sync::{Arc, OnceLock},
-    time::Duration,
+    collections::BTreeMap, future::ready, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration,
 };
 
 use handfast_core::{
     protocol::{Message, Peer},
     shard::{Answer, Effect, Input, Inquired, Shard},
 };
-use handfast_log::{Log, LogError, Sqlite, SqliteOptions};
+use handfast_log::{Log as _, LogError};
+use handfast_node::{
+    config::{Role, TlsFiles, Token},
+    host::{Driver, Recovered},
+    tasks::Tasks,
+};
 use handfast_participants::http::BODY_BYTES_MAX;
-use handfast_runtime::{Addressed, Callers, Driver};
+use handfast_runtime::{Addressed, Callers, stop_point};
+use handfast_storage::directory::open_log;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::oneshot;
 
 use self::{ages::Ages, claims::Claims, peers::Peers};
-use crate::{
-    Partition,
-    config::{TlsFiles, Token},
-    http::{
-        auth::{Auth, Role},
-        door::{App, Door},
-        listen::{ListenError, Listener, Patience},
-        room::{self, Room},
-    },
-    stop_point,
+use crate::http::{
+    auth::Auth,
+    door::{App, Door},
+    listen::{ListenError, Listener, Patience},
+    room::{self, Room},
 };
 
 /// The only stream of a shard's log.
@@ -132,7 +128,8 @@ pub struct ShardServer {
 
 /// What requests and the partition's thread share.
 struct Shared {
-    driver: OnceLock<Driver<Shard, Sqlite>>,
+    driver: Driver<Shard>,
+    tasks: Tasks,
     callers: Callers<(), Answer>,
     peers: Peers,
     ages: Ages,
@@ -148,33 +145,38 @@ impl ShardServer {
         if config.token.is_none() && !config.listen.ip().is_loopback() {
             return Err(ShardError::Open(config.listen));
         }
-        let peers = Peers::new(&config).map_err(ShardError::Peers)?;
+        let (report, broken) = oneshot::channel();
+        let tasks = Tasks::new(|error| drop(report.send(error)));
+        let opened = Self::start(&config, tasks.clone(), broken).await;
+        if opened.is_err() {
+            tasks.close().await;
+        }
+        opened
+    }
+
+    async fn start(
+        config: &ShardConfig,
+        tasks: Tasks,
+        broken: oneshot::Receiver<LogError>,
+    ) -> Result<Self, ShardError> {
+        let peers = Peers::new(config, &tasks).map_err(ShardError::Peers)?;
         room::raise_open_files();
         let outwards = config.peers.len() + 2 * config.coordinators.len();
         let room = Room::new(CONNECTIONS_MAX, CONNECTIONS_MAX, outwards);
         let tls = config.tls.as_ref();
         let listener = Listener::take(config.listen, room, Patience::default(), tls).await?;
-        let mut log = Sqlite::open(&config.data_dir, SqliteOptions::default())?;
+        let mut log = open_log(&config.data_dir)?;
         let ages = Ages::of(&log.read(STREAM)?);
-        let opened = Partition::open(log)?;
-        let (driver, callers) = (OnceLock::new(), Callers::default());
-        let claims = Claims::default();
-        let shared = Arc::new(Shared { driver, callers, peers, ages, claims });
-        let (log_failed, broken) = oneshot::channel();
-        let (for_effects, for_broken) = (Arc::clone(&shared), Arc::clone(&shared));
-        let runtime = tokio::runtime::Handle::current();
-        let handle = Driver::start(
-            opened,
-            move |_, effects| for_effects.dispatch(effects, &runtime),
-            // The only stream was read at the start, so no input is refused later.
-            |_| {},
-            move |error| {
-                for_broken.callers.leave_all();
-                drop(log_failed.send(error));
-            },
-        );
-        drop(shared.driver.set(handle));
-        tokio::spawn(ages::watch(Arc::clone(&shared)));
+        let mut recovered = Recovered::open(log, &tasks)?;
+        if let Some(damaged) = recovered.damaged.pop() {
+            return Err(damaged.into());
+        }
+        let (driver, callers, claims) = (recovered.driver(), Callers::default(), Claims::default());
+        let shared = Arc::new(Shared { driver, tasks, callers, peers, ages, claims });
+        let for_effects = Arc::clone(&shared);
+        // The only stream was read at the start, so no input is refused later.
+        recovered.start(&shared.callers, move |_, effects| for_effects.dispatch(effects), |_| {});
+        shared.tasks.spawn(ages::watch(Arc::clone(&shared)));
         let app = Door::new(auth(config.token.as_deref()), room, BODY_BYTES_MAX)
             .guard(api::routes(), Arc::clone(&shared));
         Ok(Self { listener, shared, broken, app })
@@ -193,35 +195,18 @@ impl ShardServer {
         let Self { listener, shared, broken, app } = self;
         let scheme = listener.scheme();
         tracing::info!(address = %listener.address(), scheme, "the shard listens");
-        let mut failed = None;
-        let until = async {
-            tokio::select! {
-                () = shutdown => tracing::info!("the shard stops"),
-                Ok(error) = broken => failed = Some(error),
-            }
-        };
-        let running = listener.serve(app, until).await;
+        let stopped = listener.serve_until(app, shutdown, async { broken.await.ok() }).await;
         shared.claims.stop();
-        if tokio::time::timeout(GRACE, running.shutdown()).await.is_err() {
-            tracing::warn!("requests were still running when the grace was over");
-        }
-        shared.driver().stop().await;
-        failed.map_or(Ok(()), |error| Err(ShardError::Log(error)))
+        let ended = stopped.finish(GRACE, ready(())).await;
+        shared.driver.stop().await;
+        shared.tasks.close().await;
+        Ok(ended?)
     }
 }
 
 impl Shared {
-    /// Blocks until the driver is stored, which happens just after its thread has started.
-    fn driver(&self) -> &Driver<Shard, Sqlite> {
-        self.driver.wait()
-    }
-
     /// Carries out the effects of a turn. Runs on the partition's thread.
-    fn dispatch(
-        self: &Arc<Self>,
-        effects: Vec<(Arc<str>, Effect)>,
-        runtime: &tokio::runtime::Handle,
-    ) {
+    fn dispatch(self: &Arc<Self>, effects: Vec<(Arc<str>, Effect)>) {
         for (stream, effect) in effects {
             match effect {
                 Effect::Reply { request, answer } => {
@@ -229,17 +214,17 @@ impl Shared {
                     self.callers.answer(request, answer);
                 }
                 Effect::Arm { timer, after_ms } => {
-                    self.driver().arm(after_ms, stream, timer);
+                    self.driver.arm(after_ms, stream, timer);
                 }
                 Effect::Inquire { branch } => {
                     let shared = Arc::clone(self);
-                    runtime.spawn(async move {
+                    self.tasks.spawn(async move {
                         let answer = match shared.peers.coordinator(&branch.cluster) {
                             Some(coordinator) => coordinator.ask(&branch).await,
                             None => Inquired::Silent,
                         };
                         let answered = Input::Answered { branch, answer };
-                        shared.driver().send_internal(addressed(answered));
+                        shared.driver.send_internal(addressed(answered));
                     });
                 }
                 Effect::Send { to, message } => self.send(to, message),
@@ -250,7 +235,7 @@ impl Shared {
     /// Queues a message; one to this shard does not leave the process.
     fn send(&self, to: Peer, message: Message) {
         if self.peers.is_me(&to) {
-            self.driver().send_internal(addressed(Input::Received { message }));
+            self.driver.send_internal(addressed(Input::Received { message }));
         } else {
             self.peers.send(&to, message);
         }

@@ -28,7 +28,7 @@ use crate::contract;
 pub struct World {
     pub router: Router,
     pub config: Config,
-    services: Services,
+    pub services: Services,
     dir: TempDir,
 }
 

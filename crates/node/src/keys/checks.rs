@@ -3,10 +3,11 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
-use handfast_wire as wire;
 use handfast_core::key::{Begin, End, Point, Response};
+use handfast_wire as wire;
 
 use super::{error::KeyError, secret::CALLER_BYTES};
+use crate::config::KEYS_RETAIN_MS_MIN;
 
 /// Longest key, in bytes.
 const KEY_BYTES_MAX: usize = 255;
@@ -21,8 +22,6 @@ const LEASE_MS: (u64, u64) = (100, 24 * 60 * 60 * 1_000);
 const LEASE_MS_DEFAULT: u64 = 60_000;
 /// The longest wait of one request. A client that wants to wait for longer asks again.
 const WAIT_MS_MAX: u64 = 10 * 60 * 1_000;
-/// The shortest time for which an end is kept, in milliseconds.
-pub(crate) const RETAIN_MS_MIN: u64 = 1_000;
 /// Longest result of a step, in bytes of JSON.
 const POINT_BYTES_MAX: usize = 16 * 1024;
 /// Longest body of a response that is stored, in bytes.
@@ -47,7 +46,10 @@ pub(super) fn name(scope: &str, key: &str) -> Checked<Arc<str>> {
 }
 
 /// Checks a scope to which the hashes of callers will be added.
-pub(crate) fn check_scope(scope: &str) -> Checked<()> {
+///
+/// # Errors
+/// What is wrong with it.
+pub fn check_scope(scope: &str) -> Result<(), KeyError> {
     segment("the scope", scope, SCOPE_BYTES_MAX - CALLER_BYTES, "visible ASCII")
 }
 
@@ -93,7 +95,7 @@ pub(super) fn begin(asked: wire::BeginKey, retention_ms: u64) -> Checked<Begun> 
             request: named("request", request)?,
             worker: named("worker", worker)?,
             lease_ms: lease(lease_ms)?.unwrap_or(LEASE_MS_DEFAULT),
-            retain_ms: within("retain_ms", retain_ms, (RETAIN_MS_MIN, retention_ms))?,
+            retain_ms: within("retain_ms", retain_ms, (KEYS_RETAIN_MS_MIN, retention_ms))?,
         },
         runs_unknown: asked.if_unknown.is_run(),
         wait_ms: within("wait_ms", wait_ms.unwrap_or(0), (0, WAIT_MS_MAX))?,

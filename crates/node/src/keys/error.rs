@@ -1,13 +1,13 @@
 //! Why a request about an idempotency key was refused.
 
-use handfast_wire::KeyEnd;
 use handfast_core::key::{Answer, End};
 use handfast_log::LogError;
 use handfast_runtime::NotTaken;
+use handfast_wire::KeyEnd;
 
 use crate::{
+    host::NotAsked,
     problem::{Problem, codes},
-    machines::NotAsked,
 };
 
 /// Why a request about a key was refused. Nothing of it has happened, except with
@@ -55,9 +55,20 @@ pub enum KeyError {
     /// The records of the key are damaged.
     #[error("the records of this key are damaged, so it is not known what became of its request")]
     Damaged,
+    /// Another node of the cluster may be at work; the text says how that is known.
+    #[error("{0}")]
+    NotAlone(String),
 }
 
 impl KeyError {
+    /// The refusal of a node that must not act.
+    pub(super) fn inactive(refused: &Problem) -> Self {
+        match refused.wire().code == codes::NOT_ALONE.name {
+            true => Self::NotAlone(refused.line()),
+            false => Self::Stopped,
+        }
+    }
+
     /// The refusal in an answer of the machine.
     pub(super) fn of(answer: Answer) -> Self {
         match answer {
@@ -149,6 +160,7 @@ impl From<KeyError> for Problem {
             KeyError::Stopped => codes::STOPPING,
             KeyError::NotWritten => codes::NOT_WRITTEN,
             KeyError::Damaged => codes::DAMAGED,
+            KeyError::NotAlone(_) => codes::NOT_ALONE,
         };
         let problem = Self::new(&code, error.to_string());
         match error {

@@ -1,64 +1,55 @@
 //! The keys of a node or a proxy.
 //!
-//! They have a log of their own, in the directory `keys`, so that they do not slow down
-//! transactions.
+//! They have a log of their own, so that they do not slow down transactions.
 
-use std::{
-    borrow::Cow,
-    collections::{BTreeMap, HashMap},
-    path::Path,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::HashMap, path::Path, sync::Arc, time::Duration};
 
-use handfast_wire::{
-    BeginKey, BegunKey, CheckpointKey, CompleteKey, EndedKey, IdempotencyKey, KeyFilter, KeyLease,
-    KeyPage, KeyReplay, KeyRun, KeyState, ReleaseKey, RenewKey,
-};
 use handfast_core::{
-    id::{Cluster, RequestId},
-    key::{Answer, Begin, Effect, Input, Key, Record, Waiting},
-    time::Now,
+    id::Cluster,
+    key::{Answer, Effect, Input, Key, Record},
 };
-use handfast_log::{ListQuery, LogError, Readers};
-use handfast_runtime::{Armed, Effects};
+use handfast_log::{LogError, LogReader};
+use handfast_runtime::{Armed, Effects, stop_point};
+use handfast_storage::{LogName, Part};
 use prometheus_client::{metrics::counter::Counter, registry::Registry};
 
-use super::{
-    checks,
-    error::{self, KeyError},
-    secret::Secret,
-    view,
-};
-use crate::{machines::Machines, stop_point};
-
-/// The directory of the log within the data directory.
-const DIR: &str = "keys";
-/// Most keys whose requests run at once: they are kept in memory.
-const RUNNING_MAX: usize = 100_000;
+use super::{checks, secret::Secret};
+use crate::{context::Context, host::Machines};
 
 /// The idempotency keys, with a log of their own. Cheap to clone.
 #[derive(Clone)]
-pub struct Keys(Arc<Shared>);
+pub struct Keys(pub(super) Arc<Shared>);
 
-struct Shared {
-    machines: Machines<Key, Answer>,
-    readers: Readers,
-    secret: Secret,
+pub(super) struct Shared {
+    pub context: Context,
+    /// There is no node that closes the context.
+    is_standalone: bool,
+    pub machines: Machines<Key, Answer>,
+    pub reader: Arc<dyn LogReader>,
+    pub secret: Secret,
     /// How long the answer to a request is kept at most, and by default.
-    retention_ms: u64,
+    pub retention_ms: u64,
     runs: Counter,
-    replays: Counter,
+    pub replays: Counter,
     reused: Counter,
     leases_over: Counter,
 }
 
 impl Keys {
-    /// Opens the log in the directory `keys` of the data directory, and loads the keys whose
-    /// requests are running. Must run inside tokio.
+    /// Takes the log of the keys, and loads those whose requests are running. Blocks, and must run
+    /// inside tokio. `retention` is how long the answer to a request is kept at most, and by
+    /// default.
+    ///
+    /// # Errors
+    /// The log could not be read; nothing has happened.
+    pub fn open(context: &Context, retention: Duration) -> Result<Self, LogError> {
+        Self::load(context, retention, false)
+    }
+
+    /// Runs keys without a node, in their part of a data directory. Must run inside tokio.
     ///
     /// `retention` is how long the answer to a request is kept at most, and by default. `on_broken`
-    /// is called if the log fails. The process must then stop, since it is not known what the log
+    /// is called if the log fails. The keys must then be stopped, since it is not known what the log
     /// holds.
     ///
     /// # Errors
@@ -69,12 +60,20 @@ impl Keys {
         retention: Duration,
         on_broken: impl FnOnce(LogError) + Send + 'static,
     ) -> Result<Self, LogError> {
-        let (machines, recovered) = Machines::open(&data_dir.join(DIR), cluster, Record::at)?;
-        let log = recovered.0.log_ref();
+        let parts = [Part::Log(LogName::Keys)];
+        Self::load(&Context::standalone(data_dir, cluster, &parts, on_broken)?, retention, true)
+    }
+
+    fn load(context: &Context, retention: Duration, is_standalone: bool) -> Result<Self, LogError> {
+        let log = context.storage.take_log(LogName::Keys)?;
+        let (reader, secret) = (log.reader(), Secret::new(log.secret()?));
+        let (machines, recovered) = Machines::open(log, &context.tasks, Record::at)?;
         let keys = Self(Arc::new(Shared {
+            context: context.clone(),
+            is_standalone,
             machines: machines.clone(),
-            readers: log.readers(),
-            secret: Secret::new(log.secret()?),
+            reader,
+            secret,
             retention_ms: u64::try_from(retention.as_millis()).unwrap_or(u64::MAX),
             runs: Counter::default(),
             replays: Counter::default(),
@@ -83,226 +82,17 @@ impl Keys {
         }));
         let (for_effects, mut armed) = (keys.clone(), HashMap::new());
         let on_effects = move |_: &mut _, effects| for_effects.dispatch(&mut armed, effects);
-        machines.start(recovered, retention, on_effects, Input::request, on_broken);
+        machines.start(recovered, retention, on_effects, Input::request);
         Ok(keys)
     }
 
     /// Finishes what was asked for, and closes the log. Callers that still wait get
-    /// [`KeyError::NotWritten`]. Runs go on after the next start.
+    /// [`NotWritten`](super::KeyError::NotWritten). Runs go on after the next start.
     pub async fn stop(&self) {
-        self.0.readers.close();
+        self.0.reader.close();
         self.0.machines.stop().await;
-    }
-
-    /// Begins the run of a request, or returns the answer to it. If the returned future is dropped,
-    /// no run begins, or it is over at once.
-    ///
-    /// # Errors
-    /// No run has begun.
-    pub async fn begin(
-        &self,
-        scope: &str,
-        key: &str,
-        begin: BeginKey,
-    ) -> Result<BegunKey, KeyError> {
-        let scope = match &begin.caller {
-            Some(caller) => Cow::Owned(self.0.secret.scope(scope, caller)),
-            None => Cow::Borrowed(scope),
-        };
-        if begin.look {
-            return self.look(&scope, key, begin.fingerprint).await.map(BegunKey::Done);
-        }
-        let name = checks::name(&scope, key)?;
-        let checks::Begun { begin, runs_unknown, wait_ms } =
-            checks::begin(begin, self.0.retention_ms)?;
-        self.0.machines.check_room(RUNNING_MAX).await?;
-        let input = |request, now: Now| {
-            let until = now.ms.saturating_add(wait_ms);
-            Input::Begin { now, waiting: Waiting { request, begin, runs_unknown, until } }
-        };
-        let gone = |request, now| Input::Gone { request, now };
-        match self.0.machines.ask_or_leave(&name, input, gone).await? {
-            Answer::Runs { token, attempt, lease_ms, points } => {
-                let (scope, owner) = (scope.into_owned(), self.0.secret.owner(&name, token));
-                let points = view::points(points);
-                Ok(BegunKey::Running(KeyRun { scope, owner, attempt, lease_ms, points }))
-            }
-            Answer::Done { response, at, until } => Ok(BegunKey::Done(KeyReplay {
-                response: view::response(response),
-                done_at_ms: at / 1_000,
-                expires_at_ms: until / 1_000,
-            })),
-            other => Err(KeyError::of(other)),
-        }
-    }
-
-    /// The answer to a request, from the state of its key. The machine gets no input.
-    async fn look(
-        &self,
-        scope: &str,
-        key: &str,
-        parts: BTreeMap<String, String>,
-    ) -> Result<KeyReplay, KeyError> {
-        let (found, begun) = self.find(scope, key).await?;
-        let differs = begun.differs_from_some(parts);
-        match found.state {
-            KeyState::Retry => Err(KeyError::NotFound),
-            _ if !differs.is_empty() => Err(KeyError::of(Answer::Reused { differs })),
-            KeyState::Done | KeyState::Failed => {
-                self.0.replays.inc();
-                Ok(KeyReplay {
-                    response: found.response.unwrap_or_default(),
-                    done_at_ms: found.changed_at_ms,
-                    expires_at_ms: found.expires_at_ms.unwrap_or_default(),
-                })
-            }
-            KeyState::Running => Err(KeyError::Running {
-                lease_ends_in_ms: found.lease_ends_in_ms.unwrap_or_default(),
-            }),
-            KeyState::Unknown => {
-                Err(KeyError::Unknown { attempt: found.runs.first().map_or(0, |run| run.attempt) })
-            }
-        }
-    }
-
-    /// Extends the lease of a run.
-    ///
-    /// # Errors
-    /// The run is over.
-    pub async fn renew(
-        &self,
-        scope: &str,
-        key: &str,
-        RenewKey { owner, lease_ms }: RenewKey,
-    ) -> Result<KeyLease, KeyError> {
-        let lease_ms = checks::lease(lease_ms)?;
-        let input = |request, now, token| Input::Renew { request, now, token, lease_ms };
-        self.extend(scope, key, &owner, input).await
-    }
-
-    /// Stores the result of a step, and extends the lease of the run.
-    ///
-    /// # Errors
-    /// The run is over, and the result was not stored.
-    pub async fn checkpoint(
-        &self,
-        scope: &str,
-        key: &str,
-        CheckpointKey { owner, point }: CheckpointKey,
-    ) -> Result<KeyLease, KeyError> {
-        let point = checks::point(point)?;
-        let input = |request, now, token| Input::Checkpoint { request, now, token, point };
-        self.extend(scope, key, &owner, input).await
-    }
-
-    async fn extend(
-        &self,
-        scope: &str,
-        key: &str,
-        owner: &str,
-        input: impl FnOnce(RequestId, Now, u64) -> Input,
-    ) -> Result<KeyLease, KeyError> {
-        match self.tell(scope, key, owner, input).await? {
-            Answer::Renewed { lease_ms } => Ok(KeyLease { lease_ms }),
-            other => Err(KeyError::of(other)),
-        }
-    }
-
-    /// Ends a run. The end is durable on return.
-    ///
-    /// # Errors
-    /// The end was not recorded.
-    pub async fn complete(
-        &self,
-        scope: &str,
-        key: &str,
-        CompleteKey { owner, end, response }: CompleteKey,
-    ) -> Result<EndedKey, KeyError> {
-        let (end, response) = checks::end(end, response)?;
-        let input = |request, now, token| Input::Complete { request, now, token, end, response };
-        match self.tell(scope, key, &owner, input).await? {
-            Answer::Ended { end, at, until } => Ok(EndedKey {
-                end: error::end(end),
-                ended_at_ms: at / 1_000,
-                expires_at_ms: until / 1_000,
-            }),
-            other => Err(KeyError::of(other)),
-        }
-    }
-
-    /// Sends what the owner of a run says.
-    async fn tell(
-        &self,
-        scope: &str,
-        key: &str,
-        owner: &str,
-        input: impl FnOnce(RequestId, Now, u64) -> Input,
-    ) -> Result<Answer, KeyError> {
-        let name = checks::name(scope, key)?;
-        let token = self.0.secret.token(&name, owner)?;
-        Ok(self.0.machines.ask(&name, |request, now| input(request, now, token)).await?)
-    }
-
-    /// The current state of a key.
-    ///
-    /// # Errors
-    /// There is none, or it could not be read.
-    pub async fn show(&self, scope: &str, key: &str) -> Result<IdempotencyKey, KeyError> {
-        Ok(self.find(scope, key).await?.0)
-    }
-
-    /// The current state of a key, and what its last run was asked for.
-    async fn find(&self, scope: &str, key: &str) -> Result<(IdempotencyKey, Begin), KeyError> {
-        let (name, now) = (checks::name(scope, key)?, self.0.machines.now());
-        let found = Arc::clone(&name);
-        let found = self.0.machines.visit(move |partition| partition.look(&found)).await??;
-        let shown = found.and_then(|(saved, live)| {
-            let begun = saved.runs.last()?.begin.clone();
-            Some((view::shown(&name, saved, &live, now)?, begun))
-        });
-        shown.ok_or(KeyError::NotFound)
-    }
-
-    /// A page of keys, the last changed first.
-    ///
-    /// # Errors
-    /// The list could not be read.
-    pub async fn list(&self, filter: KeyFilter) -> Result<KeyPage, KeyError> {
-        let KeyFilter { prefix, scope, state, after, limit } = filter;
-        let query = ListQuery {
-            states: state.map(KeyState::name).into_iter().map(Into::into).collect(),
-            prefix: Some(prefix).filter(|prefix| !prefix.is_empty()),
-            before: after,
-            limit: checks::limit(limit)?,
-            ..ListQuery::default()
-        };
-        let readers = self.0.readers.clone();
-        let read = move || readers.ask(|reader| reader.list(&query));
-        let page = tokio::task::spawn_blocking(read).await.map_err(|_| KeyError::Stopped)??;
-        let mut keys: Vec<_> = page.lines.into_iter().map(view::line).collect();
-        keys.retain(|key| key.scope.starts_with(&scope));
-        Ok(KeyPage { keys, next: page.next })
-    }
-
-    /// Takes a key away from its run. `by` is the operator.
-    ///
-    /// # Errors
-    /// The key stays as it is.
-    pub async fn release(
-        &self,
-        scope: &str,
-        key: &str,
-        ReleaseKey { reason, attempt }: ReleaseKey,
-        by: &str,
-    ) -> Result<IdempotencyKey, KeyError> {
-        let (name, why) = (checks::name(scope, key)?, format!("{by}: {reason}").into());
-        let input = |request, now| Input::Release { request, now, attempt, why };
-        match self.0.machines.ask(&name, input).await? {
-            Answer::Released => {
-                tracing::warn!(scope, key, reason, by, "an operator released an idempotency key");
-                self.show(scope, key).await
-            }
-            other => Err(KeyError::of(other)),
+        if self.0.is_standalone {
+            self.0.context.close().await;
         }
     }
 

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use handfast_wire as wire;
 use handfast_core::{
     key::{End, Live, Point, Response, Run, Saved},
     time::Now,
 };
 use handfast_log::Line;
+use handfast_wire as wire;
 
 use super::checks::parts;
 

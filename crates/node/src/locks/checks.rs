@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
-use handfast_wire as wire;
 use handfast_core::lock::{Mode, Wanted};
+use handfast_wire as wire;
 use sha2::{Digest as _, Sha256};
 
 use crate::problem::{Problem, codes};
@@ -26,7 +26,7 @@ const LIMIT_MAX: usize = 1_000;
 ///
 /// # Errors
 /// What is wrong with it.
-pub(crate) fn name(name: &str) -> Result<Arc<str>, Problem> {
+pub fn name(name: &str) -> Result<Arc<str>, Problem> {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-:/@+=".contains(c);
     let why = match name.chars().find(|c| !is_allowed(*c)) {
         _ if name.is_empty() => "it is empty".into(),
@@ -109,9 +109,9 @@ fn within(field: &str, ms: u64, (min, max): (u64, u64)) -> Result<u64, Problem> 
 }
 
 /// Identifies a lease: its token is unique for its lock.
-pub(crate) struct LeaseId {
-    pub(crate) token: u64,
-    pub(crate) lock: Arc<str>,
+pub(super) struct LeaseId {
+    pub(super) token: u64,
+    pub(super) lock: Arc<str>,
 }
 
 impl LeaseId {

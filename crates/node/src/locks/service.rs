@@ -1,40 +1,35 @@
 //! The locks of a node: their partition, their callers, and who waits for whom.
 //!
-//! Locks have a log of their own, in the directory `locks`, so that many locks do not slow down
-//! transactions.
+//! Locks have a log of their own, so that many locks do not slow down transactions.
 
-use std::{
-    path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{path::Path, sync::Arc, time::Duration};
 
-use handfast_wire as wire;
 use handfast_core::{
     id::{Cluster, RequestId},
     lock::{Answer, Effect, Input, Lock, REMEMBERED_US, Record, Wanted},
 };
 use handfast_log::LogError;
-use handfast_runtime::Effects;
+use handfast_runtime::{Effects, stop_point};
+use handfast_storage::{LogName, Part};
+use handfast_wire as wire;
+use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::{
     metrics::{counter::Counter, gauge::Gauge},
     registry::Registry,
 };
 
 use super::{
-    checks::LeaseId,
     transactions::Holders,
     view,
     waits::{Cycle, Waits},
 };
 use crate::{
-    Partition,
-    machines::{Answered, Machines, NotAsked},
-    stop_point,
+    context::Context,
+    host::{Answered, Machines, NotAsked, Partition},
+    ownership::Ownership,
+    tasks::Tasks,
 };
 
-/// The directory of the log within the node's data directory.
-const DIR: &str = "locks";
 /// Most locks that are held or waited for: they are kept in memory.
 const LOCKS_MAX: usize = 1_000_000;
 
@@ -42,7 +37,10 @@ const LOCKS_MAX: usize = 1_000_000;
 #[derive(Clone)]
 pub struct Locks(Arc<Shared>);
 
-pub(super) struct Shared {
+struct Shared {
+    context: Context,
+    /// There is no node that closes the context.
+    is_standalone: bool,
     machines: Machines<Lock, Answer>,
     waits: Mutex<Waits>,
     holders: Holders,
@@ -54,8 +52,16 @@ pub(super) struct Shared {
 }
 
 impl Locks {
-    /// Opens the log in the node's data directory, and loads the locks that are held. Must run
-    /// inside tokio.
+    /// Takes the log of the locks, and loads those that are held. Blocks, and must run inside tokio.
+    ///
+    /// # Errors
+    /// The log could not be read; nothing has happened.
+    pub fn open(context: &Context, retention: Duration) -> Result<Self, LogError> {
+        Self::load(context, retention, false)
+    }
+
+    /// Runs locks without a node, in their part of a data directory. Must run inside tokio.
+    /// `on_broken` is called if the log fails.
     ///
     /// # Errors
     /// The log could not be opened; nothing has happened.
@@ -65,9 +71,17 @@ impl Locks {
         retention: Duration,
         on_broken: impl FnOnce(LogError) + Send + 'static,
     ) -> Result<Self, LogError> {
-        let (machines, recovered) = Machines::open(&data_dir.join(DIR), cluster, Record::at)?;
-        let partition = &recovered.0;
+        let parts = [Part::Log(LogName::Locks)];
+        Self::load(&Context::standalone(data_dir, cluster, &parts, on_broken)?, retention, true)
+    }
+
+    fn load(context: &Context, retention: Duration, is_standalone: bool) -> Result<Self, LogError> {
+        let log = context.storage.take_log(LogName::Locks)?;
+        let (machines, recovered) = Machines::open(log, &context.tasks, Record::at)?;
+        let partition = &recovered.partition;
         let locks = Self(Arc::new(Shared {
+            context: context.clone(),
+            is_standalone,
             machines: machines.clone(),
             waits: Mutex::default(),
             holders: Holders::of(partition.machines().map(|(lock, saved, _)| (lock, saved))),
@@ -81,7 +95,7 @@ impl Locks {
         let retention = retention.max(Duration::from_micros(REMEMBERED_US));
         let for_effects = locks.clone();
         let on_effects = move |partition: &mut _, effects| for_effects.dispatch(partition, effects);
-        machines.start(recovered, retention, on_effects, Input::request, on_broken);
+        machines.start(recovered, retention, on_effects, Input::request);
         Ok(locks)
     }
 
@@ -89,9 +103,20 @@ impl Locks {
     /// Leases go on after the next start.
     pub async fn stop(&self) {
         self.machines().stop().await;
+        if self.0.is_standalone {
+            self.0.context.close().await;
+        }
     }
 
-    fn machines(&self) -> &Machines<Lock, Answer> {
+    pub(super) fn ownership(&self) -> &Ownership {
+        &self.0.context.ownership
+    }
+
+    pub(super) fn tasks(&self) -> &Tasks {
+        &self.0.context.tasks
+    }
+
+    pub(super) fn machines(&self) -> &Machines<Lock, Answer> {
         &self.0.machines
     }
 
@@ -105,7 +130,7 @@ impl Locks {
 
     /// Asks for a lock. If the returned future is dropped, the request keeps its place in the queue
     /// for a while, but is not granted the lock.
-    pub(crate) async fn acquire(
+    pub(super) async fn ask_for(
         &self,
         lock: &Arc<str>,
         wanted: Wanted,
@@ -118,71 +143,11 @@ impl Locks {
         self.machines().ask_or_leave(lock, input, gone).await
     }
 
-    pub(super) async fn renew(
-        &self,
-        LeaseId { token, lock }: &LeaseId,
-        ttl_ms: Option<u64>,
-    ) -> Answered<Answer> {
-        let token = *token;
-        let input = |request, now| Input::Renew { request, now, token, ttl_ms };
-        self.machines().ask(lock, input).await
-    }
-
-    /// Renews several leases in one turn; one result for each, in the same order.
-    pub(super) async fn renew_all(
-        &self,
-        leases: &[LeaseId],
-        ttl_ms: Option<u64>,
-    ) -> Vec<Answered<Answer>> {
-        let sent = leases.iter().map(|LeaseId { token, lock }| {
-            let token = *token;
-            self.machines().send(lock, |request, now| Input::Renew { request, now, token, ttl_ms })
-        });
-        let mut answers = Vec::with_capacity(leases.len());
-        for waiting in sent.collect::<Vec<_>>() {
-            answers.push(match waiting {
-                Ok(waiting) => waiting.await.unwrap_or(Err(NotAsked::Unknown)),
-                Err(not_taken) => Err(not_taken.into()),
-            });
-        }
-        answers
-    }
-
-    pub(super) async fn release(&self, LeaseId { token, lock }: &LeaseId) -> Answered<Answer> {
-        let token = *token;
-        self.machines().ask(lock, |request, now| Input::Release { request, now, token }).await
-    }
-
     /// Releases a lease without waiting for the answer.
     pub(super) fn release_later(&self, lock: &Arc<str>, token: u64) {
         // No caller has this request.
         let (request, now) = (RequestId(0), self.machines().now());
         self.machines().tell(lock, Input::Release { request, now, token });
-    }
-
-    pub(super) async fn take_away(
-        &self,
-        lock: &Arc<str>,
-        only: Option<u64>,
-        reason: &str,
-        by: &str,
-    ) -> Answered<Answer> {
-        let (why, who) = (reason.into(), by.into());
-        let input = |request, now| Input::TakeAway { request, now, only, reason: why, by: who };
-        let answer = self.machines().ask(lock, input).await?;
-        if let Answer::TakenAway { tokens } = &answer {
-            tracing::warn!(lock = &**lock, ?tokens, reason, by, "an operator took a lock away");
-            self.holders().forget(lock, tokens);
-        }
-        Ok(answer)
-    }
-
-    /// The current state of one lock.
-    pub(super) async fn show(&self, lock: &Arc<str>) -> Result<wire::Lock, NotAsked> {
-        let (name, now) = (Arc::clone(lock), self.machines().now());
-        let found = self.machines().visit(move |partition| partition.look(&name)).await?;
-        let (saved, live) = found.map_err(|_| NotAsked::Damaged)?.unwrap_or_default();
-        Ok(view::shown(lock, &saved, &live, now))
     }
 
     /// Who holds a lock, for a request that did not get it.
@@ -196,21 +161,6 @@ impl Locks {
         Ok(held.await?)
     }
 
-    /// A page of locks that are held.
-    pub(super) async fn list(&self, filter: wire::LockFilter) -> Result<wire::LockPage, NotAsked> {
-        let now = self.machines().now();
-        Ok(self.machines().visit(move |partition| view::page(partition, &filter, now)).await?)
-    }
-
-    /// Who waits for whom.
-    pub(super) async fn waits(&self) -> Result<wire::LockWaits, NotAsked> {
-        let (locks, now) = (self.clone(), self.machines().now());
-        let waits = self
-            .machines()
-            .visit(move |partition| view::waits(partition, locks.waiting().locks(), now));
-        Ok(waits.await?)
-    }
-
     /// Adds the feature's metrics.
     pub(crate) fn register(&self, metrics: &mut Registry) {
         let Shared { granted, lost, waiting, .. } = &*self.0;
@@ -220,8 +170,8 @@ impl Locks {
         metrics.register("lock_requests_waiting", "Requests that wait for a lock", waiting.clone());
     }
 
-    fn waiting(&self) -> MutexGuard<'_, Waits> {
-        self.0.waits.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn waiting(&self) -> MutexGuard<'_, Waits> {
+        self.0.waits.lock()
     }
 
     /// Carries out the effects of a turn. Runs on the partition's thread.

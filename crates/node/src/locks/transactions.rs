@@ -2,20 +2,17 @@
 //!
 //! They have no TTL. The log of locks says who holds them, so that they outlast a restart.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use handfast_wire as wire;
 use handfast_core::lock::{Answer, Mode, Saved, Wanted};
-use tokio::time::Instant;
+use handfast_wire as wire;
+use parking_lot::{Mutex, MutexGuard};
+use tokio::{sync::oneshot, time::Instant};
 
 use super::service::Locks;
 use crate::{
+    host::NotAsked,
     problem::{Problem, codes},
-    machines::NotAsked,
 };
 
 /// A lock that a transaction holds.
@@ -95,8 +92,9 @@ impl Locks {
         names.sort_unstable();
         names.dedup();
         let first = names.first().cloned().unwrap_or_default();
-        let taking = tokio::spawn(taken.fill(names, Instant::now() + wait));
-        // It does not panic, and nobody aborts it.
+        let (until, (done, taking)) = (Instant::now() + wait, oneshot::channel());
+        self.tasks().spawn(async move { drop(done.send(taken.fill(names, until).await)) });
+        // The task ends early only if the node closes.
         taking.await.unwrap_or(Err(Refused::Busy(first)))
     }
 
@@ -138,7 +136,7 @@ impl Taken {
                 delay_ms: 0,
             };
             let wait_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
-            match self.locks.acquire(&lock, wanted.clone(), wait_ms).await {
+            match self.locks.ask_for(&lock, wanted.clone(), wait_ms).await {
                 Ok(Answer::Granted { token, waited_ms, .. }) => {
                     has_waited |= waited_ms > 0;
                     requests.push((Arc::clone(&lock), wanted));
@@ -156,7 +154,7 @@ impl Taken {
         // While it waited, an operator may have taken away a lock that it had already. The same
         // request gets the same lease, or the answer that it has ended.
         for (lock, wanted) in requests.into_iter().filter(|_| has_waited) {
-            if !matches!(self.locks.acquire(&lock, wanted, 0).await, Ok(Answer::Granted { .. })) {
+            if !matches!(self.locks.ask_for(&lock, wanted, 0).await, Ok(Answer::Granted { .. })) {
                 return Err(Refused::Busy(lock));
             }
         }
@@ -208,6 +206,6 @@ impl Holders {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<Box<str>, Vec<Held>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

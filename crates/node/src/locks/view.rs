@@ -2,13 +2,13 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use handfast_wire as wire;
 use handfast_core::{
     lock::{End, Ended, Lease, Live, Lock, Mode, Saved, Waiter, Wanted},
     time::Now,
 };
+use handfast_wire as wire;
 
-use crate::Partition;
+use crate::host::Partition;
 
 /// Most entries of a queue that are shown.
 const QUEUE_MAX: usize = 100;

@@ -1,52 +1,52 @@
 //! Idempotency keys: a request that is sent twice is done once.
 
-mod checks;
-mod error;
-mod secret;
-mod service;
-mod view;
-
 use axum::{
     Extension,
-    extract::{FromRef, Request, State},
+    extract::{Request, State},
     http::Method,
     response::{IntoResponse, Response},
 };
 use handfast_client::wire;
+use handfast_node::keys::{Keys, RESPONSE_BYTES_MAX};
 use serde::Deserialize;
 
-pub(crate) use self::checks::{RETAIN_MS_MIN, check_scope};
-pub use self::{
-    checks::{HEADERS_BYTES_MAX, RESPONSE_BYTES_MAX},
-    error::KeyError,
-    service::Keys,
-};
-use crate::{
-    http::{
-        Problem,
-        asked::{Asked, Nothing},
-        auth::{
-            Caller,
-            Role::{Operate, Read, Write},
-        },
-        body::{self, Bound, Json},
-        codes,
-        door::{Access, Place, Routes, Unchanged},
-        path_param::PathParam,
+use super::Api;
+use crate::http::{
+    Problem,
+    asked::{Asked, NoQuery},
+    auth::{
+        Caller,
+        Role::{Operate, Read, Write},
     },
-    transactions::checks::needed_reason,
+    body::{self, Bound, Json},
+    codes,
+    door::{Access, Place, Routes, Unchanged},
+    path_param::PathParam,
 };
 
 /// Longest body of a request with a response. JSON takes up to six bytes for each byte of the
 /// largest one (`\u0000`); the rest is for its headers.
 const COMPLETE_BYTES_MAX: usize = 7 * RESPONSE_BYTES_MAX;
 
-/// The routes, and the roles that they need. Their state needs only the keys.
-pub(crate) fn routes<S>() -> Routes<S>
-where
-    Keys: FromRef<S>,
-    S: Clone + Send + Sync + 'static,
-{
+/// The state of a server that has keys: a node, or a proxy.
+pub(crate) trait HasKeys: Clone + Send + Sync + 'static {
+    fn keys(&self) -> &Keys;
+}
+
+impl HasKeys for Api {
+    fn keys(&self) -> &Keys {
+        Api::keys(self)
+    }
+}
+
+impl HasKeys for Keys {
+    fn keys(&self) -> &Keys {
+        self
+    }
+}
+
+/// The routes, and the roles that they need.
+pub(crate) fn routes<S: HasKeys>() -> Routes<S> {
     const GET: Method = Method::GET;
     let to_key = Access::Verb(&[
         ("begin", Write),
@@ -56,9 +56,9 @@ where
         ("release", Operate),
     ]);
     Routes::default()
-        .on(GET, "/v1/keys", Read, list)
-        .on(GET, "/v1/keys/{scope}/{key}", Read, show)
-        .on(Method::POST, "/v1/keys/{scope}/{key}", to_key, tell)
+        .on(GET, "/v1/keys", Read, list::<S>)
+        .on(GET, "/v1/keys/{scope}/{key}", Read, show::<S>)
+        .on(Method::POST, "/v1/keys/{scope}/{key}", to_key, tell::<S>)
 }
 
 /// The part of the OpenAPI document for this feature.
@@ -78,20 +78,21 @@ struct Name {
 }
 
 /// Passes `POST /v1/keys/{scope}/{key}:verb` to the handler of the verb.
-async fn tell(
-    State(keys): State<Keys>,
+async fn tell<S: HasKeys>(
+    State(state): State<S>,
     Extension(by): Extension<Caller>,
     Extension(place): Extension<Place>,
     PathParam(Name { scope, key: key_and_verb }): PathParam<Name>,
-    _: Asked<Nothing>,
+    _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
+    let keys = state.keys();
     match key_and_verb.rsplit_once(':') {
-        Some((key, "begin")) => begin(&keys, &place, &scope, key, request).await,
-        Some((key, "renew")) => renew(&keys, &scope, key, request).await,
-        Some((key, "checkpoint")) => checkpoint(&keys, &scope, key, request).await,
-        Some((key, "complete")) => complete(&keys, &scope, key, request).await,
-        Some((key, "release")) => release(&keys, &by, &scope, key, request).await,
+        Some((key, "begin")) => begin(keys, &place, &scope, key, request).await,
+        Some((key, "renew")) => renew(keys, &scope, key, request).await,
+        Some((key, "checkpoint")) => checkpoint(keys, &scope, key, request).await,
+        Some((key, "complete")) => complete(keys, &scope, key, request).await,
+        Some((key, "release")) => release(keys, &by, &scope, key, request).await,
         _ => {
             let verbs = "`:begin`, `:renew`, `:checkpoint`, `:complete` or `:release`";
             Err(Problem::new(&codes::NO_SUCH_ROUTE, format!("a key is told {verbs}")))
@@ -125,17 +126,7 @@ async fn begin(
     key: &str,
     request: Request,
 ) -> Result<Response, Problem> {
-    let begin: wire::BeginKey = body::json_or_empty(request).await?;
-    let waits = begin.wait_ms.is_some_and(|wait_ms| wait_ms > 0);
-    if waits {
-        // It may wait for a long time, and must not keep others from being served.
-        place.wait()?;
-    }
-    let begun = keys.begin(scope, key, begin).await?;
-    if waits {
-        // If not, the run ends with its lease.
-        place.check_alone().await?;
-    }
+    let begun = keys.begin_with(scope, key, body::json_or_empty(request).await?, place).await?;
     let unchanged = matches!(begun, wire::BegunKey::Done(_)).then_some(Extension(Unchanged));
     Ok((unchanged, Json(begun)).into_response())
 }
@@ -223,9 +214,7 @@ async fn release(
     key: &str,
     request: Request,
 ) -> Result<Response, Problem> {
-    let mut release: wire::ReleaseKey = body::json(request).await?;
-    release.reason = needed_reason(release.reason)?;
-    Ok(Json(keys.release(scope, key, release, by).await?).into_response())
+    Ok(Json(keys.take_away(scope, key, body::json(request).await?, by).await?).into_response())
 }
 
 /// Shows a key: its runs, its recovery points, and the answer to its request.
@@ -238,11 +227,11 @@ async fn release(
             body = wire::Problem, content_type = "application/problem+json"),
     )
 ))]
-async fn show(
-    State(keys): State<Keys>,
+async fn show<S: HasKeys>(
+    State(state): State<S>,
     PathParam(Name { scope, key }): PathParam<Name>,
 ) -> Result<Json<wire::IdempotencyKey>, Problem> {
-    Ok(Json(keys.show(&scope, &key).await?))
+    Ok(Json(state.keys().show(&scope, &key).await?))
 }
 
 /// Lists idempotency keys, the last changed first.
@@ -251,9 +240,9 @@ async fn show(
     params(wire::KeyFilter),
     responses((status = 200, description = "A page.", body = wire::KeyPage))
 ))]
-async fn list(
-    State(keys): State<Keys>,
+async fn list<S: HasKeys>(
+    State(state): State<S>,
     Asked(filter): Asked<wire::KeyFilter>,
 ) -> Result<Json<wire::KeyPage>, Problem> {
-    Ok(Json(keys.list(filter).await?))
+    Ok(Json(state.keys().list(filter).await?))
 }

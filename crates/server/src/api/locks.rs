@@ -1,11 +1,5 @@
 //! Distributed locks: takes, renews, releases and shows them.
 
-mod checks;
-mod service;
-mod transactions;
-mod view;
-mod waits;
-
 use axum::{
     Extension,
     extract::{Request, State},
@@ -13,34 +7,20 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use handfast_client::wire;
-use handfast_core::lock::{Answer, End};
 
-use self::checks::LeaseId;
-pub use self::service::Locks;
-pub(crate) use self::{
-    checks::name,
-    transactions::{Refused, Taken},
-};
-use crate::{
-    features::Api,
-    http::{
-        Problem,
-        asked::{Asked, Nothing},
-        auth::{
-            Caller,
-            Role::{Operate, Read, Write},
-        },
-        body::{self, Json},
-        codes,
-        door::{Access, Place, Routes},
-        path_param::PathParam,
+use super::Api;
+use crate::http::{
+    Problem,
+    asked::{Asked, NoQuery},
+    auth::{
+        Caller,
+        Role::{Operate, Read, Write},
     },
-    machines::NotAsked,
-    transactions::checks::needed_reason,
+    body::{self, Json},
+    codes,
+    door::{Access, Place, Routes},
+    path_param::PathParam,
 };
-
-/// Most leases that one request renews.
-const RENEWED_MAX: usize = 1_000;
 
 /// The routes, and the roles that they need.
 pub(crate) fn routes() -> Routes<Api> {
@@ -72,7 +52,7 @@ async fn tell(
     Extension(by): Extension<Caller>,
     Extension(place): Extension<Place>,
     PathParam(name_and_verb): PathParam,
-    _: Asked<Nothing>,
+    _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
     match name_and_verb.rsplit_once(':') {
@@ -104,37 +84,8 @@ async fn acquire(
     name: &str,
     request: Request,
 ) -> Result<Response, Problem> {
-    let name = checks::name(name)?;
-    let wanted: wire::AcquireLock = body::json_or_empty(request).await?;
-    let (wanted, wait_ms) = checks::acquire(wanted)?;
-    if wait_ms > 0 {
-        // It may wait for a long time, and must not keep others from being served.
-        place.wait()?;
-    }
-    let answer = api.locks.acquire(&name, wanted, wait_ms).await?;
-    if let Err(not_alone) = place.check_alone().await {
-        if let Answer::Granted { token, .. } = answer {
-            api.locks.release_later(&name, token);
-        }
-        return Err(not_alone);
-    }
-    match answer {
-        Answer::Granted { token, left_ms, waited_ms } => Ok(Json(wire::Lease {
-            lease: LeaseId { token, lock: name.clone() }.text(api.locks.secret()),
-            lock: name.as_ref().into(),
-            token,
-            ttl_ms: left_ms.unwrap_or_default(),
-            waited_ms,
-        })
-        .into_response()),
-        Answer::Held { place } => Err(Refused::Held(api.locks.held(&name, place).await?).into()),
-        Answer::Deadlock { cycle } => Err(Refused::Deadlock(cycle).into()),
-        Answer::OtherRequest => {
-            let detail = "the same `request` was sent before with another `owner` or `mode`";
-            Err(Problem::new(&codes::REQUEST_REUSED, detail))
-        }
-        other => Err(not_held(&name, other)),
-    }
+    let wanted = body::json_or_empty(request).await?;
+    Ok(Json(api.locks().acquire(name, wanted, place).await?).into_response())
 }
 
 /// Renews a lease.
@@ -151,22 +102,13 @@ async fn acquire(
 async fn renew(
     State(api): State<Api>,
     PathParam(lease): PathParam,
-    _: Asked<Nothing>,
+    _: NoQuery,
     request: Request,
 ) -> Result<Json<wire::Lease>, Problem> {
     let Some((lease, "renew")) = lease.rsplit_once(':') else {
         return Err(Problem::new(&codes::NO_SUCH_ROUTE, "a lease is told `:renew`"));
     };
-    let id = LeaseId::parse(lease, api.locks.secret())?;
-    let wire::RenewLease { ttl_ms } = body::json_or_empty(request).await?;
-    match api.locks.renew(&id, checks::ttl(ttl_ms)?).await? {
-        Answer::Renewed { left_ms: ttl_ms } => {
-            let LeaseId { token, lock } = id;
-            let (lease, lock) = (lease.into(), lock.as_ref().into());
-            Ok(Json(wire::Lease { lease, lock, token, ttl_ms, waited_ms: 0 }))
-        }
-        other => Err(not_held(&id.lock, other)),
-    }
+    Ok(Json(api.locks().renew(lease, body::json_or_empty(request).await?).await?))
 }
 
 /// Renews several leases at once.
@@ -177,44 +119,10 @@ async fn renew(
 ))]
 async fn renew_many(
     State(api): State<Api>,
-    _: Asked<Nothing>,
+    _: NoQuery,
     request: Request,
 ) -> Result<Json<wire::RenewedLeases>, Problem> {
-    let wire::RenewLeases { leases, ttl_ms } = body::json(request).await?;
-    if leases.len() > RENEWED_MAX {
-        let detail = format!("`leases` has {} entries; the limit is {RENEWED_MAX}", leases.len());
-        return Err(Problem::new(&codes::WRONG_SHAPE, detail).cure("Send several requests."));
-    }
-    let ttl_ms = checks::ttl(ttl_ms)?;
-    let mut done = wire::RenewedLeases::default();
-    let (mut known, mut ids) = (Vec::new(), Vec::new());
-    for lease in leases {
-        match LeaseId::parse(&lease, api.locks.secret()) {
-            Ok(id) => {
-                known.push(lease);
-                ids.push(id);
-            }
-            // Its log is gone, or it is another node's. The others must be renewed all the same.
-            Err(_) => drop(done.lost.insert(lease, "unknown".into())),
-        }
-    }
-    for (lease, answer) in known.into_iter().zip(api.locks.renew_all(&ids, ttl_ms).await) {
-        let why = match answer {
-            Ok(Answer::Renewed { left_ms }) => {
-                done.renewed.insert(lease, left_ms);
-                continue;
-            }
-            Ok(Answer::Ended { end: End::Released }) => "released",
-            Ok(Answer::Ended { end: End::Lost }) => "lost",
-            Ok(Answer::Ended { end: End::TakenAway }) => "taken_away",
-            Ok(Answer::Ended { end: End::Forgotten }) => "forgotten",
-            Ok(_) => "unknown",
-            Err(NotAsked::Damaged) => "damaged",
-            Err(not_asked) => return Err(not_asked.into()),
-        };
-        done.lost.insert(lease, why.into());
-    }
-    Ok(Json(done))
+    Ok(Json(api.locks().renew_many(body::json(request).await?).await?))
 }
 
 /// Releases a lease. To release it again does no harm.
@@ -230,13 +138,10 @@ async fn renew_many(
 async fn release(
     State(api): State<Api>,
     PathParam(lease): PathParam,
-    _: Asked<Nothing>,
+    _: NoQuery,
 ) -> Result<StatusCode, Problem> {
-    let id = LeaseId::parse(&lease, api.locks.secret())?;
-    match api.locks.release(&id).await? {
-        Answer::Ended { end: End::Released } => Ok(StatusCode::NO_CONTENT),
-        other => Err(not_held(&id.lock, other)),
-    }
+    api.locks().release(&lease).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// Takes a lock away from its holders. They learn it when they renew their leases, and guarded
@@ -257,12 +162,7 @@ async fn take_away(
     name: &str,
     request: Request,
 ) -> Result<Response, Problem> {
-    let name = checks::name(name)?;
-    let wire::TakeLock { reason, token } = body::json(request).await?;
-    match api.locks.take_away(&name, token, &needed_reason(reason)?, by).await? {
-        Answer::TakenAway { .. } => Ok(Json(api.locks.show(&name).await?).into_response()),
-        other => Err(not_held(&name, other).cure("Look who has the lock now.")),
-    }
+    Ok(Json(api.locks().take_away(name, body::json(request).await?, by).await?).into_response())
 }
 
 /// Shows a lock: its holders, its queue, and who held it before.
@@ -275,7 +175,7 @@ async fn show(
     State(api): State<Api>,
     PathParam(name): PathParam,
 ) -> Result<Json<wire::Lock>, Problem> {
-    Ok(Json(api.locks.show(&checks::name(&name)?).await?))
+    Ok(Json(api.locks().show(&name).await?))
 }
 
 /// Lists the locks that are held, by name.
@@ -288,8 +188,7 @@ async fn list(
     State(api): State<Api>,
     Asked(filter): Asked<wire::LockFilter>,
 ) -> Result<Json<wire::LockPage>, Problem> {
-    checks::limit(filter.limit)?;
-    Ok(Json(api.locks.list(filter).await?))
+    Ok(Json(api.locks().list(filter).await?))
 }
 
 /// Shows who waits for whom.
@@ -298,45 +197,6 @@ async fn list(
     responses((status = 200, description = "The requests that wait.", body = wire::LockWaits))
 ))]
 async fn waits(State(api): State<Api>) -> Result<Json<wire::LockWaits>, Problem> {
-    Ok(Json(api.locks.waits().await?))
+    Ok(Json(api.locks().waits().await?))
 }
 
-/// The problem that a lease is not held.
-fn not_held(lock: &str, answer: Answer) -> Problem {
-    match answer {
-        Answer::NoSuchLease => {
-            let detail = format!("lock {lock:?} never had this lease");
-            Problem::new(&codes::NO_SUCH_LEASE, detail)
-        }
-        Answer::Busy => Problem::new(&codes::BUSY, "too many requests wait for this lock"),
-        Answer::Ended { .. } => {
-            let detail = format!("the lease of lock {lock:?} {}", ended(&answer));
-            Problem::new(&codes::LEASE_LOST, detail)
-        }
-        _ => Problem::new(&codes::BUG_HERE, "the lock's machine gave an answer of another kind"),
-    }
-}
-
-/// Why a lease is not held.
-fn ended(answer: &Answer) -> &'static str {
-    match answer {
-        Answer::Ended { end: End::Released } => "was released",
-        Answer::Ended { end: End::Lost } => "was not renewed in time",
-        Answer::Ended { end: End::TakenAway } => "was taken away by an operator",
-        Answer::Ended { end: End::Forgotten } => "has ended; it is not known any more how",
-        _ => "never existed",
-    }
-}
-
-impl From<NotAsked> for Problem {
-    fn from(not_asked: NotAsked) -> Self {
-        match not_asked {
-            NotAsked::NotTaken(not_taken) => not_taken.into(),
-            NotAsked::Unknown => Self::new(&codes::NOT_WRITTEN, not_asked.to_string()),
-            NotAsked::Damaged => {
-                let detail = "its records in the log are damaged, so its state is unknown";
-                Self::new(&codes::DAMAGED, detail)
-            }
-        }
-    }
-}

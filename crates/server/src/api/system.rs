@@ -10,7 +10,7 @@ use axum::{
 use tokio::time::timeout;
 
 use crate::{
-    features::{self, Api},
+    api::Api,
     http::{
         Problem,
         auth::Role::Read,
@@ -19,8 +19,12 @@ use crate::{
     },
 };
 
+/// The OpenAPI document of this API, as /openapi.json returns it. It is generated from the
+/// handlers' documentation by a test, because that code makes every build longer.
+pub const DOCUMENT: &str = include_str!("../../../../docs/openapi.json");
+
 /// How long `/readyz` waits for the reason why the node is not ready.
-const DOUBT_WAIT: Duration = Duration::from_millis(100);
+const REASON_WAIT: Duration = Duration::from_millis(100);
 
 /// The routes, and the roles that they need.
 pub(crate) fn routes() -> Routes<Api> {
@@ -44,7 +48,7 @@ pub(crate) struct Document;
     responses((status = 200, description = "OpenAPI 3.1.", content_type = "application/json"))
 ))]
 async fn openapi() -> impl IntoResponse {
-    ([(header::CONTENT_TYPE, "application/json")], features::DOCUMENT)
+    ([(header::CONTENT_TYPE, "application/json")], DOCUMENT)
 }
 
 /// All codes that a problem can have.
@@ -76,12 +80,12 @@ async fn healthz() -> &'static str {
     )
 ))]
 async fn readyz(State(api): State<Api>) -> Result<&'static str, Problem> {
-    if api.node.is_ready() {
+    if api.is_ready() {
         return Ok("ready\n");
     }
     // Right after the start, the reason depends on resources, which may be down. This answer does
     // not wait for them.
-    Err(match timeout(DOUBT_WAIT, api.node.doubt()).await.ok().flatten() {
+    Err(match timeout(REASON_WAIT, api.why_inactive()).await.ok().flatten() {
         Some(why) => Problem::new(&codes::NOT_ALONE, why),
         None => Problem::new(&codes::NOT_READY, "recovery goes on, or the node is stopping"),
     })

@@ -9,7 +9,7 @@ use axum::{
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
-use super::{codes, problem::Problem};
+use super::{Problem, codes};
 
 /// The query as a `T`. A query that cannot be read is refused.
 pub(crate) struct Asked<T>(pub T);
@@ -63,11 +63,14 @@ fn why_not<T: DeserializeOwned>(uri: &Uri) -> Option<String> {
     handfast_saga::why_not::<T>(&Value::Object(given), true)
 }
 
-/// No parameters. Every request that changes something and takes no parameters uses this. Otherwise
-/// a caller who sends one would believe that it had an effect.
+/// Refuses all parameters. Every request that changes something and takes no parameters uses this.
+/// Otherwise a caller who sends one would believe that it had an effect.
+pub(crate) type NoQuery = Asked<NoParameters>;
+
+/// The empty query.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Nothing {}
+pub(crate) struct NoParameters {}
 
 /// The parameters of a command.
 #[derive(Deserialize)]

@@ -7,47 +7,17 @@ use std::{
 };
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
+pub use handfast_node::config::Role;
+use handfast_node::config::Token;
 use sha2::{Digest, Sha256};
 
-use crate::config::Token;
+use super::{Problem, codes};
 
 /// The host name of this machine, as the system reports it. It is never looked up on the network.
 /// It may be empty.
 static OWN_NAME: LazyLock<String> = LazyLock::new(|| {
     handfast_participants::http::host_name().trim_end_matches('.').to_ascii_lowercase()
 });
-
-/// The role of a token. Each role includes those before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Role {
-    /// May read.
-    Read,
-    /// May run, extend, commit and abort transactions, and run sagas.
-    Write,
-    /// May do everything. docs/settings.md lists the requests of each role.
-    Operate,
-}
-
-impl Role {
-    /// The role with this name.
-    pub fn parse(word: &str) -> Option<Self> {
-        match word {
-            "read" => Some(Self::Read),
-            "write" => Some(Self::Write),
-            "operate" => Some(Self::Operate),
-            _ => None,
-        }
-    }
-
-    /// The name of the role.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Read => "read",
-            Self::Write => "write",
-            Self::Operate => "operate",
-        }
-    }
-}
 
 /// The sender of a request: the name of its token, or `anonymous` if there are no tokens.
 #[derive(Clone, Debug)]
@@ -68,6 +38,27 @@ pub enum Denied {
     /// A header on which the treatment of the request depends is there twice. A proxy before this
     /// server may have used the other value.
     Twice(HeaderName),
+}
+
+impl From<Denied> for Problem {
+    fn from(denied: Denied) -> Self {
+        match denied {
+            Denied::Unauthorized => {
+                Self::new(&codes::UNAUTHORIZED, "the request has no token, or an unknown one")
+            }
+            Denied::Forbidden { needed } => Self::new(
+                &codes::FORBIDDEN,
+                format!("this needs a token of role `{}`", needed.name()),
+            ),
+            Denied::CrossOrigin => Self::new(
+                &codes::CROSS_ORIGIN,
+                "its `Origin` or `Host` is not an address of this server's own",
+            ),
+            Denied::Twice(name) => {
+                Self::new(&codes::DOUBLED_HEADER, format!("the header `{name}` comes twice"))
+            }
+        }
+    }
 }
 
 /// Decides which requests are allowed.

@@ -9,12 +9,13 @@ use axum::{
     http::{HeaderValue, header},
     response::{IntoResponse, Response},
 };
+use handfast_node::context::Permit as _;
 use handfast_participants::http::content::decompressed;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{Instant, timeout_at};
 
-use super::{codes, door::Place, problem::Problem};
+use super::{Problem, codes, door::Place};
 
 /// The time limit for receiving a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);

@@ -5,48 +5,42 @@
 //! an [`App`], and only [`Door::guard`] creates one, so that no route can be without checks. The
 //! one exception is the proxy: whether a request is allowed is decided by the service behind it.
 
+mod place;
 mod routes;
 
-use std::{
-    panic::AssertUnwindSafe,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Instant,
-};
+use std::{panic::AssertUnwindSafe, sync::Arc, time::Instant};
 
 use axum::{
     Router,
-    body::{Bytes, HttpBody as _},
     extract::{Request, State},
     handler::Handler as _,
     http::{HeaderMap, HeaderName, HeaderValue, Method, Uri},
     middleware::{self, Next},
     response::{IntoResponse, Response},
 };
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::BoxFuture};
 use handfast_core::id::check_name;
 use handfast_participants::http::BODY_BYTES_MAX;
-use http_body_util::BodyExt as _;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 use tracing::Instrument;
 
+pub(crate) use self::place::{Place, Unchanged};
 pub use self::routes::{Access, Listed, Routes};
 use super::{
     Problem,
     auth::{Auth, Role},
     body::Bound,
     codes,
-    memory::{self, Memory, Reservation},
+    memory::{self, Memory},
     room::Room,
 };
-use crate::node::Node;
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
-/// Paths that say nothing about transactions. They are served even if the node must not act.
-const ALWAYS_TOLD: [&str; 4] = ["/v1/resources", "/metrics", "/openapi.json", "/docs/errors.md"];
 /// The maximum length of a path in the log, in characters.
 const LOGGED_CHARS_MAX: usize = 256;
-/// Longer responses count in the memory budget.
-const FREE_RESPONSE_BYTES: usize = 32 << 10;
+
+/// Decides by its path whether a request that is allowed is served now.
+type Condition = dyn Fn(&str) -> BoxFuture<'static, Result<(), Problem>> + Send + Sync;
 
 /// Decides which requests reach a handler.
 pub struct Door {
@@ -59,8 +53,7 @@ pub struct Door {
     memory: Arc<Memory>,
     peers_memory: Arc<Memory>,
     body_bytes_max: usize,
-    /// Set for a node, which must not act while another node of its cluster may be at work.
-    node: Option<Node>,
+    condition: Option<Box<Condition>>,
 }
 
 /// An API with all checks, ready to be served.
@@ -84,102 +77,6 @@ impl From<App> for Router {
 #[derive(Clone)]
 pub(crate) struct Gid(pub String);
 
-/// Marks the response to a request other than GET that has changed nothing. If there is no memory
-/// for it, the caller can be told to ask again.
-#[derive(Clone)]
-pub(crate) struct Unchanged;
-
-/// The place that a request takes while it is served.
-#[derive(Clone)]
-pub(crate) struct Place {
-    taken: Arc<Mutex<Taken>>,
-    waiting: Arc<Semaphore>,
-    memory: Arc<Memory>,
-    node: Option<Node>,
-}
-
-/// What a request has until it is answered.
-struct Taken {
-    place: OwnedSemaphorePermit,
-    memory: Option<Reservation>,
-}
-
-/// The body of a response, which keeps its memory until the connection drops it.
-struct Reserved {
-    bytes: Bytes,
-    _memory: Reservation,
-}
-
-impl AsRef<[u8]> for Reserved {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
-
-impl Place {
-    /// Gives the place to others, because the request waits for other callers. The number of such
-    /// requests has a limit of its own.
-    pub(crate) fn wait(&self) -> Result<(), Problem> {
-        let place = Arc::clone(&self.waiting).try_acquire_owned().map_err(|_| {
-            Problem::new(&codes::BUSY, "as many requests wait for other callers as may be at once")
-        })?;
-        self.taken().place = place;
-        Ok(())
-    }
-
-    /// Waits until the request may use so much memory.
-    pub(crate) async fn reserve(&self, bytes: usize) -> Result<(), Problem> {
-        // Requests that wait while they have memory could wait for each other.
-        self.taken().memory = None;
-        let memory = self.memory.reserve(bytes).await?;
-        self.taken().memory = Some(memory);
-        Ok(())
-    }
-
-    /// Frees what the request has reserved beyond so many bytes.
-    pub(crate) fn shrink_to(&self, bytes: usize) {
-        self.taken().memory.iter_mut().for_each(|memory| memory.shrink_to(bytes));
-    }
-
-    /// Reserves memory for a response of this length, without waiting.
-    pub(crate) fn reserve_response(&self, bytes: usize) -> Result<(), Problem> {
-        let has = self.taken().memory.as_ref().map_or(0, Reservation::bytes);
-        if bytes > FREE_RESPONSE_BYTES.max(has) {
-            self.taken().memory = Some(self.memory.try_reserve(bytes)?);
-        }
-        Ok(())
-    }
-
-    /// Counts a long response in the budget while it is sent. The outcome of a change is sent even
-    /// if there is no memory for it.
-    async fn charge(&self, response: Response, is_get: bool) -> Response {
-        let length = response.body().size_hint().exact().unwrap_or(0) as usize;
-        if length <= FREE_RESPONSE_BYTES {
-            return response;
-        }
-        if let Err(busy) = self.reserve_response(length)
-            && (is_get || response.extensions().get::<Unchanged>().is_some())
-        {
-            return busy.into_response();
-        }
-        self.shrink_to(length);
-        let Some(memory) = self.taken().memory.take() else { return response };
-        let (parts, body) = response.into_parts();
-        let bytes = body.collect().await.expect("it is in memory").to_bytes();
-        Response::from_parts(parts, Bytes::from_owner(Reserved { bytes, _memory: memory }).into())
-    }
-
-    fn taken(&self) -> MutexGuard<'_, Taken> {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Checks that the node may act. After a wait, another one of its cluster may be at work.
-    pub(crate) async fn check_alone(&self) -> Result<(), Problem> {
-        let Some(node) = &self.node else { return Ok(()) };
-        node.doubt().await.map_or(Ok(()), |why| Err(Problem::new(&codes::NOT_ALONE, why)))
-    }
-}
-
 /// The door, and the access that one route needs.
 #[derive(Clone)]
 struct Entrance {
@@ -193,7 +90,8 @@ impl Door {
         let [callers, peers, waiting] = [room.requests, room.peers, room.waiting]
             .map(|places| Arc::new(Semaphore::new(places)));
         let [memory, peers_memory] = [(); 2].map(|()| Arc::new(Memory::new(memory::DEFAULT_BYTES)));
-        Self { auth, callers, peers, waiting, memory, peers_memory, body_bytes_max, node: None }
+        let condition = None;
+        Self { auth, callers, peers, waiting, memory, peers_memory, body_bytes_max, condition }
     }
 
     /// Sets the memory budget of the callers' requests.
@@ -201,9 +99,12 @@ impl Door {
         Self { memory: Arc::new(Memory::new(bytes)), ..self }
     }
 
-    /// Adds the node. While it must not act, all requests about transactions are refused.
-    pub fn of(self, node: Node) -> Self {
-        Self { node: Some(node), ..self }
+    /// Adds a condition for all requests that need a role.
+    pub(crate) fn with_condition(
+        self,
+        condition: impl Fn(&str) -> BoxFuture<'static, Result<(), Problem>> + Send + Sync + 'static,
+    ) -> Self {
+        Self { condition: Some(Box::new(condition)), ..self }
     }
 
     /// Puts the checks in front of the routes.
@@ -223,8 +124,7 @@ impl Door {
         App(router.with_state(state))
     }
 
-    /// Checks a request: first for free capacity, then for a token with the right role, then
-    /// whether the node may act.
+    /// Checks a request: first for free capacity, then for a token with the right role.
     async fn admit(&self, access: Access, mut request: Request, next: Next) -> Response {
         let (places, memory, body_bytes_max) = match access {
             Access::Everybody => return next.run(request).await,
@@ -237,14 +137,13 @@ impl Door {
             return Problem::new(&codes::BUSY, detail).into_response();
         };
         // It is kept until the request is answered.
-        let taken = Arc::new(Mutex::new(Taken { place, memory: None }));
-        let (waiting, memory) = (Arc::clone(&self.waiting), Arc::clone(memory));
-        let place = Place { taken, waiting, memory, node: self.node.clone() };
+        let place = Place::new(place, Arc::clone(&self.waiting), Arc::clone(memory));
         match self.auth.admit(request.headers(), access.role(request.uri().path())) {
             Ok(caller) => {
-                let is_told = ALWAYS_TOLD.contains(&request.uri().path());
-                if !is_told && let Err(not_alone) = place.check_alone().await {
-                    return not_alone.into_response();
+                if let Some(condition) = &self.condition
+                    && let Err(refused) = condition(request.uri().path()).await
+                {
+                    return refused.into_response();
                 }
                 request.extensions_mut().insert(caller);
                 request.extensions_mut().insert(Bound(body_bytes_max));

@@ -3,8 +3,9 @@
 //!
 //! Handshakes and requests run in tasks of their own, so that a slow client does not delay others.
 
-mod guests;
+mod connections;
 mod interim;
+mod stopping;
 mod stream;
 
 use std::{
@@ -17,6 +18,7 @@ use std::{
 };
 
 use axum::{Router, extract::ConnectInfo};
+use handfast_node::config::{Config, TlsFiles};
 use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::{
@@ -27,19 +29,17 @@ use rustls::{
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
-    sync::watch,
 };
 use tokio_rustls::TlsAcceptor;
 use tower::ServiceExt as _;
 
-pub use self::guests::Patience;
+pub use self::connections::{Connections, Patience};
 pub(crate) use self::interim::Interim;
 use self::{
-    guests::{Guest, Guests, Place},
+    connections::{Connection, Place, Stopping},
     stream::{Body, Sent, Stream},
 };
 use super::{Problem, codes, door::App, room::Room};
-use crate::config::{Config, TlsFiles};
 
 /// The time limit for a TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -94,7 +94,7 @@ pub struct Listener {
     socket: TcpListener,
     address: SocketAddr,
     tls: Option<TlsAcceptor>,
-    guests: Arc<Guests>,
+    connections: Connections,
 }
 
 impl Listener {
@@ -124,7 +124,7 @@ impl Listener {
             Ok((socket, address))
         });
         let (socket, address) = bound.map_err(|source| ListenError::Bind { address, source })?;
-        Ok(Self { socket, address, tls, guests: Guests::new(room.connections, patience) })
+        Ok(Self { socket, address, tls, connections: Connections::new(room.connections, patience) })
     }
 
     /// The bound address, with its real port.
@@ -140,18 +140,17 @@ impl Listener {
     /// Serves until `shutdown`. Then it accepts no more connections, and returns those that are
     /// still in use.
     pub async fn serve(self, app: App, shutdown: impl Future<Output = ()>) -> Connections {
-        let (stop, stopping) = watch::channel(());
         let mut shutdown = std::pin::pin!(shutdown);
         loop {
             let accepted = tokio::select! {
                 () = &mut shutdown => {
-                    self.guests.dismiss_silent();
-                    return Connections(stop);
+                    self.connections.close_silent();
+                    return self.connections;
                 }
                 accepted = self.accept() => accepted,
             };
             match accepted {
-                Ok((place, stream)) => self.welcome(stream, place, &app, &stopping),
+                Ok((place, stream)) => self.spawn(stream, place, &app),
                 Err(error) => {
                     tracing::warn!(%error, "failed to accept a connection");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -164,9 +163,9 @@ impl Listener {
     ///
     /// This is not a part of [`serve`](Self::serve), because generic functions are compiled in the
     /// crate that calls them, and the command line is not compiled for speed.
-    fn welcome(&self, stream: TcpStream, place: Place, app: &App, stopping: &Stopping) {
+    fn spawn(&self, stream: TcpStream, place: Place, app: &App) {
         let (tls, app) = (self.tls.clone(), Router::from(app.clone()));
-        tokio::spawn(connection(stream, tls, app, stopping.clone(), place));
+        tokio::spawn(serve_connection(stream, tls, app, self.connections.stopping(), place));
     }
 
     async fn accept(&self) -> io::Result<(Place, TcpStream)> {
@@ -175,52 +174,38 @@ impl Listener {
         stream.set_nodelay(true)?;
         // This comes after `accept`, so that a connection is closed only if a new one needs its
         // place.
-        Ok((self.guests.place(client).await, stream))
-    }
-}
-
-/// The connections of a listener that accepts no more.
-pub struct Connections(watch::Sender<()>);
-
-/// Tells a connection that it must end after its running request.
-type Stopping = watch::Receiver<()>;
-
-impl Connections {
-    /// Lets running requests finish. Returns when all connections have ended.
-    pub async fn shutdown(self) {
-        self.0.send_replace(());
-        self.0.closed().await;
+        Ok((self.connections.place(client).await, stream))
     }
 }
 
 /// Serves a connection until it ends, or until its place is needed. In that case it has no running
 /// request.
-async fn connection(
+async fn serve_connection(
     stream: TcpStream,
     tls: Option<TlsAcceptor>,
     app: Router,
     stopping: Stopping,
     place: Place,
 ) {
-    let guest = &place.guest;
+    let connection = &place.connection;
     tokio::select! {
-        () = speak(stream, tls, app, stopping, guest) => {}
-        () = guest.overstays() => tracing::debug!("a connection without a request is closed"),
+        () = choose_protocol(stream, tls, app, stopping, connection) => {}
+        () = connection.must_close() => tracing::debug!("a connection without a request is closed"),
     }
 }
 
 /// Uses TLS if it is configured. A client that uses the wrong protocol gets an error that says so.
-async fn speak(
+async fn choose_protocol(
     stream: TcpStream,
     tls: Option<TlsAcceptor>,
     app: Router,
     stopping: Stopping,
-    guest: &Arc<Guest>,
+    connection: &Arc<Connection>,
 ) {
     let mut first = [0];
     let Ok(1..) = stream.peek(&mut first).await else { return };
     match (tls, first[0] == TLS_HANDSHAKE) {
-        (None, false) => requests(stream, app, stopping, guest).await,
+        (None, false) => requests(stream, app, stopping, connection).await,
         (None, true) => {
             tracing::info!(
                 "a client speaks TLS, and this port does not: call it with `http://`, or set \
@@ -228,15 +213,16 @@ async fn speak(
             );
             // The answer is plain text, as for an unreadable request. TLS clients recognise this
             // error.
-            requests(stream, app, stopping, guest).await;
+            requests(stream, app, stopping, connection).await;
         }
         (Some(_), false) => {
             tracing::info!("a client speaks plain HTTP, and this port only TLS");
-            requests(stream, Router::new().fallback(async || only_tls()), stopping, guest).await;
+            requests(stream, Router::new().fallback(async || only_tls()), stopping, connection)
+                .await;
         }
         (Some(tls), true) => {
             match tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {
-                Ok(Ok(stream)) => requests(stream, app, stopping, guest).await,
+                Ok(Ok(stream)) => requests(stream, app, stopping, connection).await,
                 Ok(Err(error)) => tracing::debug!(%error, "a TLS handshake failed"),
                 Err(_) => tracing::debug!("a TLS handshake took too long"),
             }
@@ -248,27 +234,29 @@ fn only_tls() -> Problem {
     Problem::new(&codes::TLS_NEEDED, "the request came in plain text, and this port speaks TLS")
 }
 
-async fn requests<S>(stream: S, app: Router, mut stopping: Stopping, guest: &Arc<Guest>)
+async fn requests<S>(stream: S, app: Router, mut stopping: Stopping, connection: &Arc<Connection>)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let answer = service_fn(|request: Request<Incoming>| {
-        let (app, guest) = (app.clone(), Arc::clone(guest));
+        let (app, connection) = (app.clone(), Arc::clone(connection));
         async move {
-            if !guest.begin() {
+            if !connection.begin() {
                 return Err(io::Error::from(io::ErrorKind::ConnectionAborted));
             }
-            let mut request = request.map(|body| Body::new(body, Arc::clone(&guest)));
-            request.extensions_mut().insert(ConnectInfo(guest.client));
-            request.extensions_mut().insert(guest.interim.clone());
+            let mut request = request.map(|body| Body::new(body, Arc::clone(&connection)));
+            request.extensions_mut().insert(ConnectInfo(connection.client));
+            request.extensions_mut().insert(connection.interim.clone());
             let answer = app.oneshot(request).await.map_err(|never| match never {});
             answer.map(|answer| {
-                guest.is_endless.store(answer.extensions().get::<Endless>().is_some(), Relaxed);
-                answer.map(|body| Sent::body(body, guest))
+                connection
+                    .is_endless
+                    .store(answer.extensions().get::<Endless>().is_some(), Relaxed);
+                answer.map(|body| Sent::body(body, connection))
             })
         }
     });
-    let stream = TokioIo::new(Stream::new(stream, Arc::clone(guest)));
+    let stream = TokioIo::new(Stream::new(stream, Arc::clone(connection)));
     let served = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEADER_TIMEOUT)
@@ -282,7 +270,7 @@ where
             served.as_mut().graceful_shutdown();
             match tokio::time::timeout(ENDLESS_GRACE, &mut served).await {
                 Ok(ended) => ended,
-                Err(_) if guest.is_endless.load(Relaxed) => Ok(()),
+                Err(_) if connection.is_endless.load(Relaxed) => Ok(()),
                 Err(_) => served.await,
             }
         }

@@ -7,7 +7,7 @@ use axum::{
 
 use serde::de::DeserializeOwned;
 
-use super::{codes, problem::Problem};
+use super::{Problem, codes};
 
 /// The value of the only variable in a path, or all of them as a `T`. If one is not UTF-8, there is
 /// no such path.

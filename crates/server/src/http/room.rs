@@ -1,9 +1,8 @@
 //! The number of connections and requests that a process can handle: as many as configured, or as
 //! its limit of open files allows.
 
+use handfast_node::config::Config;
 use rustix::process::{Resource, getrlimit, setrlimit};
-
-use crate::config::Config;
 
 /// The maximum number of concurrent requests of shards and nodes, besides those of callers.
 const PEERS_MAX: usize = 256;
@@ -32,6 +31,11 @@ impl Room {
     pub fn of(config: &Config) -> Self {
         let outwards = config.resources.iter().map(|resource| resource.connections_max).sum();
         Self::new(config.limits.connections_max, config.limits.requests_max, outwards)
+    }
+
+    /// The capacity for callers in the same process, who need no files.
+    pub(crate) fn in_process(config: &Config) -> Self {
+        Self::within(usize::MAX, config.limits.connections_max, config.limits.requests_max, 0)
     }
 
     /// The capacity if callers may have these numbers of connections and requests. `outwards` is

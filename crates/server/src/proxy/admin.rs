@@ -6,15 +6,16 @@ use axum::{
     http::{Method, header},
     response::IntoResponse,
 };
+use handfast_node::keys::Keys;
 use prometheus_client::{encoding::text::encode, registry::Registry};
 
 use crate::{
+    api::keys,
     http::{
         auth::{Auth, Role::Read},
         door::{Access, App, Door, Routes},
         room::Room,
     },
-    keys::{self, Keys},
 };
 
 /// Most connections, and most requests at once.

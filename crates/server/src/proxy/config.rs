@@ -3,13 +3,10 @@
 use std::path::Path;
 
 use handfast_client::idempotency::{BadRule, Idempotency, Memory, Rule};
+use handfast_node::{config::KEYS_RETAIN_MS_MIN, keys::RESPONSE_BYTES_MAX, nearest::nearest};
 use serde::Deserialize;
 
 use super::{KeysAt, Network, Origin, headers};
-use crate::{
-    keys::{RESPONSE_BYTES_MAX, RETAIN_MS_MIN},
-    nearest::nearest,
-};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 const RETENTION_MS_MAX: u64 = 3650 * DAY_MS;
@@ -88,7 +85,7 @@ impl Settings {
         for (field, given, range) in [
             ("connect_timeout_ms", self.connect_timeout_ms, (1, DAY_MS)),
             ("answer_timeout_ms", self.answer_timeout_ms, (1, DAY_MS)),
-            ("retention_ms", self.retention_ms, (RETAIN_MS_MIN, RETENTION_MS_MAX)),
+            ("retention_ms", self.retention_ms, (KEYS_RETAIN_MS_MIN, RETENTION_MS_MAX)),
         ] {
             within(given, range).map_err(|why| format!("`{field}` {why}"))?;
         }
@@ -110,7 +107,7 @@ impl Settings {
             for (field, given, range) in [
                 ("wait_ms", Some(rule.wait_ms), (0, WAIT_MS_MAX)),
                 ("lease_ms", rule.lease_ms, (LEASE_MS_MIN, DAY_MS)),
-                ("retain_ms", rule.retain_ms, (RETAIN_MS_MIN, longest)),
+                ("retain_ms", rule.retain_ms, (KEYS_RETAIN_MS_MIN, longest)),
                 ("response_bytes_max", Some(answer_bytes), (0, RESPONSE_BYTES_MAX as u64)),
             ] {
                 let checked = given.map_or(Ok(()), |given| within(given, range));

@@ -17,6 +17,7 @@ use axum::{
     },
 };
 use handfast_client::wire::KeyEnd;
+use handfast_runtime::stop_point;
 use http_body_util::{Either, Full};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
@@ -33,7 +34,6 @@ use super::{
     problem,
     upstream::{Asked, Download, Fault, Upstream},
 };
-use crate::stop_point;
 
 /// Most connections that continue with another protocol, such as WebSocket.
 const TUNNELS_MAX: usize = 4_096;
@@ -134,11 +134,12 @@ impl Shared {
 /// The answer to a request that has none of the service. It says what that means for its key.
 fn refused(fault: Fault) -> Response<Answered> {
     tracing::warn!(%fault, "a request has no answer of the service");
-    let (kind, end) = match &fault {
+    let (code, end) = match &fault {
         Fault::NotSent(_) => (problem::UNREACHABLE, KeyEnd::Retry),
         Fault::NoAnswer(_) => (problem::NO_ANSWER, KeyEnd::Unknown),
     };
-    let mut answer = kind.answer(fault.to_string()).map(|body| Either::Right(Full::new(body)));
+    let mut answer =
+        problem::answer(&code, fault.to_string()).map(|body| Either::Right(Full::new(body)));
     answer.extensions_mut().insert(end);
     answer
 }

@@ -12,13 +12,9 @@ use handfast_client::{
         StoredResponse,
     },
 };
-
+use handfast_node::keys::{KeyError, Keys};
+use handfast_runtime::stop_point;
 use tokio::sync::mpsc;
-
-use crate::{
-    keys::{KeyError, Keys},
-    stop_point,
-};
 
 /// How long the key of a request counts as running after its proxy has died. A proxy that lives
 /// renews it.

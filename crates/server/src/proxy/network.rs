@@ -2,29 +2,18 @@
 
 use std::{net::IpAddr, str::FromStr};
 
+use ipnet::IpNet;
 use serde::Deserialize;
 
 /// All addresses that begin with the same bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
-pub struct Network {
-    address: IpAddr,
-    bits: u32,
-}
+pub struct Network(IpNet);
 
 impl Network {
     /// Whether the network has this address.
     pub fn contains(&self, address: IpAddr) -> bool {
-        let differing = match (self.address, address.to_canonical()) {
-            (IpAddr::V4(own), IpAddr::V4(other)) => {
-                (own.to_bits() ^ other.to_bits()).leading_zeros()
-            }
-            (IpAddr::V6(own), IpAddr::V6(other)) => {
-                (own.to_bits() ^ other.to_bits()).leading_zeros()
-            }
-            _ => return false,
-        };
-        differing >= self.bits
+        self.0.contains(&address.to_canonical())
     }
 }
 
@@ -41,14 +30,11 @@ impl FromStr for Network {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let wrong = || format!("{text:?} is no address or network, such as 10.0.0.0/8");
-        let (address, bits) = match text.split_once('/') {
-            Some((address, bits)) => (address, Some(bits.parse().map_err(|_| wrong())?)),
-            None => (text, None),
-        };
+        // `IpNet`'s own parser needs the bits, and reads `010.0.0.0`, which may be meant as octal.
+        let (address, bits) = text.split_once('/').map_or((text, None), |(a, b)| (a, Some(b)));
         let address: IpAddr = address.parse().map_err(|_| wrong())?;
-        let all = if address.is_ipv4() { 32 } else { 128 };
-        let bits = bits.unwrap_or(all);
-        if bits > all { Err(wrong()) } else { Ok(Self { address, bits }) }
+        let Some(bits) = bits else { return Ok(Self(address.into())) };
+        IpNet::new(address, bits.parse().map_err(|_| wrong())?).map(Self).map_err(|_| wrong())
     }
 }
 
@@ -60,6 +46,7 @@ mod tests {
     fn a_network_has_the_addresses_that_begin_like_it() {
         let cases = [
             ("10.0.0.0/8", "10.200.3.4", true),
+            ("10.1.2.3/8", "10.0.0.1", true),
             ("10.0.0.0/8", "11.0.0.0", false),
             ("10.0.0.0/8", "::ffff:10.1.1.1", true),
             ("10.1.2.3", "10.1.2.3", true),
@@ -73,7 +60,8 @@ mod tests {
             let network: Network = network.parse().unwrap();
             assert_eq!(network.contains(address.parse().unwrap()), is_in, "{network:?} {address}");
         }
-        for wrong in ["", "10.0.0.0/33", "10.0.0/8", "example.org", "10.0.0.0/x", "fd00::/129"] {
+        let wrong = ["", "10.0.0.0/33", "10.0.0/8", "example.org", "10.0.0.0/x", "fd00::/129"];
+        for wrong in wrong.into_iter().chain(["010.0.0.0/8"]) {
             assert!(wrong.parse::<Network>().is_err(), "{wrong}");
         }
     }

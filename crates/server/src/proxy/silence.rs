@@ -3,7 +3,7 @@
 use std::{
     pin::Pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     task::{Context, Poll, ready},
@@ -15,23 +15,24 @@ use axum::{
     body::{Bytes, HttpBody},
 };
 use hyper::body::{Frame, SizeHint};
+use parking_lot::Mutex;
 use tokio::time::{Instant, Sleep, sleep};
 
 /// A body that fails if its sender sends nothing for too long.
-pub(super) struct Patient<B> {
+pub(super) struct IdleTimeoutBody<B> {
     pub inner: B,
     most: Duration,
     /// Runs while nothing comes.
     silence: Option<Pin<Box<Sleep>>>,
 }
 
-impl<B> Patient<B> {
+impl<B> IdleTimeoutBody<B> {
     pub fn new(inner: B, most: Duration) -> Self {
         Self { inner, most, silence: None }
     }
 }
 
-impl<B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Unpin> HttpBody for Patient<B> {
+impl<B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Unpin> HttpBody for IdleTimeoutBody<B> {
     type Data = Bytes;
     type Error = BoxError;
 
@@ -96,11 +97,7 @@ impl<B> Upload<B> {
 
     /// Drops the body, also while the connection that sends it is blocked.
     pub fn cancel(&self) {
-        self.inner().take();
-    }
-
-    fn inner(&self) -> MutexGuard<'_, Option<B>> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock().take();
     }
 }
 
@@ -118,7 +115,7 @@ impl<B: HttpBody<Error: Into<BoxError>> + Unpin> HttpBody for Upload<B> {
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<B::Data>, BoxError>>> {
-        let Some(inner) = &mut *self.inner() else {
+        let Some(inner) = &mut *self.inner.lock() else {
             return Poll::Ready(Some(Err("the service has refused the request".into())));
         };
         let frame = ready!(Pin::new(inner).poll_frame(cx));
@@ -127,10 +124,10 @@ impl<B: HttpBody<Error: Into<BoxError>> + Unpin> HttpBody for Upload<B> {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.inner().as_ref().is_some_and(B::is_end_stream)
+        self.inner.lock().as_ref().is_some_and(B::is_end_stream)
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.inner().as_ref().map(B::size_hint).unwrap_or_default()
+        self.inner.lock().as_ref().map(B::size_hint).unwrap_or_default()
     }
 }

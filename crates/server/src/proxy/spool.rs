@@ -15,7 +15,7 @@ use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
 };
 
-use super::silence::Patient;
+use super::silence::IdleTimeoutBody;
 
 /// Longest body that is kept in memory.
 const IN_MEMORY_MAX: u64 = 1 << 20;
@@ -45,7 +45,7 @@ pub(super) enum Unread {
     File(#[from] io::Error),
 }
 
-type Asked = Request<Patient<Body>>;
+type Asked = Request<IdleTimeoutBody<Body>>;
 
 impl Spool {
     /// Takes bodies as long as one of the rules allows.
@@ -74,10 +74,10 @@ impl Spool {
                 let (body, length, digest) = self.store(read.into(), body, digest).await?;
                 parts.extensions.insert(digest);
                 parts.headers.insert(CONTENT_LENGTH, HeaderValue::from(length));
-                return Ok(Request::from_parts(parts, Patient::new(body, timeout)));
+                return Ok(Request::from_parts(parts, IdleTimeoutBody::new(body, timeout)));
             }
         }
-        let body = Patient::new(Body::from(read), timeout);
+        let body = IdleTimeoutBody::new(Body::from(read), timeout);
         Ok(Request::from_parts(parts, body))
     }
 
@@ -85,7 +85,7 @@ impl Spool {
     async fn store(
         &self,
         read: Bytes,
-        mut rest: Patient<Body>,
+        mut rest: IdleTimeoutBody<Body>,
         mut digest: BodyDigest,
     ) -> Result<(Body, u64, BodyDigest), Unread> {
         let place = Arc::clone(&self.places).try_acquire_owned().map_err(|_| Unread::Busy)?;
@@ -107,7 +107,7 @@ impl Spool {
 }
 
 /// The next data of a body. Trailers are left out, since the layer leaves them out, too.
-async fn next(body: &mut Patient<Body>) -> Result<Option<Bytes>, Unread> {
+async fn next(body: &mut IdleTimeoutBody<Body>) -> Result<Option<Bytes>, Unread> {
     while let Some(frame) = body.frame().await {
         if let Ok(data) = frame.map_err(Unread::BrokeOff)?.into_data() {
             return Ok(Some(data));

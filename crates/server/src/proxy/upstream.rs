@@ -28,7 +28,7 @@ use tokio::time::{Instant, timeout_at};
 use super::{
     config::{Host, Settings},
     interim::InterimSender,
-    silence::{Patient, Progress, Upload},
+    silence::{IdleTimeoutBody, Progress, Upload},
 };
 
 /// How long a connection without a request is kept. Services close theirs after 2 s or more, and a
@@ -36,7 +36,7 @@ use super::{
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The body of a request, as the layer for idempotency keys leaves it.
-pub(super) type Asked = RequestBody<Patient<Body>>;
+pub(super) type Asked = RequestBody<IdleTimeoutBody<Body>>;
 
 /// The service. Requests go over connections that are used again.
 pub(super) struct Upstream {
@@ -109,7 +109,7 @@ impl Upstream {
         })??;
         let refused = (!answer.status().is_success()).then_some(upload);
         Ok(answer.map(|body| {
-            let body = Patient::new(body, self.answer_timeout);
+            let body = IdleTimeoutBody::new(body, self.answer_timeout);
             let mut body = Download { body, lent: Some((Arc::clone(self), connection)), refused };
             body.give_back(false);
             body
@@ -149,7 +149,7 @@ impl From<CallError> for Fault {
 
 /// The body of an answer. When it has been read to its end, its connection is used again.
 pub(super) struct Download {
-    body: Patient<Incoming>,
+    body: IdleTimeoutBody<Incoming>,
     lent: Option<(Arc<Upstream>, SendRequest<Upload<Asked>>)>,
     /// The body of a request that was refused. The service may never read the rest of it, and many
     /// clients read no answer before they have sent everything.

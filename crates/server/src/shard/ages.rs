@@ -3,11 +3,7 @@
 //! The shard's machine has no clock. So its state is looked at regularly, and after a restart the
 //! log provides the times.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use handfast_core::{
     id::BranchId,
@@ -15,6 +11,7 @@ use handfast_core::{
 };
 use handfast_log::Entry;
 use handfast_runtime::{NotTaken, now_ms};
+use parking_lot::Mutex;
 
 use super::Shared;
 
@@ -51,14 +48,14 @@ impl Ages {
 
     /// How long a branch has been prepared, in milliseconds.
     pub(super) fn age_ms(&self, branch: &BranchId) -> u64 {
-        self.lock().get(branch).map_or(0, |since| now_ms().saturating_sub(*since))
+        self.0.lock().get(branch).map_or(0, |since| now_ms().saturating_sub(*since))
     }
 
     /// Compares the times with the machine's state, and updates them. This runs on the partition's
     /// thread, so it must be fast: both maps are sorted by branch, and one pass over them is
     /// enough. As long as the same branches are in doubt, only the keys are compared.
     fn see(&self, saved: &Saved) {
-        let mut since = self.lock();
+        let mut since = self.0.lock();
         if since.keys().eq(saved.prepared.keys()) {
             return;
         }
@@ -70,10 +67,6 @@ impl Ages {
             same.unwrap_or_else(|| (branch.clone(), now_ms))
         });
         *since = prepared.collect();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<BranchId, u64>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -110,15 +103,15 @@ mod tests {
             let mut saved = Saved::default();
             saved.prepared.extend(numbers.iter().map(|at| (branch(*at), Prepared::default())));
             ages.see(&saved);
-            let known: Vec<_> = ages.lock().keys().map(|branch| branch.run.number).collect();
+            let known: Vec<_> = ages.0.lock().keys().map(|branch| branch.run.number).collect();
             assert_eq!(known, numbers);
         };
         see(&[2, 4, 6]);
-        ages.lock().values_mut().for_each(|since| *since = 0);
+        ages.0.lock().values_mut().for_each(|since| *since = 0);
         // Some go, some come: before, between and behind those that stay.
         for numbers in [&[1, 2, 3, 5, 6, 7][..], &[1, 2, 3, 5, 6, 7], &[2, 6, 9], &[2, 6, 9]] {
             see(numbers);
-            let old = [2, 6].map(|at| ages.lock()[&branch(at)]);
+            let old = [2, 6].map(|at| ages.0.lock()[&branch(at)]);
             assert_eq!((old, ages.age_ms(&branch(9)) < 60_000), ([0, 0], true));
         }
         see(&[]);

@@ -13,25 +13,22 @@ use handfast_core::{
     vote::{Ack, Vote},
     work::{Value, Work},
 };
+use handfast_node::peers::{Incoming, parse_branch};
 use handfast_participants::http::wire::{
     AckWord, Acked, Branches, Check, InDoubtBranch, PROTOCOL, Prepare, Taken, VoteWord, Voted,
 };
-use handfast_runtime::NotTaken;
+use handfast_runtime::{NotTaken, stop_point};
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 
 use super::{STREAM, Shared, addressed, claims};
-use crate::{
-    http::{
-        Problem,
-        asked::Asked,
-        auth::Role::{Operate, Read, Write},
-        body::{self, Json},
-        codes,
-        door::{Access, Routes},
-        path_param::PathParam,
-    },
-    peers::{inbox::Incoming, parse_branch},
-    stop_point,
+use crate::http::{
+    Problem,
+    asked::Asked,
+    auth::Role::{Operate, Read, Write},
+    body::{self, Json},
+    codes,
+    door::{Access, Routes},
+    path_param::PathParam,
 };
 
 /// Most branches on a page; a stuck one takes less than a KiB.
@@ -54,6 +51,7 @@ pub(super) fn routes() -> Routes<Arc<Shared>> {
         .on(POST, "/v1/branches/{branch}/commit", Write, commit)
         .on(POST, "/v1/branches/{branch}/abort", Write, abort)
         .on(POST, "/v1/claims/{cluster}", Write, claims::claim)
+        .on(POST, "/v1/claims/{cluster}/release", Write, claims::release)
         .on(POST, "/v1/messages", Access::Peers(Operate), messages)
         .on(GET, "/v1/peers", Read, peers)
         .on(GET, "/v1/check", Read, check)
@@ -171,7 +169,7 @@ async fn messages(State(shared): Api, request: Request) -> Answered<Taken> {
     stop_point::reach("messages_taken");
     let mut taken = 0;
     for message in shared.peers.admitted(&messages) {
-        match shared.driver().try_send(addressed(Input::Received { message })) {
+        match shared.driver.try_send(addressed(Input::Received { message })) {
             Ok(()) => taken += 1,
             Err(NotTaken::Full) => break,
             Err(stopped) => return Err(stopped.into()),
@@ -290,7 +288,7 @@ impl Shared {
     /// the input; if the shard is stopping, that is not known.
     async fn ask(&self, input: impl FnOnce(RequestId) -> Input) -> Result<Answer, Problem> {
         let waiting = self.callers.wait(());
-        self.driver().try_send(addressed(input(waiting.request)))?;
+        self.driver.try_send(addressed(input(waiting.request)))?;
         Ok(waiting.await.ok_or(NotTaken::Stopped)?)
     }
 
@@ -299,22 +297,12 @@ impl Shared {
         &self,
         look: impl FnOnce(&Saved, &Live) -> T + Send + 'static,
     ) -> Result<T, NotTaken> {
-        let looked = self.driver().ask(|partition| match partition.machine(STREAM) {
+        let looked = self.driver.ask(|partition| match partition.machine(STREAM) {
             Some((saved, live)) => look(saved, live),
             // Before the first record there is no machine.
             None => look(&Saved::default(), &Live::default()),
         });
         looked.await
-    }
-}
-
-impl From<NotTaken> for Problem {
-    fn from(not_taken: NotTaken) -> Self {
-        let code = match not_taken {
-            NotTaken::Full => &codes::BUSY,
-            NotTaken::Stopped => &codes::STOPPING,
-        };
-        Self::new(code, not_taken.to_string())
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -13,6 +13,7 @@ use handfast_participants::{
     CLAIM_LASTS,
     http::wire::{ClaimAnswer, ClaimWanted},
 };
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::{Shared, api::Answered};
@@ -76,6 +77,18 @@ pub(super) async fn claim(
     Ok(Json(ClaimAnswer { holder }))
 }
 
+/// Frees the claim of a node that closes. To break its open request would not do: between two
+/// requests, there is none.
+pub(super) async fn release(
+    State(shared): State<Arc<Shared>>,
+    PathParam(cluster): PathParam,
+    request: Request,
+) -> Answered<ClaimAnswer> {
+    let ClaimWanted { session, .. } = body::json(request).await?;
+    shared.claims.release(&cluster, &session);
+    Ok(Json(ClaimAnswer { holder: None }))
+}
+
 impl Claims {
     /// Answers the requests that are held open.
     pub(super) fn stop(&self) {
@@ -85,7 +98,7 @@ impl Claims {
     /// Claims the shard for a session, or renews its claim. If another session has it, returns that
     /// session.
     fn take(&self, cluster: &str, session: &str) -> Result<Option<String>, Problem> {
-        let (mut claims, now) = (self.lock(), Instant::now());
+        let (mut claims, now) = (self.claims.lock(), Instant::now());
         claims.retain(|_, claim| claim.until > now);
         match claims.get(cluster) {
             Some(claim) if claim.session != session => return Ok(Some(claim.session.clone())),
@@ -100,17 +113,19 @@ impl Claims {
         Ok(None)
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Claim>> {
-        self.claims.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Frees the claim of a cluster, if this session has it.
+    fn release(&self, cluster: &str, session: &str) {
+        let mut claims = self.claims.lock();
+        if claims.get(cluster).is_some_and(|claim| claim.session == session) {
+            claims.remove(cluster);
+        }
     }
 }
 
 impl Drop for Held<'_> {
     fn drop(&mut self) {
-        let mut claims = self.claims.lock();
-        let is_ours = claims.get(self.cluster).is_some_and(|claim| claim.session == self.session);
-        if !self.is_answered && is_ours {
-            claims.remove(self.cluster);
+        if !self.is_answered {
+            self.claims.release(self.cluster, self.session);
         }
     }
 }

@@ -7,6 +7,10 @@ use handfast_core::{
     protocol::{Message, Peer, Protocol},
     shard::Inquired,
 };
+use handfast_node::{
+    peers::{Incoming, Outbox, Strangers},
+    tasks::Tasks,
+};
 use handfast_participants::{
     http::{
         CallError, CallSettings, Caller,
@@ -20,10 +24,6 @@ use rustls::ClientConfig;
 use super::{
     Remote, ShardConfig,
     api::{Outgoing, PeersPage},
-};
-use crate::peers::{
-    inbox::{Incoming, Strangers},
-    outbox::Outbox,
 };
 
 /// Most time to connect to a peer or coordinator.
@@ -39,7 +39,7 @@ pub(super) struct Peers {
 
 impl Peers {
     /// Makes no connection yet.
-    pub(super) fn new(config: &ShardConfig) -> Result<Self, String> {
+    pub(super) fn new(config: &ShardConfig, tasks: &Tasks) -> Result<Self, String> {
         let me = config.name.as_deref();
         for name in me.into_iter().chain(config.peers.keys().map(String::as_str)) {
             check_name(name).map_err(|why| format!("no shard can be called {name:?}: {why}"))?;
@@ -56,7 +56,7 @@ impl Peers {
         let outbox = |name: &str, to: &Remote| {
             let caller =
                 caller(to, &tls, 1).map_err(|why| format!("{name} cannot be called: {why}"))?;
-            Ok::<_, String>(Outbox::start(name.into(), caller))
+            Ok::<_, String>(Outbox::start(tasks, name.into(), caller))
         };
         let shard = |(name, to): (&String, &Remote)| Ok((name.clone(), outbox(name, to)?));
         let coordinator = |(cluster, to): (&Option<String>, &Remote)| {

@@ -3,7 +3,9 @@
 //! hyper flushes its stream only when its own buffer is empty, and does so after each poll of the
 //! handler. So the stream can write an interim answer then, between two messages.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 /// The interim answer that a connection is to write next. It is an extension of each request.
 #[derive(Clone, Default)]
@@ -23,6 +25,6 @@ impl Interim {
     }
 
     fn replace(&self, head: Vec<u8>) -> Vec<u8> {
-        std::mem::replace(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner), head)
+        std::mem::replace(&mut self.0.lock(), head)
     }
 }

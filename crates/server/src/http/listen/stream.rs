@@ -15,7 +15,7 @@ use tokio::{
     time::{Sleep, sleep},
 };
 
-use super::guests::Guest;
+use super::connections::Connection;
 
 /// A client that has sent nothing for this time counts as finished.
 const SILENCE: Duration = Duration::from_secs(2);
@@ -26,7 +26,7 @@ const REST_BYTES: usize = 16 * 1024;
 /// sending.
 pub(super) struct Stream<S> {
     inner: S,
-    guest: Arc<Guest>,
+    connection: Arc<Connection>,
     /// Runs while nothing can be written, and at the end while nothing arrives.
     patience: Option<Pin<Box<Sleep>>>,
     /// When our side of the connection was closed.
@@ -36,8 +36,8 @@ pub(super) struct Stream<S> {
 }
 
 impl<S> Stream<S> {
-    pub fn new(inner: S, guest: Arc<Guest>) -> Self {
-        Self { inner, guest, patience: None, shut: None, interim: Vec::new() }
+    pub fn new(inner: S, connection: Arc<Connection>) -> Self {
+        Self { inner, connection, patience: None, shut: None, interim: Vec::new() }
     }
 
     fn is_over(&mut self, cx: &mut Context<'_>, timeout: Duration) -> bool {
@@ -52,8 +52,8 @@ impl<S> Stream<S> {
     ) -> Poll<io::Result<T>> {
         if now.is_ready() {
             self.patience = None;
-            self.guest.takes();
-        } else if self.is_over(cx, self.guest.patience.answer) {
+            self.connection.takes();
+        } else if self.is_over(cx, self.connection.patience.answer) {
             return Poll::Ready(Err(ErrorKind::TimedOut.into()));
         }
         now
@@ -110,7 +110,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Stream<S> {
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.interim.is_empty() {
-            self.interim = self.guest.interim.take();
+            self.interim = self.connection.interim.take();
         }
         ready!(self.poll_interim(cx))?;
         let now = Pin::new(&mut self.inner).poll_flush(cx);
@@ -129,7 +129,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Stream<S> {
                 *self.shut.insert(Instant::now())
             }
         };
-        if !self.guest.still_sends.load(Relaxed) {
+        if !self.connection.still_sends.load(Relaxed) {
             return Poll::Ready(Ok(()));
         }
         let mut thrown_away = [0; REST_BYTES];
@@ -137,7 +137,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Stream<S> {
             let mut buf = ReadBuf::new(&mut thrown_away);
             match Pin::new(&mut self.inner).poll_read(cx, &mut buf) {
                 Poll::Ready(Ok(()))
-                    if !buf.filled().is_empty() && shut.elapsed() < self.guest.patience.rest =>
+                    if !buf.filled().is_empty()
+                        && shut.elapsed() < self.connection.patience.rest =>
                 {
                     self.patience = None;
                 }
@@ -151,12 +152,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Stream<S> {
 /// The body of a request. It records whether it was not read to its end.
 pub(super) struct Body {
     inner: Incoming,
-    guest: Arc<Guest>,
+    connection: Arc<Connection>,
 }
 
 impl Body {
-    pub fn new(inner: Incoming, guest: Arc<Guest>) -> Self {
-        Self { inner, guest }
+    pub fn new(inner: Incoming, connection: Arc<Connection>) -> Self {
+        Self { inner, connection }
     }
 }
 
@@ -183,7 +184,7 @@ impl HttpBody for Body {
 impl Drop for Body {
     fn drop(&mut self) {
         if !self.inner.is_end_stream() {
-            self.guest.still_sends.store(true, Relaxed);
+            self.connection.still_sends.store(true, Relaxed);
         }
     }
 }
@@ -192,18 +193,18 @@ impl Drop for Body {
 /// idle, even if nothing comes for long.
 pub(super) struct Sent {
     inner: axum::body::Body,
-    guest: Arc<Guest>,
+    connection: Arc<Connection>,
 }
 
 impl Sent {
     /// Records the end of the request: at once, or when the body has been sent.
-    pub fn body(inner: axum::body::Body, guest: Arc<Guest>) -> axum::body::Body {
+    pub fn body(inner: axum::body::Body, connection: Arc<Connection>) -> axum::body::Body {
         match inner.size_hint().exact() {
             Some(_) => {
-                guest.end();
+                connection.end();
                 inner
             }
-            None => axum::body::Body::new(Self { inner, guest }),
+            None => axum::body::Body::new(Self { inner, connection }),
         }
     }
 }
@@ -226,7 +227,7 @@ impl HttpBody for Sent {
 
 impl Drop for Sent {
     fn drop(&mut self) {
-        self.guest.end();
+        self.connection.end();
     }
 }
 
@@ -235,15 +236,15 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 
     use super::*;
-    use crate::http::listen::{Patience, guests::Guests};
+    use crate::http::listen::{Patience, connections::Connections};
 
     #[tokio::test]
     async fn a_client_that_does_not_read_is_given_up_and_a_slow_one_is_not() {
         let patience = Patience { answer: Duration::from_millis(100), ..Patience::default() };
-        let place = Guests::new(1, patience).place(([127, 0, 0, 1], 1).into()).await;
+        let place = Connections::new(1, patience).place(([127, 0, 0, 1], 1).into()).await;
         let connect = || {
             let (client, server) = duplex(16);
-            (client, Stream::new(server, Arc::clone(&place.guest)))
+            (client, Stream::new(server, Arc::clone(&place.connection)))
         };
         let (_client, mut stream) = connect();
         let given_up = stream.write_all(&[0; 64]).await.unwrap_err();

@@ -5,13 +5,14 @@ use std::{
     collections::BTreeMap,
     net::SocketAddr,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::{Duration, Instant},
 };
 
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 
 use super::Interim;
 
@@ -34,23 +35,30 @@ impl Default for Patience {
     }
 }
 
-/// All connections.
-pub(super) struct Guests {
+/// The connections of a listener. If this is dropped, each ends after its running request.
+pub struct Connections {
     patience: Patience,
     places: Arc<Semaphore>,
     began: Instant,
-    all: Mutex<BTreeMap<u64, Arc<Guest>>>,
+    all: Open,
+    stop: watch::Sender<()>,
 }
 
+/// The open connections, by their numbers.
+type Open = Arc<Mutex<BTreeMap<u64, Arc<Connection>>>>;
+
+/// Tells a connection that it must end after its running request.
+pub(super) type Stopping = watch::Receiver<()>;
+
 /// One connection.
-pub(super) struct Guest {
+pub(super) struct Connection {
     pub client: SocketAddr,
     pub patience: Patience,
     began: Instant,
     /// Since when no request is running, in µs since `began`; or [`BUSY`], or [`GONE`].
     idle_since: AtomicU64,
     has_asked: AtomicBool,
-    leaves: Notify,
+    closing: Notify,
     /// Whether a request was answered before its body was read to the end.
     pub still_sends: AtomicBool,
     /// Whether the last answer is [`Endless`](super::Endless).
@@ -63,91 +71,98 @@ const GONE: u64 = u64::MAX - 1;
 
 /// The place of a connection. It is freed when this is dropped.
 pub(super) struct Place {
-    guests: Arc<Guests>,
+    all: Open,
     number: u64,
-    pub guest: Arc<Guest>,
+    pub connection: Arc<Connection>,
     _permit: OwnedSemaphorePermit,
 }
 
-impl Guests {
-    pub fn new(most: usize, patience: Patience) -> Arc<Self> {
-        let places = Arc::new(Semaphore::new(most));
-        Arc::new(Self { patience, places, began: Instant::now(), all: Mutex::default() })
+impl Connections {
+    pub(super) fn new(most: usize, patience: Patience) -> Self {
+        let (places, stop) = (Arc::new(Semaphore::new(most)), watch::Sender::new(()));
+        Self { patience, places, began: Instant::now(), all: Open::default(), stop }
+    }
+
+    /// Lets running requests finish. Returns when all connections have ended.
+    pub async fn shutdown(self) {
+        self.stop.send_replace(());
+        self.stop.closed().await;
+    }
+
+    pub(super) fn stopping(&self) -> Stopping {
+        self.stop.subscribe()
     }
 
     /// A place for a new connection. If none is free, the connection that has had no request for
     /// the longest time is closed.
-    pub async fn place(self: &Arc<Self>, client: SocketAddr) -> Place {
+    pub(super) async fn place(&self, client: SocketAddr) -> Place {
         let free = Arc::clone(&self.places).try_acquire_owned();
         let permit = match free {
             Ok(permit) => permit,
             Err(_) => {
-                self.dismiss_one();
+                self.close_idle();
                 let permit = Arc::clone(&self.places).acquire_owned().await;
                 permit.expect("the semaphore is never closed")
             }
         };
-        let guest = Arc::new(Guest {
+        let connection = Arc::new(Connection {
             client,
             patience: self.patience,
             began: self.began,
             idle_since: AtomicU64::new(since(self.began)),
             has_asked: AtomicBool::new(false),
-            leaves: Notify::new(),
+            closing: Notify::new(),
             still_sends: AtomicBool::new(false),
             is_endless: AtomicBool::new(false),
             interim: Interim::default(),
         });
-        let mut all = self.lock();
+        let mut all = self.all.lock();
         let number = all.last_key_value().map_or(0, |(last, _)| last + 1);
-        all.insert(number, Arc::clone(&guest));
+        all.insert(number, Arc::clone(&connection));
         drop(all);
-        Place { guests: Arc::clone(self), number, guest, _permit: permit }
+        Place { all: Arc::clone(&self.all), number, connection, _permit: permit }
     }
 
-    fn dismiss_one(&self) {
-        let all = self.lock();
+    fn close_idle(&self) {
+        let all = self.all.lock();
         // The connection may get a request at this moment. Then another one is closed.
-        while let Some((since, guest)) = all
+        while let Some((since, connection)) = all
             .values()
-            .map(|guest| (guest.idle_since.load(Relaxed), guest))
+            .map(|connection| (connection.idle_since.load(Relaxed), connection))
             .min_by_key(|one| one.0)
         {
             if since >= GONE {
                 return;
             }
-            if guest.dismiss(since) {
+            if connection.close(since) {
                 return;
             }
         }
     }
 
     /// Closes every connection that has never had a request, because the server is stopping.
-    pub fn dismiss_silent(&self) {
-        for guest in self.lock().values().filter(|guest| !guest.has_asked.load(Relaxed)) {
-            guest.dismiss(guest.idle_since.load(Relaxed));
+    pub(super) fn close_silent(&self) {
+        for connection in
+            self.all.lock().values().filter(|connection| !connection.has_asked.load(Relaxed))
+        {
+            connection.close(connection.idle_since.load(Relaxed));
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Guest>>> {
-        // A panic leaves the map consistent, because each change is a single call.
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for Place {
     fn drop(&mut self) {
-        self.guests.lock().remove(&self.number);
+        self.all.lock().remove(&self.number);
     }
 }
 
-impl Guest {
+impl Connection {
     /// Closes the connection if it has had no request since then. Returns whether it was closed.
-    fn dismiss(&self, since: u64) -> bool {
+    fn close(&self, since: u64) -> bool {
         let is_idle =
             since < GONE && self.idle_since.compare_exchange(since, GONE, Relaxed, Relaxed).is_ok();
         if is_idle {
-            self.leaves.notify_one();
+            self.closing.notify_one();
         }
         is_idle
     }
@@ -176,14 +191,14 @@ impl Guest {
     }
 
     /// Returns when the connection must be closed because it has no request.
-    pub async fn overstays(&self) {
+    pub async fn must_close(&self) {
         let silent = async {
             tokio::time::sleep(self.patience.first_request).await;
             if self.has_asked.load(Relaxed) {
                 std::future::pending::<()>().await;
             }
         };
-        tokio::select! { () = self.leaves.notified() => {} () = silent => {} }
+        tokio::select! { () = self.closing.notified() => {} () = silent => {} }
     }
 }
 

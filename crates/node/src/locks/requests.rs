@@ -1,0 +1,235 @@
+//! What callers ask of the locks. Each request is checked before anything of it happens.
+
+use handfast_core::lock::{Answer, End, Input};
+use handfast_wire as wire;
+
+use super::{
+    checks::{self, LeaseId},
+    service::Locks,
+    transactions::Refused,
+    view,
+};
+use crate::{
+    context::Permit,
+    host::NotAsked,
+    operator::needed_reason,
+    problem::{Problem, codes},
+};
+
+/// Most leases that one request renews.
+const RENEWED_MAX: usize = 1_000;
+
+impl Locks {
+    /// Acquires a lock, and waits for it if others hold it. If the returned future is dropped, the
+    /// request keeps its place in the queue for a while, but is not granted the lock.
+    ///
+    /// # Errors
+    /// The caller does not hold the lock. After `not_written`, the same `request` finds out whether
+    /// it was granted.
+    pub async fn acquire(
+        &self,
+        name: &str,
+        wanted: wire::AcquireLock,
+        permit: &dyn Permit,
+    ) -> Result<wire::Lease, Problem> {
+        self.ownership().check().await?;
+        let name = checks::name(name)?;
+        let (wanted, wait_ms) = checks::acquire(wanted)?;
+        if wait_ms > 0 {
+            // It may wait for a long time, and must not keep others from being served.
+            permit.wait()?;
+        }
+        let answer = self.ask_for(&name, wanted, wait_ms).await?;
+        // Another node of the cluster may have begun to work in the meantime.
+        if let Err(not_alone) = self.ownership().check().await {
+            if let Answer::Granted { token, .. } = answer {
+                self.release_later(&name, token);
+            }
+            return Err(not_alone);
+        }
+        match answer {
+            Answer::Granted { token, left_ms, waited_ms } => Ok(wire::Lease {
+                lock: name.as_ref().into(),
+                lease: LeaseId { token, lock: name }.text(self.secret()),
+                token,
+                ttl_ms: left_ms.unwrap_or_default(),
+                waited_ms,
+            }),
+            Answer::Held { place } => Err(Refused::Held(self.held(&name, place).await?).into()),
+            Answer::Deadlock { cycle } => Err(Refused::Deadlock(cycle).into()),
+            Answer::OtherRequest => {
+                let detail = "the same `request` was sent before with another `owner` or `mode`";
+                Err(Problem::new(&codes::REQUEST_REUSED, detail))
+            }
+            other => Err(not_held(&name, other)),
+        }
+    }
+
+    /// Renews a lease.
+    ///
+    /// # Errors
+    /// It has ended, or is not known to be renewed.
+    pub async fn renew(
+        &self,
+        lease: &str,
+        wire::RenewLease { ttl_ms }: wire::RenewLease,
+    ) -> Result<wire::Lease, Problem> {
+        self.ownership().check().await?;
+        let LeaseId { token, lock } = LeaseId::parse(lease, self.secret())?;
+        let ttl_ms = checks::ttl(ttl_ms)?;
+        let input = |request, now| Input::Renew { request, now, token, ttl_ms };
+        match self.machines().ask(&lock, input).await? {
+            Answer::Renewed { left_ms: ttl_ms } => {
+                let (lease, lock) = (lease.into(), lock.as_ref().into());
+                Ok(wire::Lease { lease, lock, token, ttl_ms, waited_ms: 0 })
+            }
+            other => Err(not_held(&lock, other)),
+        }
+    }
+
+    /// Renews several leases in one turn, and says what became of each.
+    ///
+    /// # Errors
+    /// The request is wrong, or it is not known of some lease whether it was renewed.
+    pub async fn renew_many(
+        &self,
+        wire::RenewLeases { leases, ttl_ms }: wire::RenewLeases,
+    ) -> Result<wire::RenewedLeases, Problem> {
+        self.ownership().check().await?;
+        if leases.len() > RENEWED_MAX {
+            let count = leases.len();
+            let detail = format!("`leases` has {count} entries; the limit is {RENEWED_MAX}");
+            return Err(Problem::new(&codes::WRONG_SHAPE, detail).cure("Send several requests."));
+        }
+        let ttl_ms = checks::ttl(ttl_ms)?;
+        let (mut done, mut sent) = (wire::RenewedLeases::default(), Vec::new());
+        for lease in leases {
+            match LeaseId::parse(&lease, self.secret()) {
+                Ok(LeaseId { token, lock }) => {
+                    let input = |request, now| Input::Renew { request, now, token, ttl_ms };
+                    sent.push((lease, self.machines().send(&lock, input)));
+                }
+                // Its log is gone, or it is another node's. The others must be renewed anyway.
+                Err(_) => drop(done.lost.insert(lease, "unknown".into())),
+            }
+        }
+        for (lease, waiting) in sent {
+            let why = match waiting?.await.unwrap_or(Err(NotAsked::Unknown)) {
+                Ok(Answer::Renewed { left_ms }) => {
+                    done.renewed.insert(lease, left_ms);
+                    continue;
+                }
+                Ok(Answer::Ended { end: End::Released }) => "released",
+                Ok(Answer::Ended { end: End::Lost }) => "lost",
+                Ok(Answer::Ended { end: End::TakenAway }) => "taken_away",
+                Ok(Answer::Ended { end: End::Forgotten }) => "forgotten",
+                Ok(_) => "unknown",
+                Err(NotAsked::Damaged) => "damaged",
+                Err(not_asked) => return Err(not_asked.into()),
+            };
+            done.lost.insert(lease, why.into());
+        }
+        Ok(done)
+    }
+
+    /// Releases a lease. To release it again does no harm.
+    ///
+    /// # Errors
+    /// It was lost before, or is not known to be released.
+    pub async fn release(&self, lease: &str) -> Result<(), Problem> {
+        self.ownership().check().await?;
+        let LeaseId { token, lock } = LeaseId::parse(lease, self.secret())?;
+        let input = |request, now| Input::Release { request, now, token };
+        match self.machines().ask(&lock, input).await? {
+            Answer::Ended { end: End::Released } => Ok(()),
+            other => Err(not_held(&lock, other)),
+        }
+    }
+
+    /// Takes a lock away from its holders, and shows it afterwards. `by` is the operator.
+    ///
+    /// # Errors
+    /// The request is wrong, or the holder that it names does not have the lock.
+    pub async fn take_away(
+        &self,
+        name: &str,
+        wire::TakeLock { reason, token: only }: wire::TakeLock,
+        by: &str,
+    ) -> Result<wire::Lock, Problem> {
+        self.ownership().check().await?;
+        let (lock, reason) = (checks::name(name)?, needed_reason(reason)?);
+        let (why, who) = (reason.as_str().into(), by.into());
+        let input = |request, now| Input::TakeAway { request, now, only, reason: why, by: who };
+        match self.machines().ask(&lock, input).await? {
+            Answer::TakenAway { tokens } => {
+                tracing::warn!(lock = name, ?tokens, reason, by, "an operator took a lock away");
+                self.holders().forget(name, &tokens);
+                self.show(name).await
+            }
+            other => Err(not_held(name, other).cure("Look who has the lock now.")),
+        }
+    }
+
+    /// The current state of one lock.
+    ///
+    /// # Errors
+    /// The name is wrong, or the state could not be read.
+    pub async fn show(&self, name: &str) -> Result<wire::Lock, Problem> {
+        self.ownership().check().await?;
+        let (lock, now) = (checks::name(name)?, self.machines().now());
+        let found = self.machines().visit(move |partition| partition.look(&lock)).await?;
+        let (saved, live) = found.map_err(|_| NotAsked::Damaged)?.unwrap_or_default();
+        Ok(view::shown(name, &saved, &live, now))
+    }
+
+    /// A page of the locks that are held, by name.
+    ///
+    /// # Errors
+    /// The filter is wrong, or the node cannot answer now.
+    pub async fn list(&self, filter: wire::LockFilter) -> Result<wire::LockPage, Problem> {
+        self.ownership().check().await?;
+        checks::limit(filter.limit)?;
+        let now = self.machines().now();
+        Ok(self.machines().visit(move |partition| view::page(partition, &filter, now)).await?)
+    }
+
+    /// Who waits for whom.
+    ///
+    /// # Errors
+    /// The node cannot answer now.
+    pub async fn waits(&self) -> Result<wire::LockWaits, Problem> {
+        self.ownership().check().await?;
+        let (locks, now) = (self.clone(), self.machines().now());
+        let waits = self
+            .machines()
+            .visit(move |partition| view::waits(partition, locks.waiting().locks(), now));
+        Ok(waits.await?)
+    }
+}
+
+/// The problem that a lease is not held.
+fn not_held(lock: &str, answer: Answer) -> Problem {
+    match answer {
+        Answer::NoSuchLease => {
+            let detail = format!("lock {lock:?} never had this lease");
+            Problem::new(&codes::NO_SUCH_LEASE, detail)
+        }
+        Answer::Busy => Problem::new(&codes::BUSY, "too many requests wait for this lock"),
+        Answer::Ended { .. } => {
+            let detail = format!("the lease of lock {lock:?} {}", ended(&answer));
+            Problem::new(&codes::LEASE_LOST, detail)
+        }
+        _ => Problem::new(&codes::BUG_HERE, "the lock's machine gave an answer of another kind"),
+    }
+}
+
+/// Why a lease is not held.
+fn ended(answer: &Answer) -> &'static str {
+    match answer {
+        Answer::Ended { end: End::Released } => "was released",
+        Answer::Ended { end: End::Lost } => "was not renewed in time",
+        Answer::Ended { end: End::TakenAway } => "was taken away by an operator",
+        Answer::Ended { end: End::Forgotten } => "has ended; it is not known any more how",
+        _ => "never existed",
+    }
+}

@@ -1,0 +1,100 @@
+//! The API of a node. This is the only list of all its features.
+//!
+//! A feature's file has its routes, their handlers and their part of the document. A request first
+//! passes the [`door`](crate::http::door). Then its handler reads it, calls the node, and answers.
+//! The node checks the request, and whether it may act.
+
+mod events;
+mod groups;
+pub(crate) mod keys;
+mod locks;
+mod peers;
+mod projections;
+mod resources;
+mod sagas;
+mod schemas;
+mod snapshots;
+mod subjects;
+mod system;
+mod transactions;
+
+use handfast_node::{Node, config::Config};
+
+pub use self::system::DOCUMENT;
+use crate::http::{
+    auth::Auth,
+    door::{App, Door, Listed, Routes},
+    room::Room,
+};
+
+/// What the handlers of all features share.
+pub(crate) type Api = Node;
+
+struct Feature {
+    routes: fn() -> Routes<Api>,
+    #[cfg(feature = "openapi")]
+    document: fn() -> utoipa::openapi::OpenApi,
+}
+
+/// The features, by their modules.
+macro_rules! features {
+    ($($feature:ident),*) => {
+        [$(Feature {
+            routes: $feature::routes,
+            #[cfg(feature = "openapi")]
+            document: <$feature::Document as utoipa::OpenApi>::openapi,
+        }),*]
+    };
+}
+
+const ALL: [Feature; 13] = features![
+    transactions,
+    sagas,
+    locks,
+    keys,
+    events,
+    groups,
+    schemas,
+    subjects,
+    snapshots,
+    projections,
+    resources,
+    peers,
+    system
+];
+
+/// The whole API of a node, for callers on the network. It takes as many requests at once as are
+/// configured, or as the process's limit of open files allows.
+pub fn router(node: &Node, config: &Config) -> App {
+    let auth = Auth::new(config.tokens.clone(), !config.allow_remote_without_auth);
+    guarded(node, config, auth, Room::of(config))
+}
+
+/// The whole API of a node, for callers in the same process. They need no token and have every
+/// role, so it must not be served on a port. The configured limits of requests apply.
+pub fn in_process_router(node: &Node, config: &Config) -> App {
+    guarded(node, config, Auth::new(Vec::new(), false), Room::in_process(config))
+}
+
+fn guarded(node: &Node, config: &Config, auth: Auth, room: Room) -> App {
+    node.coordinator().limit_queue(room.requests);
+    Door::new(auth, room, config.limits.body_bytes_max)
+        .with_memory(config.limits.memory_bytes_max)
+        .guard(routes(), node.clone())
+}
+
+/// Every request that a node answers, with the role that it needs.
+pub fn listed() -> Vec<Listed> {
+    routes().listed()
+}
+
+fn routes() -> Routes<Api> {
+    ALL.iter().fold(Routes::default(), |all, feature| all.and((feature.routes)()))
+}
+
+/// Generates the OpenAPI document.
+#[cfg(feature = "openapi")]
+pub fn document() -> String {
+    let document = crate::http::openapi::document(ALL.iter().map(|feature| (feature.document)()));
+    document.to_pretty_json().expect("the document has text keys only") + "\n"
+}

@@ -1,0 +1,3 @@
+//! Distributed locks. They are part of the node.
+
+pub use handfast_node::locks::Locks;

@@ -1,0 +1,115 @@
+//! Serves the API of a node on its port.
+
+use std::{future::ready, sync::Arc, time::Duration};
+
+use handfast_log::LogError;
+use handfast_node::{Config, Node, StartError};
+use handfast_storage::Directory;
+use tokio::sync::oneshot;
+
+use crate::{
+    api,
+    http::{
+        listen::{ListenError, Listener},
+        room,
+    },
+};
+
+/// Why a node did not start, or ended with an error.
+#[derive(Debug, thiserror::Error)]
+pub enum ServeError {
+    /// It cannot listen.
+    #[error(transparent)]
+    Listen(#[from] ListenError),
+    /// It did not start.
+    #[error(transparent)]
+    Start(#[from] StartError),
+    /// Its log failed while it ran. The outcome of unanswered requests is known only after the next
+    /// start.
+    #[error("the log failed: {0}")]
+    Log(LogError),
+}
+
+/// Why a node that was open already was not served, or ended with an error.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ServeNodeError {
+    /// It cannot listen. The node is still open.
+    #[error(transparent)]
+    Listen(#[from] ListenError),
+    /// The node has [failed](Node::failed), and is closed.
+    #[error("the log failed: {0}")]
+    Failed(Arc<LogError>),
+}
+
+/// Runs a node over its data directory until `shutdown`. Then it accepts no more requests, waits
+/// for running ones as long as configured, and closes the node. Unfinished transactions continue at
+/// the next start.
+///
+/// This is for a process that does nothing else: it calls [`prepare_process`].
+///
+/// # Errors
+/// The node did not start, and nothing has happened; or its log failed.
+pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result<(), ServeError> {
+    prepare_process();
+    for warning in &config.warnings {
+        tracing::warn!("{warning}");
+    }
+    // First, so that a node that cannot listen changes nothing.
+    let listener = Listener::bind(&config).await?;
+    let storage = Directory::open(&config.data_dir, config.cluster.clone());
+    let storage = Arc::new(storage.map_err(StartError::from)?);
+    let (report, failure) = oneshot::channel();
+    let node = Node::start(&config, storage, Vec::new(), |error| drop(report.send(error)))?;
+    let failure = async { failure.await.ok() };
+    run(listener, &node, &config, shutdown, failure).await.map_err(ServeError::Log)
+}
+
+/// Changes what the whole process shares: raises its limit of open files, and installs a provider
+/// for TLS unless it has one. A program that serves a node itself may call it first.
+pub fn prepare_process() {
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    room::raise_open_files();
+}
+
+/// Serves an open node at the configured address until `shutdown`, or until the node fails. Then it
+/// waits for running requests as long as configured, and closes the node.
+///
+/// # Errors
+/// It cannot listen, or the node has failed.
+pub async fn serve_node(
+    node: Node,
+    config: &Config,
+    shutdown: impl Future<Output = ()>,
+) -> Result<(), ServeNodeError> {
+    serve_on(Listener::bind(config).await?, node, config, shutdown).await
+}
+
+/// As [`serve_node`], on a listener that the caller has bound, so that it knows the port.
+///
+/// # Errors
+/// The node has failed.
+pub async fn serve_on(
+    listener: Listener,
+    node: Node,
+    config: &Config,
+    shutdown: impl Future<Output = ()>,
+) -> Result<(), ServeNodeError> {
+    let failure = async { Some(node.failed().await) };
+    run(listener, &node, config, shutdown, failure).await.map_err(ServeNodeError::Failed)
+}
+
+async fn run<E>(
+    listener: Listener,
+    node: &Node,
+    config: &Config,
+    shutdown: impl Future<Output = ()>,
+    failure: impl Future<Output = Option<E>>,
+) -> Result<(), E> {
+    let app = api::router(node, config);
+    tracing::info!(url = %format!("{}://{}", listener.scheme(), listener.address()), "listening");
+    let stopped = listener.serve_until(app, shutdown, failure).await;
+    let grace = Duration::from_millis(config.stop_grace_ms);
+    // Together, because some requests end only when the node closes.
+    tokio::join!(stopped.finish(grace, ready(())), node.close(grace)).0
+}

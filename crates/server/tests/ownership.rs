@@ -1,0 +1,111 @@
+//! A node that must not act refuses all requests. Each feature checks that itself.
+
+use axum::{
+    Router,
+    body::Body,
+    http::{Method, Request},
+};
+use handfast_server::{
+    features::{self, Services},
+    http::{
+        auth::{Auth, Role},
+        door::{Door, Listed, Routes},
+        room::Room,
+    },
+    shard::{ShardConfig, ShardServer},
+};
+use serde_json::{Value as Json, json};
+use tempfile::TempDir;
+
+use crate::requests::{World, post};
+
+/// They say nothing about transactions.
+const ALWAYS_SERVED: [&str; 5] =
+    ["/v1/resources", "/metrics", "/openapi.json", "/docs/errors.md", "/healthz"];
+
+/// Two nodes of one cluster. The first has claimed their shard, whose directory is the third.
+async fn two_nodes() -> (World, World, TempDir) {
+    let dir = TempDir::new().unwrap();
+    let config = ShardConfig::new(dir.path().into(), "127.0.0.1:0".parse().unwrap());
+    let shard = ShardServer::open(config).await.unwrap();
+    let url = format!("http://{}", shard.address());
+    tokio::spawn(shard.serve(std::future::pending()));
+    let flags = [("cluster", "twins"), ("resources.shard.url", &url)];
+    let first = World::new(&flags);
+    assert_eq!(first.get("/v1/locks").await.status, 200);
+    (first, World::new(&flags), dir)
+}
+
+/// The least value that a schema of the document allows.
+fn least(document: &Json, schema: &Json) -> Json {
+    if let Some(target) = schema["$ref"].as_str() {
+        return least(document, document.pointer(&target[1..]).unwrap());
+    }
+    if let Some(first) = schema["oneOf"].get(0).or(schema["allOf"].get(0)) {
+        return least(document, first);
+    }
+    if let Some(value) = schema["enum"].get(0) {
+        return value.clone();
+    }
+    match schema["type"].as_str() {
+        Some("string") => json!("a"),
+        Some("integer") => json!(1),
+        Some("boolean") => json!(false),
+        Some("array") => json!([]),
+        _ => {
+            let required = schema["required"].as_array().into_iter().flatten();
+            let field = |name| (name, least(document, &schema["properties"][name]));
+            required.filter_map(Json::as_str).map(field).collect()
+        }
+    }
+}
+
+/// A request that can be read, so that it reaches the node.
+fn request(document: &Json, method: &Method, path: &str) -> Request<Body> {
+    let operation = &document["paths"][path][method.as_str().to_lowercase()];
+    let (mut path, mut query) = (path.to_owned(), Vec::new());
+    for parameter in operation["parameters"].as_array().into_iter().flatten() {
+        let name = parameter["name"].as_str().unwrap();
+        let value = least(document, &parameter["schema"]).to_string().replace('"', "");
+        path = path.replace(&format!("{{{name}}}"), &value);
+        if parameter["in"] == "query" && parameter["required"] == true {
+            query.push(format!("{name}={value}"));
+        }
+    }
+    let body = match &operation["requestBody"]["content"]["application/json"]["schema"] {
+        Json::Null => Body::empty(),
+        schema => least(document, schema).to_string().into(),
+    };
+    let uri = if query.is_empty() { path } else { format!("{path}?{}", query.join("&")) };
+    let request = Request::builder().method(method).uri(uri);
+    request.header("content-type", "application/json").body(body).unwrap()
+}
+
+#[tokio::test]
+async fn every_request_is_refused_while_another_node_is_at_work() {
+    let (_first, second, _dir) = two_nodes().await;
+    let document: Json = serde_json::from_str(features::DOCUMENT).unwrap();
+    let (listed, mut wrong) = (features::listed(), Vec::new());
+    assert!(listed.len() > 70, "{listed:?}");
+    for Listed { method, path, .. } in listed {
+        let answer = second.send(request(&document, &method, &path)).await;
+        let wanted = if ALWAYS_SERVED.contains(&&*path) { (200, "") } else { (503, "not_alone") };
+        if (answer.status.as_u16(), answer.code()) != wanted {
+            wrong.push(format!("{method} {path}: {} {}", answer.status, answer.body["detail"]));
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[tokio::test]
+async fn the_door_of_a_node_guards_a_programs_own_routes() {
+    let (first, second, _dir) = two_nodes().await;
+    let ask = async |services: &Services| {
+        let routes = Routes::default().on(Method::POST, "/own", Role::Write, async || "done");
+        let door = Door::new(Auth::new(Vec::new(), true), Room::new(8, 8, 0), 1024);
+        let router = Router::from(door.of(services.node.clone()).guard(routes, ()));
+        post(&router, "/own", "{}").await
+    };
+    assert_eq!(ask(&first.services).await.body, "done");
+    assert_eq!(ask(&second.services).await.code(), "not_alone");
+}
