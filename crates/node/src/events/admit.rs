@@ -1,17 +1,32 @@
 //! Makes an append of a request: its data is checked against schemas, and personal data is sealed.
 
-use handfast_wire as wire;
 use handfast_events::{
     limits,
     store::{Append, Check, Command, Expect, Refusal, Version},
 };
+use handfast_runtime::stop_point;
+use handfast_wire as wire;
 
 use super::{Events, checks, parts::Parts, refusal::refused};
-use crate::problem::Problem;
+use crate::problem::{Problem, codes};
 
 impl Events {
-    /// Appends the events of a request.
-    pub(crate) async fn append(
+    /// Appends events to one or more streams, if all checks hold. All of it happens, or nothing.
+    /// The events are durable on return.
+    ///
+    /// # Errors
+    /// The append is wrong, a check fails, or the store could not write.
+    pub async fn append(&self, asked: wire::AppendEvents) -> Result<wire::AppendedEvents, Problem> {
+        self.check_active().await?;
+        if asked.events.is_empty() {
+            return Err(Problem::new(&codes::BAD_EVENTS, "`events` has no events"));
+        }
+        let appended = self.admit_and_append(asked).await?;
+        stop_point::reach("before_event_reply");
+        Ok(appended)
+    }
+
+    async fn admit_and_append(
         &self,
         asked: wire::AppendEvents,
     ) -> Result<wire::AppendedEvents, Problem> {
@@ -54,8 +69,7 @@ impl Events {
             let fits = schemas.check(&mut append.events);
             return Ok((append, parts, fits));
         }
-        let events = self.clone();
-        self.read(move |_| {
+        self.blocking(move |events, _| {
             let fits = schemas.check(&mut append.events);
             if fits.is_ok() && !personal.is_empty() {
                 // No keys are made for an append that is refused anyway.

@@ -1,10 +1,12 @@
 //! Closes streams, and deletes their events.
 
-use handfast_wire as wire;
 use handfast_events::{
-    Store,
-    store::{Append, Change, Check, Command, Conflict, Expect, Found, From, Part, Refusal},
+    NodeStore,
+    store::{
+        Append, Change, Check, Command, Conflict, Expect, Found, From, Part, Refusal, Version,
+    },
 };
+use handfast_wire as wire;
 
 use super::{
     Events, checks,
@@ -12,15 +14,64 @@ use super::{
     parts::{self, Parts},
     refusal::refused,
 };
-use crate::http::{Problem, auth::Caller, body::Json, codes};
+use crate::problem::{Problem, codes};
+
+impl Events {
+    /// Closes a stream: it takes no more events.
+    ///
+    /// # Errors
+    /// The stream is not as expected, or the store could not write.
+    pub async fn close_stream(
+        &self,
+        name: &str,
+        only_if: wire::ChangeStream,
+        by: &str,
+    ) -> Result<wire::StreamState, Problem> {
+        self.check_active().await?;
+        if name == wire::FORGOTTEN_STREAM {
+            return Err(Problem::new(&codes::BAD_EVENTS, "the node itself appends to this stream"));
+        }
+        change(self, by, Change::Close { stream: name.into() }, only_if).await
+    }
+
+    /// Deletes the events of a stream before a version.
+    ///
+    /// # Errors
+    /// As for [`Events::close_stream`].
+    pub async fn cut_stream(
+        &self,
+        name: &str,
+        cut: wire::CutStream,
+        by: &str,
+    ) -> Result<wire::StreamState, Problem> {
+        self.check_active().await?;
+        let wire::CutStream { before, expect, fence } = cut;
+        let only_if = wire::ChangeStream { expect, fence };
+        change(self, by, Change::Cut { stream: name.into(), before }, only_if).await
+    }
+
+    /// Deletes all events of a stream.
+    ///
+    /// # Errors
+    /// As for [`Events::close_stream`].
+    pub async fn delete_stream(
+        &self,
+        name: &str,
+        only_if: wire::ChangeStream,
+        by: &str,
+    ) -> Result<wire::StreamState, Problem> {
+        self.check_active().await?;
+        change(self, by, Change::Cut { stream: name.into(), before: Version::MAX }, only_if).await
+    }
+}
 
 /// Changes a stream that is as expected, and returns its new state.
-pub(super) async fn change(
+async fn change(
     events: &Events,
-    Caller(by): &Caller,
+    by: &str,
     change: Change,
     wire::ChangeStream { expect, fence }: wire::ChangeStream,
-) -> Result<Json<wire::StreamState>, Problem> {
+) -> Result<wire::StreamState, Problem> {
     let (name, what) = (change.stream().to_owned(), format!("{change:?}"));
     let deletes = matches!(change, Change::Cut { .. });
     let expect = expect.map(checks::expect);
@@ -35,22 +86,20 @@ pub(super) async fn change(
         Err(Refusal::Conflict(conflicts)) => return Err(unchanged(&name, conflicts, &parts)),
         Err(refusal) => return Err(refused(refusal, &parts)),
     }
-    let (found, owner) = (name.clone(), events.clone());
-    let read = move |store: &_| {
+    let found = name.clone();
+    let read = move |owner: &Events, store: &dyn NodeStore| {
         // It was computed from the deleted events.
         if deletes && let Err(error) = owner.snapshots().remove(&found) {
             tracing::warn!(%error, stream = found, "a snapshot was not removed");
         }
-        Store::read_stream(store, &found, From::Up(1), 0, &mut |_| {
-            unreachable!("it reads no events")
-        })
+        store.read_stream(&found, From::Up(1), 0, &mut |_| unreachable!("it reads no events"))
     };
     // Not `events_unreadable`, which tells callers that nothing has changed.
-    let state = events.read(read).await?.map_err(|why| {
+    let state = events.blocking(read).await?.map_err(|why| {
         Problem::new(&codes::NOT_WRITTEN, format!("the stream was changed, but then: {why}"))
             .cure("Send the same again to get the state of the stream.")
     })?;
-    Ok(Json(parts::state(name, state)))
+    Ok(parts::state(name, state))
 }
 
 /// Why a stream was not changed.

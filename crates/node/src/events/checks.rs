@@ -1,21 +1,20 @@
 //! Reads requests to the event store, and refuses what it can never carry out.
 
-use handfast_wire::{self, EventCheck, RawJson};
+use handfast_core::limits::REASON_BYTES_MAX;
 use handfast_events::{
     limits::{self, Invalid},
     query::{Filter, Item, Query},
     store::{Append, Check, Event, Expect},
 };
+use handfast_wire::{self as wire, EventCheck, RawJson};
 
 use super::{
     depth::{check_readable, is_shallow},
     parts::Parts,
-};
-use crate::{
-    problem::{Problem, codes},
     schemas::Schemas,
     subjects::{self, Personal},
 };
+use crate::problem::{Problem, codes};
 
 /// Most entries of a page.
 const LIMIT_MAX: usize = 1_000;
@@ -31,7 +30,7 @@ type Read = (Append, Vec<(usize, Personal)>, Parts);
 ///
 /// # Errors
 /// The first thing that cannot be used.
-pub(crate) fn append(asked: wire::AppendEvents, schemas: &Schemas) -> Result<Read, Invalid> {
+pub(super) fn append(asked: wire::AppendEvents, schemas: &Schemas) -> Result<Read, Invalid> {
     let wire::AppendEvents { mut events, expect, checks, fence } = asked;
     let personal = personal(&mut events)?;
     let given = checks.len();
@@ -226,4 +225,26 @@ pub(super) fn limit(limit: Option<usize>) -> Result<usize, Problem> {
         limit @ 1..=LIMIT_MAX => Ok(limit),
         limit => bad_query(format!("`limit` is {limit}; the range is 1 to {LIMIT_MAX}")),
     }
+}
+
+/// Checks the parameters for reading backwards. `waits` tells whether the reader waits for events.
+pub(super) fn direction(backwards: bool, before: Option<u64>, waits: bool) -> Result<(), Problem> {
+    if backwards && waits {
+        return bad_query(
+            "`backwards` cannot be given with `wait_ms`, or when events are followed",
+        );
+    }
+    if !backwards && before.is_some() {
+        return bad_query("`before` is only for reading with `backwards=true`");
+    }
+    Ok(())
+}
+
+/// Checks the reason of an operator command.
+pub(super) fn check_reason(reason: &str) -> Result<(), Problem> {
+    if reason.trim().is_empty() || reason.len() > REASON_BYTES_MAX {
+        let detail = format!("`reason` must have 1 to {REASON_BYTES_MAX} bytes");
+        return Err(Problem::new(&codes::BAD_REASON, detail));
+    }
+    Ok(())
 }

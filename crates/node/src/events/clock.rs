@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use handfast_events::Engine;
+use handfast_events::NodeStore;
 use handfast_runtime::now_ms;
 
 /// A smaller difference passes by itself, and is not reported.
@@ -13,7 +13,7 @@ pub(super) const CURE: &str =
 const WARN_EVERY: Duration = Duration::from_secs(60 * 60);
 
 /// How far the times of new events are ahead of the machine's clock.
-pub(super) fn ahead_ms(store: &Engine) -> u64 {
+pub(super) fn ahead_ms(store: &dyn NodeStore) -> u64 {
     store.last_time_ms().saturating_sub(now_ms())
 }
 
@@ -26,7 +26,7 @@ pub(super) struct ClockWatch {
 }
 
 impl ClockWatch {
-    pub(super) fn look(&mut self, store: &Engine) {
+    pub(super) fn look(&mut self, store: &dyn NodeStore) {
         let (now, wall_ms) = (Instant::now(), now_ms());
         if let Some((then, then_ms)) = self.looked.replace((now, wall_ms)) {
             let jump_ms = wall_ms.saturating_sub(then_ms + (now - then).as_millis() as u64);

@@ -1,17 +1,20 @@
 //! What the event store does in the background: it deletes events that have expired, gives the
 //! space of deleted events back, and watches the clock.
 
-use std::time::{Duration, Instant};
+use std::{
+    ops::ControlFlow,
+    time::{Duration, Instant},
+};
 
-use handfast_wire::RetentionRule;
 use handfast_events::{
-    Engine, Store as _,
+    NodeStore,
     store::{Append, Change, Command, From, Part, Position, ReadError, Refusal, Stream, Streams},
 };
 use handfast_runtime::now_ms;
+use handfast_wire::RetentionRule;
 use tokio::time::{sleep, timeout};
 
-use super::{Events, clock::ClockWatch, flow, retention::Target, version_after};
+use super::{Events, clock::ClockWatch, pages::version_after, retention::Target};
 use crate::problem::{Problem, codes};
 
 const TICK: Duration = Duration::from_secs(1);
@@ -26,7 +29,7 @@ const CUTS: usize = 256;
 const RECLAIM_FOR: Duration = Duration::from_secs(5);
 
 /// Runs until the store is closed.
-pub(crate) async fn maintain(events: Events) {
+pub(super) async fn maintain(events: Events) {
     let mut ending = events.ending();
     tokio::select! {
         biased;
@@ -38,7 +41,7 @@ pub(crate) async fn maintain(events: Events) {
 async fn run(events: &Events) {
     let (mut clock, mut expire_at, mut reclaim_at) =
         (ClockWatch::default(), Instant::now(), Instant::now());
-    while events.store().map(|store| clock.look(&store)).is_ok() {
+    while events.open_store().map(|store| clock.look(store)).is_ok() {
         if Instant::now() >= expire_at {
             let pause = expire(events).await.map(|searched| searched * PAUSE_FACTOR);
             expire_at = next_time(pause, "expired events were not deleted");
@@ -60,29 +63,29 @@ fn next_time(pause: Result<Duration, Problem>, failure: &str) -> Instant {
 
 async fn reclaim(events: &Events) -> Result<(), Problem> {
     let began = Instant::now();
-    let step = |store: &Engine| {
+    let step = |store: &dyn NodeStore| {
         store.reclaim().map_err(|error| Problem::new(&codes::EVENTS_NOT_WRITTEN, error.to_string()))
     };
-    while began.elapsed() < RECLAIM_FOR && events.read(step).await?? {}
+    while began.elapsed() < RECLAIM_FOR && events.with_store(step).await?? {}
     Ok(())
 }
 
 /// Applies all rules once. Returns how long it has searched.
 async fn expire(events: &Events) -> Result<Duration, Problem> {
-    let owner = events.clone();
-    let targets =
-        move |_: &Engine| Vec::from_iter(owner.retention().rules().by_target.keys().cloned());
+    let targets = events
+        .blocking(|events, _| Vec::from_iter(events.retention().rules().by_target.keys().cloned()));
     let mut searched = Duration::ZERO;
-    for target in events.read(targets).await? {
+    for target in targets.await? {
         let mut after = Some(String::new());
         while let Some(from) = after {
-            let (owner, target) = (events.clone(), target.clone());
+            let target = target.clone();
             let part =
-                events.read(move |store| expire_part(&owner, store, &target, &from)).await??;
+                events.blocking(move |events, store| expire_part(events, store, &target, &from));
+            let part = part.await??;
             (after, searched) = (part.next, searched + part.searched);
             let erased = async {
                 for stream in &part.cut {
-                    while events.store().is_ok_and(|store| store.is_deleting(stream)) {
+                    while events.open_store().is_ok_and(|store| store.is_deleting(stream)) {
                         sleep(Duration::from_millis(5)).await;
                     }
                 }
@@ -106,7 +109,7 @@ struct Expired {
 /// Applies a rule to its next streams after a name.
 fn expire_part(
     events: &Events,
-    store: &Engine,
+    store: &dyn NodeStore,
     target: &Target,
     after: &str,
 ) -> Result<Expired, Problem> {
@@ -147,11 +150,11 @@ fn expire_part(
 }
 
 /// The next streams of a rule. One that is damaged is passed over.
-fn streams(store: &Engine, target: &Target, after: &str) -> Result<Streams, ReadError> {
+fn streams(store: &dyn NodeStore, target: &Target, after: &str) -> Result<Streams, ReadError> {
     let listed = match target {
         Target::Prefix(prefix) => store.streams(prefix, after, STREAMS),
         Target::Stream(name) => store
-            .read_stream(name, From::Up(1), 0, &mut |_| flow(false))
+            .read_stream(name, From::Up(1), 0, &mut |_| ControlFlow::Break(()))
             .map(|stream| Streams { streams: vec![(name.clone(), stream)], next: None }),
     };
     match listed {
@@ -165,7 +168,7 @@ fn streams(store: &Engine, target: &Target, after: &str) -> Result<Streams, Read
 
 /// The first version of a stream that stays. The events up to `expired_to` are too old.
 fn first_kept(
-    store: &Engine,
+    store: &dyn NodeStore,
     name: &str,
     stream: Stream,
     max_count: Option<u64>,
@@ -178,7 +181,7 @@ fn first_kept(
 }
 
 /// Cuts streams, and returns their names. Those that a prepared branch holds are left for later.
-fn cut(store: &Engine, mut changes: Vec<Change>) -> Result<Vec<String>, Refusal> {
+fn cut(store: &dyn NodeStore, mut changes: Vec<Change>) -> Result<Vec<String>, Refusal> {
     while !changes.is_empty() {
         let append = Append { changes: changes.clone(), ..Append::default() };
         let conflicts = match store.carry_out(Command::Append(append), now_ms()) {

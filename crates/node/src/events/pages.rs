@@ -2,12 +2,12 @@
 
 use std::ops::ControlFlow;
 
-use handfast_wire as wire;
 use handfast_events::{
-    Engine, Store,
+    NodeStore,
     query::Filter,
     store::{From, Position, ReadError, Recorded, Version},
 };
+use handfast_wire as wire;
 
 use super::{
     checks::Begin,
@@ -20,7 +20,7 @@ use crate::problem::{Problem, codes};
 const PAGE_BYTES: usize = 1 << 20;
 
 /// The position after which a reader begins.
-pub(super) fn position(store: &Engine, begin: Begin) -> Result<Position, Problem> {
+pub(super) fn position(store: &dyn NodeStore, begin: Begin) -> Result<Position, Problem> {
     let (after, last) = match begin {
         Begin::Since(at_ms) => return Ok(store.position_before(at_ms)?),
         Begin::After(after) => (after, store.last_position()),
@@ -34,7 +34,7 @@ pub(super) fn position(store: &Engine, begin: Begin) -> Result<Position, Problem
 
 /// A page of events of all streams: a [`wire::EventPage`].
 pub(super) fn all(
-    store: &Engine,
+    store: &dyn NodeStore,
     writer: &Writer,
     begin: Begin,
     filter: &Filter,
@@ -55,7 +55,7 @@ pub(super) fn all(
 
 /// As [`all`], from before a position down to where `begin` would begin.
 pub(super) fn backwards(
-    store: &Engine,
+    store: &dyn NodeStore,
     writer: &Writer,
     (begin, before): (Begin, Position),
     filter: &Filter,
@@ -76,7 +76,7 @@ pub(super) fn backwards(
 
 /// A page of events of one stream: a [`wire::StreamPage`].
 pub(super) fn stream(
-    store: &Engine,
+    store: &dyn NodeStore,
     writer: &Writer,
     name: String,
     asked: wire::ReadStream,
@@ -109,8 +109,8 @@ pub(super) fn stream(
 }
 
 /// The first version of a stream after a position.
-pub(crate) fn version_after(
-    store: &Engine,
+pub(super) fn version_after(
+    store: &dyn NodeStore,
     stream: &str,
     after: Position,
 ) -> Result<Version, ReadError> {

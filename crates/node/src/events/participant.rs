@@ -3,27 +3,24 @@
 //! A branch is prepared in the store under its id, and the store keeps its checks true until the
 //! branch ends. What it has prepared is in its list of branches in doubt, where recovery finds it.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
-use handfast_wire::{AppendEvents, AppendedEvents};
 use handfast_core::{
     id::{BranchId, Cluster},
     vote::{Ack, Cause, Proof, Refusal, Vote},
     work::Work,
 };
 use handfast_events::{
-    Engine, Store as _, limits,
+    NodeStore, limits,
     store::{self, Append, BranchState, Command, Conflict, Found, Receipt},
 };
 use handfast_participants::{
-    Asked, Branch, Finding, InDoubt, Level, Participant, Party, Pending, Prepared, Unreachable,
-    Wait, refusal,
+    Asked, Branch, Capabilities, Finding, InDoubt, Level, Participant, Party, Pending, Prepared,
+    Unreachable, Wait, refusal,
 };
 use handfast_runtime::now_ms;
+use handfast_wire::{AppendEvents, AppendedEvents};
+use parking_lot::Mutex;
 use tokio::{sync::broadcast, time::Instant};
 
 use super::{Events, checks, clock, parts::Parts, refusal::line};
@@ -133,13 +130,8 @@ impl EventStore {
     }
 
     fn waits_for<'a>(&'a self, branch: &'a BranchId, holder: &str) -> Option<Waiting<'a>> {
-        self.waiting().insert(branch.clone(), BranchId::parse(holder)?);
+        self.waits.lock().insert(branch.clone(), BranchId::parse(holder)?);
         Some(Waiting { store: self, branch })
-    }
-
-    /// A panic leaves the map consistent: every change is one call.
-    fn waiting(&self) -> MutexGuard<'_, BTreeMap<BranchId, BranchId>> {
-        self.waits.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Ends a branch. `against` is the end that it must not have had.
@@ -171,7 +163,8 @@ impl EventStore {
         let (until, name) = (Instant::now() + END_WAIT, branch.to_string());
         loop {
             let mut ended = self.ended.subscribe();
-            let prepared = |store: &Engine| store.prepared().map_err(|error| error.to_string());
+            let prepared =
+                |store: &dyn NodeStore| store.prepared().map_err(|error| error.to_string());
             if self.ask(prepared).await?.iter().all(|(branch, _)| *branch != name) {
                 return Ok(true);
             }
@@ -186,22 +179,26 @@ impl EventStore {
     /// Asks the store on a thread that may block.
     async fn ask<T: Send + 'static>(
         &self,
-        question: impl FnOnce(&Engine) -> Result<T, String> + Send + 'static,
+        question: impl FnOnce(&dyn NodeStore) -> Result<T, String> + Send + 'static,
     ) -> Result<T, Unreachable> {
-        let asked = self.events.read(question).await;
+        let asked = self.events.with_store(question).await;
         asked.unwrap_or_else(|closed| Err(closed.to_string())).map_err(Unreachable)
     }
 }
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        self.store.waiting().remove(self.branch);
+        self.store.waits.lock().remove(self.branch);
     }
 }
 
 impl Participant for EventStore {
     fn kind(&self) -> &'static str {
         EVENTS
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        Capabilities::NONE
     }
 
     fn prepare(&self, branch: Branch, work: Work, within: Duration) -> Pending<'_, Prepared> {
@@ -233,7 +230,8 @@ impl Participant for EventStore {
 
     fn in_doubt(&self) -> Asked<'_, InDoubt> {
         Box::pin(async {
-            let prepared = |store: &Engine| store.prepared().map_err(|error| error.to_string());
+            let prepared =
+                |store: &dyn NodeStore| store.prepared().map_err(|error| error.to_string());
             let (mut found, now_ms) = (InDoubt::default(), now_ms());
             for (branch, at_ms) in self.ask(prepared).await? {
                 let age_ms = now_ms.saturating_sub(at_ms);
@@ -248,13 +246,13 @@ impl Participant for EventStore {
             waiter: Party::Branch(waiter.clone()),
             holder: Party::Branch(holder.clone()),
         };
-        let waits = self.waiting().iter().map(wait).collect();
+        let waits = self.waits.lock().iter().map(wait).collect();
         Box::pin(async { Ok(waits) })
     }
 
     fn check(&self) -> Pending<'_, Vec<Finding>> {
         Box::pin(async {
-            let last = |store: &Engine| match store.failure() {
+            let last = |store: &dyn NodeStore| match store.failure() {
                 None => Ok((store.last_position(), clock::ahead_ms(store))),
                 Some(error) => Err(error.to_string()),
             };
@@ -303,7 +301,7 @@ fn conflict(parts: &Parts, conflicts: &[Conflict]) -> Refusal {
 }
 
 /// The place of the events of a committed branch, as JSON. `None` if it had only checks.
-fn appended(store: &Engine, receipt: &Receipt) -> Result<Option<String>, String> {
+fn appended(store: &dyn NodeStore, receipt: &Receipt) -> Result<Option<String>, String> {
     let count = receipt.versions.len();
     let Some(position) = (receipt.first + count as u64).checked_sub(1).filter(|_| count > 0) else {
         return Ok(None);

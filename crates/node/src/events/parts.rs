@@ -1,10 +1,10 @@
 //! Names the parts of an append in its answer.
 
-use handfast_wire as wire;
 use handfast_events::store::{Check, Conflict, Event, Found, Part, Receipt, Stream};
+use handfast_wire as wire;
 
 /// The parts of an append, as its request names them.
-pub(crate) struct Parts {
+pub(super) struct Parts {
     /// How many of the checks are in the list `checks`. `expect` and `fence` follow.
     given: usize,
     checks: Vec<About>,
@@ -31,7 +31,7 @@ impl Parts {
     }
 
     /// The answer to an append that was carried out.
-    pub(crate) fn appended(self, receipt: Receipt) -> wire::AppendedEvents {
+    pub(super) fn appended(self, receipt: Receipt) -> wire::AppendedEvents {
         let Receipt { first, versions, is_repeated } = receipt;
         wire::AppendedEvents {
             position: (first + versions.len() as u64).saturating_sub(1),
@@ -42,7 +42,7 @@ impl Parts {
     }
 
     /// The conditions that are not met.
-    pub(crate) fn failed(&self, conflicts: &[Conflict]) -> Vec<wire::FailedCheck> {
+    pub(super) fn failed(&self, conflicts: &[Conflict]) -> Vec<wire::FailedCheck> {
         conflicts.iter().map(|conflict| self.failed_check(conflict)).collect()
     }
 

@@ -2,26 +2,26 @@
 
 use std::{
     collections::VecDeque,
-    ops::ControlFlow,
+    ops::Range,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-        mpsc::{self, RecvTimeoutError, SyncSender},
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+        mpsc::{self, Receiver, SyncSender},
     },
-    thread,
-    time::Duration,
 };
 
-use axum::body::Bytes;
 use handfast_events::{
-    Engine, Store,
+    NodeStore,
     query::Filter,
     store::{Position, Recorded},
 };
-use handfast_log::LogError;
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
-use super::text::Writer;
+use super::{
+    page::{Page, Written},
+    text::Writer,
+};
 use crate::problem::Problem;
 
 /// Most events, and about the most bytes, that are read at once for followers. Each one that does
@@ -32,8 +32,6 @@ pub(super) const CHUNK_BYTES: usize = 256 << 10;
 const READERS: usize = 4;
 /// Most bytes that are kept. Followers that are further behind read the store.
 const KEPT_BYTES: usize = 8 << 20;
-/// How often the store is asked whether it has failed, if nothing is appended.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// The newest events. They are read only while there are followers.
 pub(super) struct Recent {
@@ -42,6 +40,7 @@ pub(super) struct Recent {
     last: watch::Sender<Position>,
     /// Wakes the thread that reads.
     wakes: SyncSender<()>,
+    is_closed: AtomicBool,
     followers: AtomicUsize,
     /// The turns of followers that read the store.
     pub(super) turns: Semaphore,
@@ -58,68 +57,59 @@ struct Kept {
 struct Batch {
     after: Position,
     last: Position,
-    /// All of them as server-sent events.
-    text: Bytes,
-    events: Vec<Event>,
+    written: Arc<Written>,
+    names: Vec<Names>,
 }
 
-/// What filters look at.
-struct Event {
-    position: Position,
-    /// Where its text ends.
-    end: usize,
+/// What filters look at in an event.
+struct Names {
     stream: Box<str>,
     event_type: Box<str>,
     tags: Vec<Box<str>>,
 }
 
-/// Text for a follower, and the position that it has reached with it.
-pub(super) struct Chunk {
-    pub text: Bytes,
-    pub last: Position,
-}
-
-/// Begins to read what is appended. `on_broken` is called if the store fails.
-pub(super) fn start(
-    store: &Arc<Engine>,
-    writer: Writer,
-    on_broken: impl FnOnce(&LogError) + Send + 'static,
-) -> Arc<Recent> {
-    // One message is enough: it says that there is something new.
-    let (wakes, woken) = mpsc::sync_channel(1);
-    let recent = Arc::new(Recent {
-        kept: Mutex::default(),
-        last: watch::Sender::new(store.last_position()),
-        wakes,
-        followers: AtomicUsize::new(0),
-        turns: Semaphore::new(READERS),
-    });
-    let (reading, store) = (Arc::clone(&recent), Arc::downgrade(store));
-    thread::spawn(move || {
-        while woken.recv_timeout(LOOK_EVERY) != Err(RecvTimeoutError::Disconnected) {
-            // It ends when the store is closed.
-            let Some(store) = store.upgrade() else { return };
-            if let Some(error) = store.failure() {
-                return on_broken(&error);
-            }
-            reading.read(&store, &writer);
-        }
-    });
-    recent
-}
-
 impl Recent {
+    /// Returns also the wake-ups of the thread that must call [`Recent::read`].
+    pub(super) fn new(last: Position) -> (Arc<Self>, Receiver<()>) {
+        // One message is enough: it says that there is something new.
+        let (wakes, woken) = mpsc::sync_channel(1);
+        let recent = Arc::new(Self {
+            kept: Mutex::default(),
+            last: watch::Sender::new(last),
+            wakes,
+            is_closed: AtomicBool::new(false),
+            followers: AtomicUsize::new(0),
+            turns: Semaphore::new(READERS),
+        });
+        (recent, woken)
+    }
+
+    /// Wakes the thread that reads. This does not block.
+    pub(super) fn wake(&self) {
+        // If it is full, the thread will look anyway.
+        let _ = self.wakes.try_send(());
+    }
+
+    /// Ends the thread that reads.
+    pub(super) fn close(&self) {
+        self.is_closed.store(true, Relaxed);
+        self.wake();
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.is_closed.load(Relaxed)
+    }
+
     /// There may be new events. This does not block.
     pub(super) fn tell(&self) {
         if self.followers() > 0 {
-            // If it is full, the thread will look anyway.
-            let _ = self.wakes.try_send(());
+            self.wake();
         }
     }
 
     /// Counts a follower, until [`Recent::leave`]. From then on, the returned position changes with
     /// each event.
-    pub(super) fn join(&self, store: &Engine) -> watch::Receiver<Position> {
+    pub(super) fn join(&self, store: &dyn NodeStore) -> watch::Receiver<Position> {
         // The store's own lock is between this and the position, and between the position and
         // `tell`. So an event is either before this position, or is told.
         self.followers.fetch_add(1, Relaxed);
@@ -145,9 +135,9 @@ impl Recent {
     }
 
     /// Reads what is new.
-    fn read(&self, store: &Engine, writer: &Writer) {
-        while self.followers() > 0 {
-            let forgotten = self.kept().forgotten;
+    pub(super) fn read(&self, store: &dyn NodeStore, writer: &Writer) {
+        while self.followers() > 0 && !self.is_closed() {
+            let forgotten = self.kept.lock().forgotten;
             let after = *self.last.borrow();
             let Ok(batch) = Batch::read(store, writer, after) else {
                 // Followers meet the damage when they read the store themselves.
@@ -157,16 +147,16 @@ impl Recent {
                 return;
             }
             let last = batch.last;
-            let mut kept = self.kept();
+            let mut kept = self.kept.lock();
             if kept.forgotten != forgotten {
                 // It may have events that were deleted since it was read.
                 continue;
             }
             let batches = &mut kept.batches;
             batches.push_back(Arc::new(batch));
-            let mut bytes: usize = batches.iter().map(|batch| batch.text.len()).sum();
+            let mut bytes: usize = batches.iter().map(|batch| batch.written.bytes()).sum();
             while bytes > KEPT_BYTES {
-                bytes -= batches.pop_front().map_or(bytes, |batch| batch.text.len());
+                bytes -= batches.pop_front().map_or(bytes, |batch| batch.written.bytes());
             }
             drop(kept);
             self.move_to(last);
@@ -175,35 +165,30 @@ impl Recent {
 
     /// Forgets the events, because they may read otherwise now. Followers read the store instead.
     pub(super) fn forget(&self) {
-        let mut kept = self.kept();
+        let mut kept = self.kept.lock();
         kept.batches.clear();
         kept.forgotten += 1;
     }
 
     /// The events after a position that pass the filter, if they are kept here.
-    pub(super) fn after(&self, position: Position, filter: &Filter) -> Option<Chunk> {
+    pub(super) fn after(&self, position: Position, filter: &Filter) -> Option<Page> {
         let batch = {
-            let batches = &self.kept().batches;
+            let batches = &self.kept.lock().batches;
             let index = batches.partition_point(|batch| batch.last <= position);
             Arc::clone(batches.get(index).filter(|batch| batch.after <= position)?)
         };
-        Some(Chunk { text: batch.after(position, filter), last: batch.last })
-    }
-
-    fn kept(&self) -> MutexGuard<'_, Kept> {
-        // Each change leaves it whole.
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+        let runs = batch.after(position, filter);
+        Some(Page { events: Arc::clone(&batch.written), runs, position: batch.last })
     }
 }
 
 impl Batch {
-    fn read(store: &Engine, writer: &Writer, after: Position) -> Result<Self, Problem> {
-        let (mut text, mut events) = (writer.text(), Vec::new());
+    fn read(store: &dyn NodeStore, writer: &Writer, after: Position) -> Result<Self, Problem> {
+        let (mut text, mut ends, mut names) = (writer.text(), Vec::new(), Vec::new());
         let mut visit = |event: Recorded<'_>| {
-            text.sent(&event);
-            events.push(Event {
-                position: event.position,
-                end: text.bytes.len(),
+            text.event(&event);
+            ends.push((event.position, text.bytes.len()));
+            names.push(Names {
                 stream: event.stream.into(),
                 event_type: event.event_type.into(),
                 tags: event.tags.iter().map(|tag| (*tag).into()).collect(),
@@ -211,32 +196,25 @@ impl Batch {
             text.up_to(CHUNK_BYTES)
         };
         let last = store.read(after, &Filter::default(), CHUNK, &mut visit)?;
-        // Without spare capacity.
-        Ok(Self { after, last, text: text.end()?.into_boxed_slice().into(), events })
+        Ok(Self { after, last, written: Arc::new(Written::new(text.end()?, ends)), names })
     }
 
-    /// The text of the events after a position that pass the filter.
-    fn after(&self, position: Position, filter: &Filter) -> Bytes {
-        let first = self.events.partition_point(|event| event.position <= position);
-        let begin = first.checked_sub(1).map_or(0, |before| self.events[before].end);
+    /// The indexes of the events after a position that pass the filter.
+    fn after(&self, position: Position, filter: &Filter) -> Vec<Range<usize>> {
+        let rest = self.written.positions().partition_point(|at| *at <= position)..self.names.len();
         if filter.prefix.is_empty() && filter.query.finds_all() {
-            // All followers share the text.
-            return self.text.slice(begin..);
+            return Vec::from_iter(Some(rest).filter(|rest| !rest.is_empty()));
         }
-        let (mut text, mut begin) = (Vec::new(), begin);
-        for event in &self.events[first..] {
-            if event.stream.starts_with(&filter.prefix)
-                && filter.query.finds(&event.event_type, &event.tags)
-            {
-                text.extend(&self.text[begin..event.end]);
+        let mut runs = Vec::<Range<usize>>::new();
+        for index in rest {
+            let Names { stream, event_type, tags } = &self.names[index];
+            if stream.starts_with(&filter.prefix) && filter.query.finds(event_type, tags) {
+                match runs.last_mut() {
+                    Some(run) if run.end == index => run.end += 1,
+                    _ => runs.push(index..index + 1),
+                }
             }
-            begin = event.end;
         }
-        text.into()
+        runs
     }
-}
-
-/// Goes on, or ends a page.
-pub(crate) fn flow(goes_on: bool) -> ControlFlow<()> {
-    if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
 }

@@ -1,10 +1,10 @@
 //! Why a request to the event store was refused, as a problem.
 
-use handfast_wire::FailedCheck;
 use handfast_events::{
     limits::Invalid,
     store::{Conflict, Found, Part, ReadError, Refusal},
 };
+use handfast_wire::FailedCheck;
 
 use super::{checks::as_sent, parts::Parts, service::Closed};
 use crate::problem::{Problem, codes};

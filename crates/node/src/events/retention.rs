@@ -5,31 +5,27 @@
 
 use std::{
     collections::BTreeMap,
-    fs,
     ops::ControlFlow,
-    path::{Path, PathBuf},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
-use handfast_wire::{FORGOTTEN_STREAM, RetentionRule, RetentionRules};
 use handfast_events::{
-    Store as _,
     limits::{self, Invalid},
     query::Filter,
     store::{Append, Event},
 };
-use handfast_log::LogError;
+use handfast_log::{Documents, LogError};
 use handfast_runtime::now_ms;
+use handfast_storage::{Collection, Storage, StoreName};
+use handfast_wire::{FORGOTTEN_STREAM, RetentionRule, RetentionRules};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
-use super::SideStore;
+use super::side::SideStore;
 use crate::problem::Problem;
 
-/// The directory within that of the events.
-const DIR: &str = "retention";
-/// The file in it with the last time of [`Rules::clock_ms`].
-const CLOCK_FILE: &str = "clock";
+const DAMAGED_CURE: &str = "Put back a copy, or remove this store and set the rules again.";
 const SET: &str = "Set";
 const REMOVED: &str = "Removed";
 const RULES_MAX: usize = 1_000;
@@ -48,7 +44,8 @@ pub(super) enum Target {
 /// The retention of a node. Its calls block.
 pub(super) struct Retention {
     store: SideStore,
-    clock_file: PathBuf,
+    /// Has the last time of [`Rules::clock_ms`].
+    documents: Arc<dyn Documents>,
     /// Held while events are deleted, so that none is deleted by a rule that was replaced.
     rules: Mutex<Rules>,
     pub changed: Notify,
@@ -82,11 +79,10 @@ impl Target {
 }
 
 impl Retention {
-    pub(super) fn open(events_dir: &Path) -> Result<Self, LogError> {
-        let dir = events_dir.join(DIR);
-        let store = SideStore::open(dir.clone())?;
+    pub(super) fn open(storage: &Arc<dyn Storage>) -> Result<Self, LogError> {
+        let store = SideStore { storage: Arc::clone(storage), name: StoreName::Retention };
         let (mut by_target, mut changed_ms, mut after) = (BTreeMap::new(), 0, 0);
-        while let Some(engine) = store.engine().filter(|engine| after < engine.last_position()) {
+        while let Some(engine) = store.get().filter(|engine| after < engine.last_position()) {
             let read = engine.read(after, &Filter::default(), RULES_MAX, &mut |event| {
                 if let Ok(rule) = serde_json::from_slice(event.data)
                     && let Ok(target) = Target::of(&rule)
@@ -100,27 +96,19 @@ impl Retention {
                 ControlFlow::Continue(())
             });
             // Without one of the rules, another one could delete what must stay.
-            after = read.map_err(|_| LogError::Damaged {
-                file: dir.clone(),
-                what: "a retention rule cannot be read. Put back a copy, or remove this directory \
-                       and set the rules again"
-                    .into(),
-            })?;
+            after = read.map_err(|error| store.unreadable(error, DAMAGED_CURE))?;
         }
-        let clock_file = dir.join(CLOCK_FILE);
-        let saved = fs::read_to_string(&clock_file).ok().and_then(|text| text.parse().ok());
+        let documents = storage.documents(Collection::State);
+        let saved = documents.get(Collection::RETENTION_CLOCK).ok().flatten();
+        let saved = saved.and_then(|text| str::from_utf8(&text).ok()?.parse().ok());
         let (clock_ms, advanced_at) = (saved.unwrap_or(changed_ms), Instant::now());
         let rules =
             Rules { by_target, clock_ms, advanced_at, saved_ms: clock_ms, is_behind: false };
-        Ok(Self { store, clock_file, rules: Mutex::new(rules), changed: Notify::new() })
-    }
-
-    pub(super) fn close(&self) {
-        self.store.close();
+        Ok(Self { store, documents, rules: Mutex::new(rules), changed: Notify::new() })
     }
 
     pub(super) fn rules(&self) -> MutexGuard<'_, Rules> {
-        self.rules.lock().unwrap_or_else(PoisonError::into_inner)
+        self.rules.lock()
     }
 
     pub(super) fn set(&self, rule: RetentionRule) -> Result<RetentionRules, Problem> {
@@ -184,8 +172,9 @@ impl Retention {
 
     fn save_clock(&self, rules: &mut Rules) {
         rules.saved_ms = rules.clock_ms;
-        // With an older time, or without the file, events are only kept longer.
-        let _ = fs::write(&self.clock_file, rules.clock_ms.to_string());
+        // With an older time, or without the document, events are only kept longer.
+        let _ =
+            self.documents.put(Collection::RETENTION_CLOCK, rules.clock_ms.to_string().as_bytes());
     }
 }
 

@@ -12,7 +12,7 @@ use std::{
 };
 
 use handfast_events::{
-    Engine, Store as _,
+    NodeStore,
     engine::{Budget, Searched},
     limits::Invalid,
     store::{Check, Command, Position, Refusal},
@@ -44,7 +44,7 @@ impl Events {
     /// Searches. With `in_place`, a quick search may block this thread.
     pub(super) async fn search(
         &self,
-        store: &Engine,
+        store: &dyn NodeStore,
         command: Command,
         in_place: bool,
     ) -> Result<(Command, Searched), Refusal> {
@@ -58,12 +58,12 @@ impl Events {
             let why = format!("is {after}, and the last position is {last}");
             return Err(Refusal::Invalid(Invalid { field, why }));
         }
-        let quick = |store: &Engine| {
+        let quick = |store: &dyn NodeStore| {
             store.search(&command, Budget::QUICK).map(|searched| (command, searched))
         };
         let (command, searched) = match in_place {
             true => block_in_place(|| quick(store))?,
-            false => self.read(quick).await??,
+            false => self.with_store(quick).await??,
         };
         if searched.is_complete() {
             return Ok((command, searched));
@@ -80,7 +80,7 @@ impl Events {
         let turn = turn.map_err(|_| Refusal::Busy("too many appends have slow queries"))?;
         let cancel = Cancel::default();
         let budget = Budget::FULL.until(Arc::clone(&cancel.0));
-        self.read(move |store| {
+        self.with_store(move |store| {
             let _turn = turn;
             store.search(&command, budget).map(|searched| (command, searched))
         })

@@ -1,22 +1,24 @@
 //! The event store of a node.
 
 use std::{
-    fs, io,
-    path::{Path, PathBuf},
+    any::Any,
+    path::Path,
     sync::{
-        Arc, Mutex, PoisonError,
-        atomic::{AtomicUsize, Ordering::Relaxed},
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
-    time::Duration,
 };
 
-use handfast_wire::Upcast;
+use handfast_core::id::Cluster;
 use handfast_events::{
-    Engine, Store,
+    Engine, NodeStore,
     store::{Append, Command, Position, Receipt, Refusal},
 };
 use handfast_log::LogError;
 use handfast_runtime::{now_ms, stop_point};
+use handfast_storage::{Collection, Directory, Part, StoreName};
+use handfast_wire::Upcast;
+use parking_lot::Mutex;
 use prometheus_client::{
     metrics::{counter::Counter, gauge::Gauge},
     registry::{Registry, Unit},
@@ -24,31 +26,36 @@ use prometheus_client::{
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
     sync::{Notify, Semaphore, oneshot, watch},
-    task::{block_in_place, spawn_blocking},
+    task::block_in_place,
 };
 
 use super::{
-    Writer, clock, open,
-    recent::{self, Recent},
+    clock, maintenance,
+    recent::Recent,
     retention::Retention,
+    schemas,
+    snapshots::Snapshots,
+    subjects::{self, Subjects},
+    text::Writer,
+    watcher::Watcher,
 };
-use crate::{http::Problem, schemas, snapshots::Snapshots, subjects::Subjects};
+use crate::{context::Context, ownership::Ownership, problem::Problem, tasks::Tasks};
 
-/// The directory of the store within the data directory.
-const DIR: &str = "events";
-/// How often [`Events::stop`] looks whether the last reader has ended.
-const READERS_WAIT: Duration = Duration::from_millis(1);
 /// Most pages that are read at once. Only a page that is complete counts in the memory budget.
 const PAGES_MAX: usize = 16;
 
-/// The event store of a node, in a directory of its own. Cheap to clone.
+/// The event store of a node. Cheap to clone.
 #[derive(Clone)]
 pub struct Events(Arc<Shared>);
 
 struct Shared {
-    dir: PathBuf,
-    /// `None` once it is closed.
-    engine: Mutex<Option<Arc<Engine>>>,
+    /// `None` after the stop.
+    watcher: Mutex<Option<Watcher>>,
+    context: Context,
+    /// Whether [`Events::stop`] closes the storage and the tasks, because there is no node.
+    owns_context: bool,
+    store: Arc<dyn NodeStore>,
+    is_closed: AtomicBool,
     /// How many commands are under way.
     running: AtomicUsize,
     done: Arc<Done>,
@@ -91,6 +98,8 @@ impl Done {
                 self.appended.notify_waiters();
             }
             Err(Refusal::Conflict(_)) => drop(self.conflicts.inc()),
+            // The store may have failed.
+            Err(Refusal::Unknown(_) | Refusal::Unwritten(_)) => self.recent.wake(),
             _ => {}
         }
     }
@@ -102,8 +111,16 @@ impl Done {
 pub struct Closed;
 
 impl Events {
-    /// Opens the store in the directory `events` of the data directory. `on_broken` is called if it
-    /// fails. The process must then stop, since it is not known what the store holds.
+    /// Opens the event stores of a node. Blocks.
+    ///
+    /// # Errors
+    /// One of them could not be read; nothing has happened.
+    pub fn open(context: &Context) -> Result<Self, LogError> {
+        Self::open_with(context, false)
+    }
+
+    /// Opens the event stores of a data directory, without the rest of a node. `on_broken` is
+    /// called if one fails. They must then be stopped, since it is not known what they hold.
     ///
     /// # Errors
     /// The store could not be opened; nothing has happened.
@@ -111,25 +128,33 @@ impl Events {
         data_dir: &Path,
         on_broken: impl FnOnce(LogError) + Send + 'static,
     ) -> Result<Self, LogError> {
-        let dir = data_dir.join(DIR);
-        let engine = Arc::new(open::of_users(data_dir, &dir)?);
-        let failed = |file, error: &LogError| LogError::Io {
-            doing: "append to",
-            file,
-            cause: error.to_string().into(),
-        };
-        let file = dir.clone();
-        let registry = Arc::new(schemas::Registry::open(&dir)?);
-        let subjects = Arc::new(Subjects::open(data_dir)?);
-        let snapshots = Snapshots::new(data_dir, Arc::clone(&subjects));
-        let retention = Retention::open(&dir)?;
+        let mut parts = StoreName::ALL.map(Part::Store).to_vec();
+        parts.extend([Collection::Snapshots, Collection::State].map(Part::Documents));
+        // Only logs store the name.
+        let cluster = Cluster::new("events").expect("it is a name");
+        let storage = Directory::open_parts(data_dir, cluster, &parts).map_err(|why| why.error)?;
+        let (storage, tasks) = (Arc::new(storage), Tasks::new(on_broken));
+        Self::open_with(&Context { storage, tasks, ownership: Ownership::sole() }, true)
+    }
+
+    fn open_with(context: &Context, owns_context: bool) -> Result<Self, LogError> {
+        let storage = &context.storage;
+        let store = storage.make_store(StoreName::Events)?;
+        let registry = Arc::new(schemas::Registry::open(storage)?);
+        let subjects = Arc::new(Subjects::new(storage));
+        let snapshots = Snapshots::new(&**storage, Arc::clone(&subjects));
+        let retention = Retention::open(storage)?;
         let writer = Writer { registry, subjects, upcast: Upcast::Latest };
-        let recent =
-            recent::start(&engine, writer.clone(), move |error| on_broken(failed(file, error)));
+        let (recent, woken) = Recent::new(store.last_position());
+        let watcher =
+            Watcher::start(context, Arc::clone(&store), writer.clone(), (recent.clone(), woken))?;
         let (appends, events, conflicts) = <(Counter, Counter, Counter)>::default();
         Ok(Self(Arc::new(Shared {
-            dir,
-            engine: Mutex::new(Some(engine)),
+            watcher: Mutex::new(Some(watcher)),
+            context: context.clone(),
+            owns_context,
+            store,
+            is_closed: AtomicBool::new(false),
             running: AtomicUsize::new(0),
             done: Arc::new(Done { recent, appended: Notify::new(), appends, events, conflicts }),
             writer,
@@ -141,35 +166,64 @@ impl Events {
         })))
     }
 
-    /// The store, for reading. Its calls may block.
+    /// Announces the subjects that were forgotten just before a crash, and begins to delete expired
+    /// events.
+    pub fn begin_maintenance(&self) {
+        self.tasks().spawn(subjects::recover(self.clone()));
+        self.tasks().spawn(maintenance::maintain(self.clone()));
+    }
+
+    /// The engine, for reading. Its calls may block. This is for a data directory only; with any
+    /// storage, use [`Storage::store`](handfast_storage::Storage::store).
     ///
     /// # Errors
-    /// It is closed.
+    /// It is closed, or the storage has another engine.
     pub fn store(&self) -> Result<Arc<Engine>, Closed> {
-        self.0.engine.lock().unwrap_or_else(PoisonError::into_inner).clone().ok_or(Closed)
+        self.open_store()?;
+        let store: Arc<dyn Any + Send + Sync> = self.0.store.clone();
+        store.downcast().map_err(|_| Closed)
     }
 
-    /// Reads the store on a thread that may block.
-    ///
-    /// # Errors
-    /// It is closed.
-    pub(crate) async fn read<T: Send + 'static>(
+    /// The store, unless it is closed.
+    pub(super) fn open_store(&self) -> Result<&dyn NodeStore, Closed> {
+        if self.0.is_closed.load(Relaxed) { Err(Closed) } else { Ok(&*self.0.store) }
+    }
+
+    /// Checks that the node may act.
+    pub(super) fn check_active(&self) -> impl Future<Output = Result<(), Problem>> {
+        self.0.context.ownership.check()
+    }
+
+    pub(super) fn tasks(&self) -> &Tasks {
+        &self.0.context.tasks
+    }
+
+    /// Runs work on a thread that may block, unless the store is closed.
+    pub(super) async fn blocking<T: Send + 'static>(
         &self,
-        read: impl FnOnce(&Engine) -> T + Send + 'static,
+        work: impl FnOnce(&Self, &dyn NodeStore) -> T + Send + 'static,
     ) -> Result<T, Closed> {
-        let store = self.store()?;
-        // It is cancelled only when the process ends.
-        spawn_blocking(move || read(&store)).await.map_err(|_| Closed)
+        self.open_store()?;
+        let events = self.clone();
+        self.tasks().blocking(move || work(&events, &*events.0.store)).await.ok_or(Closed)
     }
 
-    /// As [`Events::read`], for a read that may need some megabytes.
-    pub(crate) async fn read_page<T: Send + 'static>(
+    /// As [`Events::blocking`], for work that needs only the store.
+    pub(super) fn with_store<T: Send + 'static>(
         &self,
-        read: impl FnOnce(&Engine) -> T + Send + 'static,
+        work: impl FnOnce(&dyn NodeStore) -> T + Send + 'static,
+    ) -> impl Future<Output = Result<T, Closed>> {
+        self.blocking(move |_, store| work(store))
+    }
+
+    /// As [`Events::with_store`], for a read that may need some megabytes.
+    pub(super) async fn read_page<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&dyn NodeStore) -> T + Send + 'static,
     ) -> Result<T, Closed> {
         let turn = Arc::clone(&self.0.pages).acquire_owned().await;
         // The turn is over when the page is taken or dropped.
-        self.read(move |store| (read(store), turn)).await.map(|(page, _)| page)
+        self.with_store(move |store| (read(store), turn)).await.map(|(page, _)| page)
     }
 
     /// Carries out a command. Its result is durable on return. If the returned future is dropped,
@@ -178,10 +232,10 @@ impl Events {
     /// # Errors
     /// As [`Refusal`] says.
     pub async fn carry_out(&self, command: Command) -> Result<Receipt, Refusal> {
-        let store = self.store()?;
+        let store = self.open_store()?;
         let may_block = Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;
         let is_idle = self.0.running.load(Relaxed) == 0;
-        let (command, searched) = self.search(&store, command, may_block && is_idle).await?;
+        let (command, searched) = self.search(store, command, may_block && is_idle).await?;
         stop_point::reach("before_event_write");
         let deletes = deletes(&command);
         let running = Running::begin(&self.0.running);
@@ -200,7 +254,6 @@ impl Events {
             drop(answer.send(result));
         };
         store.submit_searched(command, searched, now_ms(), Box::new(tell));
-        drop(store);
         // Without a result, the store has failed.
         result.await.unwrap_or_else(|_| Err(Refusal::Unknown(Arc::new(LogError::Broken))))
     }
@@ -209,11 +262,11 @@ impl Events {
     ///
     /// # Errors
     /// The store is being closed.
-    pub(crate) async fn reached(&self, position: Position) -> Result<(), Closed> {
+    pub(super) async fn reached(&self, position: Position) -> Result<(), Closed> {
         let mut ending = self.ending();
         loop {
             let appended = self.0.done.appended.notified();
-            if self.store()?.last_position() >= position {
+            if self.open_store()?.last_position() >= position {
                 return Ok(());
             }
             tokio::select! {
@@ -223,15 +276,15 @@ impl Events {
         }
     }
 
-    pub(crate) fn schemas(&self) -> &schemas::Registry {
+    pub(super) fn schemas(&self) -> &schemas::Registry {
         &self.0.writer.registry
     }
 
-    pub(crate) fn subjects(&self) -> &Subjects {
+    pub(super) fn subjects(&self) -> &Subjects {
         &self.0.writer.subjects
     }
 
-    pub(crate) fn snapshots(&self) -> &Snapshots {
+    pub(super) fn snapshots(&self) -> &Snapshots {
         &self.0.snapshots
     }
 
@@ -244,13 +297,13 @@ impl Events {
     }
 
     /// Writes events for a reader that wants these versions, which must exist.
-    pub(crate) fn writer(&self, upcast: Upcast) -> Result<Writer, Problem> {
+    pub(super) fn writer(&self, upcast: Upcast) -> Result<Writer, Problem> {
         self.schemas().now().check_upcast(&upcast)?;
         Ok(Writer { upcast, ..self.0.writer.clone() })
     }
 
     /// Stored events read otherwise from now on: a schema is new, or a subject is forgotten.
-    pub(crate) fn refresh(&self) {
+    pub(super) fn refresh(&self) {
         self.recent().forget();
     }
 
@@ -259,7 +312,7 @@ impl Events {
     }
 
     /// Becomes true when followers must end.
-    pub(crate) fn ending(&self) -> watch::Receiver<bool> {
+    pub(super) fn ending(&self) -> watch::Receiver<bool> {
         self.0.ending.subscribe()
     }
 
@@ -268,30 +321,22 @@ impl Events {
         self.0.ending.send_replace(true);
     }
 
-    /// Finishes what was submitted, and closes the store.
+    /// Ends followers and maintenance, and refuses new commands. The storage finishes what was
+    /// submitted when it is closed; after [`Events::start`], this call closes it.
     pub async fn stop(&self) {
         self.end_followers();
-        let engine = self.0.engine.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let Some(mut engine) = engine else { return };
-        // Readers end after their page. Nothing signals that the last one has.
-        let engine = loop {
-            match Arc::try_unwrap(engine) {
-                Ok(engine) => break engine,
-                Err(shared) => engine = shared,
-            }
-            tokio::time::sleep(READERS_WAIT).await;
-        };
-        // Whoever uses one of these holds the engine, too.
-        let Writer { registry, subjects, .. } = self.0.writer.clone();
-        let events = self.clone();
+        self.0.is_closed.store(true, Relaxed);
+        let Some(watcher) = self.0.watcher.lock().take() else { return };
+        let storage = self.0.owns_context.then(|| Arc::clone(&self.0.context.storage));
         let close = move || {
-            events.retention().close();
-            registry.close();
-            subjects.close();
-            engine.close()
+            drop(watcher);
+            storage.map_or(Ok(()), |storage| storage.close())
         };
-        if let Ok(Err(error)) = spawn_blocking(close).await {
+        if let Some(Err(error)) = self.tasks().blocking(close).await {
             tracing::warn!(%error, "the next start has to read more of the event store");
+        }
+        if self.0.owns_context {
+            self.tasks().close().await;
         }
     }
 
@@ -312,9 +357,11 @@ impl Events {
         };
         let followers = gauge(recent.followers() as u64);
         metrics.register("event_followers", "Callers that follow events", followers);
-        let dir = self.0.dir.clone();
-        let read = self.read(move |store| {
-            (store.last_position(), clock::ahead_ms(store), size(&dir).unwrap_or(0))
+        let read = self.blocking(|events, store| {
+            // The keys of subjects are kept apart from the events.
+            let parts = [StoreName::Events, StoreName::Schemas, StoreName::Retention];
+            let parts = parts.into_iter().filter_map(|name| events.0.context.storage.store(name));
+            (store.last_position(), clock::ahead_ms(store), parts.map(|part| part.bytes()).sum())
         });
         if let Ok((last, ahead_ms, bytes)) = read.await {
             let help = "How far the times of new events are ahead of the machine's clock";
@@ -348,16 +395,4 @@ impl Drop for Running<'_> {
 /// Whether the command may delete events.
 fn deletes(command: &Command) -> bool {
     matches!(command, Command::Append(Append { changes, .. }) if !changes.is_empty())
-}
-
-/// The size of the files in a directory, and in those below it.
-fn size(dir: &Path) -> io::Result<u64> {
-    let mut bytes = 0;
-    for entry in fs::read_dir(dir)? {
-        let entry = entry?;
-        // It may just have been removed.
-        let Ok(file) = entry.metadata() else { continue };
-        bytes += if file.is_dir() { size(&entry.path())? } else { file.len() };
-    }
-    Ok(bytes)
 }

@@ -1,63 +1,50 @@
 //! A small event store beside the users' one, for what the node itself must never lose: schemas,
-//! and the keys of subjects. It is made by its first append, so it costs nothing if it is not used.
+//! retention rules, and the keys of subjects. It is made by its first append.
 
-use std::{
-    fs::File,
-    path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{fmt::Display, sync::Arc};
 
 use handfast_events::{
-    Engine, Store as _,
-    store::{Append, Command, Receipt, Refusal},
+    NodeStore,
+    store::{Append, Command, ReadError, Receipt, Refusal},
 };
-use handfast_log::{LogError, fault::fault};
+use handfast_log::LogError;
 use handfast_runtime::now_ms;
+use handfast_storage::{Part, Storage, StoreName};
 
-use super::open;
-
-/// The store. Its calls block.
-pub(crate) struct SideStore {
-    dir: PathBuf,
-    engine: Mutex<Option<Arc<Engine>>>,
+/// One store of a storage.
+pub(super) struct SideStore {
+    pub storage: Arc<dyn Storage>,
+    pub name: StoreName,
 }
 
 impl SideStore {
-    /// Opens the store, if its directory exists.
-    pub(crate) fn open(dir: PathBuf) -> Result<Self, LogError> {
-        let exists = dir.try_exists().map_err(fault("find", &dir))?;
-        let engine = exists.then(|| open::any(&dir)).transpose()?;
-        Ok(Self { dir, engine: Mutex::new(engine.map(Arc::new)) })
-    }
-
     /// The store for reading; `None` if nothing was ever appended.
-    pub(crate) fn engine(&self) -> Option<Arc<Engine>> {
-        self.lock().clone()
+    pub(super) fn get(&self) -> Option<Arc<dyn NodeStore>> {
+        self.storage.store(self.name)
     }
 
-    /// Appends durably.
-    pub(crate) fn append(&self, append: Append) -> Result<Receipt, Refusal> {
-        let engine = self.made().map_err(|error| Refusal::Unwritten(Arc::new(error)))?;
-        engine.carry_out(Command::Append(append), now_ms())
+    /// Appends durably. Blocks.
+    pub(super) fn append(&self, append: Append) -> Result<Receipt, Refusal> {
+        let store = self.storage.make_store(self.name);
+        let store = store.map_err(|error| Refusal::Unwritten(Arc::new(error)))?;
+        store.carry_out(Command::Append(append), now_ms())
     }
 
-    fn made(&self) -> Result<Arc<Engine>, LogError> {
-        let mut engine = self.lock();
-        if let Some(engine) = &*engine {
-            return Ok(Arc::clone(engine));
+    /// The error of an opening that cannot read the store.
+    pub(super) fn unreadable(&self, error: ReadError, cure: &str) -> LogError {
+        match error {
+            ReadError::Log(error) => error,
+            damage => self.damaged(damage, cure),
         }
-        let made = open::any(&self.dir)?;
-        let parent = self.dir.join("..");
-        File::open(&parent).and_then(|dir| dir.sync_all()).map_err(fault("sync", &parent))?;
-        Ok(Arc::clone(engine.insert(Arc::new(made))))
     }
 
-    /// Closes the store. Nobody may use it any more.
-    pub(crate) fn close(&self) {
-        drop(self.lock().take());
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Arc<Engine>>> {
-        self.engine.lock().unwrap_or_else(PoisonError::into_inner)
+    /// The error of an opening that cannot use what the store holds.
+    pub(super) fn damaged(&self, cause: impl Display, cure: &str) -> LogError {
+        let (name, storage) = (Part::Store(self.name), self.storage.location());
+        LogError::Unusable {
+            location: format!("the store `{name}` in {storage}"),
+            cause: format!("it is damaged: {cause}"),
+            cure: cure.into(),
+        }
     }
 }

@@ -3,45 +3,47 @@
 //! Their data is JSON already, and is copied as it was written. So a page is text that is written
 //! once, without a tree of values and without a copy of each event.
 
-use std::{io::Write as _, ops::ControlFlow, sync::Arc};
+use std::{ops::ControlFlow, sync::Arc};
 
-use handfast_wire::{FORGOTTEN_STREAM, Upcast};
 use handfast_events::store::Recorded;
+use handfast_wire::{FORGOTTEN_STREAM, Upcast};
 use serde::Serialize;
 
-use crate::{
-    problem::Problem,
+use super::{
     schemas::{Registry, Schemas},
-    subjects::Subjects,
+    subjects::{KeyCache, Subjects},
 };
+use crate::problem::Problem;
 
 /// Writes events as a reader gets them: upcast, and with their personal data.
 #[derive(Clone)]
-pub(crate) struct Writer {
+pub(super) struct Writer {
     pub(super) registry: Arc<Registry>,
     pub(super) subjects: Arc<Subjects>,
     pub(super) upcast: Upcast,
 }
 
 /// The text of events that are read together.
-pub(crate) struct Text<'a> {
+pub(super) struct Text<'a> {
     pub(super) bytes: Vec<u8>,
     writer: &'a Writer,
     schemas: Arc<Schemas>,
+    keys: KeyCache,
     /// An event that could not be written: why, its position and its version.
     failure: Option<(Problem, u64, u64)>,
 }
 
 impl Writer {
     /// Begins a text.
-    pub(crate) fn text(&self) -> Text<'_> {
-        Text { bytes: Vec::new(), writer: self, schemas: self.registry.now(), failure: None }
+    pub(super) fn text(&self) -> Text<'_> {
+        let (schemas, keys) = (self.registry.now(), KeyCache::default());
+        Text { bytes: Vec::new(), writer: self, schemas, keys, failure: None }
     }
 }
 
 impl Text<'_> {
     /// Adds an event as a [`StoredEvent`](handfast_wire::StoredEvent). This may block.
-    pub(crate) fn event(&mut self, event: &Recorded<'_>) {
+    pub(super) fn event(&mut self, event: &Recorded<'_>) {
         if let Err(problem) = self.write(event) {
             self.failure = Some((problem, event.position, event.version));
         }
@@ -61,8 +63,13 @@ impl Text<'_> {
         if !tags.is_empty() {
             field(",\"tags\":", tags, to);
         }
-        // An upcaster could make it name another subject.
-        let upcast = if *stream == FORGOTTEN_STREAM { &Upcast::None } else { &self.writer.upcast };
+        let mut upcast = &self.writer.upcast;
+        if *stream == FORGOTTEN_STREAM {
+            // An upcaster could make it name another subject.
+            upcast = &Upcast::None;
+            // No event after this one may be read with the destroyed key.
+            self.keys.clear();
+        }
         if *upcast != Upcast::None {
             self.schemas.check_known(event)?;
         }
@@ -78,7 +85,7 @@ impl Text<'_> {
             field(",\"schema_version\":", &schema, to);
         }
         if !event.sealed.is_empty() {
-            field(",\"personal\":", &self.writer.subjects.unseal(event)?, to);
+            field(",\"personal\":", &self.writer.subjects.unseal(event, &mut self.keys)?, to);
         }
         if !event.time.is_empty() {
             field(",\"time\":", &event.time, to);
@@ -93,28 +100,22 @@ impl Text<'_> {
         self.failure.take().inspect(|_| self.bytes.truncate(length)).is_some()
     }
 
-    /// Adds an event as a server-sent event.
-    pub(super) fn sent(&mut self, event: &Recorded<'_>) {
-        let _ = write!(self.bytes, "id: {}\ndata: ", event.position);
-        let from = self.bytes.len();
-        self.event(event);
-        // A line ends the field. In JSON, line breaks are only between values, where any space will
-        // do.
-        for byte in &mut self.bytes[from..] {
-            if matches!(byte, b'\n' | b'\r') {
-                *byte = b' ';
-            }
-        }
-        self.bytes.extend(b"\n\n");
+    /// Writes one event by itself, in a text that has no others.
+    pub(super) fn single(&mut self, event: &Recorded<'_>) -> Result<&[u8], Problem> {
+        self.bytes.clear();
+        self.write(event).map(|()| &self.bytes[..])
     }
 
     /// Whether to read on, for a text of about so many bytes.
     pub(super) fn up_to(&self, bytes: usize) -> ControlFlow<()> {
-        super::flow(self.failure.is_none() && self.bytes.len() < bytes)
+        match self.failure.is_none() && self.bytes.len() < bytes {
+            true => ControlFlow::Continue(()),
+            false => ControlFlow::Break(()),
+        }
     }
 
     /// The text, unless an event could not be written.
-    pub(crate) fn end(self) -> Result<Vec<u8>, Problem> {
+    pub(super) fn end(self) -> Result<Vec<u8>, Problem> {
         self.failure.map_or(Ok(self.bytes), |(problem, ..)| Err(problem))
     }
 
@@ -133,9 +134,4 @@ impl Text<'_> {
 pub(super) fn field(before: &str, value: &impl Serialize, to: &mut Vec<u8>) {
     to.extend(before.as_bytes());
     serde_json::to_writer(to, value).expect("writing to memory does not fail");
-}
-
-/// A server-sent event without data: how far its reader has come.
-pub(super) fn reached(position: u64) -> Vec<u8> {
-    format!("id: {position}\n\n").into()
 }

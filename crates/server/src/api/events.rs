@@ -1,80 +1,39 @@
-//! The event store: facts in one order.
+//! The routes of the event store.
 
-mod admit;
-mod change;
-mod checks;
-mod clock;
-mod depth;
 mod follow;
-mod maintenance;
-mod open;
 mod operate;
-mod pages;
-mod participant;
-mod parts;
-mod recent;
-mod refusal;
-mod retention;
-mod search;
-mod service;
-mod side;
-mod text;
-
-use std::time::Duration;
 
 use axum::{
     Extension,
-    extract::{FromRef, Request, State},
-    http::{HeaderMap, HeaderName, HeaderValue, Method, header},
+    extract::{Request, State},
+    http::{HeaderMap, HeaderValue, Method, header},
     response::{IntoResponse, Response},
 };
 use handfast_client::wire;
-use handfast_events::{
-    Store,
-    limits::APPEND_BYTES_MAX,
-    store::{Change, Version},
-};
-use tokio::time::timeout;
+use handfast_events::limits::APPEND_BYTES_MAX;
+use handfast_node::events::Events;
 
-pub use self::service::{Closed, Events};
-use self::{
-    change::change,
-    checks::{Begin, bad_query},
-};
-pub(crate) use self::{
-    maintenance::maintain,
-    operate::check_reason,
-    pages::version_after,
-    participant::{EVENTS, EventStore, checked},
-    recent::flow,
-    side::SideStore,
-    text::Writer,
-};
-use crate::http::{
-    Problem,
-    asked::{Asked, Nothing},
-    auth::{
-        Caller,
-        Role::{Operate, Read, Write},
+use crate::{
+    api::Api,
+    http::{
+        Problem,
+        asked::{Asked, NoQuery},
+        auth::{
+            Caller,
+            Role::{Operate, Read, Write},
+        },
+        body::{self, Bound, Json},
+        codes,
+        door::{Access, Place, Routes},
+        path_param::PathParam,
     },
-    body::{self, Bound, Json},
-    codes,
-    door::{Access, Place, Routes},
-    path_param::PathParam,
 };
 
 /// Longest body of an append: the largest one that the store takes, and the names of its fields.
 const BODY_BYTES_MAX: usize = APPEND_BYTES_MAX + (1 << 20);
-/// Longest wait for an event, in milliseconds.
-const WAIT_MS_MAX: u64 = 60_000;
-const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 
-/// The routes, and the roles that they need. Their state needs only the event store.
-pub(crate) fn routes<S>() -> Routes<S>
-where
-    Events: FromRef<S>,
-    S: Clone + Send + Sync + 'static,
-{
+/// The routes, and the roles that they need.
+pub(crate) fn routes() -> Routes<Api> {
     const GET: Method = Method::GET;
     const POST: Method = Method::POST;
     let to_stream = Access::Verb(&[("close", Write), ("cut", Operate), ("delete", Operate)]);
@@ -126,19 +85,13 @@ pub(crate) struct Document;
     )
 ))]
 async fn append(
-    State(events): State<Events>,
-    _: Asked<Nothing>,
+    State(node): State<Api>,
+    _: NoQuery,
     mut request: Request,
 ) -> Result<Json<wire::AppendedEvents>, Problem> {
     let Bound(bound) = request.extensions().get().copied().unwrap_or(Bound(0));
     request.extensions_mut().insert(Bound(bound.max(BODY_BYTES_MAX)));
-    let asked: wire::AppendEvents = body::json(request).await?;
-    if asked.events.is_empty() {
-        return Err(Problem::new(&codes::BAD_EVENTS, "`events` has no events"));
-    }
-    let appended = events.append(asked).await?;
-    handfast_runtime::stop_point::reach("before_event_reply");
-    Ok(Json(appended))
+    node.events().append(body::json(request).await?).await.map(Json)
 }
 
 /// Reads the events of all streams, in the order in which they were appended, or backwards.
@@ -153,69 +106,15 @@ async fn append(
     responses((status = 200, description = "A page.", body = wire::EventPage))
 ))]
 async fn read(
-    State(events): State<Events>,
+    State(node): State<Api>,
     Extension(place): Extension<Place>,
     headers: HeaderMap,
     Asked(filter): Asked<wire::EventFilter>,
 ) -> Result<Response, Problem> {
-    let (follows, limit) = (filter.follow || wants_stream(&headers), filter.limit);
-    let (wait_ms, writer) = (filter.wait_ms, events.writer(filter.upcast.clone())?);
-    let (backwards, before) = (filter.backwards, filter.before);
-    let (mut begin, filter) = checks::filter(filter)?;
-    if backwards {
-        if follows || wait_ms.is_some() {
-            return bad_query(
-                "`backwards` cannot be given with `wait_ms`, or when events are followed",
-            );
-        }
-        let (range, limit) = ((begin, before.unwrap_or(u64::MAX)), checks::limit(limit)?);
-        let page = move |store: &_| pages::backwards(store, &writer, range, &filter, limit);
-        return Ok(json(events.read_page(page).await??));
+    if filter.follow || follow::is_accepted(&headers) {
+        return follow::follow(node.events(), place, &headers, filter).await;
     }
-    if before.is_some() {
-        return bad_query("`before` is only for reading with `backwards=true`");
-    }
-    if !follows {
-        let limit = checks::limit(limit)?;
-        if let Some(wait_ms) = wait_ms {
-            wait(&events, &place, begin, wait_ms).await?;
-        }
-        let page = events.read_page(move |store| pages::all(store, &writer, begin, &filter, limit));
-        return Ok(json(page.await??));
-    }
-    if limit.is_some() {
-        return bad_query("`limit` is for a page, and cannot be given when events are followed");
-    }
-    if let Some(last) = headers.get(LAST_EVENT_ID) {
-        let position = last.to_str().ok().and_then(|last| last.trim().parse().ok());
-        let Some(position) = position else {
-            return bad_query(format!("the header `Last-Event-ID` is {last:?}, and no position"));
-        };
-        begin = Begin::After(position);
-    }
-    follow::follow(events, place, begin, filter, writer).await
-}
-
-/// Waits for an event, if the reader has all that are there.
-async fn wait(events: &Events, place: &Place, begin: Begin, wait_ms: u64) -> Result<(), Problem> {
-    let (Begin::After(after), ..=WAIT_MS_MAX) = (begin, wait_ms) else {
-        return bad_query(format!("`wait_ms` is at most {WAIT_MS_MAX}, and not for `since_ms`"));
-    };
-    if events.store()?.last_position() == after {
-        place.wait()?;
-        // However it ends, the page is the answer.
-        let _ = timeout(Duration::from_millis(wait_ms), events.reached(after + 1)).await;
-        place.check_alone().await?;
-    }
-    Ok(())
-}
-
-fn wants_stream(headers: &HeaderMap) -> bool {
-    let accepts = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
-    accepts.flat_map(|value| value.split(',')).any(|kind| {
-        let kind = kind.split(';').next().unwrap_or_default();
-        kind.trim().eq_ignore_ascii_case("text/event-stream")
-    })
+    node.events().read_all(filter, &place).await.map(json)
 }
 
 /// An answer that is JSON already.
@@ -233,14 +132,10 @@ fn json(mut text: Vec<u8>) -> Response {
     responses((status = 200, description = "A page.", body = wire::StreamList))
 ))]
 async fn list(
-    State(events): State<Events>,
+    State(node): State<Api>,
     Asked(filter): Asked<wire::StreamFilter>,
 ) -> Result<Json<wire::StreamList>, Problem> {
-    let wire::StreamFilter { prefix, after, limit } = filter;
-    let (after, limit) = (after.unwrap_or_default(), checks::limit(limit)?);
-    let page = events.read(move |store| store.streams(&prefix, &after, limit)).await??;
-    let streams = page.streams.into_iter().map(|(name, stream)| parts::state(name, stream));
-    Ok(Json(wire::StreamList { streams: streams.collect(), next: page.next }))
+    node.events().streams(filter).await.map(Json)
 }
 
 /// Reads the events of one stream.
@@ -255,28 +150,25 @@ async fn list(
     )
 ))]
 async fn read_stream(
-    State(events): State<Events>,
+    State(node): State<Api>,
     PathParam(name): PathParam,
     Asked(asked): Asked<wire::ReadStream>,
 ) -> Result<Response, Problem> {
-    let limit = checks::limit(asked.limit)?;
-    let writer = events.writer(asked.upcast.clone())?;
-    let page = events.read_page(move |store| pages::stream(store, &writer, name, asked, limit));
-    Ok(json(page.await??))
+    node.events().read_stream(name, asked).await.map(json)
 }
 
 /// Passes `POST /v1/streams/{stream}:verb` to the handler of the verb.
 async fn tell(
-    State(events): State<Events>,
-    Extension(by): Extension<Caller>,
+    State(node): State<Api>,
+    Extension(Caller(by)): Extension<Caller>,
     PathParam(name_and_verb): PathParam,
-    _: Asked<Nothing>,
+    _: NoQuery,
     request: Request,
 ) -> Result<Json<wire::StreamState>, Problem> {
     match name_and_verb.rsplit_once(':') {
-        Some((name, "close")) => close(&events, &by, name, request).await,
-        Some((name, "cut")) => cut(&events, &by, name, request).await,
-        Some((name, "delete")) => delete(&events, &by, name, request).await,
+        Some((name, "close")) => close(node.events(), &by, name, request).await,
+        Some((name, "cut")) => cut(node.events(), &by, name, request).await,
+        Some((name, "delete")) => delete(node.events(), &by, name, request).await,
         _ => {
             let detail = "a stream is told `:close`, `:cut` or `:delete`";
             Err(Problem::new(&codes::NO_SUCH_ROUTE, detail))
@@ -297,15 +189,11 @@ async fn tell(
 ))]
 async fn close(
     events: &Events,
-    by: &Caller,
+    by: &str,
     name: &str,
     request: Request,
 ) -> Result<Json<wire::StreamState>, Problem> {
-    let only_if = body::json_or_empty(request).await?;
-    if name == wire::FORGOTTEN_STREAM {
-        return Err(Problem::new(&codes::BAD_EVENTS, "the node itself appends to this stream"));
-    }
-    change(events, by, Change::Close { stream: name.into() }, only_if).await
+    events.close_stream(name, body::json_or_empty(request).await?, by).await.map(Json)
 }
 
 /// Deletes the events of a stream before a version, for every reader and from the disk.
@@ -321,13 +209,11 @@ async fn close(
 ))]
 async fn cut(
     events: &Events,
-    by: &Caller,
+    by: &str,
     name: &str,
     request: Request,
 ) -> Result<Json<wire::StreamState>, Problem> {
-    let wire::CutStream { before, expect, fence } = body::json(request).await?;
-    let only_if = wire::ChangeStream { expect, fence };
-    change(events, by, Change::Cut { stream: name.into(), before }, only_if).await
+    events.cut_stream(name, body::json(request).await?, by).await.map(Json)
 }
 
 /// Deletes all events of a stream, for every reader and from the disk.
@@ -345,10 +231,9 @@ async fn cut(
 ))]
 async fn delete(
     events: &Events,
-    by: &Caller,
+    by: &str,
     name: &str,
     request: Request,
 ) -> Result<Json<wire::StreamState>, Problem> {
-    let only_if = body::json_or_empty(request).await?;
-    change(events, by, Change::Cut { stream: name.into(), before: Version::MAX }, only_if).await
+    events.delete_stream(name, body::json_or_empty(request).await?, by).await.map(Json)
 }

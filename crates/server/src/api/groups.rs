@@ -1,30 +1,19 @@
-//! Consumer groups: workers that share the events of the store.
-
-mod bodies;
-mod checks;
-mod keys;
-mod metrics;
-mod reader;
-mod service;
-mod troubles;
-mod view;
-
-use std::sync::Arc;
+//! The routes of consumer groups.
 
 use axum::{
     Extension,
-    extract::{FromRef, Request, State},
+    extract::{Request, State},
     http::{Method, StatusCode},
     response::{IntoResponse, Response},
 };
 use handfast_client::wire;
-use handfast_core::group::{Answer, Ask};
+use handfast_node::events::Groups;
 
-pub(crate) use self::service::Groups;
 use crate::{
+    api::Api,
     http::{
         Problem,
-        asked::{Asked, Nothing},
+        asked::{Asked, NoQuery},
         auth::{
             Caller,
             Role::{Operate, Read, Write},
@@ -34,15 +23,10 @@ use crate::{
         door::{Access, Place, Routes},
         path_param::PathParam,
     },
-    transactions::checks::needed_reason,
 };
 
-/// The routes, and the roles that they need. Their state needs only the groups.
-pub(crate) fn routes<S>() -> Routes<S>
-where
-    Groups: FromRef<S>,
-    S: Clone + Send + Sync + 'static,
-{
+/// The routes, and the roles that they need.
+pub(crate) fn routes() -> Routes<Api> {
     const GROUP: &str = "/v1/groups/{group}";
     let to_group = Access::Verb(&[
         ("take", Write),
@@ -68,22 +52,22 @@ pub(crate) struct Document;
 
 /// Passes `POST /v1/groups/{group}:verb` to the handler of the verb.
 async fn tell(
-    State(groups): State<Groups>,
-    Extension(by): Extension<Caller>,
+    State(node): State<Api>,
+    Extension(Caller(by)): Extension<Caller>,
     Extension(place): Extension<Place>,
     PathParam(name_and_verb): PathParam,
-    _: Asked<Nothing>,
+    _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
     let Some((name, verb)) = name_and_verb.rsplit_once(':') else { return Err(no_such_verb()) };
-    let name = checks::name(name)?;
+    let groups = node.groups();
     match verb {
-        "take" => take(&groups, &place, &name, request).await,
-        "done" => done(&groups, &name, request).await,
-        "failed" => failed(&groups, &name, request).await,
-        "renew" => renew(&groups, &name, request).await,
-        "retry" => retry(&groups, &by, &name, request).await,
-        "skip" => skip(&groups, &by, &name, request).await,
+        "take" => take(groups, &place, name, request).await,
+        "done" => done(groups, name, request).await,
+        "failed" => failed(groups, name, request).await,
+        "renew" => renew(groups, name, request).await,
+        "retry" => retry(groups, &by, name, request).await,
+        "skip" => skip(groups, &by, name, request).await,
         _ => Err(no_such_verb()),
     }
 }
@@ -106,14 +90,12 @@ fn no_such_verb() -> Problem {
     )
 ))]
 async fn create(
-    State(groups): State<Groups>,
+    State(node): State<Api>,
     PathParam(name): PathParam,
-    _: Asked<Nothing>,
+    _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
-    let name = checks::name(&name)?;
-    let is_new = groups.create(&name, body::json_or_empty(request).await?).await?;
-    let group = groups.show(&name, wire::FailingFilter::default()).await?;
+    let (group, is_new) = node.groups().create(&name, body::json_or_empty(request).await?).await?;
     let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
     Ok((status, Json(group)).into_response())
 }
@@ -125,10 +107,10 @@ async fn create(
     responses((status = 200, description = "A page.", body = wire::GroupPage))
 ))]
 async fn list(
-    State(groups): State<Groups>,
+    State(node): State<Api>,
     Asked(filter): Asked<wire::GroupFilter>,
 ) -> Result<Json<wire::GroupPage>, Problem> {
-    Ok(Json(groups.list(filter).await?))
+    node.groups().list(filter).await.map(Json)
 }
 
 /// Shows a consumer group, with a page of the keys whose events fail.
@@ -142,11 +124,11 @@ async fn list(
     )
 ))]
 async fn show(
-    State(groups): State<Groups>,
+    State(node): State<Api>,
     PathParam(name): PathParam,
     Asked(filter): Asked<wire::FailingFilter>,
 ) -> Result<Json<wire::ConsumerGroup>, Problem> {
-    Ok(Json(groups.show(&checks::name(&name)?, filter).await?))
+    node.groups().show(&name, filter).await.map(Json)
 }
 
 /// Deletes a consumer group, with its position. The events stay in the store.
@@ -160,20 +142,13 @@ async fn show(
     )
 ))]
 async fn delete(
-    State(groups): State<Groups>,
+    State(node): State<Api>,
     Extension(Caller(by)): Extension<Caller>,
     PathParam(name): PathParam,
-    _: Asked<Nothing>,
+    _: NoQuery,
 ) -> Result<StatusCode, Problem> {
-    let name = checks::name(&name)?;
-    match groups.ask(&name, Ask::Delete).await? {
-        Answer::Deleted => {
-            groups.0.troubles.forget(&name);
-            tracing::warn!(group = &*name, by, "an operator deleted a consumer group");
-            Ok(StatusCode::NO_CONTENT)
-        }
-        other => Err(view::refused(&name, other)),
-    }
+    node.groups().delete(&name, &by).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// Takes events to handle, and waits if there are none.
@@ -193,21 +168,10 @@ async fn delete(
 async fn take(
     groups: &Groups,
     place: &Place,
-    name: &Arc<str>,
+    name: &str,
     request: Request,
 ) -> Result<Response, Problem> {
-    let take: wire::TakeEvents = body::json_or_empty(request).await?;
-    let waits = take.wait_ms.is_some_and(|wait_ms| wait_ms > 0);
-    if waits {
-        // It may wait for a long time, and must not keep others from being served.
-        place.wait()?;
-    }
-    let taken = groups.take(name, take, place).await?;
-    if waits {
-        // If not, the lease ends by itself.
-        place.check_alone().await?;
-    }
-    Ok(Json(taken).into_response())
+    Ok(Json(groups.take(name, body::json_or_empty(request).await?, place).await?).into_response())
 }
 
 /// Acknowledges events: they are handled, and no worker gets them again. To send this again does no
@@ -224,13 +188,9 @@ async fn take(
             body = wire::Problem, content_type = "application/problem+json"),
     )
 ))]
-async fn done(groups: &Groups, name: &Arc<str>, request: Request) -> Result<Response, Problem> {
-    let wire::EventsDone { lease, positions, release } = body::json(request).await?;
-    let ask = Ask::Done { lease: checks::lease(&lease)?, events: positions, is_last: release };
-    match groups.ask(name, ask).await? {
-        Answer::Done => Ok(StatusCode::NO_CONTENT.into_response()),
-        other => Err(view::refused(name, other)),
-    }
+async fn done(groups: &Groups, name: &str, request: Request) -> Result<Response, Problem> {
+    groups.done(name, body::json(request).await?).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 /// Says that the handler of an event has failed. It is tried again as the group's `retry` says.
@@ -246,16 +206,8 @@ async fn done(groups: &Groups, name: &Arc<str>, request: Request) -> Result<Resp
             body = wire::Problem, content_type = "application/problem+json"),
     )
 ))]
-async fn failed(groups: &Groups, name: &Arc<str>, request: Request) -> Result<Response, Problem> {
-    let wire::EventFailed { lease, position, reason } = body::json(request).await?;
-    let (lease, reason) = (checks::lease(&lease)?, checks::failure(reason));
-    let after = match groups.ask(name, Ask::Failed { lease, position, reason }).await? {
-        Answer::TriesAgain { after_ms } => wire::AfterFailure::Retry { after_ms },
-        Answer::Parked => wire::AfterFailure::Parked,
-        Answer::Skipped => wire::AfterFailure::Skipped,
-        other => return Err(view::refused(name, other)),
-    };
-    Ok(Json(after).into_response())
+async fn failed(groups: &Groups, name: &str, request: Request) -> Result<Response, Problem> {
+    Ok(Json(groups.failed(name, body::json(request).await?).await?).into_response())
 }
 
 /// Extends a lease to its full time.
@@ -269,14 +221,8 @@ async fn failed(groups: &Groups, name: &Arc<str>, request: Request) -> Result<Re
             body = wire::Problem, content_type = "application/problem+json"),
     )
 ))]
-async fn renew(groups: &Groups, name: &Arc<str>, request: Request) -> Result<Response, Problem> {
-    let wire::RenewEvents { lease } = body::json(request).await?;
-    match groups.ask(name, Ask::Renew { lease: checks::lease(&lease)? }).await? {
-        Answer::Renewed { left_ms: lease_ms } => {
-            Ok(Json(wire::RenewedEvents { lease_ms }).into_response())
-        }
-        other => Err(view::refused(name, other)),
-    }
+async fn renew(groups: &Groups, name: &str, request: Request) -> Result<Response, Problem> {
+    Ok(Json(groups.renew(name, body::json(request).await?).await?).into_response())
 }
 
 /// Has the events of parked keys handled again, and tries failing events at once.
@@ -292,18 +238,11 @@ async fn renew(groups: &Groups, name: &Arc<str>, request: Request) -> Result<Res
 ))]
 async fn retry(
     groups: &Groups,
-    Caller(by): &Caller,
-    name: &Arc<str>,
+    by: &str,
+    name: &str,
     request: Request,
 ) -> Result<Response, Problem> {
-    let wire::RetryKeys { key } = body::json_or_empty(request).await?;
-    match groups.ask(name, Ask::Retry { key: key.as_deref().map(Into::into) }).await? {
-        Answer::Resumed { keys } => {
-            tracing::info!(group = &**name, key, keys, by, "an operator has events tried again");
-            Ok(Json(wire::RetriedKeys { keys: keys as u64 }).into_response())
-        }
-        other => Err(view::refused(name, other)),
-    }
+    Ok(Json(groups.retry(name, body::json_or_empty(request).await?, by).await?).into_response())
 }
 
 /// Skips the event for which a key is parked. The events after it are handled.
@@ -319,14 +258,10 @@ async fn retry(
 ))]
 async fn skip(
     groups: &Groups,
-    Caller(by): &Caller,
-    name: &Arc<str>,
+    by: &str,
+    name: &str,
     request: Request,
 ) -> Result<Response, Problem> {
-    let wire::SkipEvent { key, position, reason } = body::json(request).await?;
-    let why = format!("{by}: {}", needed_reason(reason)?).into();
-    match groups.ask(name, Ask::Skip { key: key.into(), position, why }).await? {
-        Answer::Skipped => Ok(StatusCode::NO_CONTENT.into_response()),
-        other => Err(view::refused(name, other)),
-    }
+    groups.skip(name, body::json(request).await?, by).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
 }

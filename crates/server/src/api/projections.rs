@@ -1,26 +1,18 @@
-//! The progress of projections, for operators.
-//!
-//! Projections run in users' programs, and keep their positions in their own databases. Nothing is
-//! decided by what they report here.
-
-mod reports;
+//! The routes for the progress of projections.
 
 use axum::{
     extract::{Request, State},
     http::{Method, StatusCode},
 };
 use handfast_client::wire;
-use handfast_core::id::check_name;
 
-pub(crate) use self::reports::Projections;
 use crate::{
-    features::Api,
+    api::Api,
     http::{
         Problem,
-        asked::{Asked, Nothing},
+        asked::NoQuery,
         auth::Role::{Operate, Read, Write},
         body::{self, Json},
-        codes,
         door::Routes,
         path_param::PathParam,
     },
@@ -44,11 +36,8 @@ pub(crate) struct Document;
     get, path = "/v1/projections", operation_id = "list_projections", tag = "projections",
     responses((status = 200, description = "All of them.", body = wire::ProjectionList))
 ))]
-async fn list(
-    State(api): State<Api>,
-    _: Asked<Nothing>,
-) -> Result<Json<wire::ProjectionList>, Problem> {
-    Ok(Json(wire::ProjectionList { projections: api.projections.list(&api.events).await? }))
+async fn list(State(node): State<Api>, _: NoQuery) -> Result<Json<wire::ProjectionList>, Problem> {
+    node.projections().list().await.map(Json)
 }
 
 /// Reports the progress of a projection. A version that is live replaces those before it.
@@ -59,14 +48,12 @@ async fn list(
     responses((status = 204, description = "It is noted."))
 ))]
 async fn report(
-    State(api): State<Api>,
+    State(node): State<Api>,
     PathParam(name): PathParam,
-    _: Asked<Nothing>,
+    _: NoQuery,
     request: Request,
 ) -> Result<StatusCode, Problem> {
-    check_name(&name)
-        .map_err(|why| Problem::new(&codes::BAD_EVENTS, format!("the name: {why}")))?;
-    api.projections.report(name, body::json(request).await?).await?;
+    node.projections().report(name, body::json(request).await?).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -82,12 +69,10 @@ async fn report(
     )
 ))]
 async fn remove(
-    State(api): State<Api>,
+    State(node): State<Api>,
     PathParam(name): PathParam,
-    _: Asked<Nothing>,
+    _: NoQuery,
 ) -> Result<StatusCode, Problem> {
-    match api.projections.remove(&name).await {
-        true => Ok(StatusCode::NO_CONTENT),
-        false => Err(Problem::new(&codes::NO_SUCH_PROJECTION, format!("`{name}` is not listed"))),
-    }
+    node.projections().remove(&name).await?;
+    Ok(StatusCode::NO_CONTENT)
 }

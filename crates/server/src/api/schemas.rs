@@ -1,9 +1,4 @@
-//! The schemas of events: checked when they are registered, and applied at appends and reads.
-
-mod apply;
-mod cancel;
-mod history;
-mod registry;
+//! The routes of the schemas of events.
 
 use axum::{
     extract::{Request, State},
@@ -12,16 +7,13 @@ use axum::{
 use handfast_client::wire;
 use handfast_schema::Declared;
 
-pub(crate) use self::{apply::Schemas, registry::Registry};
 use crate::{
-    events::Events,
-    features::Api,
+    api::Api,
     http::{
         Problem,
-        asked::{Asked, Nothing},
+        asked::NoQuery,
         auth::Role::{Operate, Read},
         body::{self, Json},
-        codes,
         door::Routes,
         path_param::PathParam,
     },
@@ -46,10 +38,8 @@ pub(crate) struct Document;
     get, path = "/v1/schemas", operation_id = "list_schemas", tag = "schemas",
     responses((status = 200, description = "All of them.", body = wire::SchemaList))
 ))]
-async fn list(State(events): State<Events>, _: Asked<Nothing>) -> Json<wire::SchemaList> {
-    let all = events.schemas().now();
-    let schemas = all.0.iter().map(|(name, versions)| (name.clone(), versions.last() as u32));
-    Json(wire::SchemaList { schemas: schemas.collect() })
+async fn list(State(node): State<Api>, _: NoQuery) -> Result<Json<wire::SchemaList>, Problem> {
+    node.events().list_schemas().await.map(Json)
 }
 
 /// Shows all versions of an event type.
@@ -59,15 +49,11 @@ async fn list(State(events): State<Events>, _: Asked<Nothing>) -> Json<wire::Sch
     responses((status = 200, description = "The schema.", body = wire::EventSchema))
 ))]
 async fn show(
-    State(events): State<Events>,
+    State(node): State<Api>,
     PathParam(event_type): PathParam,
-    _: Asked<Nothing>,
+    _: NoQuery,
 ) -> Result<Json<Declared>, Problem> {
-    let schemas = events.schemas().now();
-    let versions = schemas.with(&event_type, 1);
-    let versions = versions.map_err(|why| Problem::new(&codes::NO_SUCH_SCHEMA, why))?;
-    let versions = versions.all().cloned().collect();
-    Ok(Json(Declared { event_type, compatibility: Default::default(), versions }))
+    node.events().show_schema(event_type).await.map(Json)
 }
 
 /// Registers those versions that are new: all of them, or none. The same can be sent again.
@@ -77,11 +63,11 @@ async fn show(
     responses((status = 200, description = "They are registered.", body = wire::AcceptedSchema))
 ))]
 async fn add(
-    State(events): State<Events>,
-    _: Asked<Nothing>,
+    State(node): State<Api>,
+    _: NoQuery,
     request: Request,
 ) -> Result<Json<wire::AcceptedSchema>, Problem> {
-    registry::offer(events, body::json(request).await?, true).await.map(Json)
+    node.events().add_schema(body::json(request).await?).await.map(Json)
 }
 
 /// Checks a schema against the registered versions and stored events, and registers nothing.
@@ -91,9 +77,9 @@ async fn add(
     responses((status = 200, description = "It would be taken.", body = wire::AcceptedSchema))
 ))]
 async fn check(
-    State(events): State<Events>,
-    _: Asked<Nothing>,
+    State(node): State<Api>,
+    _: NoQuery,
     request: Request,
 ) -> Result<Json<wire::AcceptedSchema>, Problem> {
-    registry::offer(events, body::json(request).await?, false).await.map(Json)
+    node.events().check_schema(body::json(request).await?).await.map(Json)
 }

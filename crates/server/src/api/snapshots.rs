@@ -1,7 +1,4 @@
-//! Snapshots: the state that a program has computed from a stream, kept to save it time. They are a
-//! cache, and may be gone at any moment.
-
-mod files;
+//! The routes of snapshots.
 
 use axum::{
     extract::{Request, State},
@@ -9,16 +6,13 @@ use axum::{
 };
 use handfast_client::wire;
 
-pub(crate) use self::files::Snapshots;
 use crate::{
-    events::Events,
-    features::Api,
+    api::Api,
     http::{
         Problem,
-        asked::{Asked, Nothing},
+        asked::NoQuery,
         auth::Role::{Read, Write},
         body::{self, Json},
-        codes,
         door::Routes,
         path_param::PathParam,
     },
@@ -45,13 +39,11 @@ pub(crate) struct Document;
     responses((status = 200, description = "The snapshot.", body = wire::Snapshot))
 ))]
 async fn show(
-    State(events): State<Events>,
+    State(node): State<Api>,
     PathParam(stream): PathParam,
-    _: Asked<Nothing>,
+    _: NoQuery,
 ) -> Result<Json<wire::Snapshot>, Problem> {
-    let owner = events.clone();
-    let found = events.read(move |store| owner.snapshots().read(store, &stream)).await?;
-    found.map(Json).ok_or_else(|| Problem::new(&codes::NO_SUCH_SNAPSHOT, "the stream has none"))
+    node.events().read_snapshot(stream).await.map(Json)
 }
 
 /// Replaces the snapshot of a stream.
@@ -62,13 +54,12 @@ async fn show(
     responses((status = 204, description = "It is kept, though not synced."))
 ))]
 async fn keep(
-    State(events): State<Events>,
+    State(node): State<Api>,
     PathParam(stream): PathParam,
-    _: Asked<Nothing>,
+    _: NoQuery,
     request: Request,
 ) -> Result<StatusCode, Problem> {
-    let (snapshot, owner) = (body::json(request).await?, events.clone());
-    events.read(move |store| owner.snapshots().keep(store, &stream, &snapshot)).await??;
+    node.events().keep_snapshot(stream, body::json(request).await?).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -79,11 +70,10 @@ async fn keep(
     responses((status = 204, description = "The stream has none."))
 ))]
 async fn remove(
-    State(events): State<Events>,
+    State(node): State<Api>,
     PathParam(stream): PathParam,
-    _: Asked<Nothing>,
+    _: NoQuery,
 ) -> Result<StatusCode, Problem> {
-    let owner = events.clone();
-    events.read(move |_| owner.snapshots().remove(&stream)).await?.map_err(files::unwritten)?;
+    node.events().remove_snapshot(stream).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -2,15 +2,15 @@
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
-use handfast_wire::StoredEvent;
 use handfast_events::{
-    Engine, Store as _,
+    NodeStore,
     query::Filter,
     store::{Position, ReadError, Recorded},
 };
+use handfast_wire::StoredEvent;
 
 use crate::{
-    events::Writer,
+    events::text::{Text, Writer},
     problem::{Problem, codes},
 };
 
@@ -26,11 +26,11 @@ pub(super) struct Unreadable {
 
 /// Reads the events at these positions, which are in order. Deleted ones are left out.
 pub(super) fn read(
-    store: &Engine,
+    store: &dyn NodeStore,
     writer: &Writer,
     positions: &[Position],
 ) -> Result<BTreeMap<Position, StoredEvent>, Box<Unreadable>> {
-    let mut found = BTreeMap::new();
+    let (mut found, mut text) = (BTreeMap::new(), writer.text());
     let is_near = |a: &Position, b: &Position| b - a <= GAP_MAX;
     for near in positions.chunk_by(is_near) {
         let (Some(first), Some(last)) = (near.first(), near.last()) else { continue };
@@ -39,7 +39,7 @@ pub(super) fn read(
             let limit = usize::try_from(last - after).unwrap_or(usize::MAX);
             let read = store.read(after, &Filter::default(), limit, &mut |event| {
                 if near.binary_search(&event.position).is_ok() {
-                    found.insert(event.position, stored(&event, writer));
+                    found.insert(event.position, stored(&event, &mut text));
                 }
                 match event.position < *last {
                     true => ControlFlow::Continue(()),
@@ -70,9 +70,7 @@ pub(super) fn length<'a>(events: impl Iterator<Item = &'a StoredEvent>) -> usize
     events.flat_map(json).map(|json| json.text().len()).sum()
 }
 
-fn stored(event: &Recorded<'_>, writer: &Writer) -> Result<StoredEvent, Problem> {
-    let mut text = writer.text();
-    text.event(event);
-    let read = serde_json::from_slice(&text.end()?);
+fn stored(event: &Recorded<'_>, text: &mut Text<'_>) -> Result<StoredEvent, Problem> {
+    let read = serde_json::from_slice(text.single(event)?);
     read.map_err(|why| Problem::new(&codes::BUG_HERE, why.to_string()))
 }

@@ -2,9 +2,6 @@
 
 use std::sync::Arc;
 
-use handfast_wire::{
-    GroupGivesUp, GroupKey, GroupRetry, GroupSettings, GroupStart, TakeEvents,
-};
 use handfast_core::{
     group::{First, Retry, Settings, Waiting},
     id::{RequestId, check_name},
@@ -15,6 +12,7 @@ use handfast_events::{
     query::{Item, Query},
     store::Position,
 };
+use handfast_wire::{GroupGivesUp, GroupKey, GroupRetry, GroupSettings, GroupStart, TakeEvents};
 
 use super::keys::STREAM;
 use crate::problem::{Problem, codes};

@@ -4,12 +4,12 @@ use std::{ops::ControlFlow, sync::Arc};
 
 use handfast_core::group::{Event, EventKey, Settings};
 use handfast_events::{
-    Engine, Store,
+    NodeStore,
     query::{Filter, Item, Query},
     store::{From, Position, ReadError, Recorded},
 };
 
-use crate::events::version_after;
+use crate::events::pages::version_after;
 
 /// With keys that are tags, the key of an event without such a tag is this and its stream.
 pub(super) const STREAM: &str = "stream:";
@@ -24,7 +24,7 @@ pub(super) type Found = (Vec<(Position, Event)>, Position);
 
 /// Reads the events of a group after a position.
 pub(super) fn read(
-    store: &Engine,
+    store: &dyn NodeStore,
     settings: &Settings,
     after: Position,
 ) -> Result<Found, ReadError> {
@@ -38,7 +38,7 @@ pub(super) fn read(
 
 /// Reads the events of a group with one key, after a position and up to another one.
 pub(super) fn find(
-    store: &Engine,
+    store: &dyn NodeStore,
     settings: &Settings,
     key: &str,
     after: Position,
@@ -80,7 +80,7 @@ pub(super) fn find(
 
 /// Reads a page of a stream after a position. Returns its last position, if the stream goes on.
 fn read_stream(
-    store: &Engine,
+    store: &dyn NodeStore,
     stream: &str,
     after: Position,
     visit: &mut dyn FnMut(Recorded<'_>) -> ControlFlow<()>,

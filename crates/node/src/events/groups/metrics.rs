@@ -23,7 +23,7 @@ struct Of {
 
 impl Groups {
     /// Adds the metrics.
-    pub(crate) async fn register(&self, metrics: &mut Registry) {
+    pub async fn register(&self, metrics: &mut Registry) {
         let Shared { given, leases_over, parked, skipped, .. } = &*self.0;
         for (name, help, counter) in [
             ("group_events_given", "Events that workers of consumer groups got", given),

@@ -7,10 +7,9 @@ use handfast_core::{
     time::Now,
 };
 use handfast_events::{
-    Engine,
+    NodeStore,
     store::{Position, ReadError},
 };
-use tokio::task::spawn_blocking;
 
 use super::{
     keys::{self, Found},
@@ -25,7 +24,7 @@ impl Groups {
     /// Reads the next events of a group, and waits for them if there are none.
     pub(super) fn read(&self, name: Arc<str>, group: Arc<Group>, after: Position) {
         let (id, settings) = (group.id, Arc::clone(&group));
-        let read = move |store: &Engine| keys::read(store, &settings.settings, after);
+        let read = move |store: &dyn NodeStore| keys::read(store, &settings.settings, after);
         let input = move |now, (events, to)| Input::Read { now, group: id, events, to };
         self.read_store(name, group, (Reading::New, after + 1), read, input);
     }
@@ -40,7 +39,8 @@ impl Groups {
         to: Position,
     ) {
         let (id, settings, of) = (group.id, Arc::clone(&group), Arc::clone(&key));
-        let read = move |store: &Engine| keys::find(store, &settings.settings, &of, after, to);
+        let read =
+            move |store: &dyn NodeStore| keys::find(store, &settings.settings, &of, after, to);
         let input =
             move |now, (events, to)| Input::Found { now, group: id, key, after, events, to };
         self.read_store(name, group, (Reading::Key, to), read, input);
@@ -53,24 +53,22 @@ impl Groups {
         name: Arc<str>,
         group: Arc<Group>,
         (reading, from): (Reading, Position),
-        read: impl Fn(&Engine) -> Result<Found, ReadError> + Send + Sync + 'static,
+        read: impl Fn(&dyn NodeStore) -> Result<Found, ReadError> + Send + Sync + 'static,
         input: impl FnOnce(Now, Found) -> Input + Send + 'static,
     ) {
         let (groups, read) = (self.clone(), Arc::new(read));
-        self.0.runtime.spawn(async move {
+        self.0.events.tasks().spawn(async move {
             let Shared { machines, events, reads, troubles, .. } = &*groups.0;
             if events.reached(from).await.is_err() {
                 return;
             }
             loop {
-                // After a stop there is no permit, or no store.
-                let Ok(permit) = Arc::clone(reads).acquire_owned().await else { return };
-                let Ok(store) = events.store() else { return };
+                // It is never closed.
+                let permit = Arc::clone(reads).acquire_owned().await;
                 let read = Arc::clone(&read);
-                let found = spawn_blocking(move || {
-                    let found = read(&store);
-                    drop((store, permit));
-                    found
+                let found = events.with_store(move |store| {
+                    let _permit = permit;
+                    read(store)
                 });
                 match found.await {
                     Ok(Ok(found)) => {
@@ -78,7 +76,7 @@ impl Groups {
                         return machines.tell(&name, input(machines.now(), found));
                     }
                     Ok(Err(error)) => troubles.failed(&name, reading, error.to_string()),
-                    // The process ends.
+                    // The node stops.
                     Err(_) => return,
                 }
                 tokio::time::sleep(READ_AGAIN).await;

@@ -1,25 +1,21 @@
 //! The consumer groups of a node.
 //!
-//! They have a log of their own, in the directory `groups`, so that they do not slow down
-//! transactions.
+//! They have a log of their own, so that they do not slow down transactions.
 
 use std::{
     collections::{BTreeMap, HashMap},
-    path::Path,
     sync::Arc,
     time::Duration,
 };
 
-use handfast_wire::{self, StoredEvent, TakenEvent, TakenEvents};
-use handfast_core::{
-    group::{Answer, Ask, Consumers, Effect, Given, Input, Record, Waiting},
-    id::Cluster,
-};
-use handfast_events::{Store as _, store::Position};
+use handfast_core::group::{Answer, Ask, Consumers, Effect, Given, Input, Record, Waiting};
+use handfast_events::store::Position;
 use handfast_log::LogError;
-use handfast_runtime::{Armed, Effects};
+use handfast_runtime::{Armed, Effects, stop_point};
+use handfast_storage::LogName;
+use handfast_wire::{self as wire, StoredEvent, TakenEvent, TakenEvents};
 use prometheus_client::metrics::counter::Counter;
-use tokio::{runtime::Handle, sync::Semaphore};
+use tokio::sync::Semaphore;
 
 use super::{
     bodies::{self, Unreadable},
@@ -28,32 +24,28 @@ use super::{
     view,
 };
 use crate::{
-    Partition,
-    events::{Events, Writer},
-    http::{Problem, codes, door::Place},
-    machines::{Answered, Machines, NotAsked},
-    stop_point,
+    context::{Context, Permit},
+    events::{Events, text::Writer},
+    host::{Answered, Machines, NotAsked, Partition},
+    problem::{Problem, codes},
 };
 
-/// The directory of the log within the data directory.
-const DIR: &str = "groups";
 /// Most groups: they are kept in memory.
 pub(super) const GROUPS_MAX: usize = 1_000;
 /// How long deleted groups stay in the log.
 const RETENTION: Duration = Duration::from_secs(60 * 60);
 /// Most reads of the event store at the same time, for all groups.
-const READS_MAX: u32 = 8;
+const READS_MAX: usize = 8;
 
 /// The consumer groups, with a log of their own. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Groups(pub(super) Arc<Shared>);
+pub struct Groups(pub(super) Arc<Shared>);
 
 pub(super) struct Shared {
     pub machines: Machines<Consumers, Answer>,
     pub events: Events,
     /// A permit for each read of the event store.
     pub reads: Arc<Semaphore>,
-    pub runtime: Handle,
     pub troubles: Troubles,
     pub given: Counter,
     pub leases_over: Counter,
@@ -62,24 +54,17 @@ pub(super) struct Shared {
 }
 
 impl Groups {
-    /// Opens the log in the directory `groups` of the data directory, and loads all groups. Must
-    /// run inside tokio. `on_broken` is called if the log fails. The process must then stop, since
-    /// it is not known what the log holds.
+    /// Takes the log of the groups, and loads them. Blocks, and must run inside tokio.
     ///
     /// # Errors
-    /// The log could not be opened; nothing has happened.
-    pub(crate) fn start(
-        data_dir: &Path,
-        cluster: &Cluster,
-        events: Events,
-        on_broken: impl FnOnce(LogError) + Send + 'static,
-    ) -> Result<Self, LogError> {
-        let (machines, recovered) = Machines::open(&data_dir.join(DIR), cluster, Record::at)?;
+    /// The log could not be read; nothing has happened.
+    pub fn open(context: &Context, events: Events) -> Result<Self, LogError> {
+        let log = context.storage.take_log(LogName::Groups)?;
+        let (machines, recovered) = Machines::open(log, &context.tasks, Record::at)?;
         let groups = Self(Arc::new(Shared {
             machines: machines.clone(),
             events,
-            reads: Arc::new(Semaphore::new(READS_MAX as usize)),
-            runtime: Handle::current(),
+            reads: Arc::new(Semaphore::new(READS_MAX)),
             troubles: Troubles::default(),
             given: Counter::default(),
             leases_over: Counter::default(),
@@ -88,16 +73,13 @@ impl Groups {
         }));
         let (for_effects, mut armed) = (groups.clone(), HashMap::new());
         let on_effects = move |_: &mut _, effects| for_effects.dispatch(&mut armed, effects);
-        machines.start(recovered, RETENTION, on_effects, Input::request, on_broken);
+        machines.start(recovered, RETENTION, on_effects, Input::request);
         Ok(groups)
     }
 
     /// Finishes what was asked for, and closes the log. Leases go on after the next start.
-    pub(crate) async fn stop(&self) {
+    pub async fn stop(&self) {
         self.0.machines.stop().await;
-        // The event store can be closed only after the last read.
-        let _ = self.0.reads.acquire_many(READS_MAX).await.map(|all| all.forget());
-        self.0.reads.close();
     }
 
     /// Sends a request to a group, and waits for the answer.
@@ -106,7 +88,7 @@ impl Groups {
     }
 
     /// Creates a group. Returns whether it is new.
-    pub(super) async fn create(
+    pub(super) async fn add(
         &self,
         name: &Arc<str>,
         settings: wire::GroupSettings,
@@ -140,15 +122,15 @@ impl Groups {
 
     /// The last position of the event store.
     pub(super) fn last(&self) -> Result<Position, Problem> {
-        Ok(self.0.events.store()?.last_position())
+        Ok(self.0.events.open_store()?.last_position())
     }
 
     /// Gives events to a worker. If the returned future is dropped, it gets none.
-    pub(super) async fn take(
+    pub(super) async fn lease(
         &self,
         name: &Arc<str>,
         take: wire::TakeEvents,
-        place: &Place,
+        permit: &dyn Permit,
     ) -> Result<TakenEvents, Problem> {
         let writer = self.0.events.writer(take.upcast.clone())?;
         let mut waiting = checks::take(take, self.0.machines.now(), self.last()?)?;
@@ -181,7 +163,7 @@ impl Groups {
             };
             self.0.troubles.succeeded(name, Reading::Bodies);
             // The events, and the text that is made of them.
-            if let Err(busy) = place.reserve_response(2 * bodies::length(found.values())) {
+            if let Err(busy) = permit.reserve_response(2 * bodies::length(found.values())) {
                 self.ask(name, back).await?;
                 return Err(busy);
             }
@@ -228,7 +210,7 @@ impl Groups {
     }
 
     /// One group, with a page of its failing keys.
-    pub(super) async fn show(
+    pub(super) async fn state(
         &self,
         name: &Arc<str>,
         filter: wire::FailingFilter,
@@ -249,7 +231,7 @@ impl Groups {
     }
 
     /// A page of groups.
-    pub(super) async fn list(&self, filter: wire::GroupFilter) -> Result<wire::GroupPage, Problem> {
+    pub(super) async fn page(&self, filter: wire::GroupFilter) -> Result<wire::GroupPage, Problem> {
         let (limit, last) = (checks::limit(filter.limit)?, self.last()?);
         let now = self.0.machines.now();
         let page = self
@@ -287,7 +269,7 @@ impl Groups {
                     stop_point::reach("before_group_reply");
                     machines.answer(request, Ok(answer));
                 }
-                Effect::Read { group, after } => self.read(name, group, after),
+                Effect::Read { group, after } => self.with_store(name, group, after),
                 Effect::Find { group, key, after, to } => self.find(name, group, key, after, to),
                 Effect::Arm { timer, after_ms } => {
                     let timer = machines.arm(after_ms, Arc::clone(&name), timer);

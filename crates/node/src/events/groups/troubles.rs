@@ -1,9 +1,8 @@
 //! Why groups cannot get their next events, for operators.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
+
+use parking_lot::Mutex;
 
 /// A reason for which a group reads the store. One may go on working while another fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,11 +24,11 @@ pub(super) struct Troubles(Mutex<ByGroup>);
 impl Troubles {
     pub fn failed(&self, group: &Arc<str>, reading: Reading, error: String) {
         tracing::error!(group = &**group, error, "events could not be read");
-        self.lock().entry(Arc::clone(group)).or_default().insert(reading, error);
+        self.0.lock().entry(Arc::clone(group)).or_default().insert(reading, error);
     }
 
     pub fn succeeded(&self, group: &str, reading: Reading) {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         if let Some(errors) = all.get_mut(group) {
             errors.remove(&reading);
             if errors.is_empty() {
@@ -40,15 +39,10 @@ impl Troubles {
 
     /// The group is deleted.
     pub fn forget(&self, group: &str) {
-        self.lock().remove(group);
+        self.0.lock().remove(group);
     }
 
     pub fn of(&self, group: &str) -> Option<String> {
-        self.lock().get(group)?.values().next().cloned()
-    }
-
-    /// A panic leaves the map consistent.
-    fn lock(&self) -> MutexGuard<'_, ByGroup> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().get(group)?.values().next().cloned()
     }
 }

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use handfast_wire as wire;
 use handfast_core::{
     group::{Answer, Consumers, First, Live, Saved, Settings},
     time::Now,
 };
 use handfast_events::store::Position;
+use handfast_wire as wire;
 
 use crate::{
-    Partition,
+    host::Partition,
     problem::{Problem, codes},
 };
 

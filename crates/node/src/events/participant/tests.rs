@@ -5,8 +5,8 @@ use std::sync::{
     atomic::{AtomicU64, Ordering::Relaxed},
 };
 
-use handfast_wire::{EventCheck, Expect, Fence, NewEvent, StreamCheck};
 use handfast_core::id::RunId;
+use handfast_wire::{EventCheck, Expect, Fence, NewEvent, StreamCheck};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -218,7 +218,7 @@ async fn events_without_an_id_get_one_from_their_branch() {
         assert_eq!(bed.prepare(branch, wanted, AMPLE).await, yes());
         assert_eq!(bed.commit(branch).await, Ack::Finished);
     }
-    let (store, mut ids) = (bed.store.events.store().expect("it is open"), Vec::new());
+    let (store, mut ids) = (bed.store.events.open_store().expect("it is open"), Vec::new());
     let read = store.read(0, &Default::default(), 10, &mut |event| {
         ids.extend(event.id.map(str::to_owned));
         std::ops::ControlFlow::Continue(())

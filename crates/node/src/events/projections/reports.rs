@@ -1,38 +1,38 @@
-//! The last report of each projection. They are also in a file, so that a projection that has died
-//! is still listed after a restart of the node.
+//! The last report of each projection. They are also in a document, so that a projection that has
+//! died is still listed after a restart of the node.
 
-use std::{
-    fs,
-    io::{self, Write as _},
-    path::{Path, PathBuf},
-};
+use std::{ops::ControlFlow, sync::Arc};
 
-use handfast_wire::{ProjectionProgress, ProjectionState};
-use handfast_events::{Engine, Store as _, query::Filter};
+use handfast_core::id::check_name;
+use handfast_events::{NodeStore, query::Filter};
+use handfast_log::Documents;
 use handfast_runtime::now_ms;
+use handfast_storage::Collection;
+use handfast_wire::{ProjectionList, ProjectionProgress, ProjectionState};
 use prometheus_client::{
     metrics::{family::Family, gauge::Gauge},
     registry::Registry,
 };
 use serde::{Deserialize, Serialize};
-use tempfile::NamedTempFile;
-use tokio::{sync::Mutex, task::spawn_blocking};
+use tokio::sync::Mutex;
 
 use crate::{
-    events::{Closed, Events, flow},
+    context::Context,
+    events::{Closed, Events},
     problem::{Problem, codes},
 };
 
-const FILE: &str = "projections.json";
 const REPORTS_MAX: usize = 1_000;
 const ERROR_BYTES_MAX: usize = 1_024;
-/// How often the file is written if only positions change.
+/// How often the document is written if only positions change.
 const SAVE_EVERY_MS: u64 = 5_000;
 
-/// The projections that have reported to a node.
-pub(crate) struct Projections {
-    data_dir: PathBuf,
-    reports: Mutex<Reports>,
+/// The projections that have reported to a node. Cheap to clone.
+#[derive(Clone)]
+pub struct Projections {
+    events: Events,
+    documents: Arc<dyn Documents>,
+    reports: Arc<Mutex<Reports>>,
 }
 
 struct Reports {
@@ -49,18 +49,27 @@ struct Report {
 }
 
 impl Projections {
-    /// Without a file that can be read, the list fills again as projections report.
-    pub(crate) fn open(data_dir: &Path) -> Self {
-        let file = fs::read(data_dir.join(FILE)).unwrap_or_default();
-        let all = serde_json::from_slice(&file).unwrap_or_default();
-        Self { data_dir: data_dir.into(), reports: Mutex::new(Reports { all, saved_at_ms: 0 }) }
+    /// Reads the last reports. If they cannot be read, the list fills again as projections report.
+    /// Blocks.
+    pub fn open(context: &Context, events: Events) -> Self {
+        let documents = context.storage.documents(Collection::State);
+        let saved = documents.get(Collection::PROJECTIONS).ok().flatten().unwrap_or_default();
+        let all = serde_json::from_slice(&saved).unwrap_or_default();
+        Self { events, documents, reports: Arc::new(Mutex::new(Reports { all, saved_at_ms: 0 })) }
     }
 
-    pub(super) async fn report(
+    /// Notes the progress of a projection. A version that is live replaces those before it.
+    ///
+    /// # Errors
+    /// The name is wrong, or too many projections are listed.
+    pub async fn report(
         &self,
         name: String,
         mut progress: ProjectionProgress,
     ) -> Result<(), Problem> {
+        self.events.check_active().await?;
+        check_name(&name)
+            .map_err(|why| Problem::new(&codes::BAD_EVENTS, format!("the name: {why}")))?;
         if let Some(error) = &mut progress.error {
             error.truncate(error.floor_char_boundary(ERROR_BYTES_MAX));
         }
@@ -90,35 +99,50 @@ impl Projections {
         Ok(())
     }
 
-    /// False if it was not listed.
-    pub(super) async fn remove(&self, name: &str) -> bool {
+    /// Removes a projection from the list, until it reports again.
+    ///
+    /// # Errors
+    /// It is not listed.
+    pub async fn remove(&self, name: &str) -> Result<(), Problem> {
+        self.events.check_active().await?;
         let mut reports = self.reports.lock().await;
-        let removed = reports.all.extract_if(.., |report| report.name == name).count();
+        if reports.all.extract_if(.., |report| report.name == name).count() == 0 {
+            return Err(Problem::new(
+                &codes::NO_SUCH_PROJECTION,
+                format!("`{name}` is not listed"),
+            ));
+        }
         self.save(&mut reports).await;
-        removed > 0
+        Ok(())
     }
 
     async fn save(&self, reports: &mut Reports) {
         reports.saved_at_ms = now_ms();
-        let (dir, text) = (self.data_dir.clone(), serde_json::to_vec(&reports.all));
-        let write = move || {
-            let mut new = NamedTempFile::new_in(&dir)?;
-            new.write_all(&text?)?;
-            io::Result::Ok(new.persist(dir.join(FILE))?)
-        };
-        if let Ok(Err(error)) = spawn_blocking(write).await {
+        let text = serde_json::to_vec(&reports.all).expect("its keys are texts");
+        let documents = Arc::clone(&self.documents);
+        let write = move || documents.put(Collection::PROJECTIONS, &text);
+        if let Some(Err(error)) = self.events.tasks().blocking(write).await {
             tracing::warn!(%error, "the list of projections was not saved");
         }
     }
 
-    pub(super) async fn list(&self, events: &Events) -> Result<Vec<ProjectionState>, Closed> {
-        let all = self.reports.lock().await.all.clone();
-        events.read(|store| all.into_iter().map(|report| report.state(store)).collect()).await
+    /// The projections, with how far they are behind.
+    ///
+    /// # Errors
+    /// The node must not act, or is stopping.
+    pub async fn list(&self) -> Result<ProjectionList, Problem> {
+        self.events.check_active().await?;
+        Ok(ProjectionList { projections: self.states().await? })
+    }
+
+    async fn states(&self) -> Result<Vec<ProjectionState>, Closed> {
+        let all = self.reports.lock().await.all.clone().into_iter();
+        self.events.with_store(|store| all.map(|report| report.state(store)).collect()).await
     }
 
     /// Adds the metrics.
-    pub(crate) async fn register(&self, events: &Events, metrics: &mut Registry) {
-        let all = self.list(events).await.unwrap_or_default();
+    pub async fn register(&self, metrics: &mut Registry) {
+        let all = self.states().await.unwrap_or_default();
         let mut add = |name: &str, help: &str, value: fn(&ProjectionState) -> u64| {
             let family = Family::<[(&str, String); 2], Gauge>::default();
             for one in &all {
@@ -146,14 +170,14 @@ impl Report {
         self.progress.live && self.name == other.name && self.key() > other.key()
     }
 
-    fn state(self, store: &Engine) -> ProjectionState {
+    fn state(self, store: &dyn NodeStore) -> ProjectionState {
         let (Self { name, at_ms, progress }, now) = (self, now_ms());
         let (lag, mut lag_ms) = (store.last_position().saturating_sub(progress.position), 0);
         if lag > 0 {
             // If the event is damaged, the projection reports that.
             let _ = store.read(progress.position, &Filter::default(), 1, &mut |event| {
                 lag_ms = now.saturating_sub(event.at_ms);
-                flow(false)
+                ControlFlow::Break(())
             });
         }
         ProjectionState { name, progress, silent_ms: now.saturating_sub(at_ms), lag, lag_ms }

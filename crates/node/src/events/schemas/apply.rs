@@ -2,9 +2,9 @@
 
 use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
-use handfast_wire::Upcast;
 use handfast_events::store::{Event, Recorded};
 use handfast_schema::{QUICK_STEPS_MAX, Versions};
+use handfast_wire::Upcast;
 
 use crate::problem::{Problem, codes};
 

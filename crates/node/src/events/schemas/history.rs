@@ -1,7 +1,9 @@
 //! Tries new versions of a schema on the events that are stored.
 
+use std::ops::ControlFlow;
+
 use handfast_events::{
-    Engine, Store as _,
+    NodeStore,
     query::{Filter, Item, Query},
     store::Recorded,
 };
@@ -11,10 +13,7 @@ use super::{
     apply::{json, written_in},
     cancel::Cancel,
 };
-use crate::{
-    events::flow,
-    problem::{Problem, codes},
-};
+use crate::problem::{Problem, codes};
 
 /// How many events are tried if the type has a schema already. They all fit their versions, so the
 /// comparison of the versions decides; these only give a real event for the refusal.
@@ -26,7 +25,7 @@ const PAGE: usize = 1_000;
 /// Checks that the versions after the `known` ones read the stored events that they must read.
 /// Returns how many events were tried. Blocks.
 pub(super) fn try_on(
-    store: &Engine,
+    store: &dyn NodeStore,
     event_type: &str,
     versions: &Versions,
     known: usize,
@@ -42,7 +41,10 @@ pub(super) fn try_on(
             tried += 1;
             bytes += event.data.len() * versions.last().saturating_sub(known);
             refusal = try_one(&event, versions, known).err();
-            flow(refusal.is_none() && !cancel.is_set() && wants_more(tried, bytes))
+            match refusal.is_none() && !cancel.is_set() && wants_more(tried, bytes) {
+                true => ControlFlow::Continue(()),
+                false => ControlFlow::Break(()),
+            }
         })?;
         cancel.check()?;
         if let Some(why) = refusal {

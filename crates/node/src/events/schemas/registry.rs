@@ -2,23 +2,24 @@
 
 use std::{
     collections::BTreeMap,
-    error::Error,
-    path::Path,
+    ops::ControlFlow,
     sync::{
-        Arc, PoisonError, RwLock,
+        Arc,
         atomic::{AtomicUsize, Ordering},
     },
 };
 
-use handfast_wire::AcceptedSchema;
 use handfast_events::{
-    Engine, Store as _, limits,
+    NodeStore, limits,
     query::Filter,
     store::{Append, Event},
 };
 use handfast_log::LogError;
 use handfast_runtime::stop_point;
 use handfast_schema::{Declared, Refused, Version, Versions};
+use handfast_storage::{Storage, StoreName};
+use handfast_wire::AcceptedSchema;
+use parking_lot::RwLock;
 use tokio::sync::Mutex;
 
 use super::{
@@ -27,12 +28,12 @@ use super::{
     history,
 };
 use crate::{
-    events::{Events, SideStore, flow},
+    events::{Events, side::SideStore},
     problem::{Problem, codes},
 };
 
-/// The directory within that of the events, so that a copy of the events has their schemas.
-const DIR: &str = "schemas";
+const DAMAGED_CURE: &str = "Look for faults of the disk. Then do as \"The node does not start\" in \
+                            docs/runbook.md says for this store.";
 /// Most event types with a schema.
 const TYPES_MAX: usize = 10_000;
 /// Most parts of all schemas together. All of them are in memory.
@@ -51,24 +52,17 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    /// Reads the schemas that belong to the events in this directory.
-    pub(crate) fn open(events: &Path) -> Result<Self, LogError> {
-        let dir = events.join(DIR);
-        let store = SideStore::open(dir.clone())?;
-        let now = store.engine().map(|engine| read(&engine)).transpose();
-        let now = now.map_err(|why| LogError::Damaged { file: dir, what: why.to_string() })?;
-        let now = Arc::new(now.unwrap_or_default());
+    /// Reads the schemas of a storage.
+    pub(crate) fn open(storage: &Arc<dyn Storage>) -> Result<Self, LogError> {
+        let store = SideStore { storage: Arc::clone(storage), name: StoreName::Schemas };
+        let now = Arc::new(read(&store)?);
         let parts = AtomicUsize::new(now.0.values().map(|versions| versions.parts()).sum());
         let (adding, checking) = Default::default();
         Ok(Self { store, now: RwLock::new(now), parts, adding, checking })
     }
 
     pub(crate) fn now(&self) -> Arc<Schemas> {
-        Arc::clone(&self.now.read().unwrap_or_else(PoisonError::into_inner))
-    }
-
-    pub(crate) fn close(&self) {
-        self.store.close();
+        Arc::clone(&self.now.read())
     }
 
     /// Stores the versions of a type after the `known` ones, and then uses them.
@@ -83,7 +77,7 @@ impl Registry {
         stop_point::reach("after_schema_sync");
         self.parts.fetch_add(versions.parts() - known.parts(), Ordering::Relaxed);
         // The other types are copied only if a request is using them.
-        let mut now = self.now.write().unwrap_or_else(PoisonError::into_inner);
+        let mut now = self.now.write();
         Arc::make_mut(&mut now).0.insert(event_type.into(), Arc::new(versions));
         Ok(())
     }
@@ -101,34 +95,39 @@ impl Registry {
     }
 }
 
-fn read(engine: &Engine) -> Result<Schemas, Box<dyn Error>> {
+fn read(store: &SideStore) -> Result<Schemas, LogError> {
+    let Some(engine) = store.get() else { return Ok(Schemas::default()) };
     let (mut types, mut after) = (BTreeMap::<String, Vec<_>>::new(), 0);
     while after < engine.last_position() {
-        after = engine.read(after, &Filter::default(), 1_000, &mut |event| {
+        let read = engine.read(after, &Filter::default(), 1_000, &mut |event| {
             let version = serde_json::from_slice::<Version>(event.data);
             types.entry(event.stream.into()).or_default().push(version);
-            flow(true)
-        })?;
+            ControlFlow::Continue(())
+        });
+        after = read.map_err(|error| store.unreadable(error, DAMAGED_CURE))?;
     }
     let mut schemas = Schemas::default();
     for (name, versions) in types {
-        let versions = versions.into_iter().collect::<Result<Vec<_>, _>>()?;
-        schemas.0.insert(name, Arc::new(Versions::stored(versions)?));
+        let versions = versions.into_iter().collect::<Result<Vec<_>, _>>();
+        let versions = versions.map_err(|why| store.damaged(why, DAMAGED_CURE))?;
+        let versions =
+            Versions::stored(versions).map_err(|why| store.damaged(why, DAMAGED_CURE))?;
+        schemas.0.insert(name, Arc::new(versions));
     }
     Ok(schemas)
 }
 
 /// Checks a schema, and registers its new versions if `keeps`.
 pub(super) async fn offer(
-    events: Events,
+    events: &Events,
     declared: Declared,
     keeps: bool,
 ) -> Result<AcceptedSchema, Problem> {
     limits::name("type", &declared.event_type).map_err(|why| bad(why.to_string()))?;
     let Registry { adding, checking, .. } = events.schemas();
     let turn = Arc::clone(if keeps { adding } else { checking }).lock_owned().await;
-    let ((_caller, cancel), reader) = (cancel::pair(events.ending()), events.clone());
-    let offer = move |store: &Engine| {
+    let (_caller, cancel) = cancel::pair(events.ending());
+    let offer = move |events: &Events, store: &dyn NodeStore| {
         // The turn lasts until the work has noticed that its caller is gone.
         let (_turn, registry) = (turn, events.schemas());
         let known = registry.now().0.get(&declared.event_type).cloned().unwrap_or_default();
@@ -143,12 +142,12 @@ pub(super) async fn offer(
         }
         Ok(AcceptedSchema { event_type, version, new, events_tried })
     };
-    reader.read(offer).await?
+    events.blocking(offer).await?
 }
 
 /// All versions of a type, and how many stored events were tried with the new ones.
 fn checked(
-    store: &Engine,
+    store: &dyn NodeStore,
     declared: &Declared,
     known: &Versions,
     cancel: &Cancel,

@@ -5,30 +5,30 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::Path,
+    ops::ControlFlow,
+    sync::Arc,
     thread,
     time::{Duration, Instant},
 };
 
-use handfast_wire as wire;
 use handfast_events::{
-    Store as _,
     limits::EVENTS_MAX,
     query::{Filter, Item, Query},
-    store::{Append, Change, Check, Event, Expect, From, Position, Recorded, Refusal, Version},
+    store::{
+        Append, Change, Check, Event, Expect, From, Position, ReadError, Recorded, Refusal, Version,
+    },
 };
 use handfast_log::LogError;
 use handfast_runtime::stop_point;
+use handfast_storage::{Storage, StoreName};
+use handfast_wire as wire;
 
-use super::Key;
+use super::cipher::Key;
 use crate::{
-    events::{SideStore, flow},
+    events::side::SideStore,
     problem::{Problem, codes},
 };
 
-/// The directory within the data directory. It is not within that of the events, because their
-/// backups are kept for long, and must not have the keys.
-const DIR: &str = "subjects";
 const KEY: &str = "Key";
 const FORGOTTEN: &str = "Forgotten";
 /// How many of the last records a start looks through: more than can be under way at a crash.
@@ -66,16 +66,12 @@ impl Forgotten {
 }
 
 impl Subjects {
-    pub(crate) fn open(data_dir: &Path) -> Result<Self, LogError> {
-        SideStore::open(data_dir.join(DIR)).map(Self)
-    }
-
-    pub(crate) fn close(&self) {
-        self.0.close();
+    pub(crate) fn new(storage: &Arc<dyn Storage>) -> Self {
+        Self(SideStore { storage: Arc::clone(storage), name: StoreName::Subjects })
     }
 
     pub(super) fn stored(&self, name: &str) -> Result<Stored, Problem> {
-        let Some(engine) = self.0.engine() else { return Ok(Stored::default()) };
+        let Some(engine) = self.0.get() else { return Ok(Stored::default()) };
         let mut before = None;
         loop {
             let mut stored = Stored::default();
@@ -85,11 +81,9 @@ impl Subjects {
                     Err(_) => stored.forgotten = Some(Forgotten::of(&event)),
                 }
                 stored.version = event.version;
-                flow(true)
+                ControlFlow::Continue(())
             });
-            let stream = stream.map_err(|why| {
-                Problem::new(&codes::SUBJECT_KEY_LOST, format!("in the directory `{DIR}`: {why}"))
-            })?;
+            let stream = stream.map_err(unreadable)?;
             // Otherwise it was cut while it was read. Then there is a newer state.
             if stored.version == stream.last || before.replace(stream.last) == Some(stream.last) {
                 return Ok(Stored { version: stream.last, ..stored });
@@ -144,7 +138,7 @@ impl Subjects {
 
     /// The subjects that were forgotten last.
     pub(super) fn lately_forgotten(&self) -> Result<Vec<Forgotten>, Problem> {
-        let Some(engine) = self.0.engine() else { return Ok(Vec::new()) };
+        let Some(engine) = self.0.get() else { return Ok(Vec::new()) };
         let items = vec![Item { types: vec![FORGOTTEN.into()], tags: Vec::new() }];
         let filter = Filter { query: Query { items }, ..Filter::default() };
         let (mut all, last) = (Vec::new(), engine.last_position());
@@ -152,7 +146,7 @@ impl Subjects {
         while after < last {
             after = engine.read(after, &filter, EVENTS_MAX, &mut |event| {
                 all.push(Forgotten::of(&event));
-                flow(true)
+                ControlFlow::Continue(())
             })?;
         }
         Ok(all)
@@ -179,7 +173,7 @@ impl Subjects {
             anyway = false;
         };
         let began = Instant::now();
-        while self.0.engine().is_some_and(|engine| engine.is_deleting(name)) {
+        while self.0.get().is_some_and(|engine| engine.is_deleting(name)) {
             if began.elapsed() > OVERWRITE_WITHIN {
                 let detail = "the key is not used any more, but may still be on disk";
                 return Err(Problem::new(&codes::NOT_WRITTEN, detail));
@@ -207,4 +201,12 @@ fn add(append: &mut Append, name: &str, version: Version, event_type: &str, data
 
 fn unknown(name: &str) -> Problem {
     Problem::new(&codes::NO_SUCH_SUBJECT, format!("subject `{name}` has no key"))
+}
+
+fn unreadable(error: ReadError) -> Problem {
+    match error {
+        // The key may well be there.
+        ReadError::Log(LogError::Unavailable { .. } | LogError::Deposed { .. }) => error.into(),
+        _ => Problem::new(&codes::SUBJECT_KEY_LOST, format!("in the store `subjects`: {error}")),
+    }
 }

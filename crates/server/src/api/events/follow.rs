@@ -1,88 +1,61 @@
-//! Followers: readers that get events as they are appended, as server-sent events.
+//! Sends the pages of a follower as server-sent events.
 //!
-//! A follower is the body of an answer. It reads when its connection can take more, so a slow one
-//! costs no memory and delays nobody. When its client hangs up, it is dropped with its place.
+//! A follower is the body of an answer, and is read when its connection can take more. When its
+//! client hangs up, it is dropped with its place.
 
-use std::{convert::Infallible, ops::ControlFlow, time::Duration};
+use std::{convert::Infallible, io::Write as _};
 
 use axum::{
     Extension,
     body::{Body, Bytes},
-    http::{HeaderName, HeaderValue, header},
+    http::{HeaderMap, HeaderName, HeaderValue, header},
     response::{IntoResponse, Response},
 };
 use futures_util::stream;
-use handfast_events::{Engine, Store, query::Filter, store::Position};
-use tokio::{
-    sync::watch,
-    time::{Instant, timeout_at},
-};
+use handfast_client::wire;
+use handfast_node::events::{Events, Framing, Page};
 
-use super::{
-    Events,
-    checks::Begin,
-    pages,
-    recent::{CHUNK, CHUNK_BYTES, Chunk},
-    text::{self, Writer},
-};
 use crate::http::{Problem, codes, door::Place, listen::Endless};
 
-/// Most followers at once. They are among the requests that wait.
-const FOLLOWERS_MAX: usize = 1_024;
-/// How long a follower hears nothing at most. A client then knows that the connection is alive, and
-/// from which position to go on after it has broken.
-const SILENCE: Duration = Duration::from_secs(5);
+const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 
-struct Follower {
-    seat: Seat,
-    filter: Filter,
-    writer: Writer,
-    /// The position up to which it has read.
-    at: Position,
-    /// Changes with each event.
-    last: watch::Receiver<Position>,
-    ending: watch::Receiver<bool>,
-    /// When it must hear something.
-    due: Instant,
-    place: Place,
+struct ServerSent;
+
+impl Framing for ServerSent {
+    fn write(position: u64, json: &[u8], to: &mut Vec<u8>) {
+        let _ = write!(to, "id: {position}\ndata: ");
+        // A line ends the field. In JSON, line breaks are only between values, where any space will
+        // do.
+        to.extend(json.iter().map(|&byte| if matches!(byte, b'\n' | b'\r') { b' ' } else { byte }));
+        to.extend(b"\n\n");
+    }
 }
 
-/// One of the [`FOLLOWERS_MAX`].
-struct Seat(Events);
-
-impl Drop for Seat {
-    fn drop(&mut self) {
-        self.0.recent().leave();
-    }
+/// Whether the request accepts server-sent events.
+pub(super) fn is_accepted(headers: &HeaderMap) -> bool {
+    let accepts = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
+    accepts.flat_map(|value| value.split(',')).any(|kind| {
+        let kind = kind.split(';').next().unwrap_or_default();
+        kind.trim().eq_ignore_ascii_case("text/event-stream")
+    })
 }
 
 /// Answers with the events that pass the filter, until the client hangs up.
 pub(super) async fn follow(
-    events: Events,
+    events: &Events,
     place: Place,
-    begin: Begin,
-    filter: Filter,
-    writer: Writer,
+    headers: &HeaderMap,
+    filter: wire::EventFilter,
 ) -> Result<Response, Problem> {
-    place.wait()?;
-    let ending = events.ending();
-    let last = events.recent().join(&*events.store()?);
-    let seat = Seat(events);
-    if seat.0.recent().followers() > FOLLOWERS_MAX {
-        let detail = format!("{FOLLOWERS_MAX} callers follow events, which is the limit");
-        return Err(Problem::new(&codes::BUSY, detail));
-    }
-    let at = seat.0.read(move |store| pages::position(store, begin)).await??;
-    // The first one says at once where it begins.
-    let due = Instant::now();
-    let follower = Follower { seat, filter, writer, at, last, ending, due, place };
-    let body = stream::unfold(Some(follower), async |follower| {
-        let mut follower = follower?;
-        match follower.next().await {
-            Ok(text) => Some((Ok::<_, Infallible>(text?), Some(follower))),
-            // The store may be closed while it is read.
-            Err(_) if *follower.ending.borrow() => None,
-            Err(problem) => Some((Ok(problem_text(&problem)), None)),
+    let resume_after = headers.get(LAST_EVENT_ID).map(position).transpose()?;
+    let follower = events.follow(filter, resume_after, &place).await?;
+    let body = stream::unfold(Some((follower, place)), async |state| {
+        let (mut follower, place) = state?;
+        match follower.next_page().await {
+            Ok(page) => Some((Ok::<_, Infallible>(text(&page?)), Some((follower, place)))),
+            Err(why) => {
+                Some((Ok(format!("event: problem\ndata: {}\n\n", why.json()).into()), None))
+            }
         }
     });
     let headers = [
@@ -94,72 +67,17 @@ pub(super) async fn follow(
     Ok((headers, Extension(Endless), Body::from_stream(body)).into_response())
 }
 
-fn problem_text(problem: &Problem) -> Bytes {
-    format!("event: problem\ndata: {}\n\n", problem.json()).into()
+fn position(last_id: &HeaderValue) -> Result<u64, Problem> {
+    last_id.to_str().ok().and_then(|id| id.trim().parse().ok()).ok_or_else(|| {
+        let detail = format!("the header `Last-Event-ID` is {last_id:?}, and no position");
+        Problem::new(&codes::BAD_QUERY, detail)
+    })
 }
 
-impl Follower {
-    /// The next text for the client; `None` at the end.
-    async fn next(&mut self) -> Result<Option<Bytes>, Problem> {
-        loop {
-            if *self.ending.borrow() {
-                return Ok(None);
-            }
-            self.place.check_alone().await?;
-            let is_behind = *self.last.borrow_and_update() > self.at;
-            if is_behind {
-                // The text that followers share has the latest versions.
-                let recent = Some(self.seat.0.recent()).filter(|_| self.writer.upcast.is_latest());
-                let shared = recent.and_then(|recent| recent.after(self.at, &self.filter));
-                let Chunk { text, last } = match shared {
-                    Some(chunk) => chunk,
-                    None => self.read().await?,
-                };
-                self.at = last;
-                if !text.is_empty() {
-                    self.due = Instant::now() + SILENCE;
-                    return Ok(Some(text));
-                }
-            }
-            if Instant::now() >= self.due {
-                self.due = Instant::now() + SILENCE;
-                return Ok(Some(text::reached(self.at).into()));
-            }
-            if !is_behind {
-                tokio::select! {
-                    _ = timeout_at(self.due, self.last.changed()) => {}
-                    _ = self.ending.changed() => {}
-                }
-            }
-        }
+fn text(page: &Page) -> Bytes {
+    match page.is_empty() {
+        // An id without data tells the client how far it has come.
+        true => format!("id: {}\n\n", page.position()).into(),
+        false => page.framed::<ServerSent>(),
     }
-
-    /// Reads the store.
-    async fn read(&self) -> Result<Chunk, Problem> {
-        // It is never closed.
-        let _turn = self.seat.0.recent().turns.acquire().await;
-        let (at, filter, writer) = (self.at, self.filter.clone(), self.writer.clone());
-        self.seat.0.read(move |store| chunk(store, &writer, at, &filter)).await?
-    }
-}
-
-fn chunk(
-    store: &Engine,
-    writer: &Writer,
-    after: Position,
-    filter: &Filter,
-) -> Result<Chunk, Problem> {
-    let (mut text, mut left_out) = (writer.text(), None);
-    let last = store.read(after, filter, CHUNK, &mut |event| {
-        let length = text.bytes.len();
-        text.sent(&event);
-        if length > 0 && text.remove_failed(length) {
-            left_out = Some(event.position);
-            return ControlFlow::Break(());
-        }
-        text.up_to(CHUNK_BYTES)
-    })?;
-    let last = left_out.map_or(last, |position| position - 1);
-    // Without spare capacity.
-    Ok(Chunk { text: text.end_page()?.into_boxed_slice().into(), last })
 }

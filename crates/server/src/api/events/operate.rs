@@ -5,17 +5,15 @@ use axum::{
     extract::{Request, State},
 };
 use handfast_client::wire;
-use handfast_core::limits::REASON_BYTES_MAX;
-use handfast_events::store::{Command, Reset};
-use handfast_runtime::now_ms;
 
-use super::{Events, clock, retention::Target};
-use crate::http::{
-    Problem,
-    asked::{Asked, Nothing},
-    auth::Caller,
-    body::{self, Json},
-    codes,
+use crate::{
+    api::Api,
+    http::{
+        Problem,
+        asked::NoQuery,
+        auth::Caller,
+        body::{self, Json},
+    },
 };
 
 /// Lists the retention rules of streams.
@@ -24,11 +22,10 @@ use crate::http::{
     responses((status = 200, description = "All rules.", body = wire::RetentionRules))
 ))]
 pub(super) async fn list_retention(
-    State(events): State<Events>,
-    _: Asked<Nothing>,
+    State(node): State<Api>,
+    _: NoQuery,
 ) -> Result<Json<wire::RetentionRules>, Problem> {
-    let owner = events.clone();
-    Ok(Json(events.read(move |_| owner.retention().rules().list()).await?))
+    node.events().retention_rules().await.map(Json)
 }
 
 /// Adds a retention rule, or replaces that for the same stream or prefix.
@@ -41,16 +38,12 @@ pub(super) async fn list_retention(
     responses((status = 200, description = "All rules.", body = wire::RetentionRules))
 ))]
 pub(super) async fn set_retention(
-    State(events): State<Events>,
+    State(node): State<Api>,
     Extension(Caller(by)): Extension<Caller>,
-    _: Asked<Nothing>,
+    _: NoQuery,
     request: Request,
 ) -> Result<Json<wire::RetentionRules>, Problem> {
-    let (rule, owner): (wire::RetentionRule, _) = (body::json(request).await?, events.clone());
-    let what = format!("{rule:?}");
-    let rules = events.read(move |_| owner.retention().set(rule)).await??;
-    tracing::info!(what, by, "a retention rule was set");
-    Ok(Json(rules))
+    node.events().set_retention(body::json(request).await?, &by).await.map(Json)
 }
 
 /// Removes a retention rule, if it is there. A rule with a shorter prefix may apply then.
@@ -60,17 +53,12 @@ pub(super) async fn set_retention(
     responses((status = 200, description = "The other rules.", body = wire::RetentionRules))
 ))]
 pub(super) async fn remove_retention(
-    State(events): State<Events>,
+    State(node): State<Api>,
     Extension(Caller(by)): Extension<Caller>,
-    _: Asked<Nothing>,
+    _: NoQuery,
     request: Request,
 ) -> Result<Json<wire::RetentionRules>, Problem> {
-    let wire::RemoveRetention { stream, prefix } = body::json(request).await?;
-    let (target, owner) = (Target::new(stream, prefix)?, events.clone());
-    let what = format!("{target:?}");
-    let rules = events.read(move |_| owner.retention().remove(&target)).await??;
-    tracing::info!(what, by, "a retention rule was removed");
-    Ok(Json(rules))
+    node.events().remove_retention(body::json(request).await?, &by).await.map(Json)
 }
 
 /// Sets the newest fencing token that the event store knows of a lock.
@@ -82,16 +70,12 @@ pub(super) async fn remove_retention(
     responses((status = 200, description = "The newest token now.", body = wire::Fence))
 ))]
 pub(super) async fn reset_fence(
-    State(events): State<Events>,
+    State(node): State<Api>,
     Extension(Caller(by)): Extension<Caller>,
-    _: Asked<Nothing>,
+    _: NoQuery,
     request: Request,
 ) -> Result<Json<wire::Fence>, Problem> {
-    let wire::ResetFence { lock, token, reason } = body::json(request).await?;
-    check_reason(&reason)?;
-    events.carry_out(Command::Reset(Reset::Fence { lock: lock.clone(), token })).await?;
-    tracing::warn!(lock, token, by, reason, "a fence of the event store was reset");
-    Ok(Json(wire::Fence { lock, token }))
+    node.events().reset_fence(body::json(request).await?, &by).await.map(Json)
 }
 
 /// Lets new events get the time of the machine again, after its clock was ahead.
@@ -104,26 +88,10 @@ pub(super) async fn reset_fence(
     responses((status = 200, description = "The clock is not ahead.", body = wire::ClockReset))
 ))]
 pub(super) async fn reset_clock(
-    State(events): State<Events>,
+    State(node): State<Api>,
     Extension(Caller(by)): Extension<Caller>,
-    _: Asked<Nothing>,
+    _: NoQuery,
     request: Request,
 ) -> Result<Json<wire::ClockReset>, Problem> {
-    let wire::ResetClock { reason } = body::json(request).await?;
-    check_reason(&reason)?;
-    let was_ahead_ms = clock::ahead_ms(&*events.store()?);
-    if was_ahead_ms > 0 {
-        events.carry_out(Command::Reset(Reset::Clock)).await?;
-        tracing::warn!(was_ahead_ms, by, reason, "the clock of the event store was reset");
-    }
-    Ok(Json(wire::ClockReset { at_ms: now_ms(), was_ahead_ms }))
-}
-
-/// Checks the reason of an operator command.
-pub(crate) fn check_reason(reason: &str) -> Result<(), Problem> {
-    if reason.trim().is_empty() || reason.len() > REASON_BYTES_MAX {
-        let detail = format!("`reason` must have 1 to {REASON_BYTES_MAX} bytes");
-        return Err(Problem::new(&codes::BAD_REASON, detail));
-    }
-    Ok(())
+    node.events().reset_clock(body::json(request).await?, &by).await.map(Json)
 }

@@ -1,0 +1,42 @@
+//! The event store: facts in one order, with their schemas, subjects, snapshots, projections and
+//! consumer groups.
+
+mod admit;
+mod change;
+mod checks;
+mod clock;
+mod depth;
+mod follow;
+mod maintenance;
+mod operate;
+mod page;
+mod pages;
+mod participant;
+mod parts;
+mod read;
+mod recent;
+mod refusal;
+mod retention;
+mod search;
+mod service;
+mod side;
+mod text;
+mod watcher;
+
+pub mod groups;
+pub mod projections;
+mod schemas;
+mod snapshots;
+mod subjects;
+
+pub(crate) use self::participant::{EVENTS, EventStore, checked};
+pub use self::{
+    follow::Follower,
+    groups::Groups,
+    page::{Framing, Page},
+    projections::Projections,
+    service::{Closed, Events},
+};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,13 @@
+//! Consumer groups: workers that share the events of the store.
+
+mod bodies;
+mod checks;
+mod keys;
+mod metrics;
+mod reader;
+mod requests;
+mod service;
+mod troubles;
+mod view;
+
+pub use self::service::Groups;

@@ -1,0 +1,89 @@
+//! Requests that read events and streams.
+
+use std::time::Duration;
+
+use handfast_wire as wire;
+use tokio::time::timeout;
+
+use super::{
+    Events,
+    checks::{self, Begin, bad_query},
+    pages, parts,
+};
+use crate::{context::Permit, problem::Problem};
+
+/// Longest wait for an event, in milliseconds.
+const WAIT_MS_MAX: u64 = 60_000;
+
+impl Events {
+    /// A page of the events of all streams: a [`wire::EventPage`] as JSON.
+    ///
+    /// # Errors
+    /// The filter is wrong, or the first event cannot be read.
+    pub async fn read_all(
+        &self,
+        asked: wire::EventFilter,
+        permit: &dyn Permit,
+    ) -> Result<Vec<u8>, Problem> {
+        self.check_active().await?;
+        if asked.follow {
+            return bad_query("`follow` cannot be given when one page is read");
+        }
+        let writer = self.writer(asked.upcast.clone())?;
+        let wire::EventFilter { backwards, before, limit, wait_ms, .. } = asked;
+        let (begin, filter) = checks::filter(asked)?;
+        checks::direction(backwards, before, wait_ms.is_some())?;
+        let (range, limit) = ((begin, before.unwrap_or(u64::MAX)), checks::limit(limit)?);
+        if let Some(wait_ms) = wait_ms {
+            self.wait(begin, wait_ms, permit).await?;
+        }
+        self.read_page(move |store| match backwards {
+            true => pages::backwards(store, &writer, range, &filter, limit),
+            false => pages::all(store, &writer, begin, &filter, limit),
+        })
+        .await?
+    }
+
+    /// Waits for an event, if the reader has all that are there.
+    async fn wait(&self, begin: Begin, wait_ms: u64, permit: &dyn Permit) -> Result<(), Problem> {
+        let (Begin::After(after), ..=WAIT_MS_MAX) = (begin, wait_ms) else {
+            return bad_query(format!(
+                "`wait_ms` is at most {WAIT_MS_MAX}, and not for `since_ms`"
+            ));
+        };
+        if self.open_store()?.last_position() == after {
+            permit.wait()?;
+            // However it ends, the page is the answer.
+            let _ = timeout(Duration::from_millis(wait_ms), self.reached(after + 1)).await;
+            self.check_active().await?;
+        }
+        Ok(())
+    }
+
+    /// A page of the events of one stream: a [`wire::StreamPage`] as JSON.
+    ///
+    /// # Errors
+    /// The request is wrong, the stream never had an event, or the first event cannot be read.
+    pub async fn read_stream(
+        &self,
+        name: String,
+        asked: wire::ReadStream,
+    ) -> Result<Vec<u8>, Problem> {
+        self.check_active().await?;
+        let (limit, writer) = (checks::limit(asked.limit)?, self.writer(asked.upcast.clone())?);
+        self.read_page(move |store| pages::stream(store, &writer, name, asked, limit)).await?
+    }
+
+    /// A page of the streams that have events, in the order of the bytes of their names.
+    ///
+    /// # Errors
+    /// The filter is wrong, or the first stream cannot be read.
+    pub async fn streams(&self, filter: wire::StreamFilter) -> Result<wire::StreamList, Problem> {
+        self.check_active().await?;
+        let wire::StreamFilter { prefix, after, limit } = filter;
+        let (after, limit) = (after.unwrap_or_default(), checks::limit(limit)?);
+        let page = self.with_store(move |store| store.streams(&prefix, &after, limit)).await??;
+        let streams = page.streams.into_iter().map(|(name, stream)| parts::state(name, stream));
+        Ok(wire::StreamList { streams: streams.collect(), next: page.next })
+    }
+}
