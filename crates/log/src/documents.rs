@@ -4,7 +4,7 @@ use crate::log::LogError;
 
 /// A collection of documents. Its calls block.
 ///
-/// A name has 1 to 200 ASCII letters, digits and `. _ - : @`, and does not begin with a dot. A
+/// A name has 1 to 200 ASCII letters, digits and `. _ - : @`. A
 /// reader sees the old content or the new one, never a part. Whether a change is durable on return
 /// depends on the collection; after a crash, a document of any other collection may be missing,
 /// old or damaged.

@@ -5,10 +5,12 @@
 //! them are lost when the process ends. So a write counts only after [`Files::check`].
 
 use std::{
+    ffi::OsString,
     fs::{self, File, OpenOptions, Permissions},
-    io,
+    io::{self, Write as _},
     os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
+    sync::atomic::{AtomicU64, Ordering},
 };
 
 use crate::log::LogError;
@@ -78,6 +80,41 @@ pub fn private() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.mode(0o600);
     options
+}
+
+/// Creates or replaces a file that only its owner can read. A reader sees the old content or the
+/// new one, also while several threads or processes replace it.
+///
+/// If `durable`, the file survives a loss of power once this returns. Otherwise it may then be
+/// missing, old or damaged. A crash may leave a file `.<name>.<number>-<number>.new` beside it.
+///
+/// # Errors
+/// The file has the old content or the new one.
+pub fn replace(path: &Path, bytes: &[u8], durable: bool) -> io::Result<()> {
+    let (mut file, new) = create_beside(path)?;
+    let written = (file.write_all(bytes))
+        .and_then(|()| if durable { file.sync_all() } else { Ok(()) })
+        .and_then(|()| fs::rename(&new, path));
+    written.inspect_err(|_| drop(fs::remove_file(&new)))?;
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    if durable { File::open(dir)?.sync_all() } else { Ok(()) }
+}
+
+/// Creates a hidden file beside `path`, which no other writer uses.
+fn create_beside(path: &Path) -> io::Result<(File, PathBuf)> {
+    static CREATED: AtomicU64 = AtomicU64::new(0);
+    loop {
+        let number = CREATED.fetch_add(1, Ordering::Relaxed);
+        let mut name = OsString::from(".");
+        name.push(path.file_name().ok_or(io::ErrorKind::InvalidInput)?);
+        name.push(format!(".{}-{number}.new", std::process::id()));
+        let new = path.with_file_name(name);
+        match private().write(true).create_new(true).open(&new) {
+            // Another process has or had the same id.
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+            file => return Ok((file?, new)),
+        }
+    }
 }
 
 /// Withdraws all access to a file from other users, if the file exists.

@@ -411,6 +411,9 @@ impl Journal {
                 let next = self.next_segment();
                 match self.ahead.take().map(JoinHandle::join) {
                     Some(Ok(Ok(()))) => {}
+                    Some(Err(panic)) => {
+                        return Err(LogError::panicked("the maker of segments", &*panic));
+                    }
                     // Tried again here, for there may be room by now.
                     _ => self.segments.create(next)?,
                 }

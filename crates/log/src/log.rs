@@ -1,6 +1,7 @@
 //! The log: one order of records in many streams. Appends are atomic, and durable on return.
 
 use std::{
+    any::Any,
     io,
     ops::Range,
     path::{Path, PathBuf},
@@ -11,6 +12,9 @@ use handfast_core::machine::Summary;
 
 /// A record's position in the whole log: from 1, rising by one, never reused.
 pub type Position = u64;
+
+/// For each stream, its first page, or [`LogError::DamagedStream`].
+pub type FirstPages = Vec<Result<Vec<Entry>, LogError>>;
 
 /// An engine that stores records.
 ///
@@ -50,6 +54,19 @@ pub trait Log {
         limit: usize,
     ) -> Result<Vec<Entry>, LogError>;
 
+    /// The first page of each of these streams, in their order. An engine on a network reads them
+    /// in one round trip.
+    ///
+    /// # Errors
+    /// As for [`Log::page`]. But a damaged stream has its error in its place, and fails no other.
+    fn first_pages(&mut self, streams: &[Arc<str>], limit: usize) -> Result<FirstPages, LogError> {
+        let pages = streams.iter().map(|stream| match self.page(stream, None, limit) {
+            Err(error) if !matches!(error, LogError::DamagedStream { .. }) => Err(error),
+            page => Ok(page),
+        });
+        pages.collect()
+    }
+
     /// A stream's records from its last snapshot on: all pages at once.
     ///
     /// # Errors
@@ -87,8 +104,18 @@ pub trait Log {
     /// append checks it, too.
     ///
     /// # Errors
-    /// The check failed, or its result is not known. The process must end.
+    /// The check failed, or its result is not known. The owner must stop.
     fn check(&mut self) -> Result<(), LogError>;
+
+    /// Proves that this was still the owner at some moment during the call. A turn that appends
+    /// nothing calls it before it answers from memory, since another owner may have changed the log.
+    /// An engine that refuses a second opening has nothing to do.
+    ///
+    /// # Errors
+    /// As for [`Log::check`].
+    fn confirm(&mut self) -> Result<(), LogError> {
+        Ok(())
+    }
 
     /// Leaves less work for the next opening. A log that is only dropped loses nothing that was
     /// acknowledged.
@@ -347,6 +374,13 @@ fn rescued(saved: Option<&Path>) -> String {
 }
 
 impl LogError {
+    /// The error for a panic that was caught in `place`.
+    pub fn panicked(place: &'static str, payload: &(dyn Any + Send)) -> Self {
+        let text = payload.downcast_ref::<String>().map(String::as_str);
+        let message = text.or_else(|| payload.downcast_ref::<&str>().copied());
+        Self::Panicked { place, message: message.unwrap_or("no message").into() }
+    }
+
     /// What the operating system's error means for a log's file.
     pub(crate) fn from_io(error: io::Error, doing: &'static str, file: PathBuf) -> Self {
         match error.kind() {

@@ -1,10 +1,16 @@
-//! The engine of simulations and tests: a log in memory that loses exactly what was not synced.
+//! Logs in memory. [`Memory`] is the engine of simulations, and loses exactly what was not synced.
+//! [`MemoryDisk`] has everything that a node needs.
 
 use std::{collections::BTreeMap, ops::Range, path::PathBuf, sync::Arc};
 
 use handfast_core::machine::Summary;
 
 use crate::log::{Batch, Change, Entry, Log, LogError, Position};
+
+mod content;
+mod disk;
+
+pub use disk::{MemoryDisk, MemoryLog};
 
 /// A log in memory. A clone is a disk image.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -118,6 +124,12 @@ impl Memory {
 }
 
 impl Kept {
+    /// At most `limit` of a stream's records after a position.
+    fn page(records: &[Self], after: Position, limit: usize) -> Vec<Entry> {
+        let first = records.partition_point(|kept| kept.position <= after);
+        records[first..].iter().take(limit).map(Self::entry).collect()
+    }
+
     fn entry(&self) -> Entry {
         let Self { position, version, at_ms, ref body } = *self;
         Entry { position, version, at_ms, body: String::from(&**body) }
@@ -157,9 +169,7 @@ impl Log for Memory {
         after: Option<&Entry>,
         limit: usize,
     ) -> Result<Vec<Entry>, LogError> {
-        let after = after.map_or(0, |entry| entry.position);
-        let there = self.kept(stream).iter().filter(|kept| kept.position > after);
-        Ok(there.take(limit).map(Kept::entry).collect())
+        Ok(Kept::page(self.kept(stream), after.map_or(0, |entry| entry.position), limit))
     }
 
     fn tail(&mut self, after: Position, limit: usize) -> Result<Vec<(Arc<str>, Entry)>, LogError> {

@@ -2,12 +2,12 @@
 //!
 //! These are traits of their own so that engines written against [`Log`] alone keep compiling.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
 use handfast_core::id::Cluster;
 
 use crate::{
-    log::{Entry, Log, LogError, Position},
+    log::{Batch, Entry, FirstPages, Log, LogError, Position},
     sqlite::{AcceptedLoss, ListQuery, Page},
     transfer::{Export, LogItem},
 };
@@ -102,5 +102,61 @@ pub trait LogReader: Send + Sync {
     fn export(&self) -> Result<Box<dyn Export<LogItem>>, LogError>;
 
     /// Gives back idle connections, and keeps none from now on, so that the log can close whole.
+    /// Exports that are under way may fail.
     fn close(&self) {}
+}
+
+impl Log for Box<dyn NodeLog> {
+    fn epoch(&self) -> u32 {
+        (**self).epoch()
+    }
+
+    fn append(&mut self, batch: &Batch, now_ms: u64) -> Result<Range<Position>, LogError> {
+        (**self).append(batch, now_ms)
+    }
+
+    fn page(
+        &mut self,
+        stream: &str,
+        after: Option<&Entry>,
+        limit: usize,
+    ) -> Result<Vec<Entry>, LogError> {
+        (**self).page(stream, after, limit)
+    }
+
+    fn first_pages(&mut self, streams: &[Arc<str>], limit: usize) -> Result<FirstPages, LogError> {
+        (**self).first_pages(streams, limit)
+    }
+
+    fn read(&mut self, stream: &str) -> Result<Vec<Entry>, LogError> {
+        (**self).read(stream)
+    }
+
+    fn tail(&mut self, after: Position, limit: usize) -> Result<Vec<(Arc<str>, Entry)>, LogError> {
+        (**self).tail(after, limit)
+    }
+
+    fn open_streams(&mut self) -> Result<Vec<Arc<str>>, LogError> {
+        (**self).open_streams()
+    }
+
+    fn last_position(&self) -> Position {
+        (**self).last_position()
+    }
+
+    fn prune(&mut self, last: Position, limit: usize) -> Result<usize, LogError> {
+        (**self).prune(last, limit)
+    }
+
+    fn check(&mut self) -> Result<(), LogError> {
+        (**self).check()
+    }
+
+    fn confirm(&mut self) -> Result<(), LogError> {
+        (**self).confirm()
+    }
+
+    fn close(self) -> Result<(), LogError> {
+        self.close_boxed()
+    }
 }

@@ -19,7 +19,7 @@ use std::{
     ops::Range,
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -31,14 +31,18 @@ use crate::{
     journal::Journal,
     log::{Batch, Entry, Log, LogError, Position},
     owner::{self, Owner},
+    transfer::{Import, LogItem},
     watermark::{self, Mark, Watermark},
 };
 
 mod age;
 mod append;
+mod export;
 mod fault;
+mod import;
 mod index;
 mod names;
+mod node_log;
 mod opening;
 mod prune;
 mod reader;
@@ -49,8 +53,10 @@ pub mod schema;
 mod tables;
 mod written;
 
+pub(crate) use age::NOTES;
 use fault::fault;
 use index::Follower;
+use node_log::SharedReaders;
 pub use opening::AcceptedLoss;
 pub use reader::{Line, ListQuery, Page, Reader, Readers, WALK_MAX};
 use recent::Recent;
@@ -79,6 +85,8 @@ const OPEN_FILES: [&str; 5] = [FILE, "log.db-wal", "log.db-shm", watermark::FILE
 /// The engine.
 #[derive(Debug)]
 pub struct Sqlite {
+    // The first field, so that its connections are closed before the last one that writes.
+    shared: OnceLock<SharedReaders>,
     journal: Journal,
     /// For reading, so that it need not wait for what the follower writes.
     reads: Connection,
@@ -116,15 +124,23 @@ impl Sqlite {
     /// Each says what to do. [`LogError::Lost`] and [`LogError::Damaged`] leave every file as it
     /// was, so that copies can be taken.
     pub fn open(dir: &Path, options: SqliteOptions) -> Result<Self, LogError> {
-        let made = DirBuilder::new().recursive(true).mode(0o700).create(dir);
-        made.map_err(|error| LogError::from_io(error, "create", dir.into()))?;
-        let owner = Owner::take(dir)?;
+        let owner = take(dir)?;
+        import::check_none_unfinished(dir)?;
         for name in OPEN_FILES {
             let file = dir.join(name);
             let made = make_private(&file);
             made.map_err(|error| LogError::from_io(error, "take from others", file))?;
         }
         opening::open(dir, options, owner)
+    }
+
+    /// Begins a new log in `dir`, to be filled from an export. Creates the directory if it does not
+    /// exist. It cannot be opened until this import, or a later one, is finished.
+    ///
+    /// # Errors
+    /// The directory has a log, is in use, or cannot be written.
+    pub fn import(dir: &Path) -> Result<Box<dyn Import<LogItem>>, LogError> {
+        Ok(Box::new(import::Importing::begin(dir, take(dir)?)?))
     }
 
     /// The cluster that the log belongs to.
@@ -201,12 +217,7 @@ impl Sqlite {
     /// # Errors
     /// They could not be read.
     pub fn held(&self) -> Result<Vec<String>, LogError> {
-        let read = || {
-            let streams = "SELECT substr(key, 6) FROM meta WHERE key LIKE 'held %'";
-            let mut streams = self.reads.prepare(streams)?;
-            streams.query_map([], |row| row.get(0))?.collect::<rusqlite::Result<_>>()
-        };
-        read().map_err(fault("read", &self.file))
+        held(&self.reads).map_err(fault("read", &self.file))
     }
 
     /// Records durably that a stream from [`Sqlite::held`] may continue.
@@ -328,9 +339,21 @@ impl Log for Sqlite {
 
     fn close(self) -> Result<(), LogError> {
         self.watermark.sync()?;
-        drop(self.reads);
+        drop((self.shared, self.reads));
         self.follower.close()
     }
+}
+
+/// Creates the data directory if it does not exist, and locks it.
+fn take(dir: &Path) -> Result<Owner, LogError> {
+    let made = DirBuilder::new().recursive(true).mode(0o700).create(dir);
+    made.map_err(|error| LogError::from_io(error, "create", dir.into()))?;
+    Owner::take(dir)
+}
+
+fn held(connection: &Connection) -> rusqlite::Result<Vec<String>> {
+    let streams = "SELECT substr(key, 6) FROM meta WHERE key LIKE 'held %'";
+    connection.prepare(streams)?.query_map([], |row| row.get(0))?.collect()
 }
 
 /// SQLite's integers are signed. A larger number, such as the time of a broken clock, becomes the

@@ -2,6 +2,13 @@
 
 use crate::log::LogError;
 
+mod item;
+mod order;
+
+pub use item::{AgeNote, LogHead, LogItem, StreamHead};
+pub use order::Order;
+pub(crate) use order::unfit;
+
 /// The content of a log or a store at one moment. It needs little memory, whatever the size is.
 pub trait Export<T>: Send {
     /// About how many items there are in all, for a progress bar.
@@ -37,7 +44,3 @@ pub enum Gap {
     /// It may have gone on. That time is an accepted loss, so numbers skip ahead.
     Lost,
 }
-
-/// A piece of a log.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LogItem {}

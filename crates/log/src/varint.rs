@@ -28,3 +28,17 @@ pub fn read(bytes: &mut &[u8]) -> Option<u64> {
         }
     }
 }
+
+/// Appends a text, after its length.
+pub(crate) fn write_text(text: &str, bytes: &mut Vec<u8>) {
+    write(text.len() as u64, bytes);
+    bytes.extend(text.as_bytes());
+}
+
+/// Takes a text from the beginning of `bytes`; `None` if there is none.
+pub(crate) fn read_text<'a>(bytes: &mut &'a [u8]) -> Option<&'a str> {
+    let length = usize::try_from(read(bytes)?).ok()?;
+    let (text, rest) = bytes.split_at_checked(length)?;
+    *bytes = rest;
+    str::from_utf8(text).ok()
+}

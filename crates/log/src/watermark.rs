@@ -13,11 +13,13 @@ use std::{
     io,
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
+    time::{SystemTime, UNIX_EPOCH},
 };
 
 use crate::{
     files::private,
     log::{LogError, Position},
+    sqlite::{ACCEPTED_LOSS, ACCEPTED_LOSS_EPOCHS},
 };
 
 /// The file's name within the data directory.
@@ -35,6 +37,26 @@ pub struct Mark {
 }
 
 impl Mark {
+    /// Where a log goes on that may have lost the end of its journal.
+    pub(crate) fn after_lost_end(self) -> Self {
+        Self {
+            position: self.position.saturating_add(ACCEPTED_LOSS),
+            epoch: self.epoch.saturating_add(1 + ACCEPTED_LOSS_EPOCHS),
+        }
+    }
+
+    /// Where a log goes on that may have lost any part. The current time is above all used numbers:
+    /// since 1970, a node has had fewer starts than there were seconds, and fewer records than
+    /// milliseconds.
+    pub(crate) fn after_any_loss(self) -> Self {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let least = self.after_lost_end();
+        Self {
+            position: least.position.max(u64::try_from(now.as_millis()).unwrap_or(0)),
+            epoch: least.epoch.max(u32::try_from(now.as_secs()).unwrap_or(0)),
+        }
+    }
+
     /// One line of fixed length. It is within one sector, so it is replaced as a whole.
     fn to_line(self) -> String {
         let text = format!("position {:020} epoch {:010}", self.position, self.epoch);

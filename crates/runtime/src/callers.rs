@@ -4,7 +4,7 @@ use std::{
     collections::HashMap,
     pin::Pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     task::{Context, Poll},
@@ -13,6 +13,7 @@ use std::{
 use foldhash::fast::RandomState;
 use futures_channel::oneshot;
 use handfast_core::id::RequestId;
+use parking_lot::Mutex;
 
 /// The requests that wait for an answer of type `A`; `Q` says what kind of answer each wants.
 /// Cheap to clone.
@@ -23,7 +24,13 @@ type Requests<Q, A> = HashMap<RequestId, (Q, oneshot::Sender<A>), RandomState>;
 
 struct Registry<Q, A> {
     last: AtomicU64,
-    waiting: Mutex<Requests<Q, A>>,
+    state: Mutex<State<Q, A>>,
+}
+
+struct State<Q, A> {
+    requests: Requests<Q, A>,
+    /// Closed when the last request is gone.
+    watchers: Vec<oneshot::Sender<()>>,
 }
 
 /// Resolves to the answer, or to `None` if there will be none. Dropping it ends the wait.
@@ -39,19 +46,19 @@ impl<Q: Copy, A> Callers<Q, A> {
     pub fn wait(&self, wants: Q) -> Waiting<Q, A> {
         let request = RequestId(self.0.last.fetch_add(1, Ordering::Relaxed) + 1);
         let (sender, answer) = oneshot::channel();
-        self.lock().insert(request, (wants, sender));
+        self.0.state.lock().requests.insert(request, (wants, sender));
         Waiting { request, answer, callers: self.clone() }
     }
 
     /// What kind of answer a request wants, if its caller still waits.
     pub fn wants(&self, request: RequestId) -> Option<Q> {
-        self.lock().get(&request).map(|(wants, _)| *wants)
+        self.0.state.lock().requests.get(&request).map(|(wants, _)| *wants)
     }
 
     /// Answers a request, if its caller still waits.
     pub fn answer(&self, request: RequestId, answer: A) {
         // Sent without holding the lock, because the caller takes it as soon as it wakes.
-        let waiting = self.lock().remove(&request);
+        let (waiting, _watchers) = self.remove(|requests| requests.remove(&request));
         if let Some((_, waiting)) = waiting {
             drop(waiting.send(answer));
         }
@@ -59,24 +66,43 @@ impl<Q: Copy, A> Callers<Q, A> {
 
     /// Ends all waits without an answer.
     pub fn leave_all(&self) {
-        self.lock().clear();
+        self.remove(std::mem::take);
     }
 
     /// Whether no caller waits.
     pub fn is_empty(&self) -> bool {
-        self.lock().is_empty()
+        self.0.state.lock().requests.is_empty()
+    }
+
+    /// Returns once there was a moment in which no caller waited.
+    pub async fn emptied(&self) {
+        let (watcher, emptied) = oneshot::channel();
+        {
+            let mut state = self.0.state.lock();
+            if state.requests.is_empty() {
+                return;
+            }
+            state.watchers.retain(|watcher| !watcher.is_canceled());
+            state.watchers.push(watcher);
+        }
+        let _ = emptied.await;
     }
 }
 
 impl<Q, A> Callers<Q, A> {
     /// Ends a caller's wait without an answer: the outcome of its request is not known.
     pub fn leave(&self, request: RequestId) {
-        self.lock().remove(&request);
+        self.remove(|requests| requests.remove(&request));
     }
 
-    /// A panic elsewhere leaves the map consistent, because each change is one call.
-    fn lock(&self) -> MutexGuard<'_, Requests<Q, A>> {
-        self.0.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Removes requests. If none is left, it also returns the watchers, who wake when dropped.
+    fn remove<T>(
+        &self,
+        remove: impl FnOnce(&mut Requests<Q, A>) -> T,
+    ) -> (T, Option<Vec<oneshot::Sender<()>>>) {
+        let State { requests, watchers } = &mut *self.0.state.lock();
+        let removed = remove(requests);
+        (removed, (!watchers.is_empty() && requests.is_empty()).then(|| std::mem::take(watchers)))
     }
 }
 
@@ -88,7 +114,8 @@ impl<Q, A> Clone for Callers<Q, A> {
 
 impl<Q, A> Default for Callers<Q, A> {
     fn default() -> Self {
-        Self(Arc::new(Registry { last: AtomicU64::new(0), waiting: Mutex::default() }))
+        let state = Mutex::new(State { requests: Requests::default(), watchers: Vec::new() });
+        Self(Arc::new(Registry { last: AtomicU64::new(0), state }))
     }
 }
 

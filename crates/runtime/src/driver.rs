@@ -5,13 +5,14 @@
 //! effects. During the sync, inputs for the next turn collect. So the more callers there are, the
 //! more of them share a sync.
 //!
-//! Only this thread uses the partition. If the log fails, it is not known what the log holds. The
-//! driver reports that once and stops for good.
+//! Only this thread uses the partition. If the log fails, it is not known what the log holds. After
+//! a panic, the state in memory cannot be trusted. The driver reports either once, and stops for
+//! good.
 
 use std::{
-    sync::Arc,
-    thread,
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    sync::{Arc, mpsc},
+    thread::{self, JoinHandle},
+    time::{SystemTime, UNIX_EPOCH},
 };
 
 use futures_channel::oneshot;
@@ -20,21 +21,15 @@ use handfast_log::{Log, LogError};
 
 pub use crate::inbox::Armed;
 use crate::{
-    inbox::{Inbox, Job, Next},
+    inbox::{Inbox, Job},
     partition::{Addressed, Effects, Partition, Refused, Staged},
-    stop_point,
+    worker::Worker,
 };
 
 /// Most inputs of one turn.
 pub const TURN_MAX: usize = 1024;
 /// Most callers' requests that wait; one more is refused.
 pub const REQUESTS_MAX: usize = 8192;
-/// Longest wait of a lazy record for a sync that happens anyway.
-const NOTES_WAIT: Duration = Duration::from_millis(20);
-/// How often an idle log is checked. A busy one is checked with every append, and before a turn if
-/// the last check was [`CHECK_BEFORE_TURN`] ago.
-const CHECK_EVERY: Duration = Duration::from_millis(500);
-const CHECK_BEFORE_TURN: Duration = Duration::from_millis(10);
 
 /// Why a driver did not take a request. Nothing has happened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -42,13 +37,17 @@ pub enum NotTaken {
     /// Too many requests wait already.
     #[error("the queue is full")]
     Full,
-    /// It is stopping, or its log has failed.
+    /// It is stopping, its log has failed, or its thread has panicked.
     #[error("the partition has stopped")]
     Stopped,
 }
 
 /// Sends inputs to a partition. Cheap to clone.
 pub struct Driver<M: Machine, L>(Arc<Inbox<M, L>>);
+
+/// Starts the thread of a [`Driver`] that was made before. Dropping it unused stops that driver.
+#[must_use = "the driver stops when this is dropped"]
+pub struct Starter<M: Machine, L>(Arc<Inbox<M, L>>);
 
 impl<M: Machine, L> Clone for Driver<M, L> {
     fn clone(&self) -> Self {
@@ -57,38 +56,29 @@ impl<M: Machine, L> Clone for Driver<M, L> {
 }
 
 impl<M: Machine, L: Log + Send + 'static> Driver<M, L> {
-    /// Starts the thread. It first commits `recovered`, the output of opening the partition.
+    /// A driver without a thread, so that the callbacks can hold it. Its inputs, jobs and timers
+    /// wait for [`Starter::start`].
+    pub fn new() -> (Self, Starter<M, L>) {
+        let inbox = Arc::new(Inbox::default());
+        (Self(Arc::clone(&inbox)), Starter(inbox))
+    }
+
+    /// Starts the thread. It first commits the output of opening the partition.
     ///
     /// `on_effects` carries out the effects of each turn, and may read the partition. `on_refused`
     /// gets the inputs for machines that cannot be read from the log. Both run on the partition's
-    /// thread and must not block. `on_broken` is called once if the log fails. The process should
-    /// then stop with an error, because it is not known what the log holds.
+    /// thread and must not block. `on_broken` is called once if the log fails, or with
+    /// [`LogError::Panicked`] if anything panics on that thread. The log is released by then, and
+    /// nothing more leaves. Only opening the log again shows what it holds.
     pub fn start(
-        (partition, recovered): (Partition<M, L>, Staged<M>),
+        opened: (Partition<M, L>, Staged<M>),
         on_effects: impl FnMut(&mut Partition<M, L>, Effects<M>) + Send + 'static,
         on_refused: impl FnMut(Vec<Refused<M>>) + Send + 'static,
         on_broken: impl FnOnce(LogError) + Send + 'static,
     ) -> Self {
-        let inbox = Arc::new(Inbox::default());
-        let worker = Worker {
-            partition,
-            inbox: Arc::clone(&inbox),
-            on_effects,
-            on_refused,
-            notes_since: None,
-            checked: Instant::now(),
-        };
-        let started = thread::Builder::new().name("partition".into()).spawn(move || {
-            let _end = AbortOnPanic;
-            let inbox = Arc::clone(&worker.inbox);
-            if let Err(error) = worker.run(recovered) {
-                inbox.lock().stopping = true;
-                on_broken(error);
-            }
-            inbox.lock().end();
-        });
-        started.expect("a thread can be started");
-        Self(inbox)
+        let (driver, starter) = Self::new();
+        starter.start(opened, on_effects, on_refused, on_broken);
+        driver
     }
 
     /// Adds a caller's request.
@@ -107,8 +97,10 @@ impl<M: Machine, L: Log + Send + 'static> Driver<M, L> {
     /// effects. After a stop it is dropped, as in a crash.
     pub fn send_internal(&self, answer: Addressed<M>) {
         let mut queues = self.0.lock();
-        queues.answers.push_back(answer);
-        self.0.tell(queues);
+        if !queues.has_ended() {
+            queues.answers.push_back(answer);
+            self.0.tell(queues);
+        }
     }
 
     /// Adds a peer's message. It is queued with the answers, because it helps to finish work. The
@@ -140,7 +132,8 @@ impl<M: Machine, L: Log + Send + 'static> Driver<M, L> {
         self.0.disarm(armed);
     }
 
-    /// Runs `job` on the partition's thread between two turns, and returns its result.
+    /// Runs `job` on the partition's thread between two turns, and returns its result. After
+    /// the job was added, and before it runs, the log has shown that this is still its owner.
     ///
     /// # Errors
     /// The job was not taken, or the driver stopped first.
@@ -162,118 +155,89 @@ impl<M: Machine, L: Log + Send + 'static> Driver<M, L> {
         Ok(())
     }
 
-    /// Refuses new requests, finishes the waiting ones, and closes the log. Returns when that is
-    /// done.
+    /// Refuses new requests, finishes the waiting ones, and closes the log. Returns when the log is
+    /// released, the callbacks are dropped, and the thread is over.
+    ///
+    /// A driver that was not started drops what waits, and returns at once.
     pub async fn stop(&self) {
         let (sender, ended) = oneshot::channel();
-        self.begin_stop(sender);
-        // The thread closes the channel when it ends.
+        self.begin_stop(Some(sender));
+        // The thread closes the channel as its last act, so the join is short.
         let _ = ended.await;
+        self.join();
     }
 
-    fn begin_stop(&self, ended: oneshot::Sender<()>) {
+    /// As [`Driver::stop`], but blocks. On the partition's own thread it cannot wait, and only
+    /// begins the stop.
+    pub fn stop_blocking(&self) {
+        self.begin_stop(None);
+        self.join();
+    }
+
+    fn begin_stop(&self, ended: Option<oneshot::Sender<()>>) {
         let mut queues = self.0.lock();
+        if queues.thread_id.is_none() {
+            return self.0.end(queues);
+        }
         queues.stopping = true;
         if let Some(stops) = &mut queues.stops {
-            stops.push(ended);
+            stops.extend(ended);
         }
         self.0.tell(queues);
     }
-}
 
-/// Aborts the process if the partition's thread panics, which is a bug. The state in memory cannot
-/// be trusted then, and callers would wait for ever. The next start reads the true state from the
-/// log.
-struct AbortOnPanic;
-
-impl Drop for AbortOnPanic {
-    fn drop(&mut self) {
-        if thread::panicking() {
-            std::process::abort();
+    fn join(&self) {
+        if self.0.lock().thread_id == Some(thread::current().id()) {
+            return;
         }
+        let mut thread = self.0.thread.lock();
+        // The thread reports its own panics.
+        drop(thread.take().map(JoinHandle::join));
     }
 }
 
-/// The state of the thread.
-struct Worker<M: Machine, L, E, R> {
-    partition: Partition<M, L>,
-    inbox: Arc<Inbox<M, L>>,
-    on_effects: E,
-    on_refused: R,
-    notes_since: Option<Instant>,
-    /// When the log was checked last.
-    checked: Instant,
-}
-
-impl<M, L, E, R> Worker<M, L, E, R>
-where
-    M: Machine,
-    L: Log,
-    E: FnMut(&mut Partition<M, L>, Effects<M>),
-    R: FnMut(Vec<Refused<M>>),
-{
-    fn run(mut self, recovered: Staged<M>) -> Result<(), LogError> {
-        self.commit(recovered)?;
-        loop {
-            let flush_at = self.notes_since.map(|since| since + NOTES_WAIT);
-            match self.inbox.next(flush_at, self.checked + CHECK_EVERY) {
-                Next::Turn(inputs, jobs) => {
-                    if self.checked.elapsed() > CHECK_BEFORE_TURN {
-                        self.check()?;
-                    }
-                    if !inputs.is_empty() {
-                        self.turn(inputs)?;
-                    }
-                    for job in jobs {
-                        job(&mut self.partition);
-                    }
-                }
-                Next::Flush => {
-                    stop_point::reach("before_flush");
-                    self.partition.flush(now_ms())?;
-                    self.partition.retire();
-                    stop_point::reach("after_flush");
-                    self.notes_since = None;
-                }
-                Next::Check => self.check()?,
-                Next::Stop => return self.partition.close(now_ms()),
+impl<M: Machine, L: Log + Send + 'static> Starter<M, L> {
+    /// Starts the thread, as [`Driver::start`] does. If the driver was stopped before, it only
+    /// closes the log.
+    ///
+    /// # Panics
+    /// If the system cannot start a thread.
+    pub fn start(
+        self,
+        (partition, recovered): (Partition<M, L>, Staged<M>),
+        on_effects: impl FnMut(&mut Partition<M, L>, Effects<M>) + Send + 'static,
+        on_refused: impl FnMut(Vec<Refused<M>>) + Send + 'static,
+        on_broken: impl FnOnce(LogError) + Send + 'static,
+    ) {
+        let worker = Worker::new(partition, Arc::clone(&self.0), on_effects, on_refused);
+        // Handed over after the start. A failed start would drop the callbacks under the lock, and
+        // what they hold may use the driver when it is dropped.
+        let (hand_over, handed) = mpsc::channel();
+        let run = move || {
+            if let Ok((worker, recovered, on_broken)) = handed.recv() {
+                Worker::run(worker, recovered, on_broken);
             }
-        }
-    }
-
-    fn check(&mut self) -> Result<(), LogError> {
-        self.partition.log().check()?;
-        self.checked = Instant::now();
-        Ok(())
-    }
-
-    fn turn(&mut self, inputs: Vec<Addressed<M>>) -> Result<(), LogError> {
-        let mut staged = self.partition.stage(inputs)?;
-        let refused = staged.take_refused();
-        if !refused.is_empty() {
-            (self.on_refused)(refused);
-        }
-        self.commit(staged)
-    }
-
-    fn commit(&mut self, staged: Staged<M>) -> Result<(), LogError> {
-        let forced = staged.is_forced();
-        if forced {
-            stop_point::reach("before_sync");
-        }
-        let effects = self.partition.commit(staged, now_ms())?;
-        if forced {
-            stop_point::reach("after_sync");
-        }
-        self.notes_since = match self.partition.has_notes() {
-            true => self.notes_since.or_else(|| Some(Instant::now())),
-            false => None,
         };
-        if !effects.is_empty() {
-            (self.on_effects)(&mut self.partition, effects);
+        let mut queues = self.0.lock();
+        if queues.has_ended() {
+            drop(queues);
+            return worker.close().unwrap_or_else(on_broken);
         }
-        self.partition.retire();
-        Ok(())
+        let thread = thread::Builder::new().name("partition".into()).spawn(run);
+        let thread = thread.expect("a thread can be started");
+        queues.thread_id = Some(thread.thread().id());
+        *self.0.thread.lock() = Some(thread);
+        drop(queues);
+        hand_over.send((worker, recovered, on_broken)).expect("the thread waits for it");
+    }
+}
+
+impl<M: Machine, L> Drop for Starter<M, L> {
+    fn drop(&mut self) {
+        let queues = self.0.lock();
+        if queues.thread_id.is_none() {
+            self.0.end(queues);
+        }
     }
 }
 

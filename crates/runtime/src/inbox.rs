@@ -2,12 +2,14 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
+    thread::{JoinHandle, ThreadId},
     time::{Duration, Instant},
 };
 
 use futures_channel::oneshot;
 use handfast_core::machine::Machine;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::{
     driver::{NotTaken, REQUESTS_MAX, TURN_MAX},
@@ -35,6 +37,8 @@ impl Armed {
 pub(crate) struct Inbox<M: Machine, L> {
     queues: Mutex<Queues<M, L>>,
     changed: Condvar,
+    /// Held while the thread is joined, so that nobody else returns before it is over.
+    pub thread: Mutex<Option<JoinHandle<()>>>,
 }
 
 pub(crate) struct Queues<M: Machine, L> {
@@ -46,6 +50,8 @@ pub(crate) struct Queues<M: Machine, L> {
     timers: BTreeMap<(Instant, u64), (Arc<str>, M::Timer)>,
     timers_armed: u64,
     pub stopping: bool,
+    /// `None` until the thread is started.
+    pub thread_id: Option<ThreadId>,
     /// Closed when the thread ends; `None` after that.
     pub stops: Option<Vec<oneshot::Sender<()>>>,
     /// Whether the thread waits for a notification. Each notification costs a system call.
@@ -61,9 +67,8 @@ pub(crate) enum Next<M: Machine, L> {
 }
 
 impl<M: Machine, L> Inbox<M, L> {
-    /// The queues are consistent at every moment, even after a panic.
     pub fn lock(&self) -> MutexGuard<'_, Queues<M, L>> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queues.lock()
     }
 
     /// Notifies the thread of an addition, if it waits.
@@ -81,6 +86,9 @@ impl<M: Machine, L> Inbox<M, L> {
         let mut queues = self.lock();
         queues.timers_armed += 1;
         let key = (deadline, queues.timers_armed);
+        if queues.has_ended() {
+            return Armed(key);
+        }
         let is_first = queues.timers.first_key_value().is_none_or(|(first, _)| key < *first);
         queues.timers.insert(key, (stream, timer));
         if is_first {
@@ -91,6 +99,19 @@ impl<M: Machine, L> Inbox<M, L> {
 
     pub fn disarm(&self, armed: Armed) {
         self.lock().timers.remove(&armed.0);
+    }
+
+    /// Takes nothing from now on. Callers that wait for a job see their channel close, and then
+    /// those that wait for the end.
+    pub fn end(&self, mut queues: MutexGuard<'_, Queues<M, L>>) {
+        let thread_id = queues.thread_id;
+        let ended = Queues { stopping: true, thread_id, stops: None, ..Queues::default() };
+        let mut left = std::mem::replace(&mut *queues, ended);
+        let stops = left.stops.take();
+        // Without the lock: what a job holds may use the driver when it is dropped.
+        drop(queues);
+        drop(left);
+        drop(stops);
     }
 
     /// Waits for something to do.
@@ -116,8 +137,7 @@ impl<M: Machine, L> Inbox<M, L> {
             let timer = queues.timers.first_key_value().map(|((deadline, _), _)| *deadline);
             let until = [timer, flush_at].into_iter().flatten().fold(check_at, Instant::min);
             queues.is_idle = true;
-            let wait = self.changed.wait_timeout(queues, until.duration_since(now));
-            queues = wait.unwrap_or_else(PoisonError::into_inner).0;
+            self.changed.wait_until(&mut queues, until);
             queues.is_idle = false;
         }
     }
@@ -133,6 +153,11 @@ impl<M: Machine, L> Queues<M, L> {
         } else {
             Ok(())
         }
+    }
+
+    /// Whether no thread will ever take anything from here.
+    pub fn has_ended(&self) -> bool {
+        self.stops.is_none()
     }
 
     fn has_work(&self) -> bool {
@@ -155,17 +180,11 @@ impl<M: Machine, L> Queues<M, L> {
         let inputs = self.answers.drain(..answers).chain(self.requests.drain(..requests));
         Next::Turn(inputs.collect(), std::mem::take(&mut self.jobs))
     }
-
-    /// The thread ends. Callers that wait for that, or for a job that came too late, see their
-    /// channel close.
-    pub fn end(&mut self) {
-        *self = Self { stopping: true, stops: None, ..Self::default() };
-    }
 }
 
 impl<M: Machine, L> Default for Inbox<M, L> {
     fn default() -> Self {
-        Self { queues: Mutex::default(), changed: Condvar::new() }
+        Self { queues: Mutex::default(), changed: Condvar::new(), thread: Mutex::default() }
     }
 }
 
@@ -178,6 +197,7 @@ impl<M: Machine, L> Default for Queues<M, L> {
             timers: BTreeMap::new(),
             timers_armed: 0,
             stopping: false,
+            thread_id: None,
             stops: Some(Vec::new()),
             is_idle: false,
         }

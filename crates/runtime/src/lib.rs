@@ -15,7 +15,8 @@ pub mod driver;
 mod inbox;
 pub mod partition;
 pub mod stop_point;
+mod worker;
 
 pub use callers::{Callers, Waiting};
-pub use driver::{Armed, Driver, NotTaken, TURN_MAX, now_ms};
+pub use driver::{Armed, Driver, NotTaken, Starter, TURN_MAX, now_ms};
 pub use partition::{Addressed, Effects, Partition, Refused, Staged};

@@ -20,7 +20,7 @@
 use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 
 use handfast_core::machine::{Machine, Output};
-use handfast_log::{Batch, Log, LogError};
+use handfast_log::{Batch, Entry, Log, LogError, log::FirstPages};
 
 pub use self::length::SNAPSHOT_FACTOR;
 use self::slot::Slot;
@@ -33,8 +33,12 @@ pub const NOTES_MAX: usize = 4096;
 /// With at most this many machines in memory none is evicted, because reading them back costs more
 /// than the memory is worth. With more, all machines that can be evicted are.
 pub const AWAKE_MAX: usize = 512;
-/// Most records that a replay holds in memory at once.
+/// Most records of a long stream that a replay holds in memory at once.
 const PAGE: usize = 1_000;
+/// Most records of each stream when many are read at once. Few streams are longer.
+const FIRST_PAGE: usize = 64;
+/// How many streams an opening reads at once.
+const OPEN_AT_ONCE: usize = 256;
 
 /// Machines of one kind, and their log. One thread owns a partition. A clone has its own copy of
 /// the log, so only a partition over [`handfast_log::Memory`] can be cloned.
@@ -149,12 +153,14 @@ impl<M: Machine, L: Log> Partition<M, L> {
             broken: false,
         };
         let (mut staged, mut damaged) = (Staged::default(), Vec::new());
-        for stream in partition.log.open_streams()? {
-            match partition.read(&stream) {
-                Ok(Some(slot)) => partition.restart(stream, slot, &mut staged)?,
-                Ok(None) => {}
-                Err(error @ LogError::DamagedStream { .. }) => damaged.push(error),
-                Err(error) => return Err(error),
+        for streams in partition.log.open_streams()?.chunks(OPEN_AT_ONCE) {
+            for (stream, page) in streams.iter().zip(partition.first_pages(streams)?) {
+                match page.and_then(|page| partition.replay(stream, page, FIRST_PAGE)) {
+                    Ok(Some(slot)) => partition.restart(Arc::clone(stream), slot, &mut staged)?,
+                    Ok(None) => {}
+                    Err(error @ LogError::DamagedStream { .. }) => damaged.push(error),
+                    Err(error) => return Err(error),
+                }
             }
         }
         Ok((partition, staged, damaged))
@@ -200,18 +206,37 @@ impl<M: Machine, L: Log> Partition<M, L> {
         Ok(staged)
     }
 
-    /// Makes the forced records durable, then releases the effects.
+    /// Makes the forced records durable, then releases the effects. If there is nothing to
+    /// append, the log must [confirm](Log::confirm) its owner instead.
     ///
     /// # Errors
     /// The records may or may not be in the log. No effect leaves; the partition is broken.
     pub fn commit(&mut self, staged: Staged<M>, now_ms: u64) -> Result<Effects<M>, LogError> {
+        self.commit_turn(staged, now_ms, false)
+    }
+
+    /// As [`Partition::commit`]. Jobs that follow the turn answer from memory, as effects do.
+    pub(crate) fn commit_turn(
+        &mut self,
+        staged: Staged<M>,
+        now_ms: u64,
+        has_jobs: bool,
+    ) -> Result<Effects<M>, LogError> {
         self.check()?;
         // Includes forced records of earlier turns, because the steps of this turn may have seen
         // them.
         if self.forced || self.unwritten_records > NOTES_MAX {
             self.write(now_ms)?;
+        } else if has_jobs || !staged.effects.is_empty() {
+            self.confirm()?;
         }
         Ok(staged.effects)
+    }
+
+    /// Breaks the partition unless it still owns the log.
+    pub(crate) fn confirm(&mut self) -> Result<(), LogError> {
+        self.check()?;
+        self.log.confirm().inspect_err(|_| self.broken = true)
     }
 
     /// Whether lazy records wait for a sync.
@@ -318,13 +343,18 @@ impl<M: Machine, L: Log> Partition<M, L> {
     /// Reads the machines that `inputs` name and that are not in memory.
     fn read_absent(&mut self, inputs: &[Addressed<M>]) -> Result<Absent<M>, LogError> {
         let (mut found, mut damaged) = (BTreeMap::new(), BTreeMap::new());
-        for Addressed { stream, fresh, .. } in inputs {
-            let is_read = found.contains_key(stream) || damaged.contains_key(stream);
+        let absent = inputs.iter().filter(|Addressed { stream, fresh, .. }| {
             let is_new = *fresh && !self.evicted.contains_key(stream);
-            if is_new || self.machines.contains_key(stream) || is_read {
-                continue;
-            }
-            match self.read(stream) {
+            !is_new && !self.machines.contains_key(stream)
+        });
+        let mut streams: Vec<_> = absent.map(|input| Arc::clone(&input.stream)).collect();
+        if streams.is_empty() {
+            return Ok(Absent { found, damaged });
+        }
+        streams.sort_unstable();
+        streams.dedup();
+        for (stream, page) in streams.iter().zip(self.first_pages(&streams)?) {
+            match page.and_then(|page| self.replay(stream, page, FIRST_PAGE)) {
                 Ok(None) if self.evicted.contains_key(stream) => {
                     damaged.insert(Arc::clone(stream), "its records are gone".into());
                 }
@@ -339,19 +369,36 @@ impl<M: Machine, L: Log> Partition<M, L> {
         Ok(Absent { found, damaged })
     }
 
+    fn first_pages(&mut self, streams: &[Arc<str>]) -> Result<FirstPages, LogError> {
+        let pages = self.log.first_pages(streams, FIRST_PAGE)?;
+        // A stream without a page would be taken for a new one.
+        assert_eq!(pages.len(), streams.len(), "the log returns one page for each stream");
+        Ok(pages)
+    }
+
     /// Replays a stream; `None` if there is none.
     fn read(&mut self, stream: &str) -> Result<Option<Box<Slot<M>>>, LogError> {
-        let mut page = self.log.page(stream, None, PAGE)?;
+        let page = self.log.page(stream, None, PAGE)?;
+        self.replay(stream, page, PAGE)
+    }
+
+    /// As [`Partition::read`], if the first page was read with this limit.
+    fn replay(
+        &mut self,
+        stream: &str,
+        mut page: Vec<Entry>,
+        mut limit: usize,
+    ) -> Result<Option<Box<Slot<M>>>, LogError> {
         if page.is_empty() {
             return Ok(None);
         }
         let mut slot = Box::<Slot<M>>::default();
         loop {
             page.iter().try_for_each(|entry| slot.fold(stream, entry))?;
-            if page.len() < PAGE {
+            if page.len() < limit {
                 return Ok(Some(slot));
             }
-            page = self.log.page(stream, page.last(), PAGE)?;
+            (page, limit) = (self.log.page(stream, page.last(), PAGE)?, PAGE);
         }
     }
 

@@ -13,7 +13,7 @@ use super::{
     Address, Fault, Scan, Segment, Segments,
     file::{Head, packed_size, trailing_zeros},
     frame::HEAD,
-    segments::{REWRITTEN, lock},
+    segments::REWRITTEN,
 };
 use crate::{fault::fault, files::private, log::LogError};
 
@@ -73,7 +73,7 @@ impl Reclaimer {
         known: &mut BTreeMap<Address, Usage>,
         end: Address,
     ) -> Result<bool, LogError> {
-        let replaced = std::mem::take(&mut *lock(&self.segments.replaced));
+        let replaced = std::mem::take(&mut *self.segments.replaced.lock());
         for (start, zeros) in replaced {
             if let Some((usage, segment)) = known.remove(&start).zip(self.segments.find(start)) {
                 known.insert(start, self.usage(segment, usage.slack + zeros)?);

@@ -13,7 +13,6 @@ use std::{
 use super::{
     Address, Frame, Segments,
     frame::{self, Parsed},
-    segments::lock,
 };
 use crate::{fault::fault, files::private, log::LogError};
 
@@ -58,7 +57,7 @@ impl<'a> Replacements<'a> {
         if bytes.is_empty() {
             return Ok(());
         }
-        let _alone = lock(&segments.replacements);
+        let _alone = segments.replacements.lock();
         // Those of a call that has failed.
         Self::finish(segments)?;
         let path = segments.dir.join(FILE);

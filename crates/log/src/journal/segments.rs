@@ -6,8 +6,10 @@ use std::{
     io,
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock},
+    sync::Arc,
 };
+
+use parking_lot::{Mutex, RwLock};
 
 use rustix::{
     fs::{FallocateFlags, fallocate},
@@ -116,19 +118,19 @@ impl Segments {
 
     /// The segments, in order.
     pub fn list(&self) -> Vec<Segment> {
-        self.list.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.list.read().clone()
     }
 
     /// The segment with this address.
     pub fn find(&self, at: Address) -> Option<Segment> {
-        let list = self.list.read().unwrap_or_else(PoisonError::into_inner);
+        let list = self.list.read();
         let index = list.partition_point(|segment| segment.start <= at).checked_sub(1)?;
         list.get(index).copied().filter(|segment| at < segment.end())
     }
 
     /// Adds a segment that [`Segments::create`] has made.
     pub fn add(&self, segment: Segment) {
-        self.list.write().unwrap_or_else(PoisonError::into_inner).push(segment);
+        self.list.write().push(segment);
     }
 
     /// The file of a segment.
@@ -142,11 +144,11 @@ impl Segments {
     /// # Errors
     /// A file could not be removed.
     pub fn release(&self, end: Address) -> Result<(), LogError> {
-        let mut list = self.list.write().unwrap_or_else(PoisonError::into_inner);
+        let mut list = self.list.write();
         let count = list.partition_point(|segment| segment.end() <= end);
         for segment in list.drain(..count) {
-            lock(&self.files).remove(&segment.start);
-            let mut spare = lock(&self.spare);
+            self.files.lock().remove(&segment.start);
+            let mut spare = self.spare.lock();
             spare.push(segment);
             if spare.len() > SPARE_MAX {
                 // The oldest is the shortest.
@@ -193,7 +195,7 @@ impl Segments {
         const STEP: u64 = 1 << 20;
         let path = self.path(segment);
         let fits = |old: &mut Segment| old.length == segment.length;
-        let old = lock(&self.spare).extract_if(.., fits).next();
+        let old = self.spare.lock().extract_if(.., fits).next();
         if let Some(old) = old {
             return self.reuse(old, segment).map_err(fault("create", &path));
         }
@@ -228,7 +230,7 @@ impl Segments {
 
     /// The file of a segment, open for reading and writing.
     pub(super) fn file(&self, segment: Segment) -> Result<Arc<SegmentFile>, LogError> {
-        let mut files = lock(&self.files);
+        let mut files = self.files.lock();
         if let Some(file) = files.get(&segment.start) {
             return Ok(Arc::clone(file));
         }
@@ -245,7 +247,7 @@ impl Segments {
     /// The file of a segment that gets new frames. Only after a loss can that be a packed one.
     pub(super) fn plain_file(&self, segment: Segment) -> Result<Arc<SegmentFile>, LogError> {
         while self.file(segment)?.is_packed() {
-            lock(&self.replaced).remove(&segment.start);
+            self.replaced.lock().remove(&segment.start);
             self.rewrite(segment, |old, new| old.unpack(Head::new(self.id, segment), new))?;
         }
         self.file(segment)
@@ -267,15 +269,15 @@ impl Segments {
             let new = SegmentFile::new(new, &partial, segment.start)?;
             let checksums = old.checksum().and_then(|old| Ok((old, new.checksum()?)));
             let (before, after) = checksums.map_err(fault("read", &path))?;
-            let _alone = lock(&self.replacements);
-            if lock(&self.replaced).contains_key(&segment.start) {
+            let _alone = self.replacements.lock();
+            if self.replaced.lock().contains_key(&segment.start) {
                 return Ok(false);
             }
             if before != after {
                 return Err(fault("write", &partial)(io::Error::other("it reads back otherwise")));
             }
             // Readers that have the old file go on with it.
-            let mut files = lock(&self.files);
+            let mut files = self.files.lock();
             fs::rename(&partial, &path).map_err(fault("write", &path))?;
             files.remove(&segment.start);
             drop(files);
@@ -306,7 +308,7 @@ impl Segments {
                 // It may have been replaced while it was read.
                 _ => {
                     is_second = true;
-                    drop(lock(&self.replacing));
+                    drop(self.replacing.lock());
                 }
             }
         };
@@ -352,9 +354,9 @@ impl Segments {
     pub(super) fn overwrite(&self, at: Address, frame: &[u8]) -> Result<Option<Segment>, LogError> {
         let Some(segment) = self.find(at) else { return Ok(None) };
         let file = self.file(segment)?;
-        let _replacing = lock(&self.replacing);
+        let _replacing = self.replacing.lock();
         let written = file.write(frame, at - segment.start);
-        *lock(&self.replaced).entry(segment.start).or_default() += trailing_zeros(frame) as u64;
+        *self.replaced.lock().entry(segment.start).or_default() += trailing_zeros(frame) as u64;
         written.map(|()| Some(segment)).map_err(fault("write", &self.path(segment)))
     }
 
@@ -434,9 +436,4 @@ impl Segments {
         let next = list.iter().find(|segment| segment.start > at).map(|segment| segment.start);
         next.or(list.last().map(|last| last.end())).unwrap_or(0) + SEGMENT_HEAD
     }
-}
-
-/// Each change under these locks leaves the value whole.
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -17,7 +17,7 @@ use crate::log::Position;
 
 /// How many notes are made during the retention time. Records are kept too long by one interval
 /// between notes, which is a thousandth of it.
-const NOTES: u128 = 1_000;
+pub(crate) const NOTES: u128 = 1_000;
 
 /// Adds the time that has passed since the last call, and returns the last position that is older
 /// than `kept`; 0 if there is none.

@@ -47,12 +47,12 @@ struct Record<'a> {
 
 /// `OR FAIL`, because after an error the whole transaction is rolled back. Otherwise SQLite copies
 /// each page that a statement changes, to be able to undo that statement alone.
-const INSERT_STREAMS: &str = "INSERT OR FAIL INTO stream (id, name, state, label, open,
+pub(super) const INSERT_STREAMS: &str = "INSERT OR FAIL INTO stream (id, name, state, label, open,
     first_position, last_position, last_version, changed_at_ms, mark, kept)";
-const INSERT_RECORDS: &str =
+pub(super) const INSERT_RECORDS: &str =
     "INSERT OR FAIL INTO record (position, stream, version, at_ms, format, body, crc)";
 /// The format version that wrote a record.
-const FORMAT: i64 = 2;
+pub(super) const FORMAT: i64 = 2;
 /// How many rows one statement inserts.
 const ROWS: usize = 32;
 

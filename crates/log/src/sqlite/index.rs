@@ -6,13 +6,14 @@
 
 use std::{
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
     },
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use rusqlite::{Connection, ErrorCode};
 
 use super::{
@@ -125,7 +126,7 @@ impl Index {
     /// Moves the write-ahead file into the database, and releases the segments of the journal that
     /// are not needed any more. `aside` is a connection for most of the work, so that nobody waits.
     fn checkpoint(&self, aside: &Connection) -> rusqlite::Result<()> {
-        let _moving = self.moving.lock().unwrap_or_else(PoisonError::into_inner);
+        let _moving = self.moving.lock();
         Tables::checkpoint(aside)?;
         // What was written meanwhile. Only now can the write-ahead file begin anew. If somebody
         // reads for long, it grows until a later checkpoint.
@@ -141,8 +142,8 @@ impl Index {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Tables>> {
-        let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
-        self.tables.lock().unwrap_or_else(PoisonError::into_inner)
+        let _turn = self.turn.lock();
+        self.tables.lock()
     }
 
     /// The work of the thread. If the database cannot be written, it tries again, and so does the
@@ -251,9 +252,7 @@ impl Follower {
     /// The database cannot be written, or the thread has ended.
     pub fn keep_up(&mut self) -> Result<(), LogError> {
         if self.thread.as_ref().is_none_or(JoinHandle::is_finished) {
-            // Without an error it has panicked.
-            let error = self.thread.take().and_then(|thread| thread.join().ok()?.err());
-            return Err(error.unwrap_or(LogError::Broken));
+            return self.join().and(Err(LogError::Broken));
         }
         if self.index.unmoved() > UNMOVED_MAX {
             drop(self.index.moving.lock());
@@ -274,22 +273,30 @@ impl Follower {
     /// Completes and closes the database. If it cannot be completed, the next opening does that.
     ///
     /// # Errors
-    /// The write-ahead file could not be moved into the database. Nothing is lost.
+    /// The write-ahead file could not be moved into the database, or the thread has panicked.
+    /// Nothing is lost.
     pub fn close(mut self) -> Result<(), LogError> {
-        self.end();
+        self.end()?;
         let Some(Tables { connection, file, .. }) = self.index.lock().take() else { return Ok(()) };
         // The last connection that closes moves the write-ahead file into the database.
         connection.close().map_err(|(_, error)| fault("close", &file)(error))
     }
 
-    fn end(&mut self) {
+    fn end(&mut self) -> Result<(), LogError> {
         self.index.is_closing.store(true, SeqCst);
         self.wake();
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
+        if self.thread.is_some() {
+            self.join()?;
             // Less is left for the next opening.
             let _ = self.index.complete();
         }
+        Ok(())
+    }
+
+    /// Waits for the thread's end, and returns its error once.
+    fn join(&mut self) -> Result<(), LogError> {
+        let Some(thread) = self.thread.take() else { return Ok(()) };
+        thread.join().map_err(|panic| LogError::panicked("the log's follower", &*panic))?
     }
 
     fn wake(&self) {
@@ -301,7 +308,7 @@ impl Follower {
 
 impl Drop for Follower {
     fn drop(&mut self) {
-        self.end();
+        let _ = self.end();
         drop(self.index.lock().take());
     }
 }

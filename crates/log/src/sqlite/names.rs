@@ -4,8 +4,7 @@
 //! step. A filter in memory tells for 99 of 100 new names that they are new. It is made in the
 //! background after each start, and again when it is full. Meanwhile the database is asked.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use parking_lot::Mutex;
 use rusqlite::Connection;
 
 use super::from_sql;
@@ -34,13 +33,13 @@ struct State {
 impl Names {
     /// False only if the database has no stream of this name.
     pub fn may_have(&self, name: &str) -> bool {
-        let state = self.lock();
+        let state = self.0.lock();
         !state.is_complete || state.filter.may_have(name.as_bytes())
     }
 
     /// Adds a name. It must be added before the transaction commits that inserts it.
     pub fn add(&self, name: &[u8]) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.filter.add(name);
         state.room = state.room.saturating_sub(1);
     }
@@ -51,14 +50,14 @@ impl Names {
     /// its names in the old filter only. If the names cannot be read, the filter lets all names
     /// pass, and whoever asks the database gets the error.
     pub fn make<G>(&self, connection: &Connection, alone: impl FnOnce() -> G) -> bool {
-        if self.lock().room == 0 {
+        if self.0.lock().room == 0 {
             let empty = State::for_names_in(connection);
             let _alone = alone();
-            *self.lock() = empty;
+            *self.0.lock() = empty;
         }
-        let Some(first) = self.lock().next.take() else { return false };
+        let Some(first) = self.0.lock().next.take() else { return false };
         let Ok(next) = self.add_page(connection, &first) else { return false };
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         (state.is_complete, state.next) = (next.is_none(), next);
         !state.is_complete
     }
@@ -73,11 +72,6 @@ impl Names {
             self.add(row.get_ref(0)?.as_bytes()?);
         }
         names.next()?.map(|row| row.get(0)).transpose()
-    }
-
-    /// Each change leaves the state whole.
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

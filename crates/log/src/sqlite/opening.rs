@@ -3,17 +3,15 @@
 
 use std::{
     path::Path,
-    sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    sync::{Arc, OnceLock},
 };
 
 use handfast_core::id::Cluster;
 use rusqlite::{Connection, OptionalExtension, config::DbConfig, types::FromSql};
 
 use super::{
-    ACCEPT_LOSS, ACCEPTED_LOSS, ACCEPTED_LOSS_EPOCHS, BUSY_WAIT, CACHE_KIB, FILE, OPEN_FILES,
-    Sqlite, SqliteOptions, fault::fault, from_sql, index::Follower, reader, recent::Recent,
-    rest::Rest, schema, tables::Tables, to_sql,
+    ACCEPT_LOSS, BUSY_WAIT, CACHE_KIB, FILE, OPEN_FILES, Sqlite, SqliteOptions, fault::fault,
+    from_sql, index::Follower, reader, recent::Recent, rest::Rest, schema, tables::Tables, to_sql,
 };
 use crate::{
     files::{Files, private},
@@ -109,6 +107,7 @@ pub(super) fn open(dir: &Path, options: SqliteOptions, owner: Owner) -> Result<S
     tables.sync_each(false).map_err(fault("open", &file))?;
     let aside = connect(&file).map_err(fault("open", &file))?;
     Ok(Sqlite {
+        shared: OnceLock::new(),
         reads,
         recent: Recent::default(),
         watermark: Watermark::start(dir, mark)?,
@@ -199,26 +198,29 @@ fn check_cluster(
 }
 
 /// After a loss, no number that may have been used is used again. If only the watermark is missing,
-/// little can be lost. If an operator has accepted any loss, the current time is above all used
-/// numbers: since 1970, a node has had fewer starts than there were seconds, and fewer records than
-/// milliseconds.
+/// little can be lost.
 fn next_mark(there: Mark, is_lost: bool, is_accepted: bool) -> Mark {
-    if !is_lost {
-        return Mark { position: there.position, epoch: there.epoch.saturating_add(1) };
-    }
-    let now = match is_accepted {
-        true => SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(),
-        false => Duration::ZERO,
-    };
-    let position = u64::try_from(now.as_millis()).unwrap_or(0);
-    let epoch = u32::try_from(now.as_secs()).unwrap_or(0);
-    Mark {
-        position: (there.position + ACCEPTED_LOSS).max(position),
-        epoch: there.epoch.saturating_add(1 + ACCEPTED_LOSS_EPOCHS).max(epoch),
+    match (is_lost, is_accepted) {
+        (false, _) => Mark { position: there.position, epoch: there.epoch.saturating_add(1) },
+        (true, false) => there.after_lost_end(),
+        (true, true) => there.after_any_loss(),
     }
 }
 
-fn accepted_loss(connection: &Connection) -> rusqlite::Result<Option<AcceptedLoss>> {
+/// Records an accepted loss. If it `is_new`, the open streams are held.
+pub(super) fn record_loss(
+    connection: &Connection,
+    loss: AcceptedLoss,
+    is_new: bool,
+) -> rusqlite::Result<()> {
+    set_meta(connection, "loss_epoch", loss.epoch)?;
+    set_meta(connection, "loss_position", to_sql(loss.position))?;
+    let hold = "INSERT OR IGNORE INTO meta (key, value) \
+                SELECT 'held ' || name, 1 FROM stream WHERE open = 1";
+    if is_new { connection.execute(hold, []).map(drop) } else { Ok(()) }
+}
+
+pub(super) fn accepted_loss(connection: &Connection) -> rusqlite::Result<Option<AcceptedLoss>> {
     let epoch = meta::<u32>(connection, "loss_epoch")?;
     let position = meta::<i64>(connection, "loss_position")?.map(from_sql);
     Ok(epoch.zip(position).map(|(epoch, position)| AcceptedLoss { epoch, position }))
@@ -248,11 +250,7 @@ fn begin(
         VALUES ('id', random()), ('secret', randomblob(32))";
     begin.execute(add, [])?;
     if is_lost {
-        set_meta(&begin, "loss_epoch", mark.epoch)?;
-        set_meta(&begin, "loss_position", to_sql(mark.position))?;
-        let hold = "INSERT OR IGNORE INTO meta (key, value) \
-                    SELECT 'held ' || name, 1 FROM stream WHERE open = 1";
-        begin.execute(hold, [])?;
+        record_loss(&begin, AcceptedLoss { epoch: mark.epoch, position: mark.position }, true)?;
     }
     set_meta(&begin, "epoch", mark.epoch)?;
     set_meta(&begin, "last_position", to_sql(mark.position))?;

@@ -4,18 +4,26 @@
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Weak},
 };
 
+use parking_lot::Mutex;
 use rusqlite::{Connection, OpenFlags, OptionalExtension, Row, named_params, params};
 
 use super::{
-    BUSY_WAIT, FILE, fault::fault, from_sql, index::Index, opening::prepare_once, records, schema,
-    to_sql,
+    BUSY_WAIT, FILE,
+    export::{self, Exporting, Snapshot},
+    fault::fault,
+    from_sql,
+    index::Index,
+    opening::prepare_once,
+    records, schema, to_sql,
 };
 use crate::{
     files::Files,
     log::{Entry, LogError, Position},
+    node_log::LogReader,
+    transfer::{Export, LogItem},
 };
 
 /// Most records that one page looks at. So a page is cheap, however long the log is.
@@ -48,6 +56,8 @@ struct Pool {
     index: Arc<Index>,
     /// Connections that are free. `None` once closed.
     idle: Mutex<Option<Vec<Reader>>>,
+    /// The snapshots of exports. `None` once closed.
+    exports: Mutex<Option<Vec<Weak<Snapshot>>>>,
 }
 
 /// Most connections that are kept open for later questions.
@@ -55,7 +65,8 @@ const IDLE_MAX: usize = 4;
 
 impl Readers {
     pub(super) fn new(dir: PathBuf, files: Files, index: Arc<Index>) -> Self {
-        Self(Arc::new(Pool { dir, files, index, idle: Mutex::new(Some(Vec::new())) }))
+        let (idle, exports) = (Mutex::new(Some(Vec::new())), Mutex::new(Some(Vec::new())));
+        Self(Arc::new(Pool { dir, files, index, idle, exports }))
     }
 
     /// Asks a reader, which sees everything that was acknowledged. Blocks.
@@ -67,24 +78,57 @@ impl Readers {
         question: impl FnOnce(&Reader) -> Result<T, LogError>,
     ) -> Result<T, LogError> {
         self.0.index.complete()?;
-        let idle = self.lock().as_mut().and_then(Vec::pop);
+        let idle = self.0.idle.lock().as_mut().and_then(Vec::pop);
         let reader = idle.map_or_else(|| Reader::open(&self.0.dir), Ok)?;
         let answer = question(&reader)?;
         self.0.files.check()?;
-        if let Some(idle) = self.lock().as_mut().filter(|idle| idle.len() < IDLE_MAX) {
+        if let Some(idle) = self.0.idle.lock().as_mut().filter(|idle| idle.len() < IDLE_MAX) {
             idle.push(reader);
         }
         Ok(answer)
     }
 
-    /// Closes the free connections, and keeps none from now on. The log can then be closed whole.
+    /// Closes the free connections, and keeps none from now on. Exports that are under way fail.
+    /// The log can then be closed whole.
     pub fn close(&self) {
-        *self.lock() = None;
+        *self.0.idle.lock() = None;
+        let exports = self.0.exports.lock().take();
+        for snapshot in exports.iter().flatten().filter_map(Weak::upgrade) {
+            *snapshot.lock() = None;
+        }
+    }
+}
+
+impl LogReader for Readers {
+    fn list(&self, query: &ListQuery) -> Result<Page, LogError> {
+        self.ask(|reader| reader.list(query))
     }
 
-    /// A panic elsewhere leaves the list whole: each change is one call.
-    fn lock(&self) -> MutexGuard<'_, Option<Vec<Reader>>> {
-        self.0.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    fn count_open(&self, starts: &str) -> Result<BTreeMap<String, u64>, LogError> {
+        self.ask(|reader| reader.count_open(starts))
+    }
+
+    fn marked(&self, mark: &str) -> Result<Option<String>, LogError> {
+        self.ask(|reader| reader.marked(mark))
+    }
+
+    fn stream(&self, name: &str) -> Result<Vec<Entry>, LogError> {
+        self.ask(|reader| reader.stream(name))
+    }
+
+    fn export(&self) -> Result<Box<dyn Export<LogItem>>, LogError> {
+        self.0.index.complete()?;
+        let file = self.0.dir.join(FILE);
+        let export = Exporting::begin(file.clone(), self.0.files.clone())?;
+        let mut exports = self.0.exports.lock();
+        let exports = exports.as_mut().ok_or_else(|| export::closed(&file))?;
+        exports.retain(|snapshot| snapshot.strong_count() > 0);
+        exports.push(Arc::downgrade(&export.snapshot));
+        Ok(Box::new(export))
+    }
+
+    fn close(&self) {
+        Self::close(self);
     }
 }
 

@@ -51,9 +51,7 @@ impl Tables {
     /// Reads where the database is.
     pub fn read(connection: Connection, file: PathBuf) -> rusqlite::Result<Self> {
         let number = |key| Ok::<_, rusqlite::Error>(meta(&connection, key)?.map_or(0, from_sql));
-        let last = "SELECT ifnull(max(position), 0) FROM record";
-        let last = from_sql(connection.query_row(last, [], |row| row.get(0))?);
-        let position = last.max(number("last_position")?);
+        let position = last_position(&connection)?;
         let (at, prunings) = (number("journal_from")?, number("prunings")?);
         let journal = meta(&connection, "journal")?.map_or(0, i64::cast_unsigned);
         Ok(Self { journal, at, position, prunings, ..Self::new(connection, file) })
@@ -117,6 +115,13 @@ impl Tables {
             Ok(!is_busy && row.get::<_, i64>(1)? == row.get::<_, i64>(2)?)
         })
     }
+}
+
+/// The last position that the database knows of, pruned or not.
+pub(super) fn last_position(connection: &Connection) -> rusqlite::Result<Position> {
+    let last = "SELECT ifnull(max(position), 0) FROM record";
+    let last = from_sql(connection.query_row(last, [], |row| row.get(0))?);
+    Ok(last.max(meta(connection, "last_position")?.map_or(0, from_sql)))
 }
 
 /// Batches as bytes, each with the address of its last frame.

@@ -11,12 +11,10 @@
 //! change:  flags │ stream │ state │ label │ mark or nothing │ number of records │ records
 //! ```
 
-use std::str;
-
 use crate::{
     journal::Group,
     log::{Batch, Change, Position},
-    varint,
+    varint::{self, read_text, write_text},
 };
 
 /// Most bytes of a piece.
@@ -61,11 +59,6 @@ pub(super) fn write_change(change: &Change, bytes: &mut Vec<u8>) {
     }
     varint::write(change.records.len() as u64, bytes);
     change.records.iter().for_each(|body| write_text(body, bytes));
-}
-
-fn write_text(text: &str, bytes: &mut Vec<u8>) {
-    varint::write(text.len() as u64, bytes);
-    bytes.extend(text.as_bytes());
 }
 
 /// The pieces of a batch, each as a group of one frame.
@@ -148,18 +141,11 @@ impl<'a> Changed<'a> {
     /// Takes a change from the beginning of `bytes`; `None` if there is none.
     pub fn read(bytes: &mut &'a [u8]) -> Option<Self> {
         let flags = varint::read(bytes)?;
-        let (stream, state, label) = (text(bytes)?, text(bytes)?, text(bytes)?);
-        let mark = Some(text(bytes)?).filter(|mark| !mark.is_empty());
+        let (stream, state, label) = (read_text(bytes)?, read_text(bytes)?, read_text(bytes)?);
+        let mark = Some(read_text(bytes)?).filter(|mark| !mark.is_empty());
         let count = varint::read(bytes)?;
-        let records = (0..count).map(|_| text(bytes)).collect::<Option<_>>()?;
+        let records = (0..count).map(|_| read_text(bytes)).collect::<Option<_>>()?;
         let (open, kept, snapshot) = (flags & OPEN != 0, flags & KEPT != 0, flags & SNAPSHOT != 0);
         Some(Self { stream, open, kept, snapshot, state, label, mark, records })
     }
-}
-
-fn text<'a>(bytes: &mut &'a [u8]) -> Option<&'a str> {
-    let length = usize::try_from(varint::read(bytes)?).ok()?;
-    let (text, rest) = bytes.split_at_checked(length)?;
-    *bytes = rest;
-    str::from_utf8(text).ok()
 }

@@ -1,0 +1,63 @@
+//! The engine as the log of a node.
+
+use std::{sync::Arc, time::Duration};
+
+use handfast_core::id::Cluster;
+
+use super::{AcceptedLoss, Readers, Sqlite};
+use crate::{
+    log::{Log, LogError, Position},
+    node_log::{LogReader, NodeLog},
+};
+
+/// The read side that all callers of [`NodeLog::reader`] share. It is closed with the log.
+#[derive(Debug)]
+pub(super) struct SharedReaders(pub Readers);
+
+impl Drop for SharedReaders {
+    fn drop(&mut self) {
+        self.0.close();
+    }
+}
+
+impl NodeLog for Sqlite {
+    fn cluster(&self) -> &Cluster {
+        Self::cluster(self)
+    }
+
+    fn id(&self) -> u64 {
+        Self::id(self)
+    }
+
+    fn secret(&self) -> Result<[u8; 32], LogError> {
+        Self::secret(self)
+    }
+
+    fn open_before(&self) -> Result<Duration, LogError> {
+        Self::open_before(self)
+    }
+
+    fn aged(&mut self, passed: Duration, kept: Duration) -> Result<Position, LogError> {
+        Self::aged(self, passed, kept)
+    }
+
+    fn accepted_loss(&self) -> Option<AcceptedLoss> {
+        Self::accepted_loss(self)
+    }
+
+    fn held(&self) -> Result<Vec<String>, LogError> {
+        Self::held(self)
+    }
+
+    fn release(&mut self, stream: &str) -> Result<(), LogError> {
+        Self::release(self, stream)
+    }
+
+    fn reader(&self) -> Arc<dyn LogReader> {
+        Arc::new(self.shared.get_or_init(|| SharedReaders(self.readers())).0.clone())
+    }
+
+    fn close_boxed(self: Box<Self>) -> Result<(), LogError> {
+        self.close()
+    }
+}

@@ -1,0 +1,152 @@
+//! The partition's thread: turns, flushes, checks, and its end.
+
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use handfast_core::machine::Machine;
+use handfast_log::{Log, LogError};
+
+use crate::{
+    driver::now_ms,
+    inbox::{Inbox, Next},
+    partition::{Addressed, Effects, Partition, Refused, Staged},
+    stop_point,
+};
+
+/// Longest wait of a lazy record for a sync that happens anyway.
+const NOTES_WAIT: Duration = Duration::from_millis(20);
+/// How often an idle log is checked. A busy one is checked with every append, and before a turn if
+/// the last check was [`CHECK_BEFORE_TURN`] ago.
+const CHECK_EVERY: Duration = Duration::from_millis(500);
+const CHECK_BEFORE_TURN: Duration = Duration::from_millis(10);
+
+/// The state of the thread.
+pub(crate) struct Worker<M: Machine, L, E, R> {
+    partition: Partition<M, L>,
+    inbox: Arc<Inbox<M, L>>,
+    on_effects: E,
+    on_refused: R,
+    notes_since: Option<Instant>,
+    /// When the log was checked last.
+    checked: Instant,
+}
+
+impl<M, L, E, R> Worker<M, L, E, R>
+where
+    M: Machine,
+    L: Log,
+    E: FnMut(&mut Partition<M, L>, Effects<M>),
+    R: FnMut(Vec<Refused<M>>),
+{
+    pub fn new(
+        partition: Partition<M, L>,
+        inbox: Arc<Inbox<M, L>>,
+        on_effects: E,
+        on_refused: R,
+    ) -> Self {
+        Self {
+            partition,
+            inbox,
+            on_effects,
+            on_refused,
+            notes_since: None,
+            checked: Instant::now(),
+        }
+    }
+
+    /// The life of the thread. The log is released before `on_broken` is called, and every callback
+    /// is dropped before the end is told.
+    pub fn run(mut self, recovered: Staged<M>, on_broken: impl FnOnce(LogError)) {
+        let inbox = Arc::clone(&self.inbox);
+        let worked = caught(|| self.work(recovered));
+        inbox.lock().stopping = true;
+        // Apart from the work, because a panic while another one unwinds would end the process.
+        let closed = caught(|| if worked.is_ok() { self.close() } else { Ok(()) });
+        // Nobody is left to be told of a panic in `on_broken`.
+        let _ = caught(|| {
+            worked.and(closed).unwrap_or_else(on_broken);
+            Ok(())
+        });
+        inbox.end(inbox.lock());
+    }
+
+    /// Writes the waiting records, closes the log, and drops the callbacks.
+    pub fn close(self) -> Result<(), LogError> {
+        self.partition.close(now_ms())
+    }
+
+    /// Returns when it is asked to stop, and nothing waits.
+    fn work(&mut self, recovered: Staged<M>) -> Result<(), LogError> {
+        self.commit(recovered, false)?;
+        loop {
+            let flush_at = self.notes_since.map(|since| since + NOTES_WAIT);
+            match self.inbox.next(flush_at, self.checked + CHECK_EVERY) {
+                Next::Turn(inputs, jobs) => {
+                    if self.checked.elapsed() > CHECK_BEFORE_TURN {
+                        self.check()?;
+                    }
+                    match inputs.is_empty() {
+                        true => self.partition.confirm()?,
+                        false => self.turn(inputs, !jobs.is_empty())?,
+                    }
+                    for job in jobs {
+                        job(&mut self.partition);
+                    }
+                }
+                Next::Flush => {
+                    stop_point::reach("before_flush");
+                    self.partition.flush(now_ms())?;
+                    self.partition.retire();
+                    stop_point::reach("after_flush");
+                    self.notes_since = None;
+                }
+                Next::Check => self.check()?,
+                Next::Stop => return Ok(()),
+            }
+        }
+    }
+
+    fn check(&mut self) -> Result<(), LogError> {
+        self.partition.log().check()?;
+        self.checked = Instant::now();
+        Ok(())
+    }
+
+    fn turn(&mut self, inputs: Vec<Addressed<M>>, has_jobs: bool) -> Result<(), LogError> {
+        let mut staged = self.partition.stage(inputs)?;
+        let refused = staged.take_refused();
+        if !refused.is_empty() {
+            (self.on_refused)(refused);
+        }
+        self.commit(staged, has_jobs)
+    }
+
+    fn commit(&mut self, staged: Staged<M>, has_jobs: bool) -> Result<(), LogError> {
+        let forced = staged.is_forced();
+        if forced {
+            stop_point::reach("before_sync");
+        }
+        let effects = self.partition.commit_turn(staged, now_ms(), has_jobs)?;
+        if forced {
+            stop_point::reach("after_sync");
+        }
+        self.notes_since = match self.partition.has_notes() {
+            true => self.notes_since.or_else(|| Some(Instant::now())),
+            false => None,
+        };
+        if !effects.is_empty() {
+            (self.on_effects)(&mut self.partition, effects);
+        }
+        self.partition.retire();
+        Ok(())
+    }
+}
+
+/// Turns a panic into an error. Whatever `work` has used is only dropped afterwards.
+fn caught(work: impl FnOnce() -> Result<(), LogError>) -> Result<(), LogError> {
+    let ended = catch_unwind(AssertUnwindSafe(work));
+    ended.map_err(|panic| LogError::panicked("the thread of a partition", &*panic))?
+}
