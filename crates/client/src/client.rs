@@ -1,13 +1,14 @@
 //! The client of a node.
 
-use std::time::Duration;
+use std::{error::Error as StdError, time::Duration};
 
-use hyper::Method;
-use tokio::time::Instant;
+use bytes::Bytes;
+use hyper::{Method, Request, Response, body::Body};
 
 use crate::{
     Builder, Error, Outcome, Transaction, Unknown,
-    http::{Call, Fault},
+    backoff::Backoff,
+    http::{Call, Carrier, Fault, ServiceError},
     link::{Link, escape, json, query},
     lock::{Locks, Node},
     wire::{self, BeginTransaction, Finding, ListFilter, Resource, TransactionPage},
@@ -18,10 +19,8 @@ pub(crate) const TRANSACTION_TIMEOUT_MS: u64 = 5_000;
 const LOCK_WAIT_MS: u64 = 5_000;
 /// The default time limit for all attempts of a step.
 const STEP_WITHIN_MS: u64 = 30_000;
-pub(crate) const POLL_FIRST: Duration = Duration::from_millis(20);
-pub(crate) const POLL_LONGEST: Duration = Duration::from_secs(1);
 
-/// A client of one node, over HTTP. It is cheap to clone; clones share their connections.
+/// A client of a node. It is cheap to clone; clones share their connections.
 #[derive(Clone)]
 pub struct Handfast {
     pub(crate) link: Link,
@@ -36,8 +35,12 @@ impl Handfast {
 
     /// Connects to a node and checks that it answers.
     ///
+    /// `url` may list the addresses of a node and its standbys: `https://a:7400,https://b:7400`.
+    /// Calls go to the address that answered last, and to the next one if that node is away, silent
+    /// or cannot act. All of them must serve the same data.
+    ///
     /// # Errors
-    /// The address cannot be used, or nothing answers there.
+    /// An address cannot be used, or nothing answers at any.
     pub async fn connect(url: &str) -> Result<Self, Error> {
         let handfast = Self::builder(url).build()?;
         handfast.link.probe("/healthz").await?;
@@ -47,7 +50,7 @@ impl Handfast {
     /// Checks whether the node has recovered and accepts transactions.
     ///
     /// # Errors
-    /// The node is not ready, or does not answer. Only one attempt is made.
+    /// The node is not ready, or does not answer. One attempt is made at each address.
     pub async fn ready(&self) -> Result<(), Error> {
         self.link.probe("/readyz").await
     }
@@ -56,6 +59,23 @@ impl Handfast {
     /// timeout.
     pub fn builder(url: &str) -> Builder {
         Builder::new(url)
+    }
+
+    /// Starts a client whose requests go to a function instead of the network. The crate
+    /// `handfast-embedded` uses it for a node in the same process.
+    ///
+    /// `service` gets each request as the HTTP API describes it. The body of its response is read as
+    /// it comes, so events can be followed. When the caller gives up, the future or the body is
+    /// dropped, as a server drops them when a connection closes.
+    pub fn in_process<F, B>(
+        service: impl Fn(Request<Bytes>) -> F + Send + Sync + 'static,
+    ) -> Builder
+    where
+        F: Future<Output = Result<Response<B>, ServiceError>> + Send + 'static,
+        B: Body<Data = Bytes> + Send + 'static,
+        B::Error: Into<Box<dyn StdError + Send + Sync>>,
+    {
+        Builder::in_process(Carrier::in_process(service))
     }
 
     /// The same client with another [timeout](Builder::timeout), for calls that take the node
@@ -106,8 +126,7 @@ impl Handfast {
     /// As [`get`](Self::get). If the node is busy or does not answer until the end, the result is
     /// [`Outcome::Unknown`] and not an error.
     pub async fn wait(&self, gid: &str, timeout: Duration) -> Result<Outcome, Error> {
-        let deadline = Instant::now() + timeout;
-        let mut pause = POLL_FIRST;
+        let mut backoff = Backoff::polling().within(timeout);
         loop {
             let seen = match self.outcome(gid).await {
                 Ok(Outcome::Unknown(unknown)) => unknown,
@@ -116,11 +135,9 @@ impl Handfast {
                 }
                 known => return known,
             };
-            if Instant::now() + pause >= deadline {
+            if !backoff.wait().await {
                 return Ok(Outcome::Unknown(seen));
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(POLL_LONGEST);
         }
     }
 
@@ -185,7 +202,7 @@ impl Handfast {
         let answer = match call.last {
             Ok(answer) => answer,
             Err(Fault::NotSent(why)) if !call.may_have_arrived => {
-                return Err(Error::Unreachable { url: self.link.transport.base.clone(), why });
+                return Err(Error::Unreachable { url: self.link.url(), why });
             }
             Err(Fault::NotSent(why) | Fault::Lost(why)) => {
                 return Ok(Outcome::Unknown(self.unknown(gid, why)));
@@ -213,7 +230,8 @@ impl Handfast {
     }
 
     fn ask_at(&self, gid: &str) -> String {
-        format!("{}/v1/transactions/{}", self.link.transport.base, escape(gid))
+        let addresses = &self.link.transport.addresses;
+        format!("{}/v1/transactions/{}", addresses.base(addresses.current()), escape(gid))
     }
 }
 

@@ -37,17 +37,16 @@ use futures_util::{
 };
 use hyper::Method;
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::time::Instant;
 
 use self::follow::Follower;
 use crate::{
     Error, Handfast,
-    client::{POLL_FIRST, POLL_LONGEST},
-    http::{Call, jitter},
+    backoff::Backoff,
+    http::Call,
     link::{escape, json, query},
     wire::{
         AppendEvents, AppendedEvents, ChangeStream, CutStream, EventFilter, EventPage, EventQuery,
-        ReadStream, StoredEvent, StreamFilter, StreamList, StreamPage, StreamState,
+        Expect, ReadStream, StoredEvent, StreamFilter, StreamList, StreamPage, StreamState,
     },
 };
 
@@ -73,11 +72,11 @@ impl Handfast {
             event.id.get_or_insert_with(|| uuid::Uuid::now_v7().to_string());
         }
         let body = json(append);
-        let end = Instant::now() + self.link.timeout;
-        let (mut pause, mut may_have_arrived) = (POLL_FIRST, false);
+        let mut backoff = Backoff::polling().within(self.link.timeout);
+        let mut may_have_arrived = false;
         loop {
             let path = "/v1/events:append".into();
-            let left = end.saturating_duration_since(Instant::now());
+            let left = backoff.left();
             let mut call = self.link.call(Method::POST, path, Some(body.clone()), left).await;
             call.may_have_arrived |= may_have_arrived;
             may_have_arrived = call.may_have_arrived;
@@ -88,10 +87,7 @@ impl Handfast {
                 problem.map(|problem| problem.retryable)
             };
             match self.changed(call, |error| refused(error) == Some(false)) {
-                Err(error) if refused(&error) == Some(true) && Instant::now() + pause < end => {
-                    tokio::time::sleep(jitter(pause)).await;
-                    pause = (pause * 2).min(POLL_LONGEST);
-                }
+                Err(error) if refused(&error) == Some(true) && backoff.wait().await => {}
                 appended => return appended,
             }
         }
@@ -247,6 +243,9 @@ impl Handfast {
 
     /// Deletes all events of a stream. Later events get new versions, unless it is closed.
     ///
+    /// After a lost answer the request is repeated only if it expects a version. Otherwise it could
+    /// delete events that were appended in the meantime.
+    ///
     /// # Errors
     /// As [`close_stream`](Self::close_stream).
     pub async fn delete_stream(
@@ -254,7 +253,12 @@ impl Handfast {
         stream: &str,
         delete: &ChangeStream,
     ) -> Result<StreamState, Error> {
-        self.change_stream(stream, "delete", delete).await
+        if let Some(Expect::Version(_)) = delete.expect {
+            return self.change_stream(stream, "delete", delete).await;
+        }
+        let (path, body) = (format!("/v1/streams/{}:delete", escape(stream)), Some(json(delete)));
+        let call = self.link.call_once(Method::POST, path, body, self.link.timeout).await;
+        self.changed(call, |_| false)
     }
 
     async fn change_stream(
@@ -281,9 +285,7 @@ impl Handfast {
         self.link.parsed(call).map_err(|error| match error {
             Error::NoAnswer { .. } => error,
             error if !may_be_done || proves(&error) => error,
-            error => {
-                Error::NoAnswer { url: self.link.transport.base.clone(), why: error.to_string() }
-            }
+            error => Error::NoAnswer { url: self.link.url(), why: error.to_string() },
         })
     }
 }

@@ -118,7 +118,7 @@ impl Group {
         self.link.parsed(self.tell("failed", failed, self.link.timeout).await)
     }
 
-    /// Extends a lease to its full time. Makes one attempt.
+    /// Extends a lease to its full time. Makes one attempt at each address.
     ///
     /// # Errors
     /// The lease was not extended, unless there was [no answer](Error::NoAnswer).
@@ -134,7 +134,7 @@ impl Group {
     /// The key is not parked, or the node did not confirm the command.
     pub async fn retry(&self, key: Option<&str>) -> Result<u64, Error> {
         let retry = RetryKeys { key: key.map(Into::into) };
-        let retried = self.link.parsed(self.tell("retry", &retry, Duration::ZERO).await);
+        let retried = self.link.parsed(self.tell_once("retry", &retry).await);
         retried.map(|RetriedKeys { keys }| keys)
     }
 
@@ -143,7 +143,7 @@ impl Group {
     /// # Errors
     /// The key is not parked for this event, or the node did not confirm the command.
     pub async fn skip(&self, skip: &SkipEvent) -> Result<(), Error> {
-        let call = self.tell("skip", skip, Duration::ZERO).await;
+        let call = self.tell_once("skip", skip).await;
         self.link.done(call)
     }
 
@@ -152,13 +152,19 @@ impl Group {
     /// # Errors
     /// There is no such group, or the node did not confirm the command.
     pub async fn delete(&self) -> Result<(), Error> {
-        let call = self.link.call(Method::DELETE, self.path(), None, Duration::ZERO).await;
+        let call = self.link.call_once(Method::DELETE, self.path(), None, Duration::ZERO).await;
         self.link.done(call)
     }
 
     async fn tell(&self, verb: &str, command: &impl Serialize, patience: Duration) -> Call {
         let path = format!("{}:{verb}", self.path());
         self.link.call(Method::POST, path, Some(json(command)), patience).await
+    }
+
+    /// For a command that could hit a later failure if it arrived twice.
+    async fn tell_once(&self, verb: &str, command: &impl Serialize) -> Call {
+        let path = format!("{}:{verb}", self.path());
+        self.link.call_once(Method::POST, path, Some(json(command)), Duration::ZERO).await
     }
 
     fn path(&self) -> String {

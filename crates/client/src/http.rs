@@ -1,54 +1,77 @@
 //! One call: it is attempted until there is an answer, and repeated only where that is safe.
 //!
-//! Every request of this client can be repeated: reads change nothing, a transaction has a gid, and
-//! a repeated command has no further effect. But a call must never forget that an earlier attempt
-//! *may have arrived*: see [`Call::may_have_arrived`].
+//! Most requests of this client can be repeated: reads change nothing, a transaction has a gid, an
+//! event has an id, and a repeated command has no further effect. The others are marked with
+//! [`Ask::once`]. A call must never forget that an earlier attempt *may have arrived*, at whichever
+//! address: see [`Call::may_have_arrived`].
 
-use std::{error::Error as _, fmt::Write as _, time::Duration};
+mod addresses;
+mod carrier;
+
+use std::{error::Error as _, fmt::Write as _, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::{Method, Request, header};
-use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::{Client, connect::HttpConnector};
-use tokio::time::Instant;
+use http_body_util::{BodyExt as _, Limited};
+use hyper::{Method, Request, Response, header};
 
-use crate::wire::Problem;
+use self::addresses::Addresses;
+pub use self::carrier::ServiceError;
+pub(crate) use self::carrier::{Body, Carrier, Pool};
+use crate::{backoff::Backoff, wire::Problem};
 
 pub(crate) const ANSWER_BYTES_MAX: usize = 8 << 20;
-const ATTEMPTS_MAX: u32 = 64;
+/// The one code of status 503 with which a node says that it works.
+pub(crate) const BUSY: &str = "busy";
+/// A round is one attempt at each address, or at one that is busy.
+const ROUNDS_MAX: u32 = 64;
 const FIRST_WAIT: Duration = Duration::from_millis(50);
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
 
-/// A pool of connections, which are reused.
-pub(crate) type Pool = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
-
-/// A connection pool to one node.
+/// The way to one node, at one of its addresses.
 pub(crate) struct Transport {
-    pub client: Pool,
-    /// The address of the node, without a slash at the end.
-    pub base: String,
+    pub carrier: Carrier,
+    pub addresses: Addresses,
     /// Marked as sensitive, so that it is not printed.
-    pub authorization: Option<header::HeaderValue>,
+    authorization: Option<header::HeaderValue>,
 }
 
 /// A request.
 pub(crate) struct Ask {
-    pub method: Method,
-    pub path: String,
-    pub body: Option<Bytes>,
+    method: Method,
+    path: String,
+    body: Option<Bytes>,
     /// The maximum time for one attempt.
-    pub attempt: Duration,
-    /// The maximum time for all attempts, including the waits between them.
-    pub patience: Duration,
+    attempt: Duration,
+    /// The maximum time for all attempts, including the waits between them. Zero means one round.
+    patience: Duration,
+    is_repeatable: bool,
+}
+
+impl Ask {
+    pub fn new(
+        method: Method,
+        path: String,
+        body: Option<Bytes>,
+        attempt: Duration,
+        patience: Duration,
+    ) -> Self {
+        Self { method, path, body, attempt, patience, is_repeatable: true }
+    }
+
+    /// Sends the request again only while it is certain that no node has acted on it.
+    pub fn once(self) -> Self {
+        Self { is_repeatable: false, ..self }
+    }
 }
 
 /// The result of a call.
 pub(crate) struct Call {
     /// The result of the last attempt.
     pub last: Result<Answer, Fault>,
-    /// Whether an attempt may have reached the node without an answer coming back.
+    /// Whether an attempt may have reached a node without an answer coming back.
     pub may_have_arrived: bool,
+    /// Whether the request changes nothing, even if it has arrived.
+    pub is_read: bool,
 }
 
 /// A complete HTTP answer.
@@ -69,65 +92,107 @@ pub(crate) enum Fault {
 /// Whether the last result allows another attempt. The time limit is checked elsewhere.
 enum Next {
     Enough,
-    /// Nothing has happened: try again, after this time if the node asks for it.
-    Again(Option<Duration>),
-    /// The request may have arrived: try again.
-    AgainLost,
+    /// Nothing has happened, and the node works: try again there.
+    Later,
+    /// Nothing has happened, and the node is away or cannot act: try the next address.
+    Elsewhere,
+    /// The request may have arrived: try the next address.
+    Lost,
 }
 
 impl Transport {
-    pub async fn call(&self, ask: &Ask) -> Call {
-        let deadline = Instant::now() + ask.patience;
-        let mut may_have_arrived = false;
-        let mut wait = FIRST_WAIT;
-        for attempt in 1.. {
-            let left = deadline.saturating_duration_since(Instant::now());
-            // The first attempt always gets its full time: `patience` of zero means no retries.
-            let within = if attempt == 1 { ask.attempt } else { ask.attempt.min(left) };
-            let last = self.attempt(ask, within).await;
-            let pause = match next(&ask.method, &last) {
-                Next::Enough => return Call { last, may_have_arrived },
-                Next::Again(asked) => asked.unwrap_or_else(|| jitter(wait)),
-                Next::AgainLost => {
-                    may_have_arrived = true;
-                    jitter(wait)
+    pub fn new(
+        carrier: Carrier,
+        bases: Vec<String>,
+        authorization: Option<header::HeaderValue>,
+    ) -> Arc<Self> {
+        Arc::new(Self { carrier, addresses: Addresses::new(bases), authorization })
+    }
+
+    pub async fn call(self: &Arc<Self>, ask: &Ask) -> Call {
+        let mut backoff = Backoff::new(FIRST_WAIT, LONGEST_WAIT).within(ask.patience);
+        let (mut at, mut within) = (self.addresses.current(), ask.attempt);
+        let (mut may_have_arrived, mut rounds) = (false, 1);
+        // What went wrong at the earlier addresses of this round.
+        let mut failed = Vec::new();
+        let last = loop {
+            let exchange = self.unless_silent(at, self.exchange(at, ask, within)).await;
+            let silent = || Err(Fault::Lost("the node does not even answer `/healthz`".into()));
+            let last = exchange.unwrap_or_else(silent);
+            let next = next(&ask.method, &last);
+            may_have_arrived |= matches!(next, Next::Lost);
+            let moves = matches!(next, Next::Elsewhere | Next::Lost);
+            let tried = at;
+            match moves {
+                true => at = self.addresses.leave(at),
+                false => self.addresses.stay(at),
+            }
+            let is_closed = matches!(last, Err(Fault::NotSent(_))) && !self.carrier.can_reconnect();
+            if matches!(next, Next::Enough) || is_closed || may_have_arrived && !ask.is_repeatable {
+                break last;
+            }
+            let is_round_over = !moves || failed.len() + 1 == self.addresses.count();
+            // A standby does not know when another node will be back.
+            let is_asked = matches!(next, Next::Later)
+                || self.addresses.count() == 1 && !matches!(next, Next::Lost);
+            let asked =
+                last.as_ref().ok().and_then(|answer| answer.retry_after).filter(|_| is_asked);
+            let pause = asked
+                .unwrap_or_else(|| if is_round_over { backoff.pause() } else { Duration::ZERO });
+            if is_round_over && (rounds == ROUNDS_MAX || !backoff.wait_for(pause).await) {
+                break self.summed_up(failed, tried, last);
+            }
+            // Without time, another attempt would only replace this result with its timeout.
+            if !ask.patience.is_zero() {
+                within = ask.attempt.min(backoff.left());
+                if within.is_zero() {
+                    break self.summed_up(failed, tried, last);
                 }
-            };
-            if attempt >= ATTEMPTS_MAX || Instant::now() + pause >= deadline {
-                return Call { last, may_have_arrived };
             }
-            tokio::time::sleep(pause).await;
-            // If this task wakes up too late, another attempt would have no time. Its timeout would
-            // only replace the result of the last one.
-            if Instant::now() >= deadline {
-                return Call { last, may_have_arrived };
+            match is_round_over {
+                true => (rounds, failed) = (rounds + 1, Vec::new()),
+                false => failed.push(self.describe(tried, &last)),
             }
-            wait = (wait * 2).min(LONGEST_WAIT);
-        }
-        unreachable!("the loop ends by returning");
-    }
-
-    async fn attempt(&self, ask: &Ask, within: Duration) -> Result<Answer, Fault> {
-        let request = self.request(ask).map_err(|e| Fault::NotSent(e.to_string()))?;
-        let exchange = async {
-            let answer = self.client.request(request).await.map_err(|e| {
-                let why = chain(&e);
-                if e.is_connect() { Fault::NotSent(why) } else { Fault::Lost(why) }
-            })?;
-            let status = answer.status().as_u16();
-            let retry_after = seconds(answer.headers().get(header::RETRY_AFTER));
-            let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX);
-            let body = body.collect().await.map_err(|e| Fault::Lost(e.to_string()))?.to_bytes();
-            Ok(Answer { status, retry_after, body })
         };
-        match tokio::time::timeout(within, exchange).await {
-            Ok(result) => result,
-            Err(_) => Err(Fault::Lost(format!("no answer within {} ms", within.as_millis()))),
-        }
+        Call { last, may_have_arrived, is_read: ask.method == Method::GET }
     }
 
-    pub fn request(&self, ask: &Ask) -> Result<Request<Full<Bytes>>, hyper::http::Error> {
-        let uri = format!("{}{}", self.base, ask.path);
+    /// Lets the fault of the last address say what went wrong at the others, too.
+    fn summed_up(
+        &self,
+        mut failed: Vec<String>,
+        at: usize,
+        mut last: Result<Answer, Fault>,
+    ) -> Result<Answer, Fault> {
+        if self.addresses.count() > 1 {
+            failed.push(self.describe(at, &last));
+            if let Err(Fault::NotSent(why) | Fault::Lost(why)) = &mut last {
+                *why = failed.join("; ");
+            }
+        }
+        last
+    }
+
+    fn describe(&self, at: usize, result: &Result<Answer, Fault>) -> String {
+        let why = match result {
+            Ok(answer) => answer
+                .problem()
+                .map_or_else(|| format!("HTTP status {}", answer.status), |p| p.title),
+            Err(Fault::NotSent(why) | Fault::Lost(why)) => why.clone(),
+        };
+        format!("{}: {why}", self.addresses.base(at))
+    }
+
+    /// One attempt at one address.
+    async fn exchange(&self, at: usize, ask: &Ask, within: Duration) -> Result<Answer, Fault> {
+        let request = self.request(at, ask).map_err(Fault::NotSent)?;
+        let exchange = async { Answer::read(self.carrier.send(request).await?).await };
+        let late = |_| Err(Fault::Lost(format!("no answer within {} ms", within.as_millis())));
+        tokio::time::timeout(within, exchange).await.unwrap_or_else(late)
+    }
+
+    pub fn request(&self, at: usize, ask: &Ask) -> Result<Request<Bytes>, String> {
+        let uri = format!("{}{}", self.addresses.base(at), ask.path);
         let mut request = Request::builder().method(ask.method.clone()).uri(uri);
         if let Some(value) = &self.authorization {
             request = request.header(header::AUTHORIZATION, value);
@@ -135,11 +200,19 @@ impl Transport {
         if ask.body.is_some() {
             request = request.header(header::CONTENT_TYPE, "application/json");
         }
-        request.body(Full::new(ask.body.clone().unwrap_or_default()))
+        request.body(ask.body.clone().unwrap_or_default()).map_err(|e| e.to_string())
     }
 }
 
 impl Answer {
+    pub async fn read(response: Response<Body>) -> Result<Self, Fault> {
+        let status = response.status().as_u16();
+        let retry_after = seconds(response.headers().get(header::RETRY_AFTER));
+        let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
+        let body = body.map_err(|e| Fault::Lost(e.to_string()))?.to_bytes();
+        Ok(Self { status, retry_after, body })
+    }
+
     /// The problem in the body; `None` if the answer is not from a node.
     pub fn problem(&self) -> Option<Problem> {
         serde_json::from_slice(&self.body).ok()
@@ -147,16 +220,22 @@ impl Answer {
 }
 
 fn next(method: &Method, last: &Result<Answer, Fault>) -> Next {
-    match last {
-        Err(Fault::NotSent(_)) => Next::Again(None),
-        Err(Fault::Lost(_)) => Next::AgainLost,
+    let answer = match last {
+        Ok(answer) => answer,
+        Err(Fault::NotSent(_)) => return Next::Elsewhere,
+        Err(Fault::Lost(_)) => return Next::Lost,
+    };
+    match answer.status {
         // Only a node's own answer proves that nothing happened. A 503 of a proxy does not.
-        Ok(answer) if matches!(answer.status, 429 | 503) && answer.problem().is_some() => {
-            Next::Again(answer.retry_after)
-        }
-        Ok(answer) if answer.status == 500 && is_final(method, answer) => Next::Enough,
-        Ok(answer) if answer.status == 408 || answer.status >= 500 => Next::AgainLost,
-        Ok(_) => Next::Enough,
+        429 | 503 => match answer.problem() {
+            Some(problem) if answer.status == 429 || problem.code == BUSY => Next::Later,
+            Some(_) => Next::Elsewhere,
+            None if answer.status == 429 => Next::Enough,
+            None => Next::Lost,
+        },
+        500 if is_final(method, answer) => Next::Enough,
+        408 | 500.. => Next::Lost,
+        _ => Next::Enough,
     }
 }
 
@@ -172,13 +251,6 @@ fn is_final(method: &Method, answer: &Answer) -> bool {
 
 pub(crate) fn seconds(value: Option<&header::HeaderValue>) -> Option<Duration> {
     Some(Duration::from_secs(value?.to_str().ok()?.trim().parse().ok()?))
-}
-
-/// A random time between half of `wait` and all of it, so that callers that failed together do not
-/// return together.
-pub(crate) fn jitter(wait: Duration) -> Duration {
-    let chance = uuid::Uuid::now_v7().as_u128() as u32 % 1000;
-    wait / 2 + wait * chance / 2000
 }
 
 pub(crate) fn chain(error: &hyper_util::client::legacy::Error) -> String {

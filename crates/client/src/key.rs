@@ -139,10 +139,12 @@ impl Handfast {
         key: &str,
         release: &ReleaseKey,
     ) -> Result<IdempotencyKey, Error> {
-        // Without the number of the run, another attempt could hit the next one.
-        let patience = release.attempt.map_or(Duration::ZERO, |_| self.link.timeout);
-        let path = format!("{}:release", path(scope, key));
-        self.link.parsed(self.link.call(Method::POST, path, Some(json(release)), patience).await)
+        let (path, body) = (format!("{}:release", path(scope, key)), Some(json(release)));
+        self.link.parsed(match release.attempt {
+            Some(_) => self.link.call(Method::POST, path, body, self.link.timeout).await,
+            // Without the number of the run, another attempt could hit the next one.
+            None => self.link.call_once(Method::POST, path, body, Duration::ZERO).await,
+        })
     }
 
     /// Sends a command that the node may take up to `own` to answer.

@@ -29,6 +29,7 @@
 //! may have happened, the result is an [`Outcome`]. An unknown result is [`Outcome::Unknown`],
 //! never an error.
 
+mod backoff;
 pub mod barrier;
 mod client;
 pub mod decider;
@@ -68,6 +69,7 @@ pub use event::Events;
 pub use group::{Group, Worker};
 pub use handfast_wire as wire;
 pub use handfast_wire::template;
+pub use http::ServiceError;
 pub use link::Builder;
 pub use open::{Adding, NotDone, Open};
 pub use operate::Command;

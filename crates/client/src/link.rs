@@ -10,23 +10,29 @@ use hyper_util::{
     client::legacy::{Client, connect::HttpConnector},
     rt::{TokioExecutor, TokioTimer},
 };
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 use serde::de::DeserializeOwned;
 
 use crate::{
     Error, Handfast, Shard,
-    http::{Answer, Ask, Call, Fault, Pool, Transport},
+    http::{Answer, Ask, Call, Carrier, Fault, Pool, Transport},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const ATTEMPT_LEAST: Duration = Duration::from_secs(1);
 const ATTEMPT_MOST: Duration = Duration::from_secs(10);
+/// Stands for the address of a node in this process. The name is never looked up.
+const IN_PROCESS: &str = "http://in-process.invalid";
+const NO_USER: &str = "an address holds no user or password; use a token";
 
 /// Settings of a client.
 #[must_use]
 pub struct Builder {
     url: String,
+    /// Takes the place of the network.
+    service: Option<Carrier>,
     token: Option<String>,
     ca_file: Option<PathBuf>,
     timeout: Duration,
@@ -34,7 +40,11 @@ pub struct Builder {
 
 impl Builder {
     pub(crate) fn new(url: &str) -> Self {
-        Self { url: url.into(), token: None, ca_file: None, timeout: TIMEOUT }
+        Self { url: url.into(), service: None, token: None, ca_file: None, timeout: TIMEOUT }
+    }
+
+    pub(crate) fn in_process(service: Carrier) -> Self {
+        Self { service: Some(service), ..Self::new(IN_PROCESS) }
     }
 
     /// The bearer token, if the node requires one.
@@ -50,7 +60,7 @@ impl Builder {
     }
 
     /// How long a call is retried while the node is down, busy or silent. For a transaction, its
-    /// own timeout is added. Default 10 s; zero means one attempt.
+    /// own timeout is added. Default 10 s; zero means one attempt at each address.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
@@ -67,18 +77,37 @@ impl Builder {
     /// Creates a client for a shard. It does not connect either.
     ///
     /// # Errors
-    /// As [`build`](Self::build).
+    /// As [`build`](Self::build), or there are several addresses.
     pub fn build_shard(self) -> Result<Shard, Error> {
+        if addresses(&self.url)?.len() > 1 {
+            return Err(Error::Setup("a shard has one address".into()));
+        }
         self.link().map(Shard::new)
     }
 
     fn link(self) -> Result<Link, Error> {
-        let base = address(&self.url)?;
+        let bases = addresses(&self.url)?;
         let authorization = self.token.map(|token| bearer(&token)).transpose()?;
-        let client = pool(self.ca_file)?;
-        let transport = Arc::new(Transport { client, base, authorization });
-        Ok(Link { transport, timeout: self.timeout })
+        let carrier = match self.service {
+            Some(service) => service,
+            None => Carrier::Network(pool(self.ca_file)?.into()),
+        };
+        Ok(Link { transport: Transport::new(carrier, bases, authorization), timeout: self.timeout })
     }
+}
+
+/// Checks a list of addresses with commas between them.
+fn addresses(list: &str) -> Result<Vec<String>, Error> {
+    // A comma in the path of the only address is a part of that path.
+    let after_host = list.split_once("://").and_then(|(_, rest)| rest.split_once('/'));
+    if after_host.is_some_and(|(host, path)| !host.contains(',') && !path.contains("://")) {
+        return Ok(vec![address(list)?]);
+    }
+    // Before any part is quoted in an error: a password may hold a comma.
+    if list.contains('@') {
+        return Err(Error::Setup(NO_USER.into()));
+    }
+    list.split(',').map(|url| address(url.trim())).collect()
 }
 
 /// Checks the address, and removes slashes at its end.
@@ -86,7 +115,7 @@ pub(crate) fn address(url: &str) -> Result<String, Error> {
     let base = url.trim_end_matches('/').to_owned();
     let uri: hyper::Uri = base.parse().map_err(|e| Error::Setup(format!("`{base}`: {e}")))?;
     if uri.authority().is_some_and(|authority| authority.as_str().contains('@')) {
-        return Err(Error::Setup("an address holds no user or password; use a token".into()));
+        return Err(Error::Setup(NO_USER.into()));
     }
     if !matches!(uri.scheme_str(), Some("http" | "https")) || uri.query().is_some() {
         return Err(Error::Setup(format!("`{base}`: use http://host:port or https://host")));
@@ -106,7 +135,7 @@ impl Link {
         self.parsed(self.call(Method::GET, path, None, self.timeout).await)
     }
 
-    /// Checks that `path` is answered with success. Makes one attempt.
+    /// Checks that `path` is answered with success. Makes one attempt at each address.
     pub async fn probe(&self, path: &str) -> Result<(), Error> {
         let call = self.call(Method::GET, path.into(), None, Duration::ZERO).await;
         self.done(call)
@@ -114,11 +143,7 @@ impl Link {
 
     /// Succeeds if the status does, whatever the body says.
     pub fn done(&self, call: Call) -> Result<(), Error> {
-        let answer = self.answered(call)?;
-        match answer.status {
-            200..300 => Ok(()),
-            status => Err(self.error(&answer, status)),
-        }
+        self.succeeded(call).map(drop)
     }
 
     pub async fn call(
@@ -128,8 +153,19 @@ impl Link {
         body: Option<Bytes>,
         patience: Duration,
     ) -> Call {
-        let ask = Ask { method, path, body, attempt: self.attempt(), patience };
-        self.transport.call(&ask).await
+        self.transport.call(&Ask::new(method, path, body, self.attempt(), patience)).await
+    }
+
+    /// A call that could do something else the second time. It is repeated only while it is certain
+    /// that no node has acted on it.
+    pub async fn call_once(
+        &self,
+        method: Method,
+        path: String,
+        body: Option<Bytes>,
+        patience: Duration,
+    ) -> Call {
+        self.transport.call(&Ask::new(method, path, body, self.attempt(), patience).once()).await
     }
 
     /// A call for which the node itself needs up to `own` before it answers.
@@ -142,7 +178,7 @@ impl Link {
     ) -> Call {
         let attempt = own.saturating_add(self.attempt());
         let patience = own.saturating_add(self.timeout);
-        self.transport.call(&Ask { method, path, body, attempt, patience }).await
+        self.transport.call(&Ask::new(method, path, body, attempt, patience)).await
     }
 
     /// The maximum time for one attempt of a request that is answered at once.
@@ -150,29 +186,39 @@ impl Link {
         self.timeout.clamp(ATTEMPT_LEAST, ATTEMPT_MOST)
     }
 
-    pub fn parsed<T: DeserializeOwned>(&self, call: Call) -> Result<T, Error> {
-        let answer = self.answered(call)?;
-        let url = self.transport.base.clone();
-        match answer.status {
-            200..300 => serde_json::from_slice(&answer.body)
-                .map_err(|e| Error::NotHandfast { url, why: e.to_string() }),
-            status => Err(self.error(&answer, status)),
-        }
+    /// The addresses, for errors.
+    pub fn url(&self) -> String {
+        self.transport.addresses.list()
     }
 
-    fn answered(&self, call: Call) -> Result<Answer, Error> {
-        let url = self.transport.base.clone();
-        call.last.map_err(|fault| match fault {
-            Fault::NotSent(why) if !call.may_have_arrived => Error::Unreachable { url, why },
-            Fault::NotSent(why) | Fault::Lost(why) => Error::NoAnswer { url, why },
+    pub fn parsed<T: DeserializeOwned>(&self, call: Call) -> Result<T, Error> {
+        serde_json::from_slice(&self.succeeded(call)?.body)
+            .map_err(|e| Error::NotHandfast { url: self.url(), why: e.to_string() })
+    }
+
+    fn succeeded(&self, call: Call) -> Result<Answer, Error> {
+        let answer = call.last.map_err(|fault| match fault {
+            Fault::NotSent(why) if !call.may_have_arrived => {
+                Error::Unreachable { url: self.url(), why }
+            }
+            Fault::NotSent(why) | Fault::Lost(why) => Error::NoAnswer { url: self.url(), why },
+        })?;
+        if let 200..300 = answer.status {
+            return Ok(answer);
+        }
+        Err(match self.error(&answer, answer.status) {
+            // That nothing has happened is true only of the last attempt.
+            error @ Error::Busy(_) if call.may_have_arrived && !call.is_read => {
+                Error::NoAnswer { url: self.url(), why: error.to_string() }
+            }
+            error => error,
         })
     }
 
     pub fn error(&self, answer: &Answer, status: u16) -> Error {
-        let url = self.transport.base.clone();
         match answer.problem() {
             Some(problem) => Error::of(problem, status),
-            None => Error::NotHandfast { url, why: format!("HTTP status {status}") },
+            None => Error::NotHandfast { url: self.url(), why: format!("HTTP status {status}") },
         }
     }
 }
@@ -242,14 +288,7 @@ pub(crate) fn query<'v>(fields: impl IntoIterator<Item = (&'v str, Option<&'v st
 
 /// Percent-encodes every character that has a meaning in a path or a query.
 pub(crate) fn escape(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b':' => {
-                escaped.push(byte.into());
-            }
-            _ => escaped.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    escaped
+    const MEANINGFUL: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b':');
+    utf8_percent_encode(text, MEANINGFUL).to_string()
 }

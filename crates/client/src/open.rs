@@ -3,11 +3,10 @@
 use std::{pin::Pin, time::Duration};
 
 use hyper::Method;
-use tokio::time::Instant;
 
 use crate::{
     Abort, Error, Handfast, Outcome, Unknown, Value,
-    client::{POLL_FIRST, POLL_LONGEST},
+    backoff::Backoff,
     link::{escape, json},
     outcome::put_out,
     wire::{self, BeginTransaction, Branch, BranchKind, BranchState, Call, KeyOp, Message},
@@ -163,21 +162,18 @@ impl Adding<'_> {
     async fn done(self) -> Result<Value, NotDone> {
         let Self { open: Open { handfast, gid, .. }, branch } = self;
         let within = crate::client::step_time(&branch);
-        let deadline = Instant::now() + within + handfast.link.timeout;
+        let mut backoff = Backoff::polling().within(within.saturating_add(handfast.link.timeout));
         let path = format!("/v1/transactions/{}/branches", escape(gid));
         let body = Some(json(&branch));
         let call = handfast.link.call_within(Method::POST, path, body, within).await;
         let mut seen = handfast.outcome_of(gid, call)?;
-        let mut pause = POLL_FIRST;
         while let Outcome::Unknown(unknown) = &seen {
             if let Some(output) = unknown.transaction.as_ref().and_then(|t| output(t, &branch)) {
                 return Ok(output);
             }
-            if Instant::now() + pause >= deadline {
+            if !backoff.wait().await {
                 break;
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(POLL_LONGEST);
             match handfast.outcome(gid).await {
                 Ok(outcome) => seen = outcome,
                 // The node may have received the branch before it became unreachable.

@@ -77,7 +77,8 @@ impl Handfast {
     /// an error and repeats it. What was done under the old key may be done again.
     ///
     /// # Errors
-    /// The node did not confirm the command. If it is sent again, the call gets another new key.
+    /// The node did not confirm the command. If it is sent again, the call gets another new key, so
+    /// the client does not repeat it after a lost answer.
     pub async fn retry_with_fresh_key(
         &self,
         gid: &str,
@@ -86,7 +87,7 @@ impl Handfast {
     ) -> Result<wire::Transaction, Error> {
         let (branch, reason) = (Some(branch.into()), reason.into());
         let retry = RetryNow { branch, reason };
-        self.asked(format!("{}?fresh_key=true", word(gid, "retry")), json(&retry)).await
+        self.asked_once(format!("{}?fresh_key=true", word(gid, "retry")), json(&retry)).await
     }
 
     /// Returns what [`retry_with_fresh_key`](Self::retry_with_fresh_key) would do. Nothing happens.
@@ -163,9 +164,9 @@ impl Handfast {
     /// Repeats the work of lost branches in many transactions.
     ///
     /// # Errors
-    /// As [`retry_all`](Self::retry_all).
+    /// As [`commit_all`](Self::commit_all).
     pub async fn rerun_all(&self, bulk: &Bulk) -> Result<BulkDone, Error> {
-        self.asked("/v1/transactions:rerun".into(), json(bulk)).await
+        self.asked_once("/v1/transactions:rerun".into(), json(bulk)).await
     }
 
     /// Compares one page of the transactions that ended at a resource with its data.
@@ -204,33 +205,34 @@ impl Handfast {
     /// Commits many transactions that are held or open.
     ///
     /// # Errors
-    /// As [`retry_all`](Self::retry_all).
+    /// The node did not confirm the command; some transactions may have received it. The client
+    /// does not repeat it after a lost answer, because the filter may select others by then.
     pub async fn commit_all(&self, bulk: &Bulk) -> Result<BulkDone, Error> {
-        self.asked("/v1/transactions:commit".into(), json(bulk)).await
+        self.asked_once("/v1/transactions:commit".into(), json(bulk)).await
     }
 
     /// Aborts many transactions that are not decided.
     ///
     /// # Errors
-    /// As [`retry_all`](Self::retry_all).
+    /// As [`commit_all`](Self::commit_all).
     pub async fn abort_all(&self, bulk: &Bulk) -> Result<BulkDone, Error> {
-        self.asked("/v1/transactions:abort".into(), json(bulk)).await
+        self.asked_once("/v1/transactions:abort".into(), json(bulk)).await
     }
 
     /// Gives the same new calls to a branch of many transactions.
     ///
     /// # Errors
-    /// As [`retry_all`](Self::retry_all).
+    /// As [`commit_all`](Self::commit_all).
     pub async fn edit_all(&self, bulk: &BulkEdit) -> Result<BulkDone, Error> {
-        self.asked("/v1/transactions:edit".into(), json(bulk)).await
+        self.asked_once("/v1/transactions:edit".into(), json(bulk)).await
     }
 
     /// Declares how branches of many transactions ended, as an operator saw them.
     ///
     /// # Errors
-    /// As [`retry_all`](Self::retry_all).
+    /// As [`commit_all`](Self::commit_all).
     pub async fn resolve_all(&self, bulk: &BulkResolve) -> Result<BulkDone, Error> {
-        self.asked("/v1/transactions:resolve".into(), json(bulk)).await
+        self.asked_once("/v1/transactions:resolve".into(), json(bulk)).await
     }
 
     /// `own` is the time that the node itself may need before it answers.
@@ -260,6 +262,14 @@ impl Handfast {
         T: serde::de::DeserializeOwned,
     {
         self.link.parsed(self.tell(path, body, Duration::ZERO).await)
+    }
+
+    async fn asked_once<T>(&self, path: String, body: Bytes) -> Result<T, Error>
+    where
+        T: serde::de::DeserializeOwned,
+    {
+        self.link
+            .parsed(self.link.call_once(Method::POST, path, Some(body), self.link.timeout).await)
     }
 
     async fn tell(&self, path: String, body: Bytes, own: Duration) -> http::Call {

@@ -1,12 +1,14 @@
 //! The client against a scripted node; the barrier, fences and locks on real servers.
 #![allow(clippy::unwrap_used)]
 
+mod addresses;
 mod ask;
 mod barrier;
 mod decider;
 mod event;
 mod fence;
 mod idempotency;
+mod in_process;
 mod lock;
 mod lock_systems;
 mod open;

@@ -2,11 +2,9 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use tokio::time::{Instant, sleep};
-
 use super::{Decider, Error, Loaded, Repository};
 use crate::{
-    http::jitter,
+    backoff::Backoff,
     wire::{AppendEvents, EventFilter, StoredEvent},
 };
 
@@ -53,15 +51,15 @@ impl<D: Decider> Repository<D> {
         id: &str,
         commands: &[(&str, &D::Command)],
     ) -> Result<Executed<D>, Error<D::Refusal>> {
-        let (end, mut pause) = (Instant::now() + self.hf.link.timeout, PAUSE_FIRST);
+        let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_LONGEST).within(self.hf.link.timeout);
         let tag = format!("command:{id}");
         loop {
+            let pause = backoff.pause();
             match self.try_once(&tag, commands).await {
-                Err(Error::Node(error)) if is_race(&error) && Instant::now() + pause < end => {}
+                Err(Error::Node(error)) if is_race(&error) && backoff.left() > pause => {}
                 result => return result,
             }
-            sleep(jitter(pause)).await;
-            pause = (pause * 2).min(PAUSE_LONGEST);
+            backoff.wait_for(pause).await;
         }
     }
 

@@ -1,11 +1,11 @@
 //! Follows events over a connection that is replaced when it breaks.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Limited};
-use hyper::{Method, body::Incoming, header::CONTENT_TYPE};
-use tokio::time::{sleep, timeout};
+use http_body_util::BodyExt as _;
+use hyper::{Method, header::CONTENT_TYPE};
+use tokio::time::timeout;
 
 use super::{
     path_of_events,
@@ -13,8 +13,8 @@ use super::{
 };
 use crate::{
     Error,
-    client::{POLL_FIRST, POLL_LONGEST},
-    http::{ANSWER_BYTES_MAX, Answer, Ask, jitter},
+    backoff::Backoff,
+    http::{Answer, Ask, BUSY, Body, Fault, Transport},
     link::Link,
     wire::{EventFilter, Problem, StoredEvent},
 };
@@ -28,12 +28,15 @@ pub struct Follower {
     /// What to ask for when connecting. `after` is the last position that was seen.
     filter: EventFilter,
     connection: Option<Connection>,
-    /// How long to wait before connecting. Zero after a connection that worked.
-    pause: Duration,
+    /// The address of the connection, or the one to try next.
+    at: usize,
+    /// How many more addresses are tried without a pause.
+    untried: usize,
+    backoff: Backoff,
 }
 
 struct Connection {
-    body: Incoming,
+    body: Body,
     /// What has arrived and is not read.
     bytes: Bytes,
     messages: Messages,
@@ -41,8 +44,10 @@ struct Connection {
 
 /// Why there is no event.
 enum Ended {
-    /// The connection broke, or the node is away. Connect again.
+    /// The connection broke, or the node is away. Connect to the next address.
     Broken,
+    /// The node works, but has no room now. Connect to it again later.
+    Busy,
     /// Connecting again does not help.
     Failed(Error),
 }
@@ -50,33 +55,42 @@ enum Ended {
 impl Follower {
     pub fn new(link: Link, filter: EventFilter) -> Self {
         let filter = EventFilter { follow: true, limit: None, wait_ms: None, ..filter };
-        Self { link, filter, connection: None, pause: Duration::ZERO }
+        let (at, untried) = (link.transport.addresses.current(), link.transport.addresses.count());
+        Self { link, filter, connection: None, at, untried, backoff: Backoff::polling() }
     }
 
     /// The next event. Waits for as long as there is none.
     pub async fn next(&mut self) -> Result<StoredEvent, Error> {
         loop {
-            match self.try_next().await {
+            let ended = match self.try_next().await {
                 Ok(event) => return Ok(event),
-                Err(ended) => {
-                    self.connection = None;
-                    if let Ended::Failed(error) = ended {
-                        return Err(error);
-                    }
-                }
+                Err(ended) => ended,
+            };
+            self.connection = None;
+            match ended {
+                Ended::Broken => self.at = self.link.transport.addresses.leave(self.at),
+                Ended::Busy => self.untried = 0,
+                Ended::Failed(error) => return Err(error),
             }
         }
     }
 
     async fn try_next(&mut self) -> Result<StoredEvent, Ended> {
+        let addresses = self.link.transport.addresses.count();
         if self.connection.is_none() {
-            sleep(jitter(self.pause)).await;
-            self.pause = (self.pause * 2).clamp(POLL_FIRST, POLL_LONGEST);
-            self.connection = Some(self.connect().await?);
+            if self.untried == 0 {
+                self.backoff.wait().await;
+                self.untried = addresses;
+            }
+            self.untried -= 1;
+            let connect = connect(&self.link, self.at, &self.filter);
+            let connect = self.link.transport.unless_silent(self.at, connect);
+            let connected = timeout(self.link.attempt(), connect).await.ok().flatten();
+            self.connection = Some(connected.ok_or(Ended::Broken)??);
         }
         loop {
             let connection = self.connection.as_mut().expect("it was opened above");
-            let message = connection.message().await?;
+            let message = connection.message(&self.link.transport, self.at).await?;
             if message.event == b"problem" {
                 return Err(self.problem(&message));
             }
@@ -88,7 +102,8 @@ impl Follower {
             let Some(position) = event.as_ref().map(|event| event.position).or_else(id) else {
                 continue;
             };
-            self.pause = Duration::ZERO;
+            self.untried = addresses;
+            self.backoff.reset();
             if self.filter.after.is_none_or(|after| after < position) {
                 (self.filter.after, self.filter.since_ms) = (Some(position), None);
                 if let Some(event) = event {
@@ -98,30 +113,6 @@ impl Follower {
         }
     }
 
-    async fn connect(&self) -> Result<Connection, Ended> {
-        let (path, attempt) = (path_of_events(&self.filter), self.link.attempt());
-        let ask = Ask { method: Method::GET, path, body: None, attempt, patience: Duration::ZERO };
-        let transport = &self.link.transport;
-        let request = transport.request(&ask).map_err(|e| self.odd(&e))?;
-        let answer = timeout(attempt, transport.client.request(request)).await;
-        let Ok(Ok(answer)) = answer else { return Err(Ended::Broken) };
-        let status = answer.status().as_u16();
-        let kind = answer.headers().get(CONTENT_TYPE).map_or(&[][..], |kind| kind.as_bytes());
-        if status == 200 && kind.starts_with(b"text/event-stream") {
-            let (bytes, messages) = (Bytes::new(), Messages::default());
-            return Ok(Connection { body: answer.into_body(), bytes, messages });
-        }
-        let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect();
-        let Ok(Ok(body)) = timeout(attempt, body).await else { return Err(Ended::Broken) };
-        let answer = Answer { status, retry_after: None, body: body.to_bytes() };
-        Err(match self.link.error(&answer, status) {
-            Error::Busy(_) => Ended::Broken,
-            // A proxy says so while the node is away.
-            Error::NotHandfast { .. } if matches!(status, 408 | 429 | 500..) => Ended::Broken,
-            error => Ended::Failed(error),
-        })
-    }
-
     /// The node ends its answer with a problem.
     fn problem(&self, message: &Message) -> Ended {
         let problem: Problem = match serde_json::from_slice(&message.data) {
@@ -129,28 +120,60 @@ impl Follower {
             Err(error) => return self.odd(&error),
         };
         let status = problem.status;
-        match Error::of(problem, status) {
-            Error::Busy(_) => Ended::Broken,
-            error => Ended::Failed(error),
-        }
+        Ended::of(Error::of(problem, status))
     }
 
     fn odd(&self, why: &dyn std::error::Error) -> Ended {
-        let url = self.link.transport.base.clone();
+        let url = self.link.url();
         Ended::Failed(Error::NotHandfast { url, why: why.to_string() })
     }
 }
 
+impl Ended {
+    fn of(error: Error) -> Self {
+        match error {
+            Error::Busy(problem) if problem.status == 429 || problem.code == BUSY => Self::Busy,
+            Error::Busy(_) => Self::Broken,
+            error => Self::Failed(error),
+        }
+    }
+}
+
+async fn connect(link: &Link, at: usize, filter: &EventFilter) -> Result<Connection, Ended> {
+    let ask = Ask::new(Method::GET, path_of_events(filter), None, link.attempt(), Duration::ZERO);
+    let odd = |why| Ended::Failed(Error::NotHandfast { url: link.url(), why });
+    let request = link.transport.request(at, &ask).map_err(odd)?;
+    let response = link.transport.carrier.send(request).await.map_err(|fault| match fault {
+        Fault::NotSent(why) if !link.transport.carrier.can_reconnect() => {
+            Ended::Failed(Error::Unreachable { url: link.url(), why })
+        }
+        _ => Ended::Broken,
+    })?;
+    let status = response.status().as_u16();
+    let kind = response.headers().get(CONTENT_TYPE).map_or(&[][..], |kind| kind.as_bytes());
+    if status == 200 && kind.starts_with(b"text/event-stream") {
+        link.transport.addresses.stay(at);
+        let (bytes, messages) = (Bytes::new(), Messages::default());
+        return Ok(Connection { body: response.into_body(), bytes, messages });
+    }
+    let answer = Answer::read(response).await.map_err(|_| Ended::Broken)?;
+    Err(match link.error(&answer, status) {
+        // A proxy says so while the node is away.
+        Error::NotHandfast { .. } if matches!(status, 408 | 429 | 500..) => Ended::Broken,
+        error => Ended::of(error),
+    })
+}
+
 impl Connection {
-    async fn message(&mut self) -> Result<Message, Ended> {
+    async fn message(&mut self, transport: &Arc<Transport>, at: usize) -> Result<Message, Ended> {
         loop {
             // A message without an end does not come from a node that works.
             let message = self.messages.next(&mut self.bytes).map_err(|_| Ended::Broken)?;
             if let Some(message) = message {
                 return Ok(message);
             }
-            match timeout(SILENCE_MAX, self.body.frame()).await {
-                Ok(Some(Ok(frame))) => self.bytes = frame.into_data().unwrap_or_default(),
+            match timeout(SILENCE_MAX, transport.unless_silent(at, self.body.frame())).await {
+                Ok(Some(Some(Ok(frame)))) => self.bytes = frame.into_data().unwrap_or_default(),
                 _ => return Err(Ended::Broken),
             }
         }

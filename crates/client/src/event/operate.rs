@@ -40,9 +40,12 @@ impl Handfast {
     /// Lowers the newest token that the event store knows of a lock, after a wrong one was used.
     ///
     /// # Errors
-    /// As [`set_retention`](Self::set_retention).
+    /// Nothing has changed, unless there was [no answer](Error::NoAnswer). The request is not
+    /// repeated then, because a newer token may have arrived in the meantime.
     pub async fn reset_fence(&self, reset: &ResetFence) -> Result<Fence, Error> {
-        self.operate_store("/v1/events:reset-fence", reset).await
+        let (path, body) = ("/v1/events:reset-fence".into(), Some(json(reset)));
+        let call = self.link.call_once(Method::POST, path, body, self.link.timeout).await;
+        self.changed(call, |_| false)
     }
 
     /// Lets new events get the time of the node's machine again, after its clock was ahead.

@@ -49,7 +49,7 @@ impl Handfast {
 
     async fn send_schema(&self, path: &str, schema: &EventSchema) -> Call {
         let (path, body, patience) = (path.into(), Some(json(schema)), self.link.timeout);
-        let ask = Ask { method: Method::POST, path, body, attempt: TRY_WITHIN, patience };
+        let ask = Ask::new(Method::POST, path, body, TRY_WITHIN, patience);
         self.link.transport.call(&ask).await
     }
 }

@@ -7,7 +7,7 @@ use std::{
     mem,
     pin::pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
@@ -18,6 +18,7 @@ use futures_util::{
     future::{Fuse, FusedFuture as _, join},
     stream::FuturesUnordered,
 };
+use parking_lot::Mutex;
 use tokio::{
     sync::{
         Semaphore,
@@ -29,7 +30,7 @@ use tokio::{
 use super::Group;
 use crate::{
     Error,
-    http::jitter,
+    backoff::{Backoff, jitter},
     lock::{clock, new_owner},
     transaction::ms,
     wire::{EventFailed, EventsDone, TakeEvents, TakenEvent, TakenEvents, Upcast},
@@ -199,29 +200,25 @@ impl<E: Display, F: AsyncFn(TakenEvent) -> Result<(), E>> Run<F> {
         drop(Arc::clone(&self.places).acquire_owned().await);
         loop {
             let new = || uuid::Uuid::now_v7().to_string();
-            let request = self.asking().get_or_insert_with(new).clone();
+            let request = self.asking.lock().get_or_insert_with(new).clone();
             let sent = clock::now();
             match self.worker.ask(request, WAIT).await {
                 Ok(taken) => {
-                    self.asking().take();
+                    self.asking.lock().take();
                     if !taken.events.is_empty() {
                         return Ok((sent, taken));
                     }
                 }
                 // The same request gets events whose answer was lost.
-                Err(error) if may_pass(&error) => sleep(jitter(PAUSE)).await,
+                Err(error) if may_pass(&error) => _ = Backoff::steady(PAUSE).wait().await,
                 Err(error) => return Err(error),
             }
         }
     }
 
-    fn asking(&self) -> MutexGuard<'_, Option<String>> {
-        self.asking.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Gives back what the last request gets, if nobody waits for its answer any more.
     async fn give_back(&self) {
-        let Some(request) = self.asking().take() else { return };
+        let Some(request) = self.asking.lock().take() else { return };
         let taken = self.worker.ask(request, Duration::ZERO).await;
         if let Ok(TakenEvents { lease: Some(lease), .. }) = taken {
             self.release(lease).await;
@@ -315,9 +312,7 @@ impl<E: Display, F: AsyncFn(TakenEvent) -> Result<(), E>> Run<F> {
                         // Those before it come first.
                         self.acknowledge(lease, mem::take(&mut done)).await?;
                         let failed = EventFailed { lease: lease.into(), position, reason };
-                        while !is_told(self.worker.group.failed(&failed).await)? {
-                            sleep(jitter(PAUSE)).await;
-                        }
+                        until_told(|| self.worker.group.failed(&failed)).await?;
                     }
                 }
             }
@@ -331,10 +326,7 @@ impl<E: Display, F: AsyncFn(TakenEvent) -> Result<(), E>> Run<F> {
             return Ok(());
         }
         let done = EventsDone { lease: lease.into(), positions: Some(positions), release: false };
-        while !is_told(self.worker.group.done(&done).await)? {
-            sleep(jitter(PAUSE)).await;
-        }
-        Ok(())
+        until_told(|| self.worker.group.done(&done)).await
     }
 
     /// Renews a lease, and returns when it is lost.
@@ -367,14 +359,19 @@ impl<E: Display, F: AsyncFn(TakenEvent) -> Result<(), E>> Run<F> {
     }
 }
 
-/// Whether a command need not be sent again. It does not matter if the lease is lost.
-fn is_told<T>(result: Result<T, Error>) -> Result<bool, Error> {
-    match result {
-        Ok(_) => Ok(true),
-        Err(error) if is_lost(&error) => Ok(true),
-        Err(error) if may_pass(&error) => Ok(false),
-        Err(error) => Err(error),
+/// Sends a command until the node has it. It does not matter if the lease is lost.
+async fn until_told<T, F>(tell: impl Fn() -> F) -> Result<(), Error>
+where
+    F: Future<Output = Result<T, Error>>,
+{
+    let mut backoff = Backoff::steady(PAUSE);
+    while let Some(error) = tell().await.err().filter(|error| !is_lost(error)) {
+        if !may_pass(&error) {
+            return Err(error);
+        }
+        backoff.wait().await;
     }
+    Ok(())
 }
 
 fn is_lost(error: &Error) -> bool {

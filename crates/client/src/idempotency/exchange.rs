@@ -2,14 +2,12 @@
 //!
 //! It runs in a task of its own, which goes on if the caller hangs up.
 
-use std::{
-    future::poll_fn,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{future::poll_fn, sync::Arc};
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Either, Full, LengthLimitError, Limited};
 use hyper::{HeaderMap, Request, Response, body::Body};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tower_service::Service;
 
@@ -79,7 +77,7 @@ impl<B> Drop for TakeBack<B> {
 }
 
 fn take<B>(offer: &Offer<B>) -> Option<Request<RequestBody<B>>> {
-    offer.lock().unwrap_or_else(PoisonError::into_inner).take()
+    offer.lock().take()
 }
 
 impl<S: Store, H> Exchange<S, H> {

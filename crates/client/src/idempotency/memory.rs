@@ -4,10 +4,11 @@ use std::{
     collections::{BTreeMap, HashMap},
     future::ready,
     pin::pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use parking_lot::Mutex;
 use tokio::{
     sync::Notify,
     time::{Instant, timeout_at},
@@ -69,10 +70,6 @@ impl Memory {
         Self::default()
     }
 
-    fn keys(&self) -> MutexGuard<'_, Keys> {
-        self.0.keys.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Changes the record of a run, unless another run has taken its place.
     fn change(
         &self,
@@ -80,7 +77,7 @@ impl Memory {
         run: &KeyRun,
         change: impl FnOnce(&mut Record) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        let mut keys = self.keys();
+        let mut keys = self.0.keys.lock();
         let record = keys.records.get_mut(&(run.scope.clone(), key.into()));
         let record = record.filter(|record| record.run.owner == run.owner);
         change(record.ok_or(StoreError::Superseded)?)
@@ -195,12 +192,13 @@ impl KeySystem for Memory {
             loop {
                 let mut changed = pin!(self.0.changed.notified());
                 changed.as_mut().enable();
-                let begun = self.keys().begin(&name, &begin)?;
+                let begun = self.0.keys.lock().begin(&name, &begin)?;
                 let now = Instant::now();
                 if !matches!(begun, Begun::Busy) || begin.look || now >= until {
                     return Ok(begun);
                 }
-                let lease_end = self.keys().records.get(&name).map(|record| record.lease_end);
+                let lease_end =
+                    self.0.keys.lock().records.get(&name).map(|record| record.lease_end);
                 let next = lease_end.filter(|end| *end > now).map_or(until, |end| end.min(until));
                 // Whatever comes first, it looks again.
                 let _ = timeout_at(next, changed).await;

@@ -2,10 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::{
-    sync::Semaphore,
-    time::{Instant, sleep},
-};
+use tokio::sync::Semaphore;
 
 use super::{
     Begun, StoreError,
@@ -14,7 +11,7 @@ use super::{
 };
 use crate::{
     Error, Handfast,
-    http::jitter,
+    backoff::Backoff,
     lock::new_owner,
     wire::{
         BeginKey, BegunKey, CheckpointKey, CompleteKey, IfUnknown, KeyEnd, KeyRun, RecoveryPoint,
@@ -50,13 +47,15 @@ impl Node {
     /// Follows up a begin whose answer may be lost. The node may have recorded a run that nobody
     /// works on; at the end of its lease, a request that never ran would count as unknown.
     async fn follow_up(self, key: String, lost: BeginKey) {
-        let started = Instant::now();
+        let mut backoff = Backoff::steady(PAUSE).within(KEEP_TRYING);
         if let Ok(_place) = self.lost.try_acquire() {
-            while started.elapsed() < KEEP_TRYING {
+            loop {
                 if !matches!(self.give_back(&key, &lost).await, Err(StoreError::Unavailable(_))) {
                     return;
                 }
-                sleep(jitter(PAUSE)).await;
+                if !backoff.wait().await {
+                    break;
+                }
             }
         }
         tracing::warn!(key, "a request did not run, but its idempotency key may become unknown");
@@ -95,7 +94,7 @@ fn begun(answer: Result<BegunKey, Error>) -> Result<Begun<KeyRun>, Error> {
 }
 
 /// Whether the node may have recorded a call that failed like this. A node that answers that it is
-/// busy may have recorded an earlier attempt of the call.
+/// busy may have recorded an earlier request of a long wait.
 fn may_be_recorded(error: &Error) -> bool {
     use Error::{Broken, Busy, NoAnswer, NotHandfast};
     matches!(error, NoAnswer { .. } | NotHandfast { .. } | Busy(_) | Broken(_))

@@ -4,7 +4,7 @@ use std::{slice, sync::Arc, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use sha2::{Digest as _, Sha256};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::{
@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     Error,
-    http::jitter,
+    backoff::Backoff,
     redis_server::RedisServer,
     undo::Undo,
     wire::{BeginKey, KeyEnd, KeyReplay, KeyRun, RecoveryPoint, StoredResponse},
@@ -102,31 +102,30 @@ impl Redis {
             return read(found.map_err(away)?, &run);
         }
         let wait = Duration::from_millis(begin.wait_ms.unwrap_or_default());
-        let (started, mut pause) = (Instant::now(), FIRST_PAUSE);
+        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE).within(wait);
         loop {
             // If the answer is lost, the run may have begun.
             let undo = Undo::new(self.clone().give_back(run.clone()));
             let begun = self.server.run(BEGIN, &run.scope, &arguments, ANSWER).await;
             let begun = begun.map_err(away).and_then(|answer| read(answer, &run))?;
             undo.call_off();
-            let left = wait.saturating_sub(started.elapsed());
+            let left = backoff.left();
             if !matches!(begun, Begun::Busy) || left.is_zero() {
                 return Ok(begun);
             }
-            sleep(jitter(pause).min(left)).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
+            sleep(backoff.pause().min(left)).await;
         }
     }
 
     /// Ends a run that has not done anything.
     async fn give_back(self, run: KeyRun) {
-        let started = Instant::now();
-        while started.elapsed() < Duration::from_millis(run.lease_ms) {
+        let mut backoff = Backoff::steady(ANSWER).within(Duration::from_millis(run.lease_ms));
+        while !backoff.left().is_zero() {
             let ended = self.change(COMPLETE, &run, &["retry".into(), String::new()]).await;
             if !matches!(ended, Err(StoreError::Unavailable(_))) {
                 break;
             }
-            sleep(jitter(ANSWER)).await;
+            sleep(backoff.pause()).await;
         }
     }
 }

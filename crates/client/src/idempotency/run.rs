@@ -1,22 +1,16 @@
 //! A run of a request: its lease and its steps.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 use sha2::{Digest as _, Sha256};
-use tokio::{
-    task::AbortHandle,
-    time::{Instant, sleep},
-};
+use tokio::{task::AbortHandle, time::sleep};
 use uuid::Builder;
 
 use super::{StoreError, system::KeySystem};
 use crate::{
-    http::jitter,
+    backoff::Backoff,
     wire::{KeyEnd, KeyRun, RecoveryPoint, StoredResponse},
 };
 
@@ -65,7 +59,7 @@ struct Begun<'r> {
 impl<'r> Begun<'r> {
     /// `None` if there is such a step already.
     fn new(steps: &'r Steps, name: &'r str) -> Option<Self> {
-        let is_new = lock(steps).insert(name.into());
+        let is_new = steps.lock().insert(name.into());
         is_new.then_some(Self { steps, name })
     }
 
@@ -77,12 +71,8 @@ impl<'r> Begun<'r> {
 
 impl Drop for Begun<'_> {
     fn drop(&mut self) {
-        lock(self.steps).remove(self.name);
+        self.steps.lock().remove(self.name);
     }
-}
-
-fn lock(steps: &Steps) -> MutexGuard<'_, BTreeSet<String>> {
-    steps.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// What a system has granted.
@@ -220,16 +210,13 @@ impl Grant {
 
     /// Records a step. If the store is away, tries again for as long as the lease lasts at most.
     async fn record(&self, point: RecoveryPoint) -> Result<(), StoreError> {
-        let begun = Instant::now();
-        let mut pause = RETRY_LEAST;
+        let mut backoff = Backoff::new(RETRY_LEAST, RETRY_MOST).within(self.lease());
         loop {
             let recorded = self.system.checkpoint(&self.key, &self.run, point.clone()).await;
             let is_away = matches!(recorded, Err(StoreError::Unavailable(_)));
-            if !is_away || begun.elapsed() + pause > self.lease() {
+            if !is_away || !backoff.wait().await {
                 return recorded;
             }
-            sleep(jitter(pause)).await;
-            pause = (pause * 2).min(RETRY_MOST);
         }
     }
 }

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use http_body_util::{BodyExt as _, Either, Full, Limited};
 use hyper::{Request, Response, Uri, body::Body, header::CONTENT_LENGTH, http::response::Parts};
-use tokio::time::{Instant, sleep};
 use tower_service::Service;
 
 use super::{
@@ -18,7 +17,7 @@ use super::{
     stream::{BoxError, Poured, line},
 };
 use crate::{
-    http::jitter,
+    backoff::Backoff,
     wire::{KeyEnd, StoredResponse},
 };
 
@@ -202,15 +201,12 @@ async fn keep_trying<S: Store>(
     end: KeyEnd,
     response: Option<StoredResponse>,
 ) {
-    let begun = Instant::now();
-    let mut pause = Duration::from_secs(1);
-    while begun.elapsed() < KEEP_TRYING {
-        sleep(jitter(pause)).await;
+    let mut backoff = Backoff::new(Duration::from_secs(1), PAUSE_LONGEST).within(KEEP_TRYING);
+    while backoff.wait().await {
         let result = store.complete(run.clone(), end, response.clone()).await;
         if !matches!(result, Err(StoreError::Unavailable(_))) {
             break;
         }
-        pause = (pause * 2).min(PAUSE_LONGEST);
     }
 }
 

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     Error, http,
-    http::{Ask, Fault, Transport},
+    http::{Ask, Carrier, Fault, Transport},
     link::{address, escape, pool},
     undo::Undo,
     wire::LockMode,
@@ -46,7 +46,7 @@ use crate::{
 pub struct Etcd(Arc<Cluster>);
 
 struct Cluster {
-    members: Vec<Transport>,
+    members: Vec<Arc<Transport>>,
     /// The addresses of all members.
     url: String,
     /// The member that answered last.
@@ -99,13 +99,14 @@ impl Etcd {
         let client = pool(ca_file)?;
         let member = |url: A| {
             let base = address(url.as_ref())?;
-            Ok(Transport { client: client.clone(), base, authorization: None })
+            Ok(Transport::new(Carrier::Network(client.clone().into()), vec![base], None))
         };
         let members: Vec<_> = members.into_iter().map(member).collect::<Result<_, Error>>()?;
         if members.is_empty() {
             return Err(Error::Setup("locks over etcd need a member".into()));
         }
-        let url = members.iter().map(|member| &*member.base).collect::<Vec<_>>().join(",");
+        let url =
+            members.iter().map(|member| member.addresses.base(0)).collect::<Vec<_>>().join(",");
         Ok(Self(Arc::new(Cluster { members, url, first: AtomicUsize::new(0) })))
     }
 
@@ -205,8 +206,8 @@ impl Etcd {
         }});
         let Cluster { members, first, .. } = &*self.0;
         let member = &members[first.load(Ordering::Relaxed)];
-        if let Ok(request) = member.request(&post("watch", &watch, Duration::ZERO))
-            && let Ok(answer) = member.client.request(request).await
+        if let Ok(request) = member.request(0, &post("watch", &watch, Duration::ZERO))
+            && let Ok(answer) = member.carrier.send(request).await
         {
             let mut messages = answer.into_body();
             while let Some(Ok(message)) = messages.frame().await {
@@ -268,7 +269,7 @@ impl Etcd {
                 },
                 Err(Fault::NotSent(why) | Fault::Lost(why)) => why,
             };
-            failed.push(format!("{}: {why}", member.base));
+            failed.push(format!("{}: {why}", member.addresses.base(0)));
         }
         Err(Error::NoAnswer { url: url.clone(), why: failed.join("; ") })
     }
@@ -325,13 +326,8 @@ fn deleted() -> NotHeld {
 }
 
 fn post(path: &str, request: &Value, attempt: Duration) -> Ask {
-    Ask {
-        method: Method::POST,
-        path: format!("/v3/{path}"),
-        body: Some(request.to_string().into()),
-        attempt,
-        patience: Duration::ZERO,
-    }
+    let body = Some(request.to_string().into());
+    Ask::new(Method::POST, format!("/v3/{path}"), body, attempt, Duration::ZERO)
 }
 
 fn encode(text: &str) -> String {

@@ -2,13 +2,9 @@
 //!
 //! One task serves all leases. It sleeps until the first of them is due.
 
-use std::{
-    collections::BTreeMap,
-    mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::{
     runtime::Handle,
     sync::{Notify, Semaphore},
@@ -81,11 +77,7 @@ struct State {
 impl Held {
     /// Why the lease is lost. `None` if it is held.
     pub fn lost(&self) -> Option<Arc<str>> {
-        self.state().lost().cloned()
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().lost().cloned()
     }
 }
 
@@ -119,7 +111,7 @@ impl Keeper {
         let until = end(sent, lasts, wanted.ttl);
         let due = self.renewal(until);
         let state = Mutex::new(State { until, due, trouble: None, lost: None, released: false });
-        let mut queue = self.queue();
+        let mut queue = self.queue.lock();
         queue.last += 1;
         let (number, changed) = (queue.last, Notify::new());
         let token = token.unwrap_or(0);
@@ -132,7 +124,7 @@ impl Keeper {
 
     /// Starts the task, unless it runs or there is nothing to do.
     pub fn start(self: &Arc<Self>) {
-        let mut queue = self.queue();
+        let mut queue = self.queue.lock();
         if queue.wakes_at.is_some() || queue.leases.is_empty() {
             return;
         }
@@ -146,8 +138,8 @@ impl Keeper {
     /// Releases a lease in the background. `None` if that was done before, or the lease is lost. A
     /// lost lease is not released, since nobody would wait for its delay then.
     pub fn release(self: &Arc<Self>, held: &Arc<Held>) -> Option<JoinHandle<Result<(), NotHeld>>> {
-        let mut queue = self.queue();
-        let mut state = held.state();
+        let mut queue = self.queue.lock();
+        let mut state = held.state.lock();
         queue.leases.remove(&(state.due, held.number))?;
         state.released = true;
         drop(state);
@@ -164,13 +156,13 @@ impl Keeper {
     /// Tells the holders of lost leases. Returns the leases to renew, and when something is due
     /// again.
     fn take_due(&self) -> (Vec<Arc<Held>>, Option<Instant>) {
-        let (mut queue, now) = (self.queue(), clock::now());
+        let (mut queue, now) = (self.queue.lock(), clock::now());
         let mut to_renew = Vec::new();
         while let Some(first) = queue.leases.first_entry()
             && first.key().0 <= now
         {
             let held = first.remove();
-            let mut state = held.state();
+            let mut state = held.state.lock();
             if state.lost().is_some() {
                 held.changed.notify_waiters();
                 continue;
@@ -190,7 +182,7 @@ impl Keeper {
         let _place = self.renewals.acquire().await;
         batch.retain(|held| held.lost().is_none());
         let sent = clock::now();
-        let ends = batch.iter().map(|held| held.state().until).min();
+        let ends = batch.iter().map(|held| held.state.lock().until).min();
         // So there is time for further attempts.
         let patience = ends.unwrap_or(sent).duration_since(sent) / 2;
         let leases: Vec<_> = batch.iter().map(|held| (&held.wanted, &*held.lease)).collect();
@@ -212,7 +204,7 @@ impl Keeper {
     /// Takes the answer to a renewal. It changes nothing if the lease was released in the meantime,
     /// or lost, because its holder may know that already.
     fn renewed(&self, held: &Arc<Held>, result: Result<Duration, NotHeld>, sent: Instant) {
-        let mut state = held.state();
+        let mut state = held.state.lock();
         let due = match result {
             _ if state.released || state.lost().is_some() => return,
             Ok(lasts) => {
@@ -236,7 +228,7 @@ impl Keeper {
 
     /// Renews a lease again a little later.
     fn try_again(&self, held: &Arc<Held>, trouble: &Arc<str>) {
-        let mut state = held.state();
+        let mut state = held.state.lock();
         state.trouble = Some(Arc::clone(trouble));
         let (now, until) = (clock::now(), state.until);
         drop(state);
@@ -257,8 +249,8 @@ impl Keeper {
 
     /// Moves a lease in the queue, unless it was released.
     fn put(&self, held: &Arc<Held>, due: Instant) {
-        let mut queue = self.queue();
-        let was_due = mem::replace(&mut held.state().due, due);
+        let mut queue = self.queue.lock();
+        let was_due = mem::replace(&mut held.state.lock().due, due);
         if let Some(held) = queue.leases.remove(&(was_due, held.number)) {
             self.insert(&mut queue, due, held);
         }
@@ -269,10 +261,6 @@ impl Keeper {
         if queue.wakes_at.is_some_and(|wakes_at| due < wakes_at) {
             self.sooner.notify_one();
         }
-    }
-
-    fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -310,7 +298,7 @@ impl Drop for Task {
     /// If the task's runtime has ended, holders that wait in other runtimes start it again.
     fn drop(&mut self) {
         if !self.is_done {
-            let mut queue = self.keeper.queue();
+            let mut queue = self.keeper.queue.lock();
             queue.wakes_at = None;
             queue.leases.values().for_each(|held| held.changed.notify_waiters());
         }

@@ -3,7 +3,7 @@
 use std::{mem, time::Duration};
 
 use hyper::Method;
-use tokio::{runtime::Handle, time::sleep};
+use tokio::runtime::Handle;
 
 use super::{
     clock,
@@ -11,8 +11,8 @@ use super::{
 };
 use crate::{
     Error,
-    client::{POLL_FIRST, POLL_LONGEST},
-    http::{Ask, Call},
+    backoff::Backoff,
+    http::Ask,
     link::{Link, escape, json},
     transaction::ms,
     wire::{AcquireLock, Lease, RenewLeases, RenewedLeases},
@@ -39,12 +39,14 @@ impl Node {
         let begun = clock::now();
         let end = clock::after(begun, wait);
         let mut unanswered = Unanswered { node: self, wanted, may_be_granted: false };
-        let (mut pause, mut gives_up_at) = (POLL_FIRST, None);
+        // Counts from the first of the failures in a row.
+        let mut failing = None;
         loop {
             let sent = clock::now();
             let wait = end.duration_since(sent).min(WAIT_MAX);
             let was_lost = mem::replace(&mut unanswered.may_be_granted, true);
-            let call = self.ask(wanted, wait).await;
+            // This loop repeats it, with the time that is left then.
+            let call = self.link.transport.call(&self.ask(wanted, wait).once()).await;
             let is_lost = call.may_have_arrived;
             let answer = self.link.parsed(call).map_err(not_granted);
             let is_unknown = matches!(answer, Err(NotGranted::Failed(_)));
@@ -52,26 +54,24 @@ impl Node {
             match answer {
                 Ok(lease) => return Ok(granted(lease, sent.duration_since(begun))),
                 Err(NotGranted::Held(_)) if wait == WAIT_MAX => {
-                    (pause, gives_up_at) = (POLL_FIRST, None);
+                    failing = None;
+                    Backoff::polling().wait().await;
                 }
                 Err(NotGranted::Failed(error)) => {
-                    let now = clock::now();
-                    let gives_up_at =
-                        *gives_up_at.get_or_insert(clock::after(now, self.link.timeout));
+                    let backoff =
+                        failing.get_or_insert_with(|| Backoff::polling().within(self.link.timeout));
                     let may_pass = matches!(error, Error::Unreachable { .. } | Error::Busy(_));
-                    if !(is_lost || may_pass) || now + pause >= gives_up_at {
+                    if !(is_lost || may_pass) || !backoff.wait().await {
                         return Err(error.into());
                     }
                 }
                 Err(refused) => return Err(refused),
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(POLL_LONGEST);
         }
     }
 
-    /// Sends a request for a lock once.
-    async fn ask(&self, wanted: &Wanted, wait: Duration) -> Call {
+    /// The request for a lock.
+    fn ask(&self, wanted: &Wanted, wait: Duration) -> Ask {
         let Wanted { lock, request, owner, mode, ttl, delay } = wanted;
         let body = AcquireLock {
             owner: Some(owner.clone()),
@@ -81,14 +81,8 @@ impl Node {
             request: Some(request.clone()),
             delay_ms: Some(ms(*delay)).filter(|delay| *delay > 0),
         };
-        let ask = Ask {
-            method: Method::POST,
-            path: format!("/v1/locks/{}:acquire", escape(lock)),
-            body: Some(json(&body)),
-            attempt: wait + self.link.attempt(),
-            patience: Duration::ZERO,
-        };
-        self.link.transport.call(&ask).await
+        let path = format!("/v1/locks/{}:acquire", escape(lock));
+        Ask::new(Method::POST, path, Some(json(&body)), wait + self.link.attempt(), Duration::ZERO)
     }
 
     async fn let_go(&self, lease: &str) -> Result<(), NotHeld> {
@@ -145,7 +139,7 @@ impl LockSystem for Node {
                 (Some(ttl_ms), _) => Ok(Duration::from_millis(*ttl_ms)),
                 (None, Some(why)) => Err(NotHeld::Ended(ended(why))),
                 (None, None) => {
-                    let url = self.link.transport.base.clone();
+                    let url = self.link.url();
                     let why = "a lease is missing in it".into();
                     Err(Error::NotHandfast { url, why }.into())
                 }
@@ -176,7 +170,7 @@ impl Drop for Unanswered<'_> {
         let (node, wanted) = (self.node.clone(), self.wanted.clone());
         runtime.spawn(async move {
             // The same request gets the same lease.
-            let call = node.ask(&wanted, Duration::ZERO).await;
+            let call = node.link.transport.call(&node.ask(&wanted, Duration::ZERO)).await;
             if let Ok(Lease { lease, .. }) = node.link.parsed(call) {
                 drop(node.let_go(&lease).await);
             }

@@ -57,7 +57,7 @@ impl Handfast {
     ) -> Result<Lock, Error> {
         let path = format!("/v1/locks/{}:release", escape(name));
         let take = json(&TakeLock { reason: reason.into(), token });
-        let call = self.link.call(Method::POST, path, Some(take), Duration::ZERO).await;
+        let call = self.link.call_once(Method::POST, path, Some(take), Duration::ZERO).await;
         self.link.parsed(call)
     }
 }

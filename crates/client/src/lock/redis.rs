@@ -2,18 +2,15 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::{
-    task::JoinSet,
-    time::{Instant, sleep},
-};
+use tokio::{task::JoinSet, time::Instant};
 
 use super::{
     common::{Can, in_time, patience},
     system::{Granted, Guarantee, LockSystem, NotGranted, NotHeld, Pending, Wanted},
 };
-use crate::{Error, http::jitter, redis_server::RedisServer, undo::Undo};
+use crate::{Error, backoff::Backoff, redis_server::RedisServer, undo::Undo};
 
-const FIRST_WAIT: Duration = Duration::from_millis(10);
+const FIRST_WAIT: Duration = Duration::from_millis(20);
 const LONGEST_WAIT: Duration = Duration::from_millis(200);
 
 /// Sets the key, unless it has another value. Returns that value, or nil.
@@ -76,7 +73,7 @@ impl Redis {
     async fn lock(&self, wanted: &Wanted, wait: Duration) -> Result<Granted, NotGranted> {
         let begun = Instant::now();
         let value = format!("{} {}", wanted.request, wanted.owner);
-        let mut pause = FIRST_WAIT;
+        let mut backoff = Backoff::new(FIRST_WAIT, LONGEST_WAIT).within(wait);
         loop {
             let ask = Ask::new(wanted, &value);
             let undo = Undo::new(ask.clone().send(RELEASE, Arc::clone(&self.servers)));
@@ -93,13 +90,10 @@ impl Redis {
             if answers.failed.len() > self.minority() {
                 return Err(self.no_answer(answers).into());
             }
-            pause = (pause * 2).min(LONGEST_WAIT);
-            let next = jitter(pause);
-            if begun.elapsed() + next >= wait {
+            if !backoff.wait().await {
                 let holder = answers.others.into_iter().next();
                 return Err(NotGranted::Held(holder.unwrap_or_else(|| "others try, too".into())));
             }
-            sleep(next).await;
         }
     }
 

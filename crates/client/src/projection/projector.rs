@@ -15,8 +15,7 @@ use super::{
 };
 use crate::{
     Handfast,
-    client::POLL_FIRST,
-    http::jitter,
+    backoff::Backoff,
     transaction::ms,
     wire::{EventFilter, EventPage, ProjectionProgress},
 };
@@ -29,6 +28,8 @@ const NEAR: u64 = 5_000;
 /// How often progress is reported, and how long events are waited for.
 const TICK: Duration = Duration::from_secs(1);
 const PAUSE_LONGEST: Duration = Duration::from_secs(5);
+/// The first pause after an error.
+const PAUSE_FIRST: Duration = Duration::from_millis(20);
 
 /// Runs a projection. Any number of processes may run the same one: each event is applied by one of
 /// them. Its futures can be dropped at any moment.
@@ -58,7 +59,7 @@ impl<P: Projection> Projector<P> {
     pub async fn run(&self) -> Result<(), Error> {
         use crate::Error::{BadRequest, Refused};
         let work = async {
-            let mut pause = POLL_FIRST;
+            let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_LONGEST);
             loop {
                 let error = match self.advance(u64::MAX).await {
                     Ok(_) | Err(Error::Replaced(_)) => return Ok(()),
@@ -68,9 +69,10 @@ impl<P: Projection> Projector<P> {
                     Err(error) => error,
                 };
                 tracing::warn!(projection = P::NAME, %error, "the projection tries again");
-                let is_first = self.note_error(&error);
-                pause = if is_first { POLL_FIRST } else { (pause * 2).min(PAUSE_LONGEST) };
-                sleep(jitter(pause)).await;
+                if self.note_error(&error) {
+                    backoff.reset();
+                }
+                backoff.wait().await;
             }
         };
         self.reporting(work).await

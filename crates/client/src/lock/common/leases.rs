@@ -1,9 +1,8 @@
 //! The leases that sessions of this process hold.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
+
+use parking_lot::Mutex;
 
 use crate::lock::system::Wanted;
 
@@ -23,7 +22,7 @@ impl<T> Default for Leases<T> {
 impl<T> Leases<T> {
     /// The place for the lease of a request. Forgets leases that are not held any more.
     pub fn place(&self, wanted: &Wanted, is_held: impl Fn(&T) -> bool) -> Place<T> {
-        let mut leases = self.lock();
+        let mut leases = self.0.lock();
         leases.retain(|_, place| {
             let free = Arc::strong_count(place) == 1;
             !free || place.try_lock().is_ok_and(|lease| lease.as_ref().is_some_and(&is_held))
@@ -32,15 +31,11 @@ impl<T> Leases<T> {
     }
 
     pub fn get(&self, wanted: &Wanted) -> Option<Place<T>> {
-        self.lock().get(&key(wanted)).cloned()
+        self.0.lock().get(&key(wanted)).cloned()
     }
 
     pub fn remove(&self, wanted: &Wanted) -> Option<Place<T>> {
-        self.lock().remove(&key(wanted))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<(String, String), Place<T>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().remove(&key(wanted))
     }
 }
 

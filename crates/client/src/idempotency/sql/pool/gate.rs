@@ -1,11 +1,9 @@
 //! Lets one request of each key at a time use the database. Duplicates in the same process wait
 //! here, where they hold no connection of the pool.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::BTreeSet;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// The pool and the branch, because two services in one process may get the same keys.
@@ -21,7 +19,7 @@ pub struct Pass(Id);
 pub async fn enter(id: Id) -> Pass {
     loop {
         let left = LEFT.notified();
-        if inside().insert(id.clone()) {
+        if INSIDE.lock().insert(id.clone()) {
             return Pass(id);
         }
         left.await;
@@ -30,11 +28,7 @@ pub async fn enter(id: Id) -> Pass {
 
 impl Drop for Pass {
     fn drop(&mut self) {
-        inside().remove(&self.0);
+        INSIDE.lock().remove(&self.0);
         LEFT.notify_waiters();
     }
-}
-
-fn inside() -> MutexGuard<'static, BTreeSet<Id>> {
-    INSIDE.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,0 +1,60 @@
+//! A client whose requests go to a function.
+
+use std::{future::ready, time::Duration};
+
+use axum::{body::Body, http::Response};
+use futures_util::TryStreamExt as _;
+use handfast_client::{Error, Handfast, Outcome, ServiceError, wire::EventFilter};
+use tokio::sync::{mpsc, oneshot};
+
+use crate::script::transaction;
+
+fn failing(error: fn() -> ServiceError, timeout: Duration) -> Handfast {
+    let service = move |_| ready(Err::<Response<Body>, _>(error()));
+    Handfast::in_process(service).timeout(timeout).build().unwrap()
+}
+
+#[tokio::test]
+async fn the_function_gets_the_request_and_its_response_is_read() {
+    let builder = Handfast::in_process(|request| {
+        assert_eq!(request.uri().path(), "/v1/transactions");
+        assert_eq!(request.headers()["authorization"], "Bearer t");
+        assert!(request.body().starts_with(br#"{"gid":"t-1""#));
+        ready(Ok(Response::new(transaction("committed", "committed").to_string())))
+    });
+    let hf = builder.token("t").build().unwrap();
+    assert!(hf.transaction("t-1").run().await.unwrap().is_committed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_closed_node_is_unreachable_and_not_waited_for() {
+    let (hf, began) =
+        (failing(|| ServiceError::Closed, Duration::MAX), tokio::time::Instant::now());
+    assert!(matches!(hf.transaction("t-1").run().await, Err(Error::Unreachable { .. })));
+    let followed = hf.follow_events(EventFilter::default()).try_next().await;
+    assert!(matches!(followed, Err(Error::Unreachable { .. })));
+    assert_eq!(began.elapsed(), Duration::ZERO);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_response_leaves_the_outcome_unknown() {
+    let hf = failing(|| ServiceError::Lost("it broke".into()), Duration::ZERO);
+    let outcome = hf.transaction("t-1").run().await.unwrap();
+    assert!(matches!(outcome, Outcome::Unknown(unknown) if unknown.why == "it broke"));
+}
+
+#[tokio::test]
+async fn a_call_that_is_dropped_drops_the_work_of_the_function() {
+    let (began, mut begun) = mpsc::unbounded_channel();
+    let builder = Handfast::in_process(move |_| {
+        let (alive, ended) = oneshot::channel::<Response<Body>>();
+        began.send(alive).unwrap();
+        async { Ok(ended.await.unwrap()) }
+    });
+    let hf = builder.build().unwrap();
+    let work = tokio::select! {
+        _ = hf.get("t-1") => panic!("nothing was answered"),
+        work = begun.recv() => work.unwrap(),
+    };
+    assert!(work.is_closed());
+}
