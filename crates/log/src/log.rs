@@ -26,7 +26,7 @@ pub type FirstPages = Vec<Result<Vec<Entry>, LogError>>;
 /// opening while the first owner may still write, or make every later append and check of the first
 /// one fail.
 ///
-/// Each *must* below has its check in `tests/conformance.rs`.
+/// Each *must* below has its check in [`conformance`](crate::conformance).
 pub trait Log {
     /// How often the log was opened. It must be higher at each opening, so that names made from it
     /// differ between owners.

@@ -47,12 +47,12 @@ impl Mark {
 
     /// Where a log goes on that may have lost any part. The current time is above all used numbers:
     /// since 1970, a node has had fewer starts than there were seconds, and fewer records than
-    /// milliseconds.
+    /// microseconds. That also holds if it began at such a number after an earlier loss.
     pub(crate) fn after_any_loss(self) -> Self {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let least = self.after_lost_end();
         Self {
-            position: least.position.max(u64::try_from(now.as_millis()).unwrap_or(0)),
+            position: least.position.max(u64::try_from(now.as_micros()).unwrap_or(0)),
             epoch: least.epoch.max(u32::try_from(now.as_secs()).unwrap_or(0)),
         }
     }

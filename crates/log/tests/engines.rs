@@ -1,51 +1,73 @@
-//! Both engines pass the suite; and what only one of them has.
+//! All engines pass the suite; and what only one of them has.
 
 use std::cell::RefCell;
 
-use handfast_log::{Batch, Log, Memory, Sqlite, SqliteOptions};
-
-use crate::{
-    conformance::{Engine, conformance},
-    scratch::{Scratch, batch},
+use handfast_core::id::Cluster;
+use handfast_log::{
+    Batch, Log, LogError, Memory, NodeLog, Sqlite, SqliteOptions,
+    conformance::{
+        Disk, Engine, a_full_log_keeps_every_batch_whole_or_not_at_all, conformance,
+        node_conformance,
+    },
+    memory::MemoryDisk,
+    transfer::{Import, LogItem},
 };
+
+use crate::scratch::{Scratch, batch};
 
 #[test]
 fn memory_conforms() {
-    conformance(Engine {
-        fresh: &mut Memory::default,
-        small: &mut || Memory::with_room(1 << 20),
-        reopen: &mut |mut log: Memory| {
-            log.crash(true);
-            log.reopen()
-        },
-    });
+    let reopen = &mut |mut log: Memory| {
+        log.crash(true);
+        log.reopen()
+    };
+    conformance(Engine { fresh: &mut Memory::default, reopen });
+    let fresh = &mut || Memory::with_room(1 << 20);
+    a_full_log_keeps_every_batch_whole_or_not_at_all(Engine { fresh, reopen });
+}
+
+#[test]
+fn the_disk_in_memory_conforms() {
+    node_conformance(&mut || Box::new(MemoryDisk::new(Cluster::new("test").unwrap())));
 }
 
 #[test]
 fn sqlite_conforms_when_killed() {
     let kept = Kept::default();
-    conformance(Engine {
-        fresh: &mut || kept.open(Scratch::new(), SqliteOptions::default()),
-        small: &mut || kept.open(Scratch::new(), small()),
-        reopen: &mut |log: Sqlite| {
-            let image = Scratch::image(log.dir());
-            kept.open(image, SqliteOptions::default())
-        },
+    sqlite_conforms(&kept, &mut |log| {
+        kept.open(Scratch::image(log.dir()), SqliteOptions::default())
     });
 }
 
 #[test]
 fn sqlite_conforms_when_closed() {
-    let kept = Kept::default();
-    conformance(Engine {
-        fresh: &mut || kept.open(Scratch::new(), SqliteOptions::default()),
-        small: &mut || kept.open(Scratch::new(), small()),
-        reopen: &mut |log: Sqlite| {
-            let dir = log.dir().to_path_buf();
-            log.close().unwrap();
-            Sqlite::open(&dir, SqliteOptions::default()).unwrap()
-        },
+    sqlite_conforms(&Kept::default(), &mut |log| {
+        let dir = log.dir().to_path_buf();
+        log.close().unwrap();
+        Sqlite::open(&dir, SqliteOptions::default()).unwrap()
     });
+}
+
+fn sqlite_conforms(kept: &Kept, reopen: &mut dyn FnMut(Sqlite) -> Sqlite) {
+    let fresh = &mut || kept.open(Scratch::new(), SqliteOptions::default());
+    conformance(Engine { fresh, reopen });
+    let fresh = &mut || kept.open(Scratch::new(), small());
+    a_full_log_keeps_every_batch_whole_or_not_at_all(Engine { fresh, reopen });
+}
+
+#[test]
+fn sqlite_conforms_as_the_log_of_a_node() {
+    node_conformance(&mut || Box::new(Scratch::new()));
+}
+
+impl Disk for Scratch {
+    fn open(&self) -> Result<Box<dyn NodeLog>, LogError> {
+        Ok(Box::new(Self::open(self)?))
+    }
+
+    fn import(&self) -> Result<Box<dyn Import<LogItem>>, LogError> {
+        Sqlite::import(&self.dir)
+    }
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! The tests of the log: engines, damage, loss.
 #![allow(clippy::unwrap_used)]
 
-mod conformance;
 mod scratch;
 
 mod damage;
@@ -10,3 +9,4 @@ mod following;
 mod opening;
 mod reader;
 mod running;
+mod transfer;

@@ -5,5 +5,6 @@ mod counter;
 
 mod callers;
 mod driver;
+mod ending;
 mod kill;
 mod partition;

@@ -1,25 +1,11 @@
-//! The requirements for every engine, as checks. A failed check panics with what is wrong.
+//! Appends, reads and pruning.
 
 use std::sync::Arc;
 
-use handfast_core::machine::Summary;
-use handfast_log::{Batch, Change, Entry, Log, LogError};
+use super::{Engine, append, append_at, closed, open_names, opened, read, sorted, versions};
+use crate::log::{Batch, Change, Entry, Log, LogError};
 
-/// How the suite creates and opens logs of an engine.
-pub struct Engine<'a, L> {
-    /// Makes a new, empty log.
-    pub fresh: &'a mut dyn FnMut() -> L,
-    /// Makes a new, empty log with room for less than 16 MiB, which a check fills up.
-    pub small: &'a mut dyn FnMut() -> L,
-    /// Simulates the death of the process, and opens the log again.
-    pub reopen: &'a mut dyn FnMut(L) -> L,
-}
-
-/// Runs every check.
-///
-/// # Panics
-/// If the engine fails one.
-pub fn conformance<L: Log>(mut engine: Engine<'_, L>) {
+pub(super) fn check<L: Log>(engine: &mut Engine<'_, L>) {
     let checks = [
         a_new_log_is_empty,
         positions_are_consecutive_also_across_openings,
@@ -28,23 +14,23 @@ pub fn conformance<L: Log>(mut engine: Engine<'_, L>) {
         the_index_of_open_streams_follows_the_last_change,
         a_stream_is_read_from_its_last_snapshot,
         long_streams_are_read_in_pages,
+        many_streams_are_read_at_once,
         the_tail_is_in_the_order_of_the_log,
         every_owner_has_a_higher_epoch,
         pruning_takes_the_oldest_closed_and_never_an_open_stream,
         what_is_kept_is_neither_loaded_nor_pruned,
         pruning_frees_no_position,
         a_big_batch_lands_whole,
-        a_full_log_keeps_every_batch_whole_or_not_at_all,
     ];
     for check in checks {
-        check(&mut engine);
+        check(engine);
     }
 }
 
 fn a_new_log_is_empty<L: Log>(engine: &mut Engine<'_, L>) {
     let mut log = (engine.fresh)();
     assert_eq!(log.last_position(), 0);
-    assert_eq!(open(&mut log), Vec::<String>::new());
+    assert_eq!(open_names(&mut log), Vec::<String>::new());
     assert_eq!(read(&mut log, "nobody"), []);
     assert_eq!(log.append(&Batch::default(), 7).expect("append"), 1..1, "an empty batch");
     assert_eq!(log.tail(0, 10).expect("tail"), []);
@@ -99,12 +85,12 @@ fn the_index_of_open_streams_follows_the_last_change<L: Log>(engine: &mut Engine
     append(&mut log, [opened("a", 1), opened("b", 1), closed("c", 1), opened("d", 1)]);
     append(&mut log, [closed("b", 1), opened("c", 1)]);
     append(&mut log, [opened("a", 1), closed("d", 2)]);
-    let before = open(&mut log);
+    let before = open_names(&mut log);
     assert_eq!(sorted(before.clone()), ["a", "c"]);
     let mut log = (engine.reopen)(log);
-    assert_eq!(open(&mut log), before, "the same order after opening again");
+    assert_eq!(open_names(&mut log), before, "the same order after opening again");
     append(&mut log, [closed("a", 1), closed("c", 1)]);
-    assert_eq!(open(&mut log), Vec::<String>::new());
+    assert_eq!(open_names(&mut log), Vec::<String>::new());
 }
 
 fn a_stream_is_read_from_its_last_snapshot<L: Log>(engine: &mut Engine<'_, L>) {
@@ -151,6 +137,19 @@ fn long_streams_are_read_in_pages<L: Log>(engine: &mut Engine<'_, L>) {
     }
 }
 
+fn many_streams_are_read_at_once<L: Log>(engine: &mut Engine<'_, L>) {
+    let mut log = (engine.fresh)();
+    append(&mut log, [opened("a", 5), closed("z", 1), opened("cut", 2)]);
+    let mut log = (engine.reopen)(log);
+    append(&mut log, [Change { snapshot: true, ..opened("cut", 2) }, closed("z", 1)]);
+    let streams = ["z", "nobody", "a", "cut"].map(Arc::from);
+    let pages = log.first_pages(&streams, 3).expect("first pages");
+    let pages: Vec<_> = pages.into_iter().map(|page| page.expect("first page")).collect();
+    assert_eq!(pages.iter().map(Vec::len).collect::<Vec<_>>(), [2, 0, 3, 1]);
+    assert_eq!(pages, streams.map(|stream| log.page(&stream, None, 3).expect("page")));
+    assert!(log.first_pages(&[], 3).expect("first pages").is_empty());
+}
+
 fn the_tail_is_in_the_order_of_the_log<L: Log>(engine: &mut Engine<'_, L>) {
     let mut log = (engine.fresh)();
     assert_eq!(append(&mut log, [closed("b", 2), opened("a", 1)]), 3);
@@ -182,7 +181,7 @@ fn what_is_kept_is_neither_loaded_nor_pruned<L: Log>(engine: &mut Engine<'_, L>)
     let kept = |name| Change { kept: true, ..closed(name, 1) };
     append(&mut log, [kept("idle"), closed("done", 1), kept("over")]);
     let mut log = (engine.reopen)(log);
-    assert_eq!(open(&mut log), Vec::<String>::new());
+    assert_eq!(open_names(&mut log), Vec::<String>::new());
     assert_eq!(log.prune(u64::MAX, 10).expect("prune"), 1);
     assert_eq!((versions(&mut log, "idle"), versions(&mut log, "done")), (vec![1], vec![]));
     append(&mut log, [closed("over", 1)]);
@@ -210,7 +209,7 @@ fn pruning_takes_the_oldest_closed_and_never_an_open_stream<L: Log>(engine: &mut
     assert_eq!(versions(&mut log, "new"), [1]);
     assert_eq!(log.prune(u64::MAX, 10).expect("prune"), 1);
     assert_eq!(versions(&mut log, "working"), [1], "old, but open");
-    assert_eq!(open(&mut log), ["working"]);
+    assert_eq!(open_names(&mut log), ["working"]);
 }
 
 fn pruning_frees_no_position<L: Log>(engine: &mut Engine<'_, L>) {
@@ -230,14 +229,18 @@ fn a_big_batch_lands_whole<L: Log>(engine: &mut Engine<'_, L>) {
     let name = |i: usize| format!("stream-{:05}", (i * 7919) % 5_000);
     append(&mut log, (0..5_000).map(|i| opened(&name(i), 1 + i % 3)));
     let mut log = (engine.reopen)(log);
-    assert_eq!(open(&mut log).len(), 5_000);
+    assert_eq!(open_names(&mut log).len(), 5_000);
     for i in 0..5_000 {
         assert_eq!(read(&mut log, &name(i)).len(), 1 + i % 3);
     }
 }
 
-fn a_full_log_keeps_every_batch_whole_or_not_at_all<L: Log>(engine: &mut Engine<'_, L>) {
-    let mut log = (engine.small)();
+/// A further check, for an engine that can make a new log with room for less than 16 MiB.
+///
+/// # Panics
+/// If the engine fails it.
+pub fn a_full_log_keeps_every_batch_whole_or_not_at_all<L: Log>(engine: Engine<'_, L>) {
+    let mut log = (engine.fresh)();
     let body = format!("{{\"filling\":\"{}\"}}", "x".repeat(4_000));
     let mut acknowledged = 0;
     let refused = loop {
@@ -256,47 +259,7 @@ fn a_full_log_keeps_every_batch_whole_or_not_at_all<L: Log>(engine: &mut Engine<
     let mut log = (engine.reopen)(log);
     assert_eq!(log.last_position(), acknowledged * 16);
     assert_eq!(read(&mut log, "a").len() as u64, acknowledged * 8);
-    assert_eq!(open(&mut log).len() as u64, 1 + acknowledged);
+    assert_eq!(open_names(&mut log).len() as u64, 1 + acknowledged);
     assert_eq!(read(&mut log, &format!("b{acknowledged}")), [], "the refused batch");
 }
 
-fn opened(stream: &str, records: usize) -> Change {
-    let records = (0..records).map(|i| format!("{{\"record\":{i}}}")).collect();
-    let summary = Summary { state: "working", label: "one two".into() };
-    let (stream, snapshot) = (Arc::from(stream), false);
-    Change { stream, records, snapshot, open: true, kept: false, summary }
-}
-
-fn closed(stream: &str, records: usize) -> Change {
-    Change { open: false, ..opened(stream, records) }
-}
-
-fn append<L: Log>(log: &mut L, changes: impl IntoIterator<Item = Change>) -> u64 {
-    append_at(log, changes, 1_000)
-}
-
-fn append_at<L: Log>(log: &mut L, changes: impl IntoIterator<Item = Change>, now_ms: u64) -> u64 {
-    let mut batch = Batch::default();
-    changes.into_iter().for_each(|change| batch.push(change));
-    let positions = log.append(&batch, now_ms).expect("append");
-    let records = batch.changes().iter().map(|change| change.records.len() as u64);
-    assert_eq!(positions.end - positions.start, records.sum::<u64>(), "one for each record");
-    positions.end - 1
-}
-
-fn read<L: Log>(log: &mut L, stream: &str) -> Vec<Entry> {
-    log.read(stream).expect("read")
-}
-
-fn versions<L: Log>(log: &mut L, stream: &str) -> Vec<u64> {
-    read(log, stream).iter().map(|entry| entry.version).collect()
-}
-
-fn open<L: Log>(log: &mut L) -> Vec<String> {
-    log.open_streams().expect("open streams").iter().map(ToString::to_string).collect()
-}
-
-fn sorted(mut names: Vec<String>) -> Vec<String> {
-    names.sort();
-    names
-}
