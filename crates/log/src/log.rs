@@ -108,7 +108,7 @@ pub trait Log {
     fn check(&mut self) -> Result<(), LogError>;
 
     /// Proves that this was still the owner at some moment during the call. A turn that appends
-    /// nothing calls it before it answers from memory, since another owner may have changed the log.
+    /// nothing calls it before it answers from memory, as another owner may have changed the log.
     /// An engine that refuses a second opening has nothing to do.
     ///
     /// # Errors
