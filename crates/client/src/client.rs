@@ -64,8 +64,8 @@ impl Handfast {
     /// Starts a client whose requests go to a function instead of the network. The crate
     /// `handfast-embedded` uses it for a node in the same process.
     ///
-    /// `service` gets each request as the HTTP API describes it. The body of its response is read as
-    /// it comes, so events can be followed. When the caller gives up, the future or the body is
+    /// `service` gets each request as the HTTP API describes it. The body of its response is read
+    /// as it comes, so events can be followed. When the caller gives up, the future or the body is
     /// dropped, as a server drops them when a connection closes.
     pub fn in_process<F, B>(
         service: impl Fn(Request<Bytes>) -> F + Send + Sync + 'static,

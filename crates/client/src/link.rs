@@ -191,6 +191,11 @@ impl Link {
         self.transport.addresses.list()
     }
 
+    /// Whether the error is that of a node in this process that has ended. It does not come back.
+    pub fn is_closed(&self, error: &Error) -> bool {
+        matches!(error, Error::Unreachable { .. }) && !self.transport.carrier.can_reconnect()
+    }
+
     pub fn parsed<T: DeserializeOwned>(&self, call: Call) -> Result<T, Error> {
         serde_json::from_slice(&self.succeeded(call)?.body)
             .map_err(|e| Error::NotHandfast { url: self.url(), why: e.to_string() })

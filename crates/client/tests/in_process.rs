@@ -33,6 +33,10 @@ async fn a_closed_node_is_unreachable_and_not_waited_for() {
     assert!(matches!(hf.transaction("t-1").run().await, Err(Error::Unreachable { .. })));
     let followed = hf.follow_events(EventFilter::default()).try_next().await;
     assert!(matches!(followed, Err(Error::Unreachable { .. })));
+    assert!(hf.lock("l").acquire().await.is_err());
+    let worker = hf.group("g").worker("w");
+    let ended = worker.run_until(std::future::pending(), async |_| Ok::<_, String>(())).await;
+    assert!(matches!(ended, Err(Error::Unreachable { .. })));
     assert_eq!(began.elapsed(), Duration::ZERO);
 }
 

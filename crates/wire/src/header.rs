@@ -53,7 +53,7 @@ pub fn unquoted(text: &str) -> Option<(String, &str)> {
 /// The text of a display string, or of a part of a path. `None` if an escape is incomplete, or the
 /// result is not UTF-8.
 pub fn decoded(text: &str) -> Option<String> {
-    let is_escape = |part: &str| matches!(part.as_bytes(), [a, b, ..] if a.is_ascii_hexdigit() && b.is_ascii_hexdigit());
+    let is_escape = |part: &str| part.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
     let is_complete = text.split('%').skip(1).all(is_escape);
     percent_decode_str(text).decode_utf8().ok().filter(|_| is_complete).map(Into::into)
 }

@@ -135,7 +135,8 @@ impl Worker {
     /// futures of `handler` are dropped.
     ///
     /// # Errors
-    /// The node refuses the worker: there is no such group, or the token is wrong.
+    /// The node refuses the worker: there is no such group, or the token is wrong. Or it is a node
+    /// in this process, and has ended.
     pub async fn run_until<E: Display>(
         self,
         end: impl Future<Output = ()>,
@@ -209,6 +210,7 @@ impl<E: Display, F: AsyncFn(TakenEvent) -> Result<(), E>> Run<F> {
                         return Ok((sent, taken));
                     }
                 }
+                Err(error) if self.worker.group.link.is_closed(&error) => return Err(error),
                 // The same request gets events whose answer was lost.
                 Err(error) if may_pass(&error) => _ = Backoff::steady(PAUSE).wait().await,
                 Err(error) => return Err(error),

@@ -82,9 +82,9 @@ impl Addresses {
 }
 
 impl Transport {
-    /// Awaits `work`, unless the node turns out not to answer at all. A paused process, or a machine
-    /// that is gone, closes no connection, and looks like a node that waits for a lock. With one
-    /// address there is nowhere else to go, so nothing is probed.
+    /// Awaits `work`, unless the node turns out not to answer at all. A paused process, or a
+    /// machine that is gone, closes no connection, and looks like a node that waits for a lock.
+    /// With one address there is nowhere else to go, so nothing is probed.
     pub async fn unless_silent<T>(
         self: &Arc<Self>,
         at: usize,

@@ -61,7 +61,10 @@ impl Node {
                     let backoff =
                         failing.get_or_insert_with(|| Backoff::polling().within(self.link.timeout));
                     let may_pass = matches!(error, Error::Unreachable { .. } | Error::Busy(_));
-                    if !(is_lost || may_pass) || !backoff.wait().await {
+                    if !(is_lost || may_pass)
+                        || self.link.is_closed(&error)
+                        || !backoff.wait().await
+                    {
                         return Err(error.into());
                     }
                 }

@@ -55,7 +55,8 @@ impl<P: Projection> Projector<P> {
     /// tries again; the error is logged, and `handfast projection ls` shows it.
     ///
     /// # Errors
-    /// Trying again cannot help: [`Error::Setup`], or the node refuses the token or the filter.
+    /// Trying again cannot help: [`Error::Setup`], the node refuses the token or the filter, or it
+    /// is a node in this process, and has ended.
     pub async fn run(&self) -> Result<(), Error> {
         use crate::Error::{BadRequest, Refused};
         let work = async {
@@ -65,6 +66,9 @@ impl<P: Projection> Projector<P> {
                     Ok(_) | Err(Error::Replaced(_)) => return Ok(()),
                     Err(error @ (Error::Setup(_) | Error::Node(BadRequest(_) | Refused(_)))) => {
                         return Err(error);
+                    }
+                    Err(Error::Node(error)) if self.hf.link.is_closed(&error) => {
+                        return Err(Error::Node(error));
                     }
                     Err(error) => error,
                 };
