@@ -9,6 +9,7 @@ pub mod table;
 mod hidden;
 mod layers;
 mod named;
+mod role;
 mod secrets;
 
 use std::{
@@ -25,8 +26,12 @@ use self::layers::Layers;
 pub use self::{
     hidden::Hidden,
     named::{Resource, Speaks, Token},
+    role::Role,
     secrets::warn_if_open,
 };
+
+/// The shortest time for which the answer to an idempotency key can be kept.
+pub const KEYS_RETAIN_MS_MIN: u64 = 1_000;
 
 /// All settings, checked.
 #[derive(Clone, Debug)]

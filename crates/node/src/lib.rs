@@ -1,1 +1,42 @@
-//! To be written.
+//! A node of Handfast as a library. It knows neither HTTP nor its disk.
+//!
+//! A [`Node`] is opened over a [`Storage`](handfast_storage::Storage), has a handle for each
+//! feature, and is closed again. The handles take and return the types of `handfast-wire`, check
+//! their input, and fail with a [`Problem`]. Most programs use them through the client of
+//! `handfast-embedded`.
+//!
+//! A module imports only those that are declared before it.
+
+pub mod nearest;
+
+pub mod config;
+
+pub mod problem;
+
+pub mod operator;
+pub mod ownership;
+pub mod tasks;
+
+pub mod context;
+pub mod host;
+pub mod peers;
+mod standalone;
+
+pub mod events;
+pub mod keys;
+pub mod locks;
+
+mod template;
+
+pub mod coordinator;
+
+pub mod sagas;
+
+mod node;
+
+pub use self::{
+    config::Config,
+    coordinator::StartError,
+    node::{Node, Participants},
+    problem::Problem,
+};

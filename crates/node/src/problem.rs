@@ -1,24 +1,19 @@
-//! The errors of the API, as `application/problem+json`.
+//! The one public error of a node. Over HTTP it is `application/problem+json`.
 
-use axum::{
-    http::{HeaderValue, StatusCode, header},
-    response::{IntoResponse, Response},
-};
-use handfast_wire as wire;
+pub mod codes;
+#[cfg(feature = "response")]
+mod response;
+
+use std::fmt;
+
 use handfast_core::{
     limits::REASON_BYTES_MAX,
     vote::{Cause, Refusal},
 };
+use handfast_wire as wire;
 
-use super::{
-    auth::Denied,
-    body::Json,
-    codes::{self, Code},
-};
-use crate::{
-    config::table::{self, Kind},
-    node::Rejected,
-};
+use self::codes::Code;
+use crate::config::table::{self, Kind};
 
 /// A problem that is returned to the caller.
 #[derive(Debug)]
@@ -56,7 +51,7 @@ impl Problem {
     }
 
     /// Adds a sentence to the cure.
-    pub(crate) fn or_cure(mut self, cure: &str) -> Self {
+    pub fn or_cure(mut self, cure: &str) -> Self {
         self.0.cure = format!("{} {cure}", self.0.cure);
         self
     }
@@ -94,6 +89,11 @@ impl Problem {
     pub fn failed_checks(mut self, failed: Vec<wire::FailedCheck>) -> Self {
         self.0.failed_checks = failed;
         self
+    }
+
+    /// Its code, status and texts.
+    pub fn wire(&self) -> &wire::Problem {
+        &self.0
     }
 
     /// What was wrong, in one line.
@@ -150,76 +150,17 @@ impl Problem {
     }
 }
 
-impl From<Rejected> for Problem {
-    fn from(rejected: Rejected) -> Self {
-        let code = match &rejected {
-            Rejected::Lock(refused) => return refused.clone().into(),
-            Rejected::Busy | Rejected::Overloaded(_) => codes::BUSY,
-            Rejected::TooManyBranches(_) => codes::TOO_MANY_BRANCHES,
-            Rejected::NotReady => codes::NOT_READY,
-            Rejected::Stopping => codes::STOPPING,
-            Rejected::Damaged => codes::DAMAGED,
-            Rejected::RanBeforeLoss(_) | Rejected::DecisionLost => codes::RAN_BEFORE_LOSS,
-            Rejected::MarksUnknown(_) => codes::NOT_READY,
-            Rejected::OtherContent | Rejected::OtherBranch(_) => codes::OTHER_CONTENT,
-            Rejected::NoSuchTransaction => codes::NO_SUCH_TRANSACTION,
-            Rejected::NoSuchBranch => codes::NO_SUCH_BRANCH,
-            Rejected::NoSuchResource(_) => codes::NO_SUCH_RESOURCE,
-            Rejected::DecideUnsupported { .. } => codes::DECIDE_UNSUPPORTED,
-            Rejected::WrongState(_) => codes::WRONG_STATE,
-            Rejected::NoAnswer(_) => codes::UNREACHABLE,
-            Rejected::EndsByItself => codes::ENDS_BY_ITSELF,
-            Rejected::CallUnderWay => codes::CALL_UNDER_WAY,
-        };
-        let problem = Self::new(&code, rejected.to_string());
-        match rejected {
-            Rejected::DecideUnsupported { branch: Some(branch), .. } => problem.branch(&branch),
-            Rejected::OtherBranch(branch) => {
-                problem.branch(&branch).cure("Give the new branch a name of its own.")
-            }
-            _ => problem,
-        }
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.0.code, self.line())
     }
 }
 
-impl From<Denied> for Problem {
-    fn from(denied: Denied) -> Self {
-        match denied {
-            Denied::Unauthorized => {
-                Self::new(&codes::UNAUTHORIZED, "the request has no token, or an unknown one")
-            }
-            Denied::Forbidden { needed } => Self::new(
-                &codes::FORBIDDEN,
-                format!("this needs a token of role `{}`", needed.name()),
-            ),
-            Denied::CrossOrigin => Self::new(
-                &codes::CROSS_ORIGIN,
-                "its `Origin` or `Host` is not an address of this server's own",
-            ),
-            Denied::Twice(name) => {
-                Self::new(&codes::DOUBLED_HEADER, format!("the header `{name}` comes twice"))
-            }
-        }
-    }
-}
+impl std::error::Error for Problem {}
 
-impl IntoResponse for Problem {
-    fn into_response(self) -> Response {
-        let status = StatusCode::from_u16(self.0.status).unwrap_or(StatusCode::CONFLICT);
-        let mut response = (status, Json(self.0)).into_response();
-        let headers = response.headers_mut();
-        let problem = HeaderValue::from_static("application/problem+json");
-        headers.insert(header::CONTENT_TYPE, problem);
-        match status {
-            StatusCode::SERVICE_UNAVAILABLE => {
-                headers.insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
-            }
-            StatusCode::UNAUTHORIZED => {
-                headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
-            }
-            _ => {}
-        }
-        response
+impl From<Problem> for wire::Problem {
+    fn from(problem: Problem) -> Self {
+        *problem.0
     }
 }
 

@@ -1,7 +1,6 @@
 //! The tasks of a node, and the failure that ends it.
 
 use std::{
-    any::Any,
     panic::AssertUnwindSafe,
     sync::{Arc, OnceLock},
 };
@@ -19,7 +18,8 @@ type OnFailure = Box<dyn FnOnce(LogError) + Send>;
 pub struct Tasks(Arc<Shared>);
 
 struct Shared {
-    runtime: Handle,
+    /// `None` if made outside tokio, as the released `Events::start` allows.
+    runtime: Option<Handle>,
     tracker: TaskTracker,
     closed: CancellationToken,
     on_failure: Mutex<Option<OnFailure>>,
@@ -31,7 +31,7 @@ impl Tasks {
     /// not block.
     pub fn new(on_failure: impl FnOnce(LogError) + Send + 'static) -> Self {
         Self(Arc::new(Shared {
-            runtime: Handle::current(),
+            runtime: Handle::try_current().ok(),
             tracker: TaskTracker::new(),
             closed: CancellationToken::new(),
             on_failure: Mutex::new(Some(Box::new(on_failure))),
@@ -46,10 +46,13 @@ impl Tasks {
         let guarded = async move {
             let ended = tasks.0.closed.run_until_cancelled(AssertUnwindSafe(task).catch_unwind());
             if let Some(Err(panic)) = ended.await {
-                tasks.fail(panicked("a task", &*panic));
+                tasks.fail(LogError::panicked("a task", &*panic));
             }
         };
-        self.0.tracker.spawn_on(guarded, &self.0.runtime).abort_handle()
+        match &self.0.runtime {
+            Some(runtime) => self.0.tracker.spawn_on(guarded, runtime).abort_handle(),
+            None => self.0.tracker.spawn(guarded).abort_handle(),
+        }
     }
 
     /// Runs work that blocks. [`Tasks::close`] waits for it, also if this future was dropped.
@@ -61,7 +64,7 @@ impl Tasks {
         if self.0.closed.is_cancelled() {
             return None;
         }
-        self.0.tracker.spawn_blocking_on(work, &self.0.runtime).await.ok()
+        self.0.tracker.spawn_blocking(work).await.ok()
     }
 
     /// Reports that a log has failed or a thread has panicked. Only the first report counts.
@@ -84,10 +87,4 @@ impl Tasks {
         self.0.tracker.close();
         self.0.tracker.wait().await;
     }
-}
-
-fn panicked(place: &'static str, panic: &(dyn Any + Send)) -> LogError {
-    let text = panic.downcast_ref::<String>().map(String::as_str);
-    let message = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or_default();
-    LogError::Panicked { place, message: message.into() }
 }

@@ -164,3 +164,19 @@ impl OpenError {
         move |error| Self { part, error }
     }
 }
+
+/// Checks a name against the rule of [`Documents`].
+///
+/// # Errors
+/// It breaks the rule.
+pub fn check_document_name(name: &str, location: impl FnOnce() -> String) -> Result<(), LogError> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-:@".contains(&byte);
+    if (1..=200).contains(&name.len()) && name.bytes().all(is_allowed) {
+        return Ok(());
+    }
+    Err(LogError::Unusable {
+        location: location(),
+        cause: format!("{name:?} cannot be the name of a document"),
+        cure: "Use 1 to 200 ASCII letters, digits and `. _ - : @`.".into(),
+    })
+}

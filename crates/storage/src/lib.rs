@@ -13,7 +13,9 @@ mod contract;
 pub mod directory;
 mod files;
 mod memory;
+mod parts;
 
-pub use contract::{Collection, LogName, OpenError, Part, Storage, StoreName};
+pub use contract::{Collection, LogName, OpenError, Part, Storage, StoreName, check_document_name};
 pub use directory::Directory;
 pub use memory::{InMemory, Memory};
+pub use parts::Parts;

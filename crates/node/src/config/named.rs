@@ -2,13 +2,12 @@
 
 use std::{net::IpAddr, path::PathBuf, time::Duration};
 
-use handfast_client::barrier::Dialect;
 use handfast_core::id::{Cluster, check_name};
 use handfast_participants::{Secret, ServiceSettings, Settings, Start, TlsMode};
+use handfast_wire::fence::Dialect;
 use sha2::{Digest, Sha256};
 
-use super::{Hidden, TlsFiles, count, layers::Layers, secrets};
-use crate::http::auth::Role;
+use super::{Hidden, Role, TlsFiles, count, layers::Layers, secrets};
 
 const TOKEN_CHARS_MIN: usize = 16;
 

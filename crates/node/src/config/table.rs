@@ -3,12 +3,9 @@
 //! Defaults are text, and pass the same checks as given values. The reference page docs/settings.md
 //! is generated from this table.
 
-mod page;
-
 use handfast_core::limits::{BRANCHES_MAX, NAME_BYTES_MAX};
 
-pub use self::page::markdown;
-use crate::keys::RETAIN_MS_MIN;
+use super::KEYS_RETAIN_MS_MIN;
 
 /// A setting.
 #[derive(Clone, Copy, Debug)]
@@ -161,7 +158,7 @@ pub const SETTINGS: &[Setting] = &[
     ),
     number(
         "keys.retention_ms",
-        (RETAIN_MS_MIN, 3650 * DAY_MS, "ms"),
+        (KEYS_RETAIN_MS_MIN, 3650 * DAY_MS, "ms"),
         "86400000",
         "How long the answer to a request with an idempotency key is kept, unless the request asks \
          for less. After that, the same key is new. Only time counts during which the node runs.",

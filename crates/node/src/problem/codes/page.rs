@@ -20,7 +20,7 @@ pub fn markdown() -> String {
 
 const PREFACE: &str = "# Errors
 
-<!-- Generated from crates/server/src/http/codes.rs. \
+<!-- Generated from crates/node/src/problem/codes.rs. \
 Do not edit; run its tests with HANDFAST_BLESS=1. -->
 
 An answer says exactly what is known.

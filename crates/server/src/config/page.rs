@@ -2,7 +2,8 @@
 
 use std::fmt::Write as _;
 
-use super::SETTINGS;
+use handfast_node::config::table::SETTINGS;
+
 use crate::{features, http::door::Listed};
 
 /// The reference page, docs/settings.md.
@@ -49,7 +50,7 @@ A path that is not listed is answered with 404 or 405, whatever the token's role
 
 const PREFACE: &str = "# Settings
 
-<!-- Generated from crates/server/src/config/table.rs. \
+<!-- Generated from crates/node/src/config/table.rs. \
 Do not edit; run its tests with HANDFAST_BLESS=1. -->
 
 A setting is given as a flag, as a variable, or in a TOML file, and otherwise has its default.

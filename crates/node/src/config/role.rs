@@ -1,0 +1,33 @@
+//! The roles of tokens.
+
+/// The role of a token. Each role includes those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Role {
+    /// May read.
+    Read,
+    /// May run, extend, commit and abort transactions, and run sagas.
+    Write,
+    /// May do everything. docs/settings.md lists the requests of each role.
+    Operate,
+}
+
+impl Role {
+    /// The role with this name.
+    pub fn parse(word: &str) -> Option<Self> {
+        match word {
+            "read" => Some(Self::Read),
+            "write" => Some(Self::Write),
+            "operate" => Some(Self::Operate),
+            _ => None,
+        }
+    }
+
+    /// The name of the role.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Read => "read",
+            Self::Write => "write",
+            Self::Operate => "operate",
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! What every feature of a node is opened with, and what a request brings along.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use handfast_storage::Storage;
+
+use crate::{ownership::Ownership, problem::Problem, tasks::Tasks};
+
+/// The parts of a node that its features share. Cheap to clone.
+#[derive(Clone)]
+pub struct Context {
+    /// Everything that is stored.
+    pub storage: Arc<dyn Storage>,
+    /// Runs tasks, and takes the report of a failure.
+    pub tasks: Tasks,
+    /// Whether the node may act.
+    pub ownership: Ownership,
+}
+
+/// A request's share of the capacity of the server that took it.
+pub trait Permit: Send + Sync {
+    /// Gives the request's place to others, because it will wait for other callers.
+    ///
+    /// # Errors
+    /// Too many requests wait already.
+    fn wait(&self) -> Result<(), Problem> {
+        Ok(())
+    }
+
+    /// Waits until the request may use so much memory.
+    fn reserve(&self, _bytes: usize) -> BoxFuture<'_, Result<(), Problem>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Frees what the request has reserved beyond so many bytes.
+    fn shrink_to(&self, _bytes: usize) {}
+
+    /// Reserves memory for a response of this length, without waiting.
+    ///
+    /// # Errors
+    /// There is not enough now.
+    fn reserve_response(&self, _bytes: usize) -> Result<(), Problem> {
+        Ok(())
+    }
+}
+
+/// The [`Permit`] of a caller in the same program, which limits its own requests.
+#[derive(Clone, Copy, Debug)]
+pub struct Unlimited;
+
+impl Permit for Unlimited {}

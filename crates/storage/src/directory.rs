@@ -1,0 +1,215 @@
+//! A data directory. No other code knows its layout.
+//!
+//! | in the directory | part |
+//! |---|---|
+//! | its own files | the log of transactions |
+//! | `locks/`, `keys/`, `groups/` | the other logs |
+//! | `events/`, with `schemas/` and `retention/` | event stores |
+//! | `has-events` | says that `events/` must be there |
+//! | `subjects/` | an event store; not in `events/`, whose copies must not have the keys |
+//! | `sagas/`, `snapshots/` | a file for each document |
+//! | `projections.json`, `events/retention/clock` | single documents |
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use handfast_core::id::Cluster;
+use handfast_events::{Engine, NodeStore, Store as _, engine::Loss};
+use handfast_log::{
+    Documents, LogError, NodeLog, Sqlite, SqliteOptions, fault::fault, files::private,
+    sqlite::ACCEPT_LOSS,
+};
+
+use crate::{
+    Collection, LogName, OpenError, Part, Storage, StoreName,
+    files::{Files, Layout},
+    parts::Parts,
+};
+
+/// An empty file. It says that the node has an event store.
+const HAS_EVENTS: &str = "has-events";
+
+/// A data directory that this process owns.
+pub struct Directory {
+    path: PathBuf,
+    cluster: Cluster,
+    parts: Parts,
+    documents: BTreeMap<Collection, Arc<Files>>,
+}
+
+/// The directory of a part within a data directory.
+pub fn path_of(data_dir: &Path, part: Part) -> PathBuf {
+    match part {
+        Part::Log(LogName::Transactions) | Part::Documents(Collection::State) => data_dir.into(),
+        Part::Log(LogName::Locks) => data_dir.join("locks"),
+        Part::Log(LogName::Keys) => data_dir.join("keys"),
+        Part::Log(LogName::Groups) => data_dir.join("groups"),
+        Part::Store(StoreName::Events) => data_dir.join("events"),
+        Part::Store(StoreName::Schemas) => data_dir.join("events/schemas"),
+        Part::Store(StoreName::Retention) => data_dir.join("events/retention"),
+        Part::Store(StoreName::Subjects) => data_dir.join("subjects"),
+        Part::Documents(Collection::Sagas) => data_dir.join("sagas"),
+        Part::Documents(Collection::Snapshots) => data_dir.join("snapshots"),
+    }
+}
+
+/// Opens a directory that holds one log and nothing else, as that of a shard does.
+///
+/// # Errors
+/// Each says what to do.
+pub fn open_log(dir: &Path) -> Result<Box<dyn NodeLog>, LogError> {
+    Ok(Box::new(Sqlite::open(dir, SqliteOptions::default())?))
+}
+
+impl Directory {
+    /// Opens the data directory of a node, or makes it. Without `cluster` it may belong to any, and
+    /// a new one gets a random name.
+    ///
+    /// # Errors
+    /// Names the part that could not be opened. Nothing stays open.
+    pub fn open(path: &Path, cluster: Option<Cluster>) -> Result<Self, OpenError> {
+        // First, because its lock is that of the whole directory, and it knows the cluster.
+        let first = Part::Log(LogName::Transactions);
+        let options = SqliteOptions { cluster, ..SqliteOptions::default() };
+        let log = Sqlite::open(path, options).map_err(OpenError::of(first))?;
+        let others: Vec<Part> = Part::all().filter(|part| *part != first).collect();
+        let directory = Self::open_parts(path, log.cluster().clone(), &others)?;
+        directory.parts.add_log(LogName::Transactions, Box::new(log));
+        Ok(directory)
+    }
+
+    /// Opens only some parts, as a proxy needs only the keys.
+    ///
+    /// # Errors
+    /// As for [`Directory::open`].
+    pub fn open_parts(path: &Path, cluster: Cluster, parts: &[Part]) -> Result<Self, OpenError> {
+        let documents = Collection::ALL.map(|one| (one, Arc::new(documents(path, one)))).into();
+        let location = path.display().to_string();
+        let directory = Self { path: path.into(), cluster, parts: Parts::new(location), documents };
+        for &part in parts {
+            directory.open_part(part).map_err(OpenError::of(part))?;
+        }
+        Ok(directory)
+    }
+
+    fn open_part(&self, part: Part) -> Result<(), LogError> {
+        let dir = path_of(&self.path, part);
+        match part {
+            Part::Log(name) => {
+                let cluster = Some(self.cluster.clone());
+                let log = Sqlite::open(&dir, SqliteOptions { cluster, pages_max: None })?;
+                self.parts.add_log(name, Box::new(log));
+            }
+            Part::Store(StoreName::Events) => {
+                self.parts.make_store(StoreName::Events, || open_events(&self.path, &dir))?;
+            }
+            Part::Store(name) => {
+                if dir.try_exists().map_err(fault("find", &dir))? {
+                    self.parts.make_store(name, || open_store(&dir))?;
+                }
+            }
+            Part::Documents(Collection::Sagas) => self.documents[&Collection::Sagas].prepare()?,
+            Part::Documents(_) => {}
+        }
+        Ok(())
+    }
+}
+
+impl Storage for Directory {
+    fn location(&self) -> String {
+        self.path.display().to_string()
+    }
+
+    fn cluster(&self) -> &Cluster {
+        &self.cluster
+    }
+
+    fn take_log(&self, name: LogName) -> Result<Box<dyn NodeLog>, LogError> {
+        self.parts.take_log(name)
+    }
+
+    fn store(&self, name: StoreName) -> Option<Arc<dyn NodeStore>> {
+        self.parts.store(name)
+    }
+
+    fn make_store(&self, name: StoreName) -> Result<Arc<dyn NodeStore>, LogError> {
+        self.parts.make_store(name, || {
+            let dir = path_of(&self.path, Part::Store(name));
+            let store = open_store(&dir)?;
+            let parent = dir.join("..");
+            File::open(&parent).and_then(|dir| dir.sync_all()).map_err(fault("sync", &parent))?;
+            Ok(store)
+        })
+    }
+
+    fn documents(&self, collection: Collection) -> Arc<dyn Documents> {
+        Arc::clone(&self.documents[&collection]) as _
+    }
+
+    fn check(&self) -> Result<(), LogError> {
+        // The locks keep others out. Each log and store checks its own files.
+        self.parts.check()
+    }
+
+    fn close(&self) -> Result<(), LogError> {
+        self.documents.values().for_each(|files| files.close());
+        self.parts.close()
+    }
+}
+
+fn documents(data_dir: &Path, collection: Collection) -> Files {
+    let layout = match collection {
+        Collection::Sagas => Layout::Durable { extension: "json" },
+        Collection::Snapshots => Layout::Spread,
+        Collection::State => Layout::Fixed(&[
+            (Collection::PROJECTIONS, "projections.json"),
+            (Collection::RETENTION_CLOCK, "events/retention/clock"),
+        ]),
+    };
+    Files::new(path_of(data_dir, Part::Documents(collection)), layout)
+}
+
+/// Opens the users' store in `dir`. It is made only if the data directory never had one: a new
+/// store would use positions again, and readers would miss its first events.
+fn open_events(data_dir: &Path, dir: &Path) -> Result<Arc<dyn NodeStore>, LogError> {
+    let marker = data_dir.join(HAS_EVENTS);
+    let is_marked = marker.try_exists().map_err(fault("find", &marker))?;
+    if is_marked && is_lost(dir) {
+        let cause = format!(
+            "the node had an event store there, and it is gone. Put back a copy. To begin without \
+             events, make the directory with a file `{ACCEPT_LOSS}` in it"
+        );
+        return Err(LogError::Io { doing: "open", file: dir.into(), cause: cause.into() });
+    }
+    let store = open_store(dir)?;
+    if !is_marked {
+        let sync = || File::open(data_dir)?.sync_all();
+        // The marker must not reach the disk before the directory.
+        let made = sync().and_then(|()| private().append(true).create(true).open(&marker));
+        made.and_then(|_| sync()).map_err(fault("write", &marker))?;
+    }
+    Ok(store)
+}
+
+/// Opens or makes a store, and logs a loss that it has accepted.
+fn open_store(dir: &Path) -> Result<Arc<dyn NodeStore>, LogError> {
+    let engine = Engine::open(dir)?;
+    if let Some(Loss { cause, last }) = engine.loss() {
+        let (dir, next) = (dir.display(), engine.last_position() + 1);
+        tracing::warn!(%dir, cause, last, next, "events may be lost; positions skip ahead");
+    }
+    Ok(Arc::new(engine))
+}
+
+/// Whether there is neither a journal nor the file that accepts its loss.
+fn is_lost(dir: &Path) -> bool {
+    // If it cannot be read, the engine says why.
+    let Ok(files) = fs::read_dir(dir) else { return !dir.exists() };
+    !files.flatten().map(|file| file.path()).any(|path| {
+        path.ends_with(ACCEPT_LOSS) || path.extension().is_some_and(|end| end == "segment")
+    })
+}
