@@ -3,7 +3,6 @@
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
-    sync::Mutex,
     time::Duration,
 };
 
@@ -16,10 +15,11 @@ use handfast_core::{
     },
     work::{Sql, Work},
 };
+use parking_lot::Mutex;
 use tokio::{sync::watch, time::timeout};
 
 use crate::{
-    Prepared, lock,
+    Prepared,
     refusal::{ABORTED, BRANCH_REUSED, WRONG_WORK, refusal},
 };
 
@@ -78,7 +78,7 @@ impl<S> Branches<S> {
             let why = "this resource is a database: it takes `sql`, neither `keys` nor calls";
             return Err(Prepared::no(refusal(WRONG_WORK, Request, why)));
         };
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         if !state.remember(branch) {
             return Err(Prepared::lost(reused()));
         }
@@ -91,7 +91,7 @@ impl<S> Branches<S> {
     /// Answers the session of a held branch, which is to be rolled back.
     pub(crate) async fn abort(&self, branch: &BranchId) -> Result<Option<S>, Ack> {
         let tell = {
-            let mut state = lock(&self.0);
+            let mut state = self.0.lock();
             state.remember(branch);
             match state.active.get_mut(branch) {
                 None => return Ok(None),
@@ -118,7 +118,7 @@ impl<S> Branches<S> {
 
     /// Lets a branch be worked on again, unless this process works on it now.
     pub(crate) fn renew(&self, branch: &BranchId) {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         if !state.active.contains_key(branch) && state.seen.remove(branch) {
             state.oldest_first.retain(|seen| seen != branch);
         }
@@ -129,7 +129,7 @@ impl<S> Branches<S> {
         &'a self,
         branch: &'a BranchId,
     ) -> Result<Option<(S, Committing<'a, S>)>, Ack> {
-        let session = match lock(&self.0).active.get_mut(branch) {
+        let session = match self.0.lock().active.get_mut(branch) {
             None => return Ok(None),
             Some(Active::Held(session)) => session.take(),
             Some(Active::Working(_)) => None,
@@ -140,9 +140,20 @@ impl<S> Branches<S> {
         }
     }
 
+    /// Tells all work to stop, and closes the sessions of held branches.
+    pub(crate) fn close(&self) {
+        self.0.lock().active.retain(|_, active| match active {
+            Active::Working(tell) => {
+                tell.send_replace(true);
+                true
+            }
+            Active::Held(session) => session.is_none(),
+        });
+    }
+
     /// Those that this process works on or holds.
     pub(crate) fn active(&self) -> Vec<BranchId> {
-        lock(&self.0).active.keys().cloned().collect()
+        self.0.lock().active.keys().cloned().collect()
     }
 }
 
@@ -175,7 +186,7 @@ impl<S> Working<'_, S> {
 
     /// Keeps the session for the commit, unless the branch was aborted meanwhile.
     pub(crate) fn hold(self, session: S) -> Result<(), Refusal> {
-        let mut state = lock(&self.branches.0);
+        let mut state = self.branches.0.lock();
         if *self.stop.borrow() {
             return Err(aborted());
         }
@@ -186,7 +197,7 @@ impl<S> Working<'_, S> {
 
 impl<S> Drop for Working<'_, S> {
     fn drop(&mut self) {
-        let mut state = lock(&self.branches.0);
+        let mut state = self.branches.0.lock();
         if matches!(state.active.get(self.branch), Some(Active::Working(_))) {
             state.active.remove(self.branch);
         }
@@ -195,7 +206,7 @@ impl<S> Drop for Working<'_, S> {
 
 impl<S> Drop for Committing<'_, S> {
     fn drop(&mut self) {
-        lock(&self.branches.0).active.remove(self.branch);
+        self.branches.0.lock().active.remove(self.branch);
     }
 }
 

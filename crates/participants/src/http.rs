@@ -4,7 +4,7 @@
 //! and has no answer is *unknown*: the vote is lost, the acknowledgement is to be asked for again.
 
 mod call;
-mod claim;
+pub(crate) mod claim;
 pub mod content;
 mod early_answer;
 mod pool;
@@ -31,8 +31,8 @@ use self::{
     wire::{AckWord, Acked, Branches, Check, InDoubtBranch, PROTOCOL, Prepare, VoteWord, Voted},
 };
 use crate::{
-    Asked, Branch, Capacity, Claim, Finding, InDoubt, Level, Participant, Pending, Prepared,
-    Settings, Unreachable, fence,
+    Asked, Branch, Capabilities, Capacity, Claim, Claimant, Finding, InDoubt, Level, Participant,
+    Pending, Prepared, Settings, Unreachable, fence,
     refusal::{LOGIN_REFUSED, UNREACHABLE, bounded, refusal},
     tls,
 };
@@ -49,14 +49,17 @@ const TOO_MUCH_DATA: &str = "too_much_data";
 const PAGES_MAX: usize = 64;
 
 /// Makes the adapter. Does not connect yet.
-pub(crate) fn open(settings: Settings) -> Result<Arc<dyn Participant>, String> {
+pub(crate) fn open(
+    settings: Settings,
+    claimant: &Claimant,
+) -> Result<Arc<dyn Participant>, String> {
     let tls = tls::client_config(&settings, None)?;
     // Prepares that wait for a lock must leave connections for the commit that frees it.
     let connections = settings.connections_max.max(2);
     let prepares_max = connections - (connections / 4).max(1);
     let caller = Caller::of(&settings, tls.clone(), connections)?;
     // One connection for the claim that is held, and one to renew it.
-    let claimer = Claimer::new(Caller::of(&settings, tls, 2)?, &settings.cluster);
+    let claimer = Claimer::new(Caller::of(&settings, tls, 2)?, &settings.cluster, claimant);
     let (within, cluster) = (settings.statement_timeout, settings.cluster);
     Ok(Arc::new(Http { caller, claimer, within, cluster, prepares_max }))
 }
@@ -83,6 +86,10 @@ struct Http {
 impl Participant for Http {
     fn kind(&self) -> &'static str {
         "http"
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        Capabilities::HTTP
     }
 
     fn capacity(&self) -> Option<Capacity> {
@@ -136,6 +143,13 @@ impl Participant for Http {
 
     fn claim(&self) -> Asked<'_, Claim> {
         Box::pin(self.claimer.claim())
+    }
+
+    fn close(&self) -> Pending<'_, ()> {
+        Box::pin(async {
+            self.caller.close().await;
+            self.claimer.close().await;
+        })
     }
 
     fn check(&self) -> Pending<'_, Vec<Finding>> {

@@ -4,7 +4,9 @@
 //! conformance suite in `tests` checks it on real servers. A service prepares nothing: it is only
 //! called.
 
+mod background;
 mod branches;
+mod capabilities;
 mod fence;
 pub mod http;
 mod marks;
@@ -18,13 +20,7 @@ pub mod table;
 pub mod tls;
 mod trial;
 
-use std::{
-    future::Future,
-    path::PathBuf,
-    pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{future::Future, path::PathBuf, pin::Pin, sync::Arc, time::Duration};
 
 use handfast_core::{
     id::{BranchId, Cluster},
@@ -34,6 +30,8 @@ use handfast_core::{
 };
 use tokio::time::timeout;
 
+pub use capabilities::Capabilities;
+pub use http::claim::Claimant;
 pub use marks::Start;
 use refusal::WRONG_WORK;
 pub use refusal::refusal;
@@ -53,8 +51,14 @@ pub type Asked<'a, T> = Pending<'a, Result<T, Unreachable>>;
 /// became of a branch. No call panics on what the other side answers. Dropping a returned future
 /// must not leave a connection in a pool with a transaction open on it.
 pub trait Participant: Send + Sync {
-    /// `postgres`, `mysql`, `http`, `service` or `events`.
+    /// `postgres`, `mysql`, `http`, `service` or `events`: a word for people to read.
     fn kind(&self) -> &'static str;
+
+    /// What it can do. By default, what our adapter of the same kind can; one of another kind
+    /// keeps claims, and nothing more.
+    fn capabilities(&self) -> Capabilities {
+        Capabilities::implied_by(self.kind())
+    }
 
     /// Whether a new transaction should use [`Participant::hold`] and
     /// [`Participant::commit_one_phase`] here. The answer may change with the server's state.
@@ -163,6 +167,16 @@ pub trait Participant: Send + Sync {
 
     /// Checks whether this system can take part, and whether something would harm it.
     fn check(&self) -> Pending<'_, Vec<Finding>>;
+
+    /// Ends its tasks, closes its connections and gives up the claim, so that another node can
+    /// have it at once. What is prepared stays so; what is only held is rolled back. Later calls
+    /// reach nobody.
+    ///
+    /// It must return in bounded time, also if the system is down: our adapters take at most 2 s.
+    /// A claim that could not be given up ends after [`CLAIM_LASTS`].
+    fn close(&self) -> Pending<'_, ()> {
+        Box::pin(async {})
+    }
 }
 
 /// A branch that is to be worked on.
@@ -373,23 +387,29 @@ pub enum TlsMode {
     VerifyCa,
 }
 
-/// Makes the adapter that the address asks for. Does not connect yet.
+/// As [`open_as`], for a process with one node: all adapters that are made so claim as one.
 ///
 /// # Errors
 /// What is wrong with the settings, without secrets.
 pub fn open(settings: Settings) -> Result<Arc<dyn Participant>, String> {
+    open_as(settings, Claimant::of_process())
+}
+
+/// Makes the adapter that the address asks for, for one node. Does not connect yet.
+///
+/// The program need not install a provider for rustls. The driver for MariaDB and MySQL takes only
+/// that of the process, so TLS to these installs `ring` if the process has none by then.
+///
+/// # Errors
+/// What is wrong with the settings, without secrets.
+pub fn open_as(settings: Settings, claimant: &Claimant) -> Result<Arc<dyn Participant>, String> {
     let name = settings.name.clone();
     let opened = match settings.url.split("://").next().unwrap_or_default() {
         "postgres" | "postgresql" => postgres::open(settings),
         "mysql" | "mariadb" => mysql::open(settings),
-        "http" | "https" => http::open(settings),
+        "http" | "https" => http::open(settings, claimant),
         "service+http" | "service+https" => service::open(settings),
         other => Err(format!("unknown scheme `{other}`")),
     };
     opened.map_err(|why| format!("resource `{name}`: {why}"))
-}
-
-/// Locks a value that each change leaves whole, so that a panic elsewhere does no harm to it.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -17,13 +17,11 @@
 
 use std::{
     fmt,
-    sync::Mutex,
     time::{Duration, Instant},
 };
 
 use handfast_core::id::Cluster;
-
-use crate::lock;
+use parking_lot::Mutex;
 
 /// How long a mark is kept, in hours.
 pub(crate) const KEPT_HOURS: i64 = 24;
@@ -67,7 +65,7 @@ impl Pruning {
 
     /// Notes whether the server answered. Answers whether old marks are to be removed now.
     pub(crate) fn is_due(&self, answered: bool) -> bool {
-        let mut since = lock(&self.since);
+        let mut since = self.since.lock();
         if !answered {
             *since = None;
             return false;

@@ -51,10 +51,10 @@ use self::{
     work::{Fault, STAYS, Task},
 };
 use crate::{
-    Asked, Branch, Capacity, Claim, Finding, InDoubt, Mark, Participant, Pending, Prepared,
-    Settings, Unreachable, Wait,
+    Asked, Branch, Capabilities, Capacity, Claim, Finding, InDoubt, Mark, Participant, Pending,
+    Prepared, Settings, Unreachable, Wait,
+    background::{CLOSE_STEP, CLOSED},
     branches::{Branches, reused},
-    lock,
     marks::{PRUNE_TIMEOUT, Pruning},
     refusal::{self, refusal},
     within,
@@ -99,6 +99,10 @@ struct Mysql {
 impl Participant for Mysql {
     fn kind(&self) -> &'static str {
         "mysql"
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        Capabilities::MYSQL
     }
 
     fn one_phase(&self) -> bool {
@@ -154,7 +158,10 @@ impl Participant for Mysql {
     }
 
     fn claim(&self) -> Asked<'_, Claim> {
-        Box::pin(within(self.finish_timeout, self.claimer.claim(&self.sessions)))
+        Box::pin(within(self.finish_timeout, async {
+            let claim = self.claimer.claim(&self.sessions);
+            self.sessions.background.until_closed(claim).await.ok_or(CLOSED)?
+        }))
     }
 
     fn waits(&self) -> Asked<'_, Vec<Wait>> {
@@ -166,6 +173,14 @@ impl Participant for Mysql {
 
     fn check(&self) -> Pending<'_, Vec<Finding>> {
         Box::pin(check::check(&self.sessions, &self.marker, &self.engines))
+    }
+
+    fn close(&self) -> Pending<'_, ()> {
+        Box::pin(async {
+            self.branches.close();
+            self.sessions.close().await;
+            let _ = timeout(CLOSE_STEP, self.claimer.release()).await;
+        })
     }
 }
 
@@ -200,7 +215,7 @@ impl Mysql {
         // Until the branch is ended or prepared, closing its session is enough to undo everything.
         let worked = working.run(timeout_at(deadline, self.work(&task))).await;
         let worked = worked.map_err(Prepared::no)?.map_err(|_| {
-            let full = lock(&self.sessions.full).clone();
+            let full = self.sessions.full.lock().clone();
             let full = full.map(|why| format!("; no connection: {why}")).unwrap_or_default();
             let message = format!("no vote within {within:?}{full}");
             Prepared::no(refusal(refusal::TIMEOUT, Passing, message))
@@ -409,7 +424,7 @@ impl Mysql {
     fn prune(&self) {
         let (sessions, marker) = (self.sessions.clone(), self.marker.clone());
         let engines = self.engines.clone();
-        tokio::spawn(timeout(self.finish_timeout + PRUNE_TIMEOUT, async move {
+        self.sessions.background.spawn(timeout(self.finish_timeout + PRUNE_TIMEOUT, async move {
             let Ok(mut session) = sessions.alive().await else { return };
             if engines.read(&mut session).await.is_ok() && marker.prune(&mut session).await.is_ok()
             {

@@ -46,8 +46,9 @@ use self::{
     work::{Worked, Wrote},
 };
 use crate::{
-    Asked, Branch, Capacity, Claim, Finding, InDoubt, Mark, Participant, Pending, Prepared,
-    Settings, Unreachable, Wait,
+    Asked, Branch, Capabilities, Capacity, Claim, Finding, InDoubt, Mark, Participant, Pending,
+    Prepared, Settings, Unreachable, Wait,
+    background::{CLOSE_STEP, CLOSED},
     branches::Branches,
     marks::{PRUNE_TIMEOUT, Pruning},
     refusal::{self, refusal},
@@ -80,6 +81,10 @@ struct Postgres {
 impl Participant for Postgres {
     fn kind(&self) -> &'static str {
         "postgres"
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        Capabilities::POSTGRES
     }
 
     /// A standby that takes over cannot prove that a commit which it lacks was never answered. A
@@ -125,7 +130,8 @@ impl Participant for Postgres {
             }
             if self.pruning.is_due(list.is_ok() && !read_only) {
                 let pool = self.pool.clone();
-                tokio::spawn(timeout(self.finish_timeout + PRUNE_TIMEOUT, async move {
+                let limit = self.finish_timeout + PRUNE_TIMEOUT;
+                self.pool.background.spawn(timeout(limit, async move {
                     if let Ok(lease) = pool.finish().await
                         && lease.session.prune_marks().await.is_ok()
                     {
@@ -151,7 +157,8 @@ impl Participant for Postgres {
 
     fn claim(&self) -> Asked<'_, Claim> {
         Box::pin(within(self.finish_timeout, async {
-            self.claimer.claim(&self.pool).await.map_err(Fault::message)
+            let claim = self.pool.background.until_closed(self.claimer.claim(&self.pool)).await;
+            claim.ok_or(CLOSED)?.map_err(Fault::message)
         }))
     }
 
@@ -161,6 +168,14 @@ impl Participant for Postgres {
 
     fn check(&self) -> Pending<'_, Vec<Finding>> {
         Box::pin(check::check(&self.pool, self.connections_max))
+    }
+
+    fn close(&self) -> Pending<'_, ()> {
+        Box::pin(async {
+            self.branches.close();
+            self.pool.close().await;
+            let _ = timeout(CLOSE_STEP, self.claimer.release()).await;
+        })
     }
 }
 
@@ -354,7 +369,7 @@ impl Postgres {
     /// Frees the locks of a branch that ran out of time; an abort would do the same.
     fn evict_later(&self, branch: &BranchId) {
         let (pool, branch, limit) = (self.pool.clone(), branch.clone(), self.finish_timeout);
-        tokio::spawn(timeout(limit, async move {
+        self.pool.background.spawn(timeout(limit, async move {
             if let Ok(lease) = pool.finish().await
                 && lease.session.evict(&branch, false).await.is_ok()
             {

@@ -4,13 +4,11 @@ use std::{
     fmt, fs,
     os::unix::fs::MetadataExt,
     path::PathBuf,
-    sync::Mutex,
     time::{Duration, Instant, SystemTime},
 };
 
 use encoding_rs::{Encoding, UTF_8};
-
-use crate::lock;
+use parking_lot::Mutex;
 
 /// A file is looked at this often at most.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -104,7 +102,7 @@ impl<T: Clone> FromSecret<T> {
     /// The value of the secret as it is now. If the changed secret cannot be used, a warning is
     /// logged, and the value before it stays in use.
     pub(crate) fn get(&self) -> T {
-        let mut last = lock(&self.last);
+        let mut last = self.last.lock();
         if last.looked.elapsed() >= LOOK_EVERY {
             last.looked = Instant::now();
             let version = self.secret.version();

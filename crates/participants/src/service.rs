@@ -28,7 +28,8 @@ use self::{
     signature::Signer,
 };
 use crate::{
-    Asked, Branch, Finding, InDoubt, Participant, Pending, Prepared, Secret, Settings,
+    Asked, Branch, Capabilities, Finding, InDoubt, Participant, Pending, Prepared, Secret,
+    Settings,
     http::{CallError, Caller},
     refusal::{WRONG_WORK, bounded, refusal},
     secret::FromSecret,
@@ -140,6 +141,10 @@ impl Participant for Service {
         "service"
     }
 
+    fn capabilities(&self) -> Capabilities {
+        Capabilities::SERVICE
+    }
+
     fn prepare(&self, _: Branch, _: Work, _: Duration) -> Pending<'_, Prepared> {
         Box::pin(async { Prepared::no(refusal(WRONG_WORK, Cause::Request, ONLY_CALLED)) })
     }
@@ -162,6 +167,13 @@ impl Participant for Service {
 
     fn check(&self) -> Pending<'_, Vec<Finding>> {
         Box::pin(self.findings())
+    }
+
+    fn close(&self) -> Pending<'_, ()> {
+        Box::pin(async {
+            self.caller.close().await;
+            self.prober.close().await;
+        })
     }
 }
 

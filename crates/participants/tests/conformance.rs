@@ -3,11 +3,12 @@
 //! An adapter's tests implement [`Bed`] and invoke `conformance!` with a function that makes one;
 //! each case becomes a test. A case panics with what is wrong.
 
+mod closing;
 mod finishing;
 mod refusing;
 mod working;
 
-pub use self::{finishing::*, refusing::*, working::*};
+pub use self::{closing::*, finishing::*, refusing::*, working::*};
 
 use std::{
     sync::{
@@ -208,6 +209,8 @@ macro_rules! conformance {
             lock_waits_are_bounded
             statements_are_bounded
             a_deadlock_has_one_victim
+            closing_gives_up_the_claim_and_keeps_what_is_prepared
+            a_closed_adapter_holds_nothing_and_reaches_nobody
         }
     };
     ($make:path => $($case:ident)*) => {

@@ -1,5 +1,6 @@
 //! The HTTP adapter against services that answer well, badly, or not at all.
 
+mod closing;
 mod content;
 
 use std::{sync::Arc, time::Duration};

@@ -126,6 +126,11 @@ impl Caller {
         Ok(Self { pool, host, base_path, authorization, places })
     }
 
+    /// Closes all connections. Calls that are under way get no answer, and later ones are not sent.
+    pub async fn close(&self) {
+        self.pool.close().await;
+    }
+
     pub(crate) fn address(&self) -> &Uri {
         &self.pool.address
     }

@@ -20,7 +20,11 @@ use super::{
     Caller, read, said,
     wire::{ClaimAnswer, ClaimWanted},
 };
-use crate::{Claim, Unreachable, refusal::bounded};
+use crate::{
+    Claim, Unreachable,
+    background::{Background, CLOSE_STEP, CLOSED},
+    refusal::bounded,
+};
 
 /// How long the open request stays open.
 const HELD: Duration = Duration::from_secs(5);
@@ -29,12 +33,35 @@ const ANSWERED_WITHIN: Duration = Duration::from_secs(5);
 /// Before the open request is sent again after a fault.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// Names this process, for the service and its operators.
-static SESSION: LazyLock<String> = LazyLock::new(|| {
-    let host: String = host_name().chars().filter(char::is_ascii_graphic).take(64).collect();
-    let chance = RandomState::new().hash_one(std::process::id());
-    format!("process {} on host {host:?}, {chance:016x}", std::process::id())
-});
+/// One open node, as the services that it claims and their operators know it.
+///
+/// A database knows a node by its connection. A service needs a name: the same from all resources
+/// of a node, which may lead to one service, and another from every other node, even from a copy
+/// in the same process.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Claimant(Arc<str>);
+
+impl Claimant {
+    /// One that no other is equal to.
+    pub fn new() -> Self {
+        let host: String = host_name().chars().filter(char::is_ascii_graphic).take(64).collect();
+        let process = std::process::id();
+        let chance = RandomState::new().hash_one(process);
+        Self(format!("process {process} on host {host:?}, {chance:016x}").into())
+    }
+
+    /// For a process with only one node.
+    pub(crate) fn of_process() -> &'static Self {
+        static ONLY: LazyLock<Claimant> = LazyLock::new(Claimant::new);
+        &ONLY
+    }
+}
+
+impl Default for Claimant {
+    fn default() -> Self {
+        Self::new()
+    }
+}
 
 /// The name of this machine; empty if it is not known. It is never looked up on the network.
 pub fn host_name() -> String {
@@ -52,20 +79,31 @@ struct Shared {
     /// Of its own, so that calls never wait for the open request.
     caller: Caller,
     path: String,
+    claimant: Claimant,
     is_held: AtomicBool,
+    /// Whether the service may have given the claim, so that it is to be given up.
+    was_asked: AtomicBool,
+    background: Background,
 }
 
 impl Claimer {
-    pub(super) fn new(caller: Caller, cluster: &Cluster) -> Self {
-        let path = format!("/v1/claims/{cluster}");
-        Self(Arc::new(Shared { caller, path, is_held: AtomicBool::new(false) }))
+    pub(super) fn new(caller: Caller, cluster: &Cluster, claimant: &Claimant) -> Self {
+        Self(Arc::new(Shared {
+            caller,
+            path: format!("/v1/claims/{cluster}"),
+            claimant: claimant.clone(),
+            is_held: AtomicBool::new(false),
+            was_asked: AtomicBool::new(false),
+            background: Background::default(),
+        }))
     }
 
     pub(super) async fn claim(&self) -> Result<Claim, Unreachable> {
-        let claim = self.0.ask(Duration::ZERO).await?;
+        let claim = self.0.background.until_closed(self.0.ask(Duration::ZERO)).await;
+        let claim = claim.ok_or_else(|| Unreachable(CLOSED.into()))??;
         if claim == Claim::Ours && !self.0.is_held.swap(true, Ordering::AcqRel) {
             let held = Arc::downgrade(&self.0);
-            tokio::spawn(async move {
+            self.0.background.spawn(async move {
                 while let Some(shared) = held.upgrade() {
                     let asked = Instant::now();
                     let pause = match shared.ask(HELD).await {
@@ -84,13 +122,30 @@ impl Claimer {
         }
         Ok(claim)
     }
+
+    /// Gives the claim up. Breaking the open request does that too, but only if the service has
+    /// it at this moment, and nobody tells when.
+    pub(super) async fn close(&self) {
+        let Shared { caller, path, was_asked, background, .. } = &*self.0;
+        background.close().await;
+        if was_asked.swap(false, Ordering::AcqRel) {
+            let (path, body) = (format!("{path}/release"), self.0.body(Duration::ZERO));
+            drop(caller.call(Method::POST, &path, body, CLOSE_STEP).await);
+        }
+        caller.close().await;
+    }
 }
 
 impl Shared {
-    async fn ask(&self, held: Duration) -> Result<Claim, Unreachable> {
+    fn body(&self, held: Duration) -> Vec<u8> {
         let held_ms = u64::try_from(held.as_millis()).unwrap_or(u64::MAX);
-        let body = serde_json::to_vec(&ClaimWanted { session: SESSION.clone(), held_ms });
-        let body = body.expect("text and a number are JSON");
+        let wanted = ClaimWanted { session: self.claimant.0.to_string(), held_ms };
+        serde_json::to_vec(&wanted).expect("text and a number are JSON")
+    }
+
+    async fn ask(&self, held: Duration) -> Result<Claim, Unreachable> {
+        self.was_asked.store(true, Ordering::Release);
+        let body = self.body(held);
         let answer = self.caller.call(Method::POST, &self.path, body, held + ANSWERED_WITHIN).await;
         let (status, body) = answer.map_err(|error| Unreachable(bounded(error.to_string())))?;
         match status {

@@ -5,7 +5,7 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -16,12 +16,16 @@ use hyper::{
 };
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::connect::HttpConnector;
+use parking_lot::Mutex;
 use rustls::ClientConfig;
 use tokio::time::{Instant, sleep_until, timeout};
 use tower::ServiceExt as _;
 
 use super::{CallError, call::connector, early_answer::EarlyAnswer};
-use crate::{lock, refusal::with_causes};
+use crate::{
+    background::{Background, CLOSED},
+    refusal::with_causes,
+};
 
 /// How long a kept connection may take to be at rest after its last answer.
 const READY_WITHIN: Duration = Duration::from_millis(20);
@@ -32,6 +36,7 @@ pub struct Pool<B> {
     pub(super) address: Uri,
     idle: Arc<Mutex<Idle<B>>>,
     idle_timeout: Duration,
+    background: Background,
 }
 
 /// The idle connections.
@@ -56,7 +61,8 @@ where
         idle_timeout: Duration,
     ) -> Self {
         let idle = Arc::new(Mutex::new(Idle { connections: VecDeque::new(), is_watched: false }));
-        Self { connector: connector(tls, connect_timeout), address, idle, idle_timeout }
+        let (connector, background) = (connector(tls, connect_timeout), Background::default());
+        Self { connector, address, idle, idle_timeout, background }
     }
 
     /// Sends a request. The connection is to be given back when the answer's body has been read.
@@ -98,26 +104,34 @@ where
 
     /// Takes back a connection that is idle now.
     pub fn give_back(&self, connection: SendRequest<B>) {
-        let mut idle = lock(&self.idle);
+        let mut idle = self.idle.lock();
         idle.connections.push_back((Instant::now() + self.idle_timeout, connection));
         if !std::mem::replace(&mut idle.is_watched, true) {
-            tokio::spawn(close_old(Arc::downgrade(&self.idle)));
+            self.background.spawn(close_old(Arc::downgrade(&self.idle)));
         }
     }
 
+    /// Closes all connections, also those in use, and makes none from now on.
+    pub async fn close(&self) {
+        self.background.close().await;
+        self.idle.lock().connections.clear();
+    }
+
     fn take(&self) -> Option<SendRequest<B>> {
-        let mut idle = lock(&self.idle);
+        let mut idle = self.idle.lock();
         idle.close_old();
         idle.connections.pop_back().map(|(_, connection)| connection)
     }
 
     async fn connect(&self) -> Result<SendRequest<B>, CallError> {
-        let stream = self.connector.clone().oneshot(self.address.clone()).await;
+        let stream = self.connector.clone().oneshot(self.address.clone());
+        let stream = self.background.until_closed(stream).await;
+        let stream = stream.ok_or_else(|| CallError::NotSent(CLOSED.into()))?;
         let stream = stream.map_err(|error| CallError::NotSent(why(&*error)))?;
         let made = http1::handshake(EarlyAnswer::new(stream)).await;
         let (sender, connection) = made.map_err(|error| CallError::NotSent(why(&error)))?;
         // Its error also reaches the caller that waits for an answer.
-        tokio::spawn(connection.with_upgrades());
+        self.background.spawn(connection.with_upgrades());
         Ok(sender)
     }
 }
@@ -137,7 +151,7 @@ impl<B> Idle<B> {
 async fn close_old<B>(all: Weak<Mutex<Idle<B>>>) {
     while let Some(idle) = all.upgrade() {
         let next = {
-            let mut idle = lock(&idle);
+            let mut idle = idle.lock();
             let next = idle.close_old();
             idle.is_watched = next.is_some();
             next

@@ -121,10 +121,10 @@ pub struct Knows {
     pub any_cluster: bool,
 }
 
-/// `POST /v1/claims/{cluster}`.
+/// `POST /v1/claims/{cluster}`, and `POST /v1/claims/{cluster}/release`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClaimWanted {
-    /// Which process wants it, in words for an operator; no other's are the same.
+    /// Which node wants it, in words for an operator; no other's are the same.
     pub session: String,
     /// How long to wait with the answer, in ms. If the connection breaks before, the claim ends.
     #[serde(default)]

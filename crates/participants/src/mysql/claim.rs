@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 use tokio::sync::Mutex;
 
 use super::{connect::Connected, errors, sessions::Sessions};
-use crate::{CLAIM_LASTS, Claim, lock};
+use crate::{CLAIM_LASTS, Claim};
 
 /// How long a session that was cut may take to give up its claim, in seconds.
 const ENDING_S: u32 = 1;
@@ -39,7 +39,7 @@ impl Claimer {
         {
             let server = old.identity.clone();
             *kept = Some(old);
-            if lock(&sessions.newest_server).as_ref().is_none_or(|newest| *newest == server) {
+            if sessions.newest_server.lock().as_ref().is_none_or(|newest| *newest == server) {
                 return Ok(claim);
             }
             renewed = Some((claim, server));
@@ -47,7 +47,7 @@ impl Claimer {
         let mut new = sessions.address.connected().await.map_err(|why| why.message)?;
         if let Some((claim, server)) = renewed.filter(|(_, server)| *server == new.identity) {
             // The address leads here, so it is the other sessions that must move.
-            *lock(&sessions.newest_server) = Some(server);
+            *sessions.newest_server.lock() = Some(server);
             return Ok(claim);
         }
         let silence = format!("SET SESSION wait_timeout = {}", CLAIM_LASTS.as_secs());
@@ -58,6 +58,14 @@ impl Claimer {
         let claim = claim.await.map_err(|error| errors::in_words(&error))?;
         *kept = Some(new);
         Ok(claim)
+    }
+
+    /// Gives the claim up. Closing the connection does so too, but does not tell when.
+    pub(super) async fn release(&self) {
+        if let Some(mut kept) = self.conn.lock().await.take() {
+            drop(kept.conn.query_drop(format!("DO RELEASE_LOCK('{}')", self.lock)).await);
+            drop(kept.conn.disconnect().await);
+        }
     }
 
     async fn ask(&self, conn: &mut Conn) -> Result<Claim, Error> {

@@ -20,6 +20,7 @@ use tokio::time::timeout;
 use super::{errors, tunnel};
 use crate::{
     Secret, Settings, TlsMode,
+    background::CLOSED,
     refusal::{self, refusal},
     tls,
 };
@@ -47,6 +48,7 @@ pub(super) struct Address {
     /// Whether the driver has refused the server's certificate.
     needs_tunnel: AtomicBool,
     pub(super) connect_timeout: Duration,
+    is_closed: AtomicBool,
 }
 
 /// A connection on which nothing has happened yet.
@@ -117,8 +119,17 @@ impl Address {
             (TlsMode::Off, _) | (TlsMode::Verify, None) => None,
             _ => Some(Arc::new(tls::database_config(settings)?)),
         };
-        let needs_tunnel = AtomicBool::new(false);
-        Ok(Self { opts: opts(settings)?, secret, tls, needs_tunnel, connect_timeout })
+        let (needs_tunnel, is_closed) = (AtomicBool::new(false), AtomicBool::new(false));
+        Ok(Self { opts: opts(settings)?, secret, tls, needs_tunnel, connect_timeout, is_closed })
+    }
+
+    /// Makes no connection from now on.
+    pub(super) fn close(&self) {
+        self.is_closed.store(true, Relaxed);
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.is_closed.load(Relaxed)
     }
 
     /// The name of the database that the address names.
@@ -128,6 +139,9 @@ impl Address {
 
     /// Connects, and asks nothing.
     pub(super) async fn connect(&self) -> Result<Conn, Refusal> {
+        if self.is_closed() {
+            return Err(refusal(refusal::UNREACHABLE, Passing, CLOSED));
+        }
         let mut opts = OptsBuilder::from_opts(self.opts.clone());
         if let Some(secret) = &self.secret {
             let refused = |why| refusal(refusal::LOGIN_REFUSED, Passing, why);

@@ -5,12 +5,10 @@
 //! trigger, a function or a procedure, as far as their texts are shown to this user. To read such
 //! a table is fine.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex},
-};
+use std::{collections::HashMap, sync::Arc};
 
 use mysql_async::{Row, prelude::FromValue};
+use parking_lot::Mutex;
 
 use super::{
     sessions::{Session, Stopped},
@@ -19,7 +17,6 @@ use super::{
         tokens,
     },
 };
-use crate::lock;
 
 /// The tables of the session's database that do not roll back. Others are not looked for: a server
 /// may have very many.
@@ -73,7 +70,7 @@ impl Engines {
             let programs = sets.iter().flatten().flat_map(|row| programs(row, backslash));
             add_indirect_writes(&mut known, &programs.collect::<Vec<_>>());
         }
-        *lock(&self.0) = Arc::new(known);
+        *self.0.lock() = Arc::new(known);
         Ok(())
     }
 
@@ -107,7 +104,7 @@ impl Engines {
     }
 
     fn known(&self) -> Arc<HashMap<Name, Arc<str>>> {
-        lock(&self.0).clone()
+        self.0.lock().clone()
     }
 }
 

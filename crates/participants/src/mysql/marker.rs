@@ -5,10 +5,7 @@
 
 use std::{
     collections::HashSet,
-    sync::{
-        Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::Instant,
 };
 
@@ -17,6 +14,7 @@ use handfast_core::{
     vote::{Cause::Passing, Refusal},
 };
 use mysql_async::{Error, Row};
+use parking_lot::Mutex;
 
 use super::{
     connect::IS_READ_ONLY,
@@ -26,7 +24,7 @@ use super::{
     xa,
 };
 use crate::{
-    Branch, Settings, Start, lock,
+    Branch, Settings, Start,
     marks::{self, KEPT_HOURS, PRUNE_TIMEOUT},
     refusal::{self, refusal},
 };
@@ -96,12 +94,12 @@ impl Marker {
 
     /// The columns, as far as they are known.
     pub(super) fn form(&self) -> Form {
-        *lock(&self.form)
+        *self.form.lock()
     }
 
     /// Looks at the table again before the next branch: it is not as it was.
     pub(super) fn forget(&self) {
-        *lock(&self.form) = Form::Unknown;
+        *self.form.lock() = Form::Unknown;
         self.is_noted.store(false, Relaxed);
     }
 
@@ -180,7 +178,7 @@ impl Marker {
                 added => added.map(|_| Form::Gid)?,
             };
         }
-        *lock(&self.form) = form;
+        *self.form.lock() = form;
         Ok(())
     }
 

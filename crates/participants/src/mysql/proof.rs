@@ -10,18 +10,13 @@
 //! As text: `my:<began>:<started>:<server>:<place>:<witness>:<table>`, where the witness may be
 //! empty. Earlier versions wrote no table, or `my:<began>` alone.
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Instant,
-};
+use std::{sync::Arc, time::Instant};
 
 use handfast_core::vote::Proof;
+use parking_lot::Mutex;
 
 use super::connect::Identity;
-use crate::{
-    lock,
-    marks::{KEPT_HOURS, PROVES_HOURS, WITNESS_LASTS},
-};
+use crate::marks::{KEPT_HOURS, PROVES_HOURS, WITNESS_LASTS};
 
 /// What the proof of a branch holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -152,14 +147,14 @@ pub(super) struct LastMark(Mutex<Option<(String, Instant, Arc<Identity>)>>);
 impl LastMark {
     /// The mark, if it was committed on this server a short time ago.
     pub(super) fn get(&self, server: &Identity) -> Option<String> {
-        let last = lock(&self.0);
+        let last = self.0.lock();
         let (mark, at, of) = last.as_ref()?;
         (at.elapsed() < WITNESS_LASTS && **of == *server).then(|| mark.clone())
     }
 
     /// Notes that a mark is committed.
     pub(super) fn set(&self, mark: &str, server: &Arc<Identity>) {
-        *lock(&self.0) = Some((mark.into(), Instant::now(), server.clone()));
+        *self.0.lock() = Some((mark.into(), Instant::now(), server.clone()));
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::{
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
@@ -14,6 +14,7 @@ use std::{
 
 use handfast_core::{id::BranchId, vote::Refusal};
 use mysql_async::{Conn, Error, Row, prelude::Queryable};
+use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, OwnedSemaphorePermit, Semaphore},
     time::{Instant, timeout},
@@ -24,7 +25,7 @@ use super::{
     errors::{self, FULL},
     xa,
 };
-use crate::{Capacity, Settings, lock};
+use crate::{Capacity, Settings, background::Background};
 
 /// An idle session older than this is not trusted any more: something between may have cut it.
 const IDLE_MAX: Duration = Duration::from_secs(300);
@@ -39,6 +40,7 @@ const EVICT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The connections to one server.
 pub(super) struct Sessions {
     pub(super) address: Address,
+    pub(super) background: Background,
     idle: Mutex<Vec<Idle>>,
     work: Arc<Semaphore>,
     reserved: Arc<Semaphore>,
@@ -112,6 +114,7 @@ impl Sessions {
         let reserved = (connections_max / 4).clamp(1, RESERVED_MAX);
         Ok(Arc::new(Self {
             address: Address::new(settings)?,
+            background: Background::default(),
             idle: Mutex::default(),
             work: Arc::new(Semaphore::new(connections_max - reserved)),
             reserved: Arc::new(Semaphore::new(reserved)),
@@ -156,20 +159,28 @@ impl Sessions {
     pub(super) async fn fresh(self: &Arc<Self>) -> Result<Session, Refusal> {
         let permit = self.reserved.clone().acquire_owned().await;
         // It takes the place of an idle one among those that are allowed.
-        drop(lock(&self.idle).pop());
+        drop(self.idle.lock().pop());
         let connected = self.connect().await?;
         Ok(self.begin(connected, permit.expect("the semaphore is never closed"), false))
     }
 
     /// Closes all idle sessions: one of them turned out to be dead.
     pub(super) fn forget_idle(&self) {
-        let dead = std::mem::take(&mut *lock(&self.idle));
+        let dead = std::mem::take(&mut *self.idle.lock());
         drop(dead);
+    }
+
+    /// Ends the tasks and the idle sessions. One that is in use is closed when it comes back.
+    pub(super) async fn close(&self) {
+        self.background.finish().await;
+        self.address.close();
+        self.background.close().await;
+        self.forget_idle();
     }
 
     /// The sessions for work, as far as the server is known.
     pub(super) fn capacity(&self) -> Capacity {
-        let server = *lock(&self.server);
+        let server = *self.server.lock();
         let given = server.map_or(usize::MAX, |server| server.connections);
         let keeps_connections = server.is_some_and(|server| !server.detaches);
         Capacity { branches: self.work_max.min(given).max(1), keeps_connections }
@@ -192,7 +203,7 @@ impl Sessions {
             }
             let connected = self.connect().await;
             // One of ours will be free again.
-            if self.used.load(Relaxed) > 0 || !lock(&self.idle).is_empty() {
+            if self.used.load(Relaxed) > 0 || !self.idle.lock().is_empty() {
                 start = Instant::now();
             }
             match connected {
@@ -200,7 +211,7 @@ impl Sessions {
                 Err(why) if why.code != FULL => return Err(why),
                 // Others have them all, and may keep them.
                 Err(why) if start.elapsed() > self.address.connect_timeout => return Err(why),
-                Err(why) => *lock(&self.full) = Some(why.message),
+                Err(why) => *self.full.lock() = Some(why.message),
             }
             if finishes && waiting.is_none() {
                 waiting = Some(Waiting::new(&self.finishers));
@@ -211,9 +222,9 @@ impl Sessions {
 
     /// An idle session, as clean as a new one.
     async fn reuse(&self) -> Option<Connected> {
-        let idle = lock(&self.idle).pop().filter(|idle| idle.since.elapsed() < IDLE_MAX);
+        let idle = self.idle.lock().pop().filter(|idle| idle.since.elapsed() < IDLE_MAX);
         let Idle { mut connected, worked, .. } = idle?;
-        let is_here = lock(&self.newest_server).as_ref() == Some(&connected.identity);
+        let is_here = self.newest_server.lock().as_ref() == Some(&connected.identity);
         let reset = async { is_here && (!worked || connected.reset().await.is_ok()) };
         if matches!(timeout(self.address.connect_timeout, reset).await, Ok(true)) {
             return Some(connected);
@@ -224,9 +235,9 @@ impl Sessions {
 
     async fn connect(&self) -> Result<Connected, Refusal> {
         let connected = self.address.connected().await?;
-        *lock(&self.server) = Some(connected.server);
-        *lock(&self.newest_server) = Some(connected.identity.clone());
-        *lock(&self.full) = None;
+        *self.server.lock() = Some(connected.server);
+        *self.newest_server.lock() = Some(connected.identity.clone());
+        *self.full.lock() = None;
         Ok(connected)
     }
 
@@ -343,7 +354,10 @@ impl Session {
         let Self { conn, kill, server, identity, permit, is_tainted, worked, .. } = self;
         if !is_tainted && !kill.in_flight && !conn.is_disconnected() {
             let connected = Connected { conn, server, identity };
-            lock(&kill.sessions.idle).push(Idle { connected, since: Instant::now(), worked });
+            let mut idle = kill.sessions.idle.lock();
+            if !kill.sessions.address.is_closed() {
+                idle.push(Idle { connected, since: Instant::now(), worked });
+            }
         }
         // Only now that the session is idle, so that it is reused instead of a new connection.
         drop((kill, permit));
@@ -356,9 +370,12 @@ impl Drop for KillOnDrop {
         self.sessions.freed.notify_waiters();
         let Some(branch) = self.branch.take().filter(|_| self.in_flight) else { return };
         // Without a runtime the process is ending, and the server will see that itself.
-        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
+        // After closing, no session is left to end it with.
+        if tokio::runtime::Handle::try_current().is_err() || self.sessions.address.is_closed() {
+            return;
+        }
         let (sessions, dropped) = (self.sessions.clone(), self.session);
-        runtime.spawn(timeout(EVICT_TIMEOUT, async move {
+        self.sessions.background.spawn(timeout(EVICT_TIMEOUT, async move {
             let Ok(mut session) = sessions.finish().await else { return };
             match evict(&mut session, &branch, dropped.into()).await {
                 Ok(()) => session.give_back(),

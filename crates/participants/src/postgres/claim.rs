@@ -6,7 +6,7 @@ use tokio::sync::Mutex;
 use tokio_postgres::error::SqlState;
 
 use super::{connect::Connection, errors::Fault, pool::Pool, session::STARTED};
-use crate::{CLAIM_LASTS, Claim, lock};
+use crate::{CLAIM_LASTS, Claim};
 
 /// The claim of one resource. It takes no permit of the pool: a claim must not wait behind work.
 pub(super) struct Claimer {
@@ -31,7 +31,7 @@ impl Claimer {
         if let Some((connection, server)) = holder.take()
             && connection.client.batch_execute("SELECT").await.is_ok()
         {
-            let newest = lock(&pool.shared.newest_server).clone();
+            let newest = pool.shared.newest_server.lock().clone();
             let has_moved = newest.is_some_and(|newest| newest != server);
             *holder = Some((connection, server));
             if !has_moved {
@@ -43,7 +43,7 @@ impl Claimer {
         let server: String = connection.client.query_one_scalar(&started, &[]).await?;
         if holder.as_ref().is_some_and(|(_, claimed)| *claimed == server) {
             // The address leads here, so it is the pool that must move.
-            *lock(&pool.shared.newest_server) = Some(server);
+            *pool.shared.newest_server.lock() = Some(server);
             return Ok(Claim::Ours);
         }
         *holder = None;
@@ -68,6 +68,13 @@ impl Claimer {
             None => None,
         };
         Ok(Claim::Others(who.unwrap_or_else(|| "a session that has just ended".into())))
+    }
+
+    /// Gives the claim up. Closing the connection does so too, but does not tell when.
+    pub(super) async fn release(&self) {
+        if let Some((connection, _)) = self.holder.lock().await.take() {
+            drop(connection.client.batch_execute("SELECT pg_advisory_unlock_all()").await);
+        }
     }
 }
 

@@ -27,7 +27,7 @@ use super::{
     errors::{Fault, connect_fault},
     marker::rows,
 };
-use crate::{Secret, Settings, TlsMode, refusal, tls};
+use crate::{Secret, Settings, TlsMode, background::CLOSED, refusal, tls};
 
 /// Most time between two keepalive probes on an idle connection.
 const KEEPALIVE: Duration = Duration::from_secs(15);
@@ -39,6 +39,7 @@ pub(super) struct Connector {
     secret: Option<Secret>,
     tls: Option<MakeRustlsConnect>,
     timeout: Duration,
+    is_closed: AtomicBool,
 }
 
 /// A connection. Dropping it closes the socket at once: whatever was asked last may still happen
@@ -93,11 +94,23 @@ impl Connector {
             config.target_session_attrs(TargetSessionAttrs::ReadWrite);
         }
         let (secret, timeout) = (settings.secret.clone(), settings.connect_timeout);
-        Ok(Self { config, secret, tls, timeout })
+        Ok(Self { config, secret, tls, timeout, is_closed: AtomicBool::new(false) })
+    }
+
+    /// Makes no connection from now on.
+    pub(super) fn close(&self) {
+        self.is_closed.store(true, Relaxed);
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.is_closed.load(Relaxed)
     }
 
     /// Connects, and logs in.
     pub(super) async fn connect(&self) -> Result<Connection, Fault> {
+        if self.is_closed() {
+            return Err(Fault::Broken(CLOSED.into()));
+        }
         let mut config = self.config.clone();
         if let Some(secret) = &self.secret {
             let secret = secret.read();

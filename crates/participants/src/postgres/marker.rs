@@ -4,10 +4,7 @@
 //! ids again, but it has lost the witness of each branch that it lost.
 
 use std::{
-    sync::{
-        Mutex,
-        atomic::{AtomicBool, AtomicI64, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed},
     time::Instant,
 };
 
@@ -15,6 +12,7 @@ use handfast_core::{
     id::{BranchId, Cluster},
     vote::Proof,
 };
+use parking_lot::Mutex;
 use tokio_postgres::{Client, SimpleQueryMessage, SimpleQueryRow};
 
 use super::{
@@ -22,7 +20,7 @@ use super::{
     session::{Server, Session},
 };
 use crate::{
-    Branch, Start, lock,
+    Branch, Start,
     marks::{self, KEPT_HOURS, PROVES_HOURS, PRUNE_TIMEOUT, WITNESS_LASTS},
 };
 
@@ -174,8 +172,8 @@ impl Marks {
     /// is old enough to be removed.
     pub(super) fn earlier(&self, server: &Server) -> Option<String> {
         let instance = server.instance();
-        let known = lock(&self.witness).clone().filter(|known| known.server != instance);
-        let known = known.or_else(|| lock(&self.earlier).clone())?;
+        let known = self.witness.lock().clone().filter(|known| known.server != instance);
+        let known = known.or_else(|| self.earlier.lock().clone())?;
         let hours = i64::try_from(known.seen.elapsed().as_secs() / 3600).unwrap_or(i64::MAX);
         (hours < PROVES_HOURS).then_some(known.branch)
     }
@@ -213,7 +211,7 @@ impl Session {
         let marks = &self.shared.marks;
         let Ok(table) = &self.table else { return Ok(()) };
         let server = self.server.instance();
-        let known = lock(&marks.witness).clone();
+        let known = marks.witness.lock().clone();
         let is_young = |one: &Witness| one.server == server && one.seen.elapsed() < WITNESS_LASTS;
         if known.as_ref().is_some_and(is_young) || !self.takes_writes().await? {
             return Ok(());
@@ -227,12 +225,12 @@ impl Session {
         );
         let answers = self.client().simple_query(&text).await;
         let answers = answers.map_err(|error| self.unmarked(error))?;
-        let known = lock(&marks.witness).clone().filter(|known| known.server != server);
+        let known = marks.witness.lock().clone().filter(|known| known.server != server);
         if known.is_some() {
-            *lock(&marks.earlier) = known;
+            *marks.earlier.lock() = known;
         }
         let row = rows(&answers).next();
-        *lock(&marks.witness) = row.and_then(|row| {
+        *marks.witness.lock() = row.and_then(|row| {
             let (branch, began_s) = (row.get(0)?.into(), row.get(1)?.parse().ok()?);
             Some(Witness { branch, began_s, server, seen: Instant::now() })
         });
@@ -244,7 +242,7 @@ impl Session {
         let Some(Evidence::Mark { began_s, .. }) = Evidence::read(proof) else { return };
         let server = self.server.instance();
         // One that began long ago is soon removed.
-        if let Some(known) = &mut *lock(&self.shared.marks.witness)
+        if let Some(known) = &mut *self.shared.marks.witness.lock()
             && known.began_s <= began_s
             && known.server == server
         {
@@ -258,7 +256,7 @@ impl Session {
         let server = &self.server;
         let Ok(table) = &self.table else { return Proof(format!("{UNMARKED}{server}:{evidence}")) };
         // An old one may be removed before the branch is judged.
-        let known = lock(&self.shared.marks.witness).clone();
+        let known = self.shared.marks.witness.lock().clone();
         let young = known.filter(|known| known.seen.elapsed().as_secs() < 3600);
         let witness = young.map(|known| known.branch).unwrap_or_default();
         Proof(format!("{MARKED}{server}:{evidence}:{witness}:{table}"))

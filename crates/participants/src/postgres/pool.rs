@@ -5,11 +5,12 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, atomic::AtomicBool},
+    sync::{Arc, atomic::AtomicBool},
     time::{Duration, Instant},
 };
 
 use futures_util::{FutureExt, future::ready};
+use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, OnceCell, OwnedSemaphorePermit, Semaphore},
     time::timeout,
@@ -21,7 +22,7 @@ use super::{
     marker::Marks,
     session::{Cleaning, Session},
 };
-use crate::{Settings, lock};
+use crate::{Settings, background::Background};
 
 /// Fewest connections: one for work, one for finishing.
 const CONNECTIONS_MIN: usize = 2;
@@ -34,6 +35,7 @@ const RETRY: Duration = Duration::from_millis(100);
 pub(super) struct Pool {
     pub(super) connector: Connector,
     pub(super) shared: Arc<Shared>,
+    pub(super) background: Background,
     /// In the order of their return.
     idle: Mutex<VecDeque<Idle>>,
     work: Arc<Semaphore>,
@@ -111,6 +113,7 @@ impl Pool {
                 newest_server: Mutex::default(),
             }),
             connector: Connector::new(settings)?,
+            background: Background::default(),
             idle: Mutex::default(),
             work: Arc::new(Semaphore::new(all - reserve(all))),
             work_max: all - reserve(all),
@@ -124,7 +127,7 @@ impl Pool {
 
     /// How many sessions can work on branches at once.
     pub(super) fn capacity(&self) -> usize {
-        lock(&self.scarcity.state).room().min(self.work_max)
+        self.scarcity.state.lock().room().min(self.work_max)
     }
 
     /// A session to work on a branch; waits for a permit as long as the caller does.
@@ -164,15 +167,26 @@ impl Pool {
     /// which the next user waits for; by then it is usually done.
     pub(super) fn give_back(&self, lease: Lease, cleaning: Option<Cleaning>) {
         let Lease { session, permit, working, .. } = lease;
-        lock(&self.idle).push_back((session, cleaning));
-        drop((permit, working));
+        let mut idle = self.idle.lock();
+        if !self.connector.is_closed() {
+            idle.push_back((session, cleaning));
+        }
+        drop((idle, permit, working));
         self.returned.notify_one();
     }
 
     /// Closes all idle sessions, so that the next one is connected anew.
     pub(super) fn forget_idle(&self) {
-        let idle = std::mem::take(&mut *lock(&self.idle));
+        let idle = std::mem::take(&mut *self.idle.lock());
         drop(idle);
+    }
+
+    /// Ends the tasks and the idle sessions. One that is in use is closed when it comes back.
+    pub(super) async fn close(&self) {
+        self.background.finish().await;
+        self.connector.close();
+        self.background.close().await;
+        self.forget_idle();
     }
 
     async fn lease(
@@ -193,7 +207,7 @@ impl Pool {
         let connected = self.connector.connect().await;
         let connection = connected.inspect_err(|fault| {
             if fault.state() == FULL {
-                lock(&self.scarcity.state).refused = Some((others, Instant::now()));
+                self.scarcity.state.lock().refused = Some((others, Instant::now()));
             }
         })?;
         let check = || refuse_shared_sessions(&self.connector, &connection.client);
@@ -205,7 +219,7 @@ impl Pool {
     /// The last used that is clean already: its memory is warm, on both sides. Else the one that
     /// has been cleaned for longest.
     fn pop(&self) -> Option<Idle> {
-        let mut idle = lock(&self.idle);
+        let mut idle = self.idle.lock();
         let clean = idle.iter_mut().rposition(|(_, cleaning)| match cleaning {
             None => true,
             Some(under_way) => match under_way.now_or_never() {
@@ -239,7 +253,7 @@ impl Scarcity {
         loop {
             let freed = self.freed.notified();
             {
-                let mut state = lock(&self.state);
+                let mut state = self.state.lock();
                 if state.working < state.room() {
                     state.working += 1;
                     return Working(self.clone());
@@ -253,7 +267,7 @@ impl Scarcity {
 
 impl Drop for Working {
     fn drop(&mut self) {
-        lock(&self.0.state).working -= 1;
+        self.0.state.lock().working -= 1;
         self.0.freed.notify_one();
     }
 }

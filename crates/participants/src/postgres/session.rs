@@ -30,7 +30,7 @@ use super::{
     work::PROBE,
 };
 use crate::{
-    Branch, lock,
+    Branch,
     refusal::{self, refusal},
 };
 
@@ -202,7 +202,7 @@ impl Session {
         let (started, started_s): (String, _) = (row.try_get(1)?, row.try_get(2)?);
         let (role_query, role) = Role::prepare(client).await?;
         let table = shared.marks.resolve(client, !role.is_read_only).await?;
-        *lock(&shared.newest_server) = Some(started.clone());
+        *shared.newest_server.lock() = Some(started.clone());
         let session = Self {
             role_query,
             is_read_only: role.is_read_only,
@@ -226,7 +226,7 @@ impl Session {
 
     /// Whether it cannot be used again.
     pub(super) fn is_closed(&self) -> bool {
-        let has_moved = lock(&self.shared.newest_server).as_ref() != Some(&self.server.started);
+        let has_moved = self.shared.newest_server.lock().as_ref() != Some(&self.server.started);
         has_moved || self.client().is_closed() || self.is_outdated.load(Relaxed)
     }
 

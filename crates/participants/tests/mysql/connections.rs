@@ -125,3 +125,11 @@ async fn postgres_parameters_are_recognised() {
     assert_eq!(refused.code, "sql_syntax");
     assert!(refused.message.contains("write ? instead of $1"), "{}", refused.message);
 }
+
+#[tokio::test]
+async fn closing_ends_though_the_server_is_silent() {
+    let Some(bed) = bed("closing_ends_though_the_server_is_silent").await else { return };
+    let open = |url| bed.open(|settings| settings.url = url);
+    let url = bed.settings().url;
+    crate::conformance::closing_ends_though_the_server_is_silent(&bed, &url, open).await;
+}

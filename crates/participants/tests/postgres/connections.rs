@@ -200,3 +200,11 @@ async fn a_server_that_hides_its_log_works() {
     assert_eq!(db.abort(id.clone(), proof.clone()).await, Ack::Finished);
     assert!(matches!(db.commit(id, proof).await, Ack::Broken(_)));
 }
+
+#[tokio::test]
+async fn closing_ends_though_the_server_is_silent() {
+    let Some(bed) = bed("closing_ends_though_the_server_is_silent").await else { return };
+    let open = |url| bed.open(|settings| settings.url = url);
+    let url = bed.settings().url;
+    crate::conformance::closing_ends_though_the_server_is_silent(&bed, &url, open).await;
+}
