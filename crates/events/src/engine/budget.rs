@@ -36,11 +36,11 @@ impl Budget {
         Self { is_cancelled: Some(is_cancelled), ..self }
     }
 
-    pub(super) fn spend(&mut self, work: u64) {
+    pub(crate) fn spend(&mut self, work: u64) {
         self.left = self.left.saturating_sub(work);
     }
 
-    pub(super) fn is_used_up(&self) -> bool {
+    pub(crate) fn is_used_up(&self) -> bool {
         self.left == 0 || self.is_cancelled.as_ref().is_some_and(|flag| flag.load(Relaxed))
     }
 }

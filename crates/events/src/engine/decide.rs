@@ -1,19 +1,130 @@
-//! Decides whether an append can be carried out, and what it writes.
+//! Decides whether a command can be carried out, and what it writes. Every engine uses these rules.
 
 use std::collections::{BTreeMap, btree_map::Entry};
 
-use super::{
-    budget::Budget,
+use super::{Searched, budget::Budget, cuts::CUTS_MAX, view::View};
+pub use super::{
     holds::Holds,
-    view::{Search, Seen, View},
+    view::{Search, Seen},
 };
 use crate::{
-    limits::Invalid,
+    limits::{self, Invalid},
+    query::Query,
     store::{
-        Append, Change, Check, Conflict, Found, Part, Position, ReadError, Receipt, Refusal,
-        Stream, Version,
+        Append, BranchState, Change, Check, Command, Conflict, Event, Found, Part, Position,
+        ReadError, Receipt, Refusal, Stream, Version,
     },
 };
+
+/// What the rules need to know of a store, with everything that was decided before.
+pub trait Lookup {
+    /// The state of a stream.
+    fn stream(&self, name: &str) -> Result<Stream, ReadError>;
+    /// The newest token of a lock; 0 if there was none.
+    fn token(&self, lock: &str) -> Result<u64, ReadError>;
+    /// The event with the id of `event`, if there is or was one.
+    fn same_id(&self, event: &Event) -> Result<Option<Seen>, ReadError>;
+    /// The last event after a position that a query finds.
+    fn find(
+        &self,
+        query: &Query,
+        after: Position,
+        budget: &mut Budget,
+    ) -> Result<Search, ReadError>;
+}
+
+impl Lookup for View<'_> {
+    fn stream(&self, name: &str) -> Result<Stream, ReadError> {
+        View::stream(self, name)
+    }
+
+    fn token(&self, lock: &str) -> Result<u64, ReadError> {
+        View::token(self, lock)
+    }
+
+    fn same_id(&self, event: &Event) -> Result<Option<Seen>, ReadError> {
+        View::same_id(self, event)
+    }
+
+    fn find(
+        &self,
+        query: &Query,
+        after: Position,
+        budget: &mut Budget,
+    ) -> Result<Search, ReadError> {
+        View::find(self, query, after, budget)
+    }
+}
+
+impl Searched {
+    /// Checks a command against the limits, and searches for its queries with `find`, which also
+    /// returns the last position that it has seen.
+    pub(crate) fn new(
+        command: &Command,
+        mut find: impl FnMut(&Query, Position) -> Result<(Position, Search), Refusal>,
+    ) -> Result<Self, Refusal> {
+        let bytes = limits::check(command).map_err(Refusal::Invalid)?;
+        let mut looked = Vec::new();
+        for check in command.checks() {
+            let Check::Nothing { query, after } = check else { continue };
+            match find(query, *after)? {
+                (last, Search::Ended(found)) => looked.push((last, found)),
+                (_, Search::Unfinished) => return Ok(Self { bytes, looked: None }),
+            }
+        }
+        Ok(Self { bytes, looked: Some(looked) })
+    }
+
+    /// About how many bytes the command has, and how far its queries were looked for.
+    pub(crate) fn into_parts(self) -> (usize, Option<Vec<Looked>>) {
+        (self.bytes, self.looked)
+    }
+}
+
+impl Search {
+    /// The result of a search after a position, if it needs no look at any event.
+    pub fn obvious(query: &Query, after: Position, last: Position) -> Option<Self> {
+        (last <= after || query.finds_all()).then_some(Self::Ended((last > after).then_some(last)))
+    }
+}
+
+/// A command for a branch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BranchStep {
+    Prepare,
+    Commit,
+    Rollback,
+}
+
+/// The receipt of a step that was done before; `None` if it is to be carried out now. `ended` reads
+/// how the branch has ended, if it has: with its receipt, or with `None` if it was rolled back.
+pub fn branch_answer(
+    step: BranchStep,
+    is_prepared: bool,
+    ended: impl FnOnce() -> Result<Option<Option<Receipt>>, Refusal>,
+) -> Result<Option<Receipt>, Refusal> {
+    let repeated = Receipt { is_repeated: true, ..Receipt::default() };
+    if is_prepared && step != BranchStep::Rollback {
+        return Ok((step == BranchStep::Prepare).then_some(repeated));
+    }
+    match (step, ended()?) {
+        (BranchStep::Rollback, Some(Some(_))) => Err(Refusal::Branch(BranchState::Committed)),
+        (BranchStep::Rollback, Some(None)) => Ok(Some(repeated)),
+        (_, Some(Some(receipt))) => Ok(Some(receipt)),
+        (_, Some(None)) => Err(Refusal::Branch(BranchState::RolledBack)),
+        (BranchStep::Commit, None) => Err(Refusal::Branch(BranchState::Unknown)),
+        (_, None) => Ok(None),
+    }
+}
+
+/// Refuses an append with a cut if too many deletions are under way.
+pub fn admit_cuts(append: &Append, under_way: impl FnOnce() -> usize) -> Result<(), Refusal> {
+    let cuts = append.changes.iter().any(|change| matches!(change, Change::Cut { .. }));
+    match cuts && under_way() >= CUTS_MAX {
+        true => Err(Refusal::Busy("too many deletions are under way")),
+        false => Ok(()),
+    }
+}
 
 /// What becomes of an append.
 #[derive(Debug)]
@@ -43,7 +154,7 @@ pub type Looked = (Position, Option<Position>);
 /// Decides. `looked` has an entry for each check with a query; it is `None` if their search was
 /// given up.
 pub fn decide<'a>(
-    view: &View<'_>,
+    view: &impl Lookup,
     holds: &Holds,
     append: &'a Append,
     looked: Option<&[Looked]>,
@@ -109,7 +220,7 @@ fn too_much_work() -> Refusal {
 
 /// The versions that the events get.
 fn versions<'a>(
-    streams: &mut Streams<'a, '_>,
+    streams: &mut Streams<'a, '_, impl Lookup>,
     append: &'a Append,
     conflicts: &mut Vec<Conflict>,
 ) -> Result<Vec<Version>, ReadError> {
@@ -128,12 +239,12 @@ fn versions<'a>(
 }
 
 /// The states of streams, as they are after what was decided so far.
-struct Streams<'a, 'v> {
-    view: &'v View<'v>,
+struct Streams<'a, 'v, L> {
+    view: &'v L,
     known: BTreeMap<&'a str, Stream>,
 }
 
-impl<'a> Streams<'a, '_> {
+impl<'a, L: Lookup> Streams<'a, '_, L> {
     fn get(&mut self, name: &'a str) -> Result<&mut Stream, ReadError> {
         Ok(match self.known.entry(name) {
             Entry::Occupied(known) => known.into_mut(),
@@ -143,7 +254,7 @@ impl<'a> Streams<'a, '_> {
 }
 
 /// The events that are there already, each with its index in the append.
-fn seen(view: &View<'_>, append: &Append) -> Result<Vec<(usize, Seen)>, ReadError> {
+fn seen(view: &impl Lookup, append: &Append) -> Result<Vec<(usize, Seen)>, ReadError> {
     let mut seen = Vec::new();
     for (index, event) in append.events.iter().enumerate() {
         seen.extend(view.same_id(event)?.map(|seen| (index, seen)));
@@ -161,7 +272,7 @@ fn repeated(seen: &[(usize, Seen)], append: &Append) -> Option<Receipt> {
 }
 
 fn change<'a>(
-    streams: &mut Streams<'a, '_>,
+    streams: &mut Streams<'a, '_, impl Lookup>,
     changes: &'a [Change],
     conflicts: &mut Vec<Conflict>,
 ) -> Result<Vec<(&'a str, Version, Stream)>, ReadError> {
