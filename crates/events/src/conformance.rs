@@ -1,17 +1,25 @@
 //! The requirements for every engine, as checks. A failed check panics with what is wrong.
+//!
+//! Every engine runs [`conformance`]. One that a node can run on also runs [`node_conformance`].
 
-use std::{ops::ControlFlow, thread, time::Duration};
+use std::{ops::ControlFlow, sync::Arc, thread, time::Duration};
+
+use handfast_log::{LogError, transfer::Import};
 
 use crate::{
+    NodeStore,
     query::{Filter, Item, Query},
     store::{
         Append, Change, Check, Command, Conflict, Event, Expect, From, Position, Receipt, Refusal,
         Store, Stream, Version,
     },
+    transfer::EventItem,
 };
 
 mod appends;
 mod branches;
+mod moves;
+mod node;
 mod reads;
 mod streams;
 
@@ -28,19 +36,67 @@ pub struct Engine<'a, S> {
 /// # Panics
 /// If the engine fails one.
 pub fn conformance<S: Store>(mut engine: Engine<'_, S>) {
-    let checks = [appends::CHECKS, reads::CHECKS, streams::CHECKS, branches::CHECKS];
-    for check in checks.into_iter().flatten() {
+    for check in CHECKS.into_iter().flatten() {
         check(&mut Stores { engine: &mut engine });
     }
     order_has_no_gaps_for_a_reader(&(engine.fresh)());
 }
+
+/// Where one store is kept: a directory, or tables. It outlives the stores that it opens.
+pub trait Home {
+    /// Opens the store as its owner. The first call makes it, unless it was imported.
+    ///
+    /// # Errors
+    /// An engine may refuse while the store has another owner.
+    fn open(&self) -> Result<Arc<dyn NodeStore>, LogError>;
+
+    /// Begins an import. The store was never opened.
+    ///
+    /// # Errors
+    /// The suite expects none.
+    fn import(&self) -> Result<Box<dyn Import<EventItem>>, LogError>;
+}
+
+/// Makes a new, empty [`Home`].
+pub type Fresh<'a> = dyn FnMut() -> Box<dyn Home> + 'a;
+
+/// Runs every check of a [`NodeStore`], with those of [`move_conformance`] within the engine.
+///
+/// # Panics
+/// If the engine fails one.
+pub fn node_conformance(fresh: &mut Fresh<'_>) {
+    node::CHECKS.iter().for_each(|check| check(fresh));
+    check_moves(moves::Moving { from: fresh, to: None, homes: Vec::new() });
+}
+
+/// Checks that a store behaves the same after it has moved from one engine to another. This also
+/// runs the checks of [`conformance`], with a move wherever they open a store again.
+///
+/// # Panics
+/// If it does not.
+pub fn move_conformance(from: &mut Fresh<'_>, to: &mut Fresh<'_>) {
+    check_moves(moves::Moving { from, to: Some(to), homes: Vec::new() });
+}
+
+fn check_moves(mut moving: moves::Moving<'_, '_, '_>) {
+    for check in moves::CHECKS {
+        check(&mut moving);
+        moving.homes.clear();
+    }
+    for check in CHECKS.into_iter().flatten() {
+        check(&mut moving);
+        moving.homes.clear();
+    }
+}
+
+const CHECKS: [&[Run]; 4] = [appends::CHECKS, reads::CHECKS, streams::CHECKS, branches::CHECKS];
 
 /// One check.
 type Run = fn(&mut dyn Opener);
 
 /// An [`Engine`] of any kind.
 trait Opener {
-    fn fresh(&mut self) -> Box<dyn Store + '_>;
+    fn fresh(&mut self) -> Arc<dyn Store + '_>;
     /// Runs `before` on a new store, and `after` when it was opened again.
     fn reopened(&mut self, before: &mut dyn FnMut(&dyn Store), after: &mut dyn FnMut(&dyn Store));
 }
@@ -50,8 +106,8 @@ struct Stores<'a, 'e, S> {
 }
 
 impl<S: Store> Opener for Stores<'_, '_, S> {
-    fn fresh(&mut self) -> Box<dyn Store + '_> {
-        Box::new((self.engine.fresh)())
+    fn fresh(&mut self) -> Arc<dyn Store + '_> {
+        Arc::new((self.engine.fresh)())
     }
 
     fn reopened(&mut self, before: &mut dyn FnMut(&dyn Store), after: &mut dyn FnMut(&dyn Store)) {

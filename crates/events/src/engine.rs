@@ -6,6 +6,7 @@
 //! | `watermark` | how far the journal was synced |
 //! | `replacements` | only during a deletion: the frames that are being overwritten |
 //! | `slack` | a cache: how much space each segment would give back if it were packed |
+//! | `importing` | only until an import has finished; the store does not open |
 //! | `owner` | the lock of the process that uses the directory |
 //! | `index/` | the [`index`](crate::index); if it is missing or damaged, it is made again |
 //!
@@ -14,10 +15,10 @@
 //! to an append.
 
 use std::{
-    fs::{self, DirBuilder},
-    os::unix::fs::DirBuilderExt,
-    path::Path,
-    sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, mpsc},
+    fs,
+    panic::{self, AssertUnwindSafe},
+    path::{Path, PathBuf},
+    sync::{Arc, OnceLock, mpsc},
     thread::{self, JoinHandle},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -28,6 +29,7 @@ use handfast_log::{
     sqlite::{ACCEPT_LOSS, ACCEPTED_LOSS},
     watermark,
 };
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::{
     fault::fault,
@@ -44,8 +46,11 @@ use crate::{
 
 mod budget;
 mod cuts;
-mod decide;
+pub(crate) mod decide;
+mod export;
 mod holds;
+mod import;
+mod kept;
 mod matches;
 mod queue;
 mod read;
@@ -58,9 +63,11 @@ mod writer;
 pub use budget::Budget;
 use cuts::Cuts;
 use decide::Looked;
+pub(crate) use export::export;
+use kept::Exports;
 use queue::{Message, Queue, Request};
 pub use queue::{QUEUE_BYTES_MAX, QUEUE_MAX};
-use recover::recover;
+use recover::{open_segments, own, recover};
 use state::State;
 use view::{Search, View};
 use writer::Writer;
@@ -69,12 +76,17 @@ use writer::Writer;
 pub struct Engine {
     shared: Arc<Shared>,
     queue: Arc<Queue>,
-    writer: Option<JoinHandle<Result<(), LogError>>>,
-    cutter: Option<JoinHandle<()>>,
-    reclaimer: Mutex<Reclaimer>,
+    /// `None` after the end, as is the next.
+    running: Mutex<Option<Running>>,
+    reclaimer: Mutex<Option<Reclaimer>>,
     loss: Option<Loss>,
-    // The last field, so that the directory is released after everything else has ended.
-    _owner: Owner,
+}
+
+/// What an engine gives up when it ends.
+struct Running {
+    writer: JoinHandle<Result<(), LogError>>,
+    cutter: JoinHandle<()>,
+    owner: Owner,
 }
 
 /// A loss that was accepted when the store was opened.
@@ -89,8 +101,10 @@ pub struct Loss {
 /// What [`Engine::search`] has found out about a command.
 #[derive(Debug)]
 pub struct Searched {
-    bytes: usize,
-    looked: Option<Vec<Looked>>,
+    /// About how many bytes the command has.
+    pub(crate) bytes: usize,
+    /// For each check with a query; `None` if their search was given up.
+    pub(crate) looked: Option<Vec<Looked>>,
 }
 
 impl Searched {
@@ -103,9 +117,11 @@ impl Searched {
 /// What all threads use.
 #[derive(Debug)]
 struct Shared {
+    dir: PathBuf,
     segments: Arc<Segments>,
     index: Arc<Index>,
     cuts: Cuts,
+    exports: Exports,
     published: Mutex<Published>,
     /// Where the clock was set back, and to which time.
     clock_resets: Mutex<Vec<(Position, u64)>>,
@@ -119,6 +135,8 @@ struct Published {
     last: Position,
     at_ms: u64,
     end: Address,
+    /// Whether the engine has ended. The files may have another owner then.
+    is_shut_down: bool,
 }
 
 impl Engine {
@@ -127,11 +145,10 @@ impl Engine {
     /// # Errors
     /// Each says what to do. [`LogError::Damaged`] leaves the events as they were.
     pub fn open(dir: &Path) -> Result<Self, LogError> {
-        let made = DirBuilder::new().recursive(true).mode(0o700).create(dir);
-        made.map_err(fault("create", dir))?;
-        let owner = Owner::take(dir)?;
+        let owner = own(dir)?;
+        import::check_finished(dir)?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let segments = Arc::new(Segments::open(dir, now.as_nanos() as u64)?);
+        let segments = open_segments(dir)?;
         Replacements::finish(&segments)?;
         let accepts = dir.join(ACCEPT_LOSS);
         let is_accepted = accepts.exists();
@@ -139,9 +156,11 @@ impl Engine {
         let accepts_loss = is_accepted || (is_old && !dir.join(watermark::FILE).exists());
         let (journal, flusher, state) = recover(dir, &segments, accepts_loss)?;
         let shared = Arc::new(Shared {
+            dir: dir.into(),
             segments,
             index: Arc::clone(flusher.index()),
             cuts: Cuts::default(),
+            exports: Exports::default(),
             published: Mutex::default(),
             clock_resets: Mutex::default(),
             is_changed: Condvar::new(),
@@ -161,19 +180,20 @@ impl Engine {
         }
         writer.publish();
         writer.delete_prepared();
-        let queue = Arc::new(Queue::new(writer));
+        let queue = Arc::new(Queue::new(Arc::clone(&shared), writer));
         let (writing, cutting) = (Arc::clone(&queue), Arc::clone(&shared));
         let cause = if is_accepted { "`accept-loss` was there" } else { "`watermark` was missing" };
+        let writer = thread::spawn(move || writing.run());
+        let cutter = thread::spawn(move || {
+            cutting.guard("the eraser of an event store", || cuts::run(&todo, &cutting));
+        });
+        let reclaimer = Reclaimer::new(Arc::clone(&shared.segments), record::is_deleted);
         Ok(Self {
             loss: accepts_loss.then_some(Loss { cause, last }),
-            reclaimer: Mutex::new(Reclaimer::new(Arc::clone(&shared.segments), record::is_deleted)),
+            reclaimer: Mutex::new(Some(reclaimer)),
+            running: Mutex::new(Some(Running { writer, cutter, owner })),
             shared,
             queue,
-            writer: Some(thread::spawn(move || writing.run())),
-            cutter: Some(thread::spawn(move || {
-                cuts::run(&todo, &cutting.segments, &cutting.index, &cutting.cuts);
-            })),
-            _owner: owner,
         })
     }
 
@@ -211,7 +231,7 @@ impl Engine {
         limit: usize,
         visit: &mut Visit<'_>,
     ) -> Result<Position, ReadError> {
-        self.shared.view().read_backwards((after, before), filter, limit, visit)
+        self.shared.view()?.read_backwards((after, before), filter, limit, visit)
     }
 
     /// Gives back some of the disk space of deleted events: it reads or rewrites one file, while
@@ -222,23 +242,36 @@ impl Engine {
     pub fn reclaim(&self) -> Result<bool, LogError> {
         let end = self.shared.published().end;
         // The segment with the end is written, even if it is full.
-        lock(&self.reclaimer).step(end.saturating_sub(1))
+        let step = |reclaimer: &mut Reclaimer| reclaimer.step(end.saturating_sub(1));
+        self.reclaimer.lock().as_mut().map_or(Ok(false), step)
     }
 
     /// Finishes what was submitted, and leaves little work for the next opening.
     ///
     /// # Errors
     /// The next opening has more to do. Nothing that was acknowledged is lost.
-    pub fn close(mut self) -> Result<(), LogError> {
+    pub fn close(self) -> Result<(), LogError> {
         self.end()
     }
 
-    fn end(&mut self) -> Result<(), LogError> {
+    /// As [`NodeStore::shut_down`](crate::NodeStore::shut_down).
+    pub(crate) fn end(&self) -> Result<(), LogError> {
+        // Held to the end, so that a second caller returns only when the directory is free.
+        let mut running = self.running.lock();
+        let Some(Running { writer, cutter, owner }) = running.take() else { return Ok(()) };
         self.queue.close();
-        let written = self.writer.take().map(JoinHandle::join);
-        self.queue.abandon();
-        self.cutter.take().map(JoinHandle::join);
-        written.map_or(Ok(()), |written| written.unwrap_or(Err(LogError::Broken)))
+        let written = writer.join().unwrap_or(Err(LogError::Broken));
+        drop(cutter.join());
+        drop(self.reclaimer.lock().take());
+        self.shared.published().is_shut_down = true;
+        self.shared.is_changed.notify_all();
+        drop(owner);
+        written
+    }
+
+    /// The directory.
+    pub(crate) fn dir(&self) -> &Path {
+        &self.shared.dir
     }
 }
 
@@ -251,17 +284,35 @@ impl Drop for Engine {
 
 impl Shared {
     fn publish(&self, state: &State, end: Address) {
-        lock(&self.clock_resets).clone_from(&state.clock_resets);
-        *self.published() = Published { last: state.position, at_ms: state.at_ms, end };
+        self.clock_resets.lock().clone_from(&state.clock_resets);
+        let (last, at_ms) = (state.position, state.at_ms);
+        *self.published() = Published { last, at_ms, end, is_shut_down: false };
         self.is_changed.notify_all();
     }
 
     fn published(&self) -> MutexGuard<'_, Published> {
-        lock(&self.published)
+        self.published.lock()
     }
 
     fn failure(&self) -> Option<Arc<LogError>> {
-        self.failure.get().map(Arc::clone)
+        self.failure.get().map(Arc::clone).or_else(|| self.index.panic())
+    }
+
+    /// Runs `work`. A panic in it is the store's failure, after which nothing is written.
+    fn guard<T>(&self, place: &'static str, work: impl FnOnce() -> T) -> Option<T> {
+        let done = panic::catch_unwind(AssertUnwindSafe(work));
+        done.map_err(|panic| self.fail(LogError::panicked(place, &*panic))).ok()
+    }
+
+    /// Why the writer has not answered a question.
+    fn unanswered(&self) -> LogError {
+        if self.failure().is_some() { LogError::Broken } else { self.shut_down_error() }
+    }
+
+    /// The answer to everything after the end.
+    fn shut_down_error(&self) -> LogError {
+        let location = format!("the event store in {}", self.dir.display());
+        LogError::Unavailable { location, cause: "it was shut down".into() }
     }
 
     /// Remembers the first failure.
@@ -282,11 +333,14 @@ impl Shared {
     }
 
     /// What readers see now.
-    fn view(&self) -> View<'_> {
-        let Published { last, end, .. } = *self.published();
+    fn view(&self) -> Result<View<'_>, ReadError> {
+        let Published { last, end, is_shut_down, .. } = *self.published();
+        if is_shut_down {
+            return Err(self.shut_down_error().into());
+        }
         let cuts = self.cuts.get();
         let (segments, index) = (&self.segments, &*self.index);
-        View { segments, index, last, end, unwritten: (end, &[]), cuts }
+        Ok(View { segments, index, last, end, unwritten: (end, &[]), cuts })
     }
 }
 
@@ -301,7 +355,7 @@ impl Engine {
         let mut looked = Vec::new();
         for check in command.checks() {
             let Check::Nothing { query, after } = check else { continue };
-            let view = self.shared.view();
+            let view = self.shared.view().map_err(|why| self.shared.refusal(why))?;
             match view.find(query, *after, &mut budget).map_err(|why| self.shared.refusal(why))? {
                 Search::Ended(found) => looked.push((view.last, found)),
                 Search::Unfinished => return Ok(Searched { bytes, looked: None }),
@@ -353,7 +407,7 @@ impl Store for Engine {
         limit: usize,
         visit: &mut Visit<'_>,
     ) -> Result<Stream, ReadError> {
-        self.shared.view().read_stream(stream, from, limit, visit)
+        self.shared.view()?.read_stream(stream, from, limit, visit)
     }
 
     fn read(
@@ -363,18 +417,18 @@ impl Store for Engine {
         limit: usize,
         visit: &mut Visit<'_>,
     ) -> Result<Position, ReadError> {
-        self.shared.view().read(after, filter, limit, visit)
+        self.shared.view()?.read(after, filter, limit, visit)
     }
 
     fn streams(&self, prefix: &str, after: &str, limit: usize) -> Result<Streams, ReadError> {
-        self.shared.view().streams(prefix, after, limit)
+        self.shared.view()?.streams(prefix, after, limit)
     }
 
     fn position_before(&self, at_ms: u64) -> Result<Position, ReadError> {
-        let view = self.shared.view();
+        let view = self.shared.view()?;
         // All events before a reset count as no newer than it.
         let is_earlier = |reset: &&(Position, u64)| reset.0 <= view.last && reset.1 < at_ms;
-        let reset = lock(&self.shared.clock_resets).iter().rfind(is_earlier).copied();
+        let reset = self.shared.clock_resets.lock().iter().rfind(is_earlier).copied();
         view.position_before(at_ms, reset.map_or(0, |(position, _)| position))
     }
 
@@ -383,20 +437,15 @@ impl Store for Engine {
     }
 
     fn wait(&self, after: Position, at_most: Duration) -> Position {
-        let published = self.shared.published();
-        let is_behind = |published: &mut Published| published.last <= after;
-        let waited = self.shared.is_changed.wait_timeout_while(published, at_most, is_behind);
-        waited.unwrap_or_else(PoisonError::into_inner).0.last
+        let mut published = self.shared.published();
+        let is_behind = |now: &mut Published| now.last <= after && !now.is_shut_down;
+        self.shared.is_changed.wait_while_for(&mut published, is_behind, at_most);
+        published.last
     }
 
     fn prepared(&self) -> Result<Vec<(String, u64)>, LogError> {
         let (asker, answer) = mpsc::channel();
         self.queue.push(Message::Prepared(asker), 0, true);
-        answer.recv().map_err(|_| LogError::Broken)
+        answer.recv().map_err(|_| self.shared.unanswered())
     }
-}
-
-/// Each change under these locks leaves the value whole.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

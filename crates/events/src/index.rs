@@ -17,15 +17,17 @@
 
 use std::{
     fs::{self, File},
+    panic::{self, AssertUnwindSafe},
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     thread::JoinHandle,
 };
 
 use handfast_log::{LogError, files::private};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use serde::{Deserialize, Serialize};
 
 use crate::{fault::fault, journal::Address};
@@ -139,6 +141,7 @@ pub struct Index {
     merger: Mutex<Option<JoinHandle<()>>>,
     is_closing: AtomicBool,
     is_damaged: AtomicBool,
+    panic: OnceLock<Arc<LogError>>,
 }
 
 #[derive(Debug, Default)]
@@ -194,13 +197,14 @@ impl Index {
             merger: Mutex::default(),
             is_closing: AtomicBool::new(false),
             is_damaged: AtomicBool::new(false),
+            panic: OnceLock::new(),
         };
         Ok((index, checkpoint))
     }
 
     /// Adds entries, each to the end of its list.
     pub fn add<'a>(&self, entries: impl IntoIterator<Item = (&'a [u8], Entry)>) {
-        let mut lists = self.lists.write().unwrap_or_else(PoisonError::into_inner);
+        let mut lists = self.lists.write();
         entries.into_iter().for_each(|(term, entry)| lists.recent.add(term, entry));
     }
 
@@ -270,13 +274,27 @@ impl Index {
         read
     }
 
+    /// The first panic of one of its threads, if there was one.
+    pub(crate) fn panic(&self) -> Option<Arc<LogError>> {
+        self.panic.get().map(Arc::clone)
+    }
+
+    /// Runs the work of a thread, and remembers a panic in it.
+    fn guard<T>(&self, work: impl FnOnce() -> Result<T, LogError>) -> Result<T, LogError> {
+        panic::catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
+            let error = || LogError::panicked("the index of an event store", &*panic);
+            self.panic.get_or_init(|| Arc::new(error()));
+            Err(error())
+        })
+    }
+
     /// Whether long work in other threads should end.
     pub fn is_closing(&self) -> bool {
         self.is_closing.load(Ordering::Relaxed)
     }
 
     fn lists(&self) -> RwLockReadGuard<'_, Lists> {
-        self.lists.read().unwrap_or_else(PoisonError::into_inner)
+        self.lists.read()
     }
 }
 
@@ -303,8 +321,4 @@ impl Old {
 
 fn run_path(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{number:010}.run"))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

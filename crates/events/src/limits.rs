@@ -93,7 +93,7 @@ pub fn check_append(Append { checks, events, changes }: &Append) -> Result<usize
     Ok(bytes)
 }
 
-fn check_event(event: &Event, index: usize) -> Result<usize, Invalid> {
+pub(crate) fn check_event(event: &Event, index: usize) -> Result<usize, Invalid> {
     let named = |part: &str, text: &str| match fault_of_name(text) {
         Some(why) => Err(Invalid { field: format!("events[{index}].{part}"), why }),
         None => Ok(text.len() + NUMBER),

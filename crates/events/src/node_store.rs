@@ -2,18 +2,22 @@
 //!
 //! This is a trait of its own so that engines written against [`Store`] alone keep compiling.
 
-use std::{any::Any, sync::Arc};
+use std::{any::Any, fs, path::Path, sync::Arc};
 
 use handfast_log::{LogError, transfer::Export};
 
 use crate::{
-    engine::{Budget, Loss, Searched},
+    engine::{self, Budget, Engine, Loss, Searched},
     query::Filter,
     store::{Command, Done, Position, ReadError, Receipt, Refusal, Store, Visit},
     transfer::EventItem,
 };
 
 /// An event store that a node can run on.
+///
+/// [`Store::last_position`], `last_time_ms`, `loss`, `failure` and `is_deleting` do not block, so
+/// async code may call them. [`node_conformance`](crate::conformance::node_conformance) has the
+/// checks.
 pub trait NodeStore: Store + Any {
     /// Checks a command against the limits, and searches for the queries of its checks, so that
     /// the writer only has to look at what is new since. It reads only if there are such queries.
@@ -74,16 +78,89 @@ pub trait NodeStore: Store + Any {
     /// About how much space the store takes, in bytes. Blocks.
     fn bytes(&self) -> u64;
 
-    /// The whole store as it is at this call. Commands go on while it is read.
+    /// The whole store as it is at this call. Commands go on while it is read. What they cut
+    /// is erased from the store without waiting for the export, which still has it.
     ///
     /// # Errors
     /// The store has failed.
     fn export(self: Arc<Self>) -> Result<Box<dyn Export<EventItem>>, LogError>;
 
     /// Finishes what was submitted, ends the store's threads, and gives up its ownership. Later
-    /// commands are refused, and [`Store::wait`] returns at once. Blocks; may be repeated.
+    /// commands are refused, and [`Store::wait`] returns at once. Later reads are correct or
+    /// fail. Blocks; may be repeated.
     ///
     /// # Errors
     /// The next opening has more to do. Nothing that was acknowledged is lost.
     fn shut_down(&self) -> Result<(), LogError>;
+}
+
+impl NodeStore for Engine {
+    fn search(&self, command: &Command, budget: Budget) -> Result<Searched, Refusal> {
+        self.search(command, budget)
+    }
+
+    fn submit_searched(&self, command: Command, searched: Searched, at_ms: u64, done: Done) {
+        self.submit_searched(command, searched, at_ms, done);
+    }
+
+    fn carry_out_searched(
+        &self,
+        command: Command,
+        searched: Searched,
+        at_ms: u64,
+    ) -> Result<Receipt, Refusal> {
+        self.carry_out_searched(command, searched, at_ms)
+    }
+
+    fn read_backwards(
+        &self,
+        between: (Position, Position),
+        filter: &Filter,
+        limit: usize,
+        visit: &mut Visit<'_>,
+    ) -> Result<Position, ReadError> {
+        self.read_backwards(between, filter, limit, visit)
+    }
+
+    fn last_time_ms(&self) -> u64 {
+        self.last_time_ms()
+    }
+
+    fn loss(&self) -> Option<Loss> {
+        self.loss()
+    }
+
+    fn failure(&self) -> Option<Arc<LogError>> {
+        self.failure()
+    }
+
+    fn is_deleting(&self, stream: &str) -> bool {
+        self.is_deleting(stream)
+    }
+
+    fn reclaim(&self) -> Result<bool, LogError> {
+        self.reclaim()
+    }
+
+    fn bytes(&self) -> u64 {
+        size(self.dir())
+    }
+
+    fn export(self: Arc<Self>) -> Result<Box<dyn Export<EventItem>>, LogError> {
+        engine::export(self)
+    }
+
+    fn shut_down(&self) -> Result<(), LogError> {
+        self.end()
+    }
+}
+
+/// The size of the files in a directory, and in those below it. What cannot be read does not count:
+/// it may just have been removed.
+fn size(dir: &Path) -> u64 {
+    let size_of = |entry: fs::DirEntry| {
+        let file = entry.metadata().ok()?;
+        Some(if file.is_dir() { size(&entry.path()) } else { file.len() })
+    };
+    fs::read_dir(dir).into_iter().flatten().flatten().filter_map(size_of).sum()
 }

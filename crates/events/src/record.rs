@@ -32,7 +32,7 @@ const ENDED: u8 = 6;
 /// In a deleted event: the hashes of id and content follow. With 1, only that of the id does.
 const WITH_CONTENT: u8 = 2;
 /// The length of a [`content_hash`].
-const CONTENT_BYTES: usize = 4;
+pub(crate) const CONTENT_BYTES: usize = 4;
 
 /// A record, as it was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,15 +127,26 @@ pub fn placed(payload: &[u8], place: (Position, Version, u64), to: &mut Vec<u8>)
 /// room for the id: the shortest event with an id has nine bytes after its time.
 pub fn deleted(event: &Recorded<'_>, length: usize) -> Vec<u8> {
     let mut to = Vec::with_capacity(length);
-    skipped(event.position, event.version, event.at_ms, &mut to);
-    if let Some(id) = event.id {
-        to.pop();
-        to.push(WITH_CONTENT);
-        to.extend(id_hash(id).to_le_bytes());
-        to.extend(content_hash(event.stream, event.event_type, &event.tags, event.data));
-    }
+    let content = content_hash(event.stream, event.event_type, &event.tags, event.data);
+    let id = event.id.map(|id| (id_hash(id), &content[..]));
+    remains((event.position, event.version, event.at_ms), id, &mut to);
     to.resize(length, 0);
     to
+}
+
+/// Writes a deleted event, with the hashes of id and content if it had an id.
+pub(crate) fn remains(
+    (position, version, at_ms): (Position, Version, u64),
+    id: Option<(u64, &[u8])>,
+    to: &mut Vec<u8>,
+) {
+    skipped(position, version, at_ms, to);
+    if let Some((hash, content)) = id {
+        to.pop();
+        to.push(WITH_CONTENT);
+        to.extend(hash.to_le_bytes());
+        to.extend(content);
+    }
 }
 
 /// Writes a deleted event without an id. One that never was uses up its position.

@@ -1,11 +1,13 @@
 //! The engine passes the suite, and so does the model that the other tests compare it with.
 
-use std::cell::RefCell;
+use std::{cell::RefCell, sync::Arc};
 
 use handfast_events::{
-    Engine,
-    conformance::{self, conformance},
+    Engine, NodeStore,
+    conformance::{self, Home, conformance, node_conformance},
+    transfer::EventItem,
 };
+use handfast_log::{LogError, transfer::Import};
 
 use crate::{model::Model, scratch::Scratch};
 
@@ -50,6 +52,21 @@ fn the_engine_conforms_without_its_index() {
             Engine::open(&kept.last()).unwrap()
         },
     });
+}
+
+#[test]
+fn the_engine_can_run_a_node() {
+    node_conformance(&mut || Box::new(Scratch::new()));
+}
+
+impl Home for Scratch {
+    fn open(&self) -> Result<Arc<dyn NodeStore>, LogError> {
+        Ok(Arc::new(Engine::open(&self.dir)?))
+    }
+
+    fn import(&self) -> Result<Box<dyn Import<EventItem>>, LogError> {
+        Engine::import(&self.dir)
+    }
 }
 
 /// Directories that live as long as the test.

@@ -1,14 +1,15 @@
 //! Deletes the events of streams that were cut, from the disk.
 
-use std::sync::{Arc, PoisonError, RwLock, mpsc};
+use std::sync::{Arc, mpsc};
 
 use handfast_log::LogError;
+use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
-use super::terms::term;
+use super::{Shared, terms::term};
 use crate::{
-    index::{Index, Listing},
-    journal::{Fault, Replacements, Segments},
+    index::Listing,
+    journal::{Fault, Replacements},
     record::{self, Record},
     store::{Recorded, Version},
 };
@@ -43,36 +44,31 @@ pub struct Cuts(RwLock<Arc<Vec<Cut>>>);
 impl Cuts {
     /// As they are now.
     pub fn get(&self) -> Arc<Vec<Cut>> {
-        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.0.read())
     }
 
     /// Changes them. Readers keep what they have.
     pub fn change(&self, change: impl FnOnce(&mut Vec<Cut>)) {
-        let mut cuts = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut cuts = self.0.write();
         change(Arc::make_mut(&mut cuts));
     }
 }
 
 /// Carries out deletions until there will be no more. What fails is tried again at the next start.
-pub fn run(todo: &mpsc::Receiver<Cut>, segments: &Segments, index: &Index, cuts: &Cuts) {
+pub fn run(todo: &mpsc::Receiver<Cut>, shared: &Shared) {
     for first in todo {
         // All that wait share the syncs.
         let all: Vec<Cut> = [first].into_iter().chain(todo.try_iter()).collect();
-        let mut replacements = Replacements::new(segments);
-        let deleted =
-            all.iter().try_for_each(|cut| delete(cut, segments, index, &mut replacements));
+        let mut replacements = Replacements::new(&shared.segments);
+        let deleted = all.iter().try_for_each(|cut| delete(cut, shared, &mut replacements));
         if deleted.and(replacements.write()).is_ok() {
-            cuts.change(|cuts| cuts.retain(|cut| !all.contains(cut)));
+            shared.cuts.change(|cuts| cuts.retain(|cut| !all.contains(cut)));
         }
     }
 }
 
-fn delete(
-    cut: &Cut,
-    segments: &Segments,
-    index: &Index,
-    replacements: &mut Replacements<'_>,
-) -> Result<(), LogError> {
+fn delete(cut: &Cut, shared: &Shared, replacements: &mut Replacements<'_>) -> Result<(), LogError> {
+    let Shared { segments, index, .. } = shared;
     let term = term(b's', &cut.stream);
     let (mut from, mut found, mut buffer) = (cut.from, Vec::new(), Vec::new());
     while from < cut.to {
@@ -89,6 +85,7 @@ fn delete(
                 let Some(Record::Event(event)) = record::read(frame.payload) else {
                     return Ok(());
                 };
+                shared.exports.keep(&frame);
                 Ok(replacements.add(frame, &record::deleted(&event, frame.payload.len()))?)
             });
             match replaced {

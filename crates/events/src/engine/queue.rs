@@ -6,13 +6,14 @@
 
 use std::{
     mem,
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc},
+    sync::{Arc, mpsc},
     time::Duration,
 };
 
 use handfast_log::LogError;
+use parking_lot::{Condvar, Mutex};
 
-use super::{decide::Looked, lock, writer::Writer};
+use super::{Shared, decide::Looked, export::Moment, writer::Writer};
 use crate::store::{Command, Done, Refusal};
 
 /// Most commands that wait.
@@ -23,12 +24,17 @@ pub const QUEUE_BYTES_MAX: usize = 64 << 20;
 /// How often the files are checked while nothing is written.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 
+/// What a panic is said to be of.
+const WRITER: &str = "the writer of an event store";
+
 /// What waits for the writer.
 pub enum Message {
     /// A command.
     Request(Request),
     /// Wants the prepared branches, with their times.
     Prepared(mpsc::Sender<Vec<(String, u64)>>),
+    /// Wants to export the store as it is.
+    Export(mpsc::Sender<Moment>),
 }
 
 /// A command that waits for its turn.
@@ -41,7 +47,7 @@ pub struct Request {
 }
 
 impl Message {
-    /// Answers that nothing was done. Without an answer, who asks for branches knows that.
+    /// Answers that nothing was done. Without an answer, who has asked a question knows that.
     fn refuse(self, why: Refusal) {
         if let Self::Request(request) = self {
             (request.done)(Err(why));
@@ -51,6 +57,7 @@ impl Message {
 
 /// The queue, and the writer for whom holds it.
 pub struct Queue {
+    shared: Arc<Shared>,
     waiting: Mutex<Waiting>,
     /// Wakes the store's thread.
     wakes: Condvar,
@@ -69,22 +76,24 @@ struct Waiting {
 
 impl Queue {
     /// A queue for this writer.
-    pub fn new(writer: Writer) -> Self {
-        Self { waiting: Mutex::default(), wakes: Condvar::new(), writer: Mutex::new(Some(writer)) }
+    pub fn new(shared: Arc<Shared>, writer: Writer) -> Self {
+        let writer = Mutex::new(Some(writer));
+        Self { shared, waiting: Mutex::default(), wakes: Condvar::new(), writer }
     }
 
     /// Adds a message of about so many bytes, and sees to it that somebody takes it. That is the
     /// caller itself if it `may_write` and nobody else does.
     pub fn push(&self, message: Message, bytes: usize, may_write: bool) {
         {
-            let mut waiting = lock(&self.waiting);
+            let mut waiting = self.waiting.lock();
             let is_full = waiting.messages.len() >= QUEUE_MAX
                 || (waiting.bytes + bytes > QUEUE_BYTES_MAX && !waiting.messages.is_empty());
-            if waiting.is_closed || is_full {
+            // Who asks for anything else waits for it, so there are few of them.
+            if waiting.is_closed || (is_full && matches!(message, Message::Request(_))) {
                 let is_closed = waiting.is_closed;
                 drop(waiting);
                 return message.refuse(match is_closed {
-                    true => Refusal::Unwritten(Arc::new(LogError::Broken)),
+                    true => Refusal::Unwritten(Arc::new(self.shared.shut_down_error())),
                     false => Refusal::Busy("too many appends wait"),
                 });
             }
@@ -92,7 +101,7 @@ impl Queue {
             waiting.bytes += bytes;
         }
         if may_write
-            && let Ok(mut writer) = self.writer.try_lock()
+            && let Some(mut writer) = self.writer.try_lock()
             && let Some(writer) = writer.as_mut()
         {
             self.turn(writer);
@@ -103,7 +112,7 @@ impl Queue {
 
     /// Wakes the store's thread if there is something for it.
     fn wake(&self) {
-        let waiting = lock(&self.waiting);
+        let waiting = self.waiting.lock();
         if waiting.sleeps && (waiting.is_closed || !waiting.messages.is_empty()) {
             self.wakes.notify_one();
         }
@@ -112,46 +121,40 @@ impl Queue {
     /// Carries out what waits; false if nothing does.
     fn turn(&self, writer: &mut Writer) -> bool {
         let messages = {
-            let mut waiting = lock(&self.waiting);
+            let mut waiting = self.waiting.lock();
             waiting.bytes = 0;
             mem::take(&mut waiting.messages)
         };
         if messages.is_empty() {
             return false;
         }
-        writer.turn(messages);
+        self.shared.guard(WRITER, || writer.turn(messages));
         true
     }
 
     /// The work of the store's thread, until the queue is closed and empty.
     pub fn run(&self) -> Result<(), LogError> {
-        let _closing = Closing(self);
         while let Some(is_idle) = self.sleep() {
-            // After a panic nobody knows what the writer has done.
-            let mut writer = self.writer.lock().map_err(|_| LogError::Broken)?;
+            let mut writer = self.writer.lock();
             let Some(writer) = writer.as_mut() else { break };
             if is_idle {
-                writer.check();
-                writer.delete_prepared();
+                self.shared.guard(WRITER, || {
+                    writer.check();
+                    writer.delete_prepared();
+                });
             }
             while self.turn(writer) {}
         }
-        let writer = self.writer.lock().map_err(|_| LogError::Broken)?.take();
+        let writer = self.writer.lock().take();
         writer.map_or(Ok(()), Writer::close)
-    }
-
-    /// Lets go of the writer, which the store's thread leaves behind if it has panicked.
-    pub fn abandon(&self) {
-        drop(lock(&self.writer).take());
     }
 
     /// Waits for messages. True if there were none for a while; `None` at the end.
     fn sleep(&self) -> Option<bool> {
-        let mut waiting = lock(&self.waiting);
+        let mut waiting = self.waiting.lock();
         if waiting.messages.is_empty() && !waiting.is_closed {
             waiting.sleeps = true;
-            let woken = self.wakes.wait_timeout(waiting, CHECK_EVERY);
-            waiting = woken.unwrap_or_else(PoisonError::into_inner).0;
+            self.wakes.wait_for(&mut waiting, CHECK_EVERY);
             waiting.sleeps = false;
         }
         let is_idle = waiting.messages.is_empty();
@@ -160,20 +163,7 @@ impl Queue {
 
     /// Lets the store's thread end after what waits.
     pub fn close(&self) {
-        lock(&self.waiting).is_closed = true;
+        self.waiting.lock().is_closed = true;
         self.wake();
-    }
-}
-
-/// Answers nobody who still waits when the store's thread ends, which tells them that it has.
-struct Closing<'a>(&'a Queue);
-
-impl Drop for Closing<'_> {
-    fn drop(&mut self) {
-        let mut waiting: MutexGuard<'_, Waiting> = lock(&self.0.waiting);
-        waiting.is_closed = true;
-        let left = mem::take(&mut waiting.messages);
-        drop(waiting);
-        drop(left);
     }
 }

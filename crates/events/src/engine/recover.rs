@@ -1,8 +1,14 @@
 //! Brings the index up to the journal at a start, and names damage that is in the way.
 
-use std::{fs, path::Path, sync::Arc};
+use std::{
+    fs::{self, DirBuilder},
+    os::unix::fs::DirBuilderExt,
+    path::Path,
+    sync::Arc,
+    time::{SystemTime, UNIX_EPOCH},
+};
 
-use handfast_log::{LogError, sqlite::ACCEPT_LOSS};
+use handfast_log::{LogError, owner::Owner, sqlite::ACCEPT_LOSS};
 
 use super::state::{Note, State};
 use crate::{
@@ -13,13 +19,31 @@ use crate::{
     store::{Position, Recorded},
 };
 
+/// The directory of the index.
+pub const INDEX: &str = "index";
+
+/// Where a part of the journal begins that cannot be read, and where the journal goes on.
+pub type Hole = (Address, Address);
+
+/// Takes a directory, which is made if it is not there.
+pub fn own(dir: &Path) -> Result<Owner, LogError> {
+    DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(fault("create", dir))?;
+    Owner::take(dir)
+}
+
+/// The segments in a directory. A new journal gets the time as its id.
+pub fn open_segments(dir: &Path) -> Result<Arc<Segments>, LogError> {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    Segments::open(dir, now.as_nanos() as u64).map(Arc::new)
+}
+
 /// Opens index and journal, and reads what the index does not have.
 pub fn recover(
     dir: &Path,
     segments: &Arc<Segments>,
     accepts_loss: bool,
 ) -> Result<(Journal, Flusher, State), LogError> {
-    let path = dir.join("index");
+    let path = dir.join(INDEX);
     let (mut index, mut checkpoint) = Index::open(&path, segments.id)?;
     let mut note = serde_json::from_value::<Note>(checkpoint.note.take()).ok();
     // After a loss it may know events that are gone. Without its note, positions would be used
@@ -36,6 +60,7 @@ pub fn recover(
     }
     (state.position, state.at_ms) = (note.position, note.at_ms);
     (state.cuts, state.last, state.clock_resets) = (note.cuts, checkpoint.last, note.clock_resets);
+    (state.skipped, state.accepted) = (note.skipped, note.accepted);
     let mut flusher = Flusher::new(Arc::new(index));
     let opening = Opening { dir, last: checkpoint.last, accepts_loss };
     let opened = opening.open(Arc::clone(segments), &mut |group| {
@@ -49,7 +74,32 @@ pub fn recover(
         flusher.keep_up(|| state.checkpoint(&[]))
     });
     let journal = opened.map_err(|fault| refusal(dir, segments, fault))?;
+    if accepts_loss {
+        state.accepted = holes(segments, journal.end())?;
+    }
     Ok((journal, flusher, state))
+}
+
+/// Where files are missing before the last one. A scan passes over them without a word.
+pub fn missing_segments(segments: &Segments) -> Vec<Hole> {
+    let list = segments.list();
+    let ends = [0].into_iter().chain(list.iter().map(|segment| segment.end()));
+    ends.zip(&list).map(|(end, next)| (end, next.start)).filter(|(from, to)| from < to).collect()
+}
+
+/// All that cannot be read before `end`. By this an export tells accepted damage from new.
+fn holes(segments: &Arc<Segments>, end: Address) -> Result<Vec<Hole>, LogError> {
+    let mut holes = missing_segments(segments);
+    let first = segments.list().first().map_or(end, |segment| segment.first());
+    let mut scan = Scan::new(Arc::clone(segments), first, end);
+    loop {
+        match scan.next_frame() {
+            Ok(Some(_)) => {}
+            Ok(None) => return Ok(holes),
+            Err(Fault::Damaged { from, .. }) => holes.push((from, scan.at().min(end))),
+            Err(Fault::Log(error)) => return Err(error),
+        }
+    }
 }
 
 /// Applies the records of a branch that was prepared before the checkpoint.

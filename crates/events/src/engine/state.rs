@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{cuts::Cut, holds::Holds, terms::Terms};
+use super::{cuts::Cut, holds::Holds, recover::Hole, terms::Terms};
 use crate::{
-    index::Checkpoint,
-    journal::Address,
-    record::Record,
+    index::{Checkpoint, Index},
+    journal::{Address, Group},
+    record::{self, Record},
     store::{Append, Event, Position, Recorded},
 };
 
@@ -19,6 +19,10 @@ pub struct State {
     pub at_ms: u64,
     /// Where the clock was set back, and to which time.
     pub clock_resets: Vec<(Position, u64)>,
+    /// How many positions no record has.
+    pub skipped: u64,
+    /// The parts of the journal whose loss was accepted.
+    pub accepted: Vec<Hole>,
     /// The last record.
     pub last: Option<Address>,
     /// The prepared branches.
@@ -53,13 +57,32 @@ pub struct Note {
     /// Where the clock was set back, and to which time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub clock_resets: Vec<(Position, u64)>,
+    /// How many positions no record has.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub skipped: u64,
+    /// The parts of the journal whose loss was accepted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub accepted: Vec<Hole>,
     /// Where the records of the prepared branches are.
     pub prepared: Vec<Address>,
     /// Deletions that are not done.
     pub cuts: Vec<Cut>,
 }
 
+fn is_zero(number: &u64) -> bool {
+    *number == 0
+}
+
 impl State {
+    /// Applies a group that was just pushed to these addresses, and adds it to the index.
+    pub fn apply_written(&mut self, group: &Group, addresses: &[Address], index: &Index) {
+        for (payload, at) in group.payloads().zip(addresses) {
+            self.apply(&record::read(payload).expect("it was written here"), *at);
+        }
+        index.add(self.terms.iter());
+        self.terms.clear();
+    }
+
     /// Applies the record at this address.
     pub fn apply(&mut self, record: &Record<'_>, at: Address) {
         self.last = Some(at);
@@ -76,6 +99,7 @@ impl State {
                 if *at_ms < self.at_ms {
                     self.clock_resets.push((*position, *at_ms));
                 }
+                self.skipped += position.saturating_sub(self.position + 1);
                 (self.position, self.at_ms) = (*position, *at_ms);
             }
             Record::Stream { name, before, first, .. } if before < first => {
@@ -130,6 +154,8 @@ impl State {
             position: self.position,
             at_ms: self.at_ms,
             clock_resets: self.clock_resets.clone(),
+            skipped: self.skipped,
+            accepted: self.accepted.clone(),
             prepared: self.holds.branches().values().map(|prepared| prepared.at).collect(),
             cuts: [cuts, &self.cuts].concat(),
         };

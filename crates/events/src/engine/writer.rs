@@ -10,8 +10,9 @@ use handfast_log::LogError;
 
 use super::{
     Shared,
-    cuts::{CUTS_MAX, Cut},
-    decide::{Looked, Plan, Verdict, decide},
+    cuts::Cut,
+    decide::{BranchStep, Looked, Plan, Verdict, admit_cuts, branch_answer, decide},
+    export::Moment,
     holds::Holds,
     queue::{Message, Request},
     state::State,
@@ -21,7 +22,7 @@ use crate::{
     index::Flusher,
     journal::{Address, Fault, Group, Journal, Replacements, Scan},
     record::{self, Record},
-    store::{Append, BranchState, Change, Command, Position, Receipt, Refusal, Reset},
+    store::{Append, Command, Position, Receipt, Refusal, Reset},
 };
 
 /// Most branches that have ended, and whose prepared events are still on disk.
@@ -107,6 +108,7 @@ impl Writer {
                 let mut payload = Vec::with_capacity(frame.payload.len());
                 record::skipped(0, 0, 0, &mut payload);
                 payload.resize(frame.payload.len(), 0);
+                self.shared.exports.keep(&frame);
                 if replacements.add(frame, &payload).is_err() {
                     return;
                 }
@@ -122,7 +124,7 @@ impl Writer {
     pub fn turn(&mut self, messages: Vec<Message>) {
         let unwritten = self.prepare_turn();
         let (before, mut now_ms) = (self.state.last, 0);
-        let (mut results, mut askers) = (Vec::with_capacity(messages.len()), Vec::new());
+        let (mut results, mut questions) = (Vec::with_capacity(messages.len()), Vec::new());
         for message in messages {
             match (message, &unwritten) {
                 (Message::Request(request), None) => {
@@ -133,7 +135,7 @@ impl Writer {
                 (Message::Request(request), Some(error)) => {
                     (request.done)(Err(Refusal::Unwritten(Arc::clone(error))));
                 }
-                (Message::Prepared(asker), _) => askers.push(asker),
+                (question, _) => questions.push(question),
             }
         }
         let synced = match self.state.last == before {
@@ -151,11 +153,23 @@ impl Writer {
         if cuts || self.state.ended.len() >= ENDED_MAX {
             self.delete_prepared();
         }
-        for asker in askers.into_iter().filter(|_| self.shared.failure().is_none()) {
-            let branches = self.state.holds.branches().iter();
-            let branches = branches.map(|(name, branch)| (name.clone(), branch.at_ms));
-            // It may not wait any more.
-            let _ = asker.send(branches.collect());
+        if !questions.is_empty() && self.shared.failure().is_none() {
+            questions.into_iter().for_each(|question| self.answer(question));
+        }
+    }
+
+    /// Answers a question about what is published. Who has asked may not wait any more.
+    fn answer(&self, question: Message) {
+        match question {
+            Message::Prepared(asker) => {
+                let branches = self.state.holds.branches().iter();
+                let branches = branches.map(|(name, branch)| (name.clone(), branch.at_ms));
+                drop(asker.send(branches.collect()));
+            }
+            Message::Export(asker) => {
+                drop(asker.send(Moment::now(&self.shared, &self.state, self.journal.synced())));
+            }
+            Message::Request(_) => unreachable!("a command is no question"),
         }
     }
 
@@ -247,13 +261,8 @@ impl Writer {
         at_ms: u64,
         looked: Option<&[Looked]>,
     ) -> Result<Receipt, Refusal> {
-        if self.state.holds.branches().contains_key(branch) {
-            return Ok(Receipt { is_repeated: true, ..Receipt::default() });
-        }
-        match self.ended(branch)? {
-            Some(Some(receipt)) => return Ok(receipt),
-            Some(None) => return Err(Refusal::Branch(BranchState::RolledBack)),
-            None => {}
+        if let Some(receipt) = self.done_before(BranchStep::Prepare, branch)? {
+            return Ok(receipt);
         }
         if let Some(why) = self.state.holds.is_full(append) {
             return Err(Refusal::Busy(why));
@@ -272,13 +281,10 @@ impl Writer {
     }
 
     fn commit(&mut self, branch: &str, at_ms: u64) -> Result<Receipt, Refusal> {
-        let Some(prepared) = self.state.holds.branches().get(branch) else {
-            return match self.ended(branch)? {
-                Some(Some(receipt)) => Ok(receipt),
-                Some(None) => Err(Refusal::Branch(BranchState::RolledBack)),
-                None => Err(Refusal::Branch(BranchState::Unknown)),
-            };
-        };
+        if let Some(receipt) = self.done_before(BranchStep::Commit, branch)? {
+            return Ok(receipt);
+        }
+        let prepared = &self.state.holds.branches()[branch];
         // What it has checked is still true, and its ids are still free.
         let append = Append { checks: Vec::new(), ..prepared.append.clone() };
         let at = prepared.at;
@@ -350,10 +356,8 @@ impl Writer {
     }
 
     fn roll_back(&mut self, branch: &str) -> Result<Receipt, Refusal> {
-        match self.ended(branch)? {
-            Some(Some(_)) => return Err(Refusal::Branch(BranchState::Committed)),
-            Some(None) => return Ok(Receipt { is_repeated: true, ..Receipt::default() }),
-            None => {}
+        if let Some(receipt) = self.done_before(BranchStep::Rollback, branch)? {
+            return Ok(receipt);
         }
         self.group.add(|to| record::ended(branch, None, to));
         self.finish(0, Plan::default())
@@ -373,12 +377,7 @@ impl Writer {
             _ => self.journal.push(&self.group, &mut self.addresses),
         };
         if pushed.is_ok() {
-            for (payload, at) in self.group.payloads().zip(&self.addresses) {
-                let record = record::read(payload).expect("it was written here");
-                self.state.apply(&record, *at);
-            }
-            self.shared.index.add(self.state.terms.iter());
-            self.state.terms.clear();
+            self.state.apply_written(&self.group, &self.addresses, &self.shared.index);
         }
         self.group.clear();
         pushed.map_err(|error| {
@@ -397,16 +396,15 @@ impl Writer {
         looked: Option<&[Looked]>,
         is_prepared: bool,
     ) -> Result<Verdict<'a>, Refusal> {
-        let cuts = append.changes.iter().any(|change| matches!(change, Change::Cut { .. }));
-        if cuts && self.shared.cuts.get().len() + self.state.cuts.len() >= CUTS_MAX {
-            return Err(Refusal::Busy("too many deletions are under way"));
-        }
+        admit_cuts(append, || self.shared.cuts.get().len() + self.state.cuts.len())?;
         let decided = decide(&self.view(), &self.state.holds, append, looked, is_prepared);
         decided.map_err(|error| self.shared.refusal(error))
     }
 
-    fn ended(&self, branch: &str) -> Result<Option<Option<Receipt>>, Refusal> {
-        self.view().ended(branch).map_err(|error| self.shared.refusal(error))
+    /// The receipt of a step that was done before, or its refusal by the state of the branch.
+    fn done_before(&self, step: BranchStep, branch: &str) -> Result<Option<Receipt>, Refusal> {
+        let ended = || self.view().ended(branch).map_err(|error| self.shared.refusal(error));
+        branch_answer(step, self.state.holds.branches().contains_key(branch), ended)
     }
 
     fn view(&self) -> View<'_> {

@@ -2,13 +2,13 @@
 
 use std::{
     fs::File,
-    sync::{Arc, PoisonError, atomic::Ordering},
+    sync::{Arc, atomic::Ordering},
     thread::{self, JoinHandle},
 };
 
 use handfast_log::LogError;
 
-use super::{Checkpoint, Index, Old, Recent, lock, merge, run::Run, run::RunWriter, run_path};
+use super::{Checkpoint, Index, Old, Recent, merge, run::Run, run::RunWriter, run_path};
 use crate::fault::fault;
 
 /// How much memory recent entries take before they become a run.
@@ -73,7 +73,7 @@ impl Flusher {
         if let Some(checkpoint) = checkpoint.filter(|_| flushed.is_ok() && has_more) {
             flushed = self.flush(checkpoint);
         }
-        let merger = lock(&self.index.merger).take();
+        let merger = self.index.merger.lock().take();
         merger.map(JoinHandle::join);
         flushed
     }
@@ -90,14 +90,14 @@ impl Flusher {
 
     fn start(&mut self, checkpoint: Checkpoint) {
         {
-            let mut lists = self.index.lists.write().unwrap_or_else(PoisonError::into_inner);
+            let mut lists = self.index.lists.write();
             let next = Recent::like(&lists.recent);
             let recent = std::mem::replace(&mut lists.recent, next);
             let sealed = Some(Arc::new((recent, checkpoint)));
             lists.old = Arc::new(Old { sealed, runs: lists.old.runs.clone() });
         }
         let index = Arc::clone(&self.index);
-        self.running = Some(thread::spawn(move || write_sealed(&index)));
+        self.running = Some(thread::spawn(move || index.guard(|| write_sealed(&index))));
     }
 }
 
@@ -120,7 +120,7 @@ impl Index {
         fill: impl FnOnce(&mut RunWriter) -> Result<(), LogError>,
     ) -> Result<(u64, Arc<Run>), LogError> {
         let number = {
-            let mut manifest = lock(&self.manifest);
+            let mut manifest = self.manifest.lock();
             manifest.next += 1;
             manifest.next - 1
         };
@@ -146,7 +146,7 @@ impl Index {
         checkpoint: Option<&Checkpoint>,
     ) -> Result<(), LogError> {
         // Under this lock, the runs in the file are those in memory.
-        let mut manifest = lock(&self.manifest);
+        let mut manifest = self.manifest.lock();
         let runs = Arc::clone(&self.lists().old).runs.clone();
         let is_first = |run: &Arc<Run>| others.first().is_some_and(|first| Arc::ptr_eq(first, run));
         let start = runs.iter().position(is_first).unwrap_or(runs.len());
@@ -158,7 +158,7 @@ impl Index {
         }
         changed.write(&self.dir)?;
         *manifest = changed;
-        let mut lists = self.lists.write().unwrap_or_else(PoisonError::into_inner);
+        let mut lists = self.lists.write();
         let mut old = Old::clone(&lists.old);
         old.runs.splice(place, [run]);
         if checkpoint.is_some() {

@@ -4,7 +4,7 @@ use std::{fs, sync::Arc, thread};
 
 use handfast_log::LogError;
 
-use super::{Index, lock, run::Run};
+use super::{Index, run::Run};
 
 /// How many runs of a size are merged into one.
 const MERGED: usize = 6;
@@ -13,7 +13,7 @@ const SMALL: u64 = 200_000;
 
 /// Begins to merge in a thread of its own, if there is something to merge and none does.
 pub fn start(index: &Arc<Index>) {
-    let mut merger = lock(&index.merger);
+    let mut merger = index.merger.lock();
     let is_running = merger.as_ref().is_some_and(|merger| !merger.is_finished());
     if is_running || index.is_damaged() || choose(&index.lists().old.runs) == 0 {
         return;
@@ -23,7 +23,7 @@ pub fn start(index: &Arc<Index>) {
         #[cfg(target_os = "linux")]
         lower_priority();
         // What fails here has changed nothing, and is tried again after the next flush.
-        while merge(&index).unwrap_or(false) {}
+        while index.guard(|| merge(&index)).unwrap_or(false) {}
     }));
 }
 
