@@ -25,6 +25,8 @@ pub mod engine;
 pub mod index;
 pub mod record;
 
+pub mod tables;
+
 pub use engine::Engine;
 use handfast_log::{fault, journal, varint};
 pub use node_store::NodeStore;

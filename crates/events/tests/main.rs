@@ -6,7 +6,10 @@ mod scratch;
 
 mod damage;
 mod engines;
+mod exports;
+mod items;
 mod kill;
 mod reclaim;
 mod schedules;
 mod searches;
+mod tables;
