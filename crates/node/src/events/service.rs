@@ -357,12 +357,8 @@ impl Events {
         };
         let followers = gauge(recent.followers() as u64);
         metrics.register("event_followers", "Callers that follow events", followers);
-        let read = self.blocking(|events, store| {
-            // The keys of subjects are kept apart from the events.
-            let parts = [StoreName::Events, StoreName::Schemas, StoreName::Retention];
-            let parts = parts.into_iter().filter_map(|name| events.0.context.storage.store(name));
-            (store.last_position(), clock::ahead_ms(store), parts.map(|part| part.bytes()).sum())
-        });
+        let read =
+            self.with_store(|store| (store.last_position(), clock::ahead_ms(store), store.bytes()));
         if let Ok((last, ahead_ms, bytes)) = read.await {
             let help = "How far the times of new events are ahead of the machine's clock";
             let ahead = gauge(ahead_ms / 1_000);

@@ -269,7 +269,7 @@ impl Groups {
                     stop_point::reach("before_group_reply");
                     machines.answer(request, Ok(answer));
                 }
-                Effect::Read { group, after } => self.with_store(name, group, after),
+                Effect::Read { group, after } => self.read(name, group, after),
                 Effect::Find { group, key, after, to } => self.find(name, group, key, after, to),
                 Effect::Arm { timer, after_ms } => {
                     let timer = machines.arm(after_ms, Arc::clone(&name), timer);
