@@ -1,11 +1,13 @@
 //! A world in virtual time. Everything that can happen does, after the time that it takes. Faults
 //! are planned by the caller.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
+
+use foldhash::fast::FixedState;
 
 use crate::{
     random::Random,
-    world::{Action, Call, Cast, Message, Place, Step, World},
+    world::{Action, Call, Cast, Message, Packet, Place, Step, World},
 };
 
 /// How long something takes.
@@ -51,6 +53,35 @@ pub(crate) struct Event {
     is_planned: bool,
     /// The sync of its turn is over.
     is_synced: bool,
+}
+
+impl Event {
+    /// The message that arrives, if one does.
+    fn packet(&self) -> Option<&Packet> {
+        match &self.action {
+            Action::Step(Step::Deliver(packet, Cast::Yes)) => Some(packet),
+            _ => None,
+        }
+    }
+}
+
+/// Messages that are found by their address, and compared only if that fails. Hundreds may be under
+/// way after timers have fired in vain, and to compare each with each at every step would take
+/// longer than all other work of a simulation.
+struct Packets<'a> {
+    all: Vec<&'a Packet>,
+    addresses: HashSet<*const Message, FixedState>,
+}
+
+impl<'a> Packets<'a> {
+    fn of(packets: impl Iterator<Item = &'a Packet>) -> Self {
+        let all: Vec<_> = packets.collect();
+        Self { addresses: all.iter().map(|packet| Packet::as_ptr(packet)).collect(), all }
+    }
+
+    fn contains(&self, packet: &Packet) -> bool {
+        self.addresses.contains(&Packet::as_ptr(packet)) || self.all.contains(&packet)
+    }
 }
 
 /// A world and its clock.
@@ -165,14 +196,23 @@ impl VirtualTime {
     /// Gives everything that can happen a time, and drops what cannot happen any more.
     fn foresee(&mut self) {
         let mut can = Vec::new();
-        self.world.steps(&mut |action| match action {
-            Action::Lose(packet) => can.push(Action::Step(Step::Deliver(packet, Cast::Yes))),
-            Action::Step(Step::Restart(_) | Step::Deliver(_, Cast::No | Cast::ReadOnly)) => {}
+        self.world.steps_but_arrivals(&mut |action| match action {
+            Action::Step(Step::Restart(_)) => {}
             action if action.is_fault() => {}
             action => can.push(action),
         });
-        self.events.retain(|event| event.is_planned || can.contains(&event.action));
-        for action in can {
+        let world = &self.world;
+        let is_yes = |packet| !world.arrives(packet) || world.casts(packet).contains(&Cast::Yes);
+        let under_way = Packets::of(world.network.iter().filter(|packet| is_yes(packet)));
+        self.events.retain(|event| match event.packet() {
+            _ if event.is_planned => true,
+            Some(packet) => under_way.contains(packet),
+            None => can.contains(&event.action),
+        });
+        let timed = Packets::of(self.events.iter().filter_map(Event::packet));
+        let new = under_way.all.iter().filter(|packet| !timed.contains(packet));
+        let new = new.map(|packet| Action::Step(Step::Deliver(Packet::clone(packet), Cast::Yes)));
+        for action in new.chain(can).collect::<Vec<_>>() {
             if !self.events.iter().any(|event| event.action == action) {
                 let at_us = self.now_us + self.delay_us(&action);
                 self.push(at_us, action, false);
