@@ -39,6 +39,11 @@ impl Interrupt {
         Ok(Self(flag))
     }
 
+    /// Acts as a signal does, to end what other threads wait for.
+    pub fn raise(&self) {
+        self.0.store(true, Ordering::SeqCst);
+    }
+
     /// Fails if a signal has come.
     pub fn check(&self) -> Result<()> {
         if self.0.load(Ordering::SeqCst) { Err("interrupted".into()) } else { Ok(()) }

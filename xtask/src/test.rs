@@ -1,13 +1,14 @@
 //! The task `test`: every suite of the workspace, against real servers.
 //!
-//! Cargo builds the test binaries. They run here one by one, so that the summary can show each
-//! suite with its time and its servers. A second round repeats the tests of databases on MySQL and
-//! on the newest PostgreSQL.
+//! Cargo builds the test binaries. They run here one by one, because some tests kill the servers
+//! that all suites share. Only the simulator, which needs none, runs beside the others. A second
+//! round repeats the tests of databases on MySQL and on the newest PostgreSQL.
 
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
     process::Command,
+    thread,
     time::{Duration, Instant},
 };
 
@@ -24,6 +25,8 @@ use crate::{
 const BUILD_WITHIN: Duration = Duration::from_secs(60 * 60);
 /// The longest time of one suite. A test that hangs must not hang the run.
 const SUITE_WITHIN: Duration = Duration::from_secs(20 * 60);
+/// The same for the suite that runs beside the others, and yields to them.
+const BESIDE_WITHIN: Duration = Duration::from_secs(60 * 60);
 /// What is tested: the whole workspace, with the points at which kill tests stop a process.
 const WHAT: [&str; 3] = ["--workspace", "--features", "handfast-cli/kill-points"];
 /// The suites of the second round, and which of their tests run in it.
@@ -31,13 +34,22 @@ const SECOND_ROUND: [(&str, &[&str]); 2] = [
     ("handfast-participants tests", &["mysql::", "postgres::", "waits::"]),
     ("handfast-cli tests", &["start::"]),
 ];
+/// The suite that only computes. It gets the processor time that the others leave.
+const BESIDE: &str = "handfast-sim tests";
+/// The suites that mostly wait, for timeouts and for processes to start.
+const WAITING: [&str; 2] = ["handfast-cli tests", "handfast-participants tests"];
+/// Fewest of their tests at a time. With more, two cores would be too slow for their timeouts.
+const WAITING_THREADS: usize = 4;
 
 /// Options of the task.
 #[derive(clap::Args)]
 pub struct Options {
-    /// Run only tests whose path contains this.
+    /// Run only tests whose path contains this, and no examples of the documentation.
     #[arg(long)]
     filter: Option<String>,
+    /// Run the simulator's large checks to their end, which takes several minutes more.
+    #[arg(long)]
+    long: bool,
     /// Keep the servers' directories and logs.
     #[arg(long)]
     keep: bool,
@@ -48,18 +60,50 @@ pub fn run(options: &Options) -> Result<()> {
     let interrupt = Interrupt::listen()?;
     let mut suites = build(&interrupt)?;
     let again = second_round(&suites, options.filter.as_deref())?;
-    for suite in &mut suites {
-        suite.command.args(&options.filter);
+    match &options.filter {
+        Some(filter) => suites = matching(suites, filter)?,
+        None => suites.push(documentation()),
     }
-    suites.push(documentation(options));
-    let (mut summary, keep) = (Summary::default(), options.keep);
-    summary.run(suites, &servers::Options { keep, ..servers::Options::default() }, &interrupt)?;
+    let beside = suites.iter().position(|suite| suite.name == BESIDE).map(|at| suites.remove(at));
+    let beside = beside.map(|suite| suite.yielding(options.long));
+    let (summary, beside) = thread::scope(|scope| {
+        let beside = beside.map(|suite| scope.spawn(|| suite.run_quietly(&interrupt)));
+        let summary = rounds(suites, again, options.keep, &interrupt);
+        if summary.is_err() {
+            interrupt.raise();
+        }
+        (summary, beside.map(|running| running.join()))
+    });
+    let mut summary = summary?;
+    if let Some(ended) = beside {
+        let (report, said) = ended.map_err(|_| format!("`{BESIDE}` could not be followed"))?;
+        println!("\n=== {BESIDE}, beside the others\n{said}");
+        summary.reports.push(report?);
+    }
+    summary.print(std::env::var_os("CI").is_some())
+}
+
+/// Runs the first round and the second.
+fn rounds(
+    suites: Vec<Suite>,
+    again: Vec<Suite>,
+    keep: bool,
+    interrupt: &Interrupt,
+) -> Result<Summary> {
+    let mut summary = Summary::default();
+    if !suites.is_empty() {
+        summary.run(
+            suites,
+            &servers::Options { keep, ..servers::Options::default() },
+            interrupt,
+        )?;
+    }
     if !again.is_empty() {
         let mut packages = servers::NEWEST.iter().filter_map(|kind| kind.conda);
         match packages.try_for_each(|conda| conda.install().map(drop)) {
             Ok(()) => {
                 let wanted = servers::Options { keep, ..servers::Options::newest() };
-                summary.run(again, &wanted, &interrupt)?;
+                summary.run(again, &wanted, interrupt)?;
             }
             Err(why) => {
                 let what = "the tests on MySQL and on the newest PostgreSQL";
@@ -67,7 +111,25 @@ pub fn run(options: &Options) -> Result<()> {
             }
         }
     }
-    summary.print(std::env::var_os("CI").is_some())
+    Ok(summary)
+}
+
+/// The suites that have a test whose path contains the filter, each with only those tests.
+fn matching(suites: Vec<Suite>, filter: &str) -> Result<Vec<Suite>> {
+    let mut kept = Vec::new();
+    for mut suite in suites {
+        if tests_of(&suite.command)?.iter().any(|test| test.contains(filter)) {
+            suite.command.arg(filter);
+            kept.push(suite);
+        }
+    }
+    Ok(kept)
+}
+
+/// The paths of all tests of a test binary.
+fn tests_of(command: &Command) -> Result<Vec<String>> {
+    let listed = output(Command::new(command.get_program()).arg("--list"))?;
+    Ok(listed.lines().filter_map(|line| line.strip_suffix(": test")).map(Into::into).collect())
 }
 
 /// The suites of the second round, each with the names of its tests that match the filter.
@@ -76,10 +138,8 @@ fn second_round(suites: &[Suite], filter: Option<&str>) -> Result<Vec<Suite>> {
     for (name, areas) in SECOND_ROUND {
         let suite = suites.iter().find(|suite| suite.name == name);
         let first = &suite.ok_or_else(|| format!("there is no suite `{name}`"))?.command;
-        let listed = output(Command::new(first.get_program()).arg("--list"))?;
-        let tests = listed.lines().filter_map(|line| line.strip_suffix(": test"));
-        let mut tests: Vec<_> =
-            tests.filter(|test| areas.iter().any(|area| test.starts_with(area))).collect();
+        let mut tests = tests_of(first)?;
+        tests.retain(|test| areas.iter().any(|area| test.starts_with(area)));
         if tests.is_empty() {
             return Err(format!("`{name}` has no tests for the second round").into());
         }
@@ -146,12 +206,9 @@ fn suite(message: &Value) -> Option<Suite> {
 }
 
 /// The examples in the documentation are tests too.
-fn documentation(options: &Options) -> Suite {
+fn documentation() -> Suite {
     let mut command = repo::cargo();
     command.args(["test", "--doc", "--no-fail-fast"]).args(WHAT);
-    if let Some(filter) = &options.filter {
-        command.args(["--", filter]);
-    }
     Suite { name: "documentation".into(), command }
 }
 
@@ -163,16 +220,48 @@ struct Report {
 }
 
 impl Suite {
-    fn run(mut self, servers: &Servers, interrupt: &Interrupt) -> Result<Report> {
+    /// The same suite at the lowest priority, so that it delays no test that has a timeout.
+    fn yielding(self, long: bool) -> Self {
+        let Self { name, command: plain } = self;
+        let mut command =
+            in_package(Path::new("nice"), plain.get_current_dir().unwrap_or(Path::new(".")));
+        command.args(["-n", "19"]).arg(plain.get_program()).args(plain.get_args());
+        command.envs(long.then_some(("HANDFAST_TEST_LONG", "1")));
+        Self { name, command }
+    }
+
+    /// Runs it with the servers, and passes its output on.
+    fn run_with(mut self, servers: &Servers, interrupt: &Interrupt) -> Result<Report> {
         self.command.envs(servers.variables());
+        let waits = WAITING.iter().any(|name| self.name.starts_with(name));
+        if waits && std::env::var_os("RUST_TEST_THREADS").is_none() {
+            let threads = thread::available_parallelism()?.get().max(WAITING_THREADS);
+            self.command.env("RUST_TEST_THREADS", threads.to_string());
+        }
+        self.run(interrupt, SUITE_WITHIN, |stream, line| match stream {
+            Stream::Out => println!("{line}"),
+            Stream::Err => eprintln!("{line}"),
+        })
+    }
+
+    /// Runs it beside others, and returns its output. Its error is a text, to pass between threads.
+    fn run_quietly(self, interrupt: &Interrupt) -> (std::result::Result<Report, String>, String) {
+        let mut said = String::new();
+        let report = self.run(interrupt, BESIDE_WITHIN, |_, line| said.extend([line, "\n"]));
+        (report.map_err(|error| error.to_string()), said)
+    }
+
+    fn run(
+        mut self,
+        interrupt: &Interrupt,
+        within: Duration,
+        mut show: impl FnMut(Stream, &str),
+    ) -> Result<Report> {
         let started = Instant::now();
         let mut tally = Tally::default();
-        let ended = follow(&mut self.command, interrupt, SUITE_WITHIN, |stream, line| {
+        let ended = follow(&mut self.command, interrupt, within, |stream, line| {
             tally.read(line);
-            match stream {
-                Stream::Out => println!("{line}"),
-                Stream::Err => eprintln!("{line}"),
-            }
+            show(stream, line);
         });
         interrupt.check()?;
         // A crash or a hang leaves no result line, but it is a failure, too.
@@ -257,7 +346,7 @@ impl Summary {
         }
         for suite in suites {
             println!("\n=== {}", suite.name);
-            self.reports.push(suite.run(&servers, interrupt)?);
+            self.reports.push(suite.run_with(&servers, interrupt)?);
         }
         Ok(())
     }

@@ -11,6 +11,7 @@ use handfast_sim::{
 };
 
 use crate::{
+    bound::{Bound, long_row},
     page,
     worlds::{
         NONE, applied, held, one_key, one_phase, over_three, paxos, paxos_apart, read_then_write,
@@ -198,13 +199,15 @@ fn transactions_that_read_what_others_write() {
         .reached(&coverage);
 }
 
-/// The report of a check that found no violation.
-pub struct Walked(Report);
+/// The report of a check that found no violation; none if it has ended early, before it could come
+/// by every situation.
+pub struct Walked(Option<Report>);
 
 impl Walked {
     pub fn reached(&self, coverage: &[Goal]) {
+        let Some(report) = &self.0 else { return };
         for goal in coverage {
-            assert!(self.0.coverage.has(*goal), "never reached: {}", goal.name());
+            assert!(report.coverage.has(*goal), "never reached: {}", goal.name());
         }
     }
 }
@@ -213,7 +216,8 @@ impl Walked {
 pub fn walk(name: &str, setup: Setup) -> Walked {
     let begun = Instant::now();
     let options = Options { settles: true, states_max: 20_000_000 };
-    let report = check::run(setup.clone(), options, |_| ControlFlow::Continue(()));
+    let mut bound = Bound::default();
+    let report = check::run(setup.clone(), options, |progress| bound.watch(progress));
     let odd: Vec<_> = report.coverage.iter().filter(|goal| !setup.may_reach(*goal)).collect();
     assert!(odd.is_empty(), "{name} came by what it cannot: {odd:?}");
     let progress = report.explored.progress;
@@ -227,7 +231,13 @@ pub fn walk(name: &str, setup: Setup) -> Walked {
                 "configurations",
                 &[&[name.to_owned()], &numbers[..], &["holds".into()]].concat(),
             );
-            Walked(report)
+            bound.compare(name);
+            Walked(Some(report))
+        }
+        Verdict::NotFinished if bound.has_ended_it() => {
+            long_row("configurations", name);
+            bound.compare(name);
+            Walked(None)
         }
         Verdict::NotFinished => panic!("not finished"),
         Verdict::Violated(counterexample) => {

@@ -1,6 +1,7 @@
 //! Tests of the simulator, and the checks of the production machines.
 #![allow(clippy::unwrap_used)]
 
+mod bound;
 mod check;
 mod fold;
 mod groups;

@@ -15,7 +15,7 @@ pub fn table(name: &str, table: &str) {
 
 /// The same for one row of a table. Rows are sorted by their first cell.
 pub fn row(name: &str, cells: &[String]) {
-    let row = format!("| {} |", cells.join(" | "));
+    let row = line(cells);
     let key = format!("| {} |", cells[0]);
     between(name, |old| {
         let (head, rows) = old.split_at(old.find("-|\n").expect("the table has a head") + 3);
@@ -26,6 +26,21 @@ pub fn row(name: &str, cells: &[String]) {
     });
 }
 
+/// The row with these cells.
+pub fn line(cells: &[String]) -> String {
+    format!("| {} |", cells.join(" | "))
+}
+
+/// The row of a table that has this first cell.
+pub fn find(name: &str, first: &str) -> Option<String> {
+    let (key, mut found) = (format!("| {first} |"), None);
+    between(name, |old| {
+        found = old.lines().find(|line| line.starts_with(&key)).map(str::to_owned);
+        old.to_owned()
+    });
+    found
+}
+
 fn between(name: &str, renew: impl FnOnce(&str) -> String) {
     let _alone = WRITING.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
     let page = std::fs::read_to_string(PAGE).unwrap();
@@ -34,7 +49,7 @@ fn between(name: &str, renew: impl FnOnce(&str) -> String) {
     let (before, rest) = page.split_once(&begin).expect("the page has the table's beginning");
     let (old, after) = rest.split_once(&end).expect("the page has the table's end");
     let new = renew(old);
-    if std::env::var_os("HANDFAST_BLESS").is_some() {
+    if new != old && std::env::var_os("HANDFAST_BLESS").is_some() {
         std::fs::write(PAGE, format!("{before}{begin}{new}{end}{after}")).unwrap();
         return;
     }

@@ -5,15 +5,21 @@ use std::{collections::BTreeSet, fmt::Display, fmt::Write as _, ops::ControlFlow
 
 use handfast_core::machine::Output;
 use handfast_sim::{
-    explore::{self, Explored, Options, Verdict},
+    explore::{self, Explored, Options, Progress, Verdict},
     single::{ActionOf, Subject, Timed},
 };
 
-use crate::page;
+use crate::{
+    bound::{Bound, long_row},
+    page,
+};
 
-fn run<C: Subject>(case: &C) -> Explored<ActionOf<C>> {
+fn run<C: Subject>(
+    case: &C,
+    watch: impl FnMut(&Progress) -> ControlFlow<()>,
+) -> Explored<ActionOf<C>> {
     let options = Options { states_max: 1_000_000, settles: false };
-    explore::explore(case, options, |_| ControlFlow::Continue(()))
+    explore::explore(case, options, watch)
 }
 
 /// Checks that every case, with its name, holds. Writes the table `{machine} configurations`.
@@ -22,21 +28,24 @@ where
     C: Subject<Message: Display, Deed: Display>,
 {
     let mut table = String::from("\n| configuration | states | depth |\n|---|---:|---:|\n");
+    let title = format!("{machine} configurations");
     for (name, case) in cases {
-        let begun = Instant::now();
-        let Explored { progress, verdict } = run(&case);
+        let (begun, mut bound) = (Instant::now(), Bound::default());
+        let Explored { progress, verdict } = run(&case, |progress| bound.watch(progress));
         println!("{name}: {progress:?}, {:?}", begun.elapsed());
-        match verdict {
-            Verdict::Holds => {}
+        let row = match verdict {
+            Verdict::Holds => format!("| {name} | {} | {} |", progress.distinct, progress.depth),
+            Verdict::NotFinished if bound.has_ended_it() => long_row(&title, name),
             Verdict::NotFinished => panic!("not finished"),
             Verdict::Violated(found) => {
                 let lines = found.actions.iter().map(|action| format!("> {action}\n"));
                 panic!("{name}: {}\n{}", found.violation, lines.collect::<String>());
             }
-        }
-        let _ = writeln!(table, "| {name} | {} | {} |", progress.distinct, progress.depth);
+        };
+        bound.compare(&format!("{machine}: {name}"));
+        let _ = writeln!(table, "{row}");
     }
-    page::table(&format!("{machine} configurations"), &table);
+    page::table(&title, &table);
 }
 
 /// Checks that something is found in every mutant, and by each of the invariants. Writes the table
@@ -52,7 +61,7 @@ pub fn all_are_found<C, const N: usize>(
         String::from("\n| mutant | caught by | states | steps |\n|---|---|---:|---:|\n");
     let (mut survivors, mut idle) = (Vec::new(), BTreeSet::from(invariants));
     for (name, case) in mutants {
-        let Explored { progress, verdict } = run(&case);
+        let Explored { progress, verdict } = run(&case, |_| ControlFlow::Continue(()));
         let Verdict::Violated(found) = verdict else {
             survivors.push(name);
             continue;
