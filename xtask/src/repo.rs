@@ -83,6 +83,8 @@ pub fn files() -> Result<Vec<File>> {
 pub fn built_with(package: &str, depth: u32) -> Result<BTreeSet<String>> {
     let depth = depth.to_string();
     let mut tree = cargo();
+    // If features are unified over the workspace, cargo lists the packages of all members.
+    tree.env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION");
     tree.args(["tree", "--all-features", "--edges=no-dev", "--prefix=none"]);
     let tree = process::output(tree.args(["--package", package, "--depth", &depth]))?;
     // Each line is `name version …`.

@@ -4,6 +4,8 @@
 
 mod crates;
 mod docs;
+mod modules;
+mod paths;
 mod source;
 
 use crate::{Result, repo};
@@ -16,6 +18,7 @@ pub fn run() -> Result<()> {
         source::check(file, &mut findings);
         docs::check(file, &files, &mut findings);
     }
+    modules::check(&files, &mut findings);
     crates::check_walls(&mut findings)?;
     crates::check_lints(&files, &mut findings);
     for finding in &findings {

@@ -8,15 +8,23 @@ use crate::{
 };
 
 /// A crate, and the packages that it must not be built with, directly or indirectly.
-const WALLS: [(&str, &[&str]); 9] = [
+const WALLS: [(&str, &[&str]); 11] = [
     ("handfast-events", &["tokio", "handfast-participants", "handfast-server"]),
     ("handfast-log", &["tokio", "handfast-participants", "handfast-server"]),
     ("handfast-runtime", &["tokio", "handfast-participants", "handfast-server"]),
+    ("handfast-storage", &["tokio", "handfast-participants", "handfast-server"]),
+    ("handfast-node", &["axum", "handfast-client", "handfast-server", "handfast-sim"]),
     ("handfast-client", &["handfast-core", "handfast-log", "handfast-server"]),
     ("handfast-participants", &["handfast-log", "handfast-server"]),
     (
         "handfast-saga",
-        &["handfast-core", "handfast-log", "handfast-participants", "handfast-server"],
+        &[
+            "handfast-client",
+            "handfast-core",
+            "handfast-log",
+            "handfast-participants",
+            "handfast-server",
+        ],
     ),
     (
         "handfast-schema",
@@ -31,6 +39,10 @@ pub fn check_walls(findings: &mut Vec<String>) -> Result<()> {
     let core = "handfast-core";
     for name in built_with(core, 1)?.iter().filter(|name| *name != "serde") {
         findings.push(format!("{}:1: depends on `{name}`, but may on serde only", manifest(core)));
+    }
+    let wire = "handfast-wire";
+    for name in built_with(wire, u32::MAX)?.iter().filter(|name| name.starts_with("handfast-")) {
+        findings.push(format!("{}:1: must not be built with `{name}`", manifest(wire)));
     }
     for (name, forbidden) in WALLS {
         findings.extend(breaches(name, &built_with(name, u32::MAX)?, forbidden));

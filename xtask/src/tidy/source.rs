@@ -35,6 +35,9 @@ pub fn check(file: &File, findings: &mut Vec<String>) {
             }
         }
     }
+    if file.is("rs") && path.starts_with("crates/") && !path.contains("/tests/") {
+        kinds(file, findings);
+    }
     if path.starts_with("crates/core/src/") {
         pure(file, findings);
     }
@@ -88,6 +91,28 @@ fn log_lines(file: &File, findings: &mut Vec<String>) {
                 let path = &file.path;
                 findings.push(format!("{path}:{line}: a log line has a `{name}` of its own"));
             }
+        }
+    }
+}
+
+/// Checks that no decision rests on a participant's `kind()`, which is a word for people.
+fn kinds(file: &File, findings: &mut Vec<String>) {
+    let is_text = |value: &str| value.trim_start().starts_with('"');
+    for (at, call) in file.text.match_indices(".kind()") {
+        let (before, after) = (&file.text[..at], file.text[at + call.len()..].trim_start());
+        let line = before.rsplit('\n').next().unwrap_or_default();
+        let compared = ["==", "!="].iter().find_map(|sign| after.strip_prefix(sign));
+        let arms = after.strip_prefix('{').filter(|_| line.contains("match "));
+        let patterns = after.strip_prefix(',').filter(|_| line.contains("matches!("));
+        // A participant's kind is a text, whatever the other side is called.
+        let is_compared = compared
+            .or(arms)
+            .or(patterns)
+            .is_some_and(|other| is_text(other) || before.ends_with("participant"));
+        if is_compared || ["\" == ", "\" != "].iter().any(|reversed| line.contains(reversed)) {
+            let (path, number) = (&file.path, before.matches('\n').count() + 1);
+            let cure = "ask for `capabilities()`";
+            findings.push(format!("{path}:{number}: `kind()` is compared with a text; {cure}"));
         }
     }
 }
@@ -173,6 +198,21 @@ mod tests {
         );
         assert_eq!(findings("a.rs", &line("a = b.c,\n message = d, ")).len(), 1);
         assert_eq!(findings("a.rs", &line("why = message, levels, ")), [""; 0]);
+    }
+
+    #[test]
+    fn a_kind_that_is_compared_with_a_text_is_found() {
+        for (code, found) in [
+            ("a.kind() == \"http\"", 1),
+            ("\"http\" != a.kind()", 1),
+            ("a.participant.kind() != EVENTS", 1),
+            ("matches!(a.kind(), \"http\" | \"mysql\")", 1),
+            ("match a.kind() {\n\"http\" => b,", 1),
+            ("error.kind() == ErrorKind::NotFound", 0),
+            ("show(participant.kind(), \"is down\")", 0),
+        ] {
+            assert_eq!(findings("crates/node/src/a.rs", code).len(), found, "{code}");
+        }
     }
 
     #[test]
