@@ -1,7 +1,6 @@
 //! Distributed locks: takes, renews, releases and shows them.
 
 mod checks;
-mod problems;
 mod requests;
 mod service;
 mod transactions;

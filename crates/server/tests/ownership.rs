@@ -1,9 +1,15 @@
 //! A node that must not act refuses all requests. Each feature checks that itself.
 
+use std::time::Duration;
+
 use axum::{
     Router,
     body::Body,
     http::{Method, Request},
+};
+use handfast_participants::{
+    http::{CallSettings, Caller},
+    tls,
 };
 use handfast_server::{
     features::{self, Services},
@@ -23,13 +29,19 @@ use crate::requests::{World, post};
 const ALWAYS_SERVED: [&str; 5] =
     ["/v1/resources", "/metrics", "/openapi.json", "/docs/errors.md", "/healthz"];
 
-/// Two nodes of one cluster. The first has claimed their shard, whose directory is the third.
-async fn two_nodes() -> (World, World, TempDir) {
+/// The address of a new shard, and its directory.
+async fn shard() -> (String, TempDir) {
     let dir = TempDir::new().unwrap();
     let config = ShardConfig::new(dir.path().into(), "127.0.0.1:0".parse().unwrap());
     let shard = ShardServer::open(config).await.unwrap();
     let url = format!("http://{}", shard.address());
     tokio::spawn(shard.serve(std::future::pending()));
+    (url, dir)
+}
+
+/// Two nodes of one cluster. The first has claimed their shard, whose directory is the third.
+async fn two_nodes() -> (World, World, TempDir) {
+    let (url, dir) = shard().await;
     let flags = [("cluster", "twins"), ("resources.shard.url", &url)];
     let first = World::new(&flags);
     assert_eq!(first.get("/v1/locks").await.status, 200);
@@ -108,4 +120,24 @@ async fn the_door_of_a_node_guards_a_programs_own_routes() {
     };
     assert_eq!(ask(&first.services).await.body, "done");
     assert_eq!(ask(&second.services).await.code(), "not_alone");
+}
+
+#[tokio::test]
+async fn only_its_holder_releases_the_claim_on_a_shard() {
+    let (url, _dir) = shard().await;
+    let (tls, within) = (tls::trusting(None).unwrap(), Duration::from_secs(20));
+    let settings =
+        CallSettings { url: &url, token: None, tls, connections_max: 1, connect_timeout: within };
+    let caller = Caller::new(settings).unwrap();
+    let holder = async |path: &str, session: &str| {
+        let body = json!({ "session": session, "held_ms": 0 }).to_string().into_bytes();
+        let (status, answer) = caller.call(Method::POST, path, body, within).await.unwrap();
+        assert_eq!(status, 200);
+        serde_json::from_slice::<Json>(&answer).unwrap()["holder"].clone()
+    };
+    assert_eq!(holder("/v1/claims/us", "first").await, Json::Null);
+    holder("/v1/claims/us/release", "second").await;
+    assert_eq!(holder("/v1/claims/us", "second").await, "first");
+    holder("/v1/claims/us/release", "first").await;
+    assert_eq!(holder("/v1/claims/us", "second").await, Json::Null);
 }

@@ -49,7 +49,7 @@ impl Keys {
     /// Runs keys without a node, in their part of a data directory. Must run inside tokio.
     ///
     /// `retention` is how long the answer to a request is kept at most, and by default. `on_broken`
-    /// is called if the log fails. The keys must then be stopped, since it is not known what the log
+    /// is called if the log fails. The keys must then stop, since it is not known what the log
     /// holds.
     ///
     /// # Errors

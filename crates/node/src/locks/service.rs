@@ -52,7 +52,7 @@ struct Shared {
 }
 
 impl Locks {
-    /// Takes the log of the locks, and loads those that are held. Blocks, and must run inside tokio.
+    /// Takes the log of the locks, and loads those that are held. Blocks; must run inside tokio.
     ///
     /// # Errors
     /// The log could not be read; nothing has happened.
