@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use handfast_core::time::Now;
-use handfast_log::{Log as _, LogError, Sqlite};
+use handfast_log::{LogError, NodeLog};
 use serde::de::DeserializeOwned;
 
 /// Fencing tokens of the last moments before a stop may be a little higher than the last record's.
@@ -23,7 +23,7 @@ impl Clock {
     /// A clock whose stamps are not lower than those in the log. So tokens rise even if the
     /// system's clock was set back, and the machine itself was forgotten.
     pub(super) fn after<R: DeserializeOwned>(
-        log: &mut Sqlite,
+        log: &mut dyn NodeLog,
         stamp: impl Fn(&R) -> u64,
     ) -> Result<Self, LogError> {
         let before_last = log.last_position().saturating_sub(1);

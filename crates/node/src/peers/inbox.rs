@@ -2,14 +2,12 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicU64, Ordering},
 };
 
 use handfast_core::protocol::Message;
 use handfast_participants::http::wire::MESSAGES_MAX;
+use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -20,7 +18,7 @@ use crate::problem::{Problem, codes};
 // be dropped.
 #[derive(Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Messages))]
-pub(crate) struct Incoming {
+pub struct Incoming {
     /// At most 64, in the format of docs/participant-protocol.md.
     #[cfg_attr(feature = "openapi", schema(value_type = Vec<Object>))]
     messages: Vec<Box<RawValue>>,
@@ -31,7 +29,7 @@ impl Incoming {
     ///
     /// # Errors
     /// The response if there are.
-    pub(crate) fn check(&self) -> Result<(), Problem> {
+    pub fn check(&self) -> Result<(), Problem> {
         let count = self.messages.len();
         if count <= MESSAGES_MAX {
             return Ok(());
@@ -41,7 +39,7 @@ impl Incoming {
     }
 
     /// The messages that can be parsed. The others are dropped, which the protocols allow.
-    pub(crate) fn understood(&self, strangers: &Strangers) -> Vec<Message> {
+    pub fn understood(&self, strangers: &Strangers) -> Vec<Message> {
         let understood = self.messages.iter().filter_map(|one| {
             let message = serde_json::from_str(one.get());
             if message.is_err() {
@@ -56,7 +54,7 @@ impl Incoming {
 
 /// Counts the dropped messages: their sender or receiver is not known, or they cannot be parsed.
 #[derive(Default)]
-pub(crate) struct Strangers {
+pub struct Strangers {
     messages: AtomicU64,
     logged: Mutex<BTreeSet<String>>,
 }
@@ -66,10 +64,9 @@ impl Strangers {
     const LOGGED_MAX: usize = 64;
 
     /// Counts a dropped message, and logs each reason once.
-    pub(crate) fn dropped(&self, why: String) {
+    pub fn dropped(&self, why: String) {
         self.messages.fetch_add(1, Ordering::Relaxed);
-        // A panic leaves the set consistent: each change is one call.
-        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.logged.lock();
         if logged.len() < Self::LOGGED_MAX && !logged.contains(&why) {
             tracing::warn!(why, "messages are dropped");
             logged.insert(why);
@@ -77,7 +74,7 @@ impl Strangers {
     }
 
     /// How many messages were dropped so far.
-    pub(crate) fn messages(&self) -> u64 {
+    pub fn messages(&self) -> u64 {
         self.messages.load(Ordering::Relaxed)
     }
 }

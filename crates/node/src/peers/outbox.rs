@@ -18,10 +18,11 @@ use handfast_participants::http::{
     Caller,
     wire::{MESSAGES_MAX, Messages},
 };
-use hyper::{Method, StatusCode};
+use handfast_runtime::stop_point;
+use http::{Method, StatusCode};
 use tokio::sync::mpsc;
 
-use crate::stop_point;
+use crate::tasks::Tasks;
 
 /// Most messages that wait for one peer.
 const QUEUE_MAX: usize = 4_096;
@@ -32,7 +33,7 @@ const WITHIN: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Sends messages to one peer. If this is dropped, its task ends.
-pub(crate) struct Outbox {
+pub struct Outbox {
     queue: mpsc::Sender<Message>,
     counts: Arc<Counts>,
 }
@@ -44,29 +45,28 @@ struct Counts {
 }
 
 impl Outbox {
-    /// Starts the task that sends the messages; `name` is the peer's, for log lines. Must run
-    /// inside tokio.
-    pub(crate) fn start(name: String, caller: Caller) -> Self {
+    /// Starts the task that sends the messages; `name` is the peer's, for log lines.
+    pub fn start(tasks: &Tasks, name: String, caller: Caller) -> Self {
         let (queue, waiting) = mpsc::channel(QUEUE_MAX);
         let counts = Arc::new(Counts::default());
-        tokio::spawn(deliver(name, caller, waiting, Arc::clone(&counts)));
+        tasks.spawn(deliver(name, caller, waiting, Arc::clone(&counts)));
         Self { queue, counts }
     }
 
     /// Queues a message, and never waits: if the queue is full, the message is lost.
-    pub(crate) fn put(&self, message: Message) {
+    pub fn put(&self, message: Message) {
         if self.queue.try_send(message).is_err() {
             self.counts.dropped.fetch_add(1, Ordering::Relaxed);
         }
     }
 
     /// How many messages the peer has taken so far.
-    pub(crate) fn sent(&self) -> u64 {
+    pub fn sent(&self) -> u64 {
         self.counts.sent.load(Ordering::Relaxed)
     }
 
     /// How many messages were lost on this side so far.
-    pub(crate) fn dropped(&self) -> u64 {
+    pub fn dropped(&self) -> u64 {
         self.counts.dropped.load(Ordering::Relaxed)
     }
 }

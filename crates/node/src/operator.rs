@@ -1,0 +1,28 @@
+//! Checks that the operator commands of all features share.
+
+use handfast_core::limits::REASON_BYTES_MAX;
+
+use crate::problem::{Problem, codes};
+
+/// Checks the reason of a command that needs one.
+///
+/// # Errors
+/// There is no reason, or it is too long.
+pub fn needed_reason(reason: String) -> Result<String, Problem> {
+    if reason.trim().is_empty() {
+        return Err(Problem::new(&codes::BAD_REASON, "there is no reason"));
+    }
+    self::reason(reason)
+}
+
+/// Checks the reason of a command.
+///
+/// # Errors
+/// The reason is too long.
+pub fn reason(reason: String) -> Result<String, Problem> {
+    if reason.len() > REASON_BYTES_MAX {
+        let detail = format!("the reason has {} bytes", reason.len());
+        return Err(Problem::new(&codes::BAD_REASON, detail));
+    }
+    Ok(reason)
+}
