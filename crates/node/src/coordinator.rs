@@ -1,15 +1,18 @@
-//! A running node, as the API and embedders use it. Cheap to clone.
+//! The coordinator of a node: runs transactions, and recovers them.
 //!
-//! Decisions are in the partition's log, and nowhere else. The node itself holds only the callers
+//! Decisions are in the partition's log, and nowhere else. The coordinator holds only the callers
 //! that wait, the calls that run, and the last known state of the resources.
 
 mod admission;
 mod attempts;
 mod branches;
+mod bulk;
 mod callers;
 mod calls;
+pub mod checks;
 mod claims;
 mod commands;
+mod convert;
 mod deadlocks;
 mod dispatch;
 mod dry_run;
@@ -30,32 +33,37 @@ mod resource;
 mod runs;
 mod start;
 mod stuck_log;
+mod transactions;
 mod view;
 
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, OnceLock, Weak,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
-use futures_util::FutureExt as _;
-use handfast_wire as wire;
+use futures_util::{FutureExt as _, future::join_all};
 use handfast_core::{
     id::{BranchId, Cluster},
     transaction::{AckWhen, Answer, Branch, Input, Live, Saved, Transaction},
     work::Work,
 };
-use handfast_log::{LogError, Reader, Readers, Sqlite};
-use handfast_runtime::{Addressed, Callers, Driver, Waiting};
+use handfast_log::{LogError, LogReader};
+use handfast_runtime::{Addressed, Callers, Waiting, stop_point};
+use handfast_wire as wire;
 use prometheus_client::registry::Registry;
 
-use crate::{Partition, locks::Locks, peers::inbox::Incoming, stop_point};
+use crate::{
+    host::{Driver, Partition},
+    locks::Locks,
+    ownership::Ownership,
+    tasks::Tasks,
+};
 use admission::Admission;
 use callers::{Answered, Results, Told, Wants};
-use claims::Alone;
 use deadlocks::Deadlocks;
 use loss::Loss;
 use metrics::Metrics;
@@ -63,19 +71,21 @@ use protocols::Protocols;
 use resource::Resource;
 use runs::Runs;
 
-pub(crate) use commands::check_outcome;
+pub use bulk::BulkCommand;
 pub use handfast_core::transaction::Command;
 pub use requests::{Begin, Present, Rejected, WantedLocks};
-pub use start::{MakeResources, NodeSettings, StartError};
+pub use start::{CoordinatorSettings, MakeResources, NodeSettings, StartError};
+pub use transactions::{OperatorCommand, Transactions};
 
-/// A running node.
+/// A running coordinator, which takes checked requests in the types of the core. [`Transactions`]
+/// takes those of the API. Cheap to clone.
 #[derive(Clone)]
-pub struct Node {
+pub struct Coordinator {
     inner: Arc<Inner>,
 }
 
 struct Inner {
-    driver: Driver<Transaction, Sqlite>,
+    driver: Driver<Transaction>,
     cluster: Cluster,
     callers: Callers<Wants, Answered>,
     results: Results,
@@ -84,21 +94,24 @@ struct Inner {
     deadlocks: Deadlocks,
     resources: BTreeMap<String, Arc<Resource>>,
     protocols: Protocols,
-    readers: Readers,
+    reader: Arc<dyn LogReader>,
     servers: reconcile::Servers,
     health: health::Health,
     locks: Locks,
     metrics: Metrics,
     loss: Loss,
+    tasks: Tasks,
+    /// No node closes the tasks, so [`Coordinator::stop`] does.
+    owns_tasks: bool,
     /// Whether this node may act.
-    alone: Alone,
-    /// Holds this node as soon as effects may leave.
-    begun: Weak<OnceLock<Arc<Inner>>>,
+    ownership: Ownership,
+    /// The partition's thread waits for this before the first effect: for the claims, or the stop.
+    effects_allowed: OnceLock<()>,
     stopping: AtomicBool,
     ready: AtomicBool,
 }
 
-impl Node {
+impl Coordinator {
     /// Runs a transaction. Answers when it is decided or applied, or with outcome `unknown` when
     /// the wait is over. A request with a known gid and the same content attaches to that
     /// transaction.
@@ -120,7 +133,7 @@ impl Node {
         inner.check_marks(&gid, &begin.branches).await?;
         let taken = self.take_locks(&gid, begin.is_new, &begin.locks).await?;
         let entry = self.wait_for_turn(&gid, &mut begin).await?;
-        let run = inner.runs.begin(&gid).ok_or(Rejected::Busy)?;
+        let run = inner.runs.begin(&gid, admission::may_queue(&begin)).ok_or(Rejected::Busy)?;
         entry.begun(run);
         let branches = begin.branches;
         let has_rows = branches.iter().any(|branch| !matches!(branch.planned.work, Work::Calls(_)));
@@ -239,12 +252,17 @@ impl Node {
     /// # Errors
     /// The gid is not known, or the node is too busy to look.
     pub async fn transaction(&self, gid: &str) -> Result<wire::Transaction, Rejected> {
-        // First the queue, then the machine: a transaction moves from one to the other.
-        let queued = self.inner.admission.queued(gid);
-        let found = self.look(gid).await?;
-        let Some(shown) = found.and_then(|(saved, live)| self.inner.shown(gid, &saved, &live))
-        else {
-            return Ok(view::queued(gid, queued.ok_or(Rejected::NoSuchTransaction)?));
+        let look = async || {
+            let found = self.look(gid).await?;
+            Ok::<_, Rejected>(found.and_then(|(saved, live)| self.inner.shown(gid, &saved, &live)))
+        };
+        let shown = match look().await? {
+            Some(shown) => shown,
+            None => match self.inner.admission.queued(gid) {
+                Some(queued) => return Ok(view::queued(gid, queued)),
+                // It may have moved from the queue to its machine meanwhile.
+                None => look().await?.ok_or(Rejected::NoSuchTransaction)?,
+            },
         };
         let name = gid.to_owned();
         let entries = self.read(move |reader| reader.stream(&name)).await?;
@@ -281,15 +299,6 @@ impl Node {
         Ok(page)
     }
 
-    /// Takes messages of shards about transactions that they can finish without this node. Returns
-    /// how many it took; the others are lost, which the protocols allow.
-    ///
-    /// # Errors
-    /// The node is stopping.
-    pub(crate) fn receive(&self, messages: &Incoming) -> Result<usize, Rejected> {
-        Ok(self.inner.receive(messages)?)
-    }
-
     /// Answers the inquiry of a participant: what was decided for its branch.
     ///
     /// # Errors
@@ -322,18 +331,23 @@ impl Node {
     /// True once every resource was searched for orphans, or the search was tried. False while the
     /// node is stopping or must not act.
     pub fn is_ready(&self) -> bool {
-        let Inner { ready, alone, .. } = &*self.inner;
-        ready.load(Ordering::Acquire) && !self.inner.is_stopping() && alone.doubt().is_none()
+        let Inner { ready, ownership, tasks, .. } = &*self.inner;
+        let is_running = !self.inner.is_stopping() && tasks.failure().is_none();
+        ready.load(Ordering::Acquire) && is_running && ownership.why_inactive_now().is_none()
     }
 
-    /// Why this node must neither act nor answer: another node of its cluster may be at work.
-    /// `None` if it may. Right after the start, waits until that is known.
+    /// Whether this node may act.
+    pub fn ownership(&self) -> &Ownership {
+        &self.inner.ownership
+    }
+
+    /// The same as [`Ownership::why_inactive`].
     pub async fn doubt(&self) -> Option<String> {
-        self.inner.alone.asked().await
+        self.inner.ownership.why_inactive().await
     }
 
     /// Prometheus text, with the metrics of other features.
-    pub(crate) async fn metrics(&self, others: &Registry) -> String {
+    pub async fn metrics(&self, others: &Registry) -> String {
         let resources = self.resources().await;
         let Inner { metrics, runs, protocols, .. } = &*self.inner;
         metrics.text(others, runs.len(), protocols.counts(), &resources)
@@ -342,18 +356,29 @@ impl Node {
     /// Refuses new transactions, waits up to `grace` for the callers that wait, syncs and closes
     /// the log. Unfinished transactions continue at the next start.
     pub async fn stop(&self, grace: Duration) {
-        self.inner.stopping.store(true, Ordering::Release);
+        let inner = &self.inner;
+        inner.stopping.store(true, Ordering::Release);
+        inner.ownership.end_waits();
         // The partition's thread may be blocked until effects may leave; this ends that wait. If
         // this node must not act, no call leaves all the same.
-        self.inner.begin();
-        self.inner.admission.stop();
-        let deadline = tokio::time::Instant::now() + grace;
-        while tokio::time::Instant::now() < deadline && !self.inner.callers.is_empty() {
-            // Nothing signals that the last caller has left.
-            tokio::time::sleep(Duration::from_millis(10)).await;
+        inner.allow_effects();
+        inner.admission.stop();
+        let _ = tokio::time::timeout(grace, inner.callers.emptied()).await;
+        inner.reader.close();
+        inner.driver.stop().await;
+        inner.callers.leave_all();
+        if inner.owns_tasks {
+            inner.tasks.close().await;
+            self.release_resources().await;
         }
-        self.inner.readers.close();
-        self.inner.driver.stop().await;
+    }
+
+    /// Closes the participants, which gives up their claims. The tasks must be closed before: one
+    /// that still called a resource could disturb the next node.
+    pub async fn release_resources(&self) {
+        self.inner.ownership.close();
+        let all = self.inner.resources.values().map(|resource| resource.participant.close());
+        tokio::join!(join_all(all), self.inner.protocols.close());
     }
 
     async fn look(&self, gid: &str) -> Result<Option<(Saved, Live)>, Rejected> {
@@ -370,7 +395,7 @@ impl Node {
 
     async fn read<T: Send + 'static>(
         &self,
-        question: impl FnOnce(&Reader) -> Result<T, LogError> + Send + 'static,
+        question: impl FnOnce(&dyn LogReader) -> Result<T, LogError> + Send + 'static,
     ) -> Result<T, Rejected> {
         self.inner.read(question).await
     }

@@ -12,7 +12,6 @@ mod shorten;
 
 use std::{borrow::Cow, collections::BTreeMap};
 
-use handfast_wire::template::{Name, Piece, pieces};
 use handfast_core::{
     plan::Call,
     vote::Proof,
@@ -23,6 +22,7 @@ use handfast_participants::{
     service::check_call,
 };
 use handfast_saga::template::{is_key, strings_in};
+use handfast_wire::template::{Name, Piece, pieces};
 use serde_json::value::RawValue;
 
 pub(crate) use self::{events::fill_events, shorten::shorten};

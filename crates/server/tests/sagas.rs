@@ -177,6 +177,16 @@ fn what_is_kept_is_there_after_a_restart_and_what_is_unfinished_is_not() {
     assert!(Sagas::open(dir.path()).is_err());
 }
 
+/// The name is part of the name of its file, which then looks like a temporary one.
+#[test]
+fn a_name_may_begin_with_a_dot() {
+    let (dir, mut hidden) = (tempfile::tempdir().unwrap(), saga(1));
+    hidden.definition.name = ".order".into();
+    Sagas::open(dir.path()).unwrap().keep(hidden.clone()).unwrap();
+    assert!(dir.path().join("sagas/.order.1.json").exists());
+    assert_eq!(Sagas::open(dir.path()).unwrap().get(".order", None).unwrap().saga, hidden);
+}
+
 /// The schema of a version that is kept was taken before schemas had limits.
 #[tokio::test]
 async fn what_was_kept_without_limits_is_taken_again_and_runs() {

@@ -1,5 +1,7 @@
 //! Whole transactions through the API, over two shards on real sockets.
 
+mod library;
+
 use std::time::Duration;
 
 use handfast_server::shard::{ShardConfig, ShardServer};

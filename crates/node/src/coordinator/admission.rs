@@ -19,7 +19,7 @@ mod tickets;
 mod tokens;
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -32,6 +32,7 @@ use handfast_core::{
 };
 use handfast_participants::{Party, Wait};
 use handfast_runtime::now_ms;
+use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::registry::Registry;
 use tokio::{sync::watch, time::timeout_at};
 
@@ -40,9 +41,10 @@ use self::{
     needs::Needs,
     tickets::{Status, Tickets},
 };
-use super::{Begin, Inner, Node, Rejected, callers::first, resource::Resource};
+use super::{Begin, Coordinator, Inner, Rejected, callers::first, resource::Resource};
 
 /// The queue of a node.
+#[derive(Default)]
 pub(super) struct Admission(Mutex<Tickets>);
 
 /// The ticket of a transaction that has no run yet. It is given back when this is dropped.
@@ -77,7 +79,29 @@ fn calls_first(begin: &Begin) -> bool {
     planned.any(|planned| matches!(planned.work, Work::Calls(_)) && planned.kind != Kind::Deliver)
 }
 
-impl Node {
+fn only_calls(begin: &Begin) -> bool {
+    works(begin).all(|(_, work)| matches!(work, Work::Calls(_)))
+}
+
+fn is_open(begin: &Begin) -> bool {
+    begin.terms.as_ref().is_some_and(|terms| terms.open)
+}
+
+/// Whether a transaction has, or may get, a branch that needs a ticket.
+pub(super) fn may_queue(begin: &Begin) -> bool {
+    is_open(begin) || !only_calls(begin)
+}
+
+/// The resource and the work of each branch.
+fn works(begin: &Begin) -> impl Iterator<Item = (&str, &Work)> + Clone {
+    begin.branches.iter().map(|one| (&*one.resource, &one.planned.work))
+}
+
+fn too_many(refusal: Refusal) -> Rejected {
+    Rejected::TooManyBranches(refusal.message)
+}
+
+impl Coordinator {
     /// Waits until it is the turn of a new transaction, or until its caller wants an answer. The
     /// wait is subtracted from its times.
     pub(super) async fn wait_for_turn(
@@ -87,16 +111,15 @@ impl Node {
     ) -> Result<Entry<'_>, Rejected> {
         let admission = &self.inner.admission;
         let no_entry = Entry { admission, number: None };
-        let Some(needs) = self.needs(begin)? else { return Ok(no_entry) };
-        if calls_first(begin) {
-            // It queues after its steps. If that is hopeless now, they would only be undone.
-            let too_slow = admission.lock().too_slow(&needs, patience(begin.timeout_ms));
-            return match too_slow {
-                Some(why) if begin.is_new || self.look(gid).await?.is_none() => {
-                    Err(Rejected::Overloaded(why))
-                }
-                _ => Ok(no_entry),
-            };
+        if only_calls(begin) {
+            return Ok(no_entry);
+        }
+        if is_open(begin) || calls_first(begin) {
+            return self.check_later_turn(gid, begin).await.map(|()| no_entry);
+        }
+        let needs = self.needs(begin)?;
+        if needs.is_empty() {
+            return Ok(no_entry);
         }
         let since = Instant::now();
         let deadline_ms = begin.terms.as_ref().and_then(|terms| terms.deadline_ms);
@@ -125,33 +148,43 @@ impl Node {
         }
     }
 
-    /// What a new transaction needs before it begins; `None` if nothing.
-    fn needs(&self, begin: &Begin) -> Result<Option<Needs>, Rejected> {
-        if begin.branches.iter().all(|branch| matches!(branch.planned.work, Work::Calls(_))) {
-            return Ok(None);
+    /// Checks a new transaction that queues only after its steps, or at its `:commit`. If that is
+    /// hopeless now, its steps would only be undone.
+    async fn check_later_turn(&self, gid: &str, begin: &Begin) -> Result<(), Rejected> {
+        let admission = &self.inner.admission;
+        // Its rows matter only if others wait for rows, and finding them takes time.
+        if is_open(begin) || !admission.lock().scheduler.has_row_lines() {
+            return needs::connections(&self.inner, works(begin)).map(drop).map_err(too_many);
         }
-        let branches = begin.branches.iter().map(|one| (&*one.resource, &one.planned.work));
+        let needs = self.needs(begin)?;
+        let too_slow = admission.lock().too_slow(&needs, patience(begin.timeout_ms));
+        match too_slow {
+            Some(why) if begin.is_new || self.look(gid).await?.is_none() => {
+                Err(Rejected::Overloaded(why))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// What a new transaction needs before it begins.
+    fn needs(&self, begin: &Begin) -> Result<Needs, Rejected> {
         let input = begin.terms.as_ref().map_or("", |terms| &terms.input);
-        let mut needs = Needs::of(&self.inner, branches, (input, &[]))
-            .map_err(|refusal| Rejected::TooManyBranches(refusal.message))?;
-        if needs.is_empty() || begin.terms.as_ref().is_some_and(|terms| terms.open) {
-            return Ok(None);
-        }
-        // A held transaction may be decided much later.
-        needs.keeps_rows &= !begin.hold;
+        let mut needs =
+            Needs::of(&self.inner, works(begin), (input, &[]), begin.hold).map_err(too_many)?;
         if self.inner.commits_in_one_phase(&begin.branches) && !begin.hold {
             needs.connections.iter_mut().for_each(|connection| connection.is_kept = true);
         }
-        Ok(Some(needs))
+        Ok(needs)
     }
 
     /// Sets how many requests the API serves at once. An eighth of them never waits in the queue.
-    pub(crate) fn limit_queue(&self, requests: usize) {
-        self.inner.admission.lock().places = requests - requests / 8;
+    /// Without this, as many wait as the program has asked for.
+    pub fn limit_queue(&self, requests: usize) {
+        self.inner.admission.lock().places = Some(requests - requests / 8);
     }
 
     /// Adds the metrics of the queue.
-    pub(crate) fn register(&self, registry: &mut Registry) {
+    pub fn register(&self, registry: &mut Registry) {
         let tickets = self.inner.admission.lock();
         tickets.metrics.register(tickets.scheduler.counts(), registry);
     }
@@ -199,9 +232,8 @@ impl Inner {
         });
         let works = plan.branches.iter().map(|planned| &planned.work);
         let branches = voting.branches.iter().map(|voter| &*voter.resource).zip(works);
-        let mut needs =
-            Needs::of(self, branches, (&plan.terms.input, &outputs.collect::<Vec<_>>()));
-        needs.iter_mut().for_each(|needs| needs.keeps_rows &= !plan.terms.hold);
+        let values = (&*plan.terms.input, &*outputs.collect::<Vec<_>>());
+        let needs = Needs::of(self, branches, values, plan.terms.hold);
         let (mut tickets, now) = (self.admission.lock(), Instant::now());
         let number = tickets.add(gid, needs, now + patience(plan.terms.timeout_ms), now);
         tickets.begun(number, first(run));
@@ -237,13 +269,6 @@ impl Drop for Entry<'_> {
 }
 
 impl Admission {
-    /// A queue in which so many requests can wait.
-    pub(super) fn new(places: usize) -> Self {
-        let mut tickets = Tickets::default();
-        tickets.places = places;
-        Self(Mutex::new(tickets))
-    }
-
     /// Makes a ticket. If the gid has one, the request shares its turn, so that it is not told that
     /// nothing has happened while the other one goes on.
     fn enter(
@@ -344,6 +369,6 @@ impl Admission {
     }
 
     fn lock(&self) -> MutexGuard<'_, Tickets> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -16,10 +16,10 @@ use handfast_core::{
     work::{Sql, Work},
 };
 use handfast_participants::{Branch, Prepared};
-use tokio::task::JoinHandle;
+use handfast_runtime::stop_point;
+use tokio::{sync::oneshot, task::AbortHandle};
 
 use super::{Inner, admission::Turn, filling::Filling, metrics, rerun, resource::Resource};
-use crate::stop_point;
 
 /// Most time for one call that tells a branch the decision.
 const TELL_WITHIN: Duration = Duration::from_secs(10);
@@ -33,6 +33,13 @@ pub(super) struct Call {
     pub(super) resource: String,
     /// The values that its work may use, if there is a plan.
     pub(super) filling: Option<Filling>,
+}
+
+/// The task of a prepare.
+pub(super) struct Preparing {
+    pub(super) task: AbortHandle,
+    /// Is closed when the task has dropped its call.
+    pub(super) ended: oneshot::Receiver<()>,
 }
 
 impl Call {
@@ -149,11 +156,11 @@ impl Call {
         ack.send(answer, &resource);
     }
 
-    pub(super) async fn abort(self, prepare: Option<JoinHandle<()>>, proof: Proof) {
+    pub(super) async fn abort(self, prepare: Option<Preparing>, proof: Proof) {
         if let Some(prepare) = prepare {
             // The task must have ended, so that this process cannot send a late prepare.
-            prepare.abort();
-            let _ = prepare.await;
+            prepare.task.abort();
+            let _ = prepare.ended.await;
         }
         let mut ack = AckOnce::new(&self);
         // Under overload, these rollbacks would take the connections that commits need.

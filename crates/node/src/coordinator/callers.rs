@@ -2,10 +2,9 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
-use handfast_wire as wire;
 use handfast_core::{
     id::RunId,
     transaction::{Answer, Index, Input, Transaction},
@@ -13,6 +12,8 @@ use handfast_core::{
 };
 use handfast_log::Entry;
 use handfast_runtime::Refused;
+use handfast_wire as wire;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{Inner, Rejected, attempts::Attempt, view};
 
@@ -78,9 +79,8 @@ impl Results {
         }
     }
 
-    /// A panic elsewhere leaves the map consistent: each change is one call.
     fn lock(&self) -> MutexGuard<'_, RowsByRun> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -14,9 +14,9 @@ use handfast_core::{
     transaction::{Index, Input},
     vote::{Ack, Cause, Refusal, Reply},
 };
+use handfast_runtime::stop_point;
 
 use super::{Inner, filling::Filling, line::Line, metrics::Call, ordered, resource::Resource};
-use crate::stop_point;
 
 /// A call to make.
 pub(super) struct Request {

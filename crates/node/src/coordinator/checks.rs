@@ -9,26 +9,25 @@ mod trace;
 
 use std::{borrow::Cow, collections::BTreeMap, time::Duration};
 
-use handfast_wire::{self, AckWhen, BeginTransaction, Decide, Wait};
 use handfast_core::{
     id::{Cluster, check_name},
     plan::Terms,
     transaction::Branch,
     work::Work,
 };
+use handfast_wire::{self as wire, AckWhen, BeginTransaction, Decide, Wait};
 use sha2::{Digest, Sha256};
 
-use super::convert;
+use super::{Begin, WantedLocks, convert};
 use crate::{
     config::{Config, Limits, Speaks},
     events::EVENTS,
-    problem::{Problem, codes},
     locks,
     nearest::nearest,
-    node::{Begin, WantedLocks},
+    problem::{Problem, codes},
 };
 
-pub use commands::{needed_reason, reason, resolve, seen};
+pub use commands::{resolve, seen};
 pub use trace::Trace;
 
 /// How much longer than the transaction itself a request waits, so that a vote timeout is answered

@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use handfast_wire as wire;
 use handfast_core::{
     id::{RequestId, RunId},
     transaction::{
@@ -11,14 +10,15 @@ use handfast_core::{
 };
 use handfast_log::Entry;
 use handfast_runtime::{Addressed, Waiting, now_ms};
+use handfast_wire as wire;
 
 use super::{
-    Node, Present, Rejected,
+    Coordinator, Present, Rejected,
     callers::{Answered, Told, Wants, first},
     view,
 };
 
-impl Node {
+impl Coordinator {
     /// Sends a command to a transaction; `reason` and `by` are kept for the audit trail. Returns
     /// the machine's answer, or the current state when `wait_ms` is over.
     ///
@@ -215,7 +215,7 @@ pub(super) fn input(request: RequestId, command: Command, reason: &str, by: &str
 }
 
 /// Returns an error if the outcome is not what the command wants.
-pub(crate) fn check_outcome(command: &Command, outcome: wire::Outcome) -> Result<(), Rejected> {
+pub(super) fn check_outcome(command: &Command, outcome: wire::Outcome) -> Result<(), Rejected> {
     match (command, outcome) {
         (Command::Commit, wire::Outcome::Aborted) => {
             Err(Rejected::WrongState("it is aborted".into()))

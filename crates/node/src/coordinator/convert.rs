@@ -3,11 +3,11 @@
 use std::io;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
-use handfast_wire as wire;
 use handfast_core::{
     limits::{KEY_BYTES_MAX, KEYS_JSON_BYTES_MAX, VALUE_BYTES_MAX},
     work::{Isolation, KeyOp, Param, Sql, Statement, Value, Work},
 };
+use handfast_wire as wire;
 use serde_json::Value as Json;
 
 use crate::{

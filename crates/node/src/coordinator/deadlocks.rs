@@ -11,7 +11,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -21,6 +21,7 @@ use handfast_core::{
     vote::{Cause, Refusal, Vote},
 };
 use handfast_participants::{Party, Pending, Prepared, Wait};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{Inner, branches::refusal, resource::Resource};
 
@@ -75,7 +76,7 @@ impl Inner {
     fn slow<'a>(self: &'a Arc<Self>, resource: &'a Arc<Resource>) -> Slow<'a> {
         let mut all = self.deadlocks.lock();
         if !all.contains_key(&resource.name) {
-            tokio::spawn(ask(Arc::clone(self), Arc::clone(resource)));
+            self.tasks.spawn(ask(Arc::clone(self), Arc::clone(resource)));
         }
         all.entry(resource.name.clone()).or_default().slow += 1;
         Slow { inner: self, resource: &resource.name }
@@ -141,6 +142,9 @@ impl Inner {
         };
         let waits = waits.into_iter().filter(|edge| !is_gone(&edge.from) && !is_gone(&edge.to));
         let waits: Vec<_> = waits.collect();
+        if cycle(&waits).is_none() {
+            return;
+        }
         let waiting = waits.iter().filter_map(|edge| match &edge.from {
             Node::Run(cluster, run) if *cluster == self.cluster => Some((*run, edge.branch)),
             _ => None,
@@ -240,9 +244,8 @@ impl Drop for Slow<'_> {
 }
 
 impl Deadlocks {
-    /// A panic leaves the map consistent: every change is complete before anything can panic.
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Watched>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

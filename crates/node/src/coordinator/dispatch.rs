@@ -2,11 +2,7 @@
 //!
 //! This happens on the partition's thread, but every call to a participant is a task of its own.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, OnceLock, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use handfast_core::{
     id::{RequestId, RunId},
@@ -17,12 +13,13 @@ use handfast_core::{
     vote::{Ack, Vote},
 };
 use handfast_log::Position;
-use handfast_runtime::{Effects, now_ms};
-use tokio::{runtime::Handle, task::JoinHandle};
+use handfast_runtime::{Effects, now_ms, stop_point};
+use parking_lot::Mutex;
+use tokio::{runtime::Handle, sync::oneshot};
 
 use super::{
     Inner,
-    branches::{Call, refusal},
+    branches::{Call, Preparing, refusal},
     callers::{Shown, Wants},
     calls::{self, Request},
     filling::Filling,
@@ -32,25 +29,26 @@ use super::{
     resource::Place,
     stuck_log::StuckLog,
 };
-use crate::{Partition, stop_point};
+use crate::host::Partition;
 
 /// The running prepares, so that an abort can stop them first.
-type Prepares = Arc<Mutex<HashMap<(RunId, Index), JoinHandle<()>>>>;
+type Prepares = Arc<Mutex<HashMap<(RunId, Index), Preparing>>>;
 
 /// The function that the partition's thread calls with the effects of each turn. It blocks until
-/// `node` is set, and never again: every call is a task of its own.
+/// effects may leave, and never again: every call is a task of its own.
 ///
 /// `decided_at` sorts the ordered deliveries of the first turn, which recovery started, into the
 /// order of their decisions.
 pub(super) fn dispatcher(
-    node: Arc<OnceLock<Arc<Inner>>>,
+    inner: Arc<Inner>,
     decided_at: HashMap<Arc<str>, Position>,
 ) -> impl FnMut(&mut Partition<Transaction>, Effects<Transaction>) + Send + 'static {
     let (runtime, prepares, mut stuck_log) =
         (Handle::current(), Prepares::default(), StuckLog::default());
     let mut recovered = Some(decided_at);
     move |partition, mut effects| {
-        let (inner, _entered) = (node.wait(), runtime.enter());
+        inner.effects_allowed.wait();
+        let (inner, _entered) = (&inner, runtime.enter());
         if let Some(decided_at) = recovered.take() {
             effects.sort_by_key(|(gid, effect)| match effect {
                 Effect::Call { verb: Verb::Deliver, .. } => decided_at.get(gid).copied(),
@@ -195,7 +193,7 @@ impl Turn<'_> {
                     false => self.decided(run, Outcome::Committed),
                 }
                 let call = self.branch(gid, run, branch, resource, None);
-                tokio::spawn(call.commit(proof, one_phase));
+                self.inner.tasks.spawn(call.commit(proof, one_phase));
             }
             // The abort may only result from missing records: the lost part of the log may hold a
             // decision to commit this run.
@@ -210,13 +208,12 @@ impl Turn<'_> {
                     self.decided(run, Outcome::Aborted);
                 }
                 let call = self.branch(gid, run, branch, resource, None);
-                let mut running = self.prepares.lock().unwrap_or_else(PoisonError::into_inner);
-                let prepare = running.remove(&(run, branch));
-                tokio::spawn(call.abort(prepare, proof));
+                let prepare = self.prepares.lock().remove(&(run, branch));
+                self.inner.tasks.spawn(call.abort(prepare, proof));
             }
             Effect::Rerun { run, branch, resource, proof, sql, context } => {
                 let call = self.branch(gid, run, branch, resource, context);
-                tokio::spawn(call.rerun(proof, sql));
+                self.inner.tasks.spawn(call.rerun(proof, sql));
             }
             _ => {}
         }
@@ -225,14 +222,17 @@ impl Turn<'_> {
     /// Runs a prepare in a task that an abort can stop.
     fn spawn(&self, branch: (RunId, Index), prepare: impl Future<Output = ()> + Send + 'static) {
         let done = Arc::clone(self.prepares);
+        let (is_running, ended) = oneshot::channel();
         // The lock is held over spawn and insert, so that the task cannot remove its entry before
         // it is there.
-        let mut running = self.prepares.lock().unwrap_or_else(PoisonError::into_inner);
-        let task = tokio::spawn(async move {
+        let mut running = self.prepares.lock();
+        let task = self.inner.tasks.spawn(async move {
+            // Declared first, so that it is dropped after the prepare.
+            let _is_running = is_running;
             prepare.await;
-            done.lock().unwrap_or_else(PoisonError::into_inner).remove(&branch);
+            done.lock().remove(&branch);
         });
-        running.insert(branch, task);
+        running.insert(branch, Preparing { task, ended });
     }
 
     fn branch(
@@ -375,8 +375,11 @@ impl Turn<'_> {
     }
 
     fn decided(&self, run: RunId, outcome: Outcome) {
-        self.inner.admission.decided(run);
-        if let Some(took) = self.inner.runs.decided(run, outcome) {
+        let (took, may_queue) = self.inner.runs.decided(run, outcome);
+        if may_queue {
+            self.inner.admission.decided(run);
+        }
+        if let Some(took) = took {
             self.inner.metrics.decided(outcome, took);
         }
     }

@@ -4,7 +4,6 @@ mod leaving;
 
 use std::collections::VecDeque;
 
-use handfast_wire::{DryRun, DryStep};
 use handfast_core::{
     id::RequestId,
     machine::{Machine, Output},
@@ -15,10 +14,11 @@ use handfast_core::{
     },
     work::Work,
 };
+use handfast_wire::{DryRun, DryStep};
 
 use self::leaving::Leaving;
 use super::{
-    Command, Inner, Node, Rejected,
+    Command, Coordinator, Inner, Rejected,
     commands::{check_outcome, input},
     ordered, view,
 };
@@ -29,7 +29,7 @@ const NOBODY: RequestId = RequestId(0);
 /// this.
 const TURNS_MAX: usize = 1_000;
 
-impl Node {
+impl Coordinator {
     /// What a command would do now. Nothing is changed.
     ///
     /// The answers of services are not known, so the dry run ends with the calls that would leave.

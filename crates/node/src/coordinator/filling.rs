@@ -6,7 +6,6 @@ use std::{
     time::Duration,
 };
 
-use handfast_wire::AppendEvents;
 use handfast_core::{
     id::BranchId,
     limits::OUTPUT_BYTES_MAX,
@@ -16,9 +15,10 @@ use handfast_core::{
     work::{Sql, Work},
 };
 use handfast_participants::{Absent, ServiceCall};
+use handfast_wire::AppendEvents;
 
 use super::calls::missing;
-use crate::{Partition, template};
+use crate::{host::Partition, template};
 
 /// The values that the calls of a branch may use now.
 #[derive(Default)]

@@ -1,19 +1,16 @@
 //! The health of the resources: which branches are in doubt there and since when, and what keeps a
 //! resource from taking part.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use handfast_wire as wire;
 use handfast_core::id::{BranchId, RunId};
-use handfast_log::{Line, ListQuery, LogError, Readers};
+use handfast_log::{Line, ListQuery, LogError, LogReader};
 use handfast_participants::{Finding, InDoubt, Level, try_branch};
 use handfast_runtime::now_ms;
+use handfast_wire as wire;
+use parking_lot::{Mutex, MutexGuard};
 
-use super::{Inner, Node, Rejected, reconcile, resource::Resource, runs::Runs, view};
+use super::{Coordinator, Inner, Rejected, reconcile, resource::Resource, runs::Runs, view};
 
 /// Most time for one check of a resource. A caller waits for it.
 const CHECK_WITHIN: Duration = Duration::from_secs(5);
@@ -68,7 +65,7 @@ impl Health {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Found>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
@@ -76,16 +73,16 @@ impl Health {
 pub(super) fn searched(inner: &Arc<Inner>, resource: &Arc<Resource>, found: &InDoubt) {
     reconcile::after_change(inner, resource, found.server.as_deref());
     if inner.health.searched(&resource.name, found) {
-        let (inner, resource) = (Arc::clone(inner), Arc::clone(resource));
-        tokio::spawn(async move { check(&inner, &resource).await });
+        let (tasks, inner, resource) = (&inner.tasks, Arc::clone(inner), Arc::clone(resource));
+        tasks.spawn(async move { drop(check(&inner, &resource).await) });
     }
 }
 
 /// Restores since when transactions are in doubt that an earlier process decided.
-pub(super) fn date(runs: &Runs, readers: &Readers, open_max: usize) -> Result<(), LogError> {
+pub(super) fn date(runs: &Runs, reader: &dyn LogReader, open_max: usize) -> Result<(), LogError> {
     let states = ["deciding", "committing", "aborting"].map(String::from).to_vec();
     let query = ListQuery { states, open_only: true, limit: open_max, ..ListQuery::default() };
-    for Line { label, changed_at_ms, .. } in readers.ask(|reader| reader.list(&query))?.lines {
+    for Line { label, changed_at_ms, .. } in reader.list(&query)?.lines {
         let run = label.split(' ').next().and_then(|mark| mark.strip_prefix('!'));
         if let Some((epoch, number)) = run.and_then(|run| run.split_once('.'))
             && let (Ok(epoch), Ok(number)) = (epoch.parse(), number.parse())
@@ -117,7 +114,7 @@ async fn check(inner: &Inner, resource: &Resource) -> Vec<Finding> {
 
 /// Runs a trial branch in a database. Only a check that somebody asks for does this.
 async fn trial(inner: Arc<Inner>, resource: Arc<Resource>) -> Finding {
-    inner.alone.asked().await;
+    inner.ownership.why_inactive().await;
     if resource.down().is_some() {
         // It has just answered the check, so this may be out of date.
         let _ = resource.scan().await;
@@ -125,7 +122,7 @@ async fn trial(inner: Arc<Inner>, resource: Arc<Resource>) -> Finding {
     if let Some(why) = resource.refuses(&inner).await {
         return Finding::trial_failed(&why);
     }
-    let Some(run) = inner.runs.begin(&"".into()) else {
+    let Some(run) = inner.runs.begin(&"".into(), false) else {
         return Finding::trial_failed("too many transactions are open");
     };
     // The run is neither open nor decided, so a search rolls back what a crash leaves of it.
@@ -153,7 +150,7 @@ impl Inner {
     }
 }
 
-impl Node {
+impl Coordinator {
     /// All resources.
     pub async fn resources(&self) -> Vec<wire::Resource> {
         let stuck = self.read(|reader| reader.count_open("!stuck@")).await.ok();
@@ -177,11 +174,10 @@ impl Node {
         let found = self.inner.resources.get(resource);
         let found = found.ok_or_else(|| Rejected::NoSuchResource(resource.into()))?;
         let mut findings = check(&self.inner, found).await;
-        let is_database = matches!(found.participant.kind(), "postgres" | "mysql");
-        if is_database && findings.iter().all(|finding| finding.level != Level::Error) {
+        if found.can.runs_sql && findings.iter().all(|finding| finding.level != Level::Error) {
             // A task of its own, so that it is rolled back even if the caller goes away.
-            let tried = tokio::spawn(trial(Arc::clone(&self.inner), Arc::clone(found))).await;
-            findings.push(tried.unwrap_or_else(|why| Finding::trial_failed(&why.to_string())));
+            let tried = self.inner.in_task(trial(Arc::clone(&self.inner), Arc::clone(found))).await;
+            findings.push(tried.unwrap_or_else(|| Finding::trial_failed("the node is stopping")));
             self.inner.health.checked(resource, &findings);
         }
         Ok(findings.into_iter().map(view::finding).collect())

@@ -3,13 +3,14 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use futures_util::future::join_all;
-use handfast_wire as wire;
 use handfast_core::{
     id::{BranchId, RequestId, RunId},
     transaction::{Answer, Branch, Index, Input, Live, Saved, Transaction},
 };
-use handfast_log::{LogError, Reader};
+use handfast_log::{LogError, LogReader};
 use handfast_runtime::Addressed;
+use handfast_wire as wire;
+use tokio::sync::oneshot;
 
 use super::{
     Inner, Rejected,
@@ -17,7 +18,7 @@ use super::{
     runs::Open,
     view,
 };
-use crate::Partition;
+use crate::host::Partition;
 
 impl Inner {
     pub(super) fn is_stopping(&self) -> bool {
@@ -25,10 +26,20 @@ impl Inner {
     }
 
     /// Lets effects leave.
-    pub(super) fn begin(self: &Arc<Self>) {
-        if let Some(begun) = self.begun.upgrade() {
-            begun.get_or_init(|| Arc::clone(self));
-        }
+    pub(super) fn allow_effects(&self) {
+        self.effects_allowed.get_or_init(|| ());
+    }
+
+    /// Starts `work` in a task, which goes on if the returned future is dropped. The result is
+    /// `None` if the node was closed before, or the task panicked.
+    pub(super) fn in_task<T, W>(&self, work: W) -> impl Future<Output = Option<T>> + use<T, W>
+    where
+        T: Send + 'static,
+        W: Future<Output = T> + Send + 'static,
+    {
+        let (sender, result) = oneshot::channel();
+        self.tasks.spawn(async move { drop(sender.send(work.await)) });
+        async { result.await.ok() }
     }
 
     /// The API's view of a transaction; `None` if its machine knows nothing.
@@ -79,20 +90,19 @@ impl Inner {
     /// Runs a function on the log's read side, on a thread that may block.
     pub(super) async fn read<T: Send + 'static>(
         &self,
-        question: impl FnOnce(&Reader) -> Result<T, LogError> + Send + 'static,
+        question: impl FnOnce(&dyn LogReader) -> Result<T, LogError> + Send + 'static,
     ) -> Result<T, Rejected> {
-        let readers = self.readers.clone();
-        match tokio::task::spawn_blocking(move || readers.ask(question)).await {
-            Ok(Ok(answer)) => Ok(answer),
-            Ok(Err(error)) => Err(error.into()),
-            Err(_) => Err(Rejected::Stopping),
-        }
+        let reader = Arc::clone(&self.reader);
+        Ok(self.tasks.blocking(move || question(&*reader)).await.ok_or(Rejected::Stopping)??)
     }
 
     /// Forgets a run that has ended, or never began.
     pub(super) fn forget(&self, run: RunId) -> Option<Open> {
-        self.admission.closed(run);
-        self.runs.remove(run)
+        let open = self.runs.remove(run);
+        if open.as_ref().is_none_or(Open::may_queue) {
+            self.admission.closed(run);
+        }
+        open
     }
 
     pub(super) fn send(&self, gid: &Arc<str>, input: Input) {
@@ -121,7 +131,7 @@ impl Inner {
     }
 
     pub(super) fn reply(&self, request: RequestId, answer: Answer, known: Option<Shown>) {
-        if self.alone.doubt().is_some() {
+        if self.ownership.why_inactive_now().is_some() {
             // Another node may have decided otherwise, so the outcome is not known.
             return self.callers.leave(request);
         }

@@ -2,12 +2,10 @@
 //!
 //! The queue holds requests, not tasks, because a hundred thousand may wait for a slow service.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::VecDeque, sync::Arc};
 
 use futures_util::FutureExt as _;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{Inner, calls::Waiting, resource::Resource};
 
@@ -31,8 +29,8 @@ impl Line {
     /// Makes a call now, or as soon as another one has ended.
     pub(super) fn call(inner: &Arc<Inner>, resource: &Arc<Resource>, request: Waiting) {
         let Some(request) = resource.line.enter(request) else { return };
-        let (inner, resource) = (Arc::clone(inner), Arc::clone(resource));
-        tokio::spawn(async move {
+        let (tasks, inner, resource) = (&inner.tasks, Arc::clone(inner), Arc::clone(resource));
+        tasks.spawn(async move {
             let mut next = Some(request);
             while let Some(request) = next {
                 let call = request.run(&inner, &resource);
@@ -66,6 +64,6 @@ impl Line {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.line.lock().unwrap_or_else(PoisonError::into_inner)
+        self.line.lock()
     }
 }

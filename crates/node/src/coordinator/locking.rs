@@ -6,10 +6,10 @@ use handfast_core::{id::RunId, transaction::Transaction};
 use handfast_log::{Log, LogError};
 use handfast_runtime::Addressed;
 
-use super::{Node, Rejected, WantedLocks, loss::Loss};
+use super::{Coordinator, Rejected, WantedLocks, loss::Loss};
 use crate::locks::{Locks, Taken};
 
-impl Node {
+impl Coordinator {
     /// Takes the locks of a transaction that has not begun yet. `None` if there is nothing to take:
     /// it wants none, or has begun already.
     pub(super) async fn take_locks(

@@ -9,7 +9,7 @@
 use std::{
     collections::BTreeSet,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -20,6 +20,7 @@ use handfast_core::{
     transaction::Branch,
 };
 use handfast_log::{Position, sqlite::AcceptedLoss};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{Inner, Rejected, resource::Resource};
 
@@ -78,7 +79,7 @@ impl Loss {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeSet<Arc<str>>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+        self.held.lock()
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::{fmt::Write as _, time::Duration};
 
-use handfast_wire as wire;
 use handfast_core::{plan::Verb, transaction::Answer, vote::Reply};
+use handfast_wire as wire;
 use prometheus_client::{
     encoding::{EncodeLabelSet, text::encode_registry},
     metrics::{

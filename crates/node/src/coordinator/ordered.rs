@@ -10,7 +10,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use handfast_core::{
@@ -20,9 +20,10 @@ use handfast_core::{
     work::Work,
 };
 use handfast_log::{Log as _, LogError, Position};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::calls::Request;
-use crate::Partition;
+use crate::host::Partition;
 
 /// The ordered queues of one resource.
 #[derive(Default)]
@@ -129,7 +130,7 @@ impl OrderedQueues {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

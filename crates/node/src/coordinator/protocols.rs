@@ -7,7 +7,8 @@ use std::{
     time::Duration,
 };
 
-use handfast_wire::Decide;
+use ::http::Method;
+use futures_util::future::join_all;
 use handfast_core::{
     id::{Cluster, RunId},
     protocol::{Algorithm, Content, Message, Peer, Protocol},
@@ -18,15 +19,15 @@ use handfast_participants::{
     http::{self, Caller, wire::Check},
 };
 use handfast_runtime::{Addressed, NotTaken};
-use hyper::Method;
+use handfast_wire::Decide;
 
 use super::{
     Inner, Rejected,
     resource::{Resource, Speaks},
 };
-use crate::peers::{
-    inbox::{Incoming, Strangers},
-    outbox::Outbox,
+use crate::{
+    peers::{Incoming, Outbox, Strangers},
+    tasks::Tasks,
 };
 
 /// Acceptors besides the node if none are configured: the protocol survives one fault.
@@ -51,14 +52,19 @@ impl Protocols {
     }
 
     /// Prepares to send messages to a resource, if it may take any.
-    pub(super) fn add(&mut self, settings: &Settings) -> Result<(), String> {
+    pub(super) fn add(&mut self, settings: &Settings, tasks: &Tasks) -> Result<(), String> {
         if settings.url.starts_with("http") {
             let name = settings.name.clone();
-            let outbox = Outbox::start(name.clone(), http::caller(settings, 1)?);
+            let outbox = Outbox::start(tasks, name.clone(), http::caller(settings, 1)?);
             self.outboxes.insert(name.clone(), outbox);
             self.callers.insert(name, http::caller(settings, 1)?);
         }
         Ok(())
+    }
+
+    /// Closes the connections on which shards are asked.
+    pub(super) async fn close(&self) {
+        join_all(self.callers.values().map(Caller::close)).await;
     }
 
     /// Algorithm and acceptors for these branches; `None` if the node's log decides alone.
@@ -212,7 +218,7 @@ impl Inner {
                 self.hear(message);
             }
             // Another node may be at work. The message is lost, which the protocols allow.
-            Peer::Shard(name) if self.alone.doubt_of(name).is_some() => {}
+            Peer::Shard(name) if self.ownership.why_kept_off(name).is_some() => {}
             Peer::Shard(name) => match self.protocols.outboxes.get(name) {
                 Some(outbox) => outbox.put(message),
                 None => self.protocols.strangers.dropped(format!("no resource is called `{name}`")),

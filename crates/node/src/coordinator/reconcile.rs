@@ -6,23 +6,20 @@
 //! It starts with the newest transaction and goes back until nothing is missing on a page, because
 //! a loss always affects the newest ones.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use handfast_wire as wire;
 use handfast_core::{
     id::{BranchId, RunId},
     transaction::{Index, Input, Known, Live, Saved},
     vote::Proof,
 };
-use handfast_log::{ListQuery, LogError, Position, Reader};
+use handfast_log::{ListQuery, LogError, LogReader, Position};
 use handfast_participants::Mark;
 use handfast_runtime::{TURN_MAX, now_ms};
+use handfast_wire as wire;
+use parking_lot::{Mutex, MutexGuard};
 
-use super::{Inner, Node, Rejected, resource::Resource};
+use super::{Coordinator, Inner, Rejected, resource::Resource};
 
 /// Most transactions on a page.
 const PAGE: usize = 500;
@@ -78,7 +75,7 @@ impl Servers {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Server>> {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+        self.all.lock()
     }
 }
 
@@ -87,8 +84,9 @@ impl Servers {
 pub(super) fn after_change(inner: &Arc<Inner>, resource: &Arc<Resource>, server: Option<&str>) {
     let Some(server) = server else { return };
     let Some(seen_at_ms) = inner.servers.changed(&resource.name, server) else { return };
+    let tasks = &inner.tasks;
     let (inner, resource, server) = (Arc::clone(inner), Arc::clone(resource), server.to_owned());
-    tokio::spawn(async move {
+    tasks.spawn(async move {
         let name = &resource.name;
         let compared = newest(&inner, &resource, seen_at_ms).await;
         inner.servers.compared(name, compared.is_ok().then_some(&*server));
@@ -176,7 +174,7 @@ struct Line {
     saved: Option<Saved>,
 }
 
-impl Node {
+impl Coordinator {
     /// Compares one page of the transactions that ended at a resource with the resource's data,
     /// from the newest back. Transactions that differ become mixed, unless it is a dry run.
     ///
@@ -259,7 +257,7 @@ async fn compare(
 
 /// The transactions of a page, and where the next one begins.
 fn page(
-    reader: &Reader,
+    reader: &dyn LogReader,
     resource: &str,
     query: &Query,
 ) -> Result<(Vec<Line>, Option<Position>), LogError> {

@@ -9,10 +9,14 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, atomic::Ordering},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
-use futures_util::{StreamExt as _, future::ready, stream};
+use futures_util::{
+    StreamExt as _,
+    future::{join_all, ready},
+    stream,
+};
 use handfast_core::{
     id::{BranchId, RunId},
     orphans::{Judged, Listed},
@@ -23,13 +27,10 @@ use handfast_log::{Entry, LogError};
 use handfast_runtime::TURN_MAX;
 
 use super::{Inner, Rejected, claims, health, metrics::Call, resource::Resource};
-use crate::pruning::{self, Unpruned};
 
 /// Time between the searches right after the start. A prepare that the dead node sent may arrive at
 /// a participant after the first search.
 const SOON: [Duration; 4] = [Duration::from_millis(500); 4];
-/// How often old transactions are pruned.
-const PRUNE_EVERY: Duration = Duration::from_secs(60);
 
 /// Most orphans of a resource that are finished at once.
 const FINISHED_AT_ONCE: usize = 64;
@@ -37,48 +38,29 @@ const FINISHED_AT_ONCE: usize = 64;
 /// A decision, and the proofs of the branches.
 type Told = (Decision, Vec<Proof>);
 
-/// Searches all resources now and then every `interval`, each on its own. Also prunes old
-/// transactions.
-pub(super) fn begin(inner: &Arc<Inner>, interval: Duration, retention: Duration) {
-    let rounds: Vec<_> = inner.resources.values().cloned().collect();
-    let first = Arc::clone(inner);
-    tokio::spawn(async move {
-        claims::settle(&first).await;
-        first.begin();
-        let tasks: Vec<_> = rounds
-            .into_iter()
-            .map(|resource| {
-                let inner = Arc::clone(&first);
-                tokio::spawn(async move {
-                    search(&inner, &resource).await;
-                    (inner, resource)
-                })
-            })
-            .collect();
-        for task in tasks {
-            if let Ok((inner, resource)) = task.await {
-                tokio::spawn(async move {
-                    let mut waits = SOON.into_iter();
-                    while !inner.is_stopping() {
-                        let wait = waits.next().unwrap_or(interval);
-                        tokio::time::sleep(wait.min(interval)).await;
-                        search(&inner, &resource).await;
-                    }
-                });
-            }
-        }
-        first.ready.store(true, Ordering::Release);
+/// Claims the resources and lets effects leave. Then searches all resources, now and every
+/// `interval`, each on its own.
+pub(super) async fn run(inner: Arc<Inner>, interval: Duration) {
+    claims::settle(&inner).await;
+    inner.allow_effects();
+    let first_searches = inner.resources.values().map(|resource| {
+        let (for_task, resource) = (Arc::clone(&inner), Arc::clone(resource));
+        inner.in_task(async move {
+            search(&for_task, &resource).await;
+            for_task.tasks.spawn(keep_searching(Arc::clone(&for_task), resource, interval));
+        })
     });
-    let inner = Arc::clone(inner);
-    tokio::spawn(async move {
-        let mut last = Instant::now();
-        while !inner.is_stopping() {
-            tokio::time::sleep(PRUNE_EVERY).await;
-            let passed = last.elapsed();
-            last += passed;
-            prune(&inner, passed, retention).await;
-        }
-    });
+    join_all(first_searches).await;
+    inner.ready.store(true, Ordering::Release);
+}
+
+async fn keep_searching(inner: Arc<Inner>, resource: Arc<Resource>, interval: Duration) {
+    let mut waits = SOON.into_iter();
+    while !inner.is_stopping() {
+        let wait = waits.next().unwrap_or(interval);
+        tokio::time::sleep(wait.min(interval)).await;
+        search(&inner, &resource).await;
+    }
 }
 
 /// One search of one resource.
@@ -99,7 +81,7 @@ pub(super) async fn search(inner: &Arc<Inner>, resource: &Arc<Resource>) {
     let suspects = listed.suspects(last, |run| inner.runs.gid(run).is_some());
     if let Some(branch) = suspects.later() {
         let name = &resource.name;
-        return inner.alone.fence(&format!(
+        return inner.ownership.fence(&format!(
             "branch {branch} is prepared at resource `{name}`, and this node, at its start \
              {}, never began it. If its data is an old backup, see \"A lost log\" in \
              docs/operating.md",
@@ -118,11 +100,11 @@ pub(super) async fn search(inner: &Arc<Inner>, resource: &Arc<Resource>) {
     let orphans = judged.orphans(&still.own.into_iter().map(|(branch, _)| branch).collect());
     let found = orphans.len();
     let ends = stream::iter(orphans).map(|(branch, told)| {
-        let (inner, resource) = (Arc::clone(inner), Arc::clone(resource));
-        tokio::spawn(async move { finish(&inner, &resource, branch, told).await })
+        let (for_task, resource) = (Arc::clone(inner), Arc::clone(resource));
+        inner.in_task(async move { finish(&for_task, &resource, branch, told).await })
     });
     let ends = ends.buffer_unordered(FINISHED_AT_ONCE);
-    let finished = ends.filter(|end| ready(matches!(end, Ok(true)))).count().await;
+    let finished = ends.filter(|end| ready(matches!(end, Some(true)))).count().await;
     if found > 0 {
         tracing::info!(resource = resource.name, found, finished, "orphaned branches");
         // The resource still shows the numbers from before, so scan again.
@@ -282,16 +264,6 @@ fn decision(run: RunId, entries: &[Entry]) -> Option<Told> {
         }
     }
     None
-}
-
-/// Prunes transactions that finished longer ago than `retention`. `passed` is the time since the
-/// last call, or since the start.
-async fn prune(inner: &Inner, passed: Duration, retention: Duration) {
-    match pruning::prune(&inner.driver, passed, retention).await {
-        Ok(old) => inner.loss.kept_after(old),
-        Err(Unpruned::Log(error)) => tracing::error!(%error, "old transactions were not pruned"),
-        Err(Unpruned::NotTaken(_)) => {}
-    }
 }
 
 #[cfg(test)]

@@ -2,13 +2,15 @@
 
 use std::{sync::Arc, time::Duration};
 
-use handfast_wire as wire;
 use handfast_core::{
     plan::{Plan, Terms},
     transaction::{Branch, KnownBranch},
 };
 use handfast_log::LogError;
 use handfast_runtime::NotTaken;
+use handfast_wire as wire;
+
+use crate::problem::{Problem, codes};
 
 /// A whole transaction to run, checked and in the core's types.
 #[derive(Clone, Debug)]
@@ -146,6 +148,38 @@ impl From<NotTaken> for Rejected {
         match refusal {
             NotTaken::Full => Self::Busy,
             NotTaken::Stopped => Self::Stopping,
+        }
+    }
+}
+
+impl From<Rejected> for Problem {
+    fn from(rejected: Rejected) -> Self {
+        let code = match &rejected {
+            Rejected::Lock(refused) => return refused.clone().into(),
+            Rejected::Busy | Rejected::Overloaded(_) => codes::BUSY,
+            Rejected::TooManyBranches(_) => codes::TOO_MANY_BRANCHES,
+            Rejected::NotReady => codes::NOT_READY,
+            Rejected::Stopping => codes::STOPPING,
+            Rejected::Damaged => codes::DAMAGED,
+            Rejected::RanBeforeLoss(_) | Rejected::DecisionLost => codes::RAN_BEFORE_LOSS,
+            Rejected::MarksUnknown(_) => codes::NOT_READY,
+            Rejected::OtherContent | Rejected::OtherBranch(_) => codes::OTHER_CONTENT,
+            Rejected::NoSuchTransaction => codes::NO_SUCH_TRANSACTION,
+            Rejected::NoSuchBranch => codes::NO_SUCH_BRANCH,
+            Rejected::NoSuchResource(_) => codes::NO_SUCH_RESOURCE,
+            Rejected::DecideUnsupported { .. } => codes::DECIDE_UNSUPPORTED,
+            Rejected::WrongState(_) => codes::WRONG_STATE,
+            Rejected::NoAnswer(_) => codes::UNREACHABLE,
+            Rejected::EndsByItself => codes::ENDS_BY_ITSELF,
+            Rejected::CallUnderWay => codes::CALL_UNDER_WAY,
+        };
+        let problem = Self::new(&code, rejected.to_string());
+        match rejected {
+            Rejected::DecideUnsupported { branch: Some(branch), .. } => problem.branch(&branch),
+            Rejected::OtherBranch(branch) => {
+                problem.branch(&branch).cure("Give the new branch a name of its own.")
+            }
+            _ => problem,
         }
     }
 }

@@ -7,26 +7,27 @@
 
 use std::{
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
 
-use handfast_wire as wire;
 use handfast_core::{transaction::Input, vote::Reply};
-use handfast_participants::{Claim, InDoubt, Participant, Pending, Unreachable};
+use handfast_participants::{Capabilities, Claim, InDoubt, Participant, Pending, Unreachable};
 use handfast_runtime::{TURN_MAX, now_ms};
+use handfast_wire as wire;
+use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::metrics::histogram::Histogram;
 
 use super::{
     Inner,
-    claims::{Alone, STALE_AFTER},
     line::Line,
     metrics::{Call, Metrics, Times},
     ordered::OrderedQueues,
     recovery,
 };
+use crate::ownership::Ownership;
 
 /// Most time for one probe or scan.
 const PROBE_WITHIN: Duration = Duration::from_secs(5);
@@ -36,6 +37,8 @@ const PROBE_EVERY: Duration = Duration::from_millis(250);
 /// For this long after a collision, transactions with this resource prepare their branches one
 /// after the other. It is longer than the pause between searches for deadlocks, which prolong it.
 const ORDERLY: Duration = Duration::from_secs(2);
+/// If a claim was not renewed for this long, another node may soon get it.
+const STALE_AFTER: Duration = Duration::from_secs(12);
 /// A scan does not renew a claim that is younger than this.
 const CLAIM_FRESH: Duration = Duration::from_secs(1);
 
@@ -45,6 +48,8 @@ pub(super) type Place = u16;
 pub(super) struct Resource {
     pub(super) name: String,
     pub(super) participant: Arc<dyn Participant>,
+    /// What its participant can do.
+    pub(super) can: Capabilities,
     calls: AtomicU64,
     times: Times,
     /// Most time for one call to a service.
@@ -56,7 +61,7 @@ pub(super) struct Resource {
     /// When transactions last collided here.
     collided: Mutex<Option<Instant>>,
     probing: AtomicBool,
-    alone: Alone,
+    ownership: Ownership,
     /// Held during a claim, so that only one claim runs at a time.
     claiming: tokio::sync::Mutex<()>,
     seen: Mutex<Seen>,
@@ -142,12 +147,14 @@ impl Resource {
         participant: Arc<dyn Participant>,
         (calls_max, call_within): (usize, Duration),
         metrics: &Metrics,
-        alone: Alone,
+        ownership: Ownership,
     ) -> Self {
-        let times = metrics.times(&name, participant.kind() == "service");
+        let can = participant.capabilities();
+        let times = metrics.times(&name, can.takes_calls);
         Self {
             name,
             participant,
+            can,
             times,
             call_within,
             line: Line::new(calls_max),
@@ -155,7 +162,7 @@ impl Resource {
             calls: AtomicU64::new(0),
             collided: Mutex::default(),
             probing: AtomicBool::new(false),
-            alone,
+            ownership,
             claiming: tokio::sync::Mutex::default(),
             seen: Mutex::default(),
         }
@@ -178,20 +185,20 @@ impl Resource {
 
     /// A transaction collided here with others.
     pub(super) fn collided(&self) {
-        *self.collided.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.collided.lock() = Some(Instant::now());
     }
 
     /// Whether a new transaction should prepare its branches one after the other.
     pub(super) fn is_orderly(&self) -> bool {
-        let collided = *self.collided.lock().unwrap_or_else(PoisonError::into_inner);
+        let collided = *self.collided.lock();
         collided.is_some_and(|collided| collided.elapsed() < ORDERLY)
     }
 
     /// Why it must not be called now: it is down, or another node may have claimed it. `None` if it
     /// may.
     pub(super) fn down(&self) -> Option<String> {
-        if let Some(doubt) = self.alone.doubt_of(&self.name) {
-            return Some(doubt);
+        if let Some(why) = self.ownership.why_kept_off(&self.name) {
+            return Some(why);
         }
         let (name, seen) = (&self.name, self.seen());
         let fault = seen.last_fault.as_deref().unwrap_or("it did not answer");
@@ -221,7 +228,7 @@ impl Resource {
     /// otherwise each call would wait for a server that hangs.
     fn lacks_claim(&self) -> bool {
         let lacks = |seen: &Seen| !seen.is_down && !seen.is_claimed(STALE_AFTER);
-        lacks(&self.seen()) && self.alone.doubt_of(&self.name).is_none()
+        lacks(&self.seen()) && self.ownership.why_kept_off(&self.name).is_none()
     }
 
     /// Claims it for this node, or renews the claim.
@@ -235,13 +242,13 @@ impl Resource {
         let claim = within(self.participant.claim()).await?;
         let is_ours = claim == Claim::Ours;
         // A service has nothing to report here, and need not answer before its first call.
-        let is_first = is_ours && !was_ours && self.participant.kind() != "service";
-        if is_first || self.alone.is_news(&self.name, &claim) {
+        let is_first = is_ours && !was_ours && !self.can.takes_calls;
+        if is_first || self.ownership.is_news(&self.name, &claim) {
             let found = within(self.participant.in_doubt()).await?;
             if let Some(later) = found.later {
-                self.alone.lacks_log(&self.name, later);
+                self.ownership.lacks_log(&self.name, later);
             }
-            self.alone.told(&self.name, claim, found.server, was_ours);
+            self.ownership.told(&self.name, claim, found.server, was_ours);
         }
         if is_ours {
             self.seen().claimed = Some(since);
@@ -258,7 +265,7 @@ impl Resource {
             Some(peer) => {
                 Speaks::No(format!("resource `{name}` is the shard `{peer}`: name both alike"))
             }
-            None if kind == "http" && seen.scanned_at_ms.is_none() => {
+            None if self.can.may_have_peers && seen.scanned_at_ms.is_none() => {
                 Speaks::NotKnown { is_down: seen.is_down }
             }
             None => Speaks::No(format!("resource `{name}` ({kind}) has no peers to finish with")),
@@ -270,8 +277,8 @@ impl Resource {
         if self.probing.swap(true, Ordering::AcqRel) {
             return;
         }
-        let (resource, inner) = (Arc::clone(self), Arc::clone(inner));
-        tokio::spawn(async move {
+        let (tasks, resource, inner) = (&inner.tasks, Arc::clone(self), Arc::clone(inner));
+        tasks.spawn(async move {
             let mut was_down = false;
             if resource.was_seen_lately() {
                 // A server that answers with errors is not probed again for each of them.
@@ -357,13 +364,13 @@ impl Resource {
     /// converts it so, but accepts a number only where a number is needed. MariaDB would calculate
     /// with such a text in floating point.
     pub(super) fn reads_texts(&self) -> bool {
-        self.participant.kind() == "postgres"
+        self.can.converts_texts
     }
 
     /// The API's view, without what only the transactions tell: how many are stuck, and since when
     /// the oldest branch is in doubt.
     pub(super) fn view(&self) -> wire::Resource {
-        let kept_off = self.alone.doubt_of(&self.name);
+        let kept_off = self.ownership.why_kept_off(&self.name);
         let seen = self.seen();
         let health = match (seen.is_down || kept_off.is_some(), seen.scanned_at_ms) {
             (true, _) => wire::Health::Down,
@@ -388,7 +395,7 @@ impl Resource {
     }
 
     fn seen(&self) -> MutexGuard<'_, Seen> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+        self.seen.lock()
     }
 }
 

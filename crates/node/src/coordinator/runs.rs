@@ -5,7 +5,7 @@
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant},
@@ -17,6 +17,7 @@ use handfast_core::{
     transaction::{Index, Timer},
 };
 use handfast_runtime::{Armed, now_ms};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{
     attempts::{Attempt, Attempts},
@@ -40,6 +41,8 @@ pub(super) struct Open {
     /// The run was created by this process. If the request repeats a known gid, it never begins.
     is_ours: bool,
     has_begun: bool,
+    /// False if it only calls services, and so never has a ticket in the queue of admission.
+    may_queue: bool,
     decided: Option<Outcome>,
     /// The timers that may still run, at most one of each kind.
     timers: Box<[Kept]>,
@@ -92,6 +95,7 @@ impl Open {
             since: Instant::now(),
             is_ours,
             has_begun: false,
+            may_queue: true,
             decided: None,
             timers: Box::default(),
             attempts: Attempts::default(),
@@ -101,6 +105,10 @@ impl Open {
     /// Whether it began in this process, so that its duration is known.
     pub(super) fn is_measured(&self) -> bool {
         self.is_ours && self.has_begun
+    }
+
+    pub(super) fn may_queue(&self) -> bool {
+        self.may_queue
     }
 
     /// The decision, once a branch was told.
@@ -135,14 +143,14 @@ impl Runs {
     }
 
     /// Creates a run; `None` if too many are open.
-    pub(super) fn begin(&self, gid: &Arc<str>) -> Option<RunId> {
+    pub(super) fn begin(&self, gid: &Arc<str>, may_queue: bool) -> Option<RunId> {
         let count = self.last.fetch_add(1, Ordering::Relaxed) + 1;
         let run = RunId { epoch: self.epoch, number: count * RunId::RESERVED };
         let mut open = self.lock();
         if open.len() >= self.open_max {
             return None;
         }
-        open.insert(run, Open::new(Arc::clone(gid), true));
+        open.insert(run, Open { may_queue, ..Open::new(Arc::clone(gid), true) });
         Some(run)
     }
 
@@ -227,12 +235,12 @@ impl Runs {
     }
 
     /// Notes that the decision leaves. Returns how long it took, but only the first time, and only
-    /// for a run that began in this process.
-    pub(super) fn decided(&self, run: RunId, outcome: Outcome) -> Option<Duration> {
+    /// for a run that began in this process; and whether the run may have a ticket.
+    pub(super) fn decided(&self, run: RunId, outcome: Outcome) -> (Option<Duration>, bool) {
         let mut open = self.lock();
-        let open = open.get_mut(&run)?;
+        let Some(open) = open.get_mut(&run) else { return (None, true) };
         let is_first = open.decided.replace(outcome).is_none();
-        (is_first && open.is_measured()).then(|| open.took())
+        ((is_first && open.is_measured()).then(|| open.took()), open.may_queue)
     }
 
     /// Whether the run is over, or its decision has left.
@@ -299,7 +307,7 @@ impl Runs {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<RunId, Open, RandomState>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock()
     }
 }
 

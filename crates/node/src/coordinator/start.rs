@@ -2,31 +2,55 @@
 
 use std::{
     collections::BTreeMap,
+    io,
     sync::{Arc, OnceLock, atomic::AtomicBool},
     time::Duration,
 };
 
-use handfast_core::{id::Cluster, transaction::Transaction};
-use handfast_log::{Log as _, LogError, Sqlite};
-use handfast_participants::{Participant, Start};
-use handfast_runtime::{Callers, Driver, Staged};
+use handfast_core::{
+    id::{Cluster, check_name},
+    transaction::Transaction,
+};
+use handfast_log::{LogError, NodeLog, Sqlite};
+use handfast_participants::{Claimant, Participant, Settings, Start};
+use handfast_runtime::Callers;
+use handfast_storage::{Collection, LogName, OpenError, Part};
 
 use super::{
-    Inner, Node, admission::Admission, callers, callers::Results, claims::Alone,
-    deadlocks::Deadlocks, dispatch, health, locking, loss::Loss, metrics::Metrics, ordered,
-    protocols::Protocols, reconcile, recovery, resource::Resource, runs::Runs,
+    Coordinator, Inner, admission::Admission, callers, callers::Results, deadlocks::Deadlocks,
+    dispatch, health, locking, loss::Loss, metrics::Metrics, ordered, protocols::Protocols,
+    reconcile, recovery, resource::Resource, runs::Runs,
 };
 use crate::{
-    Partition,
+    config::Config,
+    context::Context,
     events::{EVENTS, EventStore, Events},
+    host::{self, Recovered},
     locks::Locks,
+    ownership::Ownership,
+    tasks::Tasks,
 };
 
-/// Makes the resources' settings for a cluster and the node's start.
-pub type MakeResources =
-    Box<dyn FnOnce(&Cluster, Start) -> Vec<handfast_participants::Settings> + Send>;
+/// For a service whose participant the caller made: how many calls run at once, and how long each
+/// may take. The same as the defaults of a configured one.
+const GIVEN_CALLS: (usize, Duration) = (32, Duration::from_secs(10));
 
-/// What a node needs to start.
+/// What a coordinator needs besides its [`Context`].
+pub struct CoordinatorSettings<'a> {
+    /// The resources, and the limits.
+    pub config: &'a Config,
+    /// The locks that transactions take.
+    pub locks: Locks,
+    /// The event store, which takes part in transactions.
+    pub events: Events,
+    /// More resources by their names, beside the configured ones.
+    pub participants: Vec<(String, Arc<dyn Participant>)>,
+}
+
+/// Makes the resources' settings for a cluster and the node's start.
+pub type MakeResources = Box<dyn FnOnce(&Cluster, Start) -> Vec<Settings> + Send>;
+
+/// What a coordinator needs to start without a storage.
 pub struct NodeSettings {
     /// The log of transactions.
     pub log: Sqlite,
@@ -78,111 +102,201 @@ pub enum StartError {
     Groups(LogError),
     /// The sagas could not be read.
     #[error("the sagas were not read: {0}")]
-    Sagas(#[from] std::io::Error),
+    Sagas(#[from] io::Error),
     /// A resource's settings are wrong.
     #[error("{0}")]
     Resource(String),
 }
 
-/// Loads the open transactions. One with damaged records is reported and does not continue.
-fn open_partition(
-    log: Sqlite,
+impl From<OpenError> for StartError {
+    fn from(OpenError { part, error }: OpenError) -> Self {
+        match part {
+            Part::Log(LogName::Transactions) | Part::Documents(Collection::State) => {
+                Self::Log(error)
+            }
+            Part::Log(LogName::Locks) => Self::Locks(error),
+            Part::Log(LogName::Keys) => Self::Keys(error),
+            Part::Log(LogName::Groups) => Self::Groups(error),
+            Part::Store(_) | Part::Documents(Collection::Snapshots) => Self::Events(error),
+            Part::Documents(Collection::Sagas) => Self::Sagas(io::Error::other(error)),
+        }
+    }
+}
+
+/// All that a coordinator is made of, in whichever way it starts.
+struct Parts {
+    log: Box<dyn NodeLog>,
+    locks: Locks,
+    events: Events,
+    configured: Vec<Settings>,
+    given: Vec<(String, Arc<dyn Participant>)>,
+    paxos_acceptors: Vec<String>,
+    recovery_interval: Duration,
+    open_max: usize,
+    retention: Duration,
+    tasks: Tasks,
+    owns_tasks: bool,
+    ownership: Ownership,
+}
+
+impl Coordinator {
+    /// Takes the log of transactions, loads the open ones, and starts recovery. Blocks, and must
+    /// run inside tokio.
+    ///
+    /// # Errors
+    /// It did not start; nothing has happened.
+    pub fn open(context: &Context, settings: CoordinatorSettings) -> Result<Self, StartError> {
+        let CoordinatorSettings { config, locks, events, participants } = settings;
+        let log = context.storage.take_log(LogName::Transactions)?;
+        Self::from_parts(Parts {
+            configured: config.resources(log.cluster(), start_of(&*log)),
+            log,
+            locks,
+            events,
+            given: participants,
+            paxos_acceptors: config.paxos_acceptors.clone(),
+            recovery_interval: Duration::from_millis(config.recovery_interval_ms),
+            open_max: config.open_max,
+            retention: Duration::from_millis(config.retention_ms),
+            tasks: context.tasks.clone(),
+            owns_tasks: false,
+            ownership: context.ownership.clone(),
+        })
+    }
+
+    /// As [`Coordinator::open`], on a log that the caller has opened. [`Coordinator::stop`] then
+    /// also ends its tasks and gives up its claims.
+    ///
+    /// # Errors
+    /// It did not start; nothing has happened.
+    pub fn start(settings: NodeSettings) -> Result<Self, StartError> {
+        let log: Box<dyn NodeLog> = Box::new(settings.log);
+        Self::from_parts(Parts {
+            configured: (settings.resources)(log.cluster(), start_of(&*log)),
+            log,
+            locks: settings.locks,
+            events: settings.events,
+            given: Vec::new(),
+            paxos_acceptors: settings.paxos_acceptors,
+            recovery_interval: settings.recovery_interval,
+            open_max: settings.open_max,
+            retention: settings.retention,
+            tasks: Tasks::new(settings.on_broken),
+            owns_tasks: true,
+            ownership: Ownership::default(),
+        })
+    }
+
+    fn from_parts(parts: Parts) -> Result<Self, StartError> {
+        let Parts { log, locks, configured, open_max, tasks, ownership, .. } = parts;
+        let (cluster, reader, metrics) = (log.cluster().clone(), log.reader(), Metrics::new());
+        let loss = Loss::new(log.accepted_loss(), log.held()?);
+        let runs = Runs::new(log.epoch(), open_max);
+        let mut protocols = Protocols::new(parts.paxos_acceptors);
+        for one in &configured {
+            protocols.add(one, &tasks).map_err(StartError::Resource)?;
+        }
+        let store = EventStore::new(parts.events, cluster.clone());
+        let resources = open_resources(store, configured, parts.given, &metrics, &ownership)?;
+        let mut recovered = recover(log, &tasks, &runs, &metrics)?;
+        locking::release_ended(&locks, recovered.partition.log(), &loss)?;
+        let decided_at = ordered::decided_at(&mut recovered.partition)?;
+        health::date(&runs, &*reader, open_max)?;
+        let inner = Arc::new(Inner {
+            driver: recovered.driver(),
+            cluster,
+            callers: Callers::default(),
+            results: Results::default(),
+            runs,
+            admission: Admission::default(),
+            deadlocks: Deadlocks::default(),
+            resources,
+            protocols,
+            reader,
+            servers: reconcile::Servers::new(),
+            health: health::Health::default(),
+            locks,
+            metrics,
+            loss,
+            tasks,
+            owns_tasks: parts.owns_tasks,
+            ownership,
+            effects_allowed: OnceLock::new(),
+            stopping: AtomicBool::new(false),
+            ready: AtomicBool::new(false),
+        });
+        let (for_refused, for_pruned) = (Arc::clone(&inner), Arc::clone(&inner));
+        let on_effects = dispatch::dispatcher(Arc::clone(&inner), decided_at);
+        let on_refused = move |refused| callers::refuse(&for_refused, refused);
+        recovered.start(&inner.callers, on_effects, on_refused);
+        let on_pruned = move |old| for_pruned.loss.kept_after(old);
+        host::keep_pruned(&inner.tasks, inner.driver.clone(), parts.retention, on_pruned);
+        inner.tasks.spawn(recovery::run(Arc::clone(&inner), parts.recovery_interval));
+        Ok(Self { inner })
+    }
+}
+
+/// This start of the node, as the resources record it.
+fn start_of(log: &dyn NodeLog) -> Start {
+    let after_loss = log.accepted_loss().map_or(0, |accepted| accepted.epoch);
+    Start { number: log.epoch(), log: log.id(), after_loss }
+}
+
+/// Loads the open transactions, and adds their runs. One with damaged records is reported and does
+/// not continue.
+fn recover(
+    log: Box<dyn NodeLog>,
+    tasks: &Tasks,
+    runs: &Runs,
     metrics: &Metrics,
-) -> Result<(Partition<Transaction>, Staged<Transaction>), LogError> {
-    let (partition, recovered, damaged) = Partition::open_undamaged(log)?;
-    for error in damaged {
+) -> Result<Recovered<Transaction>, LogError> {
+    let recovered = Recovered::<Transaction>::open(log, tasks)?;
+    for error in &recovered.damaged {
         tracing::error!(%error, "a transaction does not go on, since its records are damaged");
         metrics.damaged();
     }
-    Ok((partition, recovered))
+    for (gid, saved, _) in recovered.partition.machines() {
+        if let Some(known) = &saved.known {
+            runs.insert(known.run, Arc::clone(gid));
+        }
+    }
+    Ok(recovered)
 }
 
-/// Opens the configured resources, and adds the event store.
+/// Opens the configured resources, and adds the event store and the caller's participants.
 fn open_resources(
-    configured: Vec<handfast_participants::Settings>,
     store: EventStore,
+    configured: Vec<Settings>,
+    given: Vec<(String, Arc<dyn Participant>)>,
     metrics: &Metrics,
-    alone: &Alone,
+    ownership: &Ownership,
 ) -> Result<BTreeMap<String, Arc<Resource>>, StartError> {
     let mut resources = BTreeMap::new();
     let mut add = |name: String, participant: Arc<dyn Participant>, calls| {
-        let resource = Resource::new(name.clone(), participant, calls, metrics, alone.clone());
+        let resource = Resource::new(name.clone(), participant, calls, metrics, ownership.clone());
         resources.insert(name, Arc::new(resource)).is_some()
     };
     // It gets no calls of services, so these limits mean nothing.
     add(EVENTS.into(), Arc::new(store), (1, Duration::ZERO));
+    let claimant = Claimant::new();
     for one in configured {
         let (name, calls) = (one.name.clone(), (one.connections_max, one.statement_timeout));
-        let participant = handfast_participants::open(one).map_err(StartError::Resource)?;
-        if add(name, participant, calls) {
+        let participant = handfast_participants::open_as(one, &claimant);
+        if add(name, participant.map_err(StartError::Resource)?, calls) {
             tracing::warn!(
                 "the configured resource `{EVENTS}` hides the event store of this node: no \
                  transaction can append to it"
             );
         }
     }
-    Ok(resources)
-}
-
-impl Node {
-    /// Loads the open transactions, and starts recovery. Must run inside tokio.
-    ///
-    /// # Errors
-    /// The node did not start; nothing has happened.
-    pub fn start(settings: NodeSettings) -> Result<Self, StartError> {
-        let (log, locks) = (settings.log, settings.locks);
-        let (cluster, epoch, readers) = (log.cluster().clone(), log.epoch(), log.readers());
-        let accepted = log.accepted_loss();
-        let after_loss = accepted.map_or(0, |accepted| accepted.epoch);
-        let start = Start { number: epoch, log: log.id(), after_loss };
-        let loss = Loss::new(accepted, log.held()?);
-        let (metrics, alone) = (Metrics::new(), Alone::default());
-        let configured = (settings.resources)(&cluster, start);
-        let mut protocols = Protocols::new(settings.paxos_acceptors);
-        for one in &configured {
-            protocols.add(one).map_err(StartError::Resource)?;
+    for (name, participant) in given {
+        let refuse = |why: &str| {
+            StartError::Resource(format!("a participant cannot be called {name:?}: {why}"))
+        };
+        check_name(&name).map_err(|why| refuse(&why.to_string()))?;
+        if add(name.clone(), participant, GIVEN_CALLS) {
+            return Err(refuse("another resource has this name"));
         }
-        let store = EventStore::new(settings.events, cluster.clone());
-        let resources = open_resources(configured, store, &metrics, &alone)?;
-        let (mut partition, recovered) = open_partition(log, &metrics)?;
-        locking::release_ended(&locks, partition.log(), &loss)?;
-        let decided_at = ordered::decided_at(&mut partition)?;
-        let runs = Runs::new(epoch, settings.open_max);
-        for (gid, saved, _) in partition.machines() {
-            if let Some(known) = &saved.known {
-                runs.insert(known.run, Arc::clone(gid));
-            }
-        }
-        health::date(&runs, &readers, settings.open_max)?;
-        let node = Arc::new(OnceLock::new());
-        let begun = Arc::downgrade(&node);
-        let on_effects = dispatch::dispatcher(Arc::clone(&node), decided_at);
-        let for_refused = Arc::clone(&node);
-        let on_refused = move |refused| callers::refuse(for_refused.wait(), refused);
-        let driver =
-            Driver::start((partition, recovered), on_effects, on_refused, settings.on_broken);
-        let inner = Arc::new(Inner {
-            driver,
-            cluster,
-            callers: Callers::default(),
-            results: Results::default(),
-            runs,
-            admission: Admission::new(settings.open_max),
-            deadlocks: Deadlocks::default(),
-            resources,
-            protocols,
-            readers,
-            servers: reconcile::Servers::new(),
-            health: health::Health::default(),
-            locks,
-            metrics,
-            loss,
-            alone,
-            begun,
-            stopping: AtomicBool::new(false),
-            ready: AtomicBool::new(false),
-        });
-        recovery::begin(&inner, settings.recovery_interval, settings.retention);
-        Ok(Self { inner })
     }
+    Ok(resources)
 }

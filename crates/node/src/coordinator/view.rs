@@ -8,7 +8,6 @@ mod timeline;
 mod waits;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
-use handfast_wire as wire;
 use handfast_core::{
     id::{BranchId, Cluster, RunId},
     limits::REASON_BYTES_MAX,
@@ -18,6 +17,7 @@ use handfast_core::{
     },
     work::{Param, Rows},
 };
+use handfast_wire as wire;
 
 use super::{Rejected, admission::Queued};
 

@@ -1,21 +1,21 @@
-//! Stores the definitions of sagas in the data directory: one file for each version.
+//! Stores the definitions of sagas: one document for each version.
 //!
-//! A version is written once and never changed. It exists once its file and the directory are
-//! synced. An incomplete file has another name, and is not read.
+//! A version is written once and never changed. It exists once its document is durable.
 
 use std::{
     collections::BTreeMap,
-    fs::{self, File, Permissions},
-    io::{self, Write},
-    os::unix::fs::PermissionsExt,
-    path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    io,
+    path::Path,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
-use handfast_wire::{BeginTransaction, Saga, SagaFinding, SagaLine};
-use handfast_log::files::private;
+use handfast_core::id::Cluster;
+use handfast_log::{Documents, LogError};
 use handfast_saga::Schema;
+use handfast_storage::{Collection, Directory, Part, Storage as _};
+use handfast_wire::{BeginTransaction, Saga, SagaFinding, SagaLine};
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value as Json;
 use tokio::{sync::Semaphore, time::timeout};
 
@@ -34,7 +34,7 @@ const TURN: Duration = Duration::from_secs(5);
 pub struct Kept {
     /// The saga, as it was applied.
     pub saga: Saga,
-    /// The length of its file.
+    /// The length of its document.
     bytes: usize,
     /// The number of parts of its schema.
     parts: usize,
@@ -76,7 +76,7 @@ type Versions = BTreeMap<u32, Arc<Kept>>;
 
 /// All stored sagas.
 pub struct Sagas {
-    dir: PathBuf,
+    documents: Arc<dyn Documents>,
     kept: Mutex<BTreeMap<String, Versions>>,
     /// Locked while a version is added, so that others need not wait for the disk.
     adding: Mutex<()>,
@@ -107,33 +107,40 @@ pub enum NotKept {
 }
 
 impl Sagas {
-    /// Reads the stored sagas.
+    /// Reads the sagas of a data directory.
     ///
     /// # Errors
-    /// A file could not be read, or its content is wrong.
+    /// As for [`Sagas::load`].
     pub fn open(data_dir: &Path) -> io::Result<Self> {
-        let dir = data_dir.join("sagas");
-        fs::create_dir_all(&dir)?;
-        File::open(data_dir)?.sync_all()?;
+        // Documents do not record their cluster.
+        let cluster = Cluster::new("any").expect("it is a name");
+        let parts = [Part::Documents(Collection::Sagas)];
+        let directory = Directory::open_parts(data_dir, cluster, &parts);
+        Self::load(directory.map_err(io::Error::other)?.documents(Collection::Sagas))
+    }
+
+    /// Reads the stored sagas. Blocks.
+    ///
+    /// # Errors
+    /// A document could not be read, or its content is wrong.
+    pub fn load(documents: Arc<dyn Documents>) -> io::Result<Self> {
         let mut kept = BTreeMap::<String, Versions>::new();
-        for entry in fs::read_dir(&dir)? {
-            let path = entry?.path();
-            if path.extension().is_none_or(|extension| extension != "json") {
-                continue;
+        let mut after = String::new();
+        loop {
+            let names = documents.names(&after, VERSIONS_MAX).map_err(io_error)?;
+            // Other names are what an interrupted write of an earlier release has left.
+            for name in names.iter().filter(|name| name.ends_with(".json")) {
+                let one = read(&*documents, name)?;
+                let definition = &one.saga.definition;
+                kept.entry(definition.name.clone()).or_default().insert(definition.version, one);
             }
-            let odd = |why: String| io::Error::other(format!("{}: {why}", path.display()));
-            // Earlier versions of Handfast let other users read the file.
-            fs::set_permissions(&path, Permissions::from_mode(0o600))?;
-            let text = fs::read_to_string(&path)?;
-            let saga: Saga = serde_json::from_str(&text).map_err(|error| odd(error.to_string()))?;
-            if path.file_name() != Some(file_name(&saga).as_ref()) {
-                return Err(odd("it holds another saga or version".into()));
+            match names.into_iter().nth(VERSIONS_MAX - 1) {
+                Some(last) => after = last,
+                None => break,
             }
-            let versions = kept.entry(saga.definition.name.clone()).or_default();
-            versions.insert(saga.definition.version, Kept::new(saga, text.len()));
         }
         let heavy = Arc::new(Semaphore::new(1));
-        Ok(Self { dir, kept: Mutex::new(kept), adding: Mutex::new(()), heavy })
+        Ok(Self { documents, kept: Mutex::new(kept), adding: Mutex::new(()), heavy })
     }
 
     /// Runs work that may take long, depending on input from outside. It runs outside of the
@@ -146,14 +153,21 @@ impl Sagas {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, NotDone> {
-        // The turn ends with the work, which continues even if nobody waits for it any more.
-        let turn = timeout(TURN, Arc::clone(&self.heavy).acquire_owned()).await;
-        let turn = turn.map_err(|_| NotDone::Busy)?.expect("nobody closes it");
-        let work = move || {
+        let work = self.in_turn(work).await.ok_or(NotDone::Busy)?;
+        tokio::task::spawn_blocking(work).await.map_err(|_| NotDone::Panicked)
+    }
+
+    /// Waits for the turn of long work; `None` if it does not come in time. The turn ends with the
+    /// returned work, which continues even if nobody waits for it any more.
+    pub(super) async fn in_turn<T, W: FnOnce() -> T>(
+        &self,
+        work: W,
+    ) -> Option<impl FnOnce() -> T + use<T, W>> {
+        let turn = timeout(TURN, Arc::clone(&self.heavy).acquire_owned()).await.ok()?.ok()?;
+        Some(move || {
             let _turn = turn;
             work()
-        };
-        tokio::task::spawn_blocking(work).await.map_err(|_| NotDone::Panicked)
+        })
     }
 
     /// Stores a version durably, and returns the stored one. Blocks. If the same content is already
@@ -162,7 +176,7 @@ impl Sagas {
     /// # Errors
     /// The version is not stored. After [`NotKept::Io`], it may be.
     pub fn keep(&self, saga: Saga) -> Result<Arc<Kept>, NotKept> {
-        let _adding = self.adding.lock().unwrap_or_else(PoisonError::into_inner);
+        let _adding = self.adding.lock();
         let (name, version) = (saga.definition.name.clone(), saga.definition.version);
         if let Some(there) = self.lock().get(&name).and_then(|versions| versions.get(&version)) {
             return match there.saga.definition == saga.definition {
@@ -171,10 +185,10 @@ impl Sagas {
             };
         }
         let text = serde_json::to_string_pretty(&saga).expect("text keys only");
-        let file = file_name(&saga);
+        let document = document_name(&saga);
         let saga = Kept::new(saga, text.len());
         self.check_room(&saga).map_err(NotKept::TooMuch)?;
-        self.write(&file, &text)?;
+        self.documents.put(&document, text.as_bytes()).map_err(io_error)?;
         self.lock().entry(name).or_default().insert(version, Arc::clone(&saga));
         Ok(saga)
     }
@@ -202,22 +216,6 @@ impl Sagas {
         Ok(())
     }
 
-    /// Writes a file, which gets its own name only when all of it is on disk.
-    fn write(&self, name: &str, text: &str) -> io::Result<()> {
-        let unfinished = self.dir.join(format!("{name}.tmp"));
-        // An incomplete file may be there, and other users may be allowed to read it.
-        if let Err(error) = fs::remove_file(&unfinished)
-            && error.kind() != io::ErrorKind::NotFound
-        {
-            return Err(error);
-        }
-        let mut file = private().write(true).create_new(true).open(&unfinished)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&unfinished, self.dir.join(name))?;
-        File::open(&self.dir)?.sync_all()
-    }
-
     /// A version of a saga; the last one if `version` is `None`.
     pub fn get(&self, name: &str, version: Option<u32>) -> Option<Arc<Kept>> {
         let kept = self.lock();
@@ -242,13 +240,33 @@ impl Sagas {
         self.lock().iter().filter_map(line).collect()
     }
 
-    /// A panic elsewhere leaves the map consistent, because each change is a single call.
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Versions>> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+        self.kept.lock()
     }
 }
 
-/// No two versions have the same file, because names of sagas contain no slash and versions no dot.
-fn file_name(saga: &Saga) -> String {
+fn read(documents: &dyn Documents, name: &str) -> io::Result<Arc<Kept>> {
+    let odd = |why: &str| io::Error::other(format!("sagas/{name}: {why}"));
+    let text = documents.get(name).map_err(io_error)?.ok_or_else(|| odd("it is gone"))?;
+    let saga: Saga = serde_json::from_slice(&text).map_err(|error| odd(&error.to_string()))?;
+    if name != document_name(&saga) {
+        return Err(odd("it holds another saga or version"));
+    }
+    Ok(Kept::new(saga, text.len()))
+}
+
+/// Keeps the kind of the cause, such as a full disk, because callers are told only that.
+fn io_error(error: LogError) -> io::Error {
+    let kind = match &error {
+        LogError::Io { cause, .. } => cause.downcast_ref().map(io::Error::kind),
+        LogError::Full { .. } => Some(io::ErrorKind::StorageFull),
+        LogError::ReadOnly { .. } => Some(io::ErrorKind::PermissionDenied),
+        _ => None,
+    };
+    io::Error::new(kind.unwrap_or(io::ErrorKind::Other), error)
+}
+
+/// No two versions have the same name, because versions contain no dot.
+fn document_name(saga: &Saga) -> String {
     format!("{}.{}.json", saga.definition.name, saga.definition.version)
 }

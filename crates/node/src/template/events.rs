@@ -1,9 +1,9 @@
 //! Fills in the data of events.
 
-use handfast_wire::{NewEvent, RawJson};
 use handfast_core::vote::Proof;
 use handfast_events::limits::EVENT_BYTES_MAX;
 use handfast_saga::template::names_in;
+use handfast_wire::{NewEvent, RawJson};
 
 use super::Values;
 

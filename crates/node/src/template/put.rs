@@ -1,8 +1,9 @@
 //! Writes values into paths, headers, bodies and statements.
 
-use std::{borrow::Cow, fmt::Write};
+use std::borrow::Cow;
 
 use handfast_core::work::Param;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::value::RawValue;
 
 /// A string without its quotes and escapes; anything else as its JSON.
@@ -26,16 +27,12 @@ pub(super) fn in_path(value: &RawValue, path: &mut String) -> Result<(), &'stati
     Ok(())
 }
 
+/// All but the unreserved characters of RFC 3986.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
 /// Writes a text percent-encoded, so that it can be nothing but a value.
 fn encoded(text: &str, into: &mut String) {
-    for byte in text.bytes() {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
-                into.push(char::from(byte));
-            }
-            _ => write!(into, "%{byte:02X}").expect("a string takes all that is written"),
-        }
-    }
+    into.extend(utf8_percent_encode(text, ESCAPED));
 }
 
 /// Writes a value into a header. Other characters than visible ASCII are refused: a line break

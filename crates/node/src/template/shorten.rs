@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use handfast_wire::template::{Name, Piece, pieces};
 use handfast_core::{
     limits::OUTPUT_BYTES_MAX,
     plan::Plan,
@@ -14,6 +13,7 @@ use handfast_core::{
 };
 use handfast_participants::service::{ANSWER_BYTES_MAX, OMITTED};
 use handfast_saga::template::strings_in;
+use handfast_wire::template::{Name, Piece, pieces};
 use serde_json::value::RawValue;
 
 use super::{Fields, has_template};

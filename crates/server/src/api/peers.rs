@@ -1,30 +1,24 @@
 //! Requests of shards and other participants that finish transactions: inquiries about decisions,
 //! and the messages of commit protocols.
 
-pub(crate) mod inbox;
-pub(crate) mod outbox;
-
 use axum::{
     extract::{Request, State},
     http::Method,
 };
 use handfast_client::wire;
-use handfast_core::id::BranchId;
+use handfast_node::peers::Incoming;
 use serde::Serialize;
 
-use self::inbox::Incoming;
 use crate::{
-    features::Api,
+    api::Api,
     http::{
         Problem,
-        asked::{Asked, Nothing},
+        asked::NoQuery,
         auth::Role::{Operate, Read},
         body::{self, Json},
-        codes,
         door::{Access, Routes},
         path_param::PathParam,
     },
-    stop_point,
 };
 
 /// The routes, and the access that each needs.
@@ -61,14 +55,7 @@ async fn inquire(
     State(api): State<Api>,
     PathParam(branch): PathParam,
 ) -> Result<Json<Decision>, Problem> {
-    let id = parse_branch(&branch)?;
-    Ok(Json(Decision { decision: api.node.inquire(id).await? }))
-}
-
-/// The branch's id, as participants send it.
-pub(crate) fn parse_branch(text: &str) -> Result<BranchId, Problem> {
-    BranchId::parse(text)
-        .ok_or_else(|| Problem::new(&codes::BAD_BRANCH_ID, format!("{text:?} is not a branch id")))
+    Ok(Json(Decision { decision: api.transactions().inquire(&branch).await? }))
 }
 
 /// How many messages were taken.
@@ -87,11 +74,9 @@ struct Taken {
 ))]
 async fn messages(
     State(api): State<Api>,
-    _: Asked<Nothing>,
+    _: NoQuery,
     request: Request,
 ) -> Result<Json<Taken>, Problem> {
     let messages: Incoming = body::json(request).await?;
-    messages.check()?;
-    stop_point::reach("messages_taken");
-    Ok(Json(Taken { taken: api.node.receive(&messages)? }))
+    Ok(Json(Taken { taken: api.transactions().receive(&messages).await? }))
 }

@@ -9,17 +9,16 @@ use handfast_client::wire;
 use serde::Serialize;
 
 use crate::{
-    features::Api,
+    api::Api,
     http::{
         Problem,
-        asked::{Asked, Nothing},
+        asked::NoQuery,
         auth::Role::{Operate, Read},
         body::{self, Json},
         codes,
         door::{Access, Routes},
         path_param::PathParam,
     },
-    node::Rejected,
 };
 
 /// The routes, and the roles that they need.
@@ -52,14 +51,14 @@ struct Findings {
     responses((status = 200, description = "All of them.", body = Vec<wire::Resource>))
 ))]
 async fn resources(State(api): State<Api>) -> Json<Vec<wire::Resource>> {
-    Json(api.node.resources().await)
+    Json(api.transactions().resources().await)
 }
 
 /// Passes `POST /v1/resources/{name}:verb` to the handler of the verb.
 async fn tell_resource(
     State(api): State<Api>,
     PathParam(name_and_verb): PathParam,
-    _: Asked<Nothing>,
+    _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
     match name_and_verb.rsplit_once(':') {
@@ -90,10 +89,7 @@ async fn reconcile(
     request: Request,
 ) -> Result<Json<wire::Reconciled>, Problem> {
     let wanted: wire::Reconcile = body::json_or_empty(request).await?;
-    match api.node.reconcile(name, &wanted).await {
-        Err(Rejected::WrongState(why)) => Err(Problem::new(&codes::BAD_QUERY, why)),
-        compared => Ok(Json(compared?)),
-    }
+    Ok(Json(api.transactions().reconcile(name, &wanted).await?))
 }
 
 /// Checks a resource for problems that prevent it from taking part, or that could harm it.
@@ -103,5 +99,5 @@ async fn reconcile(
     responses((status = 200, description = "What was found.", body = Findings))
 ))]
 async fn check(api: &Api, name: &str) -> Result<Json<Findings>, Problem> {
-    Ok(Json(Findings { findings: api.node.check(name).await? }))
+    Ok(Json(Findings { findings: api.transactions().check_resource(name).await? }))
 }

@@ -1,9 +1,5 @@
 //! Sagas: stores, shows and runs definitions.
 
-mod store;
-
-use std::sync::Arc;
-
 use axum::{
     Extension,
     extract::{Request, State},
@@ -11,22 +7,20 @@ use axum::{
     response::Response,
 };
 use handfast_client::wire;
-use handfast_runtime::now_ms;
+use handfast_node::coordinator::checks::Trace;
 use serde::Deserialize;
 
-pub use self::store::{BYTES_MAX, Kept, NotDone, NotKept, Sagas};
 use crate::{
-    features::Api,
+    api::{Api, transactions::begun},
     http::{
         Problem,
-        asked::{Asked, Nothing},
+        asked::{Asked, NoQuery},
         auth::Role::{Operate, Read, Write},
         body::{self, Json},
         codes,
         door::{Access, Place, Routes},
         path_param::PathParam,
     },
-    transactions::{self, checks::Trace},
 };
 
 /// The routes, and the roles that they need.
@@ -43,9 +37,6 @@ pub(crate) fn routes() -> Routes<Api> {
 #[derive(utoipa::OpenApi)]
 #[openapi(paths(apply, list, show, run))]
 pub(crate) struct Document;
-
-/// The maximum number of findings in a problem.
-const FINDINGS_MAX: usize = 8;
 
 /// Selects a version.
 #[derive(Deserialize)]
@@ -74,58 +65,11 @@ struct Which {
 async fn apply(
     State(api): State<Api>,
     PathParam(name): PathParam,
-    _: Asked<Nothing>,
+    _: NoQuery,
     request: Request,
 ) -> Result<Json<wire::Saga>, Problem> {
     let definition: wire::SagaDefinition = body::json(request).await?;
-    if definition.name != name {
-        let detail = format!("the path says {name:?}, the definition {:?}", definition.name);
-        return Err(Problem::new(&codes::BAD_SAGA, detail));
-    }
-    let shared = Arc::clone(&api);
-    let kept = api.sagas.aside(move || keep(&shared, definition)).await;
-    let kept = kept.map_err(|why| not_done(why, "whether it is kept is not known"))??;
-    Ok(Json(kept.saga.clone()))
-}
-
-/// Checks a definition and stores it. Blocks.
-fn keep(api: &Api, definition: wire::SagaDefinition) -> Result<Arc<Kept>, Problem> {
-    // A version that was accepted earlier, under other limits, can be sent again like any other.
-    let there = api.sagas.get(&definition.name, Some(definition.version));
-    if let Some(there) = there.filter(|there| there.saga.definition == definition) {
-        return Ok(there);
-    }
-    // This comes first, because the checks take longer for a longer definition.
-    let bytes = serde_json::to_vec(&definition).expect("text keys only").len();
-    if bytes > BYTES_MAX {
-        let why = format!("it has {bytes} bytes; the limit is {BYTES_MAX}");
-        return Err(Problem::new(&codes::SAGAS_FULL, why));
-    }
-    // These are all errors, or all warnings.
-    let findings = handfast_saga::lint(&definition);
-    if findings.iter().any(|finding| finding.level == wire::FindingLevel::Error) {
-        return Err(found(&codes::BAD_SAGA, &findings));
-    }
-    api.rules.check_saga(&definition)?;
-    let saga = wire::Saga { definition, findings, applied_at_ms: now_ms() };
-    api.sagas.keep(saga).map_err(|why| match why {
-        NotKept::VersionTaken => Problem::new(&codes::SAGA_VERSION_TAKEN, why.to_string()),
-        NotKept::TooMuch(why) => Problem::new(&codes::SAGAS_FULL, why),
-        NotKept::Io(error) => {
-            tracing::error!(%error, "a saga was not written");
-            Problem::new(&codes::NOT_WRITTEN, format!("{}", error.kind()))
-        }
-    })
-}
-
-fn not_done(why: NotDone, detail: &str) -> Problem {
-    match why {
-        NotDone::Busy => {
-            let detail = "checks of other sagas and inputs take long; nothing of this has begun";
-            Problem::new(&codes::BUSY, detail)
-        }
-        NotDone::Panicked => Problem::new(&codes::BUG_HERE, detail),
-    }
+    Ok(Json(api.sagas().apply(&name, definition).await?))
 }
 
 /// Lists the sagas, sorted by name.
@@ -133,8 +77,8 @@ fn not_done(why: NotDone, detail: &str) -> Problem {
     get, path = "/v1/sagas", operation_id = "list_sagas", tag = "sagas",
     responses((status = 200, description = "All of them.", body = Vec<wire::SagaLine>))
 ))]
-async fn list(State(api): State<Api>) -> Json<Vec<wire::SagaLine>> {
-    Json(api.sagas.list())
+async fn list(State(api): State<Api>) -> Result<Json<Vec<wire::SagaLine>>, Problem> {
+    Ok(Json(api.sagas().list().await?))
 }
 
 /// Shows a version of a saga.
@@ -148,7 +92,7 @@ async fn show(
     PathParam(name): PathParam,
     Asked(Which { version }): Asked<Which>,
 ) -> Result<Json<wire::Saga>, Problem> {
-    Ok(Json(saga(&api, &name, version)?.saga.clone()))
+    Ok(Json(api.sagas().show(&name, version).await?))
 }
 
 /// Passes `POST /v1/sagas/{name}:run` to the handler of the verb.
@@ -156,7 +100,7 @@ async fn tell(
     State(api): State<Api>,
     Extension(place): Extension<Place>,
     PathParam(name_and_verb): PathParam,
-    _: Asked<Nothing>,
+    _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
     match name_and_verb.rsplit_once(':') {
@@ -181,47 +125,7 @@ async fn tell(
 ))]
 async fn run(api: &Api, place: &Place, name: &str, request: Request) -> Result<Response, Problem> {
     let trace = Trace::of(request.headers());
-    let wire::RunSaga { gid, input, version, wait, ack } = body::json_or_empty(request).await?;
-    let saga = saga(api, name, version)?;
-    let quickly = saga.begins_quickly(input.as_ref());
-    let begin = {
-        let saga = Arc::clone(&saga);
-        move || saga.begin(gid, input)
-    };
-    let wanted = match quickly {
-        true => begin(),
-        false => {
-            let begun = api.sagas.aside(begin).await;
-            begun
-                .map_err(|why| not_done(why, "the input could not be checked; nothing has begun"))?
-        }
-    };
-    let wanted = wanted.map_err(|findings| found(&codes::BAD_INPUT, &findings))?;
-    let wire::SagaDefinition { name, version, .. } = &saga.saga.definition;
-    let wanted = wire::BeginTransaction { wait, ack, ..wanted };
-    transactions::run(api, place, wanted, &trace, Some(format!("{name}@{version}"))).await
-}
-
-fn saga(api: &Api, name: &str, version: Option<u32>) -> Result<Arc<Kept>, Problem> {
-    api.sagas.get(name, version).ok_or_else(|| {
-        let version = version.map(|version| format!(" in version {version}"));
-        let detail = format!("no saga is called {name:?}{}", version.unwrap_or_default());
-        Problem::new(&codes::NO_SUCH_SAGA, detail)
-    })
-}
-
-/// A problem that contains one sentence for each finding.
-fn found(code: &codes::Code, findings: &[wire::SagaFinding]) -> Problem {
-    let each = findings.iter().take(FINDINGS_MAX).map(|finding| {
-        let wire::SagaFinding { code, branch, message, .. } = finding;
-        match branch {
-            Some(branch) => format!("`{branch}`: {message} ({code})"),
-            None => format!("{message} ({code})"),
-        }
-    });
-    let problem = Problem::new(code, each.collect::<Vec<_>>().join("; "));
-    match findings.first().and_then(|finding| finding.branch.as_ref()) {
-        Some(branch) => problem.branch(branch),
-        None => problem,
-    }
+    let wanted: wire::RunSaga = body::json_or_empty(request).await?;
+    let gid = wanted.gid.clone();
+    Ok(begun(api.sagas().run(name, wanted, &trace, place).await, gid))
 }

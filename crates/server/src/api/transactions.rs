@@ -1,25 +1,22 @@
 //! Transactions: runs and shows them, and gives them commands.
 
-pub mod bulk;
-pub mod checks;
-mod convert;
+mod bulk;
 
 use axum::{
     Extension,
     extract::{Request, State},
-    http::{HeaderValue, Method, StatusCode, header},
+    http::Method,
     response::{IntoResponse, Response},
 };
 use handfast_client::wire::{self, Outcome};
 use handfast_core::id::check_name;
-use handfast_runtime::now_ms;
+use handfast_node::coordinator::{OperatorCommand, checks::Trace};
 
-use self::checks::{Rules, Trace};
 use crate::{
-    features::Api,
+    api::Api,
     http::{
         Problem,
-        asked::{Asked, How, Nothing},
+        asked::{Asked, How, NoQuery},
         auth::{
             Caller,
             Role::{Operate, Read, Write},
@@ -29,7 +26,7 @@ use crate::{
         door::{Access, Gid, Place, Routes},
         path_param::PathParam,
     },
-    node::{Command, Rejected},
+    transactions::outcome,
 };
 
 /// The routes, and the roles that they need.
@@ -107,39 +104,30 @@ pub(crate) struct Document;
 async fn begin(
     State(api): State<Api>,
     Extension(place): Extension<Place>,
-    _: Asked<Nothing>,
+    _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
     let trace = Trace::of(request.headers());
     let wanted: wire::BeginTransaction = body::json(request).await?;
-    run(&api, &place, wanted, &trace, None).await
+    let gid = wanted.gid.clone();
+    Ok(begun(api.transactions().begin(wanted, &trace, &place).await, gid))
 }
 
-/// Runs a transaction. `trace` is the trace context of the caller. `saga` is the saga from which
-/// the transaction was made, with its version.
-pub(crate) async fn run(
-    api: &Api,
-    place: &Place,
-    wanted: wire::BeginTransaction,
-    trace: &Trace,
-    saga: Option<String>,
-) -> Result<Response, Problem> {
-    let mut begin = api.rules.begin(wanted, trace, now_ms())?;
-    if let Some(terms) = &mut begin.terms {
-        terms.saga = saga;
-    }
-    if !begin.locks.names.is_empty() {
-        // Those who hold the locks need the place to release them.
-        place.wait()?;
-    }
-    note_gid(&begin.gid);
-    let gid = begin.gid.clone();
-    let began = api.node.begin(begin).await.map_err(Problem::from);
-    let mut response = began.map_or_else(IntoResponse::into_response, outcome);
-    if !response.status().is_success() {
+/// The response to a request that begins a transaction, and gave it the name `gid`. If it is no
+/// success, it names the transaction for the log.
+pub(super) fn begun(began: Result<wire::Transaction, Problem>, gid: Option<String>) -> Response {
+    let (mut response, gid) = match began {
+        Ok(known) if known.outcome != Outcome::Aborted => return outcome(known),
+        Ok(aborted) => {
+            let gid = aborted.gid.clone();
+            (outcome(aborted), Some(gid))
+        }
+        Err(problem) => (problem.into_response(), gid.filter(|gid| check_name(gid).is_ok())),
+    };
+    if let Some(gid) = gid {
         response.extensions_mut().insert(Gid(gid));
     }
-    Ok(response)
+    response
 }
 
 /// Lists transactions, the newest first.
@@ -152,12 +140,7 @@ async fn list(
     State(api): State<Api>,
     Asked(filter): Asked<wire::ListFilter>,
 ) -> Result<Json<wire::TransactionPage>, Problem> {
-    check_limit(&api.rules, filter.limit)?;
-    match api.node.list(filter).await {
-        Ok(page) => Ok(Json(page)),
-        Err(Rejected::WrongState(why)) => Err(Problem::new(&codes::BAD_QUERY, why)),
-        Err(rejected) => Err(rejected.into()),
-    }
+    Ok(Json(api.transactions().list(filter).await?))
 }
 
 /// Shows the current state of a transaction, with its timeline.
@@ -170,8 +153,7 @@ async fn show(
     State(api): State<Api>,
     PathParam(gid): PathParam,
 ) -> Result<Json<wire::Transaction>, Problem> {
-    let gid = checked_gid(&gid)?;
-    Ok(Json(api.node.transaction(gid).await?))
+    Ok(Json(api.transactions().show(&gid).await?))
 }
 
 /// Adds a branch to an open transaction.
@@ -195,13 +177,11 @@ async fn show(
 async fn add(
     State(api): State<Api>,
     PathParam(gid): PathParam,
-    _: Asked<Nothing>,
+    _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
-    let gid = checked_gid(&gid)?;
     let branch: wire::Branch = body::json(request).await?;
-    let branch = api.rules.add(&api.node.present(gid).await?, branch, now_ms())?;
-    let (is_taken, known) = api.node.add(gid, branch, api.rules.limits.wait_ms_max).await?;
+    let (is_taken, known) = api.transactions().add(&gid, branch).await?;
     Ok(match is_taken {
         true => Json(known).into_response(),
         false => outcome(known),
@@ -235,7 +215,7 @@ async fn tell(
     }
     let (dry_run, anyway) = (how.is_dry(None)?, how.is_anyway(verb)?);
     let fresh_key = how.is_fresh(verb)?;
-    let to = ToOne { api: &api, by: &by, gid: checked_gid(gid)?, dry_run, anyway, fresh_key };
+    let to = ToOne { api: &api, by: &by, gid, dry_run, anyway, fresh_key };
     match verb {
         "commit" => commit(to, request).await,
         "abort" => abort(to, request).await,
@@ -250,16 +230,15 @@ impl ToOne<'_> {
     /// Gives the command. `then` makes the answer from the state of the transaction after it.
     async fn give(
         self,
-        (command, reason): (Command, String),
+        command: OperatorCommand,
         then: fn(wire::Transaction) -> Response,
     ) -> Result<Response, Problem> {
         let Self { api, by, gid, dry_run, .. } = self;
-        let why = (reason.as_str(), by.0.as_str());
-        if dry_run {
-            return Ok(Json(api.node.dry_run(gid, command, why).await?).into_response());
-        }
-        let wait_ms = api.rules.limits.wait_ms_max;
-        Ok(then(api.node.command(gid, command, why, wait_ms).await?))
+        let transactions = api.transactions();
+        Ok(match dry_run {
+            true => Json(transactions.dry_run(gid, command, &by.0).await?).into_response(),
+            false => then(transactions.command(gid, command, &by.0).await?),
+        })
     }
 }
 
@@ -276,7 +255,7 @@ impl ToOne<'_> {
     )
 ))]
 async fn commit(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
-    to.give((Command::Commit, because(body).await?), outcome).await
+    to.give(OperatorCommand::Commit(body::json_or_empty(body).await?), outcome).await
 }
 
 /// Aborts a transaction that is not decided.
@@ -292,15 +271,11 @@ async fn commit(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     )
 ))]
 async fn abort(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
-    let reason = because(body).await?;
-    let aborted = |told: wire::Transaction| match told.outcome {
-        Outcome::Aborted => Json(told).into_response(),
-        Outcome::Unknown => outcome(told),
-        Outcome::Committed => {
-            Problem::new(&codes::WRONG_STATE, "it is committed").with(told).into_response()
-        }
+    let aborted = |known: wire::Transaction| match known.outcome {
+        Outcome::Unknown => outcome(known),
+        Outcome::Aborted | Outcome::Committed => as_known(known),
     };
-    to.give((Command::Abort, reason), aborted).await
+    to.give(OperatorCommand::Abort(body::json_or_empty(body).await?), aborted).await
 }
 
 /// Tries the waiting branches again now.
@@ -311,14 +286,8 @@ async fn abort(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     responses((status = 200, description = "They are being tried.", body = wire::Transaction))
 ))]
 async fn retry(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
-    let wire::RetryNow { branch, reason } = body::json_or_empty(body).await?;
-    let fresh_key = to.fresh_key;
-    if fresh_key && branch.is_none() {
-        let detail = "`fresh_key` goes with one `branch`";
-        return Err(Problem::new(&codes::WRONG_SHAPE, detail).cure("Name the branch."));
-    }
-    let reason = checks::reason(reason)?;
-    to.give((Command::Retry { branch, fresh_key }, reason), as_known).await
+    let (wanted, fresh_key) = (body::json_or_empty(body).await?, to.fresh_key);
+    to.give(OperatorCommand::Retry { wanted, fresh_key }, as_known).await
 }
 
 /// Gives a branch other calls, and tries it again.
@@ -330,9 +299,7 @@ async fn retry(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
 ))]
 async fn edit(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     let edit: wire::Edit = body::json(body).await?;
-    let present = to.api.node.present(to.gid).await?;
-    let command = to.api.rules.edit(&present, edit, now_ms())?;
-    to.give(command, as_known).await
+    to.give(OperatorCommand::Edit(edit.into()), as_known).await
 }
 
 /// Declares how a branch ended, as an operator saw it at the participant.
@@ -346,8 +313,8 @@ async fn edit(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     responses((status = 200, description = "It is recorded.", body = wire::Transaction))
 ))]
 async fn resolve(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
-    let command = checks::resolve(body::json(body).await?, to.anyway)?;
-    to.give(command, as_known).await
+    let (wanted, anyway) = (body::json(body).await?, to.anyway);
+    to.give(OperatorCommand::Resolve { wanted, anyway }, as_known).await
 }
 
 /// Repeats the work of committed branches that their databases have lost.
@@ -360,57 +327,9 @@ async fn resolve(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     responses((status = 200, description = "They are being run.", body = wire::Transaction))
 ))]
 async fn rerun(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
-    let wire::Rerun { branch, reason } = body::json(body).await?;
-    let reason = checks::needed_reason(reason)?;
-    to.give((Command::Rerun { branch }, reason), as_known).await
+    to.give(OperatorCommand::Rerun(body::json(body).await?), as_known).await
 }
 
 fn as_known(transaction: wire::Transaction) -> Response {
     Json(transaction).into_response()
-}
-
-/// The answer for a transaction that was to commit. The status says what is known.
-pub fn outcome(transaction: wire::Transaction) -> Response {
-    match transaction.outcome {
-        Outcome::Committed => Json(transaction).into_response(),
-        Outcome::Aborted => Problem::aborted(transaction).into_response(),
-        Outcome::Unknown => {
-            let place = format!("/v1/transactions/{}", transaction.gid);
-            let mut response = (StatusCode::ACCEPTED, Json(transaction)).into_response();
-            if let Ok(place) = HeaderValue::from_str(&place) {
-                response.headers_mut().insert(header::LOCATION, place);
-            }
-            response
-        }
-    }
-}
-
-async fn because(request: Request) -> Result<String, Problem> {
-    let because: wire::Because = body::json_or_empty(request).await?;
-    checks::reason(because.reason)
-}
-
-/// Checks a gid from a path. If it is not a valid gid, there is no such transaction.
-fn checked_gid(gid: &str) -> Result<&str, Problem> {
-    check_name(gid).map_err(|problem| {
-        Problem::new(&codes::NO_SUCH_TRANSACTION, format!("no gid is {gid:?}: {problem}"))
-    })?;
-    note_gid(gid);
-    Ok(gid)
-}
-
-fn check_limit(rules: &Rules, limit: Option<u32>) -> Result<(), Problem> {
-    let max = rules.limits.list_limit_max;
-    match limit {
-        Some(limit) if !(1..=max).contains(&limit) => {
-            let detail = format!("`limit` is {limit}; the range is 1 to {max}");
-            Err(Problem::new(&codes::BAD_QUERY, detail))
-        }
-        _ => Ok(()),
-    }
-}
-
-/// From here on, every log line of this request contains the gid.
-fn note_gid(gid: &str) {
-    tracing::Span::current().record("gid", gid);
 }

@@ -8,13 +8,13 @@ use handfast_core::{
 
 use super::rows::{self, Row};
 use crate::{
-    node::{Inner, resource::Place},
+    coordinator::{Inner, resource::Place},
     template,
 };
 
 /// The rows and connections of one transaction.
 #[derive(Clone, Default)]
-pub(in crate::node) struct Needs {
+pub(in crate::coordinator) struct Needs {
     /// Each row once, with a branch that locks it.
     pub(super) rows: Vec<(Row, Index)>,
     /// Of branches with statements whose rows are not known: their features.
@@ -42,16 +42,18 @@ pub(super) struct Connection {
 pub(super) type Values<'a> = (&'a str, &'a [(String, Proof)]);
 
 impl Needs {
-    /// The needs of these branches, each with its resource.
+    /// The needs of these branches, each with its resource. `hold`: the transaction is held.
     ///
     /// # Errors
     /// They can never be met.
     pub(super) fn of<'a>(
         inner: &Inner,
-        branches: impl Iterator<Item = (&'a str, &'a Work)>,
+        branches: impl Iterator<Item = (&'a str, &'a Work)> + Clone,
         values: Values,
+        hold: bool,
     ) -> Result<Self, Refusal> {
-        let mut needs = Self::default();
+        let mut needs =
+            Self { connections: connections(inner, branches.clone())?, ..Self::default() };
         for (branch, (name, work)) in (0..).zip(branches) {
             if matches!(work, Work::Calls(_)) {
                 continue;
@@ -62,25 +64,43 @@ impl Needs {
             needs.features.extend((!features.is_empty()).then_some((branch, features)));
             needs.keeps_rows |=
                 matches!(work, Work::Sql(sql) if sql.isolation > Some(Isolation::ReadCommitted));
-            let capacity = inner.resources.get(name).and_then(|at| at.participant.capacity());
-            let Some((capacity, resource)) = capacity.zip(inner.place_of(name)) else { continue };
-            let (capacity, is_kept) = (capacity.branches, capacity.keeps_connections);
-            needs.connections.push(Connection { branch, resource, capacity, is_kept });
-            let here = needs.connections.iter().filter(|one| one.resource == resource);
-            if is_kept && here.count() > capacity {
-                return Err(too_many(name, capacity));
-            }
         }
+        // A held transaction may be decided much later.
+        needs.keeps_rows &= !hold;
         // A write sorts before a read of the same row, and so stays.
         needs.rows.sort_unstable();
         needs.rows.dedup_by_key(|(row, _)| row.id);
-        needs.connections.sort_unstable_by_key(|one| one.resource);
         Ok(needs)
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.rows.is_empty() && self.connections.is_empty()
     }
+}
+
+/// The connections that these branches need, sorted by resource.
+///
+/// # Errors
+/// A resource has too few.
+pub(super) fn connections<'a>(
+    inner: &Inner,
+    branches: impl Iterator<Item = (&'a str, &'a Work)>,
+) -> Result<Vec<Connection>, Refusal> {
+    let mut all = Vec::new();
+    for (branch, (name, work)) in (0..).zip(branches) {
+        if matches!(work, Work::Calls(_)) {
+            continue;
+        }
+        let capacity = inner.resources.get(name).and_then(|at| at.participant.capacity());
+        let Some((capacity, resource)) = capacity.zip(inner.place_of(name)) else { continue };
+        let (capacity, is_kept) = (capacity.branches, capacity.keeps_connections);
+        all.push(Connection { branch, resource, capacity, is_kept });
+        if is_kept && all.iter().filter(|one| one.resource == resource).count() > capacity {
+            return Err(too_many(name, capacity));
+        }
+    }
+    all.sort_unstable_by_key(|one| one.resource);
+    Ok(all)
 }
 
 /// The work with the values that it refers to; `None` if it refers to none, or one is missing.

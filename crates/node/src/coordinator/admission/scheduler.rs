@@ -56,6 +56,8 @@ pub(super) enum Event {
 pub(super) struct Scheduler {
     requests: HashMap<Number, Request, RandomState>,
     rows: HashMap<u64, RowState, RandomState>,
+    /// How many of the rows have a line.
+    row_lines: usize,
     /// By resource: how many connections are given out, and how many there are.
     pools: Vec<(usize, usize)>,
     /// Transactions that have their rows, by the connections that they need.
@@ -192,6 +194,11 @@ impl Scheduler {
         Some(Position { blocker, ahead: line.ahead_of(number) })
     }
 
+    /// Whether a transaction waits for a row.
+    pub(super) fn has_row_lines(&self) -> bool {
+        self.row_lines > 0
+    }
+
     /// How long a new transaction would wait for a row; zero if that is not known.
     pub(super) fn wait_for(&self, row: Row) -> Duration {
         let line = self.rows.get(&row.id).and_then(|row| row.line.as_deref());
@@ -221,13 +228,9 @@ impl Scheduler {
             Some((true, ..)) => {}
             Some((false, _, id)) => {
                 lines.push(id);
-                self.rows
-                    .entry(id)
-                    .or_default()
-                    .line
-                    .get_or_insert_default()
-                    .waiting
-                    .insert(number);
+                let line = &mut self.rows.entry(id).or_default().line;
+                self.row_lines += usize::from(line.is_none());
+                line.get_or_insert_default().waiting.insert(number);
                 self.refuse_late(|all| all.rows.get(&id)?.line.as_deref(), now);
             }
             None => {
@@ -330,10 +333,13 @@ impl Scheduler {
 
     fn change_row(&mut self, id: u64, change: impl FnOnce(&mut RowState)) {
         let Some(row) = self.rows.get_mut(&id) else { return };
+        let had_line = row.line.is_some();
         change(row);
         if row.line.is_some() {
-            self.changed.push(id);
-        } else if row.holders == 0 {
+            return self.changed.push(id);
+        }
+        self.row_lines -= usize::from(had_line);
+        if row.holders == 0 {
             self.rows.remove(&id);
         }
     }

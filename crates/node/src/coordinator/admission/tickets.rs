@@ -38,7 +38,7 @@ type BranchKey = (RunId, Index);
 
 /// The state of a ticket.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::node) enum Status {
+pub(in crate::coordinator) enum Status {
     Waiting,
     Admitted,
     Refused(Refusal),
@@ -52,8 +52,8 @@ pub(super) struct Tickets {
     pub(super) scheduler: Scheduler,
     pub(super) metrics: QueueMetrics,
     hidden: HiddenRows,
-    /// How many callers can wait.
-    pub(super) places: usize,
+    /// How many callers can wait, if that is limited.
+    pub(super) places: Option<usize>,
     /// How many do.
     callers: usize,
     last: Number,
@@ -175,7 +175,8 @@ impl Tickets {
     /// Notes that a request waits with its ticket, or refuses it if too many do.
     pub(super) fn add_caller(&mut self, number: Number, branches: Vec<(String, String)>) {
         let Some(position) = self.scheduler.position(number) else { return };
-        if position.ahead > self.places.saturating_sub(self.callers) * LINE_PER_FREE_PLACE {
+        let free = self.places.map(|places| places.saturating_sub(self.callers));
+        if free.is_some_and(|free| position.ahead > free * LINE_PER_FREE_PLACE) {
             return self.refuse(number, "and the queue is full (`limits.requests_max`)");
         }
         let Some(ticket) = self.all.get_mut(&number) else { return };

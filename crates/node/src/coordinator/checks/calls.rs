@@ -1,15 +1,15 @@
 //! Checks branches of services: which calls each kind has, and what a call can contain.
 
-use handfast_wire::{self, BranchKind};
 use handfast_core::{
     plan::{Call, Calls},
     work::Work,
 };
 use handfast_participants::service::check_call;
+use handfast_wire::{self as wire, BranchKind};
 use serde_json::{Value as Json, json};
 
 use super::{Rules, codes, plan::kind};
-use crate::{http::Problem, template::EVENT_TYPE};
+use crate::{problem::Problem, template::EVENT_TYPE};
 
 const METHODS: [&str; 5] = ["POST", "PUT", "PATCH", "DELETE", "GET"];
 /// The maximum length of a message's type and subject, and of an order key.

@@ -1,18 +1,18 @@
 //! Checks branches that are added to a transaction, and changes of its branches.
 
-use handfast_wire::{self, BranchKind};
 use handfast_core::{
-    limits::REASON_BYTES_MAX,
     plan::{Kind, Planned},
     transaction::{Branch, Index, KnownBranch, Voted},
     vote::Proof,
     work::Work,
 };
+use handfast_wire::{self as wire, BranchKind};
 
 use super::{Rules, calls, codes, fence, plan, retry, within};
 use crate::{
+    coordinator::{Command, Present},
+    operator::needed_reason,
     problem::Problem,
-    node::{Command, Present},
 };
 
 impl Present {
@@ -236,27 +236,4 @@ pub fn seen(outcome: wire::Outcome) -> Result<bool, Problem> {
         wire::Outcome::Aborted => Ok(false),
         wire::Outcome::Unknown => Err(Problem::new(&codes::BAD_OUTCOME, "`outcome` is `unknown`")),
     }
-}
-
-/// Checks the reason of a command that needs one.
-///
-/// # Errors
-/// There is no reason, or it is too long.
-pub fn needed_reason(reason: String) -> Result<String, Problem> {
-    if reason.trim().is_empty() {
-        return Err(Problem::new(&codes::BAD_REASON, "there is no reason"));
-    }
-    self::reason(reason)
-}
-
-/// Checks the reason of a command.
-///
-/// # Errors
-/// The reason is too long.
-pub fn reason(reason: String) -> Result<String, Problem> {
-    if reason.len() > REASON_BYTES_MAX {
-        let detail = format!("the reason has {} bytes", reason.len());
-        return Err(Problem::new(&codes::BAD_REASON, detail));
-    }
-    Ok(reason)
 }

@@ -10,15 +10,14 @@
 //! So the log, repeated runs and restarts know nothing of fences. What undoes, confirms or cancels
 //! has none: it must succeed, whoever holds the lock by then.
 
-use handfast_client::{
-    barrier::Dialect,
-    fence::{self, TOKEN_MAX},
-    wire::{self, Fence},
-};
 use handfast_core::{
     limits::KEY_BYTES_MAX,
     plan::Calls,
     work::{KeyOp, Param, Statement, Value, Work},
+};
+use handfast_wire::{
+    self as wire, Fence,
+    fence::{self, Dialect, TOKEN_MAX},
 };
 
 use super::codes;

@@ -2,10 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use handfast_client::{
-    template::Name,
-    wire::{self, BeginTransaction, BranchKind},
-};
 use handfast_core::{
     limits::OUTPUT_BYTES_MAX,
     plan::{Ask, Call, Kind, Planned, Terms},
@@ -17,6 +13,7 @@ use handfast_saga::{
     Misplaced, Order, known,
     template::{self, Use},
 };
+use handfast_wire::{self as wire, BeginTransaction, BranchKind, template::Name};
 use serde_json::Value as Json;
 
 use super::{Rules, Trace, codes, retry, within};

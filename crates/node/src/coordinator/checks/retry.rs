@@ -1,7 +1,7 @@
 //! Retries of branches.
 
-use handfast_wire::{self, BranchKind, Retry};
 use handfast_core::{plan::Patience, retry};
+use handfast_wire::{self as wire, BranchKind, Retry};
 
 use super::{codes, plan::kind};
 use crate::problem::Problem;

@@ -1,6 +1,6 @@
 //! The trace context of the request that began a transaction (W3C Trace Context).
 
-use axum::http::HeaderMap;
+use http::HeaderMap;
 
 /// The maximum length of `tracestate`. The standard asks everybody to pass on at least this much.
 const STATE_BYTES_MAX: usize = 512;
@@ -78,7 +78,7 @@ fn state(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use axum::http::HeaderValue;
+    use http::HeaderValue;
 
     use super::*;
 

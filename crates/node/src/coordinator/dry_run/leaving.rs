@@ -1,11 +1,11 @@
 //! Effects of a dry run, as the steps that it shows.
 
-use handfast_wire::{DryStep, DryWhen};
 use handfast_core::{
     protocol::{Content, Message, Peer},
     transaction::{Effect, Index, Input, Known},
     vote::{Refusal, Vote},
 };
+use handfast_wire::{DryStep, DryWhen};
 
 use crate::coordinator::{Inner, branches, calls, filling::Filling, metrics::Call};
 

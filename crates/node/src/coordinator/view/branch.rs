@@ -1,12 +1,12 @@
 //! Converts the state of one branch into the types of the API.
 
-use handfast_wire::{self, BranchKind, BranchView, CallView, Transaction};
 use handfast_core::{
     plan::{Call, Kind, Plan},
     transaction::{BranchState, Index, Known, Live, NotDone, Progress, Voter},
     vote::{Proof, Vote},
     work::Work,
 };
+use handfast_wire::{self as wire, BranchKind, BranchView, CallView, Transaction};
 
 /// A branch of a run without records.
 pub(super) fn voting(voter: &Voter, id: String) -> BranchView {
@@ -86,7 +86,7 @@ pub(super) fn bare(name: &str, resource: &str, id: String, state: BranchState) -
 }
 
 /// Adds the calls that each branch makes to its service.
-pub(in crate::node) fn add_calls(view: &mut Transaction, plan: &Plan) {
+pub(in crate::coordinator) fn add_calls(view: &mut Transaction, plan: &Plan) {
     for (at, branch) in view.branches.iter_mut().enumerate() {
         branch.calls = calls(plan, at);
     }

@@ -1,13 +1,13 @@
 //! What a transaction will do after the steps that leave now, as far as that is known.
 
+use handfast_core::transaction::Index;
 use handfast_wire::{
     BranchKind, BranchState, BranchView, DryStep, DryWhen, Outcome, State, Transaction,
 };
-use handfast_core::transaction::Index;
 
 /// The steps that follow those of the branches in `now`. `t` must contain the calls of its
 /// branches.
-pub(in crate::node) fn later(t: &Transaction, now: &[Index]) -> Vec<DryStep> {
+pub(in crate::coordinator) fn later(t: &Transaction, now: &[Index]) -> Vec<DryStep> {
     let is_now = |at: usize| now.iter().any(|branch| usize::from(*branch) == at);
     let all = || t.branches.iter().enumerate();
     let others = || all().filter(|(at, _)| !is_now(*at)).map(|(_, branch)| branch);

@@ -5,16 +5,16 @@
 
 use std::{cmp::Reverse, sync::Arc};
 
-use handfast_wire as wire;
 use handfast_core::{
     id::RunId,
     transaction::{Transaction, Voting},
 };
-use handfast_log::{ListQuery, LogError, Position, Reader};
+use handfast_log::{ListQuery, LogError, LogReader, Position};
 use handfast_runtime::now_ms;
+use handfast_wire as wire;
 
 use super::{Rejected, state, stuck, voting_state};
-use crate::{Partition, node::runs::Runs};
+use crate::{coordinator::runs::Runs, host::Partition};
 
 /// Most lines on a page, and the default.
 const LINES_MAX: usize = 500;
@@ -22,7 +22,7 @@ const LINES: usize = 50;
 
 /// The query for one page.
 #[derive(Clone)]
-pub(in crate::node) struct List {
+pub(in crate::coordinator) struct List {
     filter: wire::ListFilter,
     after: Option<After>,
     limit: usize,
@@ -51,7 +51,7 @@ impl After {
 }
 
 impl List {
-    pub(in crate::node) fn new(filter: wire::ListFilter) -> Result<Self, Rejected> {
+    pub(in crate::coordinator) fn new(filter: wire::ListFilter) -> Result<Self, Rejected> {
         let after = filter.after.as_ref().map(|after| {
             let no_page = || Rejected::WrongState(format!("`{after}` is no page"));
             After::parse(after).ok_or_else(no_page)
@@ -69,14 +69,14 @@ impl List {
     }
 
     /// Whether the page may contain lines that only memory knows.
-    pub(in crate::node) fn begins_in_memory(&self) -> bool {
+    pub(in crate::coordinator) fn begins_in_memory(&self) -> bool {
         matches!(self.filter.state.as_deref(), None | Some("preparing" | "held" | "open"))
             && !matches!(self.after, Some(After::Position(_)))
     }
 
     /// Lines for transactions that wait for votes, which the log does not know. If there are too
     /// many for the page, one more than it has room for.
-    pub(in crate::node) fn voting(
+    pub(in crate::coordinator) fn voting(
         &self,
         partition: &mut Partition<Transaction>,
         runs: &Runs,
@@ -121,9 +121,9 @@ impl List {
     }
 
     /// A page of what memory and log know.
-    pub(in crate::node) fn page(
+    pub(in crate::coordinator) fn page(
         &self,
-        reader: &Reader,
+        reader: &dyn LogReader,
         mut voting: Vec<(RunId, wire::TransactionLine)>,
     ) -> Result<wire::TransactionPage, LogError> {
         let has_more = voting.len() > self.limit;
@@ -153,14 +153,14 @@ impl List {
     }
 
     /// Whether memory may know more about a line than the log.
-    pub(in crate::node) fn is_more_in_memory(line: &wire::TransactionLine) -> bool {
+    pub(in crate::coordinator) fn is_more_in_memory(line: &wire::TransactionLine) -> bool {
         line.stuck || line.state == wire::State::Running
     }
 
     /// Adds what memory knows. The log knows that a transaction with a plan runs, but only memory
     /// knows that it is held. For stuck transactions, memory knows newer answers. Evicted machines
     /// are left out: they are never held, and their answers are not worth loading them.
-    pub(in crate::node) fn tell_live(
+    pub(in crate::coordinator) fn tell_live(
         &self,
         partition: &Partition<Transaction>,
         page: &mut wire::TransactionPage,
@@ -242,7 +242,7 @@ fn voting_line(gid: &str, voting: &Voting, since_ms: Option<u64>) -> wire::Trans
     }
 }
 
-fn recorded_line(reader: &Reader, line: handfast_log::Line) -> wire::TransactionLine {
+fn recorded_line(reader: &dyn LogReader, line: handfast_log::Line) -> wire::TransactionLine {
     let words: Vec<&str> = line.label.split(' ').collect();
     let resources = words.iter().filter(|word| !word.starts_with('!'));
     let is_stuck = words.contains(&"!stuck");

@@ -1,8 +1,8 @@
 //! The branches of a transaction that wait for an operator, as a list shows them.
 
-use handfast_wire::StuckAt;
 use handfast_core::transaction::{Index, Known, KnownBranch, Live, Saved};
-use handfast_log::{Entry, Reader};
+use handfast_log::{Entry, LogReader};
+use handfast_wire::StuckAt;
 
 use super::shortened;
 
@@ -11,7 +11,7 @@ const ANSWER_BYTES_MAX: usize = 256;
 
 /// The stuck branches by the log. Empty if the records cannot be read: the list then still shows
 /// the other transactions.
-pub(super) fn recorded(reader: &Reader, gid: &str) -> Vec<StuckAt> {
+pub(super) fn recorded(reader: &dyn LogReader, gid: &str) -> Vec<StuckAt> {
     let entries = reader.stream(gid).unwrap_or_default();
     let known = saved(&entries).known;
     known.map(|known| stuck_at(&known, &Live::default())).unwrap_or_default()

@@ -1,6 +1,5 @@
 //! The timeline of a transaction: its records, and the calls that this process made.
 
-use handfast_wire::{self, BranchKind, BranchState};
 use handfast_core::{
     plan::{Kind, Plan, Planned},
     transaction::{
@@ -8,6 +7,7 @@ use handfast_core::{
     },
 };
 use handfast_log::Entry;
+use handfast_wire::{self as wire, BranchKind, BranchState};
 
 use super::message;
 use crate::coordinator::{attempts::Attempt, metrics::Call};
@@ -16,7 +16,7 @@ use crate::coordinator::{attempts::Attempt, metrics::Call};
 const OUTPUT_CHARS_MAX: usize = 256;
 
 /// Adds the records. `view` must already contain the branches, with their calls.
-pub(in crate::node) fn add_timeline(view: &mut wire::Transaction, entries: &[Entry]) {
+pub(in crate::coordinator) fn add_timeline(view: &mut wire::Transaction, entries: &[Entry]) {
     for entry in entries {
         let Ok(record) = serde_json::from_str::<Record>(&entry.body) else { continue };
         let mut lines = Vec::new();
@@ -96,7 +96,10 @@ impl Line {
 }
 
 /// What the timeline would show of a record.
-pub(in crate::node) fn dry_record(view: &wire::Transaction, record: Record) -> wire::DryRecord {
+pub(in crate::coordinator) fn dry_record(
+    view: &wire::Transaction,
+    record: Record,
+) -> wire::DryRecord {
     let Line { what, branch, detail, .. } = told(view, record);
     wire::DryRecord { what: what.into(), branch, detail: detail.trim().into() }
 }
@@ -264,7 +267,7 @@ fn applied(view: &wire::Transaction, at: Index) -> (&'static str, Call) {
 }
 
 /// Adds the calls that only this process remembers.
-pub(in crate::node) fn add_attempts(view: &mut wire::Transaction, attempts: &[Attempt]) {
+pub(in crate::coordinator) fn add_attempts(view: &mut wire::Transaction, attempts: &[Attempt]) {
     let records = std::mem::take(&mut view.timeline);
     let asked = attempts.iter().map(|attempt| asked_then(view, attempt)).collect();
     view.timeline = merged(records, asked);

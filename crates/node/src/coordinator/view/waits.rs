@@ -1,11 +1,11 @@
 //! What a transaction waits for, as far as only this process knows: its timers, queues and locks.
 
-use handfast_wire::{self, BranchKind, BranchState};
 use handfast_core::{
     plan::Kind,
     transaction::{Activity, Index, Known, Live, Saved, Timer},
     work::Work,
 };
+use handfast_wire::{self as wire, BranchKind, BranchState};
 
 use crate::coordinator::{Inner, ordered};
 
@@ -20,7 +20,7 @@ pub(super) fn add_turn(view: &mut wire::Transaction, waits_for: Option<(Index, S
 
 impl Inner {
     /// Adds when the next attempt or deadline is due, and what the branches wait for.
-    pub(in crate::node) fn add_waits(
+    pub(in crate::coordinator) fn add_waits(
         &self,
         view: &mut wire::Transaction,
         saved: &Saved,

@@ -133,6 +133,7 @@ fn no_row_has_two_writers_and_every_transaction_gets_its_turn() {
             assert!((1..=5).all(|id| users(id) == 0 || users(id) + users(-id) == 1));
             let used = |at| running().flat_map(|one| &one.1).filter(|one| **one == at).count();
             assert!(used(0) <= 3 && used(1) <= 3);
+            assert_eq!(bed.scheduler.has_row_lines(), bed.scheduler.counts().0 > 0);
         }
         let Scheduler { rows, lines, pools, .. } = &bed.scheduler;
         assert!(rows.is_empty() && lines.is_empty() && *pools == [(0, 3); 2]);

@@ -1,0 +1,314 @@
+//! Transactions and resources in the types of the API: each request is checked, and then given to
+//! the coordinator.
+
+use std::sync::Arc;
+
+use handfast_core::id::check_name;
+use handfast_participants::Capabilities;
+use handfast_runtime::{now_ms, stop_point};
+use handfast_wire::{self as wire, fence::Dialect};
+
+use super::{
+    Command, Coordinator, Rejected,
+    checks::{self, Rules, Trace},
+};
+use crate::{
+    config::{Config, Speaks},
+    context::Permit,
+    operator::{self, needed_reason},
+    peers::{Incoming, parse_branch},
+    problem::{Problem, codes},
+    tasks::Tasks,
+};
+
+/// Runs and shows transactions, and gives them commands. Cheap to clone.
+///
+/// A [`wire::Transaction`] that is returned says in its `outcome` what is known. An abort is an
+/// outcome, and no error.
+#[derive(Clone)]
+pub struct Transactions {
+    coordinator: Coordinator,
+    rules: Arc<Rules>,
+}
+
+/// A command to one transaction.
+#[derive(Clone, Debug)]
+pub enum OperatorCommand {
+    /// Commits a transaction that is held or open.
+    Commit(wire::Because),
+    /// Aborts a transaction that is not decided.
+    Abort(wire::Because),
+    /// Tries the waiting branches again now.
+    Retry {
+        /// Which, and why.
+        wanted: wire::RetryNow,
+        /// Sends the call of one branch under a new idempotency key.
+        fresh_key: bool,
+    },
+    /// Gives a branch other calls, and tries it again.
+    Edit(Box<wire::Edit>),
+    /// Declares how a branch ended.
+    Resolve {
+        /// Which, how, and why.
+        wanted: wire::Resolve,
+        /// Also if the branch can still end by itself.
+        anyway: bool,
+    },
+    /// Repeats the work of committed branches that their databases have lost.
+    Rerun(wire::Rerun),
+}
+
+impl Transactions {
+    /// The transactions of a coordinator that was opened with `config`.
+    pub fn new(config: &Config, coordinator: Coordinator) -> Self {
+        let mut rules = Rules::new(config, coordinator.cluster());
+        // The participants that the caller made are not in the configuration.
+        for (name, resource) in &coordinator.inner.resources {
+            rules.resources.entry(name.clone()).or_insert_with(|| speaks(resource.can));
+        }
+        Self { coordinator, rules: Arc::new(rules) }
+    }
+
+    /// Runs a transaction. `trace` is the caller's trace context.
+    ///
+    /// # Errors
+    /// Nothing has happened.
+    pub async fn begin(
+        &self,
+        wanted: wire::BeginTransaction,
+        trace: &Trace,
+        permit: &dyn Permit,
+    ) -> Result<wire::Transaction, Problem> {
+        self.check_active().await?;
+        let begin = self.checked_begin(wanted, trace, permit)?;
+        Ok(self.coordinator.begin(begin).await?)
+    }
+
+    /// Checks a request to begin a transaction, and prepares it for its wait.
+    pub(crate) fn checked_begin(
+        &self,
+        wanted: wire::BeginTransaction,
+        trace: &Trace,
+        permit: &dyn Permit,
+    ) -> Result<super::Begin, Problem> {
+        let begin = self.rules.begin(wanted, trace, now_ms())?;
+        if !begin.locks.names.is_empty() {
+            // Those who hold the locks need the place to release them.
+            permit.wait()?;
+        }
+        note_gid(&begin.gid);
+        Ok(begin)
+    }
+
+    /// A page of transactions, the newest first.
+    ///
+    /// # Errors
+    /// The filter is wrong, or the node cannot look now.
+    pub async fn list(&self, filter: wire::ListFilter) -> Result<wire::TransactionPage, Problem> {
+        self.check_active().await?;
+        self.check_limit(filter.limit)?;
+        self.coordinator.list(filter).await.map_err(bad_query)
+    }
+
+    /// The current state of a transaction, with its timeline.
+    ///
+    /// # Errors
+    /// The gid is not known, or the node cannot look now.
+    pub async fn show(&self, gid: &str) -> Result<wire::Transaction, Problem> {
+        self.check_about(gid).await?;
+        Ok(self.coordinator.transaction(gid).await?)
+    }
+
+    /// Adds a branch to an open transaction. Returns whether it was added, and the state of the
+    /// transaction.
+    ///
+    /// # Errors
+    /// Nothing has happened.
+    pub async fn add(
+        &self,
+        gid: &str,
+        branch: wire::Branch,
+    ) -> Result<(bool, wire::Transaction), Problem> {
+        self.check_about(gid).await?;
+        let branch = self.rules.add(&self.coordinator.present(gid).await?, branch, now_ms())?;
+        Ok(self.coordinator.add(gid, branch, self.rules.limits.wait_ms_max).await?)
+    }
+
+    /// Gives a transaction a command, and returns its state after that. `by` is kept for the audit
+    /// trail.
+    ///
+    /// # Errors
+    /// Nothing has happened.
+    pub async fn command(
+        &self,
+        gid: &str,
+        command: OperatorCommand,
+        by: &str,
+    ) -> Result<wire::Transaction, Problem> {
+        let (command, reason) = self.checked_command(gid, command).await?;
+        let (is_abort, wait_ms) = (command == Command::Abort, self.rules.limits.wait_ms_max);
+        let known = self.coordinator.command(gid, command, (&reason, by), wait_ms).await?;
+        if is_abort && known.outcome == wire::Outcome::Committed {
+            return Err(Problem::new(&codes::WRONG_STATE, "it is committed").with(known));
+        }
+        Ok(known)
+    }
+
+    /// What [`Transactions::command`] would do. Changes nothing.
+    ///
+    /// # Errors
+    /// Why the command would be refused.
+    pub async fn dry_run(
+        &self,
+        gid: &str,
+        command: OperatorCommand,
+        by: &str,
+    ) -> Result<wire::DryRun, Problem> {
+        let (command, reason) = self.checked_command(gid, command).await?;
+        Ok(self.coordinator.dry_run(gid, command, (&reason, by)).await?)
+    }
+
+    /// The machine's command, and its reason.
+    async fn checked_command(
+        &self,
+        gid: &str,
+        command: OperatorCommand,
+    ) -> Result<(Command, String), Problem> {
+        self.check_about(gid).await?;
+        Ok(match command {
+            OperatorCommand::Commit(why) => (Command::Commit, operator::reason(why.reason)?),
+            OperatorCommand::Abort(why) => (Command::Abort, operator::reason(why.reason)?),
+            OperatorCommand::Retry { wanted: wire::RetryNow { branch, reason }, fresh_key } => {
+                if fresh_key && branch.is_none() {
+                    let detail = "`fresh_key` goes with one `branch`";
+                    return Err(Problem::new(&codes::WRONG_SHAPE, detail).cure("Name the branch."));
+                }
+                (Command::Retry { branch, fresh_key }, operator::reason(reason)?)
+            }
+            OperatorCommand::Edit(edit) => {
+                self.rules.edit(&self.coordinator.present(gid).await?, *edit, now_ms())?
+            }
+            OperatorCommand::Resolve { wanted, anyway } => checks::resolve(wanted, anyway)?,
+            OperatorCommand::Rerun(wire::Rerun { branch, reason }) => {
+                (Command::Rerun { branch }, needed_reason(reason)?)
+            }
+        })
+    }
+
+    /// All resources. They are shown also while the node must not act.
+    pub async fn resources(&self) -> Vec<wire::Resource> {
+        self.coordinator.resources().await
+    }
+
+    /// Checks a resource for problems that prevent it from taking part, or that could harm it.
+    ///
+    /// # Errors
+    /// There is no such resource, or the node must not act.
+    pub async fn check_resource(&self, name: &str) -> Result<Vec<wire::Finding>, Problem> {
+        self.check_active().await?;
+        Ok(self.coordinator.check(name).await?)
+    }
+
+    /// Compares one page of the transactions that ended at a resource with its data.
+    ///
+    /// # Errors
+    /// The request is wrong, or the resource or the log does not answer.
+    pub async fn reconcile(
+        &self,
+        name: &str,
+        wanted: &wire::Reconcile,
+    ) -> Result<wire::Reconciled, Problem> {
+        self.check_active().await?;
+        self.coordinator.reconcile(name, wanted).await.map_err(bad_query)
+    }
+
+    /// What was decided for the branch of a participant.
+    ///
+    /// # Errors
+    /// The id is wrong, or the decision is not known now.
+    pub async fn inquire(&self, branch: &str) -> Result<wire::Inquiry, Problem> {
+        self.check_active().await?;
+        Ok(self.coordinator.inquire(parse_branch(branch)?).await?)
+    }
+
+    /// Takes messages of shards about transactions that they can finish without this node. Returns
+    /// how many it took; the others are lost, which the protocols allow.
+    ///
+    /// # Errors
+    /// There are too many, or the node takes none now.
+    pub async fn receive(&self, messages: &Incoming) -> Result<usize, Problem> {
+        self.check_active().await?;
+        messages.check()?;
+        stop_point::reach("messages_taken");
+        Ok(self.coordinator.inner.receive(messages).map_err(Rejected::from)?)
+    }
+
+    pub(crate) fn coordinator(&self) -> &Coordinator {
+        &self.coordinator
+    }
+
+    pub(crate) fn rules(&self) -> &Rules {
+        &self.rules
+    }
+
+    pub(crate) fn tasks(&self) -> &Tasks {
+        &self.coordinator.inner.tasks
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.coordinator.inner.is_stopping()
+    }
+
+    pub(crate) async fn check_active(&self) -> Result<(), Problem> {
+        self.coordinator.ownership().check().await
+    }
+
+    /// The checks of each request about one transaction.
+    async fn check_about(&self, gid: &str) -> Result<(), Problem> {
+        self.check_active().await?;
+        check_gid(gid)
+    }
+
+    pub(super) fn check_limit(&self, limit: Option<u32>) -> Result<(), Problem> {
+        let max = self.rules.limits.list_limit_max;
+        match limit {
+            Some(limit) if !(1..=max).contains(&limit) => {
+                let detail = format!("`limit` is {limit}; the range is 1 to {max}");
+                Err(Problem::new(&codes::BAD_QUERY, detail))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// If a gid is not valid, there is no such transaction.
+fn check_gid(gid: &str) -> Result<(), Problem> {
+    check_name(gid).map_err(|problem| {
+        Problem::new(&codes::NO_SUCH_TRANSACTION, format!("no gid is {gid:?}: {problem}"))
+    })?;
+    note_gid(gid);
+    Ok(())
+}
+
+/// From here on, every log line of this request contains the gid.
+fn note_gid(gid: &str) {
+    tracing::Span::current().record("gid", gid);
+}
+
+/// The refusal of a query, for which `WrongState` means a wrong filter.
+pub(super) fn bad_query(rejected: Rejected) -> Problem {
+    match rejected {
+        Rejected::WrongState(why) => Problem::new(&codes::BAD_QUERY, why),
+        rejected => rejected.into(),
+    }
+}
+
+/// What the branches of a participant contain.
+fn speaks(can: Capabilities) -> Speaks {
+    match can {
+        Capabilities { takes_calls: true, .. } => Speaks::Service,
+        Capabilities { runs_sql: true, converts_texts: true, .. } => Speaks::Sql(Dialect::Postgres),
+        Capabilities { runs_sql: true, .. } => Speaks::Sql(Dialect::Mysql),
+        _ => Speaks::Keys,
+    }
+}

@@ -1,0 +1,173 @@
+//! Sagas: stores, shows and runs definitions.
+
+mod store;
+
+use std::sync::Arc;
+
+use handfast_runtime::now_ms;
+use handfast_wire as wire;
+
+pub use self::store::{BYTES_MAX, Kept, NotDone, NotKept, Sagas};
+use crate::{
+    context::Permit,
+    coordinator::{Rejected, Transactions, checks::Trace},
+    problem::{Problem, codes},
+};
+
+/// The maximum number of findings in a problem.
+const FINDINGS_MAX: usize = 8;
+
+/// The sagas of a node, in the types of the API. Cheap to clone.
+#[derive(Clone)]
+pub struct Definitions {
+    sagas: Arc<Sagas>,
+    transactions: Transactions,
+}
+
+impl Definitions {
+    /// Stores definitions in `sagas`, and runs them as `transactions`.
+    pub fn new(sagas: Arc<Sagas>, transactions: Transactions) -> Self {
+        Self { sagas, transactions }
+    }
+
+    /// Checks and stores a version of the saga `name`. If the same definition is stored already,
+    /// nothing changes.
+    ///
+    /// # Errors
+    /// It is not stored. After `not_written` or `bug_here`, it may be.
+    pub async fn apply(
+        &self,
+        name: &str,
+        definition: wire::SagaDefinition,
+    ) -> Result<wire::Saga, Problem> {
+        self.transactions.check_active().await?;
+        if definition.name != name {
+            let detail = format!("the path says {name:?}, the definition {:?}", definition.name);
+            return Err(Problem::new(&codes::BAD_SAGA, detail));
+        }
+        let this = self.clone();
+        let kept = self.aside(move || this.keep(definition), "whether it is kept is not known");
+        Ok(kept.await??.saga.clone())
+    }
+
+    /// Checks a definition and stores it. Blocks.
+    fn keep(&self, definition: wire::SagaDefinition) -> Result<Arc<Kept>, Problem> {
+        // A version that was accepted under other limits can be sent again like any other.
+        let there = self.sagas.get(&definition.name, Some(definition.version));
+        if let Some(there) = there.filter(|there| there.saga.definition == definition) {
+            return Ok(there);
+        }
+        // This comes first, because the checks take longer for a longer definition.
+        let bytes = serde_json::to_vec(&definition).expect("text keys only").len();
+        if bytes > BYTES_MAX {
+            let why = format!("it has {bytes} bytes; the limit is {BYTES_MAX}");
+            return Err(Problem::new(&codes::SAGAS_FULL, why));
+        }
+        // These are all errors, or all warnings.
+        let findings = handfast_saga::lint(&definition);
+        if findings.iter().any(|finding| finding.level == wire::FindingLevel::Error) {
+            return Err(found(&codes::BAD_SAGA, &findings));
+        }
+        self.transactions.rules().check_saga(&definition)?;
+        let saga = wire::Saga { definition, findings, applied_at_ms: now_ms() };
+        self.sagas.keep(saga).map_err(|why| match why {
+            NotKept::VersionTaken => Problem::new(&codes::SAGA_VERSION_TAKEN, why.to_string()),
+            NotKept::TooMuch(why) => Problem::new(&codes::SAGAS_FULL, why),
+            NotKept::Io(error) => {
+                tracing::error!(%error, "a saga was not written");
+                Problem::new(&codes::NOT_WRITTEN, format!("{}", error.kind()))
+            }
+        })
+    }
+
+    /// All sagas, sorted by name.
+    ///
+    /// # Errors
+    /// The node must not act.
+    pub async fn list(&self) -> Result<Vec<wire::SagaLine>, Problem> {
+        self.transactions.check_active().await?;
+        Ok(self.sagas.list())
+    }
+
+    /// A version of a saga; the last one if `version` is `None`.
+    ///
+    /// # Errors
+    /// There is none, or the node must not act.
+    pub async fn show(&self, name: &str, version: Option<u32>) -> Result<wire::Saga, Problem> {
+        self.transactions.check_active().await?;
+        Ok(self.find(name, version)?.saga.clone())
+    }
+
+    /// Runs a saga, as [`Transactions::begin`] runs a transaction.
+    ///
+    /// # Errors
+    /// Nothing has happened.
+    pub async fn run(
+        &self,
+        name: &str,
+        wanted: wire::RunSaga,
+        trace: &Trace,
+        permit: &dyn Permit,
+    ) -> Result<wire::Transaction, Problem> {
+        self.transactions.check_active().await?;
+        let wire::RunSaga { gid, input, version, wait, ack } = wanted;
+        let saga = self.find(name, version)?;
+        let wanted = match saga.begins_quickly(input.as_ref()) {
+            true => saga.begin(gid, input),
+            false => {
+                let saga = Arc::clone(&saga);
+                let if_panicked = "the input could not be checked; nothing has begun";
+                self.aside(move || saga.begin(gid, input), if_panicked).await?
+            }
+        };
+        let wanted = wanted.map_err(|findings| found(&codes::BAD_INPUT, &findings))?;
+        let wanted = wire::BeginTransaction { wait, ack, ..wanted };
+        let mut begin = self.transactions.checked_begin(wanted, trace, permit)?;
+        if let Some(terms) = &mut begin.terms {
+            let wire::SagaDefinition { name, version, .. } = &saga.saga.definition;
+            terms.saga = Some(format!("{name}@{version}"));
+        }
+        Ok(self.transactions.coordinator().begin(begin).await?)
+    }
+
+    fn find(&self, name: &str, version: Option<u32>) -> Result<Arc<Kept>, Problem> {
+        self.sagas.get(name, version).ok_or_else(|| {
+            let version = version.map(|version| format!(" in version {version}"));
+            let detail = format!("no saga is called {name:?}{}", version.unwrap_or_default());
+            Problem::new(&codes::NO_SUCH_SAGA, detail)
+        })
+    }
+
+    /// As [`Sagas::aside`], as work that the node waits for when it closes.
+    async fn aside<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+        if_panicked: &str,
+    ) -> Result<T, Problem> {
+        let work = self.sagas.in_turn(work).await.ok_or_else(|| {
+            let detail = "checks of other sagas and inputs take long; nothing of this has begun";
+            Problem::new(&codes::BUSY, detail)
+        })?;
+        let done = self.transactions.tasks().blocking(work).await;
+        done.ok_or_else(|| match self.transactions.is_stopping() {
+            true => Rejected::Stopping.into(),
+            false => Problem::new(&codes::BUG_HERE, if_panicked),
+        })
+    }
+}
+
+/// A problem that contains one sentence for each finding.
+fn found(code: &codes::Code, findings: &[wire::SagaFinding]) -> Problem {
+    let each = findings.iter().take(FINDINGS_MAX).map(|finding| {
+        let wire::SagaFinding { code, branch, message, .. } = finding;
+        match branch {
+            Some(branch) => format!("`{branch}`: {message} ({code})"),
+            None => format!("{message} ({code})"),
+        }
+    });
+    let problem = Problem::new(code, each.collect::<Vec<_>>().join("; "));
+    match findings.first().and_then(|finding| finding.branch.as_ref()) {
+        Some(branch) => problem.branch(branch),
+        None => problem,
+    }
+}

@@ -1,0 +1,148 @@
+//! Bulk commands. They go to all transactions that a filter selects, one page at a time.
+
+use axum::{
+    Extension,
+    extract::{Request, State},
+    response::{IntoResponse, Response},
+};
+use handfast_client::wire;
+use handfast_node::coordinator::BulkCommand;
+
+use crate::{
+    api::Api,
+    http::{
+        Problem,
+        asked::{Asked, How},
+        auth::Caller,
+        body::{self, Json},
+    },
+};
+
+/// Which transactions accepted the command, and which did not.
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoResponses), response(status = 200))]
+pub(super) struct Told(wire::BulkDone);
+
+impl IntoResponse for Told {
+    fn into_response(self) -> Response {
+        Json(self.0).into_response()
+    }
+}
+
+/// Commits the transactions of one page that are held or open.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    post, path = "/v1/transactions:commit", operation_id = "commit_many", tag = "transactions",
+    params(How),
+    request_body = wire::Bulk, responses(Told)
+))]
+pub(super) async fn commit(
+    State(api): State<Api>,
+    Extension(by): Extension<Caller>,
+    Asked(how): Asked<How>,
+    request: Request,
+) -> Result<Told, Problem> {
+    let mut wanted: wire::Bulk = body::json(request).await?;
+    wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
+    Ok(Told(api.transactions().bulk(BulkCommand::Commit(wanted), &by.0).await?))
+}
+
+/// Aborts the transactions of one page that are not decided.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    post, path = "/v1/transactions:abort", operation_id = "abort_many", tag = "transactions",
+    params(How),
+    request_body = wire::Bulk, responses(Told)
+))]
+pub(super) async fn abort(
+    State(api): State<Api>,
+    Extension(by): Extension<Caller>,
+    Asked(how): Asked<How>,
+    request: Request,
+) -> Result<Told, Problem> {
+    let mut wanted: wire::Bulk = body::json(request).await?;
+    wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
+    Ok(Told(api.transactions().bulk(BulkCommand::Abort(wanted), &by.0).await?))
+}
+
+/// Tries the waiting branches of one page of transactions again now.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    post, path = "/v1/transactions:retry", operation_id = "retry_many", tag = "transactions",
+    params(How),
+    request_body = wire::Bulk, responses(Told)
+))]
+pub(super) async fn retry(
+    State(api): State<Api>,
+    Extension(by): Extension<Caller>,
+    Asked(how): Asked<How>,
+    request: Request,
+) -> Result<Told, Problem> {
+    let mut wanted: wire::Bulk = body::json(request).await?;
+    wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
+    Ok(Told(api.transactions().bulk(BulkCommand::Retry(wanted), &by.0).await?))
+}
+
+/// Gives a branch the same new calls in each transaction of one page, and tries it again.
+///
+/// If the calls do not fit a transaction, nothing happens there.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    post, path = "/v1/transactions:edit", operation_id = "edit_many", tag = "transactions",
+    params(How),
+    request_body = wire::BulkEdit, responses(Told)
+))]
+pub(super) async fn edit(
+    State(api): State<Api>,
+    Extension(by): Extension<Caller>,
+    Asked(how): Asked<How>,
+    request: Request,
+) -> Result<Told, Problem> {
+    let mut wanted: wire::BulkEdit = body::json(request).await?;
+    wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
+    Ok(Told(api.transactions().bulk(BulkCommand::Edit(wanted.into()), &by.0).await?))
+}
+
+/// Declares how branches ended that need an operator, in each transaction of one page.
+///
+/// If `branch` is given, only the branch of this name is declared, if it is stuck or ended against
+/// the decision. Otherwise every stuck branch is declared. With `resource` in the filter, only
+/// branches at that resource are declared. A transaction that shards have yet to decide together
+/// with the node must be resolved on its own.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    post, path = "/v1/transactions:resolve", operation_id = "resolve_many", tag = "transactions",
+    params(How),
+    request_body = wire::BulkResolve, responses(Told)
+))]
+pub(super) async fn resolve(
+    State(api): State<Api>,
+    Extension(by): Extension<Caller>,
+    Asked(how): Asked<How>,
+    request: Request,
+) -> Result<Told, Problem> {
+    let mut wanted: wire::BulkResolve = body::json(request).await?;
+    wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
+    Ok(Told(api.transactions().bulk(BulkCommand::Resolve(wanted), &by.0).await?))
+}
+
+/// Repeats the work of branches that their databases have lost, in each transaction of one page.
+///
+/// With `resource` in the filter, only branches at that resource are run. The command needs a
+/// reason.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    post, path = "/v1/transactions:rerun", operation_id = "rerun_many", tag = "transactions",
+    params(How),
+    request_body = wire::Bulk, responses(Told)
+))]
+pub(super) async fn rerun(
+    State(api): State<Api>,
+    Extension(by): Extension<Caller>,
+    Asked(how): Asked<How>,
+    request: Request,
+) -> Result<Told, Problem> {
+    let mut wanted: wire::Bulk = body::json(request).await?;
+    wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
+    Ok(Told(api.transactions().bulk(BulkCommand::Rerun(wanted), &by.0).await?))
+}
+
+/// Whether this is a dry run. The other parameters are only for commands to one transaction.
+fn is_dry(how: &How, body: Option<bool>) -> Result<bool, Problem> {
+    how.is_anyway("bulk command")?;
+    how.is_fresh("bulk command")?;
+    how.is_dry(body)
+}
