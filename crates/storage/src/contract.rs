@@ -4,7 +4,9 @@ use std::{fmt, sync::Arc};
 
 use handfast_core::id::Cluster;
 use handfast_events::NodeStore;
-use handfast_log::{Documents, LogError, NodeLog};
+use handfast_log::{Documents, LogError, LogReader, NodeLog};
+
+use crate::Moved;
 
 /// Everything that a node stores.
 ///
@@ -24,6 +26,10 @@ pub trait Storage: Send + Sync {
     /// It was taken before, or this storage does not have it.
     fn take_log(&self, name: LogName) -> Result<Box<dyn NodeLog>, LogError>;
 
+    /// The read side of a log, also after it was taken; `None` if this storage does not have the
+    /// log. Does not block.
+    fn reader(&self, name: LogName) -> Option<Arc<dyn LogReader>>;
+
     /// An event store; `None` if it was never made. Does not block.
     fn store(&self, name: StoreName) -> Option<Arc<dyn NodeStore>>;
 
@@ -41,6 +47,19 @@ pub trait Storage: Send + Sync {
     /// # Errors
     /// It is not, or that is not known.
     fn check(&self) -> Result<(), LogError>;
+
+    /// Records durably that the content has moved. Every later opening is refused with
+    /// [`Moved::refusal`]. No node may be running on the storage.
+    ///
+    /// # Errors
+    /// It is not known whether the mark was written; or this storage cannot be moved.
+    fn mark_moved(&self, _moved: &Moved) -> Result<(), LogError> {
+        Err(LogError::Unusable {
+            location: self.location(),
+            cause: "it cannot be marked as moved".into(),
+            cure: "Take a backup instead.".into(),
+        })
+    }
 
     /// Closes the event stores and the logs that were not taken, and gives up the ownership. The
     /// taken logs must be closed before. Later writes fail. May be repeated.
@@ -83,7 +102,7 @@ pub enum Collection {
     Sagas,
     /// Snapshots of streams, each named by 64 hexadecimal digits.
     Snapshots,
-    /// Single documents: [`Collection::PROJECTIONS`] and [`Collection::RETENTION_CLOCK`].
+    /// Single documents, such as [`Collection::PROJECTIONS`].
     State,
 }
 
@@ -115,6 +134,8 @@ impl Collection {
     pub const PROJECTIONS: &str = "projections";
     /// The document with the clock by which events are retained.
     pub const RETENTION_CLOCK: &str = "retention-clock";
+    /// The document with the record of the last [restore](crate::Restored).
+    pub const RESTORED: &str = "restored";
 }
 
 impl Part {

@@ -8,7 +8,9 @@
 //! | `has-events` | says that `events/` must be there |
 //! | `subjects/` | an event store; not in `events/`, whose copies must not have the keys |
 //! | `sagas/`, `snapshots/` | a file for each document |
-//! | `projections.json`, `events/retention/clock` | single documents |
+//! | `projections.json`, `events/retention/clock`, `restored.json` | single documents |
+//! | `restoring`, later `restored-from` | says that a restore is unfinished, or finished |
+//! | `moved.json` | says where the content went |
 
 use std::{
     collections::BTreeMap,
@@ -20,18 +22,26 @@ use std::{
 use handfast_core::id::Cluster;
 use handfast_events::{Engine, NodeStore, Store as _, engine::Loss};
 use handfast_log::{
-    Documents, LogError, NodeLog, Sqlite, SqliteOptions, fault::fault, files::private,
+    Documents, LogError, LogReader, NodeLog, Sqlite, SqliteOptions, fault::fault, files::private,
     sqlite::ACCEPT_LOSS,
 };
 
 use crate::{
-    Collection, LogName, OpenError, Part, Storage, StoreName,
+    Collection, LogName, Moved, OpenError, Part, Storage, StoreName,
     files::{Files, Layout},
+    moved::check_not_moved,
     parts::Parts,
+    target::check_finished,
 };
 
 /// An empty file. It says that the node has an event store.
 const HAS_EVENTS: &str = "has-events";
+/// The documents of [`Collection::State`], in the order of their names, each with its file.
+pub(crate) const STATE_FILES: &[(&str, &str)] = &[
+    (Collection::PROJECTIONS, "projections.json"),
+    (Collection::RESTORED, "restored.json"),
+    (Collection::RETENTION_CLOCK, "events/retention/clock"),
+];
 
 /// A data directory that this process owns.
 pub struct Directory {
@@ -57,6 +67,11 @@ pub fn path_of(data_dir: &Path, part: Part) -> PathBuf {
     }
 }
 
+/// Whether a data directory has this log. It is neither opened nor made.
+pub fn has_log(data_dir: &Path, name: LogName) -> bool {
+    path_of(data_dir, Part::Log(name)).join(handfast_log::sqlite::FILE).exists()
+}
+
 /// Opens a directory that holds one log and nothing else, as that of a shard does.
 ///
 /// # Errors
@@ -74,6 +89,7 @@ impl Directory {
     pub fn open(path: &Path, cluster: Option<Cluster>) -> Result<Self, OpenError> {
         // First, because its lock is that of the whole directory, and it knows the cluster.
         let first = Part::Log(LogName::Transactions);
+        check_usable(path).map_err(OpenError::of(first))?;
         let options = SqliteOptions { cluster, ..SqliteOptions::default() };
         let log = Sqlite::open(path, options).map_err(OpenError::of(first))?;
         let others: Vec<Part> = Part::all().filter(|part| *part != first).collect();
@@ -91,7 +107,8 @@ impl Directory {
         let location = path.display().to_string();
         let directory = Self { path: path.into(), cluster, parts: Parts::new(location), documents };
         for &part in parts {
-            directory.open_part(part).map_err(OpenError::of(part))?;
+            let opened = check_usable(path).and_then(|()| directory.open_part(part));
+            opened.and_then(|()| check_usable(path)).map_err(OpenError::of(part))?;
         }
         Ok(directory)
     }
@@ -132,6 +149,10 @@ impl Storage for Directory {
         self.parts.take_log(name)
     }
 
+    fn reader(&self, name: LogName) -> Option<Arc<dyn LogReader>> {
+        self.parts.reader(name)
+    }
+
     fn store(&self, name: StoreName) -> Option<Arc<dyn NodeStore>> {
         self.parts.store(name)
     }
@@ -155,20 +176,27 @@ impl Storage for Directory {
         self.parts.check()
     }
 
+    fn mark_moved(&self, moved: &Moved) -> Result<(), LogError> {
+        self.check().and_then(|()| moved.write(&self.path))
+    }
+
     fn close(&self) -> Result<(), LogError> {
         self.documents.values().for_each(|files| files.close());
         self.parts.close()
     }
 }
 
-fn documents(data_dir: &Path, collection: Collection) -> Files {
+/// Refuses a directory that is being restored, or was moved. An opening asks before it makes any
+/// file, and again when it has its lock: a restore or a move may have come in between.
+fn check_usable(path: &Path) -> Result<(), LogError> {
+    check_finished(path).and_then(|()| check_not_moved(path))
+}
+
+pub(crate) fn documents(data_dir: &Path, collection: Collection) -> Files {
     let layout = match collection {
         Collection::Sagas => Layout::Durable { extension: "json" },
         Collection::Snapshots => Layout::Spread,
-        Collection::State => Layout::Fixed(&[
-            (Collection::PROJECTIONS, "projections.json"),
-            (Collection::RETENTION_CLOCK, "events/retention/clock"),
-        ]),
+        Collection::State => Layout::Fixed(STATE_FILES),
     };
     Files::new(path_of(data_dir, Part::Documents(collection)), layout)
 }

@@ -3,7 +3,8 @@
 //! 1. [`Storage`]: the contract. It hands out logs, event stores and documents by name.
 //! 2. [`Directory`]: a data directory. No other code knows its layout.
 //! 3. [`InMemory`]: for tests; it opens in milliseconds and can be opened again.
-//! 4. [`conformance`]: the suite that every storage passes.
+//! 4. [`Target`]: where a restore goes.
+//! 5. [`conformance`]: the suite that every storage passes.
 //!
 //! Calls block, and there is no async code here.
 #![forbid(unsafe_code)]
@@ -13,9 +14,13 @@ mod contract;
 pub mod directory;
 mod files;
 mod memory;
+mod moved;
 mod parts;
+mod target;
 
 pub use contract::{Collection, LogName, OpenError, Part, Storage, StoreName, check_document_name};
 pub use directory::Directory;
 pub use memory::{InMemory, Memory};
+pub use moved::Moved;
 pub use parts::Parts;
+pub use target::{DirectoryTarget, Restored, Target};

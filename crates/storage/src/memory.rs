@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 
 use handfast_core::id::Cluster;
 use handfast_events::{NodeStore, tables::MemoryTables};
-use handfast_log::{Documents, LogError, NodeLog, memory::MemoryDisk};
+use handfast_log::{Documents, LogError, LogReader, NodeLog, memory::MemoryDisk};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
 use crate::{
@@ -106,6 +106,10 @@ impl Storage for InMemory {
 
     fn take_log(&self, name: LogName) -> Result<Box<dyn NodeLog>, LogError> {
         self.parts.take_log(name)
+    }
+
+    fn reader(&self, name: LogName) -> Option<Arc<dyn LogReader>> {
+        self.parts.reader(name)
     }
 
     fn store(&self, name: StoreName) -> Option<Arc<dyn NodeStore>> {

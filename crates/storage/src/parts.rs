@@ -9,7 +9,7 @@ use std::{
 };
 
 use handfast_events::NodeStore;
-use handfast_log::{LogError, NodeLog};
+use handfast_log::{LogError, LogReader, NodeLog};
 use parking_lot::Mutex;
 
 use crate::{LogName, Part, StoreName};
@@ -18,6 +18,7 @@ use crate::{LogName, Part, StoreName};
 pub struct Parts {
     location: String,
     logs: Mutex<BTreeMap<LogName, Box<dyn NodeLog>>>,
+    readers: Mutex<BTreeMap<LogName, Arc<dyn LogReader>>>,
     stores: Mutex<BTreeMap<StoreName, Arc<dyn NodeStore>>>,
     /// Held while a store is made, so that readers of `stores` never wait for that.
     making: Mutex<()>,
@@ -27,13 +28,19 @@ pub struct Parts {
 impl Parts {
     /// No parts yet, of the storage at `location`.
     pub fn new(location: String) -> Self {
-        let (logs, stores, making, is_closed) = Default::default();
-        Self { location, logs, stores, making, is_closed }
+        let (logs, readers, stores, making, is_closed) = Default::default();
+        Self { location, logs, readers, stores, making, is_closed }
     }
 
     /// Adds an open log.
     pub fn add_log(&self, name: LogName, log: Box<dyn NodeLog>) {
+        self.readers.lock().insert(name, log.reader());
         self.logs.lock().insert(name, log);
+    }
+
+    /// As [`Storage::reader`](crate::Storage::reader).
+    pub fn reader(&self, name: LogName) -> Option<Arc<dyn LogReader>> {
+        self.readers.lock().get(&name).cloned()
     }
 
     /// As [`Storage::take_log`](crate::Storage::take_log).
