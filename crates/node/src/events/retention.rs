@@ -25,7 +25,8 @@ use tokio::sync::Notify;
 use super::side::SideStore;
 use crate::problem::Problem;
 
-const DAMAGED_CURE: &str = "Put back a copy, or remove this store and set the rules again.";
+const DAMAGED_CURE: &str = "Put back a copy of it, which is `events/retention` in a data \
+                            directory; or remove it, and set the rules again.";
 const SET: &str = "Set";
 const REMOVED: &str = "Removed";
 const RULES_MAX: usize = 1_000;

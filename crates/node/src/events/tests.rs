@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use handfast_core::id::Cluster;
 use handfast_events::NodeStore;
-use handfast_log::{Documents, LogError, NodeLog};
+use handfast_log::{Documents, LogError, LogReader, NodeLog};
 use handfast_storage::{Collection, InMemory, LogName, Memory, Storage, StoreName};
 use handfast_wire as wire;
 use serde_json::{Value, json};
@@ -40,6 +40,10 @@ impl Storage for Split {
 
     fn take_log(&self, name: LogName) -> Result<Box<dyn NodeLog>, LogError> {
         self.rest.take_log(name)
+    }
+
+    fn reader(&self, name: LogName) -> Option<Arc<dyn LogReader>> {
+        self.rest.reader(name)
     }
 
     fn store(&self, name: StoreName) -> Option<Arc<dyn NodeStore>> {

@@ -32,8 +32,8 @@ use crate::{
     problem::{Problem, codes},
 };
 
-const DAMAGED_CURE: &str = "Look for faults of the disk. Then do as \"The node does not start\" in \
-                            docs/runbook.md says for this store.";
+const DAMAGED_CURE: &str = "Put back a copy of it, which is `events/schemas` in a data directory. \
+                            Transactions are intact.";
 /// Most event types with a schema.
 const TYPES_MAX: usize = 10_000;
 /// Most parts of all schemas together. All of them are in memory.
