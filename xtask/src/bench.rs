@@ -33,13 +33,17 @@ pub struct Options {
     /// runs, it has a section and a chart of its own.
     #[arg(long)]
     record: bool,
+    /// The build to measure.
+    #[arg(long, default_value = "release", value_parser = ["release", "dist"])]
+    profile: String,
 }
 
 /// Runs the task.
 pub fn run(options: &Options) -> Result<()> {
     let interrupt = Interrupt::listen()?;
     let mut build = repo::cargo();
-    build.args(["build", "--profile", "dist", "-p", "handfast-cli", "-p", "handfast-bench"]);
+    build.args(["build", "--profile", &options.profile]);
+    build.args(["-p", "handfast-cli", "-p", "handfast-bench"]);
     let built = follow(&mut build, &interrupt, BUILD_WITHIN, |_, line| eprintln!("{line}"))?;
     if !built.success() {
         return Err("the benchmarks do not build".into());
@@ -50,7 +54,7 @@ pub fn run(options: &Options) -> Result<()> {
     let mariadb = (wanted("contention") || wanted("contention/mariadb")).then_some(&MARIADB);
     let kinds = [&POSTGRES; 2].into_iter().chain(mariadb);
     let servers = Servers::start(&ServerOptions::of(kinds), &interrupt)?;
-    let programs = target.join("dist");
+    let programs = target.join(&options.profile);
     let mut bench = std::process::Command::new(programs.join("handfast-bench"));
     bench.args(&options.only).envs(servers.variables());
     bench.args(["--rounds", &options.rounds.to_string()]);
@@ -102,7 +106,8 @@ fn record(options: &Options, place: &Place, machine: &str, report: &str) -> Resu
     let (before, rest) =
         page.split_once(begin).ok_or("docs/internals/benchmarks.md has no run mark")?;
     let (_, after) = rest.split_once(end).ok_or("docs/internals/benchmarks.md has no end mark")?;
-    let how = format!("{} rounds of {} s each, medians.", options.rounds, options.seconds);
+    let Options { rounds, seconds, profile, .. } = options;
+    let how = format!("{rounds} rounds of {seconds} s each, medians; a `{profile}` build.");
     fs::write(&file, format!("{before}{begin}\n{machine}\n{how}\n\n{report}\n\n{end}{after}"))?;
     Ok(())
 }

@@ -1,11 +1,13 @@
 //! The command line.
 
+#[cfg(feature = "demos")]
 mod demo;
 mod group;
 mod import;
 mod key;
 mod lock;
 mod projection;
+#[cfg(feature = "demos")]
 mod proof;
 mod proxy;
 mod saga;
@@ -19,17 +21,19 @@ mod tx;
 use std::{path::PathBuf, time::SystemTime};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use handfast_client::wire;
 
 use self::time::since;
+#[cfg(feature = "demos")]
 pub use self::{
-    demo::{DemoPart, Demos, LocksDemo, SagaDemo, WorkerArgs},
+    demo::{Decide, Demo, DemoPart, Demos, LocksDemo, SagaDemo, WorkerArgs},
+    proof::{Check, Lab, Sim, What},
+};
+pub use self::{
     group::{Group, GroupCommand},
     import::{CsvOptions, Decimal, Import, Times},
     key::{Key, KeyCommand, OneKey},
     lock::{Guarded, Lock, LockCommand, RunLocked},
     projection::{Projection, ProjectionCommand},
-    proof::{Check, Lab, Sim, What},
     proxy::Proxy,
     saga::{Saga, SagaCommand},
     schema::{Schema, SchemaCommand},
@@ -42,7 +46,8 @@ use crate::exit::{Exit, Failure};
 
 /// Transactions across databases and services: all of it happens, or none of it does.
 #[derive(Parser)]
-#[command(name = "handfast", version, max_term_width = 100, subcommand_required = true)]
+#[command(name = "handfast", version = env!("HANDFAST_VERSION"))]
+#[command(max_term_width = 100, subcommand_required = true)]
 #[command(after_help = "Exit codes: 0 done, 1 aborted or no, 2 wrong request, 3 outcome unknown, \
                         4 node not reachable, 5 denied, 6 not found, 70 bug. See docs/cli.md.")]
 pub struct Cli {
@@ -62,6 +67,7 @@ pub enum Command {
     Shard(Shard),
     /// Move money between two banks while processes are killed, then check that none of it is lost;
     /// or send orders through services, or increment a number under a lock.
+    #[cfg(feature = "demos")]
     Demo(Demos),
     /// Begin and inspect transactions, and resolve those that are stuck.
     Tx(Tx),
@@ -86,11 +92,14 @@ pub enum Command {
     /// List and check the databases, services and shards that take part.
     Resource(Resource),
     /// Simulate: run larger models at random, with faults of every kind.
+    #[cfg(feature = "demos")]
     Sim(Sim),
     /// Check every schedule of a small model; or test a service.
+    #[cfg_attr(not(feature = "demos"), command(about = "Test a service"))]
     Check(Checks),
     /// Show how commit protocols behave and what they cost: experiments in virtual time, with a
     /// report.
+    #[cfg(feature = "demos")]
     Lab(Lab),
     /// Print the SQL for the barrier, which protects a service from repeated, late and reordered
     /// calls.
@@ -154,68 +163,6 @@ pub struct Shard {
     /// A file with the token for the other shards; with NAME=, for that shard. Repeatable.
     #[arg(long, value_name = "[NAME=]FILE")]
     pub peer_token_file: Vec<String>,
-}
-
-#[derive(Args, Clone)]
-pub struct Demo {
-    /// Number of transfers.
-    #[arg(long, default_value_t = 2_000)]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
-    pub transfers: u32,
-    /// Number of concurrent clients.
-    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=256))]
-    pub clients: u32,
-    /// Number of kills.
-    #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u32).range(0..=1_000))]
-    pub kills: u32,
-    /// Seed of all random choices; the same seed makes the same choices.
-    #[arg(long)]
-    pub seed: Option<u64>,
-    /// A real database instead of one of the demo's own banks, such as checking=postgres://…; give
-    /// two.
-    #[arg(long, value_name = "NAME=URL")]
-    pub resource: Vec<Pair>,
-    /// The commit protocol. With any other than `log`, the demo runs two nodes and kills one of
-    /// them for good. Then it repeats the transfers with `log`, to compare. Each run has half of
-    /// the transfers.
-    #[arg(long, default_value = "log", conflicts_with = "resource")]
-    pub decide: Decide,
-    /// Keep the directory, with the logs of all processes.
-    #[arg(long)]
-    pub keep: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-#[value(rename_all = "snake_case")]
-pub enum Decide {
-    /// The node's log decides.
-    Log,
-    /// Three-phase commit among the banks. It may split a transfer if the network is partitioned or
-    /// a process is slow.
-    ThreePhase,
-    /// A majority of the node and its acceptors decides.
-    Paxos,
-}
-
-impl Decide {
-    /// The value on the command line.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Log => "log",
-            Self::ThreePhase => "three_phase",
-            Self::Paxos => "paxos",
-        }
-    }
-}
-
-impl From<Decide> for wire::Decide {
-    fn from(decide: Decide) -> Self {
-        match decide {
-            Decide::Log => Self::Log,
-            Decide::ThreePhase => Self::ThreePhase,
-            Decide::Paxos => Self::Paxos,
-        }
-    }
 }
 
 #[derive(Args)]

@@ -1,12 +1,15 @@
 //! The commands. Each has a file.
 
 pub mod barrier;
+#[cfg(feature = "demos")]
 pub mod check;
 pub mod check_service;
+#[cfg(feature = "demos")]
 pub mod demo;
 mod file;
 pub mod group;
 pub mod key;
+#[cfg(feature = "demos")]
 pub mod lab;
 pub mod lock;
 pub mod projection;
@@ -16,6 +19,7 @@ pub mod saga;
 pub mod schema;
 pub mod serve;
 pub mod shard;
+#[cfg(feature = "demos")]
 pub mod sim;
 pub mod stream;
 pub mod subject;

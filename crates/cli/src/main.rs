@@ -50,6 +50,7 @@ fn run(command: Command, output: &Output) -> Result<Exit, Failure> {
         match command {
             Command::Serve(args) => cmd::serve::run(args).await,
             Command::Shard(args) => cmd::shard::run(args).await,
+            #[cfg(feature = "demos")]
             Command::Demo(args) => cmd::demo::run(args, output).await,
             Command::Tx(args) => cmd::tx::run(args, output).await,
             Command::Saga(args) => cmd::saga::run(args, output).await,
@@ -62,14 +63,19 @@ fn run(command: Command, output: &Output) -> Result<Exit, Failure> {
             Command::Projection(args) => cmd::projection::run(args, output).await,
             Command::Subject(args) => cmd::subject::run(args, output).await,
             Command::Resource(args) => cmd::resource::run(args, output).await,
+            #[cfg(feature = "demos")]
             Command::Sim(args) => cmd::sim::run(args, output),
             Command::Check(Checks { other: Some(CheckCommand::Service(args)), .. }) => {
                 cmd::check_service::run(args, output).await
             }
+            #[cfg(feature = "demos")]
             Command::Check(Checks { world, .. }) => {
                 cmd::check::run(world.expect("clap wants what to check"), output)
             }
+            #[cfg(feature = "demos")]
             Command::Lab(args) => cmd::lab::run(args, output),
+            #[cfg(not(feature = "demos"))]
+            Command::Check(_) => unreachable!("clap wants what to check"),
             Command::Barrier(args) => cmd::barrier::run(args, output),
         }
     })

@@ -3,7 +3,7 @@
 use std::{
     fmt::Write as _,
     io::{ErrorKind, Write as _},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{SystemTime, UNIX_EPOCH},
 };
 
 use chrono::{DateTime, Utc};
@@ -145,8 +145,9 @@ pub fn span(ms: u64) -> String {
     }
 }
 
-/// The same for a [`Duration`].
-pub fn span_of(time: Duration) -> String {
+/// The same for a duration.
+#[cfg(feature = "demos")]
+pub fn span_of(time: std::time::Duration) -> String {
     span(time.as_millis().try_into().unwrap_or(u64::MAX))
 }
 

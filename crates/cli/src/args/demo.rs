@@ -2,11 +2,12 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
+use handfast_client::wire;
 use handfast_example_kit::{Options, ServiceArgs};
 use handfast_example_order::Play;
 
-use super::Demo;
+use super::Pair;
 
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -31,6 +32,68 @@ pub enum DemoPart {
     /// Run one of the processes that increment it.
     #[command(hide = true)]
     Worker(WorkerArgs),
+}
+
+#[derive(Args, Clone)]
+pub struct Demo {
+    /// Number of transfers.
+    #[arg(long, default_value_t = 2_000)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    pub transfers: u32,
+    /// Number of concurrent clients.
+    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=256))]
+    pub clients: u32,
+    /// Number of kills.
+    #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u32).range(0..=1_000))]
+    pub kills: u32,
+    /// Seed of all random choices; the same seed makes the same choices.
+    #[arg(long)]
+    pub seed: Option<u64>,
+    /// A real database instead of one of the demo's own banks, such as checking=postgres://…; give
+    /// two.
+    #[arg(long, value_name = "NAME=URL")]
+    pub resource: Vec<Pair>,
+    /// The commit protocol. With any other than `log`, the demo runs two nodes and kills one of
+    /// them for good. Then it repeats the transfers with `log`, to compare. Each run has half of
+    /// the transfers.
+    #[arg(long, default_value = "log", conflicts_with = "resource")]
+    pub decide: Decide,
+    /// Keep the directory, with the logs of all processes.
+    #[arg(long)]
+    pub keep: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[value(rename_all = "snake_case")]
+pub enum Decide {
+    /// The node's log decides.
+    Log,
+    /// Three-phase commit among the banks. It may split a transfer if the network is partitioned or
+    /// a process is slow.
+    ThreePhase,
+    /// A majority of the node and its acceptors decides.
+    Paxos,
+}
+
+impl Decide {
+    /// The value on the command line.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Log => "log",
+            Self::ThreePhase => "three_phase",
+            Self::Paxos => "paxos",
+        }
+    }
+}
+
+impl From<Decide> for wire::Decide {
+    fn from(decide: Decide) -> Self {
+        match decide {
+            Decide::Log => Self::Log,
+            Decide::ThreePhase => Self::ThreePhase,
+            Decide::Paxos => Self::Paxos,
+        }
+    }
 }
 
 #[derive(Args)]

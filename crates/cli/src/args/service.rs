@@ -4,15 +4,15 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::Check;
-
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+#[cfg_attr(not(feature = "demos"), command(subcommand_required = true))]
 pub struct Checks {
     #[command(subcommand)]
     pub other: Option<CheckCommand>,
+    #[cfg(feature = "demos")]
     #[command(flatten)]
-    pub world: Option<Check>,
+    pub world: Option<super::Check>,
 }
 
 #[derive(Subcommand)]

@@ -13,8 +13,7 @@ use std::{
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::stop_signal;
-use crate::{exit::Failure, output::Output};
+use crate::output::Output;
 
 /// The time between two lines if there is no terminal.
 const LINE_EVERY: Duration = Duration::from_secs(10);
@@ -44,8 +43,9 @@ impl<'a> Ticker<'a> {
 
     /// For a check or a simulation. It stops after this many minutes, if given, or after SIGINT or
     /// SIGTERM, and then reports what it has seen.
-    pub fn of_walk(output: &'a Output, minutes: Option<u64>) -> Result<Self, Failure> {
-        let (signal, stopped) = (stop_signal()?, Arc::<AtomicBool>::default());
+    #[cfg(feature = "demos")]
+    pub fn of_walk(output: &'a Output, minutes: Option<u64>) -> Result<Self, crate::exit::Failure> {
+        let (signal, stopped) = (super::stop_signal()?, Arc::<AtomicBool>::default());
         let told = Arc::clone(&stopped);
         tokio::spawn(async move {
             signal.await;
@@ -82,6 +82,7 @@ impl<'a> Ticker<'a> {
     }
 
     /// Whether [`tick`](Self::tick) has stopped the command.
+    #[cfg(feature = "demos")]
     pub fn broke_off(&self) -> bool {
         self.broke_off
     }

@@ -1,0 +1,42 @@
+//! Finds the commit for `handfast --version`.
+
+use std::{path::Path, process::Command};
+
+/// Names the commit where git cannot, as in a source archive. With it no file of git is watched,
+/// so a new commit rebuilds nothing.
+const GIVEN: &str = "HANDFAST_COMMIT";
+
+fn main() {
+    println!("cargo::rerun-if-changed=build.rs");
+    println!("cargo::rerun-if-env-changed={GIVEN}");
+    let commit = std::env::var(GIVEN).ok().or_else(checked_out).unwrap_or_default();
+    let version = env!("CARGO_PKG_VERSION");
+    match commit.lines().next().map(str::trim) {
+        None | Some("") => println!("cargo::rustc-env=HANDFAST_VERSION={version}"),
+        Some(commit) => println!("cargo::rustc-env=HANDFAST_VERSION={version} ({commit})"),
+    }
+}
+
+/// The commit that is checked out. Cargo runs this again when it changes.
+fn checked_out() -> Option<String> {
+    // Sources that were unpacked inside of another repository must not get its commit.
+    if !Path::new("../../.git").exists() {
+        return None;
+    }
+    let commit = git(&["rev-parse", "--short=9", "HEAD"])?;
+    let branch = git(&["symbolic-ref", "--quiet", "HEAD"]);
+    // A packed branch has no file until its next commit, but that commit is logged.
+    for name in ["HEAD", "logs/HEAD"].into_iter().chain(branch.as_deref()) {
+        // A missing file would count as changed in every build.
+        let file = git(&["rev-parse", "--git-path", name]);
+        if let Some(file) = file.filter(|file| Path::new(file).is_file()) {
+            println!("cargo::rerun-if-changed={file}");
+        }
+    }
+    Some(commit)
+}
+
+fn git(arguments: &[&str]) -> Option<String> {
+    let done = Command::new("git").args(arguments).output().ok()?;
+    done.status.success().then(|| String::from_utf8_lossy(&done.stdout).trim().to_owned())
+}
