@@ -10,9 +10,10 @@ use super::{
 };
 use crate::nearest::nearest;
 
-/// Variables with the prefix `HANDFAST_` that are not settings: those of the command line, and
-/// those of tests.
-const OTHERS: [&str; 8] = [
+/// Variables with the prefix `HANDFAST_` that are not settings: those of the build, the command
+/// line and tests.
+const OTHERS: [&str; 9] = [
+    "HANDFAST_COMMIT",
     "HANDFAST_SERVER",
     "HANDFAST_TOKEN",
     "HANDFAST_TOKEN_FILE",
