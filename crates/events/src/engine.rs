@@ -27,7 +27,7 @@ use handfast_log::{
     LogError,
     owner::Owner,
     sqlite::{ACCEPT_LOSS, ACCEPTED_LOSS},
-    watermark,
+    watermark::{self, Witness},
 };
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
@@ -145,6 +145,14 @@ impl Engine {
     /// # Errors
     /// Each says what to do. [`LogError::Damaged`] leaves the events as they were.
     pub fn open(dir: &Path) -> Result<Self, LogError> {
+        Self::open_with(dir, None)
+    }
+
+    /// As [`Engine::open`], with a witness that is told of each sync.
+    ///
+    /// # Errors
+    /// As for [`Engine::open`].
+    pub fn open_with(dir: &Path, witness: Option<Witness>) -> Result<Self, LogError> {
         let owner = own(dir)?;
         import::check_finished(dir)?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -154,7 +162,10 @@ impl Engine {
         let is_accepted = accepts.exists();
         let is_old = !segments.list().is_empty();
         let accepts_loss = is_accepted || (is_old && !dir.join(watermark::FILE).exists());
-        let (journal, flusher, state) = recover(dir, &segments, accepts_loss)?;
+        let (mut journal, flusher, state) = recover(dir, &segments, accepts_loss)?;
+        if let Some(witness) = witness {
+            journal.add_witness(witness);
+        }
         let shared = Arc::new(Shared {
             dir: dir.into(),
             segments,

@@ -31,7 +31,7 @@ use crate::{
     fault::fault,
     files::Files,
     log::LogError,
-    watermark::{Mark, Watermark},
+    watermark::{Mark, Watermark, Witness},
 };
 
 mod file;
@@ -384,6 +384,13 @@ impl Journal {
     /// It is not, and what was written is on no disk once this process has ended.
     pub fn check(&self) -> Result<(), LogError> {
         self.place.check()
+    }
+
+    /// Tells a witness of each later sync, if the journal has a watermark.
+    pub fn add_witness(&mut self, witness: Witness) {
+        if let Some((watermark, _)) = &mut self.watermark {
+            watermark.add_witness(witness);
+        }
     }
 
     /// Makes the watermark durable.

@@ -32,7 +32,7 @@ use crate::{
     log::{Batch, Entry, Log, LogError, Position},
     owner::{self, Owner},
     transfer::{Import, LogItem},
-    watermark::{self, Mark, Watermark},
+    watermark::{self, Mark, Watermark, Witness},
 };
 
 mod age;
@@ -141,6 +141,20 @@ impl Sqlite {
     /// The directory has a log, is in use, or cannot be written.
     pub fn import(dir: &Path) -> Result<Box<dyn Import<LogItem>>, LogError> {
         Ok(Box::new(import::Importing::begin(dir, take(dir)?)?))
+    }
+
+    /// How far the log in `dir` goes, whatever its watermark says. Changes nothing in the log.
+    ///
+    /// # Errors
+    /// It is in use, or cannot be read.
+    pub fn end_of(dir: &Path) -> Result<Mark, LogError> {
+        let _owner = Owner::take(dir)?;
+        opening::end_of(dir)
+    }
+
+    /// Tells a witness of each later append.
+    pub fn add_witness(&mut self, witness: Witness) {
+        self.watermark.add_witness(witness);
     }
 
     /// The cluster that the log belongs to.

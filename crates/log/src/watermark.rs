@@ -58,16 +58,38 @@ impl Mark {
     }
 
     /// One line of fixed length. It is within one sector, so it is replaced as a whole.
-    fn to_line(self) -> String {
+    pub fn to_line(self) -> String {
         let text = format!("position {:020} epoch {:010}", self.position, self.epoch);
         format!("{text} check {:016x}\n", checksum(text.as_bytes()))
     }
 
-    fn parse(line: &str) -> Option<Self> {
+    /// Reads a line of [`Mark::to_line`]; `None` if it is damaged.
+    pub fn parse(line: &str) -> Option<Self> {
         let mut words = line.split_ascii_whitespace();
         let mark =
             Self { position: words.nth(1)?.parse().ok()?, epoch: words.nth(1)?.parse().ok()? };
         (mark.to_line() == line).then_some(mark)
+    }
+}
+
+/// A file in another directory whose first line repeats a watermark. An old copy of a log has an
+/// old watermark, too, so only a witness can tell that it is old.
+#[derive(Debug)]
+pub struct Witness {
+    /// The file, open for writing.
+    pub file: File,
+    /// Its path, for messages.
+    pub path: PathBuf,
+    /// Whether each write is synced. Otherwise it may be behind after a loss of power.
+    pub is_exact: bool,
+}
+
+impl Witness {
+    fn write(&self, line: &str) -> Result<(), LogError> {
+        let written = self.file.write_all_at(line.as_bytes(), 0);
+        let synced =
+            written.and_then(|()| if self.is_exact { self.file.sync_data() } else { Ok(()) });
+        synced.map_err(|error| LogError::from_io(error, "write", self.path.clone()))
     }
 }
 
@@ -77,6 +99,7 @@ pub struct Watermark {
     file: File,
     path: PathBuf,
     synced_at_ms: u64,
+    witnesses: Vec<Witness>,
 }
 
 impl Watermark {
@@ -114,7 +137,12 @@ impl Watermark {
             Ok(file)
         };
         let file = write().map_err(|error| LogError::from_io(error, "write", path.clone()))?;
-        Ok(Self { file, path, synced_at_ms: 0 })
+        Ok(Self { file, path, synced_at_ms: 0, witnesses: Vec::new() })
+    }
+
+    /// Writes every later mark to this witness, too.
+    pub(crate) fn add_witness(&mut self, witness: Witness) {
+        self.witnesses.push(witness);
     }
 
     /// Raises the mark. The log must have been synced up to it.
@@ -122,8 +150,10 @@ impl Watermark {
     /// # Errors
     /// It could not be written. The log still holds all its records.
     pub fn raise(&mut self, mark: Mark, now_ms: u64) -> Result<(), LogError> {
-        let written = self.file.write_all_at(mark.to_line().as_bytes(), 0);
+        let line = mark.to_line();
+        let written = self.file.write_all_at(line.as_bytes(), 0);
         written.map_err(|error| LogError::from_io(error, "write", self.path.clone()))?;
+        self.witnesses.iter().try_for_each(|witness| witness.write(&line))?;
         if now_ms.abs_diff(self.synced_at_ms) >= SYNC_EVERY_MS {
             self.synced_at_ms = now_ms;
             self.sync()?;

@@ -66,6 +66,11 @@ fn find(dir: &Path, file: &Path, synced: Option<Mark>) -> Result<Found, LogError
     Ok(Found { tables, rest, last, cluster })
 }
 
+/// The last position and start of the log in `dir`, which this process has locked.
+pub(super) fn end_of(dir: &Path) -> Result<Mark, LogError> {
+    Ok(find(dir, &dir.join(FILE), None)?.last)
+}
+
 /// Opens the log in `dir`, which this process has locked, and counts the start.
 pub(super) fn open(dir: &Path, options: SqliteOptions, owner: Owner) -> Result<Sqlite, LogError> {
     let file = dir.join(FILE);
