@@ -77,7 +77,7 @@ const REQUESTS_MAX: usize = 4_096;
 /// How long running requests may take to finish when the proxy stops.
 const GRACE: Duration = Duration::from_secs(25);
 /// The scope of the keys in the proxy's own log.
-const OWN_SCOPE: &str = "proxy";
+pub const OWN_SCOPE: &str = "proxy";
 
 /// Configuration of a proxy.
 #[derive(Clone)]

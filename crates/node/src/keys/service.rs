@@ -14,7 +14,7 @@ use handfast_storage::{LogName, Part};
 use prometheus_client::{metrics::counter::Counter, registry::Registry};
 
 use super::{checks, secret::Secret};
-use crate::{context::Context, host::Machines};
+use crate::{context::Context, hold::Hold, host::Machines};
 
 /// The idempotency keys, with a log of their own. Cheap to clone.
 #[derive(Clone)]
@@ -27,6 +27,7 @@ pub(super) struct Shared {
     pub machines: Machines<Key, Answer>,
     pub reader: Arc<dyn LogReader>,
     pub secret: Secret,
+    hold: Hold,
     /// How long the answer to a request is kept at most, and by default.
     pub retention_ms: u64,
     runs: Counter,
@@ -67,13 +68,19 @@ impl Keys {
     fn load(context: &Context, retention: Duration, is_standalone: bool) -> Result<Self, LogError> {
         let log = context.storage.take_log(LogName::Keys)?;
         let (reader, secret) = (log.reader(), Secret::new(log.secret()?));
-        let (machines, recovered) = Machines::open(log, &context.tasks, Record::at)?;
+        let hold = Hold::of(&*context.storage, LogName::Keys, &*log, retention)?;
+        let hold = if is_standalone { hold.without_operator() } else { hold };
+        let (machines, recovered) =
+            Machines::<Key, _>::open(log, context, Record::at, |live, now| {
+                (live.now, live.lease_end) = (now, None);
+            })?;
         let keys = Self(Arc::new(Shared {
             context: context.clone(),
             is_standalone,
             machines: machines.clone(),
             reader,
             secret,
+            hold,
             retention_ms: u64::try_from(retention.as_millis()).unwrap_or(u64::MAX),
             runs: Counter::default(),
             replays: Counter::default(),
@@ -94,6 +101,15 @@ impl Keys {
         if self.0.is_standalone {
             self.0.context.close().await;
         }
+    }
+
+    /// What the keys were opened with: the context of their node, or one of their own.
+    pub fn context(&self) -> &Context {
+        &self.0.context
+    }
+
+    pub(crate) fn hold(&self) -> &Hold {
+        &self.0.hold
     }
 
     /// Adds the metrics.

@@ -1,4 +1,5 @@
-//! The second port of a proxy, for operators: its keys, its metrics and a health check.
+//! The second port of a proxy, for operators: its keys and their backup, its metrics and a health
+//! check.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use handfast_node::keys::Keys;
 use prometheus_client::{encoding::text::encode, registry::Registry};
 
 use crate::{
-    api::keys,
+    api::{backup, keys},
     http::{
         auth::{Auth, Role::Read},
         door::{Access, App, Door, Routes},
@@ -33,7 +34,10 @@ pub(super) fn app(keys: Option<Keys>, metrics: Registry) -> App {
     // The port is open to this machine only.
     let door = Door::new(Auth::new(Vec::new(), true), room(), BODY_BYTES_MAX);
     match keys {
-        Some(keys) => door.guard(routes(metrics).and(keys::routes()), keys),
+        Some(keys) => {
+            let of_keys = keys::routes().and(backup::routes_of(Keys::context));
+            door.guard(routes(metrics).and(of_keys), keys)
+        }
         None => door.guard(routes(metrics), ()),
     }
 }

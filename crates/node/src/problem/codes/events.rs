@@ -58,6 +58,10 @@ codes! {
         "They are not as they were written, or the disk does not return them. The message says \
          which ones; all others can be read."
         "Look for faults of the disk, and at docs/operating.md.";
+    BACKUP_FAILED "backup_failed" 500 "The backup could not begin"
+        "A part of the node's storage could not be read; the message says which. Nothing has \
+         changed."
+        "Correct the cause, and take the backup again.";
     EVENTS_NOT_WRITTEN "events_not_written" 503 "The event store cannot write"
         "The disk is full, or a file cannot be written. Nothing was appended."
         "Make room, or mend the disk. Then send it again.";

@@ -1,0 +1,68 @@
+//! `handfast backup` and `handfast restore`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use super::Node;
+
+#[derive(Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub struct Backup {
+    #[command(subcommand)]
+    pub command: Option<BackupCommand>,
+    /// The file to write; `-` is stdout.
+    #[arg(required = true)]
+    pub file: Option<PathBuf>,
+    /// Write the keys of subjects to this file instead, so that they can expire sooner.
+    #[arg(long, value_name = "FILE")]
+    pub keys_file: Option<PathBuf>,
+    /// Write only the keys of subjects: a newer file of keys for earlier backups.
+    #[arg(long, conflicts_with_all = ["keys_file", "moves"])]
+    pub only_keys: bool,
+    /// Replace files that exist, once the new ones are complete.
+    #[arg(long)]
+    pub overwrite: bool,
+    /// Read the data directory of a stopped node or proxy, instead of asking a running one.
+    #[arg(long, value_name = "DIR", group = "stopped")]
+    pub data_dir: Option<PathBuf>,
+    /// Move the stopped node: it refuses to start from now on, and the file restores without a
+    /// loss.
+    #[arg(long = "move", requires = "stopped")]
+    pub moves: bool,
+    #[command(flatten)]
+    pub node: Node,
+}
+
+#[derive(Subcommand)]
+pub enum BackupCommand {
+    /// Check a backup or a file of keys without a node, and show what is in it.
+    Verify {
+        /// The file; `-` is stdin.
+        file: PathBuf,
+    },
+}
+
+#[derive(Args)]
+pub struct Restore {
+    /// The backup; `-` is stdin.
+    pub file: PathBuf,
+    /// The data directory to make. It must be new or empty, or hold an unfinished restore.
+    #[arg(long, value_name = "DIR")]
+    pub data_dir: PathBuf,
+    /// Take the keys of subjects from this file. The newest one keeps forgotten subjects forgotten.
+    #[arg(long, value_name = "FILE")]
+    pub keys_file: Option<PathBuf>,
+    /// Accept a file of keys that is older than the backup.
+    #[arg(long, requires = "keys_file")]
+    pub accept_older_keys: bool,
+    /// Restore no keys of subjects: events with personal data cannot be read.
+    #[arg(long, conflicts_with = "keys_file")]
+    pub without_keys: bool,
+    /// The file is a move, and no node has run from it or from a copy of it: go on without a loss.
+    #[arg(long = "move")]
+    pub moves: bool,
+    /// The file is a move, but a node may have run from it: treat the time since as a loss.
+    #[arg(long, conflicts_with = "moves")]
+    pub as_backup: bool,
+}
