@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 
 use crate::{
     events::damage::damage,
-    requests::{Answer, World},
+    requests::{Answer, World, without_roll},
     services::AMPLE,
 };
 
@@ -295,7 +295,7 @@ async fn a_group_that_is_ahead_of_its_store_is_in_trouble() {
     world.put("/v1/groups/g", json!({ "from": "end" })).await;
     assert_eq!(world.shown().await["trouble"], Json::Null);
     let replace = |data: &std::path::Path| {
-        std::fs::remove_dir_all(data.join("events")).unwrap();
+        std::fs::remove_dir_all(without_roll(data).join("events")).unwrap();
         std::fs::remove_file(data.join("has-events")).unwrap();
     };
     let world = world.restart_after(replace).await;
@@ -336,7 +336,9 @@ async fn a_group_stops_just_before_an_event_that_it_cannot_hand_out_and_says_so(
     let sealed = json!({ "stream": "b", "type": "T", "personal": { "c": { "name": "Ada" } } });
     world.post("/v1/events:append", json!({ "events": [sealed] })).await;
     world.happen(&[("c", "")]).await;
-    let lose = |data: &std::path::Path| std::fs::remove_dir_all(data.join("subjects")).unwrap();
+    let lose = |data: &std::path::Path| {
+        std::fs::remove_dir_all(without_roll(data).join("subjects")).unwrap()
+    };
     let world = world.restart_after(lose).await;
 
     let (lease, events) = world.take(json!({})).await;

@@ -98,6 +98,13 @@ impl World {
     }
 }
 
+/// Removes the roll of a data directory, so that a part can be lost unnoticed, as it could before
+/// there was one.
+pub fn without_roll(data: &Path) -> &Path {
+    std::fs::remove_dir_all(data.join("parts")).unwrap();
+    data
+}
+
 /// A log may fail only when its test has ended, which takes the directory away.
 pub fn log_failed(error: LogError) {
     assert!(matches!(error, LogError::Gone { .. }), "the log failed: {error}");

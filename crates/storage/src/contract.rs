@@ -42,11 +42,36 @@ pub trait Storage: Send + Sync {
     /// A collection of documents. Does not block.
     fn documents(&self, collection: Collection) -> Arc<dyn Documents>;
 
+    /// Whether this opening has found its files copied, and cannot tell whether the original has
+    /// gone on. Does not block.
+    fn is_copy(&self) -> bool {
+        false
+    }
+
     /// Checks that this is still the owner.
     ///
     /// # Errors
     /// It is not, or that is not known.
     fn check(&self) -> Result<(), LogError>;
+
+    /// Whether new requests can be served now. Does not block.
+    ///
+    /// # Errors
+    /// The storage does not answer, or another node may have taken it over. If that is certain,
+    /// the error is [`LogError::Deposed`]; any other may pass.
+    fn availability(&self) -> Result<(), LogError> {
+        Ok(())
+    }
+
+    /// The owners' epochs, if nodes take this storage over from each other while the old owner may
+    /// still run. Does not block.
+    fn epochs(&self) -> Option<Arc<dyn Epochs>> {
+        None
+    }
+
+    /// Makes every call that waits for an unavailable storage fail, now and from now on, so that a
+    /// node can stop. Calls that the storage answers still succeed. Does not block.
+    fn interrupt(&self) {}
 
     /// Records durably that the content has moved. Every later opening is refused with
     /// [`Moved::refusal`]. No node may be running on the storage.
@@ -67,6 +92,36 @@ pub trait Storage: Send + Sync {
     /// # Errors
     /// The next opening has more to do. Nothing that was acknowledged is lost.
     fn close(&self) -> Result<(), LogError>;
+}
+
+/// The owners that a storage has had. Each has an epoch: a rising number, which is also
+/// [`Log::epoch`](handfast_log::Log::epoch) of its logs, and a random id. Copies of a storage count
+/// on with the same numbers, but with other ids.
+pub trait Epochs: Send + Sync {
+    /// The number and the id of this owner's epoch. Does not block.
+    fn current(&self) -> (u32, u64);
+
+    /// Whether the storage has recorded this epoch, or was imported from a later one. It must also
+    /// answer an owner that was deposed, or fail with [`LogError::Deposed`].
+    ///
+    /// # Errors
+    /// That is not known.
+    fn knows(&self, number: u32, id: u64) -> Result<bool, LogError>;
+
+    /// How far this owner has come: a number that rises all the time, and only with acknowledged
+    /// writes. Does not block.
+    fn progress(&self) -> u64 {
+        0
+    }
+
+    /// Whether the storage has all that the owner of an earlier, known epoch had written at this
+    /// [progress](Epochs::progress). A backup that was taken before has not.
+    ///
+    /// # Errors
+    /// That is not known.
+    fn has_reached(&self, _number: u32, _progress: u64) -> Result<bool, LogError> {
+        Ok(true)
+    }
 }
 
 /// The logs of a node.
@@ -136,6 +191,8 @@ impl Collection {
     pub const RETENTION_CLOCK: &str = "retention-clock";
     /// The document with the record of the last [restore](crate::Restored).
     pub const RESTORED: &str = "restored";
+    /// The document with the last loss after which an operator let the node resume.
+    pub const RESUMED: &str = "resumed";
 }
 
 impl Part {

@@ -6,15 +6,17 @@
 //! | `locks/`, `keys/`, `groups/` | the other logs |
 //! | `events/`, with `schemas/` and `retention/` | event stores |
 //! | `has-events` | says that `events/` must be there |
+//! | `parts/` | says which parts must be there, and how far each went (`roll.rs`) |
 //! | `subjects/` | an event store; not in `events/`, whose copies must not have the keys |
 //! | `sagas/`, `snapshots/` | a file for each document |
-//! | `projections.json`, `events/retention/clock`, `restored.json` | single documents |
+//! | `projections.json`, `events/retention/clock`, `restored.json`, `resumed.json` | single documents |
 //! | `restoring`, later `restored-from` | says that a restore is unfinished, or finished |
 //! | `moved.json` | says where the content went |
 
 use std::{
     collections::BTreeMap,
     fs::{self, File},
+    io,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -26,6 +28,7 @@ use handfast_log::{
     sqlite::ACCEPT_LOSS,
 };
 
+use self::{roll::Entry, sagas::Sagas};
 use crate::{
     Collection, LogName, Moved, OpenError, Part, Storage, StoreName,
     files::{Files, Layout},
@@ -34,12 +37,20 @@ use crate::{
     target::check_finished,
 };
 
+mod copy;
+pub(crate) mod roll;
+mod sagas;
+
+const TRANSACTIONS: Part = Part::Log(LogName::Transactions);
+/// The file of [`Collection::RESTORED`].
+const RESTORED: &str = "restored.json";
 /// An empty file. It says that the node has an event store.
 const HAS_EVENTS: &str = "has-events";
 /// The documents of [`Collection::State`], in the order of their names, each with its file.
 pub(crate) const STATE_FILES: &[(&str, &str)] = &[
     (Collection::PROJECTIONS, "projections.json"),
-    (Collection::RESTORED, "restored.json"),
+    (Collection::RESTORED, RESTORED),
+    (Collection::RESUMED, "resumed.json"),
     (Collection::RETENTION_CLOCK, "events/retention/clock"),
 ];
 
@@ -49,6 +60,9 @@ pub struct Directory {
     cluster: Cluster,
     parts: Parts,
     documents: BTreeMap<Collection, Arc<Files>>,
+    /// `None` unless they were opened.
+    sagas: Option<Arc<Sagas>>,
+    is_copy: bool,
 }
 
 /// The directory of a part within a data directory.
@@ -87,13 +101,14 @@ impl Directory {
     /// # Errors
     /// Names the part that could not be opened. Nothing stays open.
     pub fn open(path: &Path, cluster: Option<Cluster>) -> Result<Self, OpenError> {
+        let all: Vec<Part> = Part::all().collect();
+        let is_copy = inspect(path, &all)?;
         // First, because its lock is that of the whole directory, and it knows the cluster.
-        let first = Part::Log(LogName::Transactions);
-        check_usable(path).map_err(OpenError::of(first))?;
         let options = SqliteOptions { cluster, ..SqliteOptions::default() };
-        let log = Sqlite::open(path, options).map_err(OpenError::of(first))?;
-        let others: Vec<Part> = Part::all().filter(|part| *part != first).collect();
-        let directory = Self::open_parts(path, log.cluster().clone(), &others)?;
+        let log = open_listed_log(path, TRANSACTIONS, options);
+        let mut log = log.map_err(OpenError::of(TRANSACTIONS))?;
+        let directory = Self::assemble(path, log.cluster().clone(), &all[1..], is_copy)?;
+        roll::tell_others(path, &mut log).map_err(OpenError::of(TRANSACTIONS))?;
         directory.parts.add_log(LogName::Transactions, Box::new(log));
         Ok(directory)
     }
@@ -103,37 +118,94 @@ impl Directory {
     /// # Errors
     /// As for [`Directory::open`].
     pub fn open_parts(path: &Path, cluster: Cluster, parts: &[Part]) -> Result<Self, OpenError> {
+        Self::assemble(path, cluster, parts, inspect(path, parts)?)
+    }
+
+    fn assemble(
+        path: &Path,
+        cluster: Cluster,
+        parts: &[Part],
+        is_copy: bool,
+    ) -> Result<Self, OpenError> {
         let documents = Collection::ALL.map(|one| (one, Arc::new(documents(path, one)))).into();
-        let location = path.display().to_string();
-        let directory = Self { path: path.into(), cluster, parts: Parts::new(location), documents };
+        let (open, sagas) = (Parts::new(path.display().to_string()), None);
+        let mut directory =
+            Self { path: path.into(), cluster, parts: open, documents, sagas, is_copy };
         for &part in parts {
             let opened = check_usable(path).and_then(|()| directory.open_part(part));
             opened.and_then(|()| check_usable(path)).map_err(OpenError::of(part))?;
         }
+        if let Some(log) = parts.iter().find(|part| matches!(part, Part::Log(_))) {
+            copy::settle(path).map_err(OpenError::of(*log))?;
+        }
         Ok(directory)
     }
 
-    fn open_part(&self, part: Part) -> Result<(), LogError> {
+    fn open_part(&mut self, part: Part) -> Result<(), LogError> {
         let dir = path_of(&self.path, part);
         match part {
             Part::Log(name) => {
-                let cluster = Some(self.cluster.clone());
-                let log = Sqlite::open(&dir, SqliteOptions { cluster, pages_max: None })?;
-                self.parts.add_log(name, Box::new(log));
+                let options =
+                    SqliteOptions { cluster: Some(self.cluster.clone()), pages_max: None };
+                self.parts.add_log(name, Box::new(open_listed_log(&self.path, part, options)?));
             }
             Part::Store(StoreName::Events) => {
                 self.parts.make_store(StoreName::Events, || open_events(&self.path, &dir))?;
             }
             Part::Store(name) => {
                 if dir.try_exists().map_err(fault("find", &dir))? {
-                    self.parts.make_store(name, || open_store(&dir))?;
+                    self.parts.make_store(name, || open_store(&self.path, name))?;
                 }
             }
-            Part::Documents(Collection::Sagas) => self.documents[&Collection::Sagas].prepare()?,
+            Part::Documents(Collection::Sagas) => {
+                let files = Arc::clone(&self.documents[&Collection::Sagas]);
+                self.sagas = Some(Arc::new(Sagas::open(&self.path, files)?));
+            }
             Part::Documents(_) => {}
         }
         Ok(())
     }
+}
+
+/// Refuses a directory that must not be opened as it is. Returns whether it is a copy that nobody
+/// has called old.
+fn inspect(path: &Path, parts: &[Part]) -> Result<bool, OpenError> {
+    let Some(&first) = parts.first() else { return Ok(false) };
+    let original = check_usable(path).and_then(|()| copy::original(path));
+    let original = original.map_err(OpenError::of(first))?;
+    roll::check(path, parts)?;
+    if let Some(original) = &original {
+        copy::check(path, original, parts).map_err(OpenError::of(first))?;
+    }
+    if first == TRANSACTIONS {
+        copy::spread_loss(path, original.is_some()).map_err(OpenError::of(first))?;
+    }
+    let entry = Entry { data_dir: path, part: first };
+    let Some(original) = original.filter(|_| !entry.accepts_loss()) else { return Ok(false) };
+    tracing::warn!(
+        original = %original.display(),
+        "THE DATA DIRECTORY IS A COPY, or was moved to another disk. If the original has run since \
+         it was copied, work may be done twice: stop now, and see \"A copied directory\" in \
+         docs/how-to/recover.md"
+    );
+    Ok(true)
+}
+
+/// Opens or makes a log, and lists it in the roll.
+fn open_listed_log(
+    data_dir: &Path,
+    part: Part,
+    options: SqliteOptions,
+) -> Result<Sqlite, LogError> {
+    let entry = Entry { data_dir, part };
+    let (witness, is_lost) = (entry.witness()?, entry.accepts_loss());
+    let mut log = Sqlite::open(&path_of(data_dir, part), options)?;
+    if is_lost {
+        tracing::warn!(%part, "the loss of a log's end was accepted");
+    }
+    entry.enrol(&[])?;
+    log.add_witness(witness);
+    Ok(log)
 }
 
 impl Storage for Directory {
@@ -159,16 +231,20 @@ impl Storage for Directory {
 
     fn make_store(&self, name: StoreName) -> Result<Arc<dyn NodeStore>, LogError> {
         self.parts.make_store(name, || {
-            let dir = path_of(&self.path, Part::Store(name));
-            let store = open_store(&dir)?;
-            let parent = dir.join("..");
-            File::open(&parent).and_then(|dir| dir.sync_all()).map_err(fault("sync", &parent))?;
-            Ok(store)
+            roll::check(&self.path, &[Part::Store(name)]).map_err(|refused| refused.error)?;
+            open_store(&self.path, name)
         })
     }
 
     fn documents(&self, collection: Collection) -> Arc<dyn Documents> {
-        Arc::clone(&self.documents[&collection]) as _
+        match &self.sagas {
+            Some(sagas) if collection == Collection::Sagas => Arc::clone(sagas) as _,
+            _ => Arc::clone(&self.documents[&collection]) as _,
+        }
+    }
+
+    fn is_copy(&self) -> bool {
+        self.is_copy
     }
 
     fn check(&self) -> Result<(), LogError> {
@@ -181,6 +257,7 @@ impl Storage for Directory {
     }
 
     fn close(&self) -> Result<(), LogError> {
+        self.sagas.iter().for_each(|sagas| sagas.close());
         self.documents.values().for_each(|files| files.close());
         self.parts.close()
     }
@@ -206,16 +283,16 @@ pub(crate) fn documents(data_dir: &Path, collection: Collection) -> Files {
 fn open_events(data_dir: &Path, dir: &Path) -> Result<Arc<dyn NodeStore>, LogError> {
     let marker = data_dir.join(HAS_EVENTS);
     let is_marked = marker.try_exists().map_err(fault("find", &marker))?;
-    if is_marked && is_lost(dir) {
+    if is_marked && !has_segments(dir) && !dir.join(ACCEPT_LOSS).exists() {
         let cause = format!(
             "the node had an event store there, and it is gone. Put back a copy. To begin without \
              events, make the directory with a file `{ACCEPT_LOSS}` in it"
         );
         return Err(LogError::Io { doing: "open", file: dir.into(), cause: cause.into() });
     }
-    let store = open_store(dir)?;
+    let store = open_store(data_dir, StoreName::Events)?;
     if !is_marked {
-        let sync = || File::open(data_dir)?.sync_all();
+        let sync = || sync(data_dir);
         // The marker must not reach the disk before the directory.
         let made = sync().and_then(|()| private().append(true).create(true).open(&marker));
         made.and_then(|_| sync()).map_err(fault("write", &marker))?;
@@ -223,9 +300,12 @@ fn open_events(data_dir: &Path, dir: &Path) -> Result<Arc<dyn NodeStore>, LogErr
     Ok(store)
 }
 
-/// Opens or makes a store, and logs a loss that it has accepted.
-fn open_store(dir: &Path) -> Result<Arc<dyn NodeStore>, LogError> {
-    let engine = Engine::open(dir)?;
+/// Opens or makes a store, lists it in the roll, and logs a loss that it has accepted.
+fn open_store(data_dir: &Path, name: StoreName) -> Result<Arc<dyn NodeStore>, LogError> {
+    let entry = Entry { data_dir, part: Part::Store(name) };
+    let dir = path_of(data_dir, entry.part);
+    let engine = Engine::open_with(&dir, Some(entry.witness()?))?;
+    entry.enrol(&[])?;
     if let Some(Loss { cause, last }) = engine.loss() {
         let (dir, next) = (dir.display(), engine.last_position() + 1);
         tracing::warn!(%dir, cause, last, next, "events may be lost; positions skip ahead");
@@ -233,11 +313,12 @@ fn open_store(dir: &Path) -> Result<Arc<dyn NodeStore>, LogError> {
     Ok(Arc::new(engine))
 }
 
-/// Whether there is neither a journal nor the file that accepts its loss.
-fn is_lost(dir: &Path) -> bool {
-    // If it cannot be read, the engine says why.
-    let Ok(files) = fs::read_dir(dir) else { return !dir.exists() };
-    !files.flatten().map(|file| file.path()).any(|path| {
-        path.ends_with(ACCEPT_LOSS) || path.extension().is_some_and(|end| end == "segment")
-    })
+/// Whether there is a journal. If the directory cannot be read, the engine says why.
+fn has_segments(dir: &Path) -> bool {
+    let Ok(files) = fs::read_dir(dir) else { return dir.exists() };
+    files.flatten().any(|file| file.path().extension().is_some_and(|end| end == "segment"))
+}
+
+fn sync(dir: &Path) -> io::Result<()> {
+    File::open(dir)?.sync_all()
 }

@@ -53,6 +53,10 @@ impl Files {
         *self.is_closed.write() = true;
     }
 
+    pub(crate) fn is_closed(&self) -> bool {
+        *self.is_closed.read()
+    }
+
     fn path(&self, name: &str) -> Result<PathBuf, LogError> {
         let location = || self.dir.display().to_string();
         check_document_name(name, location)?;
@@ -153,7 +157,8 @@ fn is_document(name: &str) -> bool {
     !has(name, "new")
 }
 
-fn make(dir: &Path) -> io::Result<()> {
+/// Makes a directory that only its owner can read.
+pub(crate) fn make(dir: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)
 }
 

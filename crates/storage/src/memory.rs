@@ -8,7 +8,8 @@ use handfast_log::{Documents, LogError, LogReader, NodeLog, memory::MemoryDisk};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
 use crate::{
-    Collection, LogName, Parts, Storage, StoreName, contract::check_document_name, parts::closed,
+    Collection, Epochs, LogName, Parts, Storage, StoreName, contract::check_document_name,
+    parts::closed,
 };
 
 const LOCATION: &str = "the storage in memory";
@@ -24,6 +25,8 @@ struct Content {
     /// The number of the last opening.
     owner: u64,
     is_closed: bool,
+    /// The ids of all openings, if it has [`Epochs`].
+    epochs: Option<Vec<u64>>,
     logs: BTreeMap<LogName, MemoryDisk>,
     stores: BTreeMap<StoreName, MemoryTables>,
     documents: BTreeMap<Collection, BTreeMap<String, Vec<u8>>>,
@@ -61,6 +64,7 @@ impl Memory {
         let content = Content {
             owner: 0,
             is_closed: false,
+            epochs: None,
             logs: LogName::ALL.map(|name| (name, MemoryDisk::new(cluster.clone()))).into(),
             stores: [(StoreName::Events, MemoryTables::default())].into(),
             documents: BTreeMap::new(),
@@ -68,10 +72,21 @@ impl Memory {
         Self { cluster, content: Arc::new(Mutex::new(content)) }
     }
 
+    /// Gives it [`Epochs`], as the store of a cluster has them: a node then takes over from one
+    /// that still runs. Call it before the first opening.
+    #[must_use]
+    pub fn with_epochs(self) -> Self {
+        self.content.lock().epochs.get_or_insert_default();
+        self
+    }
+
     /// Opens it, and deposes the owner before.
     pub fn open(&self) -> InMemory {
         let mut content = self.content.lock();
         (content.owner, content.is_closed) = (content.owner + 1, false);
+        if let Some(ids) = &mut content.epochs {
+            ids.push(getrandom::u64().expect("the system has randomness"));
+        }
         let parts = Parts::new(LOCATION.into());
         for (name, disk) in &content.logs {
             parts.add_log(*name, Box::new(disk.open()));
@@ -92,6 +107,22 @@ impl Opening {
             (true, true) => Err(closed(LOCATION.into())),
             (true, false) => Ok(content),
         }
+    }
+
+    fn id_of(&self, number: u32) -> Option<u64> {
+        let index = usize::try_from(number.checked_sub(1)?).ok()?;
+        self.memory.content.lock().epochs.as_ref()?.get(index).copied()
+    }
+}
+
+impl Epochs for Opening {
+    fn current(&self) -> (u32, u64) {
+        let number = u32::try_from(self.number).unwrap_or(u32::MAX);
+        (number, self.id_of(number).unwrap_or_default())
+    }
+
+    fn knows(&self, number: u32, id: u64) -> Result<bool, LogError> {
+        Ok(self.id_of(number) == Some(id))
     }
 }
 
@@ -129,6 +160,11 @@ impl Storage for InMemory {
 
     fn check(&self) -> Result<(), LogError> {
         self.opening.owned().map(drop)
+    }
+
+    fn epochs(&self) -> Option<Arc<dyn Epochs>> {
+        let has_epochs = self.opening.memory.content.lock().epochs.is_some();
+        has_epochs.then(|| Arc::new(self.opening.clone()) as _)
     }
 
     fn close(&self) -> Result<(), LogError> {

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Collection, LogName, Part, Storage, StoreName,
-    directory::{self, path_of},
+    directory::{self, path_of, roll},
 };
 
 /// An empty storage that is being filled.
@@ -70,6 +70,10 @@ pub struct Restored {
 }
 
 impl Restored {
+    /// The `backup` of a plain copy of a data directory whose loss was accepted. Its times are 0,
+    /// since nobody knows when it was taken.
+    pub const COPY: &str = "copy";
+
     /// The record of a storage; `None` if it was never restored. Blocks.
     ///
     /// # Errors
@@ -165,6 +169,7 @@ impl Target for DirectoryTarget {
 
     fn finish(mut self: Box<Self>, backup: &str) -> Result<(), LogError> {
         let file = self.path.join(RESTORING);
+        roll::enrol_all(&self.path)?;
         self.sync_state().and_then(|()| sync(&self.path)).map_err(fault("sync", &self.path))?;
         (self.marker.set_len(0))
             .and_then(|()| writeln!(self.marker, "{backup}"))
@@ -208,10 +213,11 @@ fn clear(path: &Path) -> io::Result<()> {
             // The second form is that of a temporary file.
             name == *file || name.starts_with(&format!(".{file}."))
         };
-        if Part::all().any(|part| path_of(path, part) == entry) {
+        if name == roll::PARTS || Part::all().any(|part| path_of(path, part) == entry) {
             fs::remove_dir_all(entry)?;
         } else if [sqlite::FILE, watermark::FILE].iter().any(|file| name.starts_with(file))
             || name == owner::FILE
+            || name.trim_start_matches('.').starts_with(roll::PART_ID)
             || directory::STATE_FILES.iter().any(is_state)
         {
             fs::remove_file(entry)?;

@@ -1,4 +1,7 @@
-//! The conformance suite, on each storage of this crate.
+//! The conformance suite on each storage of this crate, and what only a directory does.
+#![allow(clippy::unwrap_used)]
+
+mod roll;
 
 use std::sync::Arc;
 

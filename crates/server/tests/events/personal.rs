@@ -7,7 +7,7 @@ use handfast_events::{Engine, Store as _, store::From};
 use serde_json::{Value as Json, json};
 
 use super::followers::Follower;
-use crate::requests::World;
+use crate::requests::{World, without_roll};
 
 fn of(personal: Json) -> Json {
     json!({ "events": [{ "stream": "s", "type": "T", "data": 5, "personal": personal }] })
@@ -82,8 +82,9 @@ async fn forgetting_destroys_one_key_and_leaves_the_rest() {
 async fn a_lost_key_does_not_pass_for_a_forgotten_one() {
     let world = World::new(&[]);
     world.appended(of(json!({ "c": ada() }))).await;
-    let world =
-        world.restart_after(|data| fs::remove_dir_all(data.join("subjects")).unwrap()).await;
+    let world = world
+        .restart_after(|data| fs::remove_dir_all(without_roll(data).join("subjects")).unwrap())
+        .await;
     assert_eq!(world.get("/v1/events").await.code(), "subject_key_lost");
     let forget =
         |anyway| world.post("/v1/subjects/c:forget", json!({ "reason": "lost", "anyway": anyway }));
@@ -99,7 +100,9 @@ async fn a_lost_key_does_not_pass_for_a_forgotten_one() {
     };
     let world = world.restart_after(|data| copy(&data.join("subjects"), &data.join("old"))).await;
     world.appended(of(json!({ "c": ada() }))).await;
-    let world = world.restart_after(|data| copy(&data.join("old"), &data.join("subjects"))).await;
+    let world = world
+        .restart_after(|data| copy(&data.join("old"), &without_roll(data).join("subjects")))
+        .await;
     assert_eq!(world.positions("").await, (vec![1, 2], 2));
     assert_eq!(world.get("/v1/events?after=2").await.code(), "subject_key_lost");
     world.post("/v1/subjects/c:forget", json!({ "reason": "lost", "anyway": true })).await;
@@ -124,8 +127,9 @@ async fn the_events_beside_one_with_a_lost_key_can_be_read() {
     for personal in [json!({}), json!({ "c": ada() }), json!({})] {
         world.appended(of(personal)).await;
     }
-    let world =
-        world.restart_after(|data| fs::remove_dir_all(data.join("subjects")).unwrap()).await;
+    let world = world
+        .restart_after(|data| fs::remove_dir_all(without_roll(data).join("subjects")).unwrap())
+        .await;
     assert_eq!(world.positions("").await, (vec![1], 1));
     assert_eq!(world.positions("backwards=true").await, (vec![3], 3));
     assert_eq!(world.get("/v1/streams/s").await.body["next"], 2);

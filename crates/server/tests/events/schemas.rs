@@ -4,7 +4,7 @@ use axum::{body::Body, http::Request};
 use serde_json::{Value as Json, json};
 
 use super::followers::Follower;
-use crate::requests::{Answer, World};
+use crate::requests::{Answer, World, without_roll};
 
 fn version(field: &str) -> Json {
     json!({ "schema": {
@@ -156,8 +156,9 @@ async fn events_whose_schema_is_lost_are_not_misread() {
     let world = World::new(&[]);
     add(&world, &[version("sum")]).await;
     world.appended(json!({ "events": [paid(json!({ "sum": 1 }))] })).await;
-    let lose =
-        |data: &std::path::Path| std::fs::remove_dir_all(data.join("events/schemas")).unwrap();
+    let lose = |data: &std::path::Path| {
+        std::fs::remove_dir_all(without_roll(data).join("events/schemas")).unwrap()
+    };
     let world = world.restart_after(lose).await;
     refused(&world.get("/v1/events").await, "no_such_schema", &["position 1 is lost"]);
     assert_eq!(world.positions("upcast=none").await.0, [1]);
