@@ -1,0 +1,66 @@
+//! The collections of documents. Every change is a fenced append, so all of them are durable.
+
+use handfast_log::{Documents, LogError};
+use handfast_storage::{Collection, Part, check_document_name};
+use parking_lot::Mutex;
+
+use crate::{
+    args::{arg, capped},
+    reader::Reader,
+    tenure::{PartitionId, Tenure},
+    writer::Writer,
+};
+
+/// One collection, for one owner.
+pub(crate) struct TableDocuments {
+    writer: Mutex<Writer>,
+    reader: Reader,
+    collection: &'static str,
+}
+
+impl TableDocuments {
+    pub(crate) fn open(tenure: &Tenure, collection: Collection) -> Result<Self, LogError> {
+        let part = Part::Documents(collection);
+        let mut writer = Writer::open(tenure, PartitionId::of(part))?;
+        // Many nodes never write to it.
+        writer.disconnect();
+        Ok(Self { reader: writer.reader(), writer: Mutex::new(writer), collection: part.name() })
+    }
+
+    fn checked<'a>(&self, name: &'a str) -> Result<&'a [u8], LogError> {
+        check_document_name(name, || self.reader.tenure().database().location().into())?;
+        Ok(name.as_bytes())
+    }
+
+    fn change(&self, name: &str, content: Option<&[u8]>) -> Result<(), LogError> {
+        let name = self.checked(name)?;
+        let args = [arg(&self.collection), arg(&name), arg(&content)];
+        self.writer.lock().append("put_document", &args)
+    }
+}
+
+impl Documents for TableDocuments {
+    fn get(&self, name: &str) -> Result<Option<Vec<u8>>, LogError> {
+        let sql = "SELECT content FROM {s}.document WHERE collection = $1 AND name = $2";
+        let name = self.checked(name)?;
+        let rows = self.reader.read_settled(sql, &[arg(&self.collection), arg(&name)])?;
+        Ok(rows.first().map(|row| row.get(0)))
+    }
+
+    fn put(&self, name: &str, content: &[u8]) -> Result<(), LogError> {
+        self.change(name, Some(content))
+    }
+
+    fn remove(&self, name: &str) -> Result<(), LogError> {
+        self.change(name, None)
+    }
+
+    fn names(&self, after: &str, limit: usize) -> Result<Vec<String>, LogError> {
+        let sql = "SELECT name FROM {s}.document WHERE collection = $1 AND name > $2 \
+                   ORDER BY name LIMIT (SELECT $3)";
+        let (after, limit) = (after.as_bytes(), capped(limit));
+        let args = [arg(&self.collection), arg(&after), arg(&limit)];
+        let rows = self.reader.read_settled(sql, &args)?;
+        Ok(rows.iter().map(|row| String::from_utf8_lossy(row.get(0)).into()).collect())
+    }
+}
