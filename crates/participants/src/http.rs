@@ -31,8 +31,8 @@ use self::{
     wire::{AckWord, Acked, Branches, Check, InDoubtBranch, PROTOCOL, Prepare, VoteWord, Voted},
 };
 use crate::{
-    Asked, Branch, Capabilities, Capacity, Claim, Claimant, Finding, InDoubt, Level, Participant,
-    Pending, Prepared, Settings, Unreachable, fence,
+    Asked, Branch, Capabilities, Capacity, Claim, Claimant, Epoch, EpochClaim, Finding, InDoubt,
+    Level, Participant, Pending, Prepared, Settings, Unreachable, fence,
     refusal::{LOGIN_REFUSED, UNREACHABLE, bounded, refusal},
     tls,
 };
@@ -83,6 +83,31 @@ struct Http {
     prepares_max: usize,
 }
 
+impl Http {
+    /// What is prepared there, and the branches of all clusters among it.
+    async fn list(&self) -> Result<(InDoubt, Vec<BranchId>), Unreachable> {
+        let (mut found, mut all, mut foreign) = (InDoubt::default(), Vec::new(), 0);
+        let mut path = "/v1/branches".to_owned();
+        for _ in 0..PAGES_MAX {
+            let page: Branches = self.get(&path).await?;
+            foreign = page.foreign;
+            found.peer = page.peer.filter(|name| check_name(name).is_ok());
+            for InDoubtBranch { branch, age_ms, .. } in page.in_doubt {
+                let branch = BranchId::parse(&branch);
+                all.extend(branch.clone());
+                found.add(&self.cluster, branch, age_ms);
+            }
+            // Only an id of ours may become part of a path.
+            match page.next.and_then(|next| BranchId::parse(&next)) {
+                Some(next) => path = format!("/v1/branches?after={next}"),
+                None => break,
+            }
+        }
+        found.foreign += foreign;
+        Ok((found, all))
+    }
+}
+
 impl Participant for Http {
     fn kind(&self) -> &'static str {
         "http"
@@ -119,30 +144,19 @@ impl Participant for Http {
     }
 
     fn in_doubt(&self) -> Asked<'_, InDoubt> {
-        Box::pin(async move {
-            let mut found = InDoubt::default();
-            let mut foreign = 0;
-            let mut path = "/v1/branches".to_owned();
-            for _ in 0..PAGES_MAX {
-                let page: Branches = self.get(&path).await?;
-                foreign = page.foreign;
-                found.peer = page.peer.filter(|name| check_name(name).is_ok());
-                for InDoubtBranch { branch, age_ms, .. } in page.in_doubt {
-                    found.add(&self.cluster, BranchId::parse(&branch), age_ms);
-                }
-                // Only an id of ours may become part of a path.
-                match page.next.and_then(|next| BranchId::parse(&next)) {
-                    Some(next) => path = format!("/v1/branches?after={next}"),
-                    None => break,
-                }
-            }
-            found.foreign += foreign;
-            Ok(found)
-        })
+        Box::pin(async move { Ok(self.list().await?.0) })
+    }
+
+    fn all_prepared(&self) -> Asked<'_, Vec<BranchId>> {
+        Box::pin(async move { Ok(self.list().await?.1) })
     }
 
     fn claim(&self) -> Asked<'_, Claim> {
         Box::pin(self.claimer.claim())
+    }
+
+    fn claim_epoch(&self, epoch: Epoch, replaces: Vec<Epoch>) -> Asked<'_, EpochClaim> {
+        Box::pin(self.claimer.claim_epoch(wire::EpochWanted { epoch, replaces }))
     }
 
     fn close(&self) -> Pending<'_, ()> {

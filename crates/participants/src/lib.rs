@@ -7,6 +7,7 @@
 mod background;
 mod branches;
 mod capabilities;
+mod epochs;
 mod fence;
 pub mod http;
 mod marks;
@@ -31,8 +32,10 @@ use handfast_core::{
 use tokio::time::timeout;
 
 pub use capabilities::Capabilities;
+pub use epochs::{Epoch, EpochClaim};
 pub use http::claim::Claimant;
 pub use marks::Start;
+pub use postgres::postgres_address;
 use refusal::WRONG_WORK;
 pub use refusal::refusal;
 pub use secret::Secret;
@@ -150,10 +153,32 @@ pub trait Participant: Send + Sync {
         Box::pin(async { Ok(Vec::new()) })
     }
 
+    /// The branches of our cluster that began at this time, in ms since 1970, or later, and have
+    /// committed here, each with its gid: the oldest first, and at most `limit`. Asked when the
+    /// node's log has lost its end.
+    fn marks_since(&self, since_ms: u64, limit: usize) -> Asked<'_, Vec<(BranchId, String)>> {
+        let _ = (since_ms, limit);
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
+    /// The prepared branches of all clusters of Handfast, where the system tells. Asked only if
+    /// some are [foreign](InDoubt::foreign).
+    fn all_prepared(&self) -> Asked<'_, Vec<BranchId>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
     /// Claims this system for the only node of its cluster, or renews the claim. While one node
     /// has it, a copy of that node (a cloned machine, an old host) does not get it.
     fn claim(&self) -> Asked<'_, Claim> {
         Box::pin(async { Ok(Claim::Ours) })
+    }
+
+    /// In place of [`Participant::claim`], for the owner of a store with epochs. Unless the system
+    /// keeps another epoch than `ours` and the earlier ones in `replaces`, it keeps `ours` from now
+    /// on, and ends the sessions in which earlier owners work on branches or hold them.
+    fn claim_epoch(&self, ours: Epoch, replaces: Vec<Epoch>) -> Asked<'_, EpochClaim> {
+        let _ = (ours, replaces);
+        Box::pin(async { Ok(EpochClaim::Ours) })
     }
 
     /// Which branches and sessions wait for locks of which others. Asked repeatedly while a prepare

@@ -23,6 +23,8 @@ use std::{
 use handfast_core::id::Cluster;
 use parking_lot::Mutex;
 
+use crate::Epoch;
+
 /// How long a mark is kept, in hours.
 pub(crate) const KEPT_HOURS: i64 = 24;
 /// How long after a branch began its missing mark can prove anything, in hours. Less than marks are
@@ -90,6 +92,12 @@ pub struct Start {
 }
 
 impl Start {
+    /// The number of the newest of these epochs, if it is later than this start. An old owner's
+    /// late write can lower the row of the start, but never that of the epoch.
+    pub(crate) fn before(&self, epochs: &[Epoch]) -> Option<u32> {
+        epochs.iter().map(|epoch| epoch.number).max().filter(|newest| *newest > self.number)
+    }
+
     /// Reads what another start has written to the table: its number, unless our log knows it.
     pub(crate) fn unknown(&self, text: &str) -> Option<u32> {
         let (number, log) = text.split_once('_')?;

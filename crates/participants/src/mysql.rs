@@ -11,6 +11,7 @@ mod check;
 mod claim;
 mod connect;
 mod engines;
+mod epochs;
 mod errors;
 mod finish;
 mod lists;
@@ -44,6 +45,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use self::{
     claim::Claimer,
     engines::Engines,
+    epochs::Owners,
     finish::End,
     marker::Marker,
     proof::{LastMark, Origin},
@@ -51,8 +53,8 @@ use self::{
     work::{Fault, STAYS, Task},
 };
 use crate::{
-    Asked, Branch, Capabilities, Capacity, Claim, Finding, InDoubt, Mark, Participant, Pending,
-    Prepared, Settings, Unreachable, Wait,
+    Asked, Branch, Capabilities, Capacity, Claim, Epoch, EpochClaim, Finding, InDoubt, Mark,
+    Participant, Pending, Prepared, Settings, Unreachable, Wait,
     background::{CLOSE_STEP, CLOSED},
     branches::{Branches, reused},
     marks::{PRUNE_TIMEOUT, Pruning},
@@ -67,6 +69,7 @@ pub(crate) fn open(settings: Settings) -> Result<Arc<dyn Participant>, String> {
     let finish_timeout = settings.connect_timeout + settings.statement_timeout;
     Ok(Arc::new(Mysql {
         claimer: Claimer::new(&settings.cluster, database, &settings.name),
+        owners: Owners::new(&settings),
         marker: Arc::new(Marker::new(database, &settings)?),
         sessions,
         engines: Arc::default(),
@@ -83,6 +86,7 @@ pub(crate) fn open(settings: Settings) -> Result<Arc<dyn Participant>, String> {
 struct Mysql {
     sessions: Arc<Sessions>,
     claimer: Claimer,
+    owners: Owners,
     marker: Arc<Marker>,
     engines: Arc<Engines>,
     /// The mark that was committed last.
@@ -157,10 +161,31 @@ impl Participant for Mysql {
         Box::pin(self.ask(async move |session: &mut Session| self.marker.of(session, &gid).await))
     }
 
+    fn marks_since(&self, since_ms: u64, limit: usize) -> Asked<'_, Vec<(BranchId, String)>> {
+        Box::pin(self.ask(async move |session: &mut Session| {
+            self.marker.marks_since(session, since_ms, limit).await
+        }))
+    }
+
+    fn all_prepared(&self) -> Asked<'_, Vec<BranchId>> {
+        Box::pin(self.ask(async |session: &mut Session| {
+            Ok(xa::prepared(session).await?.into_iter().flatten().collect())
+        }))
+    }
+
     fn claim(&self) -> Asked<'_, Claim> {
         Box::pin(within(self.finish_timeout, async {
             let claim = self.claimer.claim(&self.sessions);
             self.sessions.background.until_closed(claim).await.ok_or(CLOSED)?
+        }))
+    }
+
+    fn claim_epoch(&self, ours: Epoch, replaces: Vec<Epoch>) -> Asked<'_, EpochClaim> {
+        Box::pin(self.ask(async move |session: &mut Session| {
+            match self.claimer.holder(session).await? {
+                Some(holder) => Ok(EpochClaim::Session(holder)),
+                None => self.owners.claim(session, &self.marker, (ours, &replaces)).await,
+            }
         }))
     }
 

@@ -7,6 +7,7 @@ mod check;
 mod claim;
 mod connect;
 mod effects;
+mod epochs;
 mod errors;
 mod finish;
 mod marker;
@@ -37,6 +38,7 @@ use handfast_core::{
 };
 use tokio::time::{Instant, timeout, timeout_at};
 
+pub use self::connect::postgres_address;
 use self::{
     claim::Claimer,
     errors::{Fault, READ_ONLY},
@@ -46,8 +48,8 @@ use self::{
     work::{Worked, Wrote},
 };
 use crate::{
-    Asked, Branch, Capabilities, Capacity, Claim, Finding, InDoubt, Mark, Participant, Pending,
-    Prepared, Settings, Unreachable, Wait,
+    Asked, Branch, Capabilities, Capacity, Claim, Epoch, EpochClaim, Finding, InDoubt, Mark,
+    Participant, Pending, Prepared, Settings, Unreachable, Wait,
     background::{CLOSE_STEP, CLOSED},
     branches::Branches,
     marks::{PRUNE_TIMEOUT, Pruning},
@@ -155,10 +157,29 @@ impl Participant for Postgres {
         Box::pin(self.ask(async move |session: &Session| session.marks_of(&gid).await))
     }
 
+    fn marks_since(&self, since_ms: u64, limit: usize) -> Asked<'_, Vec<(BranchId, String)>> {
+        Box::pin(
+            self.ask(async move |session: &Session| session.marks_since(since_ms, limit).await),
+        )
+    }
+
+    fn all_prepared(&self) -> Asked<'_, Vec<BranchId>> {
+        Box::pin(self.ask(async |session: &Session| session.all_prepared().await))
+    }
+
     fn claim(&self) -> Asked<'_, Claim> {
         Box::pin(within(self.finish_timeout, async {
             let claim = self.pool.background.until_closed(self.claimer.claim(&self.pool)).await;
             claim.ok_or(CLOSED)?.map_err(Fault::message)
+        }))
+    }
+
+    fn claim_epoch(&self, ours: Epoch, replaces: Vec<Epoch>) -> Asked<'_, EpochClaim> {
+        Box::pin(self.ask(async move |session: &Session| {
+            match self.claimer.holder(session.client()).await? {
+                Some(holder) => Ok(EpochClaim::Session(holder)),
+                None => session.claim_epoch((ours, &replaces), &self.branches).await,
+            }
         }))
     }
 

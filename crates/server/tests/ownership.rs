@@ -8,6 +8,7 @@ use axum::{
     http::{Method, Request},
 };
 use handfast_participants::{
+    Epoch, EpochClaim, Start,
     http::{CallSettings, Caller},
     tls,
 };
@@ -26,8 +27,8 @@ use tempfile::TempDir;
 use crate::requests::{World, post};
 
 /// They say nothing about transactions.
-const ALWAYS_SERVED: [&str; 5] =
-    ["/v1/resources", "/metrics", "/openapi.json", "/docs/errors.md", "/healthz"];
+const ALWAYS_SERVED: [&str; 6] =
+    ["/v1/resources", "/metrics", "/openapi.json", "/docs/errors.md", "/healthz", "/v1/cluster"];
 
 /// The address of a new shard, and its directory.
 async fn shard() -> (String, TempDir) {
@@ -140,4 +141,23 @@ async fn only_its_holder_releases_the_claim_on_a_shard() {
     assert_eq!(holder("/v1/claims/us", "second").await, "first");
     holder("/v1/claims/us/release", "first").await;
     assert_eq!(holder("/v1/claims/us", "second").await, Json::Null);
+}
+
+#[tokio::test]
+async fn a_shard_keeps_the_newest_epoch() {
+    let (url, _dir) = shard().await;
+    let flags = [("resources.shard.url".into(), url)];
+    let config = handfast_node::Config::load(None, std::iter::empty(), &flags).unwrap();
+    let cluster = handfast_core::id::Cluster::new("us").unwrap();
+    let settings = config.resources(&cluster, Start::default()).remove(0);
+    let shard = handfast_participants::open(settings).unwrap();
+    let claim = async |ours, replaces| shard.claim_epoch(ours, replaces).await.unwrap();
+    let [first, second] = [1, 2].map(|number| Epoch { number, id: u64::MAX, progress: 3 });
+    assert_eq!(claim(first, vec![]).await, EpochClaim::Ours);
+    assert_eq!(claim(second, vec![]).await, EpochClaim::Others(vec![first]));
+    assert_eq!(claim(second, vec![first]).await, EpochClaim::Ours);
+    assert_eq!(claim(first, vec![second]).await, EpochClaim::Others(vec![second]));
+    // As a node with a data directory does.
+    shard.claim().await.unwrap();
+    assert!(matches!(claim(second, vec![]).await, EpochClaim::Session(_)));
 }

@@ -18,10 +18,10 @@ use tokio::time::Instant;
 
 use super::{
     Caller, read, said,
-    wire::{ClaimAnswer, ClaimWanted},
+    wire::{ClaimAnswer, ClaimWanted, EpochAnswer, EpochWanted},
 };
 use crate::{
-    Claim, Unreachable,
+    Claim, EpochClaim, Unreachable,
     background::{Background, CLOSE_STEP, CLOSED},
     refusal::bounded,
 };
@@ -121,6 +121,23 @@ impl Claimer {
             });
         }
         Ok(claim)
+    }
+
+    /// Claims the service by epoch. That needs no open request, and is never given up.
+    pub(super) async fn claim_epoch(&self, wanted: EpochWanted) -> Result<EpochClaim, Unreachable> {
+        let body = serde_json::to_vec(&wanted).expect("numbers are JSON");
+        let path = format!("{}/epoch", self.0.path);
+        let answer = self.0.caller.call(Method::POST, &path, body, ANSWERED_WITHIN).await;
+        let (status, body) = answer.map_err(|error| Unreachable(bounded(error.to_string())))?;
+        match status {
+            StatusCode::OK => Ok(match read(&body).map_err(Unreachable)? {
+                EpochAnswer { holder: Some(holder), .. } => EpochClaim::Session(bounded(holder)),
+                EpochAnswer { epoch: Some(other), .. } => EpochClaim::Others(vec![other]),
+                EpochAnswer { .. } => EpochClaim::Ours,
+            }),
+            status if is_unknown(status) => Ok(EpochClaim::Ours),
+            _ => Err(Unreachable(said(status, &body))),
+        }
     }
 
     /// Gives the claim up. Breaking the open request does that too, but only if the service has

@@ -139,6 +139,27 @@ pub struct ClaimAnswer {
     pub holder: Option<String>,
 }
 
+/// `POST /v1/claims/{cluster}/epoch`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EpochWanted {
+    /// The epoch of the owner that asks.
+    pub epoch: crate::Epoch,
+    /// Earlier epochs that it may replace.
+    #[serde(default)]
+    pub replaces: Vec<crate::Epoch>,
+}
+
+/// The answer to a claim by epoch. It is empty if the claim is the caller's.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EpochAnswer {
+    /// The epoch that is kept instead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epoch: Option<crate::Epoch>,
+    /// The session that has a claim instead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub holder: Option<String>,
+}
+
 /// The protocol's name and version.
 pub const PROTOCOL: &str = "handfast-participant/1";
 

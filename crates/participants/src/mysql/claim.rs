@@ -9,7 +9,12 @@ use mysql_async::{Conn, Error, prelude::Queryable};
 use sha2::{Digest, Sha256};
 use tokio::sync::Mutex;
 
-use super::{connect::Connected, errors, sessions::Sessions};
+use super::{
+    connect::Connected,
+    errors,
+    sessions::{Session, Sessions, Stopped},
+    xa,
+};
 use crate::{CLAIM_LASTS, Claim};
 
 /// How long a session that was cut may take to give up its claim, in seconds.
@@ -58,6 +63,12 @@ impl Claimer {
         let claim = claim.await.map_err(|error| errors::in_words(&error))?;
         *kept = Some(new);
         Ok(claim)
+    }
+
+    /// The session that has the claim.
+    pub(super) async fn holder(&self, session: &mut Session) -> Result<Option<String>, Stopped> {
+        let sets = session.batch(&format!("SELECT IS_USED_LOCK('{}')", self.lock)).await?;
+        Ok(xa::cell::<u64>(&sets, 0).map(|number| format!("session {number}")))
     }
 
     /// Gives the claim up. Closing the connection does so too, but does not tell when.

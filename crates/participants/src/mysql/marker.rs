@@ -141,7 +141,8 @@ impl Marker {
         let prefix = format!("start_{}_", self.cluster);
         let names = self.select(session, &self.is_start()).await?.unwrap_or_default();
         let starts = names.iter().filter_map(|name| name.strip_prefix(&prefix));
-        Ok(starts.filter_map(|start| self.start.unknown(start)).max())
+        let unknown = starts.filter_map(|start| self.start.unknown(start)).max();
+        Ok(unknown.max(self.start.before(&self.epochs(session).await?)))
     }
 
     /// Selects since when the table has all marks of the cluster, in seconds since 1970. Until its
@@ -298,8 +299,33 @@ impl Marker {
         Ok(branches.filter(|branch| branch.cluster == self.cluster).collect())
     }
 
+    /// The marks of our cluster from a time on, each with its gid.
+    pub(super) async fn marks_since(
+        &self,
+        session: &mut Session,
+        since_ms: u64,
+        limit: usize,
+    ) -> Result<Vec<(BranchId, String)>, Stopped> {
+        let (table, ours, since_s) = (&self.name, self.is_ours(), since_ms / 1_000);
+        let read = format!(
+            "SELECT branch, gid FROM {table} WHERE at >= FROM_UNIXTIME({since_s}) AND {ours} \
+             ORDER BY at LIMIT {limit}"
+        );
+        let mark = |row: Row| {
+            let text = |at| row.get_opt::<String, usize>(at)?.ok();
+            BranchId::parse(&text(0)?).zip(text(1))
+        };
+        match batch(session, &read).await {
+            Ok(sets) => Ok(sets.into_iter().flatten().filter_map(mark).collect()),
+            Err(stopped) if errors::number(&stopped.error) == errors::NO_SUCH_TABLE => {
+                Ok(Vec::new())
+            }
+            Err(stopped) => Err(stopped),
+        }
+    }
+
     /// The names of some committed rows; `None` if there is no table.
-    async fn select(
+    pub(super) async fn select(
         &self,
         session: &mut Session,
         which: &str,
@@ -352,7 +378,7 @@ impl Marker {
 ///
 /// A statement that fails before it reads a table, for there is none, leaves the level to the next
 /// transaction of the session. That may be a branch, so the level is taken back.
-async fn batch(session: &mut Session, text: &str) -> Result<Vec<Vec<Row>>, Stopped> {
+pub(super) async fn batch(session: &mut Session, text: &str) -> Result<Vec<Vec<Row>>, Stopped> {
     let text = format!("SET TRANSACTION ISOLATION LEVEL READ COMMITTED; {text}");
     let sets = session.batch(&text).await;
     if sets.as_ref().is_err_and(|stopped| !stopped.error.is_fatal()) {

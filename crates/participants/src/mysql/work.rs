@@ -301,9 +301,10 @@ impl Task<'_> {
             format!("max_execution_time = {}", statement_ms.min(u32::MAX.into()))
         };
         let mut text = format!(
-            "{}, UNIX_TIMESTAMP(), {IS_READ_ONLY}; SET innodb_lock_wait_timeout = {lock_s}, \
+            "{}, UNIX_TIMESTAMP(), {IS_READ_ONLY}{}; SET innodb_lock_wait_timeout = {lock_s}, \
              lock_wait_timeout = {lock_s}, {limit}, {}; ",
             xa::lock(&self.branch.id, 0),
+            self.db.owners.lock(),
             self.exactness(server),
         );
         if let Some(witness) = witness {

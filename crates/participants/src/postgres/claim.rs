@@ -3,7 +3,7 @@
 
 use handfast_core::id::Cluster;
 use tokio::sync::Mutex;
-use tokio_postgres::error::SqlState;
+use tokio_postgres::{Client, error::SqlState};
 
 use super::{connect::Connection, errors::Fault, pool::Pool, session::STARTED};
 use crate::{CLAIM_LASTS, Claim};
@@ -54,6 +54,12 @@ impl Claimer {
             return Ok(Claim::Ours);
         }
         // The holder may go in between; then the next call gets the claim.
+        let who = self.holder(&connection.client).await?;
+        Ok(Claim::Others(who.unwrap_or_else(|| "a session that has just ended".into())))
+    }
+
+    /// The session that has the claim.
+    pub(super) async fn holder(&self, client: &Client) -> Result<Option<String>, Fault> {
         const HOLDER: &str = "SELECT format('%s, connected since %s', \
              coalesce(host(client_addr), 'this machine'), \
              to_char(backend_start AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS \"UTC\"')) \
@@ -62,12 +68,10 @@ impl Claimer {
              AND pg_locks.database = \
              (SELECT oid FROM pg_database WHERE datname = current_database()) \
              AND (classid::bigint << 32) | objid::bigint = hashtextextended($1, 0)";
-        let found = connection.client.query_opt(HOLDER, &[&self.name]).await?;
-        let who = match found {
-            Some(row) => row.try_get::<_, Option<String>>(0)?,
-            None => None,
-        };
-        Ok(Claim::Others(who.unwrap_or_else(|| "a session that has just ended".into())))
+        match client.query_opt(HOLDER, &[&self.name]).await? {
+            Some(row) => Ok(row.try_get(0)?),
+            None => Ok(None),
+        }
     }
 
     /// Gives the claim up. Closing the connection does so too, but does not tell when.

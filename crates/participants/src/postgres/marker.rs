@@ -202,7 +202,8 @@ impl Session {
         let key = start_key(&marks.cluster);
         let look = format!("SELECT gid FROM {table} WHERE branch = '{key}'");
         let answers = self.client().simple_query(&look).await?;
-        Ok(rows(&answers).filter_map(|row| marks.start.unknown(row.get(0)?)).max())
+        let starts = rows(&answers).filter_map(|row| marks.start.unknown(row.get(0)?)).max();
+        Ok(starts.max(marks.start.before(&self.epochs().await?)))
     }
 
     /// Makes sure that a branch which begins now, and is to be held, finds a witness: a mark that
@@ -293,7 +294,7 @@ impl Session {
 
 /// Writes rows that become durable with the first mark; before that they are not needed, and no
 /// standby is waited for. Answers whether they are written.
-async fn note(client: &Client, rows: &str) -> Result<bool, Fault> {
+pub(super) async fn note(client: &Client, rows: &str) -> Result<bool, Fault> {
     let text = format!("BEGIN READ WRITE; SET LOCAL synchronous_commit = off; {rows}; COMMIT");
     match client.batch_execute(&text).await.map_err(Fault::from) {
         Err(why @ Fault::Broken(_)) => Err(why),

@@ -10,8 +10,8 @@ use std::{
 use axum::extract::{Request, State};
 use handfast_core::id::Cluster;
 use handfast_participants::{
-    CLAIM_LASTS,
-    http::wire::{ClaimAnswer, ClaimWanted},
+    CLAIM_LASTS, Epoch,
+    http::wire::{ClaimAnswer, ClaimWanted, EpochAnswer, EpochWanted},
 };
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -35,6 +35,8 @@ const HELD_MAX: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub(super) struct Claims {
     claims: Mutex<BTreeMap<String, Claim>>,
+    /// The newest epoch of each cluster that claims by epoch, and when it was last renewed.
+    epochs: Mutex<BTreeMap<String, (Epoch, Instant)>>,
     stopping: watch::Sender<bool>,
 }
 
@@ -89,7 +91,40 @@ pub(super) async fn release(
     Ok(Json(ClaimAnswer { holder: None }))
 }
 
+/// Claims this shard for the owner of a cluster's store, or renews its claim.
+pub(super) async fn claim_epoch(
+    State(shared): State<Arc<Shared>>,
+    PathParam(cluster): PathParam,
+    request: Request,
+) -> Answered<EpochAnswer> {
+    let wanted = body::json(request).await?;
+    if Cluster::new(&cluster).is_err() {
+        return Err(Problem::new(&codes::WRONG_SHAPE, "the path must have a cluster's name"));
+    }
+    Ok(Json(shared.claims.take_epoch(&cluster, &wanted)?))
+}
+
 impl Claims {
+    fn take_epoch(&self, cluster: &str, wanted: &EpochWanted) -> Result<EpochAnswer, Problem> {
+        let now = Instant::now();
+        if let Some(claim) = self.claims.lock().get(cluster).filter(|claim| claim.until > now) {
+            return Ok(EpochAnswer { holder: Some(claim.session.clone()), epoch: None });
+        }
+        let mut epochs = self.epochs.lock();
+        let kept = epochs.get(cluster).map(|(epoch, _)| *epoch);
+        if let Some(other) = wanted.epoch.kept_out_by(kept.as_slice(), &wanted.replaces).pop() {
+            return Ok(EpochAnswer { holder: None, epoch: Some(other) });
+        }
+        if kept.is_none() && epochs.len() >= CLUSTERS_MAX {
+            epochs.retain(|_, (_, renewed)| now - *renewed < CLAIM_LASTS);
+            if epochs.len() >= CLUSTERS_MAX {
+                return Err(full());
+            }
+        }
+        epochs.insert(cluster.into(), (wanted.epoch, now));
+        Ok(EpochAnswer::default())
+    }
+
     /// Answers the requests that are held open.
     pub(super) fn stop(&self) {
         self.stopping.send_replace(true);
@@ -102,10 +137,7 @@ impl Claims {
         claims.retain(|_, claim| claim.until > now);
         match claims.get(cluster) {
             Some(claim) if claim.session != session => return Ok(Some(claim.session.clone())),
-            None if claims.len() >= CLUSTERS_MAX => {
-                let why = "as many clusters as may be have claimed this shard";
-                return Err(Problem::new(&codes::BUSY, why));
-            }
+            None if claims.len() >= CLUSTERS_MAX => return Err(full()),
             _ => {}
         }
         let claim = Claim { session: session.into(), until: now + CLAIM_LASTS };
@@ -128,4 +160,8 @@ impl Drop for Held<'_> {
             self.claims.release(self.cluster, self.session);
         }
     }
+}
+
+fn full() -> Problem {
+    Problem::new(&codes::BUSY, "as many clusters as may be have claimed this shard")
 }
