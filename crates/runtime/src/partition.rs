@@ -27,6 +27,7 @@ use self::slot::Slot;
 
 mod length;
 mod slot;
+mod stall;
 
 /// Most lazy records that wait for a sync; one more makes the next commit write them.
 pub const NOTES_MAX: usize = 4096;
@@ -59,6 +60,7 @@ pub struct Partition<M: Machine, L> {
     touched: Vec<Arc<str>>,
     /// Whether the log failed. Memory is then ahead of it, or behind it.
     broken: bool,
+    on_stall: Option<stall::OnStall<M>>,
 }
 
 /// The machines that were read because they were not in memory, and the damaged ones among them.
@@ -151,6 +153,7 @@ impl<M: Machine, L: Log> Partition<M, L> {
             forced: false,
             touched: Vec::new(),
             broken: false,
+            on_stall: None,
         };
         let (mut staged, mut damaged) = (Staged::default(), Vec::new());
         for streams in partition.log.open_streams()?.chunks(OPEN_AT_ONCE) {

@@ -83,10 +83,13 @@ where
         self.commit(recovered, false)?;
         loop {
             let flush_at = self.notes_since.map(|since| since + NOTES_WAIT);
-            match self.inbox.next(flush_at, self.checked + CHECK_EVERY) {
+            let next = self.inbox.next(flush_at, self.checked + CHECK_EVERY);
+            let since = Instant::now();
+            match next {
                 Next::Turn(inputs, jobs) => {
                     if self.checked.elapsed() > CHECK_BEFORE_TURN {
                         self.check()?;
+                        self.partition.was_busy(since.elapsed());
                     }
                     match inputs.is_empty() {
                         true => self.partition.confirm()?,
@@ -106,6 +109,7 @@ where
                 Next::Check => self.check()?,
                 Next::Stop => return Ok(()),
             }
+            self.partition.was_busy(since.elapsed());
         }
     }
 
