@@ -17,11 +17,13 @@ mod deadlocks;
 mod dispatch;
 mod dry_run;
 mod filling;
+mod hand_over;
 mod health;
 mod inner;
 mod line;
 mod locking;
 mod loss;
+mod lost;
 mod metrics;
 mod ordered;
 mod protocols;
@@ -57,7 +59,7 @@ use handfast_wire as wire;
 use prometheus_client::registry::Registry;
 
 use crate::{
-    host::{Driver, Partition},
+    host::{self, Driver, Partition},
     locks::Locks,
     ownership::Ownership,
     tasks::Tasks,
@@ -97,6 +99,7 @@ struct Inner {
     reader: Arc<dyn LogReader>,
     servers: reconcile::Servers,
     health: health::Health,
+    strangers: lost::Strangers,
     locks: Locks,
     metrics: Metrics,
     loss: Loss,
@@ -132,7 +135,7 @@ impl Coordinator {
         };
         inner.check_marks(&gid, &begin.branches).await?;
         let taken = self.take_locks(&gid, begin.is_new, &begin.locks).await?;
-        let entry = self.wait_for_turn(&gid, &mut begin).await?;
+        let entry = inner.unless_handing_over(self.wait_for_turn(&gid, &mut begin).await)?;
         let run = inner.runs.begin(&gid, admission::may_queue(&begin)).ok_or(Rejected::Busy)?;
         entry.begun(run);
         let branches = begin.branches;
@@ -314,14 +317,16 @@ impl Coordinator {
         }
         let Some(gid) = gid else {
             // The run is not open, and nothing was decided: presumed abort. An inquiry about a
-            // later epoch than ours is a mistake of the participant and gets no decision.
+            // later epoch than ours is for a successor, or else a mistake of the participant.
+            self.inner.ownership.confirm().await.map_err(|_| Rejected::Stopping)?;
             let ours = run.epoch <= self.inner.runs.epoch;
             return if ours { Ok(wire::Inquiry::Abort) } else { Err(Rejected::NoSuchTransaction) };
         };
         let waiting = self.inner.callers.wait(Wants::Outcome);
         let input = Input::Inquired { request: waiting.request, run };
         self.inner.driver.try_send(Addressed { stream: gid, input, fresh: false })?;
-        match waiting.await.ok_or(Rejected::Stopping)??.answer {
+        let told = self.inner.ownership.unless_down(waiting).await.flatten();
+        match told.ok_or(Rejected::Stopping)??.answer {
             Answer::InquiryCommit => Ok(wire::Inquiry::Commit),
             Answer::InquiryAbort => Ok(wire::Inquiry::Abort),
             _ => Ok(wire::Inquiry::Pending),
@@ -333,7 +338,8 @@ impl Coordinator {
     pub fn is_ready(&self) -> bool {
         let Inner { ready, ownership, tasks, .. } = &*self.inner;
         let is_running = !self.inner.is_stopping() && tasks.failure().is_none();
-        ready.load(Ordering::Acquire) && is_running && ownership.why_inactive_now().is_none()
+        let may_act = ownership.why_inactive_now().is_none() && ownership.check_available().is_ok();
+        ready.load(Ordering::Acquire) && is_running && may_act && !ownership.is_handing_over()
     }
 
     /// Whether this node may act.
@@ -363,7 +369,10 @@ impl Coordinator {
         // this node must not act, no call leaves all the same.
         inner.allow_effects();
         inner.admission.stop();
-        let _ = tokio::time::timeout(grace, inner.callers.emptied()).await;
+        match inner.ownership.is_handing_over() {
+            true => drop(tokio::time::timeout(grace, hand_over::drain(inner)).await),
+            false => drop(tokio::time::timeout(grace, inner.callers.emptied()).await),
+        }
         inner.reader.close();
         inner.driver.stop().await;
         inner.callers.leave_all();
@@ -390,14 +399,16 @@ impl Coordinator {
         &self,
         question: impl FnOnce(&mut Partition<Transaction>) -> T + Send + 'static,
     ) -> Result<T, Rejected> {
-        self.inner.ask(question).await
+        Ok(host::ask(&self.inner.ownership, &self.inner.driver, question).await?)
     }
 
     async fn read<T: Send + 'static>(
         &self,
         question: impl FnOnce(&dyn LogReader) -> Result<T, LogError> + Send + 'static,
     ) -> Result<T, Rejected> {
-        self.inner.read(question).await
+        let ownership = &self.inner.ownership;
+        ownership.check_available().map_err(|_| Rejected::Busy)?;
+        ownership.unless_down(self.inner.read(question)).await.ok_or(Rejected::Busy)?
     }
 }
 

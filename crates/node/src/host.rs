@@ -8,13 +8,13 @@ mod pruning;
 
 use handfast_core::machine::Machine;
 use handfast_log::{LogError, NodeLog};
-use handfast_runtime::{Callers, Effects, Refused, Staged, Starter};
+use handfast_runtime::{Callers, Effects, NotTaken, Refused, Staged, Starter};
 
 pub use self::{
     machines::{Answered, Machines, NotAsked},
     pruning::keep_pruned,
 };
-use crate::tasks::Tasks;
+use crate::{ownership::Ownership, tasks::Tasks};
 
 /// The machines of one kind, and their log.
 pub type Partition<M> = handfast_runtime::Partition<M, Box<dyn NodeLog>>;
@@ -69,4 +69,15 @@ impl<M: Machine> Recovered<M> {
         };
         self.starter.start((self.partition, self.staged), on_effects, on_refused, on_broken);
     }
+}
+
+/// As [`Driver::ask`], for a job that only reads. It does not wait for a store that is down: the
+/// partition then counts as full.
+pub(crate) async fn ask<M: Machine, T: Send + 'static>(
+    ownership: &Ownership,
+    driver: &Driver<M>,
+    job: impl FnOnce(&mut Partition<M>) -> T + Send + 'static,
+) -> Result<T, NotTaken> {
+    ownership.check_available().map_err(|_| NotTaken::Full)?;
+    ownership.unless_down(driver.ask(job)).await.ok_or(NotTaken::Full)?
 }

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use handfast_log::LogError;
 use handfast_participants::Participant;
-use handfast_storage::{Collection, Storage};
+use handfast_storage::{Collection, Restored, Storage};
 use prometheus_client::registry::Registry;
 use tokio::{sync::watch, task::spawn_blocking};
 
@@ -15,6 +15,7 @@ use crate::{
     events::{Events, groups::Groups, projections::Projections},
     keys::Keys,
     locks::Locks,
+    loss::Losses,
     ownership::Ownership,
     sagas::{Definitions, Sagas},
     tasks::Tasks,
@@ -46,6 +47,7 @@ struct Features {
     events: Events,
     groups: Groups,
     projections: Projections,
+    losses: Losses,
 }
 
 #[derive(Default)]
@@ -123,7 +125,10 @@ impl Node {
         let closes_on_drop = on_failure.is_none();
         let grace = Duration::from_millis(config.stop_grace_ms);
         let (for_failure, location) = (life.clone(), storage.location());
+        let ownership = Ownership::of(&storage);
+        let for_deposed = ownership.clone();
         let tasks = Tasks::new(move |error| {
+            let error = for_deposed.cause_of(error);
             // Callers may finish only if the other parts can still be trusted.
             let is_lost = matches!(error, LogError::Deposed { .. } | LogError::Panicked { .. });
             let error = match on_failure {
@@ -139,7 +144,10 @@ impl Node {
                 life.grace.get_or_insert(if is_lost { Duration::ZERO } else { grace });
             });
         });
-        let context = Context { storage, tasks, ownership: Ownership::default() };
+        if ownership.has_epochs() {
+            tasks.spawn(ownership.clone().watch(tasks.clone()));
+        }
+        let context = Context { storage, tasks, ownership };
         let mut ending = Ending { opened: Some(Opened::new(context)), life: life.clone() };
         let opened = ending.opened.as_mut().expect("it was just set");
         let features = opened.open(config, participants)?;
@@ -153,6 +161,16 @@ impl Node {
     pub async fn close(&self, grace: Duration) {
         end(&self.0.life, grace);
         closed(&self.0.life).await;
+    }
+
+    /// Closes the node so that another one can go on without a failed request. New work is refused
+    /// with `stopping`. For up to `grace`, transactions that a restart would abort may finish, and
+    /// decided ones are applied. Callers who then still wait for a lock, a key or events get
+    /// `stopping`; those of a transaction get its gid and the outcome `unknown`. May be repeated;
+    /// the node goes on closing if this future is dropped.
+    pub async fn hand_over(&self, grace: Duration) {
+        self.0.features.context.ownership.hand_over();
+        self.close(grace).await;
     }
 
     /// Waits until a log has failed or a task has panicked. The node then closes by itself. The
@@ -182,9 +200,11 @@ impl Node {
         coordinator.register(&mut registry);
         locks.register(&mut registry);
         keys.register(&mut registry);
-        events.register(&mut registry).await;
+        // What needs the store is left out while it is down.
+        let ownership = coordinator.ownership();
+        ownership.unless_down(events.register(&mut registry)).await;
         groups.register(&mut registry).await;
-        projections.register(&mut registry).await;
+        ownership.unless_down(projections.register(&mut registry)).await;
         coordinator.metrics(&registry).await
     }
 
@@ -232,6 +252,11 @@ impl Node {
     pub fn projections(&self) -> &Projections {
         &self.0.features.projections
     }
+
+    /// What the node cannot know after a restore or another loss.
+    pub fn losses(&self) -> &Losses {
+        &self.0.features.losses
+    }
 }
 
 impl Drop for Shared {
@@ -264,7 +289,13 @@ impl Ending {
         tokio::spawn(async move {
             let mut told = life.subscribe();
             let grace = told.wait_for(|life| life.grace.is_some()).await.map(|life| life.grace);
-            opened.close(grace.ok().flatten().unwrap_or_default()).await;
+            let grace = grace.ok().flatten().unwrap_or_default();
+            let ownership = opened.context.ownership.clone();
+            tokio::select! {
+                () = opened.close(grace) => {}
+                () = ownership.give_up_after(grace) => {}
+            }
+            drop(ownership);
             life.send_modify(|life| life.is_closed = true);
         });
     }
@@ -291,6 +322,7 @@ impl Opened {
     ) -> Result<Features, StartError> {
         let (context, ms) = (&self.context, Duration::from_millis);
         let sagas = Arc::new(Sagas::load(context.storage.documents(Collection::Sagas))?);
+        let restored = Restored::of(&*context.storage)?;
         let locks = Locks::open(context, ms(config.retention_ms)).map_err(StartError::Locks)?;
         self.locks = Some(locks.clone());
         let keys = Keys::open(context, ms(config.keys_retention_ms)).map_err(StartError::Keys)?;
@@ -311,6 +343,8 @@ impl Opened {
         events.begin_maintenance();
         let transactions = Transactions::new(config, coordinator.clone());
         let sagas = Definitions::new(sagas, transactions.clone());
+        let held = (locks.clone(), keys.clone(), groups.clone());
+        let losses = Losses::open(context, coordinator.clone(), held, restored);
         let context = context.clone();
         Ok(Features {
             context,
@@ -322,6 +356,7 @@ impl Opened {
             events,
             groups,
             projections,
+            losses,
         })
     }
 

@@ -14,6 +14,10 @@
 //! of this node: after an interruption, the server has not noticed its end yet. So until the node
 //! is fenced, it avoids this resource and uses the others. If all are taken, as after a long sleep
 //! of this machine, it uses none.
+//!
+//! The owner of a cluster's store claims by epoch instead, and its store tells whether it may act.
+
+mod store;
 
 use std::{
     collections::BTreeMap,
@@ -24,6 +28,7 @@ use std::{
 use handfast_participants::{CLAIM_LASTS, Claim};
 use tokio::sync::watch;
 
+use self::store::Store;
 use crate::problem::{Problem, codes};
 
 /// Time between two renewals of a claim.
@@ -37,7 +42,7 @@ const FENCED_AFTER: Duration = CLAIM_LASTS.saturating_add(Duration::from_secs(5)
 /// Whether this node may act. Clones share their state. The default waits for the claims of the
 /// coordinator.
 #[derive(Clone, Default)]
-pub struct Ownership(Arc<watch::Sender<Standing>>);
+pub struct Ownership(Arc<watch::Sender<Standing>>, Option<Arc<Store>>);
 
 #[derive(Default)]
 struct Standing {
@@ -47,6 +52,10 @@ struct Standing {
     is_stopping: bool,
     /// The node has given up its claims.
     is_closed: bool,
+    /// The node takes no new work, because another one is to take over.
+    is_handing_over: bool,
+    /// Another node has taken over the storage.
+    is_deposed: bool,
     /// How many resources keep claims.
     keepers: usize,
     /// Resources that another session has claimed.
@@ -77,10 +86,13 @@ impl Contest {
 
 impl Standing {
     fn is_known(&self) -> bool {
-        !self.is_closed && (self.is_asked || self.fenced.is_some())
+        !self.is_closed && !self.is_deposed && (self.is_asked || self.fenced.is_some())
     }
 
     fn why_inactive(&self) -> Option<String> {
+        if self.is_deposed {
+            return Some("another node has taken over".into());
+        }
         if self.fenced.is_some() {
             return self.fenced.clone();
         }
@@ -104,11 +116,34 @@ impl Ownership {
         ownership
     }
 
-    /// Checks that this node may act. Right after the start, waits until that is known.
+    /// Checks that this node takes new requests. Right after the start, waits until that is known.
     ///
     /// # Errors
-    /// Another node of its cluster may be at work, or this one is closed. Nothing has happened.
+    /// Another node of its cluster may be at work, this one is closed or hands over, or its store
+    /// does not answer. Nothing has happened.
     pub async fn check(&self) -> Result<(), Problem> {
+        if self.is_handing_over() {
+            return Err(Problem::new(&codes::STOPPING, "the node hands over to another one"));
+        }
+        self.check_for_open_work().await
+    }
+
+    /// As [`Ownership::check`], for a request that open work may need to end. It is still taken
+    /// during a hand-over.
+    pub(crate) async fn check_for_open_work(&self) -> Result<(), Problem> {
+        self.check_available()?;
+        self.check_alone().await
+    }
+
+    /// Checks that this node is not fenced, before it gives an answer that its log has confirmed.
+    pub(crate) async fn check_not_fenced(&self) -> Result<(), Problem> {
+        match self.check_alone().await {
+            Err(problem) if problem.wire().code == codes::NOT_ALONE.name => Err(problem),
+            _ => Ok(()),
+        }
+    }
+
+    async fn check_alone(&self) -> Result<(), Problem> {
         let Some(why) = self.why_inactive().await else { return Ok(()) };
         Err(match self.0.borrow().is_known() {
             true => Problem::new(&codes::NOT_ALONE, why),

@@ -11,6 +11,8 @@ pub use self::store::{BYTES_MAX, Kept, NotDone, NotKept, Sagas};
 use crate::{
     context::Permit,
     coordinator::{Rejected, Transactions, checks::Trace},
+    host::NotAsked,
+    ownership::Ownership,
     problem::{Problem, codes},
 };
 
@@ -40,14 +42,15 @@ impl Definitions {
         name: &str,
         definition: wire::SagaDefinition,
     ) -> Result<wire::Saga, Problem> {
-        self.transactions.check_active().await?;
+        self.ownership().check_confirmed().await?;
         if definition.name != name {
             let detail = format!("the path says {name:?}, the definition {:?}", definition.name);
             return Err(Problem::new(&codes::BAD_SAGA, detail));
         }
         let this = self.clone();
         let kept = self.aside(move || this.keep(definition), "whether it is kept is not known");
-        Ok(kept.await??.saga.clone())
+        let kept = self.ownership().unless_down(kept).await.ok_or(NotAsked::Unknown)?;
+        Ok(kept??.saga.clone())
     }
 
     /// Checks a definition and stores it. Blocks.
@@ -85,7 +88,7 @@ impl Definitions {
     /// # Errors
     /// The node must not act.
     pub async fn list(&self) -> Result<Vec<wire::SagaLine>, Problem> {
-        self.transactions.check_active().await?;
+        self.ownership().check_confirmed().await?;
         Ok(self.sagas.list())
     }
 
@@ -94,7 +97,7 @@ impl Definitions {
     /// # Errors
     /// There is none, or the node must not act.
     pub async fn show(&self, name: &str, version: Option<u32>) -> Result<wire::Saga, Problem> {
-        self.transactions.check_active().await?;
+        self.ownership().check_confirmed().await?;
         Ok(self.find(name, version)?.saga.clone())
     }
 
@@ -111,7 +114,12 @@ impl Definitions {
     ) -> Result<wire::Transaction, Problem> {
         self.transactions.check_active().await?;
         let wire::RunSaga { gid, input, version, wait, ack } = wanted;
-        let saga = self.find(name, version)?;
+        let saga = self.find(name, version);
+        if saga.is_err() {
+            // With a definition, the log confirms the run.
+            self.ownership().confirm().await?;
+        }
+        let saga = saga?;
         let wanted = match saga.begins_quickly(input.as_ref()) {
             true => saga.begin(gid, input),
             false => {
@@ -127,7 +135,11 @@ impl Definitions {
             let wire::SagaDefinition { name, version, .. } = &saga.saga.definition;
             terms.saga = Some(format!("{name}@{version}"));
         }
-        Ok(self.transactions.coordinator().begin(begin).await?)
+        self.transactions.run(begin).await
+    }
+
+    fn ownership(&self) -> &Ownership {
+        self.transactions.coordinator().ownership()
     }
 
     fn find(&self, name: &str, version: Option<u32>) -> Result<Arc<Kept>, Problem> {

@@ -1,5 +1,7 @@
 //! The life cycle of a node, in one process.
 
+mod cluster;
+
 use std::{sync::Arc, time::Duration};
 
 use handfast_core::{

@@ -26,7 +26,7 @@ impl Coordinator {
         if !is_new && self.look(gid).await?.is_some() {
             return Ok(None);
         }
-        Ok(Some(taken?))
+        self.inner.unless_handing_over(taken.map(Some).map_err(Rejected::from))
     }
 
     /// Hands a new run to its machine. From then on it holds the locks until it has ended.

@@ -19,7 +19,7 @@ use handfast_core::{
     transaction::{Decision, Index, Known, Record, Transaction},
     work::Work,
 };
-use handfast_log::{Log as _, LogError, Position};
+use handfast_log::{Entry, Log as _, LogError, Position};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::calls::Request;
@@ -198,6 +198,9 @@ pub(super) fn waits(known: &Known, branch: Index, under: &str) -> bool {
 pub(super) fn decided_at(
     partition: &mut Partition<Transaction>,
 ) -> Result<HashMap<Arc<str>, Position>, LogError> {
+    /// How many streams are read in one round trip, and how many records of each.
+    const READ_AT_ONCE: usize = 256;
+    const FIRST_PAGE: usize = 64;
     let left = |known: &Known| {
         let Some(plan) = known.plan.as_ref().filter(|_| known.decision.is_some()) else {
             return false;
@@ -212,14 +215,19 @@ pub(super) fn decided_at(
     let open = partition.machines().filter(|(_, saved, _)| saved.known.as_ref().is_some_and(left));
     let open: Vec<_> = open.map(|(gid, ..)| Arc::clone(gid)).collect();
     let mut decided = HashMap::with_capacity(open.len());
-    for gid in open {
-        let is_decision = |body: &str| {
-            let record = serde_json::from_str(body);
-            matches!(record, Ok(Record::Decided { decision: Decision::Commit, .. }))
-        };
-        let entries = partition.log().read(&gid)?;
-        if let Some(entry) = entries.iter().find(|entry| is_decision(&entry.body)) {
-            decided.insert(gid, entry.position);
+    let is_decision = |body: &str| {
+        let record = serde_json::from_str(body);
+        matches!(record, Ok(Record::Decided { decision: Decision::Commit, .. }))
+    };
+    let find = |page: &[Entry]| Some(page.iter().find(|one| is_decision(&one.body))?.position);
+    for some in open.chunks(READ_AT_ONCE) {
+        for (gid, page) in some.iter().zip(partition.log().first_pages(some, FIRST_PAGE)?) {
+            let page = page?;
+            let position = match find(&page) {
+                None if page.len() == FIRST_PAGE => find(&partition.log().read(gid)?),
+                position => position,
+            };
+            decided.extend(position.map(|position| (Arc::clone(gid), position)));
         }
     }
     Ok(decided)

@@ -68,10 +68,11 @@ pub(super) async fn search(inner: &Arc<Inner>, resource: &Arc<Resource>) {
     let Ok(prepared) = resource.scan().await else {
         return resource.suspect(inner);
     };
-    if resource.down().is_some() {
+    if !may_judge(inner, resource) {
         return;
     }
     health::searched(inner, resource, &prepared);
+    inner.strangers.searched(inner, resource, &prepared).await;
     let listed = Listed::new(prepared.own.into_iter().map(|(branch, _)| {
         let run = branch.run;
         (branch, run)
@@ -80,6 +81,10 @@ pub(super) async fn search(inner: &Arc<Inner>, resource: &Arc<Resource>) {
     let last = inner.runs.last();
     let suspects = listed.suspects(last, |run| inner.runs.gid(run).is_some());
     if let Some(branch) = suspects.later() {
+        if inner.ownership.confirm().await.is_err() {
+            // It may be the branch of a successor.
+            return;
+        }
         let name = &resource.name;
         return inner.ownership.fence(&format!(
             "branch {branch} is prepared at resource `{name}`, and this node, at its start \
@@ -96,6 +101,8 @@ pub(super) async fn search(inner: &Arc<Inner>, resource: &Arc<Resource>) {
     let judged = suspects.judge(&decided);
     let judged = judged.iter().map(|(branch, told)| (branch.clone(), told.cloned()));
     let judged: Judged<_, _> = judged.chain(brought_back).collect();
+    // What was read is the whole truth only if no other owner has written before.
+    let Ok(()) = inner.ownership.confirm().await else { return };
     let Ok(still) = resource.scan().await else { return };
     let orphans = judged.orphans(&still.own.into_iter().map(|(branch, _)| branch).collect());
     let found = orphans.len();
@@ -110,6 +117,12 @@ pub(super) async fn search(inner: &Arc<Inner>, resource: &Arc<Resource>) {
         // The resource still shows the numbers from before, so scan again.
         let _ = resource.scan().await;
     }
+}
+
+/// False also while it is not known what became of an append.
+fn may_judge(inner: &Inner, resource: &Resource) -> bool {
+    let is_log_known = inner.tasks.failure().is_none() && inner.ownership.check_available().is_ok();
+    is_log_known && resource.down().is_none()
 }
 
 /// Excludes runs from before a loss that are not in the log. The lost part may hold a decision
@@ -182,7 +195,7 @@ fn told_before(saved: &Saved, live: &Live, branch: &BranchId) -> Option<Told> {
 /// Finishes an orphan by its decision, or rolls it back if there is none. Returns whether that
 /// succeeded.
 async fn finish(inner: &Inner, resource: &Resource, branch: BranchId, told: Option<Told>) -> bool {
-    if resource.down().is_some() {
+    if !may_judge(inner, resource) {
         return false;
     }
     let ack = match &told {

@@ -14,7 +14,9 @@ use std::{
 };
 
 use handfast_core::{transaction::Input, vote::Reply};
-use handfast_participants::{Capabilities, Claim, InDoubt, Participant, Pending, Unreachable};
+use handfast_participants::{
+    Capabilities, Claim, Epoch, EpochClaim, InDoubt, Participant, Pending, Unreachable,
+};
 use handfast_runtime::{TURN_MAX, now_ms};
 use handfast_wire as wire;
 use parking_lot::{Mutex, MutexGuard};
@@ -41,6 +43,8 @@ const ORDERLY: Duration = Duration::from_secs(2);
 const STALE_AFTER: Duration = Duration::from_secs(12);
 /// A scan does not renew a claim that is younger than this.
 const CLAIM_FRESH: Duration = Duration::from_secs(1);
+/// Most attempts of one claim by epoch. Each but the last finds epochs that it may replace.
+const EPOCH_TRIES: usize = 4;
 
 /// The index of a resource among all of them. It takes less memory than the name.
 pub(super) type Place = u16;
@@ -174,6 +178,11 @@ impl Resource {
         Calling { calls: &self.calls, times: self.times.of(call), since: Instant::now() }
     }
 
+    /// Whether a branch is being prepared or finished there.
+    pub(super) fn is_working(&self) -> bool {
+        !self.can.takes_calls && self.calls.load(Ordering::Relaxed) > 0
+    }
+
     /// Counts an answer of a service. An error such as 500 does not prove that the service is down,
     /// so it only starts a probe.
     pub(super) fn replied(self: &Arc<Self>, inner: &Arc<Inner>, reply: &Reply) {
@@ -239,21 +248,57 @@ impl Resource {
     async fn claim_now(&self, _one: &tokio::sync::MutexGuard<'_, ()>) -> Result<(), Unreachable> {
         let since = Instant::now();
         let was_ours = self.seen().claimed.is_some();
-        let claim = within(self.participant.claim()).await?;
+        let claim = match self.ownership.epoch() {
+            None => within(self.participant.claim()).await?,
+            Some(epoch) => self.claim_epoch(epoch, was_ours).await?,
+        };
         let is_ours = claim == Claim::Ours;
         // A service has nothing to report here, and need not answer before its first call.
         let is_first = is_ours && !was_ours && !self.can.takes_calls;
         if is_first || self.ownership.is_news(&self.name, &claim) {
-            let found = within(self.participant.in_doubt()).await?;
-            if let Some(later) = found.later {
-                self.ownership.lacks_log(&self.name, later);
-            }
+            let found = self.check_start().await?;
             self.ownership.told(&self.name, claim, found.server, was_ours);
         }
         if is_ours {
             self.seen().claimed = Some(since);
         }
         Ok(())
+    }
+
+    /// Fences the node if a start has worked here that its log does not know.
+    async fn check_start(&self) -> Result<InDoubt, Unreachable> {
+        let found = within(self.participant.in_doubt()).await?;
+        if let Some(later) = found.later {
+            // It may be that of a successor.
+            self.ownership.confirm().await.map_err(|problem| Unreachable(problem.line()))?;
+            self.ownership.lacks_log(&self.name, later);
+        }
+        Ok(found)
+    }
+
+    /// Replaces the epochs of earlier owners, which also ends their work here.
+    async fn claim_epoch(&self, ours: Epoch, was_ours: bool) -> Result<Claim, Unreachable> {
+        if !was_ours && self.can.keeps_claims {
+            // First, because a node with a wrong store must leave no trace.
+            self.check_start().await?;
+        }
+        let mut replaces = Vec::new();
+        for _ in 0..EPOCH_TRIES {
+            if self.ownership.is_fenced() {
+                break;
+            }
+            match within(self.participant.claim_epoch(ours, replaces.clone())).await? {
+                EpochClaim::Ours => return Ok(Claim::Ours),
+                EpochClaim::Session(holder) => return Ok(Claim::Others(holder)),
+                EpochClaim::Others(others) => {
+                    for other in others {
+                        self.ownership.check_earlier(&self.name, other).await?;
+                        replaces.push(other);
+                    }
+                }
+            }
+        }
+        Err(Unreachable("it is claimed by another owner".into()))
     }
 
     /// Whether it can take part in a commit protocol. While a resource is down, its last known

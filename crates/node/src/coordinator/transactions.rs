@@ -81,6 +81,15 @@ impl Transactions {
     ) -> Result<wire::Transaction, Problem> {
         self.check_active().await?;
         let begin = self.checked_begin(wanted, trace, permit)?;
+        self.run(begin).await
+    }
+
+    /// Runs a transaction that is checked, unless the node is on hold.
+    pub(crate) async fn run(&self, begin: super::Begin) -> Result<wire::Transaction, Problem> {
+        if self.coordinator.is_on_hold() {
+            // Boxed, because every request holds this future, and few come here.
+            Box::pin(self.coordinator.check_hold(&begin)).await?;
+        }
         Ok(self.coordinator.begin(begin).await?)
     }
 
@@ -227,7 +236,7 @@ impl Transactions {
     /// # Errors
     /// The id is wrong, or the decision is not known now.
     pub async fn inquire(&self, branch: &str) -> Result<wire::Inquiry, Problem> {
-        self.check_active().await?;
+        self.coordinator.ownership().check_for_open_work().await?;
         Ok(self.coordinator.inquire(parse_branch(branch)?).await?)
     }
 
@@ -237,7 +246,7 @@ impl Transactions {
     /// # Errors
     /// There are too many, or the node takes none now.
     pub async fn receive(&self, messages: &Incoming) -> Result<usize, Problem> {
-        self.check_active().await?;
+        self.coordinator.ownership().check_for_open_work().await?;
         messages.check()?;
         stop_point::reach("messages_taken");
         Ok(self.coordinator.inner.receive(messages).map_err(Rejected::from)?)
@@ -265,7 +274,7 @@ impl Transactions {
 
     /// The checks of each request about one transaction.
     async fn check_about(&self, gid: &str) -> Result<(), Problem> {
-        self.check_active().await?;
+        self.coordinator.ownership().check_for_open_work().await?;
         check_gid(gid)
     }
 

@@ -17,7 +17,7 @@ impl Events {
     /// # Errors
     /// The append is wrong, a check fails, or the store could not write.
     pub async fn append(&self, asked: wire::AppendEvents) -> Result<wire::AppendedEvents, Problem> {
-        self.check_active().await?;
+        self.ownership().check().await?;
         if asked.events.is_empty() {
             return Err(Problem::new(&codes::BAD_EVENTS, "`events` has no events"));
         }

@@ -108,7 +108,7 @@ impl Follower {
             if *self.ending.borrow() {
                 return Ok(None);
             }
-            self.seat.0.check_active().await?;
+            self.seat.0.ownership().check().await?;
             let is_behind = *self.last.borrow_and_update() > self.at;
             if is_behind {
                 // The text that followers share has the latest versions.

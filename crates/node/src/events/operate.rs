@@ -28,7 +28,7 @@ impl Events {
     ) -> Result<wire::RetentionRules, Problem> {
         self.check_active().await?;
         let what = format!("{rule:?}");
-        let rules = self.blocking(move |events, _| events.retention().set(rule)).await??;
+        let rules = self.write(move |events, _| events.retention().set(rule)).await??;
         tracing::info!(what, by, "a retention rule was set");
         Ok(rules)
     }
@@ -45,7 +45,7 @@ impl Events {
         self.check_active().await?;
         let target = Target::new(asked.stream, asked.prefix)?;
         let what = format!("{target:?}");
-        let rules = self.blocking(move |events, _| events.retention().remove(&target)).await??;
+        let rules = self.write(move |events, _| events.retention().remove(&target)).await??;
         tracing::info!(what, by, "a retention rule was removed");
         Ok(rules)
     }

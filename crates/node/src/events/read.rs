@@ -55,7 +55,7 @@ impl Events {
             permit.wait()?;
             // However it ends, the page is the answer.
             let _ = timeout(Duration::from_millis(wait_ms), self.reached(after + 1)).await;
-            self.check_active().await?;
+            self.ownership().check().await?;
         }
         Ok(())
     }

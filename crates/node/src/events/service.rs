@@ -39,7 +39,9 @@ use super::{
     text::Writer,
     watcher::Watcher,
 };
-use crate::{context::Context, ownership::Ownership, problem::Problem, tasks::Tasks};
+use crate::{
+    context::Context, host::NotAsked, ownership::Ownership, problem::Problem, tasks::Tasks,
+};
 
 /// Most pages that are read at once. Only a page that is complete counts in the memory budget.
 const PAGES_MAX: usize = 16;
@@ -189,9 +191,23 @@ impl Events {
         if self.0.is_closed.load(Relaxed) { Err(Closed) } else { Ok(&*self.0.store) }
     }
 
-    /// Checks that the node may act.
+    /// Checks that the node may act, and may answer from memory.
     pub(super) fn check_active(&self) -> impl Future<Output = Result<(), Problem>> {
-        self.0.context.ownership.check()
+        self.ownership().check_confirmed()
+    }
+
+    pub(super) fn ownership(&self) -> &Ownership {
+        &self.0.context.ownership
+    }
+
+    /// As [`Events::blocking`], for a request that writes. It does not wait for a store that is
+    /// down.
+    pub(super) async fn write<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Self, &dyn NodeStore) -> T + Send + 'static,
+    ) -> Result<T, Problem> {
+        let done = self.ownership().unless_down(self.blocking(work)).await;
+        Ok(done.ok_or(NotAsked::Unknown)??)
     }
 
     pub(super) fn tasks(&self) -> &Tasks {
@@ -233,7 +249,9 @@ impl Events {
     /// As [`Refusal`] says.
     pub async fn carry_out(&self, command: Command) -> Result<Receipt, Refusal> {
         let store = self.open_store()?;
-        let may_block = Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;
+        // A caller that blocks could not leave while a cluster's store is down.
+        let may_block = Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread
+            && !self.ownership().has_epochs();
         let is_idle = self.0.running.load(Relaxed) == 0;
         let (command, searched) = self.search(store, command, may_block && is_idle).await?;
         stop_point::reach("before_event_write");
@@ -254,8 +272,15 @@ impl Events {
             drop(answer.send(result));
         };
         store.submit_searched(command, searched, now_ms(), Box::new(tell));
-        // Without a result, the store has failed.
-        result.await.unwrap_or_else(|_| Err(Refusal::Unknown(Arc::new(LogError::Broken))))
+        let unknown = match self.ownership().unless_down(result).await {
+            Some(Ok(result)) => return result,
+            Some(Err(_)) => LogError::Broken,
+            None => {
+                let location = self.0.context.storage.location();
+                LogError::Unavailable { location, cause: "it does not answer".into() }
+            }
+        };
+        Err(Refusal::Unknown(Arc::new(unknown)))
     }
 
     /// Waits until there is an event at this position.

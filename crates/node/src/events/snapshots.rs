@@ -30,8 +30,7 @@ impl Events {
         snapshot: wire::Snapshot,
     ) -> Result<(), Problem> {
         self.check_active().await?;
-        self.blocking(move |events, store| events.snapshots().keep(store, &stream, &snapshot))
-            .await?
+        self.write(move |events, store| events.snapshots().keep(store, &stream, &snapshot)).await?
     }
 
     /// Removes the snapshot of a stream, if it has one.
@@ -40,7 +39,7 @@ impl Events {
     /// It could not be removed.
     pub async fn remove_snapshot(&self, stream: String) -> Result<(), Problem> {
         self.check_active().await?;
-        let removed = self.blocking(move |events, _| events.snapshots().remove(&stream));
+        let removed = self.write(move |events, _| events.snapshots().remove(&stream));
         removed.await?.map_err(documents::unwritten)
     }
 }

@@ -75,7 +75,7 @@ async fn forget(
     anyway: bool,
     why: String,
 ) -> Result<wire::Subject, Problem> {
-    let forgotten = events.blocking(move |events, _| events.subjects().forget(&name, anyway, &why));
+    let forgotten = events.write(move |events, _| events.subjects().forget(&name, anyway, &why));
     let forgotten = forgotten.await?;
     events.refresh();
     stop_point::reach("after_key_destroyed");

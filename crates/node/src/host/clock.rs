@@ -11,6 +11,7 @@ const MARGIN_US: u64 = 1_000_000;
 
 /// Tells the time for leases and for fencing tokens. It is set once, at the start, and goes on by
 /// itself, so that a change of the system's clock cannot make tokens fall.
+#[derive(Clone, Copy)]
 pub(super) struct Clock {
     started: Instant,
     /// How long the log was open before this start.

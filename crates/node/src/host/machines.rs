@@ -4,7 +4,7 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -14,7 +14,10 @@ use handfast_log::{LogError, NodeLog};
 use handfast_runtime::{Addressed, Armed, Callers, Effects, NotTaken, Waiting};
 
 use super::{Driver, Partition, Recovered, clock::Clock, keep_pruned};
-use crate::tasks::Tasks;
+use crate::context::Context;
+
+/// If the log kept the machines waiting for this long, nobody could renew a lease.
+const STALL: Duration = Duration::from_millis(500);
 
 /// Machines that answer requests with an `A`. Cheap to clone.
 pub struct Machines<M: Machine, A>(Arc<Shared<M, A>>);
@@ -28,6 +31,10 @@ struct Shared<M: Machine, A> {
     clock: Clock,
     /// The number of machines in memory after the last turn.
     in_memory: AtomicUsize,
+    context: Context,
+    /// The log was closed for a hand-over, after all inputs. So a request without an answer was
+    /// only waiting, and has had no effect.
+    is_handed_over: AtomicBool,
 }
 
 /// Why a machine did not get a request.
@@ -37,7 +44,9 @@ pub enum NotAsked {
     #[error(transparent)]
     NotTaken(#[from] NotTaken),
     /// It was taken, but the log failed or was closed before there was an answer.
-    #[error("the node is stopping; whether this was carried out is not known")]
+    #[error(
+        "the node is stopping, or its store is down; whether this was carried out is not known"
+    )]
     Unknown,
     /// The machine's records are damaged.
     #[error("its records are damaged")]
@@ -52,16 +61,22 @@ impl<M: Machine, A> Clone for Machines<M, A> {
 
 impl<M: Machine, A: Send + 'static> Machines<M, A> {
     /// Loads the machines with work left. `stamp` is the time of a record, as [`Now::stamp`].
+    /// `forget_ends` makes the leases of a machine begin anew at a time, as after a restart. That
+    /// is done when a cluster's store was down.
     ///
     /// # Errors
     /// The log could not be read; nothing has happened.
     pub fn open(
         mut log: Box<dyn NodeLog>,
-        tasks: &Tasks,
+        context: &Context,
         stamp: impl Fn(&M::Record) -> u64,
+        forget_ends: fn(&mut M::Live, Now),
     ) -> Result<(Self, Recovered<M>), LogError> {
         let clock = Clock::after(&mut *log, stamp)?;
-        let recovered = Recovered::open(log, tasks)?;
+        let mut recovered = Recovered::open(log, &context.tasks)?;
+        if context.ownership.has_epochs() {
+            recovered.partition.on_stall(STALL, move |live| forget_ends(live, clock.now()));
+        }
         for error in &recovered.damaged {
             tracing::error!(%error, "a name cannot be used, since its records are damaged");
         }
@@ -70,6 +85,8 @@ impl<M: Machine, A: Send + 'static> Machines<M, A> {
             callers: Callers::default(),
             clock,
             in_memory: AtomicUsize::default(),
+            context: context.clone(),
+            is_handed_over: AtomicBool::default(),
         }));
         Ok((machines, recovered))
     }
@@ -107,6 +124,9 @@ impl<M: Machine, A: Send + 'static> Machines<M, A> {
     /// Finishes what was asked for, ends the waits of all who have no answer, and closes the log.
     pub async fn stop(&self) {
         self.0.driver.stop().await;
+        let Context { ownership, tasks, .. } = &self.0.context;
+        let is_handed_over = ownership.is_handing_over() && tasks.failure().is_none();
+        self.0.is_handed_over.store(is_handed_over, Ordering::Release);
         self.0.callers.leave_all();
     }
 
@@ -144,7 +164,14 @@ impl<M: Machine, A: Send + 'static> Machines<M, A> {
         name: &Arc<str>,
         input: impl FnOnce(RequestId, Now) -> M::Input,
     ) -> Answered<A> {
-        self.send(name, input)?.await.ok_or(NotAsked::Unknown)?
+        self.answered(self.send(name, input)?).await.ok_or(NotAsked::Unknown)?
+    }
+
+    /// Waits for an answer. `None` if there is none, also if the store is down.
+    pub async fn answered(&self, waiting: Waiting<(), Answered<A>>) -> Option<Answered<A>> {
+        let answer = self.0.context.ownership.unless_down(waiting).await?;
+        let is_handed_over = || self.0.is_handed_over.load(Ordering::Acquire);
+        answer.or_else(|| is_handed_over().then(|| Err(NotTaken::Stopped.into())))
     }
 
     /// As [`Machines::ask`]. If the returned future is dropped before there is an answer, this
@@ -161,9 +188,9 @@ impl<M: Machine, A: Send + 'static> Machines<M, A> {
         let waiting = self.send(name, input)?;
         let gone = Some((waiting.request, gone));
         let mut leaving = Leaving { machines: self, name, gone };
-        let answer = waiting.await;
+        let answer = self.answered(waiting).await.ok_or(NotAsked::Unknown)?;
         leaving.gone = None;
-        answer.ok_or(NotAsked::Unknown)?
+        answer
     }
 
     /// Sends an input that gets an answer.
@@ -200,12 +227,12 @@ impl<M: Machine, A: Send + 'static> Machines<M, A> {
     /// Runs `job` on the machines' thread between two turns.
     ///
     /// # Errors
-    /// The job was not taken, or the machines stopped first.
+    /// The job was not taken, the machines stopped first, or the store is down.
     pub async fn visit<T: Send + 'static>(
         &self,
         job: impl FnOnce(&mut Partition<M>) -> T + Send + 'static,
     ) -> Result<T, NotTaken> {
-        self.0.driver.ask(job).await
+        super::ask(&self.0.context.ownership, &self.0.driver, job).await
     }
 
     /// Answers a request, if its caller still waits.

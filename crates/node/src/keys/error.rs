@@ -58,14 +58,21 @@ pub enum KeyError {
     /// Another node of the cluster may be at work; the text says how that is known.
     #[error("{0}")]
     NotAlone(String),
+    /// The cluster's store does not answer.
+    #[error("the store does not answer")]
+    StoreUnavailable,
+    /// The keys were restored or lost, and no operator has let the node resume.
+    #[error("the node has lost some of its data, so this request may have run before")]
+    OnHold,
 }
 
 impl KeyError {
     /// The refusal of a node that must not act.
     pub(super) fn inactive(refused: &Problem) -> Self {
-        match refused.wire().code == codes::NOT_ALONE.name {
-            true => Self::NotAlone(refused.line()),
-            false => Self::Stopped,
+        match refused.wire().code.as_str() {
+            code if code == codes::NOT_ALONE.name => Self::NotAlone(refused.line()),
+            code if code == codes::STORE_UNAVAILABLE.name => Self::StoreUnavailable,
+            _ => Self::Stopped,
         }
     }
 
@@ -161,6 +168,8 @@ impl From<KeyError> for Problem {
             KeyError::NotWritten => codes::NOT_WRITTEN,
             KeyError::Damaged => codes::DAMAGED,
             KeyError::NotAlone(_) => codes::NOT_ALONE,
+            KeyError::StoreUnavailable => codes::STORE_UNAVAILABLE,
+            KeyError::OnHold => codes::ON_HOLD,
         };
         let problem = Self::new(&code, error.to_string());
         match error {

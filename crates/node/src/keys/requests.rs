@@ -44,7 +44,7 @@ impl Keys {
         let begun = self.begin(scope, key, begin).await?;
         if waits {
             // Another node of the cluster may have begun to work in the meantime.
-            self.check_ownership().await?;
+            self.0.context.ownership.check_not_fenced().await?;
         }
         Ok(begun)
     }
@@ -69,6 +69,15 @@ impl Keys {
             return self.look(&scope, key, begin.fingerprint).await.map(BegunKey::Done);
         }
         let name = checks::name(&scope, key)?;
+        if self.hold().is_on() {
+            // Only a stored answer is known to be still true.
+            return match self.look(&scope, key, begin.fingerprint).await {
+                Err(KeyError::NotFound | KeyError::Running { .. } | KeyError::Unknown { .. }) => {
+                    Err(KeyError::OnHold)
+                }
+                looked => looked.map(BegunKey::Done),
+            };
+        }
         let checks::Begun { begin, runs_unknown, wait_ms } =
             checks::begin(begin, self.0.retention_ms)?;
         self.0.machines.check_room(RUNNING_MAX).await?;
@@ -262,7 +271,7 @@ impl Keys {
         match self.0.machines.ask(&name, input).await? {
             Answer::Released => {
                 tracing::warn!(scope, key, reason, by, "an operator released an idempotency key");
-                self.show(scope, key).await
+                Ok(self.find(scope, key).await?.0)
             }
             other => Err(KeyError::of(other)),
         }

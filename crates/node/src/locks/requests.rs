@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     context::Permit,
+    hold,
     host::NotAsked,
     operator::needed_reason,
     problem::{Problem, codes},
@@ -35,13 +36,14 @@ impl Locks {
         self.ownership().check().await?;
         let name = checks::name(name)?;
         let (wanted, wait_ms) = checks::acquire(wanted)?;
+        self.check_hold()?;
         if wait_ms > 0 {
             // It may wait for a long time, and must not keep others from being served.
             permit.wait()?;
         }
         let answer = self.ask_for(&name, wanted, wait_ms).await?;
         // Another node of the cluster may have begun to work in the meantime.
-        if let Err(not_alone) = self.ownership().check().await {
+        if let Err(not_alone) = self.ownership().check_not_fenced().await {
             if let Answer::Granted { token, .. } = answer {
                 self.release_later(&name, token);
             }
@@ -62,6 +64,14 @@ impl Locks {
                 Err(Problem::new(&codes::REQUEST_REUSED, detail))
             }
             other => Err(not_held(&name, other)),
+        }
+    }
+
+    /// Refuses to grant locks while others may have got them in a time that is lost.
+    pub(crate) fn check_hold(&self) -> Result<(), Problem> {
+        match self.hold().is_on() {
+            true => Err(hold::refusal("another holder may have the lock")),
+            false => Ok(()),
         }
     }
 
@@ -114,19 +124,20 @@ impl Locks {
             }
         }
         for (lease, waiting) in sent {
-            let why = match waiting?.await.unwrap_or(Err(NotAsked::Unknown)) {
-                Ok(Answer::Renewed { left_ms }) => {
-                    done.renewed.insert(lease, left_ms);
-                    continue;
-                }
-                Ok(Answer::Ended { end: End::Released }) => "released",
-                Ok(Answer::Ended { end: End::Lost }) => "lost",
-                Ok(Answer::Ended { end: End::TakenAway }) => "taken_away",
-                Ok(Answer::Ended { end: End::Forgotten }) => "forgotten",
-                Ok(_) => "unknown",
-                Err(NotAsked::Damaged) => "damaged",
-                Err(not_asked) => return Err(not_asked.into()),
-            };
+            let why =
+                match self.machines().answered(waiting?).await.unwrap_or(Err(NotAsked::Unknown)) {
+                    Ok(Answer::Renewed { left_ms }) => {
+                        done.renewed.insert(lease, left_ms);
+                        continue;
+                    }
+                    Ok(Answer::Ended { end: End::Released }) => "released",
+                    Ok(Answer::Ended { end: End::Lost }) => "lost",
+                    Ok(Answer::Ended { end: End::TakenAway }) => "taken_away",
+                    Ok(Answer::Ended { end: End::Forgotten }) => "forgotten",
+                    Ok(_) => "unknown",
+                    Err(NotAsked::Damaged) => "damaged",
+                    Err(not_asked) => return Err(not_asked.into()),
+                };
             done.lost.insert(lease, why.into());
         }
         Ok(done)
@@ -164,7 +175,7 @@ impl Locks {
             Answer::TakenAway { tokens } => {
                 tracing::warn!(lock = name, ?tokens, reason, by, "an operator took a lock away");
                 self.holders().forget(name, &tokens);
-                self.show(name).await
+                self.state(name).await
             }
             other => Err(not_held(name, other).cure("Look who has the lock now.")),
         }
@@ -176,6 +187,10 @@ impl Locks {
     /// The name is wrong, or the state could not be read.
     pub async fn show(&self, name: &str) -> Result<wire::Lock, Problem> {
         self.ownership().check().await?;
+        self.state(name).await
+    }
+
+    async fn state(&self, name: &str) -> Result<wire::Lock, Problem> {
         let (lock, now) = (checks::name(name)?, self.machines().now());
         let found = self.machines().visit(move |partition| partition.look(&lock)).await?;
         let (saved, live) = found.map_err(|_| NotAsked::Damaged)?.unwrap_or_default();

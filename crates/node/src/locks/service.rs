@@ -25,6 +25,7 @@ use super::{
 };
 use crate::{
     context::Context,
+    hold::Hold,
     host::{Answered, Machines, NotAsked, Partition},
     ownership::Ownership,
     tasks::Tasks,
@@ -32,6 +33,9 @@ use crate::{
 
 /// Most locks that are held or waited for: they are kept in memory.
 const LOCKS_MAX: usize = 1_000_000;
+
+/// No lease lasts longer without a renewal: the longest TTL and the longest delay.
+const LEASES_LAST: Duration = Duration::from_secs(25 * 60 * 60);
 
 /// The locks. Cheap to clone.
 #[derive(Clone)]
@@ -44,6 +48,7 @@ struct Shared {
     machines: Machines<Lock, Answer>,
     waits: Mutex<Waits>,
     holders: Holders,
+    hold: Hold,
     /// Part of every lease's name, so that nobody can make up the name of another's lease.
     secret: u64,
     granted: Counter,
@@ -77,7 +82,13 @@ impl Locks {
 
     fn load(context: &Context, retention: Duration, is_standalone: bool) -> Result<Self, LogError> {
         let log = context.storage.take_log(LogName::Locks)?;
-        let (machines, recovered) = Machines::open(log, &context.tasks, Record::at)?;
+        let hold = Hold::of(&*context.storage, LogName::Locks, &*log, LEASES_LAST)?;
+        let hold = if is_standalone { hold.without_operator() } else { hold };
+        let (machines, recovered) =
+            Machines::<Lock, _>::open(log, context, Record::at, |live, now| {
+                // Without a timer, the next step looks at all leases.
+                (live.now, live.ends, live.timers) = (now, Default::default(), Vec::new());
+            })?;
         let partition = &recovered.partition;
         let locks = Self(Arc::new(Shared {
             context: context.clone(),
@@ -85,6 +96,7 @@ impl Locks {
             machines: machines.clone(),
             waits: Mutex::default(),
             holders: Holders::of(partition.machines().map(|(lock, saved, _)| (lock, saved))),
+            hold,
             secret: partition.log_ref().id(),
             granted: Counter::default(),
             lost: Counter::default(),
@@ -122,6 +134,10 @@ impl Locks {
 
     pub(super) fn secret(&self) -> u64 {
         self.0.secret
+    }
+
+    pub(crate) fn hold(&self) -> &Hold {
+        &self.0.hold
     }
 
     pub(super) fn holders(&self) -> &Holders {

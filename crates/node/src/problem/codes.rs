@@ -4,15 +4,21 @@
 //! that is not in it. The answer is then 409 with the participant's own text.
 
 mod events;
+mod forwarding;
 mod groups;
 mod keys;
+mod loss;
 mod page;
 mod passing;
+mod store;
 
 pub use events::*;
+pub use forwarding::*;
 pub use groups::*;
 pub use keys::*;
+pub use loss::*;
 pub use page::markdown;
+pub use store::*;
 
 /// A stable code and what it means.
 #[derive(Clone, Copy, Debug)]
@@ -54,7 +60,7 @@ use codes;
 
 /// All codes, in the order of the page.
 pub fn all() -> impl Iterator<Item = &'static Code> {
-    [GENERAL, OF_KEYS, OF_EVENTS, OF_GROUPS].into_iter().flatten()
+    [GENERAL, OF_LOSS, OF_KEYS, OF_EVENTS, OF_GROUPS, OF_FORWARDING, OF_STORE].into_iter().flatten()
 }
 
 codes! {

@@ -23,17 +23,24 @@ use crate::{
 /// handlers' documentation by a test, because that code makes every build longer.
 pub const DOCUMENT: &str = include_str!("../../../../docs/openapi.json");
 
+pub(crate) const READY: &str = "ready\n";
+pub(crate) const METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+
 /// How long `/readyz` waits for the reason why the node is not ready.
 const REASON_WAIT: Duration = Duration::from_millis(100);
 
 /// The routes, and the roles that they need.
 pub(crate) fn routes() -> Routes<Api> {
+    let routes = fixed().on(Method::GET, "/metrics", Read, metrics);
+    routes.on(Method::GET, "/readyz", Access::Everybody, readyz)
+}
+
+/// The routes whose answers need no node.
+pub(crate) fn fixed<S: Clone + Send + Sync + 'static>() -> Routes<S> {
     Routes::default()
         .on(Method::GET, "/openapi.json", Read, openapi)
         .on(Method::GET, "/docs/errors.md", Read, errors)
-        .on(Method::GET, "/metrics", Read, metrics)
         .on(Method::GET, "/healthz", Access::Everybody, healthz)
-        .on(Method::GET, "/readyz", Access::Everybody, readyz)
 }
 
 /// The part of the OpenAPI document for this feature.
@@ -70,7 +77,8 @@ async fn healthz() -> &'static str {
     "ok\n"
 }
 
-/// Whether the node has recovered and accepts transactions. Needs no token.
+/// Whether the node has recovered and accepts transactions, or can forward them to the owner of its
+/// cluster. Needs no token.
 #[cfg_attr(feature = "openapi", utoipa::path(
     get, path = "/readyz", tag = "node",
     responses(
@@ -80,9 +88,15 @@ async fn healthz() -> &'static str {
     )
 ))]
 async fn readyz(State(api): State<Api>) -> Result<&'static str, Problem> {
+    readiness(&api).await.map(|()| READY)
+}
+
+/// Checks that a node is ready.
+pub(crate) async fn readiness(api: &Api) -> Result<(), Problem> {
     if api.is_ready() {
-        return Ok("ready\n");
+        return Ok(());
     }
+    api.coordinator().ownership().check_available()?;
     // Right after the start, the reason depends on resources, which may be down. This answer does
     // not wait for them.
     Err(match timeout(REASON_WAIT, api.why_inactive()).await.ok().flatten() {
@@ -98,6 +112,5 @@ async fn readyz(State(api): State<Api>) -> Result<&'static str, Problem> {
         content_type = "application/openmetrics-text; version=1.0.0; charset=utf-8"))
 ))]
 async fn metrics(State(api): State<Api>) -> impl IntoResponse {
-    let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-    ([(header::CONTENT_TYPE, kind)], api.metrics().await)
+    ([(header::CONTENT_TYPE, METRICS_TYPE)], api.metrics().await)
 }

@@ -12,7 +12,7 @@ use crate::{context::Permit, operator::needed_reason, problem::Problem};
 impl Groups {
     /// Checks that the node may act, and the name of a group.
     async fn admit(&self, name: &str) -> Result<Arc<str>, Problem> {
-        self.0.events.check_active().await?;
+        self.0.events.ownership().check().await?;
         checks::name(name)
     }
 
@@ -36,7 +36,7 @@ impl Groups {
     /// # Errors
     /// The filter is wrong.
     pub async fn list(&self, filter: wire::GroupFilter) -> Result<wire::GroupPage, Problem> {
-        self.0.events.check_active().await?;
+        self.0.events.ownership().check().await?;
         self.page(filter).await
     }
 
@@ -87,7 +87,7 @@ impl Groups {
         let taken = self.lease(&name, take, permit).await?;
         if waits {
             // If not, the lease ends by itself.
-            self.0.events.check_active().await?;
+            self.0.events.ownership().check_not_fenced().await?;
         }
         Ok(taken)
     }

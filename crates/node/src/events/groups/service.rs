@@ -26,6 +26,7 @@ use super::{
 use crate::{
     context::{Context, Permit},
     events::{Events, text::Writer},
+    hold::Hold,
     host::{Answered, Machines, NotAsked, Partition},
     problem::{Problem, codes},
 };
@@ -47,6 +48,8 @@ pub(super) struct Shared {
     /// A permit for each read of the event store.
     pub reads: Arc<Semaphore>,
     pub troubles: Troubles,
+    /// Never on, since a group may deliver an event again. It only tells of a loss.
+    hold: Hold,
     pub given: Counter,
     pub leases_over: Counter,
     pub parked: Counter,
@@ -60,12 +63,19 @@ impl Groups {
     /// The log could not be read; nothing has happened.
     pub fn open(context: &Context, events: Events) -> Result<Self, LogError> {
         let log = context.storage.take_log(LogName::Groups)?;
-        let (machines, recovered) = Machines::open(log, &context.tasks, Record::at)?;
+        let hold = Hold::of(&*context.storage, LogName::Groups, &*log, RETENTION)?;
+        hold.end();
+        let (machines, recovered) =
+            Machines::<Consumers, _>::open(log, context, Record::at, |live, now| {
+                live.now = now;
+                live.ends.clear();
+            })?;
         let groups = Self(Arc::new(Shared {
             machines: machines.clone(),
             events,
             reads: Arc::new(Semaphore::new(READS_MAX)),
             troubles: Troubles::default(),
+            hold,
             given: Counter::default(),
             leases_over: Counter::default(),
             parked: Counter::default(),
@@ -80,6 +90,10 @@ impl Groups {
     /// Finishes what was asked for, and closes the log. Leases go on after the next start.
     pub async fn stop(&self) {
         self.0.machines.stop().await;
+    }
+
+    pub(crate) fn hold(&self) -> &Hold {
+        &self.0.hold
     }
 
     /// Sends a request to a group, and waits for the answer.

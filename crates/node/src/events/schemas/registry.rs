@@ -142,7 +142,7 @@ pub(super) async fn offer(
         }
         Ok(AcceptedSchema { event_type, version, new, events_tried })
     };
-    events.blocking(offer).await?
+    events.write(offer).await?
 }
 
 /// All versions of a type, and how many stored events were tried with the new ones.
