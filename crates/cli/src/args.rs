@@ -1,11 +1,14 @@
 //! The command line.
 
+mod backup;
+mod cluster;
 #[cfg(feature = "demos")]
 mod demo;
 mod group;
 mod import;
 mod key;
 mod lock;
+mod loss;
 mod projection;
 #[cfg(feature = "demos")]
 mod proof;
@@ -29,10 +32,13 @@ pub use self::{
     proof::{Check, Lab, Sim, What},
 };
 pub use self::{
+    backup::{Backup, BackupCommand, Restore},
+    cluster::{Cluster, ClusterCommand, Store, StoreAt, StoreCommand},
     group::{Group, GroupCommand},
     import::{CsvOptions, Decimal, Import, Times},
     key::{Key, KeyCommand, OneKey},
     lock::{Guarded, Lock, LockCommand, RunLocked},
+    loss::{Loss, LossCommand},
     projection::{Projection, ProjectionCommand},
     proxy::Proxy,
     saga::{Saga, SagaCommand},
@@ -91,6 +97,16 @@ pub enum Command {
     Subject(Subject),
     /// List and check the databases, services and shards that take part.
     Resource(Resource),
+    /// After a restore or another loss: list what the node cannot know, and let it resume.
+    Loss(Loss),
+    /// Show the nodes of a cluster, and let its owner hand over.
+    Cluster(Cluster),
+    /// Print the SQL for the store of a cluster.
+    Store(Store),
+    /// Write a consistent backup of a node or a proxy, check one, or move a stopped node.
+    Backup(Backup),
+    /// Make a node's storage from a backup or a move.
+    Restore(Restore),
     /// Simulate: run larger models at random, with faults of every kind.
     #[cfg(feature = "demos")]
     Sim(Sim),
@@ -114,6 +130,10 @@ pub struct Serve {
     /// The data directory.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
+    /// Instead of it, the PostgreSQL of a cluster: postgres://user@host/database. Nodes with the
+    /// same store take over from each other.
+    #[arg(long, value_name = "URL")]
+    pub store: Option<String>,
     /// The address to listen on.
     #[arg(long, value_name = "ADDRESS:PORT")]
     pub listen: Option<String>,
@@ -141,7 +161,7 @@ pub struct Shard {
     #[arg(long, value_name = "NAME=URL")]
     pub peer: Vec<Pair>,
     /// The node to ask for decisions; with CLUSTER=, only about branches of that cluster.
-    /// Repeatable.
+    /// Repeatable. URL may list the nodes of one cluster, with commas between them.
     #[arg(long, value_name = "[CLUSTER=]URL")]
     pub coordinator: Vec<String>,
     /// A file with the token that callers must send.
@@ -167,7 +187,7 @@ pub struct Shard {
 
 #[derive(Args)]
 pub struct Node {
-    /// The node's address.
+    /// The node's address; for a cluster, those of its nodes with commas between them.
     #[arg(long, global = true, value_name = "URL", env = "HANDFAST_SERVER")]
     #[arg(default_value = "http://127.0.0.1:7400")]
     pub server: String,

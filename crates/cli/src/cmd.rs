@@ -1,9 +1,11 @@
 //! The commands. Each has a file.
 
+pub mod backup;
 pub mod barrier;
 #[cfg(feature = "demos")]
 pub mod check;
 pub mod check_service;
+pub mod cluster;
 #[cfg(feature = "demos")]
 pub mod demo;
 mod file;
@@ -12,6 +14,7 @@ pub mod key;
 #[cfg(feature = "demos")]
 pub mod lab;
 pub mod lock;
+pub mod loss;
 pub mod projection;
 pub mod proxy;
 pub mod resource;
@@ -21,6 +24,7 @@ pub mod serve;
 pub mod shard;
 #[cfg(feature = "demos")]
 pub mod sim;
+pub mod store;
 pub mod stream;
 pub mod subject;
 mod ticker;

@@ -62,6 +62,11 @@ fn run(command: Command, output: &Output) -> Result<Exit, Failure> {
             Command::Schema(args) => cmd::schema::run(args, output).await,
             Command::Projection(args) => cmd::projection::run(args, output).await,
             Command::Subject(args) => cmd::subject::run(args, output).await,
+            Command::Backup(args) => cmd::backup::run(args, output),
+            Command::Restore(args) => cmd::backup::restore::run(args, output),
+            Command::Loss(args) => cmd::loss::run(args, output).await,
+            Command::Cluster(args) => cmd::cluster::run(args, output).await,
+            Command::Store(args) => cmd::store::run(args, output),
             Command::Resource(args) => cmd::resource::run(args, output).await,
             #[cfg(feature = "demos")]
             Command::Sim(args) => cmd::sim::run(args, output),

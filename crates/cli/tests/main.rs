@@ -1,6 +1,7 @@
 //! The `handfast` command, run as users run it.
 #![allow(clippy::unwrap_used)]
 
+mod backup;
 mod demo;
 mod demo_locks;
 mod demo_saga;
@@ -18,6 +19,7 @@ mod node;
 mod projection;
 mod proof;
 mod released;
+mod restore;
 mod saga;
 mod schema;
 mod serve;

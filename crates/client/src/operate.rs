@@ -178,6 +178,23 @@ impl Handfast {
         self.asked(format!("/v1/resources/{}:reconcile", escape(resource)), json(page)).await
     }
 
+    /// What the node cannot know after a restore or another loss.
+    ///
+    /// # Errors
+    /// The node did not answer.
+    pub async fn loss(&self) -> Result<wire::Loss, Error> {
+        self.link.read("/v1/loss".into()).await
+    }
+
+    /// Lets a node that is on hold after a loss grant locks, and run new keys and transactions.
+    /// Returns what it still cannot know.
+    ///
+    /// # Errors
+    /// The node did not confirm the command. It is safe to send it again.
+    pub async fn resume(&self, reason: &str) -> Result<wire::Loss, Error> {
+        self.asked("/v1/loss:resume".into(), json(&Because { reason: reason.into() })).await
+    }
+
     /// Returns what a command would do. Nothing happens.
     ///
     /// # Errors

@@ -18,6 +18,7 @@ pub mod ownership;
 pub mod tasks;
 
 pub mod context;
+mod hold;
 pub mod host;
 pub mod peers;
 mod standalone;
@@ -30,6 +31,7 @@ mod template;
 
 pub mod coordinator;
 
+pub mod loss;
 pub mod sagas;
 
 mod node;

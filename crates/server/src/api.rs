@@ -4,10 +4,13 @@
 //! passes the [`door`](crate::http::door). Then its handler reads it, calls the node, and answers.
 //! The node checks the request, and whether it may act.
 
+pub(crate) mod backup;
+pub(crate) mod cluster;
 mod events;
 mod groups;
 pub(crate) mod keys;
 mod locks;
+mod loss;
 mod peers;
 mod projections;
 mod resources;
@@ -15,7 +18,7 @@ mod sagas;
 mod schemas;
 mod snapshots;
 mod subjects;
-mod system;
+pub(crate) mod system;
 mod transactions;
 
 use handfast_node::{Node, config::Config};
@@ -47,7 +50,7 @@ macro_rules! features {
     };
 }
 
-const ALL: [Feature; 13] = features![
+const ALL: [Feature; 16] = features![
     transactions,
     sagas,
     locks,
@@ -59,15 +62,17 @@ const ALL: [Feature; 13] = features![
     snapshots,
     projections,
     resources,
+    loss,
     peers,
+    backup,
+    cluster,
     system
 ];
 
 /// The whole API of a node, for callers on the network. It takes as many requests at once as are
 /// configured, or as the process's limit of open files allows.
 pub fn router(node: &Node, config: &Config) -> App {
-    let auth = Auth::new(config.tokens.clone(), !config.allow_remote_without_auth);
-    guarded(node, config, auth, Room::of(config))
+    guarded(node, config, network_auth(config), Room::of(config))
 }
 
 /// The whole API of a node, for callers in the same process. They need no token and have every
@@ -78,9 +83,17 @@ pub fn in_process_router(node: &Node, config: &Config) -> App {
 
 fn guarded(node: &Node, config: &Config, auth: Auth, room: Room) -> App {
     node.coordinator().limit_queue(room.requests);
-    Door::new(auth, room, config.limits.body_bytes_max)
-        .with_memory(config.limits.memory_bytes_max)
-        .guard(routes(), node.clone())
+    door(config, auth, room).guard(routes(), node.clone())
+}
+
+/// Who may call over the network.
+pub(crate) fn network_auth(config: &Config) -> Auth {
+    Auth::new(config.tokens.clone(), !config.allow_remote_without_auth)
+}
+
+/// A door with the configured limits.
+pub(crate) fn door(config: &Config, auth: Auth, room: Room) -> Door {
+    Door::new(auth, room, config.limits.body_bytes_max).with_memory(config.limits.memory_bytes_max)
 }
 
 /// Every request that a node answers, with the role that it needs.
@@ -88,7 +101,7 @@ pub fn listed() -> Vec<Listed> {
     routes().listed()
 }
 
-fn routes() -> Routes<Api> {
+pub(crate) fn routes() -> Routes<Api> {
     ALL.iter().fold(Routes::default(), |all, feature| all.and((feature.routes)()))
 }
 

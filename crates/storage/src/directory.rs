@@ -9,7 +9,8 @@
 //! | `parts/` | says which parts must be there, and how far each went (`roll.rs`) |
 //! | `subjects/` | an event store; not in `events/`, whose copies must not have the keys |
 //! | `sagas/`, `snapshots/` | a file for each document |
-//! | `projections.json`, `events/retention/clock`, `restored.json`, `resumed.json` | single documents |
+//! | `projections.json`, `restored.json`, `resumed.json` | single documents |
+//! | `events/retention/clock` | another one |
 //! | `restoring`, later `restored-from` | says that a restore is unfinished, or finished |
 //! | `moved.json` | says where the content went |
 

@@ -18,7 +18,9 @@ mod moved;
 mod parts;
 mod target;
 
-pub use contract::{Collection, Epochs, LogName, OpenError, Part, Storage, StoreName, check_document_name};
+pub use contract::{
+    Collection, Epochs, LogName, OpenError, Part, Storage, StoreName, check_document_name,
+};
 pub use directory::Directory;
 pub use memory::{InMemory, Memory};
 pub use moved::Moved;

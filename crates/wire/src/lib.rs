@@ -9,7 +9,9 @@ use utoipa::ToSchema;
 
 #[cfg(feature = "axum")]
 pub mod axum;
+mod backup;
 mod branch;
+mod cluster;
 mod dry_run;
 mod event;
 mod event_store;
@@ -18,6 +20,7 @@ mod group;
 pub mod header;
 mod key;
 mod lock;
+mod loss;
 mod new_event;
 mod not_null;
 #[cfg(feature = "openapi")]
@@ -34,12 +37,15 @@ pub mod template;
 mod transaction;
 mod work;
 
+pub use backup::*;
+pub use cluster::*;
 pub use dry_run::*;
 pub use event::*;
 pub use event_store::*;
 pub use group::*;
 pub use key::*;
 pub use lock::*;
+pub use loss::*;
 use not_null::not_null;
 pub use operate::*;
 pub use projection::*;

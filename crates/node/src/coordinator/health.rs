@@ -11,6 +11,7 @@ use handfast_wire as wire;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::{Coordinator, Inner, Rejected, reconcile, resource::Resource, runs::Runs, view};
+use crate::events::EVENTS;
 
 /// Most time for one check of a resource. A caller waits for it.
 const CHECK_WITHIN: Duration = Duration::from_secs(5);
@@ -71,7 +72,9 @@ impl Health {
 
 /// Handles the result of a search.
 pub(super) fn searched(inner: &Arc<Inner>, resource: &Arc<Resource>, found: &InDoubt) {
-    reconcile::after_change(inner, resource, found.server.as_deref());
+    // The event store can be replaced only between two starts.
+    let own = (resource.participant.kind() == EVENTS).then_some("this start");
+    reconcile::after_change(inner, resource, found.server.as_deref().or(own));
     if inner.health.searched(&resource.name, found) {
         let (tasks, inner, resource) = (&inner.tasks, Arc::clone(inner), Arc::clone(resource));
         tasks.spawn(async move { drop(check(&inner, &resource).await) });
@@ -97,6 +100,7 @@ async fn check(inner: &Inner, resource: &Resource) -> Vec<Finding> {
     let Inner { protocols, cluster, resources, .. } = inner;
     let checked = async {
         let mut findings = resource.participant.check().await;
+        findings.extend(inner.strangers.finding(inner, resource).await);
         findings.extend(protocols.check(&resource.name, cluster, resources).await);
         findings
     };

@@ -4,7 +4,8 @@
 //! part. So the node makes no call for it by itself: the calls are answered here, as broken, and
 //! the transaction is stuck until an operator has looked and lets it continue. A request that is
 //! not in the log may have run in the lost part, too, so the databases are searched for marks of
-//! its branches first.
+//! its branches first. Other participants have no marks, so after a restore such a request waits
+//! until an operator lets the node resume.
 
 use std::{
     collections::BTreeSet,
@@ -22,7 +23,11 @@ use handfast_core::{
 use handfast_log::{Position, sqlite::AcceptedLoss};
 use parking_lot::{Mutex, MutexGuard};
 
-use super::{Inner, Rejected, resource::Resource};
+use super::{Begin, Coordinator, Inner, Rejected, lost::LISTED_MAX, resource::Resource};
+use crate::{
+    hold::{self, Hold},
+    problem::Problem,
+};
 
 /// The answer to a call of a transaction that is held because of the loss.
 pub(super) const HELD: &str = "the node's log has lost its end since this transaction began, so \
@@ -38,14 +43,25 @@ pub(super) struct Loss {
     is_recent: AtomicBool,
     /// Whether the error about branches that stay prepared was logged.
     is_told: AtomicBool,
+    /// `None` if the coordinator runs without a node.
+    hold: Option<Hold>,
 }
 
 impl Loss {
-    pub(super) fn new(accepted: Option<AcceptedLoss>, held: Vec<String>) -> Self {
+    pub(super) fn new(
+        accepted: Option<AcceptedLoss>,
+        held: Vec<String>,
+        hold: Option<Hold>,
+    ) -> Self {
         let held = held.into_iter().map(Arc::from).collect();
         let is_recent = AtomicBool::new(accepted.is_some());
         let (held, is_told) = (Mutex::new(held), AtomicBool::new(false));
-        Self { accepted, held, is_recent, is_told }
+        Self { accepted, held, is_recent, is_told, hold }
+    }
+
+    /// The position at which the log went on after the loss.
+    pub(super) fn position(&self) -> Option<Position> {
+        self.accepted.map(|accepted| accepted.position)
     }
 
     /// Whether a run is from before the loss, so that the log may lack records of it.
@@ -80,6 +96,41 @@ impl Loss {
 
     fn lock(&self) -> MutexGuard<'_, BTreeSet<Arc<str>>> {
         self.held.lock()
+    }
+}
+
+impl Coordinator {
+    pub(crate) fn hold(&self) -> Option<&Hold> {
+        self.inner.loss.hold.as_ref()
+    }
+
+    /// The first of the transactions that wait for an operator because of the loss.
+    pub(crate) fn held(&self) -> Vec<String> {
+        self.inner.loss.lock().iter().take(LISTED_MAX).map(|gid| gid.to_string()).collect()
+    }
+
+    /// Whether [`Coordinator::check_hold`] has anything to check.
+    pub(super) fn is_on_hold(&self) -> bool {
+        self.hold().is_some_and(Hold::is_on) || self.inner.locks.hold().is_on()
+    }
+
+    /// Refuses a new transaction that wants locks which are on hold, or that may have run in the
+    /// lost time without leaving a mark.
+    pub(super) async fn check_hold(&self, begin: &Begin) -> Result<(), Problem> {
+        let inner = &self.inner;
+        if self.look(&begin.gid).await?.is_some() {
+            return Ok(());
+        }
+        let leaves_mark = |branch: &Branch| {
+            inner.resources.get(&branch.resource).is_none_or(|resource| resource.can.runs_sql)
+        };
+        let is_marked = !begin.branches.is_empty() && begin.branches.iter().all(leaves_mark);
+        if self.hold().is_some_and(Hold::is_on) && !begin.is_new && !is_marked {
+            // This answer says more.
+            inner.check_marks(&begin.gid.as_str().into(), &begin.branches).await?;
+            return Err(hold::refusal("a transaction with this gid may have run before"));
+        }
+        if begin.locks.names.is_empty() { Ok(()) } else { inner.locks.check_hold() }
     }
 }
 

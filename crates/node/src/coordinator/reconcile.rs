@@ -1,4 +1,4 @@
-//! Reconciliation: compares the data of a database with the log.
+//! Reconciliation: compares the data of a database, or of the event store, with the log.
 //!
 //! A standby that took over, or a restored copy, may lack the last transactions that were committed
 //! at the old server. Each branch left a mark with its work, so where the mark is missing, the work

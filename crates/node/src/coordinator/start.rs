@@ -14,17 +14,18 @@ use handfast_core::{
 use handfast_log::{LogError, NodeLog, Sqlite};
 use handfast_participants::{Claimant, Participant, Settings, Start};
 use handfast_runtime::Callers;
-use handfast_storage::{Collection, LogName, OpenError, Part};
+use handfast_storage::{Collection, LogName, OpenError, Part, Restored};
 
 use super::{
     Coordinator, Inner, admission::Admission, callers, callers::Results, deadlocks::Deadlocks,
-    dispatch, health, locking, loss::Loss, metrics::Metrics, ordered, protocols::Protocols,
+    dispatch, health, locking, loss::Loss, lost, metrics::Metrics, ordered, protocols::Protocols,
     reconcile, recovery, resource::Resource, runs::Runs,
 };
 use crate::{
     config::Config,
     context::Context,
     events::{EVENTS, EventStore, Events},
+    hold::Hold,
     host::{self, Recovered},
     locks::Locks,
     ownership::Ownership,
@@ -126,6 +127,7 @@ impl From<OpenError> for StartError {
 /// All that a coordinator is made of, in whichever way it starts.
 struct Parts {
     log: Box<dyn NodeLog>,
+    hold: Option<Hold>,
     locks: Locks,
     events: Events,
     configured: Vec<Settings>,
@@ -148,7 +150,14 @@ impl Coordinator {
     pub fn open(context: &Context, settings: CoordinatorSettings) -> Result<Self, StartError> {
         let CoordinatorSettings { config, locks, events, participants } = settings;
         let log = context.storage.take_log(LogName::Transactions)?;
+        let retention = Duration::from_millis(config.retention_ms);
+        let hold = Hold::of(&*context.storage, LogName::Transactions, &*log, retention)?;
+        // An operator who makes the file `accept-loss` has looked at the participants before.
+        if Restored::of(&*context.storage)?.is_none() {
+            hold.end();
+        }
         Self::from_parts(Parts {
+            hold: Some(hold),
             configured: config.resources(log.cluster(), start_of(&*log)),
             log,
             locks,
@@ -157,7 +166,7 @@ impl Coordinator {
             paxos_acceptors: config.paxos_acceptors.clone(),
             recovery_interval: Duration::from_millis(config.recovery_interval_ms),
             open_max: config.open_max,
-            retention: Duration::from_millis(config.retention_ms),
+            retention,
             tasks: context.tasks.clone(),
             owns_tasks: false,
             ownership: context.ownership.clone(),
@@ -174,6 +183,7 @@ impl Coordinator {
         Self::from_parts(Parts {
             configured: (settings.resources)(log.cluster(), start_of(&*log)),
             log,
+            hold: None,
             locks: settings.locks,
             events: settings.events,
             given: Vec::new(),
@@ -190,7 +200,7 @@ impl Coordinator {
     fn from_parts(parts: Parts) -> Result<Self, StartError> {
         let Parts { log, locks, configured, open_max, tasks, ownership, .. } = parts;
         let (cluster, reader, metrics) = (log.cluster().clone(), log.reader(), Metrics::new());
-        let loss = Loss::new(log.accepted_loss(), log.held()?);
+        let loss = Loss::new(log.accepted_loss(), log.held()?, parts.hold);
         let runs = Runs::new(log.epoch(), open_max);
         let mut protocols = Protocols::new(parts.paxos_acceptors);
         for one in &configured {
@@ -215,6 +225,7 @@ impl Coordinator {
             reader,
             servers: reconcile::Servers::new(),
             health: health::Health::default(),
+            strangers: lost::Strangers::default(),
             locks,
             metrics,
             loss,

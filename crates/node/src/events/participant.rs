@@ -12,11 +12,11 @@ use handfast_core::{
 };
 use handfast_events::{
     NodeStore, limits,
-    store::{self, Append, BranchState, Command, Conflict, Found, Receipt},
+    store::{self, Append, BranchState, Check, Command, Conflict, Expect, Found, Receipt},
 };
 use handfast_participants::{
-    Asked, Branch, Capabilities, Finding, InDoubt, Level, Participant, Party, Pending, Prepared,
-    Unreachable, Wait, refusal,
+    Asked, Branch, Capabilities, Finding, InDoubt, Level, Mark, Participant, Party, Pending,
+    Prepared, Unreachable, Wait, refusal,
 };
 use handfast_runtime::now_ms;
 use handfast_wire::{AppendEvents, AppendedEvents};
@@ -241,6 +241,10 @@ impl Participant for EventStore {
         })
     }
 
+    fn marks(&self, branches: Vec<(BranchId, Proof)>) -> Asked<'_, Vec<Mark>> {
+        Box::pin(self.ask(move |store| branches.iter().map(|(id, _)| mark(store, id)).collect()))
+    }
+
     fn waits(&self) -> Asked<'_, Vec<Wait>> {
         let wait = |(waiter, holder): (&BranchId, &BranchId)| Wait {
             waiter: Party::Branch(waiter.clone()),
@@ -266,6 +270,23 @@ impl Participant for EventStore {
             };
             vec![Finding { level, code: "event_store", message, cure: cure.into() }]
         })
+    }
+}
+
+/// Whether the store has the events of a branch. It keeps the end of every branch, and tells it to
+/// whoever prepares that branch again. The check cannot pass, so nothing is written.
+fn mark(store: &dyn NodeStore, branch: &BranchId) -> Result<Mark, String> {
+    let never = Check::Stream { stream: EVENTS.into(), expect: Expect::Version(1 << 62) };
+    let append = Append { checks: vec![never], ..Append::default() };
+    match store.carry_out(Command::Prepare { branch: branch.to_string(), append }, now_ms()) {
+        // It is still prepared, or had only checks.
+        Ok(receipt) if receipt.versions.is_empty() => Ok(Mark::Unknown),
+        Ok(_) => Ok(Mark::Present),
+        Err(store::Refusal::Conflict(_) | store::Refusal::Branch(BranchState::RolledBack)) => {
+            Ok(Mark::Missing)
+        }
+        Err(store::Refusal::Damaged(_)) => Ok(Mark::Unknown),
+        Err(why) => Err(why.to_string()),
     }
 }
 

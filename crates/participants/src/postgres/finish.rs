@@ -302,6 +302,36 @@ impl Session {
         Ok(found)
     }
 
+    /// The marks of our cluster from a time on, each with its gid.
+    pub(super) async fn marks_since(
+        &self,
+        since_ms: u64,
+        limit: usize,
+    ) -> Result<Vec<(BranchId, String)>, Fault> {
+        let Ok(table) = &self.table else { return Ok(Vec::new()) };
+        let look = format!(
+            "SELECT branch, gid FROM {table} WHERE at >= to_timestamp({}) \
+             AND strpos(branch, $1) = 1 ORDER BY at LIMIT {limit}",
+            since_ms / 1_000
+        );
+        let ours = format!("{}{}_", BranchId::PREFIX, self.shared.marks.cluster);
+        let mut found = Vec::new();
+        for row in self.client().query(&look, &[&ours]).await? {
+            found.extend(BranchId::parse(row.try_get(0)?).zip(row.try_get(1)?));
+        }
+        Ok(found)
+    }
+
+    /// The prepared branches of all clusters in this database.
+    pub(super) async fn all_prepared(&self) -> Result<Vec<BranchId>, Fault> {
+        const LIST: &str = "SELECT gid FROM pg_prepared_xacts WHERE database = current_database()";
+        let mut found = Vec::new();
+        for row in self.client().query(LIST, &[]).await? {
+            found.extend(BranchId::parse(row.try_get(0)?));
+        }
+        Ok(found)
+    }
+
     /// The prepared transactions of this database.
     pub(super) async fn in_doubt(&self) -> Result<InDoubt, Fault> {
         const LIST: &str = "SELECT gid, \

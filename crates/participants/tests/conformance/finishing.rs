@@ -203,6 +203,8 @@ pub async fn others_are_counted_and_left_alone(bed: &dyn Bed) {
     assert_eq!(list.own, []);
     // Other cases on the same server come and go.
     assert!(list.foreign >= 3, "{} before, {} now", before, list.foreign);
+    let all = db.all_prepared().await.expect("the server is there");
+    assert!(all.iter().any(|branch| branch.to_string() == others[0]), "{all:?}");
     for name in others {
         bed.abort_foreign(name).await;
     }

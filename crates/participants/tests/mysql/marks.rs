@@ -179,6 +179,8 @@ async fn marks_tell_what_is_committed() {
     assert_eq!(marks, [Mark::Unknown], "it may have left none");
     assert_eq!(db.marks_of("order-1".into()).await.unwrap(), [ids[0].clone()]);
     assert_eq!(db.marks_of("order-2".into()).await.unwrap(), []);
+    assert_eq!(db.marks_since(0, 9).await.unwrap(), [(ids[0].clone(), "order-1".into())]);
+    assert_eq!(db.marks_since(2_100_000_000_000, 9).await.unwrap(), []);
     assert_eq!(db.abort(ids[2].clone(), proofs[2].clone()).await, Ack::Finished);
     bed.sql(&format!("DROP TABLE {}.handfast_marker", bed.db)).await;
     assert_eq!(db.marks(all).await.unwrap(), [Mark::Unknown; 3]);

@@ -47,6 +47,9 @@ async fn committed_branches_leave_a_mark_and_others_do_not() {
         [Mark::Present, Mark::Missing, Mark::Present, Mark::Unknown, Mark::Unknown, Mark::Unknown];
     assert_eq!(marks, wanted);
     let named = |id: &BranchId| Arc::from(id.to_string());
+    let since = db.marks_since(0, 9).await.unwrap();
+    assert_eq!(since, [&held, &done].map(|id| (id.clone(), id.to_string())));
+    assert_eq!(db.marks_since(2_100_000_000_000, 9).await.unwrap(), []);
     assert_eq!(db.marks_of(named(&done)).await.unwrap(), [done]);
     assert_eq!(db.marks_of(named(&held)).await.unwrap(), [held]);
     assert_eq!(db.marks_of(named(&open)).await.unwrap(), []);

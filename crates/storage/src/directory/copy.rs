@@ -41,8 +41,8 @@ pub(super) fn settle(data_dir: &Path) -> Result<(), LogError> {
     replace(&file, home.as_bytes(), true).map_err(fault("write", &file))
 }
 
-/// Without the device, whose number may change with each mount. A new file may get the number of one
-/// that was just removed, so the time of its birth counts, too.
+/// Without the device, whose number may change with each mount. A new file may get the number of
+/// one that was just removed, so the time of its birth counts, too.
 fn identity(data_dir: &Path) -> Option<String> {
     let found = fs::metadata(data_dir.join(PARTS)).ok()?;
     let born = found.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
@@ -76,8 +76,8 @@ pub(super) fn check(data_dir: &Path, original: &Path, parts: &[Part]) -> Result<
     })
 }
 
-/// If the loss of the log of transactions is accepted in a copy, or in an empty directory, the other
-/// parts lack that time, too. A copy is then the same as a restored backup.
+/// If the loss of the log of transactions is accepted in a copy, or in an empty directory, the
+/// other parts lack that time, too. A copy is then the same as a restored backup.
 pub(super) fn spread_loss(data_dir: &Path, is_copy: bool) -> Result<(), LogError> {
     let entry = |part| Entry { data_dir, part };
     let locks = entry(Part::Log(LogName::Locks));

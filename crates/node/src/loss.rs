@@ -1,0 +1,160 @@
+//! The operator's list of what a node cannot know after a restore or another loss.
+
+use std::sync::Arc;
+
+use handfast_log::LogError;
+use handfast_storage::{Part, Restored, Storage, StoreName};
+use handfast_wire as wire;
+
+use crate::{
+    context::Context,
+    coordinator::Coordinator,
+    events::Groups,
+    hold::Hold,
+    keys::Keys,
+    locks::Locks,
+    operator::needed_reason,
+    problem::{Problem, codes},
+};
+
+/// What the loss of each part means, and what to do.
+const MEANINGS: [(&str, &str); 10] = [
+    (
+        "directory",
+        "Its files are copies, or were moved to another disk. If the original has run since they \
+         were copied, work may be done twice: stop the node, and see \"A copied directory\" in \
+         docs/how-to/recover.md.",
+    ),
+    (
+        "transactions",
+        "Those of the lost time are unknown. If one is sent again, its steps run again with new \
+         idempotency keys, unless a database has its mark. Ask the services what they have done.",
+    ),
+    (
+        "locks",
+        "A lock that was granted in the lost time looks free. Stop the work under locks, or wait \
+         for the longest TTL. Fencing tokens go on rising if the clock is right.",
+    ),
+    (
+        "keys",
+        "A request that ended in the lost time runs again if its client repeats it. Stop the \
+         clients that still retry, or check what their requests did.",
+    ),
+    ("groups", "Events that were handled in the lost time are delivered again. None is skipped."),
+    (
+        "events",
+        "Those of the lost time are gone, and streams that were deleted then are back. Positions \
+         skip ahead, but versions are used again. Rebuild what readers made from lost events. \
+         `handfast resource reconcile events` lists committed transactions that lack theirs.",
+    ),
+    ("schemas", "Register those of the lost time again, in the same order."),
+    ("retention", "Rules that were changed in the lost time are as before. Check them now."),
+    (
+        "subjects",
+        "People who were forgotten in the lost time can be read again: forget them again. Data \
+         under keys that are lost cannot be read.",
+    ),
+    ("sagas", "Apply the definitions of the lost time again."),
+];
+
+/// What a node has lost. Cheap to clone.
+#[derive(Clone)]
+pub struct Losses {
+    context: Context,
+    coordinator: Coordinator,
+    locks: Locks,
+    keys: Keys,
+    groups: Groups,
+    restored: Option<Arc<Restored>>,
+}
+
+impl Losses {
+    /// Logs what is lost, if anything is.
+    pub(crate) fn open(
+        context: &Context,
+        coordinator: Coordinator,
+        (locks, keys, groups): (Locks, Keys, Groups),
+        restored: Option<Restored>,
+    ) -> Self {
+        let (context, restored) = (context.clone(), restored.map(Arc::new));
+        let losses = Self { context, coordinator, locks, keys, groups, restored };
+        let wire::Loss { on_hold, parts, held, backup, from_ms, .. } = losses.known();
+        let (on_hold, held) = (on_hold.join(", "), held.len());
+        let parts: Vec<_> = parts.into_iter().map(|lost| lost.part).collect();
+        let parts = parts.join(", ");
+        if !on_hold.is_empty() {
+            tracing::error!(
+                on_hold,
+                parts,
+                held,
+                backup,
+                from_ms,
+                "THE NODE IS ON HOLD after a loss: read `handfast loss status`, then run \
+                 `handfast loss resume`"
+            );
+        } else if !parts.is_empty() || held > 0 {
+            tracing::warn!(parts, held, "data may be missing: see `handfast loss status`");
+        }
+        losses
+    }
+
+    /// What the node cannot know. Asks the resources if the log of transactions has had a loss.
+    ///
+    /// # Errors
+    /// The node must not answer, or its log cannot be read.
+    pub async fn status(&self) -> Result<wire::Loss, Problem> {
+        self.context.ownership.check().await?;
+        let mut loss = self.known();
+        self.coordinator.add_lost(&mut loss).await?;
+        Ok(loss)
+    }
+
+    /// Ends the hold, and returns what the node still cannot know. Held transactions go on waiting
+    /// for commands of their own. `by` is the operator.
+    ///
+    /// # Errors
+    /// The request is wrong, or the hold may not have ended.
+    pub async fn resume(&self, because: wire::Because, by: &str) -> Result<wire::Loss, Problem> {
+        self.context.ownership.check().await?;
+        let (reason, losses) = (needed_reason(because.reason)?, self.clone());
+        let end = move || Hold::end_all(&*losses.context.storage, &losses.holds());
+        let ended = self.context.tasks.blocking(end).await.unwrap_or(Err(LogError::Broken));
+        ended.map_err(|error| Problem::new(&codes::NOT_WRITTEN, error.to_string()))?;
+        tracing::warn!(reason, by, "an operator let the node resume after a loss");
+        self.status().await
+    }
+
+    fn holds(&self) -> Vec<&Hold> {
+        let others = [self.locks.hold(), self.keys.hold(), self.groups.hold()];
+        self.coordinator.hold().into_iter().chain(others).collect()
+    }
+
+    /// What is known without asking anybody.
+    fn known(&self) -> wire::Loss {
+        let (holds, storage): (_, &dyn Storage) = (self.holds(), &*self.context.storage);
+        let mut loss = wire::Loss::default();
+        loss.on_hold.extend(holds.iter().filter(|it| it.is_on()).map(|it| it.name().into()));
+        loss.until_ms = holds.iter().filter_map(|hold| hold.lost_at_ms()).max();
+        loss.held = self.coordinator.held();
+        let is_recent = self.coordinator.hold().and_then(Hold::lost_at_ms).is_some();
+        let restored = self.restored.as_deref().filter(|_| is_recent);
+        if let Some(restored) = restored.filter(|restored| restored.backup != Restored::COPY) {
+            (loss.backup, loss.from_ms) =
+                (Some(restored.backup.clone()), Some(restored.taken_at_ms));
+        }
+        let has_loss = |name| storage.store(name).is_some_and(|store| store.loss().is_some());
+        let stores = StoreName::ALL.into_iter().filter(|name| has_loss(*name));
+        let logs = holds.iter().filter(|hold| hold.lost_at_ms().is_some()).map(|hold| hold.name());
+        let lost: Vec<_> = logs.chain(stores.map(|name| Part::Store(name).name())).collect();
+        for (part, meaning) in MEANINGS {
+            let is_lost = match part {
+                "directory" => storage.is_copy(),
+                _ => restored.is_some() || lost.contains(&part),
+            };
+            loss.parts.extend(
+                is_lost.then(|| wire::LostPart { part: part.into(), meaning: meaning.into() }),
+            );
+        }
+        loss
+    }
+}

@@ -1,0 +1,61 @@
+//! What the node cannot know after a restore or another loss.
+
+use axum::{
+    Extension,
+    extract::{Request, State},
+    http::Method,
+};
+use handfast_client::wire;
+
+use crate::{
+    api::Api,
+    http::{
+        Problem,
+        asked::NoQuery,
+        auth::{
+            Caller,
+            Role::{Operate, Read},
+        },
+        body::{self, Json},
+        door::Routes,
+    },
+};
+
+/// The routes, and the roles that they need.
+pub(crate) fn routes() -> Routes<Api> {
+    let routes = Routes::default().on(Method::GET, "/v1/loss", Read, loss);
+    routes.on(Method::POST, "/v1/loss:resume", Operate, resume)
+}
+
+/// The part of the OpenAPI document for this feature.
+#[cfg(feature = "openapi")]
+#[derive(utoipa::OpenApi)]
+#[openapi(paths(loss, resume))]
+pub(crate) struct Document;
+
+/// Lists what the node cannot know after a restore or another loss.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    get, path = "/v1/loss", tag = "node",
+    responses((status = 200, description = "Empty lists without a loss.", body = wire::Loss))
+))]
+async fn loss(State(api): State<Api>, _: NoQuery) -> Result<Json<wire::Loss>, Problem> {
+    Ok(Json(api.losses().status().await?))
+}
+
+/// Ends the hold after a loss: the node grants locks, and runs new keys and transactions again.
+///
+/// Transactions that were unfinished at the loss go on waiting for commands of their own.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    post, path = "/v1/loss:resume", tag = "node",
+    request_body = wire::Because,
+    responses((status = 200, description = "What the node still cannot know.", body = wire::Loss))
+))]
+async fn resume(
+    State(api): State<Api>,
+    Extension(Caller(by)): Extension<Caller>,
+    _: NoQuery,
+    request: Request,
+) -> Result<Json<wire::Loss>, Problem> {
+    let because: wire::Because = body::json_or_empty(request).await?;
+    Ok(Json(api.losses().resume(because, &by).await?))
+}

@@ -1,0 +1,59 @@
+//! What a node cannot know after a restore or another loss.
+
+use serde::{Deserialize, Serialize};
+
+#[cfg(feature = "openapi")]
+use utoipa::ToSchema;
+
+/// What a node cannot know, because a part of its data was lost or restored.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Loss {
+    /// What the node refuses until an operator lets it resume: `transactions`, `locks`, `keys`.
+    pub on_hold: Vec<String>,
+    /// The id of the backup that was restored last.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<String>,
+    /// From when on work may be lost, in milliseconds since 1970; absent if that is not known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from_ms: Option<u64>,
+    /// Until when work may be lost; absent if that is not known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub until_ms: Option<u64>,
+    /// The parts that may lack something. Empty if nothing is lost.
+    pub parts: Vec<LostPart>,
+    /// The transactions that were unfinished at the loss, and wait for an operator: at most 1000.
+    pub held: Vec<String>,
+    /// What resources show of transactions that the node's log lacks: at most 1000 branches of each
+    /// kind for each resource.
+    pub branches: Vec<LostBranch>,
+    /// Why these lists may be incomplete.
+    pub incomplete: Vec<String>,
+}
+
+/// A part of a node's data that may lack something.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+pub struct LostPart {
+    /// Its name, such as `locks`; or `directory` if the whole data directory is a copy.
+    pub part: String,
+    /// What follows from that, and what to do.
+    pub meaning: String,
+}
+
+/// A branch of a transaction that the node's log lacks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+pub struct LostBranch {
+    /// The resource that has it.
+    pub resource: String,
+    /// Its id there.
+    pub id: String,
+    /// Whether it has committed. Otherwise it is prepared, and an operator must end it.
+    pub committed: bool,
+    /// The gid of its transaction, where the resource tells it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gid: Option<String>,
+}
