@@ -22,6 +22,8 @@ use crate::{backoff::Backoff, wire::Problem};
 pub(crate) const ANSWER_BYTES_MAX: usize = 8 << 20;
 /// The one code of status 503 with which a node says that it works.
 pub(crate) const BUSY: &str = "busy";
+/// The code with which a standby says that the owner's answer is lost.
+pub(crate) const UNKNOWN: &str = "unknown";
 /// A round is one attempt at each address, or at one that is busy.
 const ROUNDS_MAX: u32 = 64;
 const FIRST_WAIT: Duration = Duration::from_millis(50);
@@ -245,6 +247,7 @@ fn is_final(method: &Method, answer: &Answer) -> bool {
         "events_unreadable" => true,
         // The node stops, and can answer after its next start.
         "not_written" => false,
+        UNKNOWN => false,
         _ => method == Method::GET && !problem.retryable,
     })
 }

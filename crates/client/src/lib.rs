@@ -30,8 +30,10 @@
 //! never an error.
 
 mod backoff;
+mod backup;
 pub mod barrier;
 mod client;
+mod cluster;
 pub mod decider;
 mod event;
 pub mod fence;
@@ -64,6 +66,7 @@ mod transaction;
 #[cfg(any(feature = "idempotency-redis", feature = "locks-etcd", feature = "locks-redis"))]
 mod undo;
 
+pub use backup::Backup;
 pub use client::Handfast;
 pub use event::Events;
 pub use group::{Group, Worker};

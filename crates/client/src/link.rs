@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 
 use crate::{
     Error, Handfast, Shard,
-    http::{Answer, Ask, Call, Carrier, Fault, Pool, Transport},
+    http::{Answer, Ask, Call, Carrier, Fault, Pool, Transport, UNKNOWN},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -222,6 +222,9 @@ impl Link {
 
     pub fn error(&self, answer: &Answer, status: u16) -> Error {
         match answer.problem() {
+            Some(problem) if problem.code == UNKNOWN => {
+                Error::NoAnswer { url: self.url(), why: problem.detail }
+            }
             Some(problem) => Error::of(problem, status),
             None => Error::NotHandfast { url: self.url(), why: format!("HTTP status {status}") },
         }

@@ -6,6 +6,7 @@
 
 pub mod table;
 
+mod cluster;
 mod hidden;
 mod layers;
 mod named;
@@ -24,6 +25,7 @@ use handfast_participants::{Settings, Start};
 
 use self::layers::Layers;
 pub use self::{
+    cluster::{ClusterConfig, StoreConfig},
     hidden::Hidden,
     named::{Resource, Speaks, Token},
     role::Role,
@@ -184,7 +186,8 @@ impl fmt::Display for Fault {
 }
 
 impl Config {
-    /// Reads and checks all settings, and the secrets that they name.
+    /// Reads and checks all settings, and the secrets that they name. Those of a store are refused:
+    /// see [`Config::load_with_store`].
     ///
     /// # Errors
     /// All errors at once. Nothing has been started.
@@ -196,6 +199,7 @@ impl Config {
         let mut layers = Layers::collect(file, env, flags);
         let config = Self::read(&mut layers);
         config.check_together(&mut layers);
+        cluster::refuse(&mut layers, "this program cannot be a node of a cluster");
         layers.finish().map(|warnings| Self { warnings, ..config })
     }
 

@@ -108,6 +108,11 @@ impl Layers {
         names
     }
 
+    /// Whether the value comes from the user, and is not the default.
+    pub(super) fn is_given(&self, key: &str) -> bool {
+        self.given.contains_key(key)
+    }
+
     /// The value as text; `None` if there is neither a value nor a default.
     pub(super) fn text(&self, key: &str) -> Option<String> {
         let default = || table::find(key).map(|s| s.default).unwrap_or_default();

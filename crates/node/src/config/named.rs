@@ -126,12 +126,7 @@ impl Resource {
         } else if let Some(why) = misread(&url) {
             from.fault(&key("url"), why);
         }
-        let tls = match from.choice(&key("tls")).as_deref() {
-            Some("verify") => TlsMode::Verify,
-            Some("verify-ca") => TlsMode::VerifyCa,
-            Some("auto") if !is_loopback(&url) => TlsMode::Verify,
-            _ => TlsMode::Off,
-        };
+        let tls = tls_mode(from, &key("tls"), &url);
         Self {
             name: name.into(),
             speaks: from.parsed(&key("url"), speaks),
@@ -191,6 +186,16 @@ impl Resource {
     }
 }
 
+/// Whether connections to the database at `url` are encrypted, by the setting `key`.
+pub(super) fn tls_mode(from: &mut Layers, key: &str, url: &str) -> TlsMode {
+    match from.choice(key).as_deref() {
+        Some("verify") => TlsMode::Verify,
+        Some("verify-ca") => TlsMode::VerifyCa,
+        Some("auto") if !is_loopback(url) => TlsMode::Verify,
+        _ => TlsMode::Off,
+    }
+}
+
 /// Why a token cannot be used, if so.
 fn unusable(token: &str) -> Option<String> {
     if token.trim() != token {
@@ -212,7 +217,7 @@ fn speaks(url: &str) -> Result<Speaks, &'static str> {
 
 /// Finds a password that is not escaped. A part of it would be taken for the host, and looked up on
 /// the network. That must never happen.
-fn misread(url: &str) -> Option<&'static str> {
+pub(super) fn misread(url: &str) -> Option<&'static str> {
     let (scheme, rest) = url.split_once("://")?;
     let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
     // Paths of services can contain an `@`.

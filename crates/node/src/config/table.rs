@@ -60,6 +60,7 @@ impl Kind {
 pub const NAMED: [&str; 2] = ["resources.", "auth.tokens."];
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+const TLS_MODES: &[&str] = &["auto", "off", "verify", "verify-ca"];
 
 const fn text(
     key: &'static str,
@@ -98,7 +99,8 @@ pub const SETTINGS: &[Setting] = &[
         "data_dir",
         "a directory",
         "./handfast-data",
-        "Where the log is kept. Made if missing. One process owns it at a time.",
+        "Where the log is kept. Made if missing. One process owns it at a time. A node \
+         with a `store.url` has none.",
     ),
     text(
         "listen",
@@ -121,6 +123,20 @@ pub const SETTINGS: &[Setting] = &[
         "Whose branches are ours: part of every branch's name in the databases. Made at random \
          and kept in the data directory if not given. Two nodes with different logs must never \
          share it.",
+    ),
+    text(
+        "advertise",
+        "`http://` or `https://`, a host and a port",
+        "",
+        "With a store: where other nodes reach this one. If not given, the address in `listen`; if \
+         that is 0.0.0.0 or `[::]`, with the machine's host name.",
+    ),
+    text(
+        "node_name",
+        "1 to 255 visible ASCII characters",
+        "",
+        "With a store: what `handfast cluster status` calls this node. Each node needs its own. If \
+         not given, the host and port of `advertise`.",
     ),
     number(
         "recovery_interval_ms",
@@ -156,6 +172,50 @@ pub const SETTINGS: &[Setting] = &[
          any F, the node counted among them. If not given, the first two shards that speak with \
          peers.",
     ),
+    secret(
+        "store.url",
+        "`postgres://`, with one host or several",
+        "The PostgreSQL that holds all state, instead of `data_dir`. Nodes with the same store are \
+         one cluster. A password is better kept in `secret_file` or `secret_env`.",
+    ),
+    text("store.secret_file", "a file", "", "The file that holds the password."),
+    text("store.secret_env", "a variable's name", "", "The variable that holds the password."),
+    text(
+        "store.ca_file",
+        "a PEM file",
+        "",
+        "The authorities to trust, instead of the public ones.",
+    ),
+    choice("store.tls", TLS_MODES, "auto", "Whether connections are encrypted, as for a resource."),
+    text("store.schema", "a schema's name", "handfast", "Where the tables are. Made if missing."),
+    choice(
+        "store.durability",
+        &["replicated", "single"],
+        "replicated",
+        "`replicated` refuses a store whose commits wait for no synchronous standby. `single` \
+         accepts it: a fail-over or a lost disk can then lose what was acknowledged.",
+    ),
+    number(
+        "store.takeover_after_ms",
+        (500, 600_000, "ms"),
+        "1500",
+        "How long the owner may be silent before a standby takes over. Give all nodes the same.",
+    ),
+    text(
+        "store.subjects_key_file",
+        "a file",
+        "",
+        "The file that holds the key, of at least 32 bytes, with which the keys of subjects are \
+         encrypted in the store. All nodes need the same.",
+    ),
+    text("store.subjects_key_env", "a variable's name", "", "The variable that holds that key."),
+    text(
+        "store.old_subjects_key_file",
+        "a file",
+        "",
+        "While that key is replaced: the file that holds the one before it.",
+    ),
+    text("store.old_subjects_key_env", "a variable's name", "", "Or the variable that holds it."),
     number(
         "keys.retention_ms",
         (KEYS_RETAIN_MS_MIN, 3650 * DAY_MS, "ms"),
@@ -261,6 +321,12 @@ pub const SETTINGS: &[Setting] = &[
          speaks only TLS.",
     ),
     text("tls.key_file", "a PEM file", "", "The private key of `tls.cert_file`."),
+    text(
+        "tls.ca_file",
+        "a PEM file",
+        "",
+        "With a store: the authorities to trust for other nodes, instead of the public ones.",
+    ),
     choice(
         "auth.tokens.<name>.role",
         &["read", "write", "operate"],
@@ -307,7 +373,7 @@ pub const SETTINGS: &[Setting] = &[
     ),
     choice(
         "resources.<name>.tls",
-        &["auto", "off", "verify", "verify-ca"],
+        TLS_MODES,
         "auto",
         "Whether a database connection is encrypted. `verify` checks the certificate's authority \
          and host name, `verify-ca` only its authority in `ca_file`. `auto` is `off` for a \
