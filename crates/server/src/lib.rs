@@ -3,6 +3,7 @@
 //! The node itself is [`handfast_node`]. This crate reads a request, calls the node, and answers.
 
 mod api;
+pub mod cluster;
 pub mod features;
 pub mod http;
 pub mod logging;

@@ -5,6 +5,7 @@ mod admission;
 mod api;
 mod bulk;
 mod calls;
+mod cluster;
 mod codes;
 mod config;
 mod contract;

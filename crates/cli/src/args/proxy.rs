@@ -29,6 +29,7 @@ pub struct Proxy {
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// Keep the keys at this node instead, so that several proxies of one service can share them.
+    /// For a cluster, list its nodes with commas between them.
     #[arg(long, value_name = "URL", requires = "scope")]
     pub server: Option<String>,
     /// The name of the service at the node. Keys of different scopes are different keys.

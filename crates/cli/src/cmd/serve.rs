@@ -1,6 +1,11 @@
 //! `handfast serve`: runs a node.
 
-use handfast_server::config::Config;
+use std::fmt::Display;
+
+use handfast_server::{
+    cluster::{self, ClusterError},
+    config::Config,
+};
 
 use crate::{
     args::Serve,
@@ -12,6 +17,7 @@ pub async fn run(args: Serve) -> Result<Exit, Failure> {
     if let Some(directory) = args.data_dir {
         flags.push(("data_dir".into(), directory.to_string_lossy().into_owned()));
     }
+    flags.extend(args.store.map(|url| ("store.url".into(), url)));
     if let Some(listen) = args.listen {
         flags.push(("listen".into(), listen));
     }
@@ -22,10 +28,19 @@ pub async fn run(args: Serve) -> Result<Exit, Failure> {
     for setting in args.set {
         flags.push(setting.parts("--set")?);
     }
-    let config = Config::load(args.config.as_deref(), super::settings(), &flags)
-        .map_err(|e| Failure::new(Exit::Usage, e.to_string()))?;
+    let (config, cluster) =
+        Config::load_with_store(args.config.as_deref(), super::settings(), &flags)
+            .map_err(|e| Failure::new(Exit::Usage, e.to_string()))?;
     handfast_server::logging::start(&config);
     let stop = super::stop_signal()?;
-    let ended = handfast_server::serve(config, stop).await;
-    ended.map(|()| Exit::Ok).map_err(|e| Failure::new(Exit::No, format!("failed to serve: {e}")))
+    let failed =
+        |exit, error: &dyn Display| Failure::new(exit, format!("failed to serve: {error}"));
+    match cluster {
+        None => handfast_server::serve(config, stop).await.map_err(|e| failed(Exit::No, &e))?,
+        Some(cluster) => cluster::serve(config, cluster, stop).await.map_err(|e| match e {
+            ClusterError::Setting { .. } => failed(Exit::Usage, &e),
+            _ => failed(Exit::No, &e),
+        })?,
+    }
+    Ok(Exit::Ok)
 }

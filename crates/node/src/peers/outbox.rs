@@ -47,9 +47,15 @@ struct Counts {
 impl Outbox {
     /// Starts the task that sends the messages; `name` is the peer's, for log lines.
     pub fn start(tasks: &Tasks, name: String, caller: Caller) -> Self {
+        Self::start_among(tasks, name, vec![caller])
+    }
+
+    /// As [`Outbox::start`], for a peer with several addresses. After a failed request, the next
+    /// messages go to the next one.
+    pub fn start_among(tasks: &Tasks, name: String, callers: Vec<Caller>) -> Self {
         let (queue, waiting) = mpsc::channel(QUEUE_MAX);
         let counts = Arc::new(Counts::default());
-        tasks.spawn(deliver(name, caller, waiting, Arc::clone(&counts)));
+        tasks.spawn(deliver(name, callers, waiting, Arc::clone(&counts)));
         Self { queue, counts }
     }
 
@@ -73,18 +79,19 @@ impl Outbox {
 
 async fn deliver(
     name: String,
-    caller: Caller,
+    callers: Vec<Caller>,
     mut waiting: mpsc::Receiver<Message>,
     counts: Arc<Counts>,
 ) {
     let mut failed_before = false;
-    loop {
+    let mut callers = callers.iter().cycle().peekable();
+    while let Some(&caller) = callers.peek() {
         let mut messages = Vec::new();
         if waiting.recv_many(&mut messages, MESSAGES_MAX).await == 0 {
             return;
         }
         let count = messages.len() as u64;
-        match send(&caller, Messages { messages }).await {
+        match send(caller, Messages { messages }).await {
             Ok(()) => {
                 counts.sent.fetch_add(count, Ordering::Relaxed);
                 failed_before = false;
@@ -95,6 +102,7 @@ async fn deliver(
                 if !std::mem::replace(&mut failed_before, true) {
                     tracing::warn!(peer = name, why, "messages to a peer are lost");
                 }
+                callers.next();
                 tokio::time::sleep(PAUSE).await;
             }
         }

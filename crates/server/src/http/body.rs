@@ -65,19 +65,32 @@ impl<T: Serialize> IntoResponse for Json<T> {
     }
 }
 
+/// Reads a body without decoding it, to pass it on.
+pub(crate) async fn as_sent(
+    body: Body,
+    Bound(max): Bound,
+    place: &Place,
+) -> Result<Bytes, Problem> {
+    let longest = body.size_hint().exact().map_or(max, |length| length as usize);
+    let bytes = receive(body, max, reserve(Some(place), longest)).await?;
+    place.shrink_to(bytes.len() * COPIES);
+    Ok(bytes)
+}
+
 async fn bytes(request: Request) -> Result<Bytes, Problem> {
     let max = request.extensions().get().map_or(0, |Bound(max)| *max);
-    // A client that announces its body and waits for permission to send it gets this answer before
-    // it sends it.
-    if request.body().size_hint().lower() > max as u64 {
-        return Err(too_large(max));
-    }
     let (parts, body) = request.into_parts();
     let place = parts.extensions.get::<Place>();
+    let kept = place.and_then(Place::take_body);
+    let keeper = place.filter(|_| kept.is_some());
+    let body = kept.unwrap_or(body);
     let is_encoded = parts.headers.contains_key(header::CONTENT_ENCODING);
     let declared = body.size_hint().exact().filter(|_| !is_encoded);
     let longest = declared.map_or(max, |length| length as usize);
     let mut bytes = receive(body, max, reserve(place, longest)).await?;
+    if let Some(place) = keeper {
+        place.keep_body(bytes.clone().into());
+    }
     if is_encoded {
         if bytes.len() <= FREE_BYTES {
             reserve(place, longest).await?;
@@ -111,6 +124,11 @@ async fn receive(
     max: usize,
     reserve: impl Future<Output = Result<(), Problem>>,
 ) -> Result<Bytes, Problem> {
+    // A client that announces its body and waits for permission to send it gets this answer before
+    // it sends it.
+    if body.size_hint().lower() > max as u64 {
+        return Err(too_large(max));
+    }
     let declared = body.size_hint().lower() as usize;
     let (mut body, mut bytes) = (Limited::new(body, max), Vec::new());
     let (mut until, mut reserve) = (Instant::now() + BODY_TIMEOUT, Some(reserve));

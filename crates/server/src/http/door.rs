@@ -5,6 +5,7 @@
 //! an [`App`], and only [`Door::guard`] creates one, so that no route can be without checks. The
 //! one exception is the proxy: whether a request is allowed is decided by the service behind it.
 
+mod app;
 mod place;
 mod routes;
 
@@ -24,8 +25,14 @@ use handfast_participants::http::BODY_BYTES_MAX;
 use tokio::sync::Semaphore;
 use tracing::Instrument;
 
-pub(crate) use self::place::{Place, Unchanged};
-pub use self::routes::{Access, Listed, Routes};
+pub use self::{
+    app::App,
+    routes::{Access, Listed, Routes},
+};
+pub(crate) use self::{
+    app::Switch,
+    place::{Place, Unchanged},
+};
 use super::{
     Problem,
     auth::{Auth, Role},
@@ -35,14 +42,18 @@ use super::{
     room::Room,
 };
 
-const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
+pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 /// The maximum length of a path in the log, in characters.
 const LOGGED_CHARS_MAX: usize = 256;
 
 /// Decides by its path whether a request that is allowed is served now.
 type Condition = dyn Fn(&str) -> BoxFuture<'static, Result<(), Problem>> + Send + Sync;
 
-/// Decides which requests reach a handler.
+/// Calls the handler of a request that is allowed, and gets the request's id.
+type Around = dyn Fn(&str, Request, Next) -> BoxFuture<'static, Response> + Send + Sync;
+
+/// Decides which requests reach a handler. Clones share their capacity.
+#[derive(Clone)]
 pub struct Door {
     auth: Auth,
     callers: Arc<Semaphore>,
@@ -53,24 +64,8 @@ pub struct Door {
     memory: Arc<Memory>,
     peers_memory: Arc<Memory>,
     body_bytes_max: usize,
-    condition: Option<Box<Condition>>,
-}
-
-/// An API with all checks, ready to be served.
-#[derive(Clone)]
-pub struct App(Router);
-
-impl App {
-    /// Passes all requests to another service, which checks them itself.
-    pub(crate) fn of_proxy(router: Router) -> Self {
-        Self(router)
-    }
-}
-
-impl From<App> for Router {
-    fn from(app: App) -> Self {
-        app.0
-    }
+    condition: Option<Arc<Condition>>,
+    around: Option<Arc<Around>>,
 }
 
 /// The transaction that a response concerns, if its path does not name it.
@@ -90,8 +85,17 @@ impl Door {
         let [callers, peers, waiting] = [room.requests, room.peers, room.waiting]
             .map(|places| Arc::new(Semaphore::new(places)));
         let [memory, peers_memory] = [(); 2].map(|()| Arc::new(Memory::new(memory::DEFAULT_BYTES)));
-        let condition = None;
-        Self { auth, callers, peers, waiting, memory, peers_memory, body_bytes_max, condition }
+        Self {
+            auth,
+            callers,
+            peers,
+            waiting,
+            memory,
+            peers_memory,
+            body_bytes_max,
+            condition: None,
+            around: None,
+        }
     }
 
     /// Sets the memory budget of the callers' requests.
@@ -104,7 +108,15 @@ impl Door {
         self,
         condition: impl Fn(&str) -> BoxFuture<'static, Result<(), Problem>> + Send + Sync + 'static,
     ) -> Self {
-        Self { condition: Some(Box::new(condition)), ..self }
+        Self { condition: Some(Arc::new(condition)), ..self }
+    }
+
+    /// Leaves it to `around` to call the handlers of all requests that need a role.
+    pub(crate) fn around(
+        self,
+        around: impl Fn(&str, Request, Next) -> BoxFuture<'static, Response> + Send + Sync + 'static,
+    ) -> Self {
+        Self { around: Some(Arc::new(around)), ..self }
     }
 
     /// Puts the checks in front of the routes.
@@ -121,11 +133,11 @@ impl Door {
         let router = router
             .fallback(no_such_route.layer(nowhere.clone()))
             .method_not_allowed_fallback(wrong_method.layer(nowhere));
-        App(router.with_state(state))
+        App::new(router.with_state(state))
     }
 
     /// Checks a request: first for free capacity, then for a token with the right role.
-    async fn admit(&self, access: Access, mut request: Request, next: Next) -> Response {
+    async fn admit(&self, access: Access, id: &str, mut request: Request, next: Next) -> Response {
         let (places, memory, body_bytes_max) = match access {
             Access::Everybody => return next.run(request).await,
             // Peers may send as much as the protocol allows, whatever the limit for callers is.
@@ -149,7 +161,11 @@ impl Door {
                 request.extensions_mut().insert(Bound(body_bytes_max));
                 request.extensions_mut().insert(place.clone());
                 let is_get = request.method() == Method::GET;
-                place.charge(next.run(request).await, is_get).await
+                let response = match &self.around {
+                    None => next.run(request).await,
+                    Some(around) => around(id, request, next).await,
+                };
+                place.charge(response, is_get).await
             }
             Err(denied) => Problem::from(denied).into_response(),
         }
@@ -166,7 +182,7 @@ async fn enter(State(entrance): State<Entrance>, request: Request, next: Next) -
     // At the level `debug`, all lines of a request carry its id and gid.
     let span = tracing::debug_span!("request", %id, gid = tracing::field::Empty);
     let began = Instant::now();
-    let answered = AssertUnwindSafe(door.admit(access, request, next)).catch_unwind();
+    let answered = AssertUnwindSafe(door.admit(access, &id, request, next)).catch_unwind();
     let answered = answered.instrument(span.clone()).await;
     let _entered = span.entered();
     let mut response = answered.unwrap_or_else(|_| {

@@ -164,7 +164,7 @@ impl Listener {
     /// This is not a part of [`serve`](Self::serve), because generic functions are compiled in the
     /// crate that calls them, and the command line is not compiled for speed.
     fn spawn(&self, stream: TcpStream, place: Place, app: &App) {
-        let (tls, app) = (self.tls.clone(), Router::from(app.clone()));
+        let (tls, app) = (self.tls.clone(), app.clone());
         tokio::spawn(serve_connection(stream, tls, app, self.connections.stopping(), place));
     }
 
@@ -183,7 +183,7 @@ impl Listener {
 async fn serve_connection(
     stream: TcpStream,
     tls: Option<TlsAcceptor>,
-    app: Router,
+    app: App,
     stopping: Stopping,
     place: Place,
 ) {
@@ -198,7 +198,7 @@ async fn serve_connection(
 async fn choose_protocol(
     stream: TcpStream,
     tls: Option<TlsAcceptor>,
-    app: Router,
+    app: App,
     stopping: Stopping,
     connection: &Arc<Connection>,
 ) {
@@ -217,8 +217,8 @@ async fn choose_protocol(
         }
         (Some(_), false) => {
             tracing::info!("a client speaks plain HTTP, and this port only TLS");
-            requests(stream, Router::new().fallback(async || only_tls()), stopping, connection)
-                .await;
+            let refusal = App::new(Router::new().fallback(async || only_tls()));
+            requests(stream, refusal, stopping, connection).await;
         }
         (Some(tls), true) => {
             match tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {
@@ -234,12 +234,12 @@ fn only_tls() -> Problem {
     Problem::new(&codes::TLS_NEEDED, "the request came in plain text, and this port speaks TLS")
 }
 
-async fn requests<S>(stream: S, app: Router, mut stopping: Stopping, connection: &Arc<Connection>)
+async fn requests<S>(stream: S, app: App, mut stopping: Stopping, connection: &Arc<Connection>)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let answer = service_fn(|request: Request<Incoming>| {
-        let (app, connection) = (app.clone(), Arc::clone(connection));
+        let (app, connection) = (app.routes(), Arc::clone(connection));
         async move {
             if !connection.begin() {
                 return Err(io::Error::from(io::ErrorKind::ConnectionAborted));

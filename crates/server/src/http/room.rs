@@ -33,6 +33,13 @@ impl Room {
         Self::new(config.limits.connections_max, config.limits.requests_max, outwards)
     }
 
+    /// The capacity of a node of a cluster. A request that it forwards takes a second file.
+    pub(crate) fn in_cluster(config: &Config) -> Self {
+        let outwards: usize = config.resources.iter().map(|one| one.connections_max).sum();
+        let files = OWN_FILES + open_files().saturating_sub(OWN_FILES + outwards) / 2;
+        Self::within(files, config.limits.connections_max, config.limits.requests_max, 0)
+    }
+
     /// The capacity for callers in the same process, who need no files.
     pub(crate) fn in_process(config: &Config) -> Self {
         Self::within(usize::MAX, config.limits.connections_max, config.limits.requests_max, 0)
@@ -41,9 +48,7 @@ impl Room {
     /// The capacity if callers may have these numbers of connections and requests. `outwards` is
     /// the number of connections that the process opens itself.
     pub fn new(connections: usize, requests: usize, outwards: usize) -> Self {
-        let files = getrlimit(Resource::Nofile).current;
-        let files = files.map_or(usize::MAX, |max| usize::try_from(max).unwrap_or(usize::MAX));
-        Self::within(files, connections, requests, outwards)
+        Self::within(open_files(), connections, requests, outwards)
     }
 
     fn within(files: usize, connections: usize, requests: usize, outwards: usize) -> Self {
@@ -71,6 +76,12 @@ impl Room {
             );
         }
     }
+}
+
+/// The process's limit of open files.
+fn open_files() -> usize {
+    let files = getrlimit(Resource::Nofile).current;
+    files.map_or(usize::MAX, |max| usize::try_from(max).unwrap_or(usize::MAX))
 }
 
 /// Raises the limit of open files to the maximum that the system grants. Shells and service

@@ -1,6 +1,10 @@
 //! The coordinators and peers with which a shard finishes its branches in doubt.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+    time::Duration,
+};
 
 use handfast_core::{
     id::{BranchId, Cluster, check_name},
@@ -18,7 +22,7 @@ use handfast_participants::{
     },
     tls,
 };
-use hyper::{Method, StatusCode};
+use hyper::{Method, StatusCode, body::Bytes};
 use rustls::ClientConfig;
 
 use super::{
@@ -54,8 +58,8 @@ impl Peers {
         let tls =
             tls::trusting(config.ca_file.as_deref()).map_err(|why| format!("ca_file: {why}"))?;
         let outbox = |name: &str, to: &Remote| {
-            let caller =
-                caller(to, &tls, 1).map_err(|why| format!("{name} cannot be called: {why}"))?;
+            let caller = caller(&to.url, to, &tls, 1)
+                .map_err(|why| format!("{name} cannot be called: {why}"))?;
             Ok::<_, String>(Outbox::start(tasks, name.into(), caller))
         };
         let shard = |(name, to): (&String, &Remote)| Ok((name.clone(), outbox(name, to)?));
@@ -63,9 +67,14 @@ impl Peers {
             let cluster = cluster.as_deref().map(Cluster::new).transpose();
             let cluster = cluster.map_err(|why| format!("no cluster has this name: {why}"))?;
             let name = coordinator_name(&cluster);
-            let inquiries = caller(to, &tls, Coordinator::CONNECTIONS_MAX)
-                .map_err(|why| format!("{name} cannot be called: {why}"))?;
-            Ok((cluster, Coordinator { inquiries, outbox: outbox(&name, to)? }))
+            let callers = |connections_max| {
+                let all = addresses(&to.url).map(|url| caller(url, to, &tls, connections_max));
+                let all: Result<Vec<_>, _> = all.collect();
+                all.map_err(|why| format!("{name} cannot be called: {why}"))
+            };
+            let inquiries = callers(Coordinator::CONNECTIONS_MAX)?;
+            let outbox = Outbox::start_among(tasks, name.clone(), callers(1)?);
+            Ok((cluster, Coordinator { inquiries, current: AtomicUsize::new(0), outbox }))
         };
         Ok(Self {
             shards: config.peers.iter().map(shard).collect::<Result<_, String>>()?,
@@ -180,9 +189,12 @@ impl Peers {
     }
 }
 
-/// A node that decides about branches of this shard.
+/// A node, or the nodes of a cluster, that decide about branches of this shard.
 pub(super) struct Coordinator {
-    inquiries: Caller,
+    /// One for each address.
+    inquiries: Vec<Caller>,
+    /// The address that answered last.
+    current: AtomicUsize,
     outbox: Outbox,
 }
 
@@ -194,8 +206,7 @@ impl Coordinator {
 
     /// Asks what was decided about a branch.
     pub(super) async fn ask(&self, branch: &BranchId) -> Inquired {
-        let path = format!("/v1/inquiries/{branch}");
-        let answer = self.inquiries.call(Method::GET, &path, Vec::new(), Self::WITHIN).await;
+        let answer = self.get(&format!("/v1/inquiries/{branch}")).await;
         // Any answer shows that the coordinator is alive. It also counts as alive if it was not
         // asked because all connections were busy.
         let (inquired, why) = match answer {
@@ -214,6 +225,31 @@ impl Coordinator {
         tracing::debug!(%branch, %why, "the coordinator did not say what it decided");
         inquired
     }
+
+    /// Asks at each address until one can answer. The error is that of a silent node only if all
+    /// are silent.
+    async fn get(&self, path: &str) -> Result<(StatusCode, Bytes), CallError> {
+        let (first, count) = (self.current.load(Relaxed), self.inquiries.len());
+        let mut best = Err(CallError::NotSent("there is no address".into()));
+        for at in (first..first + count).map(|at| at % count) {
+            match self.inquiries[at].call(Method::GET, path, Vec::new(), Self::WITHIN).await {
+                refused @ Ok((StatusCode::SERVICE_UNAVAILABLE, _)) => best = refused,
+                answer @ (Ok(_) | Err(CallError::Busy)) => {
+                    self.current.store(at, Relaxed);
+                    return answer;
+                }
+                silent if best.is_err() => best = silent,
+                _ => {}
+            }
+        }
+        best
+    }
+}
+
+/// The addresses in a list with commas. A comma in the path of the only address is a part of it.
+fn addresses(list: &str) -> impl Iterator<Item = &str> {
+    let is_list = list.matches("://").count() > 1;
+    list.split(move |letter| is_list && letter == ',').map(str::trim)
 }
 
 fn coordinator_name(cluster: &Option<Cluster>) -> String {
@@ -223,7 +259,12 @@ fn coordinator_name(cluster: &Option<Cluster>) -> String {
     }
 }
 
-fn caller(to: &Remote, tls: &ClientConfig, connections_max: usize) -> Result<Caller, String> {
-    let (url, token, tls) = (&*to.url, to.token.as_deref().map(Into::into), tls.clone());
+fn caller(
+    url: &str,
+    to: &Remote,
+    tls: &ClientConfig,
+    connections_max: usize,
+) -> Result<Caller, String> {
+    let (token, tls) = (to.token.as_deref().map(Into::into), tls.clone());
     Caller::new(CallSettings { url, token, tls, connections_max, connect_timeout: CONNECT_TIMEOUT })
 }

@@ -57,9 +57,9 @@ fn settings(from: &str, config: Option<&Path>) -> Result<Settings, String> {
         true => ("from", vec![("resources.from.url".to_owned(), from.to_owned())]),
         false => (from, Vec::new()),
     };
-    let config = Config::load(config, crate::cmd::settings(), &flags);
+    let config = Config::load_with_store(config, crate::cmd::settings(), &flags);
     let cluster = Cluster::new("import").expect("it is a name");
-    let all = config.map_err(|error| error.to_string())?.resources(&cluster, Start::default());
+    let all = config.map_err(|error| error.to_string())?.0.resources(&cluster, Start::default());
     let found = all.into_iter().find(|settings| settings.name == name);
     found.ok_or_else(|| "--from names no resource in --config".into())
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::{
-    body::{Bytes, HttpBody as _},
+    body::{Body, Bytes, HttpBody as _},
     response::{IntoResponse, Response},
 };
 use futures_util::future::BoxFuture;
@@ -40,6 +40,7 @@ struct Shared {
 struct Taken {
     place: OwnedSemaphorePermit,
     memory: Option<Reservation>,
+    body: Option<Body>,
 }
 
 /// The body of a response, which keeps its memory until the connection drops it.
@@ -60,7 +61,18 @@ impl Place {
         waiting: Arc<Semaphore>,
         budget: Arc<Memory>,
     ) -> Self {
-        Self(Arc::new(Shared { taken: Mutex::new(Taken { place, memory: None }), waiting, budget }))
+        let taken = Mutex::new(Taken { place, memory: None, body: None });
+        Self(Arc::new(Shared { taken, waiting, budget }))
+    }
+
+    /// Keeps the body of the request here, so that it can be sent again after the handler has
+    /// answered. Whoever reads it puts it back.
+    pub(crate) fn keep_body(&self, body: Body) {
+        self.0.taken.lock().body = Some(body);
+    }
+
+    pub(crate) fn take_body(&self) -> Option<Body> {
+        self.0.taken.lock().body.take()
     }
 
     /// Counts a long response in the budget while it is sent. The outcome of a change is sent even

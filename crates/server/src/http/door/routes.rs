@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 
 use axum::{
+    Router,
     handler::Handler,
     http::Method,
     routing::{MethodFilter, MethodRouter, on},
@@ -86,6 +87,26 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
     pub fn and(mut self, others: Self) -> Self {
         self.0.extend(others.0);
         self
+    }
+
+    /// Puts other routes in the place of those with the same method and path.
+    pub(crate) fn replace(mut self, others: Self) -> Self {
+        self.0.retain(|old| !others.0.iter().any(|new| (&new.0, new.1) == (&old.0, old.1)));
+        self.and(others)
+    }
+
+    /// The same routes with the same access, but all with one handler.
+    pub(crate) fn answered_by<H: Handler<T, ()>, T: 'static>(self, handler: H) -> Routes<()> {
+        self.0.into_iter().fold(Routes::default(), |routes, (method, path, access, _)| {
+            routes.on(method, path, access, handler.clone())
+        })
+    }
+
+    /// The handlers without any check, for requests that have passed a door already.
+    pub(crate) fn unguarded(&self, state: S) -> Router {
+        let routes = self.0.iter().map(|(_, path, _, handler)| (path, handler.clone()));
+        let router = routes.fold(Router::new(), |all, (path, handler)| all.route(path, handler));
+        router.with_state(state)
     }
 
     /// All requests that the API accepts.

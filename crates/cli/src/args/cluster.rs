@@ -1,0 +1,54 @@
+//! `handfast cluster` and `handfast store`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use super::{Node, Pair};
+
+#[derive(Args)]
+pub struct Cluster {
+    #[command(flatten)]
+    pub node: Node,
+    #[command(subcommand)]
+    pub command: ClusterCommand,
+}
+
+#[derive(Subcommand)]
+pub enum ClusterCommand {
+    /// Show the nodes, the owner and the store. Exits with 1 if there is no owner, or the store
+    /// cannot be written.
+    Status,
+    /// Make a standby the owner. Requests wait meanwhile, and the old owner becomes a standby.
+    Handover,
+}
+
+#[derive(Args)]
+pub struct Store {
+    #[command(subcommand)]
+    pub command: StoreCommand,
+}
+
+#[derive(Subcommand)]
+pub enum StoreCommand {
+    /// Print the SQL that creates a store's tables, for a role that may not create them itself.
+    Schema {
+        /// The schema, as in the setting store.schema.
+        #[arg(long, value_name = "NAME", default_value = "handfast")]
+        schema: String,
+    },
+}
+
+/// A store, for commands that use it without a node.
+#[derive(Args)]
+pub struct StoreAt {
+    /// The store of a cluster: postgres://user@host/database.
+    #[arg(id = "store", long = "store", value_name = "URL")]
+    pub url: Option<String>,
+    /// A node's TOML file of settings. Those of the store are read from it.
+    #[arg(long, value_name = "FILE")]
+    pub config: Option<PathBuf>,
+    /// A setting of the store, such as store.durability=single; repeatable.
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub set: Vec<Pair>,
+}

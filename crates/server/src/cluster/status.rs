@@ -1,0 +1,149 @@
+//! The cluster as this node sees it: for `/v1/cluster`, and as metrics.
+
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use handfast_client::wire::{ClusterNode, ClusterStatus, NodeRole, StoreHealth, StorePrimary};
+use handfast_postgres::{self as postgres, NodeStatus, Status};
+use prometheus_client::{
+    encoding::text::encode_registry,
+    metrics::{
+        family::Family,
+        gauge::{ConstGauge, Gauge},
+    },
+    registry::Registry,
+};
+use tokio::{task::spawn_blocking, time::timeout};
+
+use super::state::{Seat, State};
+
+/// People and monitoring ask most when the store hangs.
+const STORE_WITHIN: Duration = Duration::from_secs(1);
+/// How long the owner's own metrics may take. They may read from the store.
+const NODE_WITHIN: Duration = Duration::from_secs(3);
+
+impl State {
+    /// Asks the store, and keeps its answer. Returns why there is none.
+    async fn refresh(self: &Arc<Self>) -> Result<(), String> {
+        let why_not = || self.why_no_store().unwrap_or_else(|| "no answer in time".into());
+        let store = self.store.get().ok_or_else(why_not)?.clone();
+        let asked = async {
+            let (turn, state) = (Arc::clone(&self.asking).lock_owned().await, Arc::clone(self));
+            let ask = move || {
+                let _turn = turn;
+                store.status().map(|status| *state.last_status.lock() = Some(status))
+            };
+            spawn_blocking(ask).await.ok()
+        };
+        let answered = timeout(STORE_WITHIN, asked).await.ok().flatten().ok_or_else(why_not)?;
+        answered.map_err(|error| error.to_string())
+    }
+
+    /// Whether another node is alive. The error says why the store cannot tell.
+    pub async fn has_other(self: &Arc<Self>) -> Result<bool, String> {
+        self.refresh().await?;
+        let is_other = |node: &NodeStatus| node.member != self.me && role(node) != NodeRole::Dead;
+        Ok(self.last_status.lock().iter().flat_map(|status| &status.nodes).any(is_other))
+    }
+
+    pub async fn status(self: &Arc<Self>) -> ClusterStatus {
+        let mut health = StoreHealth::default();
+        health.error = self.refresh().await.err();
+        health.is_up = health.error.is_none();
+        let mut status = ClusterStatus::default();
+        status.node.clone_from(&self.me.name);
+        status.cluster = self.store.get().map(|store| store.cluster().to_string());
+        status.epoch = Some(self.epoch.load(Relaxed));
+        status.owner = match &*self.seat.borrow() {
+            Seat::Here(..) | Seat::Opening => Some(self.me.name.clone()),
+            Seat::Elsewhere(owner) => Some(owner.member.name.clone()),
+            Seat::Vacant | Seat::Closed => None,
+        };
+        if let Some(last) = &*self.last_status.lock() {
+            // Either may be the newer one.
+            if health.is_up && Some(last.epoch) >= status.epoch {
+                status.epoch = Some(last.epoch);
+                status.owner = last.owner.as_ref().map(|owner| owner.name.clone());
+            }
+            status.nodes = last.nodes.iter().map(node).collect();
+            health.primary = Some(primary(last));
+        }
+        if self.node().is_some() && status.owner.as_ref() == Some(&self.me.name) {
+            status.role = NodeRole::Owner;
+        }
+        status.store = Some(health);
+        status
+    }
+
+    /// The metrics of the cluster, and at the owner those of the node.
+    pub async fn metrics(self: &Arc<Self>) -> String {
+        let of_node = async { timeout(NODE_WITHIN, self.node()?.metrics()).await.ok() };
+        let (status, of_node) = tokio::join!(self.status(), of_node);
+        let mut registry = Registry::with_prefix("handfast");
+        let help = "Times that this node has become the owner";
+        registry.register("cluster_takeovers", help, self.takeovers.clone());
+        let help = "Requests that this node has sent to the owner; each attempt counts";
+        registry.register("cluster_forwarded", help, self.forwarded.clone());
+        register(&status, &mut registry);
+        let mut text = String::new();
+        encode_registry(&mut text, &registry).expect("a string takes all");
+        text + of_node.as_deref().unwrap_or("# EOF\n")
+    }
+}
+
+fn register(status: &ClusterStatus, registry: &mut Registry) {
+    let store = status.store.as_ref().filter(|store| store.is_up);
+    let mut gauge = |name, help, value: u32| registry.register(name, help, ConstGauge::new(value));
+    gauge("cluster_owner", "1 if this node is the owner", (status.role == NodeRole::Owner).into());
+    gauge("cluster_epoch", "The newest epoch that this node knows", status.epoch.unwrap_or(0));
+    gauge("store_up", "1 if the store has answered just now", store.is_some().into());
+    let Some(primary) = store.and_then(|store| store.primary.as_ref()) else { return };
+    gauge("store_read_only", "1 if the store refuses to write", primary.is_read_only.into());
+    gauge("store_standbys", "Servers that replicate the store", primary.standbys);
+    if let Some(count) = primary.synchronous_standbys {
+        gauge("store_synchronous_standbys", "Servers that confirm each commit", count);
+    }
+    let latency = ConstGauge::new(primary.latency_ms / 1e3);
+    registry.register("store_latency_seconds", "The time that the store took to answer", latency);
+    let nodes = Family::<[(&str, &str); 1], Gauge>::default();
+    for role in [NodeRole::Owner, NodeRole::Standby, NodeRole::Dead] {
+        let count = status.nodes.iter().filter(|node| node.role == role).count();
+        nodes.get_or_create(&[("role", role.name())]).set(count as i64);
+    }
+    registry.register("cluster_nodes", "The nodes that the store knows", nodes);
+}
+
+fn role(node: &NodeStatus) -> NodeRole {
+    match node.role {
+        postgres::NodeRole::Owner => NodeRole::Owner,
+        postgres::NodeRole::Standby => NodeRole::Standby,
+        _ => NodeRole::Dead,
+    }
+}
+
+fn node(known: &NodeStatus) -> ClusterNode {
+    let mut node = ClusterNode::default();
+    node.name.clone_from(&known.member.name);
+    node.address.clone_from(&known.member.address);
+    node.version.clone_from(&known.member.version);
+    node.role = role(known);
+    node.format_max = known.format_max;
+    node.silent_ms = u64::try_from(known.silent_for.as_millis()).unwrap_or(u64::MAX);
+    node
+}
+
+fn primary(status: &Status) -> StorePrimary {
+    let (mut primary, health) = (StorePrimary::default(), &status.health);
+    primary.address.clone_from(&health.primary);
+    primary.version.clone_from(&health.version);
+    primary.is_read_only = health.is_read_only;
+    primary.latency_ms = health.latency.as_micros() as f64 / 1e3;
+    primary.standbys = health.standbys;
+    primary.synchronous_standbys = health.synchronous_standbys;
+    primary.synchronous_standby_names.clone_from(&health.synchronous_standby_names);
+    primary.format = status.format;
+    primary.format_readable = status.format_readable;
+    primary
+}

@@ -1,0 +1,241 @@
+//! Nodes in this process over a schema of their own, and lines that can be paused or cut.
+
+use std::{net::SocketAddr, time::Duration};
+
+use axum::http::{HeaderMap, HeaderName, Method};
+use handfast_participants::{
+    http::{CallSettings, Caller},
+    tls,
+};
+use handfast_server::{
+    cluster::{ClusterError, serve_on},
+    config::Config,
+    http::listen::Listener,
+};
+use serde_json::Value as Json;
+use tokio::{
+    io::copy_bidirectional,
+    net::{TcpListener, TcpStream},
+    sync::{oneshot, watch},
+    task::JoinHandle,
+    time::{sleep, timeout},
+};
+
+pub const AMPLE: Duration = Duration::from_secs(60);
+
+/// A schema in the shared PostgreSQL. It is removed when this is dropped.
+pub struct Store {
+    pub url: String,
+    pub schema: String,
+}
+
+/// A running node, and a caller that repeats nothing.
+pub struct Member {
+    pub url: String,
+    caller: Caller,
+    stop: Option<oneshot::Sender<()>>,
+    served: JoinHandle<Result<(), ClusterError>>,
+}
+
+#[derive(Debug)]
+pub struct Answer {
+    pub status: u16,
+    pub headers: HeaderMap,
+    pub body: Json,
+}
+
+impl Answer {
+    pub fn said(&self) -> (u16, &str) {
+        (self.status, self.body["code"].as_str().unwrap_or_default())
+    }
+}
+
+impl Store {
+    pub fn new() -> Option<Self> {
+        let Ok(urls) = std::env::var("HANDFAST_TEST_POSTGRES") else {
+            let is_required =
+                ["CI", "HANDFAST_TEST_REQUIRED"].iter().any(|name| std::env::var(name).is_ok());
+            assert!(!is_required, "HANDFAST_TEST_POSTGRES is not set; use `cargo xtask test`");
+            eprintln!("NOT RUN: a cluster: HANDFAST_TEST_POSTGRES is not set");
+            return None;
+        };
+        let schema = format!("nodes_{}", uuid::Uuid::now_v7().simple());
+        Some(Self { url: urls.split(',').next().unwrap().into(), schema })
+    }
+
+    /// A line to the store, and the address of the store through it.
+    pub async fn line(&self) -> (Line, String) {
+        let place = self.url.rsplit('@').next().unwrap().split('/').next().unwrap();
+        let line = Line::new().await;
+        line.to.send_replace(Some(place.parse().unwrap()));
+        let url = self.url.replace(place, &line.address.to_string());
+        (line, url)
+    }
+
+    /// Starts a node, and does not wait for it.
+    pub async fn start(&self, name: &str, flags: &[(&str, &str)]) -> Member {
+        let usual = [
+            ("store.url", &*self.url),
+            ("store.schema", &self.schema),
+            ("store.durability", "single"),
+            // No owner is deposed because the machine is busy.
+            ("store.takeover_after_ms", "60000"),
+            ("listen", "127.0.0.1:0"),
+            ("node_name", name),
+        ];
+        let flags = usual.iter().chain(flags).map(|(key, value)| ((*key).into(), (*value).into()));
+        let loaded = Config::load_with_store(None, std::iter::empty(), &Vec::from_iter(flags));
+        let (config, cluster) = loaded.unwrap();
+        let listener = Listener::bind(&config).await.unwrap();
+        let url = format!("{}://{}", listener.scheme(), listener.address());
+        let tls = tls::trusting(config.tls.as_ref().map(|files| &*files.cert)).unwrap();
+        let (connections_max, connect_timeout) = (64, AMPLE);
+        let settings =
+            CallSettings { url: &url, token: None, tls, connections_max, connect_timeout };
+        let caller = Caller::new(settings).unwrap();
+        let (stop, stopping) = oneshot::channel();
+        let served = serve_on(listener, config, cluster.unwrap(), async { drop(stopping.await) });
+        Member { url, caller, stop: Some(stop), served: tokio::spawn(served) }
+    }
+
+    /// Starts a node, and waits until it is ready. The first one is the owner.
+    pub async fn node(&self, name: &str, flags: &[(&str, &str)]) -> Member {
+        let member = self.start(name, flags).await;
+        member.shows("/readyz", |answer| answer.status == 200).await;
+        member
+    }
+}
+
+impl Drop for Store {
+    fn drop(&mut self) {
+        let remove = async {
+            let (client, connection) =
+                tokio_postgres::connect(&self.url, tokio_postgres::NoTls).await.ok()?;
+            tokio::spawn(connection);
+            let sql = format!("SET lock_timeout = '5s'; DROP SCHEMA {} CASCADE", self.schema);
+            client.batch_execute(&sql).await.ok()
+        };
+        tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(remove));
+    }
+}
+
+impl Member {
+    pub async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        headers: &[(&'static str, &str)],
+        body: Json,
+    ) -> Answer {
+        let header = |(name, value): &(&'static str, &str)| {
+            (HeaderName::from_static(name), value.parse().unwrap())
+        };
+        let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
+        let request = self.caller.request(method, path, headers.iter().map(header).collect(), body);
+        let answer = self.caller.send(request.unwrap(), 8 << 20, AMPLE).await.unwrap();
+        let text = || String::from_utf8_lossy(&answer.body).into();
+        let body = serde_json::from_slice(&answer.body).unwrap_or_else(|_| text());
+        Answer { status: answer.status.as_u16(), headers: answer.headers, body }
+    }
+
+    pub async fn get(&self, path: &str) -> Answer {
+        self.send(Method::GET, path, &[], Json::Null).await
+    }
+
+    pub async fn post(&self, path: &str, body: Json) -> Answer {
+        self.send(Method::POST, path, &[], body).await
+    }
+
+    /// Asks until the answer is as wanted.
+    pub async fn shows(&self, path: &str, is_wanted: impl Fn(&Answer) -> bool) -> Answer {
+        let began = std::time::Instant::now();
+        loop {
+            let answer = self.get(path).await;
+            if is_wanted(&answer) {
+                return answer;
+            }
+            assert!(began.elapsed() < AMPLE, "{path}: {answer:?}");
+            sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    /// Waits until so many requests wait for a lock.
+    pub async fn has_waiters(&self, lock: &str, count: u64) {
+        let waiters = |answer: &Answer| answer.body["waiting"].as_u64().unwrap_or(0);
+        let is_wanted = |answer: &Answer| answer.status == 200 && waiters(answer) == count;
+        self.shows(&format!("/v1/locks/{lock}"), is_wanted).await;
+    }
+
+    pub fn address(&self) -> SocketAddr {
+        self.url.split_once("://").unwrap().1.parse().unwrap()
+    }
+
+    /// Dropping it does what SIGTERM does.
+    pub fn signal(&mut self) -> oneshot::Sender<()> {
+        self.stop.take().unwrap()
+    }
+
+    /// Waits until the node ends by itself.
+    pub async fn ended(&mut self) -> Result<(), ClusterError> {
+        timeout(AMPLE, &mut self.served).await.unwrap().unwrap()
+    }
+
+    pub async fn stop(mut self) {
+        self.stop = None;
+        self.ended().await.unwrap();
+    }
+}
+
+/// What a line does with its connections.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Flow {
+    Open,
+    /// They stay, and carry nothing: as with a paused process.
+    Paused,
+    /// They are closed.
+    Cut,
+}
+
+/// Passes connections on to another port.
+pub struct Line {
+    pub address: SocketAddr,
+    pub to: watch::Sender<Option<SocketAddr>>,
+    flow: watch::Sender<Flow>,
+}
+
+impl Line {
+    pub async fn new() -> Self {
+        let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (to, flow) = (watch::Sender::new(None), watch::Sender::new(Flow::Open));
+        let line =
+            Self { address: socket.local_addr().unwrap(), to: to.clone(), flow: flow.clone() };
+        tokio::spawn(async move {
+            while let Ok((near, _)) = socket.accept().await {
+                tokio::spawn(carry(near, *to.borrow(), flow.subscribe()));
+            }
+        });
+        line
+    }
+
+    pub fn set(&self, flow: Flow) {
+        self.flow.send_replace(flow);
+    }
+}
+
+async fn carry(mut near: TcpStream, to: Option<SocketAddr>, mut flow: watch::Receiver<Flow>) {
+    let Some(to) = to else { return };
+    let Ok(mut far) = TcpStream::connect(to).await else { return };
+    let _ = (near.set_nodelay(true), far.set_nodelay(true));
+    let mut copy = std::pin::pin!(copy_bidirectional(&mut near, &mut far));
+    loop {
+        let now = *flow.borrow_and_update();
+        if now == Flow::Cut {
+            return;
+        }
+        tokio::select! {
+            biased;
+            _ = flow.changed() => {}
+            _ = &mut copy, if now == Flow::Open => return,
+        }
+    }
+}
