@@ -1,0 +1,210 @@
+//! The store as the storage of its owner.
+
+use std::{collections::BTreeMap, panic::resume_unwind, sync::Arc, thread, time::Duration};
+
+use handfast_core::id::Cluster;
+use handfast_events::{NodeStore, tables::TableStore};
+use handfast_log::{Documents, LogError, LogReader, NodeLog};
+use handfast_storage::{Collection, Epochs, LogName, Moved, Parts, Storage, StoreName};
+use parking_lot::Mutex;
+
+use crate::{
+    args::arg, database::ANSWER_WITHIN, documents::TableDocuments, events::EventTables,
+    heartbeat::Heartbeat, link::Wait, tenure::Tenure, trouble::Trouble,
+};
+
+/// How long a close waits for its release.
+const RELEASE_WITHIN: Duration = Duration::from_secs(2);
+
+/// The store in one epoch.
+///
+/// [`Storage::close`] releases it, so that a standby takes over at once. Dropping it without that
+/// is like a crash: the lease must run out first.
+pub struct Owned {
+    tenure: Tenure,
+    cluster: Cluster,
+    parts: Parts,
+    documents: BTreeMap<Collection, Arc<TableDocuments>>,
+    heartbeat: Mutex<Option<Heartbeat>>,
+}
+
+impl Owned {
+    /// Opens all parts, while the heartbeat already runs: that may take longer than a lease.
+    pub(super) fn open(tenure: Tenure, cluster: Cluster) -> Result<Self, LogError> {
+        let heartbeat = Mutex::new(Some(Heartbeat::start(&tenure)?));
+        let parts = Parts::new(tenure.database().location().into());
+        let mut owned = Self { tenure, cluster, parts, documents: BTreeMap::new(), heartbeat };
+        let (tenure, parts) = (&owned.tenure, &owned.parts);
+        // Side by side, because each part logs in, and callers wait meanwhile.
+        let documents = thread::scope(|scope| {
+            let logs = LogName::ALL.map(|name| {
+                scope
+                    .spawn(move || crate::log::open(tenure, name).map(|it| parts.add_log(name, it)))
+            });
+            let stores = StoreName::ALL.map(|name| scope.spawn(move || find(tenure, parts, name)));
+            let open = |it| Ok((it, Arc::new(TableDocuments::open(tenure, it)?)));
+            let documents: Result<_, LogError> = Collection::ALL.into_iter().map(open).collect();
+            for thread in logs.into_iter().chain(stores) {
+                thread.join().unwrap_or_else(|panic| resume_unwind(panic))?;
+            }
+            documents
+        });
+        owned.documents = documents?;
+        Ok(owned)
+    }
+
+    /// The number of its epoch.
+    pub fn epoch(&self) -> u32 {
+        self.tenure.epoch().number
+    }
+
+    fn release(&self) -> Result<(), LogError> {
+        let Some(heartbeat) = self.heartbeat.lock().take() else { return Ok(()) };
+        // A deposed owner has nothing to release, and an interrupted one must not wait.
+        if self.tenure.check().is_err() {
+            return Ok(());
+        }
+        heartbeat.stop()?;
+        let (database, [number, id]) = (self.tenure.database(), numbers(&self.tenure));
+        let (args, wait) = ([arg(&number), arg(&id)], Wait::up_to(RELEASE_WITHIN));
+        let released =
+            database.pooled(|link| link.query("SELECT {s}.release_epoch($1, $2)", &args, wait));
+        released.map(drop).map_err(|trouble| database.error(trouble))
+    }
+}
+
+/// Opens an event store if it was ever written. The users' one is always there.
+fn find(tenure: &Tenure, parts: &Parts, name: StoreName) -> Result<(), LogError> {
+    let tables = EventTables::open(tenure, name)?;
+    if name == StoreName::Events || tables.exists() {
+        let store = Arc::new(TableStore::open(tables)?);
+        parts.make_store(name, || Ok(store))?;
+    }
+    Ok(())
+}
+
+fn numbers(tenure: &Tenure) -> [i64; 2] {
+    [tenure.epoch().number.into(), tenure.epoch().id.cast_signed()]
+}
+
+/// Has the ownership acknowledged by the primary and its synchronous standby.
+fn confirm(tenure: &Tenure) -> Result<(), LogError> {
+    // Otherwise each call would leave a backend that waits for a missing standby.
+    tenure.availability()?;
+    let (database, [number, id]) = (tenure.database(), numbers(tenure));
+    let args = [arg(&database.settings().accept_unreplicated), arg(&number), arg(&id)];
+    let (sql, wait) = ("SELECT {s}.confirm_owner($1, $2, $3)", tenure.wait(ANSWER_WITHIN));
+    match database.pooled(|link| link.query(sql, &args, wait)) {
+        Ok(_) => Ok(()),
+        Err(end @ (Trouble::Deposed | Trouble::Interrupted)) => Err(tenure.end(end)),
+        Err(trouble) => Err(super::watch::passing(database, &trouble)),
+    }
+}
+
+impl Storage for Owned {
+    fn location(&self) -> String {
+        self.tenure.database().location().into()
+    }
+
+    fn cluster(&self) -> &Cluster {
+        &self.cluster
+    }
+
+    fn take_log(&self, name: LogName) -> Result<Box<dyn NodeLog>, LogError> {
+        self.parts.take_log(name)
+    }
+
+    fn reader(&self, name: LogName) -> Option<Arc<dyn LogReader>> {
+        self.parts.reader(name)
+    }
+
+    fn store(&self, name: StoreName) -> Option<Arc<dyn NodeStore>> {
+        self.parts.store(name)
+    }
+
+    fn make_store(&self, name: StoreName) -> Result<Arc<dyn NodeStore>, LogError> {
+        let open = || TableStore::open(EventTables::open(&self.tenure, name)?);
+        self.parts.make_store(name, || Ok(Arc::new(open()?)))
+    }
+
+    fn documents(&self, collection: Collection) -> Arc<dyn Documents> {
+        Arc::clone(&self.documents[&collection]) as _
+    }
+
+    fn check(&self) -> Result<(), LogError> {
+        confirm(&self.tenure)
+    }
+
+    fn availability(&self) -> Result<(), LogError> {
+        self.tenure.availability()
+    }
+
+    fn epochs(&self) -> Option<Arc<dyn Epochs>> {
+        Some(Arc::new(Owners(self.tenure.clone())))
+    }
+
+    fn interrupt(&self) {
+        self.tenure.interrupt();
+    }
+
+    fn mark_moved(&self, moved: &Moved) -> Result<(), LogError> {
+        let heartbeat = self.heartbeat.lock().take();
+        let heartbeat = heartbeat.ok_or_else(|| self.tenure.end(Trouble::Interrupted))?;
+        let detail = serde_json::to_vec(moved).expect("its fields are texts");
+        heartbeat.stop()?.append("mark_moved", &[arg(&detail)])
+    }
+
+    fn close(&self) -> Result<(), LogError> {
+        let closed = self.parts.close();
+        let released = self.release();
+        self.tenure.interrupt();
+        self.tenure.database().disconnect();
+        closed.and(released)
+    }
+}
+
+impl Drop for Owned {
+    fn drop(&mut self) {
+        // The parts close next, and must not wait for a store that is down.
+        self.tenure.interrupt();
+    }
+}
+
+struct Owners(Tenure);
+
+impl Owners {
+    /// Whether an epoch meets a condition on its number `$1` and on `$2`.
+    fn ask(&self, condition: &str, number: u32, value: u64) -> Result<bool, LogError> {
+        // Up to the floor, epochs are those of a restore's source, or of an accepted loss. A former
+        // primary may lack earlier epochs, so only a server that has ours may deny one.
+        let sql = format!(
+            "SELECT FROM {{s}}.meta WHERE CASE WHEN $1 <= epoch_floor OR {condition} THEN true \
+             ELSE NOT {{s}}.is_current(0::smallint, $3, $4, 0) END"
+        );
+        let ([epoch, id], number, value) =
+            (numbers(&self.0), i64::from(number), value.cast_signed());
+        if !self.0.database().query(&sql, &[&number, &value, &epoch, &id].map(arg))?.is_empty() {
+            return Ok(true);
+        }
+        // It may lack the epoch of our successor, too. Then this fails.
+        confirm(&self.0).map(|()| false)
+    }
+}
+
+impl Epochs for Owners {
+    fn current(&self) -> (u32, u64) {
+        (self.0.epoch().number, self.0.epoch().id)
+    }
+
+    fn knows(&self, number: u32, id: u64) -> Result<bool, LogError> {
+        self.ask("EXISTS (SELECT FROM {s}.epoch WHERE number = $1 AND id = $2)", number, id)
+    }
+
+    fn progress(&self) -> u64 {
+        self.0.last_beat().cast_unsigned()
+    }
+
+    fn has_reached(&self, number: u32, progress: u64) -> Result<bool, LogError> {
+        self.ask("$2 <= {s}.last_beat_of($1)", number, progress)
+    }
+}

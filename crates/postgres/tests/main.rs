@@ -1,0 +1,4 @@
+//! Tests of the store on real servers.
+#![allow(clippy::unwrap_used)]
+
+mod cluster;
