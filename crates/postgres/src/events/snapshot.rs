@@ -43,8 +43,8 @@ impl Snapshot {
         let named = ["token", "branch"]
             .map(|name| count(&format!("{{s}}.event_{name} WHERE store = {store}")));
         let sql = format!(
-            "SELECT greatest({}, (SELECT reltuples::int8 FROM pg_class WHERE oid = '{event}'::regclass))
-                + {} AS estimate",
+            "SELECT greatest({}, reltuples::int8) + {} AS estimate
+            FROM pg_class WHERE oid = '{event}'::regclass",
             count(event),
             named.join(" + "),
         );

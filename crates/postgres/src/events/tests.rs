@@ -22,6 +22,9 @@ use self::bed::{Bed, run, take_over};
 use super::EventTables;
 use crate::documents::TableDocuments;
 
+/// A call of the tables, and its error.
+type Call<'a> = &'a dyn Fn(&EventTables) -> Option<LogError>;
+
 fn homes(bed: &Arc<Bed>) -> impl FnMut() -> Box<dyn Home> {
     || Box::new(bed.place(StoreName::Events))
 }
@@ -214,7 +217,7 @@ fn the_stores_are_separate_and_their_old_owner_is_refused() {
     }
     let (size, filter) = (PageSize { rows: 9, bytes: 9 }, &Filter::default());
     let scan = EventScan { positions: 1..=1, is_down: false, filter, size, needs_data: true };
-    let calls: [&dyn Fn(&EventTables) -> Option<LogError>; 8] = [
+    let calls: [Call<'_>; 8] = [
         &|tables| tables.start().err(),
         &|tables| tables.load(&Keys::default()).err(),
         &|tables| tables.write(&Changes::default()).err(),
