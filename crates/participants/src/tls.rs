@@ -46,12 +46,19 @@ pub(crate) fn client_config(
         .map_err(|why| format!("{} cannot be shown: {why}", certificate_file.display()))
 }
 
+pub(crate) fn database_config(settings: &Settings) -> Result<ClientConfig, String> {
+    for_database(settings.tls, settings.ca_file.as_deref())
+}
+
 /// The configuration for a database. With a `ca_file` it accepts the certificates that libpq
 /// accepts.
-pub(crate) fn database_config(settings: &Settings) -> Result<ClientConfig, String> {
-    let mut config = client_config(settings, None)?;
-    let checks_name = settings.tls != TlsMode::VerifyCa;
-    match &settings.ca_file {
+///
+/// # Errors
+/// The file cannot be used, or is needed and missing.
+pub fn for_database(mode: TlsMode, ca_file: Option<&Path>) -> Result<ClientConfig, String> {
+    let mut config = trusting(ca_file).map_err(|why| format!("ca_file: {why}"))?;
+    let checks_name = mode != TlsMode::VerifyCa;
+    match ca_file {
         Some(path) => {
             let verifier = database::Verifier {
                 trusted: certificates(path)?,

@@ -62,12 +62,7 @@ impl Drop for Connection {
 impl Connector {
     /// Reads the address.
     pub(super) fn new(settings: &Settings) -> Result<Self, String> {
-        // The driver's own words may quote pieces of the address, so they are not passed on.
-        let url = adapted(&settings.url, settings.tls)?;
-        let mut config: Config = url.parse().map_err(|_| what_is_wrong(&url))?;
-        if config.get_user().is_none() {
-            return Err("the address names no user".into());
-        }
+        let mut config = postgres_address(&settings.url, settings.tls)?;
         if let Some(secret) = &settings.secret {
             secret.read()?;
         }
@@ -85,10 +80,6 @@ impl Connector {
             TlsMode::Off => None,
             _ => Some(MakeRustlsConnect::new(tls::database_config(settings)?)),
         };
-        let is_socket = |host: &Host| matches!(host, Host::Unix(_));
-        if settings.tls != TlsMode::Off && config.get_hosts().iter().any(is_socket) {
-            return Err("a Unix socket takes no TLS; set tls = \"off\"".into());
-        }
         if config.get_hosts().len().max(config.get_hostaddrs().len()) > 1 {
             // Whichever of them is the primary, also after a fail-over.
             config.target_session_attrs(TargetSessionAttrs::ReadWrite);
@@ -129,6 +120,24 @@ impl Connector {
             Some(tls) => config.connect(tls.clone()).await.map(drive),
         }
     }
+}
+
+/// Reads the address of a PostgreSQL server.
+///
+/// # Errors
+/// It is malformed, or contradicts `tls`. The message quotes no value, since that may be secret.
+pub fn postgres_address(url: &str, tls: TlsMode) -> Result<Config, String> {
+    // The driver's own words may quote pieces of the address, so they are not passed on.
+    let url = adapted(url, tls)?;
+    let config: Config = url.parse().map_err(|_| what_is_wrong(&url))?;
+    if config.get_user().is_none() {
+        return Err("the address names no user".into());
+    }
+    let is_socket = |host: &Host| matches!(host, Host::Unix(_));
+    if tls != TlsMode::Off && config.get_hosts().iter().any(is_socket) {
+        return Err("a Unix socket takes no TLS; set tls = \"off\"".into());
+    }
+    Ok(config)
 }
 
 /// The address as the driver takes it. Its `schema`, which many libraries know, becomes the search
