@@ -1,0 +1,226 @@
+//! A log in the store: the owner's side.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    sync::Arc,
+    time::Duration,
+};
+
+use handfast_core::id::Cluster;
+use handfast_log::{
+    Batch, Entry, Log, LogError, LogReader, NodeLog, Position, log::FirstPages,
+    sqlite::AcceptedLoss, transfer::LogHead,
+};
+use handfast_storage::{LogName, Part};
+use tokio_postgres::Row;
+
+use self::{changes::Changes, lists::Lists, rows::Rows};
+use crate::{
+    args::{Arg, arg, capped},
+    tenure::{PartitionId, Pulse, Tenure},
+    trouble::Trouble,
+    writer::{Reached, Writer},
+};
+
+mod changes;
+mod export;
+mod import;
+mod lists;
+mod rows;
+
+pub(crate) use import::import;
+
+/// About so many notes of age cover the time for which streams are kept.
+const NOTES: u64 = 1_000;
+
+/// Opens a log. Open each only once in a tenure.
+pub(crate) fn open(tenure: &Tenure, name: LogName) -> Result<Box<dyn NodeLog>, LogError> {
+    let partition = PartitionId::of(Part::Log(name));
+    let (mut writer, kind) = (Writer::open(tenure, partition)?, partition.0);
+    let rows = Rows::new(tenure.database().location(), name);
+    let args = [arg(&kind)];
+    let head = writer.read(rows::HEAD, &args)?;
+    if head.first().is_some_and(|row| row.get("is_importing")) {
+        let cause = format!("the import of its log of {} is not finished", Part::Log(name));
+        return Err(tenure.database().error(Trouble::refused(cause, "Restore it again.")));
+    }
+    let head = rows.head(&head, tenure.epoch().number)?;
+    let notes = writer.read(rows::AGES, &args)?;
+    let notes = notes.iter().map(rows::age).map(|note| (note.open_ms, note.position)).collect();
+    let held = rows.names(&writer.read(rows::HELD, &args)?)?;
+    Ok(Box::new(StoreLog { writer, kind, rows, head, notes, held, pulse: None }))
+}
+
+struct StoreLog {
+    writer: Writer,
+    /// The key of its rows. With one partition for each kind, it is that partition's id, too.
+    kind: i16,
+    rows: Rows,
+    /// As it was at the opening.
+    head: LogHead,
+    /// Positions by the time open.
+    notes: BTreeMap<u64, Position>,
+    held: BTreeSet<String>,
+    /// From the first check on, since only a running partition is checked regularly.
+    pulse: Option<Pulse>,
+}
+
+impl StoreLog {
+    fn ask(&mut self, sql: &str, args: &[Arg<'_>]) -> Result<Vec<Row>, LogError> {
+        self.writer.read(sql, args).inspect(|_| self.note_pulse())
+    }
+
+    fn write(&mut self, to: Reached, function: &str, args: &[Arg<'_>]) -> Result<(), LogError> {
+        self.writer.append_to(to, function, args).inspect(|()| self.note_pulse())
+    }
+
+    fn note_pulse(&self) {
+        self.pulse.iter().for_each(Pulse::note);
+    }
+
+    fn pages(&mut self, names: &[&str], after: u64, limit: usize) -> Result<FirstPages, LogError> {
+        let bytes: Vec<_> = names.iter().map(|name| name.as_bytes()).collect();
+        let (kind, version, most) = (self.kind, capped(after), capped(limit));
+        let rows = self.ask(rows::PAGES, &[arg(&kind), arg(&bytes), arg(&version), arg(&most)])?;
+        Ok(self.rows.pages(&rows, names, after, limit))
+    }
+}
+
+impl Log for StoreLog {
+    fn epoch(&self) -> u32 {
+        self.head.epoch
+    }
+
+    fn append(&mut self, batch: &Batch, now_ms: u64) -> Result<Range<Position>, LogError> {
+        let before = self.writer.reached();
+        if batch.changes().is_empty() {
+            return self.confirm().map(|()| before.position + 1..before.position + 1);
+        }
+        let changes = Changes::new(self.kind, batch, before.position, now_ms);
+        let position = changes.last_position();
+        let reached = Reached { position, stamp: before.stamp.max(now_ms), ..before };
+        self.write(reached, "add_records", &changes.args())?;
+        Ok(before.position + 1..position + 1)
+    }
+
+    fn page(
+        &mut self,
+        stream: &str,
+        after: Option<&Entry>,
+        limit: usize,
+    ) -> Result<Vec<Entry>, LogError> {
+        let after = after.map_or(0, |entry| entry.version);
+        self.pages(&[stream], after, limit)?.pop().expect("each name has a page")
+    }
+
+    fn first_pages(&mut self, streams: &[Arc<str>], limit: usize) -> Result<FirstPages, LogError> {
+        if streams.is_empty() {
+            return Ok(Vec::new());
+        }
+        self.pages(&streams.iter().map(|name| &**name).collect::<Vec<_>>(), 0, limit)
+    }
+
+    fn tail(&mut self, after: Position, limit: usize) -> Result<Vec<(Arc<str>, Entry)>, LogError> {
+        let (kind, after, most) = (self.kind, capped(after), capped(limit));
+        let args = [arg(&kind), arg(&after), arg(&most)];
+        let rows = self.ask("SELECT * FROM {s}.tail($1, $2, $3)", &args)?;
+        let record = |row| Ok((self.rows.text(row, 0)?.into(), self.rows.entry(row, 1)?));
+        rows.iter().map(record).collect()
+    }
+
+    fn open_streams(&mut self) -> Result<Vec<Arc<str>>, LogError> {
+        let kind = self.kind;
+        let rows = self.ask("SELECT name FROM {s}.open_streams($1)", &[arg(&kind)])?;
+        Ok(self.rows.names(&rows)?.into_iter().map(Arc::from).collect())
+    }
+
+    fn last_position(&self) -> Position {
+        self.writer.reached().position
+    }
+
+    /// Reads first: the answer of a write can be lost, and an idle log should write nothing.
+    fn prune(&mut self, last: Position, limit: usize) -> Result<usize, LogError> {
+        let (kind, last, most) = (self.kind, capped(last), capped(limit));
+        let args = [arg(&kind), arg(&last), arg(&most)];
+        let rows = self.ask("SELECT * FROM {s}.old_streams($1, $2, $3)", &args)?;
+        let names: Vec<&[u8]> = rows.iter().map(|row| row.get(0)).collect();
+        if !names.is_empty() {
+            self.write(self.writer.reached(), "remove_streams", &[arg(&kind), arg(&names)])?;
+        }
+        Ok(names.len())
+    }
+
+    fn check(&mut self) -> Result<(), LogError> {
+        let tenure = self.writer.tenure();
+        self.pulse.get_or_insert_with(|| tenure.pulse()).note();
+        // The heartbeat checks the epoch and the last batches of all partitions.
+        if tenure.has_heartbeat() { tenure.check() } else { self.ask("SELECT", &[]).map(drop) }
+    }
+
+    fn confirm(&mut self) -> Result<(), LogError> {
+        self.writer.confirm().inspect(|()| self.note_pulse())
+    }
+
+    fn close(self) -> Result<(), LogError> {
+        Ok(())
+    }
+}
+
+impl NodeLog for StoreLog {
+    fn cluster(&self) -> &Cluster {
+        &self.head.cluster
+    }
+
+    fn id(&self) -> u64 {
+        self.head.id
+    }
+
+    fn secret(&self) -> Result<[u8; 32], LogError> {
+        Ok(self.head.secret)
+    }
+
+    fn open_before(&self) -> Result<Duration, LogError> {
+        Ok(Duration::from_millis(self.head.open_ms))
+    }
+
+    fn aged(&mut self, passed: Duration, kept: Duration) -> Result<Position, LogError> {
+        let ms = |time: Duration| capped(time.as_millis()).cast_unsigned();
+        let (before, kept) = (self.writer.reached(), ms(kept));
+        let open_ms = capped(before.open_ms.saturating_add(ms(passed))).cast_unsigned();
+        let old = open_ms.checked_sub(kept).and_then(|ms| self.notes.range(..=ms).next_back());
+        let (&from_ms, &old) = old.unwrap_or((&0, &0));
+        let since = self.notes.keys().next_back().map(|at| open_ms.saturating_sub(*at));
+        let noted = since.is_none_or(|since| since > kept / NOTES).then_some(open_ms);
+        let (kind, from, at) = (self.kind, capped(from_ms), noted.map(capped));
+        let position = capped(before.position);
+        let args = [arg(&kind), arg(&from), arg(&at), arg(&position)];
+        self.write(Reached { open_ms, ..before }, "note_age", &args)?;
+        self.notes = self.notes.split_off(&from_ms);
+        self.notes.extend(noted.map(|at| (at, before.position)));
+        Ok(old)
+    }
+
+    fn accepted_loss(&self) -> Option<AcceptedLoss> {
+        self.head.accepted_loss
+    }
+
+    fn held(&self) -> Result<Vec<String>, LogError> {
+        Ok(self.held.iter().cloned().collect())
+    }
+
+    fn release(&mut self, stream: &str) -> Result<(), LogError> {
+        let (kind, name) = (self.kind, stream.as_bytes());
+        self.write(self.writer.reached(), "release_stream", &[arg(&kind), arg(&name)])?;
+        self.held.remove(stream);
+        Ok(())
+    }
+
+    fn reader(&self) -> Arc<dyn LogReader> {
+        Arc::new(Lists { reader: self.writer.reader(), kind: self.kind, rows: self.rows.clone() })
+    }
+
+    fn close_boxed(self: Box<Self>) -> Result<(), LogError> {
+        self.close()
+    }
+}

@@ -1,0 +1,126 @@
+//! The statements that several readers share, and what their rows mean.
+
+use std::{collections::BTreeSet, path::PathBuf};
+
+use handfast_core::id::Cluster;
+use handfast_log::{
+    Entry, LogError,
+    log::FirstPages,
+    sqlite::AcceptedLoss,
+    transfer::{AgeNote, LogHead},
+};
+use handfast_storage::{LogName, Part};
+use tokio_postgres::Row;
+
+pub(super) const HEAD: &str = "SELECT m.cluster, p.log_id, p.secret, b.position, b.open_ms, \
+    p.loss_epoch, p.loss_position, p.is_importing FROM {s}.meta m, {s}.partition p, \
+    (SELECT * FROM {s}.batch WHERE partition = $1 ORDER BY number DESC LIMIT 1) b WHERE p.id = $1";
+pub(super) const AGES: &str =
+    "SELECT open_ms, position FROM {s}.age WHERE partition = $1 ORDER BY open_ms";
+pub(super) const HELD: &str = "SELECT name FROM {s}.held WHERE kind = $1";
+pub(super) const PAGES: &str = "SELECT * FROM {s}.pages($1, $2, $3, $4)";
+
+pub(super) fn number(row: &Row, column: usize) -> u64 {
+    row.get::<_, i64>(column).cast_unsigned()
+}
+
+/// Reads a row of [`AGES`].
+pub(super) fn age(row: &Row) -> AgeNote {
+    AgeNote { open_ms: number(row, 0), position: number(row, 1) }
+}
+
+/// Reads the rows of one log, which its errors name.
+#[derive(Clone)]
+pub(super) struct Rows(PathBuf);
+
+impl Rows {
+    pub(super) fn new(location: &str, name: LogName) -> Self {
+        Self(format!("the log of {} in {location}", Part::Log(name)).into())
+    }
+
+    pub(super) fn damaged(&self, cause: String) -> LogError {
+        LogError::Unusable {
+            location: self.0.display().to_string(),
+            cause,
+            cure: "Look for faults of the store's disk, and for changes made by hand.".into(),
+        }
+    }
+
+    pub(super) fn text<'a>(&self, row: &'a Row, column: usize) -> Result<&'a str, LogError> {
+        let name = row.columns()[column].name();
+        str::from_utf8(row.get(column)).map_err(|_| self.damaged(format!("a {name} is not UTF-8")))
+    }
+
+    /// The first column of each row.
+    pub(super) fn names(&self, rows: &[Row]) -> Result<BTreeSet<String>, LogError> {
+        rows.iter().map(|row| self.text(row, 0).map(String::from)).collect()
+    }
+
+    /// Reads position, version, time and body, from this column on.
+    pub(super) fn entry(&self, row: &Row, from: usize) -> Result<Entry, LogError> {
+        let [position, version, at_ms] = [0, 1, 2].map(|column| number(row, from + column));
+        let body = str::from_utf8(row.get(from + 3)).map_err(|_| {
+            let what = format!("the record at position {position} is not UTF-8");
+            LogError::DamagedStream { file: self.0.clone(), what }
+        })?;
+        Ok(Entry { position, version, at_ms, body: body.into() })
+    }
+
+    /// Reads the answer to [`HEAD`].
+    pub(super) fn head(&self, rows: &[Row], epoch: u32) -> Result<LogHead, LogError> {
+        let head = rows.first().and_then(|row| {
+            let accepted_loss = match row.get::<_, Option<i64>>(5).zip(row.get::<_, Option<i64>>(6))
+            {
+                Some((epoch, position)) => Some(AcceptedLoss {
+                    epoch: epoch.try_into().ok()?,
+                    position: position.cast_unsigned(),
+                }),
+                None => None,
+            };
+            Some(LogHead {
+                cluster: Cluster::new(row.try_get(0).ok()?).ok()?,
+                id: number(row, 1),
+                secret: row.get::<_, &[u8]>(2).try_into().ok()?,
+                epoch,
+                last_position: number(row, 3),
+                open_ms: number(row, 4),
+                accepted_loss,
+            })
+        });
+        head.ok_or_else(|| self.damaged("its row in `partition` or `meta` is damaged".into()))
+    }
+
+    /// Reads the answer to [`PAGES`], for the version `after`.
+    pub(super) fn pages(
+        &self,
+        rows: &[Row],
+        names: &[&str],
+        after: u64,
+        limit: usize,
+    ) -> FirstPages {
+        let mut of_name = vec![Vec::new(); names.len()];
+        for row in rows {
+            of_name[number(row, 0) as usize - 1].push(row);
+        }
+        names.iter().zip(of_name).map(|(name, rows)| self.page(name, &rows, after, limit)).collect()
+    }
+
+    /// Fails unless the page has exactly the versions that the stream's row promises.
+    fn page(
+        &self,
+        name: &str,
+        rows: &[&Row],
+        after: u64,
+        limit: usize,
+    ) -> Result<Vec<Entry>, LogError> {
+        let Some(head) = rows.first() else { return Ok(Vec::new()) };
+        let versions = number(head, 1).max(after.saturating_add(1))..=number(head, 2);
+        let records = rows.iter().filter(|row| row.get::<_, Option<i64>>(3).is_some());
+        let entries = records.map(|row| self.entry(row, 3)).collect::<Result<Vec<_>, _>>()?;
+        if entries.iter().map(|entry| entry.version).eq(versions.take(limit)) {
+            return Ok(entries);
+        }
+        let what = format!("a record of stream `{}` is missing", name.escape_debug());
+        Err(LogError::DamagedStream { file: self.0.clone(), what })
+    }
+}

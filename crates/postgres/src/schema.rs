@@ -1,0 +1,148 @@
+//! The tables and functions of a store: their text, their creation, and the check of their format.
+
+use std::time::Duration;
+
+use handfast_core::id::Cluster;
+use handfast_log::LogError;
+
+use crate::{
+    args::{arg, random},
+    database::Database,
+    link::Wait,
+    trouble::Trouble,
+};
+
+/// The format of the store that this program reads and writes.
+pub const FORMAT: u32 = 1;
+
+/// The statements of format 1, in order. `{s}` stands for the schema.
+const FILES: &[&str] = &[
+    include_str!("schema/tables.sql"),
+    include_str!("schema/fence.sql"),
+    include_str!("schema/nodes.sql"),
+    include_str!("schema/log.sql"),
+    include_str!("schema/import.sql"),
+    include_str!("schema/events.sql"),
+    include_str!("schema/event_writes.sql"),
+];
+
+const CREATE_WITHIN: Duration = Duration::from_secs(30);
+
+/// The statements that make an empty store in this schema, for an administrator. Run them in one
+/// transaction.
+pub fn schema_sql(schema: &str) -> String {
+    FILES.join("\n").replace("{s}", &quoted(schema))
+}
+
+/// The name as an identifier that is safe also inside the body of a function.
+pub(crate) fn quoted(name: &str) -> String {
+    if check_name(name).is_ok() {
+        return format!("\"{name}\"");
+    }
+    let escaped: String = name.chars().map(|it| format!("\\+{:06X}", u32::from(it))).collect();
+    format!("U&\"{escaped}\"")
+}
+
+pub(crate) fn check_name(name: &str) -> Result<(), String> {
+    let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
+    if (1..=63).contains(&name.len()) && name.bytes().all(is_plain) && !name.starts_with("pg_") {
+        return Ok(());
+    }
+    Err("`store.schema` must have 1 to 63 lower-case ASCII letters, digits and `_`, and must not \
+         begin with `pg_`"
+        .into())
+}
+
+/// The refusal of a store that has lost data.
+pub(crate) fn lost(what: &str, schema: &str) -> Trouble {
+    Trouble::Final {
+        cause: format!("it has lost acknowledged commits: {what}. Decisions may be missing"),
+        cure: format!(
+            "Stop all nodes, and bring back the server that has them. Only if they are gone for \
+             good: run `SELECT {schema}.accept_loss()` there, and do as \"A lost log\" in \
+             docs/how-to/recover.md says."
+        ),
+    }
+}
+
+/// The row of `meta`.
+pub(crate) struct Meta {
+    pub cluster: Cluster,
+    /// Distinguishes this store from all others. Copies have the same.
+    pub id: u64,
+    /// `live`, `importing`, `moved` or `lost`.
+    pub state: String,
+    /// What belongs to the state.
+    pub detail: Option<Vec<u8>>,
+}
+
+/// Makes the store if it is not there, and checks its durability, its format and its cluster. The
+/// caller judges its state.
+pub(crate) fn prepare(database: &Database) -> Result<Meta, LogError> {
+    let settings = database.settings();
+    if !exists(database)? {
+        // The lock makes the slower of two nodes fail only when the faster one has committed.
+        let sql =
+            format!("SELECT pg_advisory_xact_lock(7521414230330205044);\n{}", FILES.join("\n"));
+        let made = database.link().script(&sql, Wait::up_to(CREATE_WITHIN));
+        if let Err(trouble) = made
+            && !exists(database)?
+        {
+            return Err(database.error(trouble));
+        }
+    }
+    check_format(database)?;
+    let made_up = format!("c{:07x}", random() >> 36);
+    let name = settings.cluster.as_ref().map_or(made_up.as_str(), Cluster::as_str);
+    let args = [arg(&settings.accept_unreplicated), arg(&name)];
+    database.query("SELECT {s}.initialize($1, $2)", &args)?;
+    let meta = read_meta(database)?;
+    match &settings.cluster {
+        Some(given) if *given != meta.cluster => Err(database.error(Trouble::refused(
+            format!("it belongs to cluster `{}`, the settings say `{given}`", meta.cluster),
+            "Correct `cluster`, or give this cluster a database or a `store.schema` of its own.",
+        ))),
+        _ => Ok(meta),
+    }
+}
+
+/// Whether the schema has a store.
+pub(crate) fn exists(database: &Database) -> Result<bool, LogError> {
+    let sql = "SELECT FROM pg_catalog.pg_tables WHERE schemaname = $1 AND tablename = 'meta'";
+    Ok(!database.query(sql, &[arg(&database.settings().schema)])?.is_empty())
+}
+
+/// Reads only the column that every format has.
+fn check_format(database: &Database) -> Result<(), LogError> {
+    let rows = database.query("SELECT format FROM {s}.meta", &[])?;
+    match rows.first().and_then(|row| row.try_get::<_, i32>(0).ok()) {
+        Some(found) if i64::from(found) == i64::from(FORMAT) => Ok(()),
+        Some(found @ 1..) => Err(database.error(newer(found))),
+        _ => Err(database.error(not_a_store())),
+    }
+}
+
+/// The refusal of a format above [`FORMAT`].
+pub(crate) fn newer(found: i32) -> Trouble {
+    Trouble::refused(
+        format!("it has format {found}, this program knows formats up to {FORMAT}"),
+        "Start the newer program again; this one has changed nothing.",
+    )
+}
+
+fn not_a_store() -> Trouble {
+    Trouble::refused("its table `meta` is not that of a store", "Choose another `store.schema`.")
+}
+
+pub(crate) fn read_meta(database: &Database) -> Result<Meta, LogError> {
+    let rows = database.query("SELECT cluster, id, state, detail FROM {s}.meta", &[])?;
+    let meta = rows.first().and_then(|row| {
+        Some(Meta {
+            cluster: Cluster::new(row.try_get::<_, &str>(0).ok()?).ok()?,
+            id: row.try_get::<_, i64>(1).ok()?.cast_unsigned(),
+            state: row.try_get(2).ok()?,
+            detail: row.try_get(3).ok()?,
+        })
+    });
+    meta.ok_or_else(|| database.error(not_a_store()))
+}

@@ -1,0 +1,10 @@
+//! The connections, the fences and the log, on real servers.
+
+mod bed;
+mod relay;
+
+mod answers;
+mod fences;
+mod logs;
+mod refusals;
+mod replication;
