@@ -2,11 +2,12 @@
 //!
 //! [`mod@walk`] takes random schedules of large worlds, [`check`] takes every schedule of a small
 //! one, and the [`lab`] measures commit protocols and locks in virtual time. All of them drive the
-//! same simulated cluster, see [`world`]; only locks, idempotency keys and consumer groups
-//! have models of their own, see [`single`].
+//! same simulated nodes, see [`world`]. Locks, idempotency keys and consumer groups have models of
+//! their own, see [`single`], and so have nodes that share a store, see [`cluster`].
 #![forbid(unsafe_code)]
 
 pub mod check;
+pub mod cluster;
 pub mod coverage;
 pub mod explore;
 pub mod groups;

@@ -57,6 +57,7 @@ pub(crate) use self::{
     rename::{Renamed, exchanges},
     setup::{run_number, transaction_of},
     spec::STEP_TRIES_MAX,
+    text::refusal,
 };
 use crate::{
     coverage::{Coverage, Goal},

@@ -3,6 +3,7 @@
 
 mod bound;
 mod check;
+mod cluster;
 mod fold;
 mod groups;
 mod keys;

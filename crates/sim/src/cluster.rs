@@ -1,0 +1,101 @@
+//! Several nodes over one replicated store, in random schedules and virtual time.
+//!
+//! Each node runs the production partition, the machines of transactions and locks, and the search
+//! for orphans. All around them is a model:
+//!
+//! * `rows` and `store`: what each statement does, and a primary with a synchronous standby.
+//! * `node`: a standby, which watches, takes over and forwards.
+//! * `owner`: turns and appends, and `calls`: claims, calls and searches at resources.
+//! * `clients`, `resources`, `faults`, and the `network` between all of them.
+//!
+//! Each rule of the design can be broken on purpose, by a [`Mistake`]; `invariants` must notice it.
+
+mod calls;
+mod clients;
+mod faults;
+mod invariants;
+mod mistake;
+mod network;
+mod node;
+mod owner;
+mod remote;
+mod resources;
+mod rows;
+mod situation;
+mod store;
+mod world;
+
+use std::{collections::BTreeSet, fmt, ops::ControlFlow};
+
+use self::world::World;
+pub use self::{invariants::INVARIANTS, mistake::Mistake, situation::Situation};
+use crate::explore::Violation;
+
+/// Worlds between two calls of the progress callback.
+const REPORT_WORLDS: u64 = 16;
+
+/// What to check.
+#[derive(Clone, Copy, Debug)]
+pub struct Options {
+    /// The seed of the first world. The next world has the next seed.
+    pub seed: u64,
+    /// The check ends after the world in which it reaches this number of steps.
+    pub steps: u64,
+    /// The rule that all nodes break.
+    pub mistake: Option<Mistake>,
+}
+
+/// How far a check has come.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// Finished worlds.
+    pub worlds: u64,
+    /// Steps taken in them.
+    pub steps: u64,
+    /// The situations that were reached.
+    pub reached: BTreeSet<Situation>,
+}
+
+/// A world in which an invariant does not hold.
+#[derive(Clone, Debug)]
+pub struct Failure {
+    /// What does not hold.
+    pub violation: Violation,
+    /// The seed of this world.
+    pub seed: u64,
+    /// What led to it: the time in ms, the node if it concerns one, and what happened.
+    pub history: Vec<(u64, Option<usize>, Situation)>,
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}\nseed {}:", self.violation, self.seed)?;
+        self.history.iter().try_for_each(|(at_ms, node, situation)| {
+            let node = node.map(|node| format!("n{node}")).unwrap_or_default();
+            write!(f, "\n| {at_ms:>6} ms {node:2} {}", situation.name())
+        })
+    }
+}
+
+/// Checks one world after the other, up to the first failure. `watch` is told the progress, and can
+/// end the check.
+pub fn run(
+    options: Options,
+    mut watch: impl FnMut(&Progress) -> ControlFlow<()>,
+) -> (Progress, Option<Failure>) {
+    let mut progress = Progress::default();
+    while progress.steps < options.steps {
+        let seed = options.seed.wrapping_add(progress.worlds);
+        let (steps, facts) = World::new(seed, options.mistake).run();
+        progress.worlds += 1;
+        progress.steps += steps;
+        progress.reached.extend(facts.history.iter().map(|(.., situation)| *situation));
+        if let Some(violation) = facts.violation {
+            return (progress, Some(Failure { violation, seed, history: facts.history }));
+        }
+        if progress.worlds.is_multiple_of(REPORT_WORLDS) && watch(&progress).is_break() {
+            break;
+        }
+    }
+    (progress, None)
+}
