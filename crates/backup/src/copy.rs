@@ -6,7 +6,8 @@ use crate::{Error, Reader, Summary, header::KEYS, writer::Writer};
 
 impl Reader<'_> {
     /// Copies the backup into `to`; with `keys`, the keys of subjects go there instead. The end
-    /// marks are written only after all was read and checked. A seal is not copied.
+    /// marks are written only after all was read and checked. A seal is not copied. Returns the
+    /// summary of `to`.
     ///
     /// # Errors
     /// As for [`Reader::verify`], or a copy could not be written. Then `to` is not a whole backup.
@@ -29,10 +30,10 @@ impl Reader<'_> {
                 None => rest.part(part).map_err(unwritten).and_then(|()| self.copy_part(&mut rest)),
             }?;
         }
-        let mut summary = self.finish()?;
-        summary.header.keys_apart |= keys.is_some() && summary.header.has_keys();
+        let header = self.finish()?.header;
         keys.as_mut().map_or(Ok(()), Writer::end).and_then(|()| rest.end()).map_err(unwritten)?;
-        Ok(summary)
+        let header = if keys.is_some() { header.split().0 } else { header };
+        Ok(Summary { header, bytes: rest.length(), is_sealed: false })
     }
 
     fn copy_part(&mut self, to: &mut Writer<impl Write>) -> Result<(), Error> {

@@ -83,7 +83,7 @@ impl<'a> Restore<'a> {
         } else if !summary.is_sealed {
             return Err(Error::refused(
                 format!("{name} has no seal: it was restored before, or its move was not finished"),
-                "repeat `handfast backup --move` if that was interrupted; otherwise use --as-backup",
+                "repeat `handfast backup --move` if it was interrupted; otherwise use --as-backup",
             ));
         }
         stop_point::reach("before_restore_finished");

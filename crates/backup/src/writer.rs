@@ -48,6 +48,11 @@ impl<W: Write> Writer<W> {
         self.to.flush()
     }
 
+    /// The bytes that were written.
+    pub fn length(&self) -> u64 {
+        self.cursor.offset
+    }
+
     /// Tells the reader why there will be no end.
     pub fn fail(&mut self, why: &str) -> io::Result<()> {
         self.batch.clear();

@@ -20,7 +20,7 @@ use handfast_events::{
 };
 use handfast_log::LogError;
 use handfast_runtime::stop_point;
-use handfast_storage::{Storage, StoreName};
+use handfast_storage::{Restored, Storage, StoreName};
 use handfast_wire as wire;
 
 use super::cipher::Key;
@@ -136,13 +136,15 @@ impl Subjects {
         Some(Key::of_all(&keys.collect::<Option<Vec<_>>>()?))
     }
 
-    /// The subjects that were forgotten last.
+    /// The subjects that were forgotten last; after a restore all of them, because the keys may be
+    /// much newer than the events.
     pub(super) fn lately_forgotten(&self) -> Result<Vec<Forgotten>, Problem> {
         let Some(engine) = self.0.get() else { return Ok(Vec::new()) };
         let items = vec![Item { types: vec![FORGOTTEN.into()], tags: Vec::new() }];
         let filter = Filter { query: Query { items }, ..Filter::default() };
         let (mut all, last) = (Vec::new(), engine.last_position());
-        let mut after = last.saturating_sub(LATELY);
+        let is_restored = !matches!(Restored::of(&*self.0.storage), Ok(None));
+        let mut after = if is_restored { 0 } else { last.saturating_sub(LATELY) };
         while after < last {
             after = engine.read(after, &filter, EVENTS_MAX, &mut |event| {
                 all.push(Forgotten::of(&event));

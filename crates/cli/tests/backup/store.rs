@@ -1,0 +1,69 @@
+//! A node moves into the store of a cluster, and back.
+
+use std::fs;
+
+use serde_json::json;
+use xtask::{
+    process::Interrupt,
+    servers::{Options, POSTGRES, Servers},
+};
+
+use super::world::{Server, World};
+
+#[test]
+fn a_node_moves_into_a_store_and_back() {
+    let options = Options::of([POSTGRES.in_this_round()]);
+    let (world, servers) = (World::new(), Servers::start(&options, &Interrupt::default()).unwrap());
+    fs::write(world.path("key"), "k".repeat(32)).unwrap();
+    let config = "[store]\ndurability = \"single\"\nsubjects_key_file = \"key\"\n";
+    fs::write(world.path("cluster.toml"), config).unwrap();
+    let store = format!("--store {} --config cluster.toml", servers.0[0].url);
+    let serve = |store: &str| {
+        let node = Server::start(
+            &mut world.command(&format!("serve {store} --listen 127.0.0.1:0")),
+            "listening",
+        );
+        // It is answered when the node has taken over.
+        node.get("streams/order");
+        node
+    };
+
+    let node = world.serve("a");
+    node.fill();
+    let (events, token) = (node.get("events"), node.lock("first"));
+    drop(node);
+    world.ok("backup in --move --data-dir a");
+    world.fails("restore in --move --data-dir b --config cluster.toml", 2, "--config");
+    world.fails(&format!("backup out {store}"), 1, "has no store");
+    world.ok(&format!("restore in --move {store}"));
+    world.fails(&format!("restore in --move {store}"), 1, "was finished before");
+
+    let node = serve(&store);
+    assert_eq!(node.get("events"), events);
+    node.check_lasting();
+    node.ok("POST /v1/events:append", &json!({ "events": [{ "stream": "new", "type": "New" }] }));
+    let (events, later) = (node.get("events"), node.lock("second"));
+    assert!(later > token);
+    world.fails(&format!("backup out --move {store}"), 1, "Stop all nodes");
+    world.ok(&format!("backup online {}", node.flag()));
+    world.fails(&format!("restore online {store}"), 1, "is not empty");
+    drop(node);
+    for _ in 0..2 {
+        world.ok(&format!("backup out --move {store}"));
+    }
+    world.fails(&format!("serve {store} --listen 127.0.0.1:0"), 1, "undo_move()");
+    world.ok("restore out --move --data-dir b");
+
+    let node = world.serve("b");
+    assert_eq!(node.get("events"), events);
+    node.check();
+    assert!(node.lock("third") > later);
+    world.ok(&format!("loss status {}", node.flag()));
+
+    // Unlike a move, a backup comes back with a loss.
+    let other = format!("{store} --set store.schema=other");
+    world.ok(&format!("restore online {other}"));
+    let node = serve(&other);
+    assert_eq!(node.get("streams/new")["events"][0]["type"], "New");
+    world.fails(&format!("loss status {}", node.flag()), 1, "");
+}
