@@ -138,7 +138,7 @@ async fn a_disk_that_does_not_take_it_is_no_bug() {
     let service = Service::start(|_| (200, Json::Null)).await;
     let world = World::new(&[("resources.svc.url", &service.url)]);
     let dir = world.config.data_dir.join("sagas");
-    std::fs::remove_dir(&dir).unwrap();
+    std::fs::remove_dir_all(&dir).unwrap();
     let answer = apply(&world, &order(1)).await;
     assert_eq!((answer.status.as_u16(), answer.code()), (500, "not_written"), "{}", answer.body);
     std::fs::create_dir(&dir).unwrap();
