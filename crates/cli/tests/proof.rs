@@ -66,6 +66,13 @@ fn what_is_not_finished_exits_with_2_and_says_so() {
 }
 
 #[test]
+fn a_cluster_is_simulated() {
+    let (code, report) = json(&["sim", "--cluster", "--seed", "0", "--steps", "2000"]);
+    assert_eq!(code, 0, "{report}");
+    assert!(report["reached"].as_array().unwrap().contains(&"a node takes over".into()));
+}
+
+#[test]
 fn the_same_seed_walks_the_same_way() {
     let walk = || {
         let (code, mut report) = json(&["sim", "--seed", "7", "--steps", "2000"]);

@@ -19,6 +19,10 @@ pub struct Sim {
     /// Databases are not counted. Random by default, at most 7.
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=7))]
     pub nodes: Option<u8>,
+    /// Simulate a cluster instead: nodes that share a replicated store, and take over from each
+    /// other.
+    #[arg(long, conflicts_with_all = ["nodes", "replay"])]
+    pub cluster: bool,
     /// Run the schedule in this file again, and report what it violates. The file is the output of
     /// a failed `sim`, or was written by `check --save`.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "steps", "minutes", "nodes"])]

@@ -5,10 +5,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use handfast_sim::{
-    trace,
-    walk::{self, Options, Progress},
-};
+use handfast_sim::{cluster, trace, walk};
 use serde::Serialize;
 
 use super::ticker::Ticker;
@@ -33,27 +30,45 @@ pub fn run(args: Sim, output: &Output) -> Result<Exit, Failure> {
     };
     let mut ticker = Ticker::of_walk(output, args.minutes)?;
     output.talk(&format!("seed {seed} (the same seed repeats the run)"));
-    let options = Options { seed, steps, nodes: args.nodes, ..Options::default() };
-    let walked = walk::run(options, |progress| ticker.tick(|| how_far(progress)));
-    let Progress { worlds, steps: taken, coverage } = walked.progress;
+    let Ran { worlds, steps: taken, reached, failure } = match args.cluster {
+        true => run_cluster(seed, steps, &mut ticker),
+        false => run_protocols(seed, steps, args.nodes, &mut ticker),
+    };
     // With minutes and no steps, it is finished when the time is over.
     let wanted = args.steps.or(args.minutes.is_none().then_some(STEPS));
     let is_finished = !ticker.is_stopped() && wanted.is_none_or(|wanted| taken >= wanted);
-    let report = Report {
-        seed,
-        worlds,
-        steps: taken,
-        seconds: ticker.finish(),
-        reached: coverage.iter().map(|goal| goal.name()).collect(),
-        is_finished,
-        failure: walked.failure.map(|failure| failure.to_string()),
-    };
+    let seconds = ticker.finish();
+    let report = Report { seed, worlds, steps: taken, seconds, reached, is_finished, failure };
     output.data(&report, Report::text);
     Ok(match report.failure {
         Some(_) => Exit::No,
         None if !is_finished => Exit::NOT_FINISHED,
         None => Exit::Ok,
     })
+}
+
+/// What either kind of simulation has done.
+struct Ran {
+    worlds: u64,
+    steps: u64,
+    reached: Vec<&'static str>,
+    failure: Option<String>,
+}
+
+fn run_protocols(seed: u64, steps: u64, nodes: Option<u8>, ticker: &mut Ticker) -> Ran {
+    let options = walk::Options { seed, steps, nodes, ..walk::Options::default() };
+    let walked = walk::run(options, |now| ticker.tick(|| how_far(now.worlds, now.steps)));
+    let walk::Progress { worlds, steps, coverage } = walked.progress;
+    let reached = coverage.iter().map(|goal| goal.name()).collect();
+    Ran { worlds, steps, reached, failure: walked.failure.map(|failure| failure.to_string()) }
+}
+
+fn run_cluster(seed: u64, steps: u64, ticker: &mut Ticker) -> Ran {
+    let options = cluster::Options { seed, steps, mistake: None };
+    let (cluster::Progress { worlds, steps, reached }, failure) =
+        cluster::run(options, |now| ticker.tick(|| how_far(now.worlds, now.steps)));
+    let reached = reached.into_iter().map(cluster::Situation::name).collect();
+    Ran { worlds, steps, reached, failure: failure.map(|failure| failure.to_string()) }
 }
 
 fn replay(file: &Path, output: &Output) -> Result<Exit, Failure> {
@@ -90,8 +105,8 @@ impl Replayed {
     }
 }
 
-fn how_far(progress: &Progress) -> String {
-    format!("{} worlds, {} steps", progress.worlds, progress.steps)
+fn how_far(worlds: u64, steps: u64) -> String {
+    format!("{worlds} worlds, {steps} steps")
 }
 
 /// A new seed. Any number will do, because it is printed, and repeats the run.
