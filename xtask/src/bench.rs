@@ -18,7 +18,7 @@ const RUN_WITHIN: Duration = Duration::from_secs(60 * 60);
 #[derive(clap::Args)]
 pub struct Options {
     /// The benchmarks to run: databases, shards, contention, decisions, recovery, locks, keys,
-    /// events, schemas, projection, saga, instructions; all of them by default.
+    /// events, schemas, projection, backup, saga, instructions; all of them by default.
     /// `saga-systems` is the first part of saga alone, and `in-flight` the last. The parts of
     /// contention are `contention/postgres`, `/mariadb`, `/shards`, `/locks`, `/functions`,
     /// `/sagas` and `/overload`.

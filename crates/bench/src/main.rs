@@ -3,6 +3,7 @@
 //!
 //! `cargo xtask bench` runs it: it builds the binary for production and starts the databases.
 
+mod backup;
 mod chart;
 mod contention;
 mod databases;
@@ -34,7 +35,7 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>
 #[derive(Parser)]
 struct Args {
     /// The benchmarks to run: databases, shards, contention, decisions, recovery, locks, keys,
-    /// events, schemas, projection, saga, instructions; all of them by default.
+    /// events, schemas, projection, backup, saga, instructions; all of them by default.
     /// `saga-systems` is the first part of saga alone, and `in-flight` the last. The parts of
     /// contention are `contention/postgres`, `/mariadb`, `/shards`, `/locks`, `/functions`,
     /// `/sagas` and `/overload`.
@@ -67,6 +68,9 @@ struct Args {
     /// The directory of SQL files of Message DB, to compare the event store with.
     #[arg(long)]
     message_db: Option<PathBuf>,
+    /// The events in the smaller and the larger store of `backup`.
+    #[arg(long, value_delimiter = ',', default_value = "1000000,10000000")]
+    backup_events: Vec<u64>,
     /// Rounds of each measurement; the median counts.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
@@ -158,6 +162,9 @@ fn measure(args: &Args) -> Result<Vec<Line>> {
     if wanted("projection") {
         eprintln!("projection: into PostgreSQL …");
         lines.push(one_thread()?.block_on(events::projection::run(args))?);
+    }
+    if wanted("backup") {
+        lines.extend(runtime.block_on(backup::run(args))?);
     }
     lines.extend(measure_sagas(args, &runtime, &one_thread()?)?);
     if wanted("instructions") {

@@ -8,7 +8,8 @@ use crate::{
 };
 
 /// A crate, and the packages that it must not be built with, directly or indirectly.
-const WALLS: [(&str, &[&str]); 11] = [
+const WALLS: [(&str, &[&str]); 12] = [
+    ("handfast-backup", &["tokio", "handfast-participants", "handfast-server"]),
     ("handfast-events", &["tokio", "handfast-participants", "handfast-server"]),
     ("handfast-log", &["tokio", "handfast-participants", "handfast-server"]),
     ("handfast-runtime", &["tokio", "handfast-participants", "handfast-server"]),
