@@ -22,8 +22,8 @@ impl Handfast {
     /// Tells the owner to hand over to a standby, and returns the cluster once it has a new owner.
     ///
     /// # Errors
-    /// There is no standby, or the node did not confirm the hand-over. If it is sent again, the next
-    /// owner hands over too, so the client does not repeat it after a lost answer.
+    /// There is no standby, or the node did not confirm the hand-over. If it is sent again, the
+    /// next owner hands over too, so the client does not repeat it after a lost answer.
     pub async fn hand_over(&self) -> Result<ClusterStatus, Error> {
         let path = "/v1/cluster:handover".into();
         let ask = Ask::new(Method::POST, path, None, HAND_OVER_WITHIN, self.link.timeout).once();

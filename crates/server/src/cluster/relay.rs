@@ -7,7 +7,7 @@ use std::{mem, sync::Arc, time::Duration};
 use axum::{
     body::{Body, Bytes, HttpBody as _},
     extract::Request,
-    http::{HeaderMap, HeaderValue, Method, StatusCode, Uri},
+    http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header},
     middleware::Next,
     response::{IntoResponse, Response},
 };
@@ -119,10 +119,14 @@ impl Head {
 
 impl<'a> Relay<'a> {
     async fn run(state: &'a State, head: Head, body: Body, first: Option<Refusal>) -> Response {
-        match body::as_sent(body, head.bound, &head.place).await {
+        let mut response = match body::as_sent(body, head.bound, &head.place).await {
             Ok(body) => Self { state, head, body }.answer(first).await,
             Err(problem) => problem.into_response(),
+        };
+        if state.ends_connections() {
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
+        response
     }
 
     async fn answer(&self, mut first: Option<Refusal>) -> Response {

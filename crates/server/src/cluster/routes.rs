@@ -31,22 +31,14 @@ use crate::{
 
 /// The API of a standby.
 pub(super) fn of_standby(state: &Arc<State>, door: Door) -> App {
-    let (for_handler, for_door) = (Arc::clone(state), Arc::clone(state));
+    let for_handler = Arc::clone(state);
     let forward = move |request: Request| relay::at_standby(for_handler, request);
     let routes = api::routes().answered_by(forward).replace(system::fixed()).replace(own(state));
-    let door = door.around(move |id: &str, mut request: Request, next: Next| {
+    let door = door.around(|id: &str, mut request: Request, next: Next| {
         if let Ok(id) = HeaderValue::from_str(id) {
             request.headers_mut().insert(REQUEST_ID, id);
         }
-        let state = Arc::clone(&for_door);
-        Box::pin(async move {
-            let mut response = next.run(request).await;
-            if state.ends_connections() {
-                let close = HeaderValue::from_static("close");
-                response.headers_mut().insert(header::CONNECTION, close);
-            }
-            response
-        })
+        Box::pin(next.run(request))
     });
     door.guard(routes, ())
 }

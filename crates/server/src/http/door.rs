@@ -112,10 +112,10 @@ impl Door {
     }
 
     /// Leaves it to `around` to call the handlers of all requests that need a role.
-    pub(crate) fn around(
-        self,
-        around: impl Fn(&str, Request, Next) -> BoxFuture<'static, Response> + Send + Sync + 'static,
-    ) -> Self {
+    pub(crate) fn around<F>(self, around: F) -> Self
+    where
+        F: Fn(&str, Request, Next) -> BoxFuture<'static, Response> + Send + Sync + 'static,
+    {
         Self { around: Some(Arc::new(around)), ..self }
     }
 

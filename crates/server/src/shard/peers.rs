@@ -268,3 +268,41 @@ fn caller(
     let (token, tls) = (to.token.as_deref().map(Into::into), tls.clone());
     Caller::new(CallSettings { url, token, tls, connections_max, connect_timeout: CONNECT_TIMEOUT })
 }
+
+#[cfg(test)]
+mod tests {
+    use axum::Router;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// The address of a node that answers with this status, or that hangs up.
+    async fn node(status: Option<StatusCode>) -> String {
+        let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", socket.local_addr().unwrap());
+        tokio::spawn(async move {
+            match status {
+                None => while socket.accept().await.is_ok() {},
+                Some(status) => {
+                    axum::serve(socket, Router::new().fallback(async move || status)).await.unwrap()
+                }
+            }
+        });
+        url
+    }
+
+    #[tokio::test]
+    async fn a_cluster_is_silent_only_if_all_its_nodes_are() {
+        let (ok, refusal) = (Some(StatusCode::OK), Some(StatusCode::SERVICE_UNAVAILABLE));
+        for (nodes, wanted) in
+            [([None, refusal, ok], ok), ([None, refusal, None], refusal), ([None; 3], None)]
+        {
+            let url = futures_util::future::join_all(nodes.map(node)).await.join(", ");
+            let mut config = ShardConfig::new("unused".into(), "127.0.0.1:0".parse().unwrap());
+            config.coordinators.insert(None, Remote { url, token: None });
+            let peers = Peers::new(&config, &Tasks::new(|error| panic!("{error}"))).unwrap();
+            let answer = peers.coordinators[&None].get("/").await;
+            assert_eq!(answer.ok().map(|(status, _)| status), wanted, "{nodes:?}");
+        }
+    }
+}
