@@ -65,7 +65,7 @@ pub(super) struct Watcher {
     store: i64,
     silence: Silence,
     /// When the server that answered last was started.
-    server: Option<String>,
+    server: Option<u64>,
     acknowledged: Acknowledged,
     /// How many servers in a row have lacked that.
     behind: usize,
@@ -115,8 +115,8 @@ impl Watcher {
         let row = self.read().map_err(|trouble| self.failed(trouble))?;
         self.behind = 0;
         self.check_identity(&row)?;
-        let server: String = row.get("server");
-        if self.server.replace(server.clone()).is_some_and(|before| before != server) {
+        let server = row.get::<_, f64>("server").to_bits();
+        if self.server.replace(server).is_some_and(|before| before != server) {
             self.silence.outage();
         }
         self.observe(&row).map_err(|trouble| self.failed(trouble))

@@ -105,20 +105,26 @@ $$;
 CREATE FUNCTION {s}.watch(
     _store bigint, _epoch bigint, _epoch_id bigint, _beat bigint,
     OUT format integer, OUT store bigint, OUT state text, OUT detail bytea, OUT beat bigint,
-    OUT server text, OUT number bigint, OUT id bigint, OUT node bytea, OUT address bytea,
+    OUT server float8, OUT number bigint, OUT id bigint, OUT node bytea, OUT address bytea,
     OUT version bytea, OUT lease_ms bigint, OUT after_beat bigint, OUT is_released boolean
 ) LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
 BEGIN
+    -- One query and no call, because this is most of what an idle cluster costs.
+    SELECT m.format, m.id, m.state, m.detail, e.number, e.id, e.node, e.address, e.version,
+            e.lease_ms, e.after_beat, e.is_released,
+            (SELECT max(b.number) FROM {s}.batch b WHERE b.partition = 0),
+            date_part('epoch', pg_postmaster_start_time())
+        INTO format, store, state, detail, number, id, node, address, version,
+            lease_ms, after_beat, is_released, beat, server
+        FROM {s}.meta m
+        LEFT JOIN (SELECT * FROM {s}.epoch l ORDER BY l.number DESC LIMIT 1) e ON true
+        WHERE m.one;
+    IF id = _epoch_id AND beat >= _beat THEN
+        RETURN;
+    END IF;
     IF {s}.lacks(_store, _epoch, _epoch_id, _beat) THEN
         RAISE 'epoch % or its heartbeat % is missing', _epoch, _beat USING ERRCODE = 'HF002';
     END IF;
-    SELECT m.format, m.id, m.state, m.detail INTO format, store, state, detail
-        FROM {s}.meta m WHERE m.one;
-    SELECT e.number, e.id, e.node, e.address, e.version, e.lease_ms, e.after_beat, e.is_released
-        INTO number, id, node, address, version, lease_ms, after_beat, is_released
-        FROM {s}.epoch e ORDER BY e.number DESC LIMIT 1;
-    beat := {s}.last_beat();
-    server := extract(epoch FROM pg_postmaster_start_time());
 END $$;
 
 -- Begins the epoch `_id`, if all is as it was seen; without `seen_beat`, the owner may have gone on.
