@@ -2,6 +2,7 @@
 
 #[cfg(feature = "kill-points")]
 mod kills;
+mod store;
 mod world;
 
 use std::{fs, os::unix::fs::PermissionsExt as _, process::Stdio};

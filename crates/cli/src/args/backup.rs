@@ -2,12 +2,13 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 
-use super::Node;
+use super::{Node, StoreAt};
 
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+#[command(group(ArgGroup::new("stopped").args(["data_dir", "store"])), group(store_settings()))]
 pub struct Backup {
     #[command(subcommand)]
     pub command: Option<BackupCommand>,
@@ -24,10 +25,12 @@ pub struct Backup {
     #[arg(long)]
     pub overwrite: bool,
     /// Read the data directory of a stopped node or proxy, instead of asking a running one.
-    #[arg(long, value_name = "DIR", group = "stopped")]
+    #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// Move the stopped node: it refuses to start from now on, and the file restores without a
-    /// loss.
+    #[command(flatten)]
+    pub store: StoreAt,
+    /// Move the stopped node or cluster: it refuses to start from now on, and the file restores
+    /// without a loss.
     #[arg(long = "move", requires = "stopped")]
     pub moves: bool,
     #[command(flatten)]
@@ -44,12 +47,16 @@ pub enum BackupCommand {
 }
 
 #[derive(Args)]
+#[command(group(ArgGroup::new("target").args(["data_dir", "store"]).required(true)))]
+#[command(group(store_settings()))]
 pub struct Restore {
     /// The backup; `-` is stdin.
     pub file: PathBuf,
     /// The data directory to make. It must be new or empty, or hold an unfinished restore.
     #[arg(long, value_name = "DIR")]
-    pub data_dir: PathBuf,
+    pub data_dir: Option<PathBuf>,
+    #[command(flatten)]
+    pub store: StoreAt,
     /// Take the keys of subjects from this file. The newest one keeps forgotten subjects forgotten.
     #[arg(long, value_name = "FILE")]
     pub keys_file: Option<PathBuf>,
@@ -65,4 +72,10 @@ pub struct Restore {
     /// The file is a move, but a node may have run from it: treat the time since as a loss.
     #[arg(long, conflicts_with = "moves")]
     pub as_backup: bool,
+}
+
+/// Only `--store` chooses a store, so these flags would do nothing without it.
+fn store_settings() -> ArgGroup {
+    let group = ArgGroup::new("store_settings").args(["config", "set"]).multiple(true);
+    group.requires("store").conflicts_with("data_dir")
 }

@@ -48,21 +48,20 @@ fn verify(file: &Path, output: &Output) -> Result<(), Failure> {
 fn write(file: &Path, args: &Backup, output: &Output) -> Result<(), Failure> {
     check_files(file, args)?;
     let bar = Bar::new(output);
-    let summary = match Stopped::of(args) {
+    let summary = match Stopped::of(args)? {
         Some(source) if args.moves => {
             let (keys_file, overwrite) = (args.keys_file.as_deref(), args.overwrite);
             let files = Move { file, keys_file, overwrite, progress: &|it| bar.show(it) };
             match source.moved()? {
                 Some(moved) => files.resume(&moved)?,
-                None => files.run(&*source.open()?)?,
+                None => source.with(|storage| Ok(files.run(storage)?))?,
             }
         }
-        Some(source) => {
-            let (storage, kind) =
-                (source.open()?, if args.only_keys { Kind::Keys } else { Kind::Backup });
-            let cut = || Cut::open(&*storage, kind).map_err(Error::from);
-            copy(|| Ok(Reader::new(cut()?, storage.location())?), file, args, &bar)?
-        }
+        Some(source) => source.with(|storage| {
+            let kind = if args.only_keys { Kind::Keys } else { Kind::Backup };
+            let cut = || Cut::open(storage, kind).map_err(Error::from);
+            copy(|| Ok(Reader::new(cut()?, storage.location())?), file, args, &bar)
+        })?,
         None => {
             let (hf, wanted) = (client(&args.node)?, BackupQuery { only_keys: args.only_keys });
             let open = || Ok(Reader::new(Download::begin(&hf, &wanted)?, "the node's backup")?);

@@ -3,12 +3,14 @@
 use std::path::Path;
 
 use handfast_backup::{Error, Header, Keys, Mode, Reader, Restore, Summary, unseal};
+use handfast_postgres::StoreTarget;
 use handfast_storage::{DirectoryTarget, LogName, Part, Target};
 use tokio::task::block_in_place;
 
 use super::{Bar, describe, is_pipe, reader};
 use crate::{
     args,
+    cmd::store::settings,
     exit::{Exit, Failure},
     output::Output,
 };
@@ -16,9 +18,7 @@ use crate::{
 pub fn run(args: args::Restore, output: &Output) -> Result<Exit, Failure> {
     let summary = block_in_place(|| restore(&args, output))?;
     output.data(&summary, |summary| format!("restored {}", describe(summary)));
-    let has_node =
-        summary.header.parts.iter().any(|it| it.part == Part::Log(LogName::Transactions));
-    output.talk(match (args.moves, has_node) {
+    output.talk(match (args.moves, has_node(&summary.header)) {
         (true, _) => "Nothing is lost. Start it with the settings of its source.",
         (false, true) => {
             "What happened since that time is lost. Make sure that the old node stays stopped, \
@@ -60,17 +60,33 @@ fn target(
     header: &Header,
     output: &Output,
 ) -> Result<Box<dyn Target>, Failure> {
-    let dir = &args.data_dir;
-    if DirectoryTarget::restored_from(dir).as_ref() != Some(&header.id) {
-        return Ok(Box::new(DirectoryTarget::begin(dir).map_err(Error::from)?));
-    }
+    let (place, kind) = if let Some(dir) = &args.data_dir {
+        if DirectoryTarget::restored_from(dir).as_ref() != Some(&header.id) {
+            return Ok(Box::new(DirectoryTarget::begin(dir).map_err(Error::from)?));
+        }
+        (dir.display().to_string(), "directory")
+    } else {
+        if !has_node(header) {
+            let why = "the backup is that of a proxy, which cannot run on a store";
+            return Err(Failure::new(Exit::Usage, why).cure("restore it with --data-dir"));
+        }
+        let store = settings(&args.store)?;
+        if StoreTarget::restored_from(&store).map_err(Error::from)?.as_ref() != Some(&header.id) {
+            return Ok(Box::new(StoreTarget::begin(&store).map_err(Error::from)?));
+        }
+        (format!("the schema `{}`", store.schema), "store")
+    };
     // That restore may have been killed just before it took the seal off.
     if args.moves && !is_pipe(&args.file) {
         take_seal_off(&args.file, &Reader::open(&args.file)?.verify()?, output);
     }
     // Not a success: a node may have run there since.
-    let why = format!("the restore of this backup into {} was finished before", dir.display());
-    Err(Failure::new(Exit::No, why).cure("start the node there, or give an empty directory"))
+    let why = format!("the restore of this backup into {place} was finished before");
+    Err(Failure::new(Exit::No, why).cure(format!("start the node there, or give an empty {kind}")))
+}
+
+fn has_node(header: &Header) -> bool {
+    header.parts.iter().any(|it| it.part == Part::Log(LogName::Transactions))
 }
 
 /// A move is stale once its node runs, so it must not restore without a loss again.

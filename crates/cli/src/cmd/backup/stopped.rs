@@ -1,39 +1,54 @@
-//! The storage of a stopped node or proxy, as the source of a backup.
+//! The storage of a stopped node, proxy or cluster, as the source of a backup.
 
 use std::path::Path;
 
 use handfast_backup::Error;
 use handfast_core::id::Cluster;
+use handfast_postgres::{Store, StoreSettings};
 use handfast_server::proxy::OWN_SCOPE;
 use handfast_storage::{Directory, LogName, Moved, Part, Storage, directory::has_log};
 
 use crate::{
     args::Backup,
+    cmd::store::settings,
     exit::{Exit, Failure},
 };
 
 pub enum Stopped<'a> {
     Directory(&'a Path),
+    Store(Box<StoreSettings>),
 }
 
 impl<'a> Stopped<'a> {
     /// The storage that the command line names; `None` if a running node is to be asked.
-    pub fn of(args: &'a Backup) -> Option<Self> {
-        args.data_dir.as_deref().map(Self::Directory)
+    pub fn of(args: &'a Backup) -> Result<Option<Self>, Failure> {
+        if args.store.url.is_some() {
+            return Ok(Some(Self::Store(Box::new(settings(&args.store)?))));
+        }
+        Ok(args.data_dir.as_deref().map(Self::Directory))
     }
 
     /// Its mark, if it was moved. It cannot be opened then.
     pub fn moved(&self) -> Result<Option<Moved>, Failure> {
         match self {
             Self::Directory(dir) => Ok(Moved::of_directory(dir).map_err(Error::from)?),
+            Self::Store(settings) => Ok(Store::moved(settings).map_err(Error::from)?),
         }
     }
 
-    /// Takes the storage, so that no node starts on it meanwhile. Dropping it closes it.
-    pub fn open(&self) -> Result<Box<dyn Storage>, Failure> {
-        match self {
-            Self::Directory(dir) => Ok(Box::new(open_directory(dir)?)),
-        }
+    /// Takes the storage for the time of `read`, so that no node starts on it meanwhile.
+    pub fn with<T>(
+        &self,
+        read: impl FnOnce(&dyn Storage) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let storage: Box<dyn Storage> = match self {
+            Self::Directory(dir) => Box::new(open_directory(dir)?),
+            Self::Store(settings) => Box::new(Store::take_stopped(settings).map_err(Error::from)?),
+        };
+        let result = read(&*storage);
+        // If this fails, the next start only takes longer.
+        let _ = storage.close();
+        result
     }
 }
 
