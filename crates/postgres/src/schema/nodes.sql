@@ -80,7 +80,6 @@ BEGIN
     IF NOT {s}.lacks(_store, _epoch, _epoch_id, _beat) THEN
         RETURN false;
     END IF;
-    UPDATE {s}.partition SET epoch_id = {s}.random_id();
     PERFORM {s}.mark_lost(what);
     RETURN true;
 END $$;
