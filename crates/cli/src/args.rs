@@ -28,7 +28,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use self::time::since;
 #[cfg(feature = "demos")]
 pub use self::{
-    demo::{Decide, Demo, DemoPart, Demos, LocksDemo, SagaDemo, WorkerArgs},
+    demo::{ClusterDemo, Decide, Demo, DemoPart, Demos, LocksDemo, SagaDemo, WorkerArgs},
     proof::{Check, Lab, Sim, What},
 };
 pub use self::{

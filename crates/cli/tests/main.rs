@@ -3,6 +3,7 @@
 
 mod backup;
 mod demo;
+mod demo_cluster;
 mod demo_locks;
 mod demo_saga;
 mod group;

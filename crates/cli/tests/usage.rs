@@ -7,6 +7,7 @@ const COMMANDS: &[&[&str]] = &[
     &["shard"],
     &["proxy"],
     &["demo"],
+    &["demo", "cluster"],
     &["demo", "saga"],
     &["demo", "locks"],
     &["tx", "ls"],

@@ -1,4 +1,4 @@
-//! `handfast demo`, `handfast demo saga`, and `handfast demo locks`.
+//! `handfast demo`, and its parts `cluster`, `saga` and `locks`.
 
 use std::path::PathBuf;
 
@@ -20,6 +20,9 @@ pub struct Demos {
 
 #[derive(Subcommand)]
 pub enum DemoPart {
+    /// Move money between two PostgreSQL banks while the owner of a cluster of three is killed and
+    /// paused, then check that no money is missing.
+    Cluster(ClusterDemo),
     /// Send orders through four services while processes are killed, then check that each order is
     /// complete everywhere or undone everywhere.
     Saga(SagaDemo),
@@ -94,6 +97,38 @@ impl From<Decide> for wire::Decide {
             Decide::Paxos => Self::Paxos,
         }
     }
+}
+
+#[derive(Args)]
+pub struct ClusterDemo {
+    /// Number of transfers.
+    #[arg(long, default_value_t = 3_000)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    pub transfers: u32,
+    /// Number of concurrent clients.
+    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=256))]
+    pub clients: u32,
+    /// How often the owner is killed.
+    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(0..=1_000))]
+    pub kills: u32,
+    /// How often the owner is paused until another node has taken over.
+    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(0..=1_000))]
+    pub pauses: u32,
+    /// Seed of all random choices; the same seed makes the same choices.
+    #[arg(long)]
+    pub seed: Option<u64>,
+    /// A running PostgreSQL as the store, instead of one that the demo starts.
+    #[arg(long, value_name = "URL")]
+    pub store: Option<String>,
+    /// A running database as a bank, such as checking=postgres://…; give two.
+    #[arg(long, value_name = "NAME=URL")]
+    pub resource: Vec<Pair>,
+    /// The directory with `initdb` and `postgres`, if they are not on the PATH or in a usual place.
+    #[arg(long, value_name = "DIR")]
+    pub postgres_dir: Option<PathBuf>,
+    /// Keep the directories, with the databases and the logs of all processes.
+    #[arg(long)]
+    pub keep: bool,
 }
 
 #[derive(Args)]

@@ -3,6 +3,7 @@
 
 mod bank;
 mod books;
+mod databases;
 mod doubt;
 mod killer;
 mod locks;
@@ -11,22 +12,28 @@ mod plan;
 mod postgres;
 mod report;
 mod saga;
+mod servers;
 mod settle;
+mod takeover;
 mod teller;
 mod world;
 
 use std::{pin::Pin, sync::Arc, time::Instant};
 
 use handfast_example_kit::Screen;
-use tokio::sync::oneshot;
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    sync::oneshot,
+};
 
 use self::{
+    databases::Databases,
     plan::Plan,
     report::{Comparison, Report, Story},
-    world::World,
+    world::{Nodes, World},
 };
 use crate::{
-    args::{Decide, Demo, DemoPart, Demos},
+    args::{ClusterDemo, Decide, Demo, DemoPart, Demos, Pair},
     exit::{Exit, Failure},
     output::Output,
 };
@@ -34,6 +41,7 @@ use crate::{
 pub async fn run(args: Demos, output: &Output) -> Result<Exit, Failure> {
     match args.part {
         None => bank(args.bank, output).await,
+        Some(DemoPart::Cluster(args)) => cluster(args, output).await,
         Some(DemoPart::Saga(args)) => saga::run(args, output).await,
         Some(DemoPart::Service(args)) => saga::service(args).await,
         Some(DemoPart::Locks(args)) => locks::run(args, output).await,
@@ -42,14 +50,12 @@ pub async fn run(args: Demos, output: &Output) -> Result<Exit, Failure> {
 }
 
 async fn bank(args: Demo, output: &Output) -> Result<Exit, Failure> {
-    let pairs = args.resource.iter().cloned().map(|pair| pair.parts("--resource"));
-    let resources = pairs.collect::<Result<Vec<_>, _>>()?;
-    check(&resources)?;
+    let resources = resources(&args.resource)?;
     // Listen from now on, so that a signal during the start also removes what was started.
     let mut stop = std::pin::pin!(super::stop_signal()?);
     let mut one = async |plan: Plan| {
         let screen = Arc::new(Screen::new("transfers", plan.transfers.len()));
-        let nodes = if plan.has_two_nodes { 2 } else { 1 };
+        let nodes = if plan.has_two_nodes { Nodes::Two } else { Nodes::One };
         let started = World::start(nodes, &resources, &screen).await;
         let world = started.map_err(|why| Failure::new(Exit::No, why))?;
         run_once(world, &Arc::new(plan), &screen, args.keep, output, stop.as_mut()).await
@@ -71,6 +77,33 @@ async fn bank(args: Demo, output: &Output) -> Result<Exit, Failure> {
     Ok(if both.holds() { Exit::Ok } else { Exit::No })
 }
 
+async fn cluster(args: ClusterDemo, output: &Output) -> Result<Exit, Failure> {
+    let resources = resources(&args.resource)?;
+    let stop = super::stop_signal()?;
+    // A PostgreSQL would outlive a closed terminal.
+    let closed = signal(SignalKind::hangup());
+    let mut closed =
+        closed.map_err(|e| Failure::new(Exit::No, format!("failed to listen for signals: {e}")))?;
+    let stop = std::pin::pin!(async {
+        tokio::select! { () = stop => {}, _ = closed.recv() => {} }
+    });
+    let databases = Databases::start(&args, resources, output).await?;
+    let plan = Arc::new(Plan::of_cluster(&args));
+    output.talk(&format!("seed {} (the same seed makes the same choices)", plan.seed));
+    let screen = Arc::new(Screen::new("transfers", plan.transfers.len()));
+    let nodes = Nodes::Cluster(&databases.store);
+    let report = match World::start(nodes, &databases.banks, &screen).await {
+        Ok(world) => run_once(world, &plan, &screen, args.keep, output, stop).await,
+        Err(why) => Err(Failure::new(Exit::No, why)),
+    };
+    let is_wrong = report.as_ref().is_ok_and(|report| !report.holds());
+    if let Some(kept) = databases.end(args.keep || is_wrong).await {
+        output.talk(&kept);
+    }
+    output.data(&report?, Report::text);
+    Ok(if is_wrong { Exit::No } else { Exit::Ok })
+}
+
 /// Plays one run, and returns its report.
 async fn run_once(
     mut world: World,
@@ -81,17 +114,20 @@ async fn run_once(
     stop: Pin<&mut impl Future<Output = ()>>,
 ) -> Result<Report, Failure> {
     let played = tokio::select! {
-        played = play(&mut world, plan, screen) => played,
+        // Ctrl-C also reaches the other processes, whose end must not count as a failure.
+        biased;
         () = stop => {
             screen.finish();
             let kept = world.end(keep).await.unwrap_or_default();
             return Err(Failure::new(Exit::No, format!("interrupted\n{kept}")));
         }
+        played = play(&mut world, plan, screen) => played,
     };
     screen.finish();
     let report = played.map(|story| Report::new(plan, story));
-    // If something went wrong, everything is kept for an investigation.
-    let keep = keep || !report.as_ref().is_ok_and(Report::holds);
+    // If something went wrong, everything is kept for an investigation. A cluster that could not
+    // go on has shown nothing wrong in the books, and leaves nothing.
+    let keep = keep || report.as_ref().map_or(world.store.is_none(), |report| !report.holds());
     let kept = world.end(keep).await.unwrap_or_default();
     let report = report.map_err(|why| Failure::new(Exit::No, format!("{why}\n{kept}")))?;
     if !kept.is_empty() {
@@ -100,19 +136,22 @@ async fn run_once(
     Ok(report)
 }
 
-fn check(resources: &[(String, String)]) -> Result<(), Failure> {
+/// The names and addresses of both banks, or of none.
+fn resources(pairs: &[Pair]) -> Result<Vec<(String, String)>, Failure> {
+    let pairs = pairs.iter().cloned().map(|pair| pair.parts("--resource"));
+    let resources = pairs.collect::<Result<Vec<_>, _>>()?;
     let wrong = |what: String| {
         let cure = "--resource checking=postgres://… --resource savings=mysql://…";
         Err(Failure::new(Exit::Usage, what).cure(cure))
     };
-    match resources {
-        [] => return Ok(()),
+    match resources.as_slice() {
+        [] => {}
         [(first, _), (second, _)] if first != second => {}
         _ => return wrong("give two resources with different names, or none".into()),
     }
     match resources.iter().find(|(_, url)| !bank::is_database(url)) {
         Some((name, _)) => wrong(format!("{name} is not a PostgreSQL, MariaDB or MySQL address")),
-        None => Ok(()),
+        None => Ok(resources),
     }
 }
 

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use handfast_client::{Shard, ShardValue, Transaction, wire::KeyOp};
+use tokio::sync::Mutex;
+use tokio_postgres::Client;
 
 use super::{
     mysql,
@@ -17,7 +19,7 @@ pub enum Bank {
     Mysql(Database),
 }
 
-/// A database with a bank in it.
+/// A database with a bank in it, or with the store of a cluster.
 pub struct Database {
     pub name: String,
     /// Its address. It may hold a password, so it must never be shown.
@@ -26,6 +28,8 @@ pub struct Database {
     pub own: String,
     /// The prefix of the ids of the node's branches.
     pub branches: String,
+    /// The connection that asks a PostgreSQL for branches in doubt, many times a second.
+    pub watcher: Mutex<Option<Client>>,
 }
 
 /// The contents of a bank.
@@ -41,7 +45,8 @@ pub fn is_database(url: &str) -> bool {
     is_postgres(url) || matches!(url.split("://").next(), Some("mysql" | "mariadb"))
 }
 
-fn is_postgres(url: &str) -> bool {
+/// Whether this is the address of a PostgreSQL.
+pub fn is_postgres(url: &str) -> bool {
     matches!(url.split("://").next(), Some("postgres" | "postgresql"))
 }
 

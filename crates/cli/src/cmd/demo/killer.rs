@@ -1,26 +1,18 @@
 //! Kills processes and database sessions, and starts the processes again.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use handfast_example_kit::{Process, Screen};
-use rustix::process::Signal;
 use tokio::time::Instant;
 
 use super::{
+    doubt,
     plan::{Kill, Plan, Victim},
+    takeover::{self, TakeOver},
     teller::Tellers,
     world::World,
 };
 use crate::{args::Decide, output::span_of};
-
-/// How often the first node is paused to see whether it leaves branches in doubt, and for how long
-/// each time.
-const STOPS_MAX: usize = 50;
-const STOPPED: Duration = Duration::from_millis(20);
 
 /// The kills that were carried out.
 #[derive(Default)]
@@ -29,6 +21,8 @@ pub struct Kills {
     pub met: BTreeMap<String, usize>,
     /// Whether the first node left branches in doubt, if it was killed.
     pub left_in_doubt: Option<bool>,
+    /// The changes of a cluster's owner.
+    pub take_overs: Vec<TakeOver>,
 }
 
 /// Carries out the plan's kills. The first of two nodes stays dead while others are killed. Any
@@ -52,7 +46,7 @@ pub async fn run(
         }
         let who = match kill.victim {
             Victim::FirstNode => {
-                let left_in_doubt = waits_for_doubt(world).await;
+                let left_in_doubt = doubt::pause_in_doubt(world, 0).await.is_some();
                 kills.left_in_doubt = Some(left_in_doubt);
                 if !left_in_doubt {
                     screen.say("nothing is in doubt, so the next kill shows nothing");
@@ -65,7 +59,14 @@ pub async fn run(
                 say(screen, node, kill, &dead);
                 node.name.clone()
             }
-            Victim::Node | Victim::Bank(_) => strike(world, kill, screen).await?,
+            Victim::Owner { is_paused } => {
+                let take_over = takeover::force(world, is_paused, screen).await?;
+                let who = format!("the owner {}", take_over.how);
+                kills.take_overs.push(take_over);
+                who
+            }
+            Victim::Node => strike(world, None, kill, screen).await?,
+            Victim::Bank(bank) => strike(world, Some(bank), kill, screen).await?,
         };
         *kills.met.entry(who).or_default() += 1;
     }
@@ -74,39 +75,6 @@ pub async fn run(
         world.nodes[0].start().await?;
     }
     Ok(kills)
-}
-
-/// Pauses the first node at a moment when it leaves branches in doubt, because a kill at another
-/// moment would show nothing. Returns false if there was no such moment in all tries; the node then
-/// runs.
-async fn waits_for_doubt(world: &World) -> bool {
-    let node = &world.nodes[0];
-    for _ in 0..STOPS_MAX {
-        node.signal(Signal::STOP);
-        tokio::time::sleep(STOPPED).await;
-        let before = in_doubt(world).await;
-        if !before.is_empty() {
-            // Its last messages still arrive. A branch that is in doubt even then cannot learn the
-            // decision without the node.
-            tokio::time::sleep(STOPPED).await;
-            if !before.is_disjoint(&in_doubt(world).await) {
-                return true;
-            }
-        }
-        node.signal(Signal::CONT);
-        tokio::time::sleep(STOPPED).await;
-    }
-    false
-}
-
-/// The first node's branches that are in doubt.
-async fn in_doubt(world: &World) -> BTreeSet<String> {
-    let mut all = BTreeSet::new();
-    for bank in world.banks.iter() {
-        all.extend(bank.in_doubt().await.unwrap_or_default());
-    }
-    all.retain(|branch| branch.starts_with(&world.first_branches));
-    all
 }
 
 async fn until(at: Option<Instant>) {
@@ -119,12 +87,17 @@ fn say(screen: &Screen, process: &Process, kill: &Kill, dead: &str) {
     screen.say(&format!("killed {} after {} transfers, for {dead}", process.name, kill.after));
 }
 
-/// Kills a victim, and starts it again if it is a process.
-async fn strike(world: &mut World, kill: &Kill, screen: &Screen) -> Result<String, String> {
+/// Kills a bank, or else the last node, and starts it again if it is a process.
+async fn strike(
+    world: &mut World,
+    bank: Option<usize>,
+    kill: &Kill,
+    screen: &Screen,
+) -> Result<String, String> {
     let last = world.nodes.len() - 1;
-    let process = match kill.victim {
-        Victim::Node | Victim::FirstNode => &mut world.nodes[last],
-        Victim::Bank(bank) => match world.shards.get_mut(bank) {
+    let process = match bank {
+        None => &mut world.nodes[last],
+        Some(bank) => match world.shards.get_mut(bank) {
             Some(shard) => shard,
             None => {
                 let bank = &world.banks[bank];

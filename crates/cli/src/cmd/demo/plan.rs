@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use handfast_example_kit::{Chance, fresh_name};
 
-use crate::args::{Decide, Demo};
+use crate::args::{ClusterDemo, Decide, Demo};
 
 /// The number of accounts in each bank.
 pub const ACCOUNTS: u32 = 100;
@@ -48,6 +48,10 @@ pub enum Victim {
     /// The first of two nodes. It is started again only if its transfers cannot finish without it.
     FirstNode,
     Bank(usize),
+    /// The owner of a cluster. It is away until another node has finished its branches.
+    Owner {
+        is_paused: bool,
+    },
 }
 
 /// How long the first node stays dead if it is started again: as long as if a person had to do it.
@@ -74,6 +78,20 @@ impl Plan {
         let middle = plan.kills.len() / 2;
         if let Some(kill) = plan.kills.get_mut(middle) {
             (kill.victim, kill.dead) = (Victim::FirstNode, FIRST_NODE_DEAD);
+        }
+        plan
+    }
+
+    /// A plan for a cluster, whose owner is killed and paused in turn.
+    pub fn of_cluster(args: &ClusterDemo) -> Self {
+        let ClusterDemo { transfers, clients, kills, pauses, seed, keep, .. } = *args;
+        let (resource, decide) = (Vec::new(), Decide::Log);
+        let all = Demo { transfers, clients, kills: kills + pauses, seed, resource, decide, keep };
+        let mut plan = Self::new(&all);
+        let turns = (0..kills.max(pauses))
+            .flat_map(|turn| [(turn < kills).then_some(false), (turn < pauses).then_some(true)]);
+        for (kill, is_paused) in plan.kills.iter_mut().zip(turns.flatten()) {
+            kill.victim = Victim::Owner { is_paused };
         }
         plan
     }

@@ -50,7 +50,12 @@ pub async fn books(bank: &Database) -> Result<Books, String> {
 }
 
 pub async fn in_doubt(bank: &Database) -> Result<BTreeSet<String>, String> {
-    prepared(bank, &connect(bank).await?).await
+    let mut watcher = bank.watcher.lock().await;
+    let client = match watcher.take() {
+        Some(client) if !client.is_closed() => client,
+        _ => connect(bank).await?,
+    };
+    prepared(bank, watcher.insert(client)).await
 }
 
 pub async fn kill_sessions(bank: &Database) -> Result<usize, String> {
@@ -81,7 +86,7 @@ async fn prepared(bank: &Database, client: &Client) -> Result<BTreeSet<String>, 
     Ok(rows.iter().map(|row| row.get(0)).collect())
 }
 
-async fn connect(bank: &Database) -> Result<Client, String> {
+pub async fn connect(bank: &Database) -> Result<Client, String> {
     let (client, connection) = tokio_postgres::connect(&bank.url, NoTls).await.map_err(said)?;
     tokio::spawn(connection);
     Ok(client)

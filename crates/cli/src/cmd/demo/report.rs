@@ -10,6 +10,7 @@ use super::{
     books::{disagreements, sum},
     killer::Kills,
     plan::{FIRST_NODE_DEAD, Plan},
+    takeover::TakeOver,
     world::FIRST_NODE,
 };
 use crate::output::{span, span_of};
@@ -45,6 +46,8 @@ pub struct Report {
     /// Whether the first node left branches in doubt when it was killed.
     #[serde(skip_serializing_if = "Option::is_none")]
     left_in_doubt: Option<bool>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    take_overs: Vec<TakeOver>,
     money_before: i64,
     money_after: i64,
     banks: [String; 2],
@@ -62,6 +65,7 @@ impl Report {
             transfers: plan.transfers.len(),
             disagreements: disagreements(plan, &answers, &story.books),
             left_in_doubt: kills.left_in_doubt,
+            take_overs: kills.take_overs,
             tally: Tally::new(kit::Story { answers, kills: kills.met, left, took }),
             longest_in_doubt_ms: ms(story.longest_in_doubt),
             money_before: story.before,
@@ -82,7 +86,7 @@ impl Report {
         let mut text = self.counts();
         text.push('\n');
         let totals = self.money_before == self.money_after;
-        verdict(&mut text, totals, "the totals match", "THE TOTALS DIFFER");
+        verdict(&mut text, totals, "the totals match: no money is missing", "THE TOTALS DIFFER");
         let agree = format!("every answer agrees with the books of {}", self.banks.join(" and "));
         verdict(&mut text, self.disagreements.is_empty(), &agree, "ANSWERS AND BOOKS DISAGREE");
         list(&mut text, &self.disagreements);

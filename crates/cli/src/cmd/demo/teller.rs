@@ -69,12 +69,18 @@ pub fn open(world: &World, plan: &Arc<Plan>, screen: &Arc<Screen>) -> Result<Tel
     for number in 0..plan.clients {
         let (patience, timeout) = match number {
             1 => HASTY,
+            _ if world.store.is_some() => PATIENT,
             _ if world.nodes.len() > 1 => QUICK,
             _ => PATIENT,
         };
         // The callers begin with different nodes.
         let nodes = world.nodes.iter().cycle().skip(number as usize).take(world.nodes.len());
-        let nodes = nodes.map(|node| Handfast::builder(&node.url).timeout(patience).build());
+        let mut urls: Vec<_> = nodes.map(|node| node.url.clone()).collect();
+        if world.store.is_some() {
+            // Any node of a cluster may get the repetition, so the client moves on by itself.
+            urls = vec![urls.join(",")];
+        }
+        let nodes = urls.iter().map(|url| Handfast::builder(url).timeout(patience).build());
         let nodes = nodes.collect::<Result<Vec<_>, _>>().map_err(|e| e.to_string())?;
         let shared = shared.clone();
         tasks.spawn(async move {

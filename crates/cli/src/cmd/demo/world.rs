@@ -1,21 +1,38 @@
 //! The processes and banks of one demo, in a directory of their own.
 
-use std::{ffi::OsString, fmt::Write as _, path::Path, sync::Arc};
+use std::{
+    ffi::OsString, fmt::Write as _, fs::Permissions, os::unix::fs::PermissionsExt as _, path::Path,
+    sync::Arc,
+};
 
 use handfast_client::{Handfast, Shard, wire::FindingLevel};
 use handfast_example_kit::{Process, Screen, fresh_name, process::free_ports};
 use tempfile::TempDir;
 
-use super::bank::{Bank, Database, ShardBank};
+use super::{
+    bank::{Bank, Database, ShardBank},
+    postgres,
+};
 
 const STARTS: usize = 5;
 /// The name of the first of two nodes.
 pub const FIRST_NODE: &str = "the first node";
 
+/// The nodes to start.
+#[derive(Clone, Copy)]
+pub enum Nodes<'a> {
+    One,
+    /// Two that know nothing of each other. The second runs until the end.
+    Two,
+    /// Three that share the store at this address.
+    Cluster(&'a str),
+}
+
 pub struct World {
-    /// One or two nodes; the last one runs until the end. Declared first, so that the processes
-    /// have ended when the directory is removed.
+    /// Declared first, so that the processes have ended when the directory is removed.
     pub nodes: Vec<Process>,
+    /// The store, if the nodes are a cluster.
+    pub store: Option<Database>,
     /// The prefix of the ids of the first node's branches.
     pub first_branches: String,
     /// The banks' processes; none for databases, which the demo does not start.
@@ -25,9 +42,9 @@ pub struct World {
 }
 
 impl World {
-    /// Starts one or two nodes over the resources, or over two banks of their own.
+    /// Starts the nodes over the resources, or over two banks of their own.
     pub async fn start(
-        nodes: usize,
+        nodes: Nodes<'_>,
         resources: &[(String, String)],
         screen: &Screen,
     ) -> Result<Self, String> {
@@ -44,22 +61,37 @@ impl World {
     }
 
     async fn start_once(
-        nodes: usize,
+        nodes: Nodes<'_>,
         resources: &[(String, String)],
         screen: &Screen,
     ) -> Result<Self, String> {
-        let directory = tempfile::Builder::new().prefix("handfast-demo-").tempdir();
+        // The settings may hold passwords.
+        let private = Permissions::from_mode(0o700);
+        let directory =
+            tempfile::Builder::new().prefix("handfast-demo-").permissions(private).tempdir();
         let directory = directory.map_err(|e| format!("failed to make a directory: {e}"))?;
         let path = directory.path();
-        let [port_a, port_b, of_nodes @ ..] = free_ports::<4>()?;
-        let names: &[_] = if nodes == 1 { &["the node"] } else { &[FIRST_NODE, "the second node"] };
-        let nodes = names.iter().zip(of_nodes);
-        let nodes: Vec<NodeAt> =
-            nodes.map(|(name, port)| NodeAt { name, port, cluster: fresh_name() }).collect();
+        let [port_a, port_b, of_nodes @ ..] = free_ports::<5>()?;
+        let cluster = fresh_name();
+        let (names, store): (&[_], _) = match nodes {
+            Nodes::One => (&["the node"], None),
+            Nodes::Two => (&[FIRST_NODE, "the second node"], None),
+            Nodes::Cluster(url) => (
+                &["node-1", "node-2", "node-3"],
+                Some(database("store", "the store", url, &cluster)),
+            ),
+        };
+        let nodes = names.iter().zip(of_nodes).map(|(name, port)| {
+            let cluster = if store.is_some() { cluster.clone() } else { fresh_name() };
+            NodeAt { name, port, cluster }
+        });
+        let nodes: Vec<NodeAt> = nodes.collect();
         let (shards, banks) = match resources {
             [first, second] => {
-                let cluster = &nodes[0].cluster;
-                (Vec::new(), [database(0, first, cluster), database(1, second, cluster)])
+                let bank = |part, (name, url): &(String, String)| {
+                    Bank::of(database(part, name, url, &nodes[0].cluster))
+                };
+                (Vec::new(), [bank("0", first), bank("1", second)])
             }
             _ => {
                 let a = shard(("bank-a", port_a), ("bank-b", port_b), &nodes, path);
@@ -69,8 +101,9 @@ impl World {
             }
         };
         let first_branches = format!("hf1_{}_", nodes[0].cluster);
-        let nodes = nodes.iter().map(|at| node(at, path, &banks)).collect::<Result<_, _>>()?;
-        let mut world = Self { nodes, first_branches, shards, banks: Arc::new(banks), directory };
+        let nodes = nodes.iter().map(|at| node(at, path, store.as_ref(), &banks));
+        let (nodes, banks) = (nodes.collect::<Result<_, _>>()?, Arc::new(banks));
+        let mut world = Self { nodes, store, first_branches, shards, banks, directory };
         match world.open(screen).await {
             Ok(()) => Ok(world),
             Err(why) => {
@@ -81,6 +114,11 @@ impl World {
     }
 
     async fn open(&mut self, screen: &Screen) -> Result<(), String> {
+        if let Some(store) = &self.store {
+            // A node would wait for it.
+            let reached = postgres::connect(store).await;
+            reached.map_err(|why| format!("failed to reach the store: {why}"))?;
+        }
         for shard in &mut self.shards {
             shard.start().await?;
         }
@@ -90,12 +128,18 @@ impl World {
         for node in &mut self.nodes {
             node.start().await?;
         }
-        for node in &self.nodes {
+        // In a cluster, the owner answers for all.
+        let checked = if self.store.is_some() { &self.nodes[..1] } else { &self.nodes[..] };
+        for node in checked {
             for bank in self.banks.iter() {
                 Self::check(node, bank, screen).await?;
             }
         }
-        let nodes = if self.nodes.len() == 1 { "a node" } else { "two nodes" };
+        let nodes = match self.nodes.len() {
+            1 => "a node",
+            2 => "two nodes",
+            _ => "three nodes, a store",
+        };
         let names = [self.banks[0].name(), self.banks[1].name()];
         screen.say(&format!("{nodes} and two banks, {} and {}, are running", names[0], names[1]));
         Ok(())
@@ -131,14 +175,19 @@ impl World {
             for bank in self.banks.iter() {
                 said.extend(bank.remove().await.err());
             }
+            if let Some(store) = &self.store {
+                let removed = postgres::remove(store).await;
+                said.extend(removed.err().map(|e| format!("failed to clean up in the store: {e}")));
+            }
         } else if self.shards.is_empty() {
             // The directory stays, and this file may hold passwords.
             for node in &self.nodes {
                 let _ = std::fs::remove_file(node.log.with_extension("toml"));
             }
-            for bank in self.banks.iter() {
-                let own = bank.database().map(|database| &database.own);
-                said.extend(own.map(|own| format!("kept in {}: {own}", bank.name())));
+            for Database { name, own, .. } in
+                self.banks.iter().filter_map(Bank::database).chain(&self.store)
+            {
+                said.push(format!("kept in {name}: {own}"));
             }
         }
         if keep {
@@ -161,10 +210,15 @@ impl NodeAt {
     }
 }
 
-fn node(at: &NodeAt, directory: &Path, banks: &[Bank; 2]) -> Result<Process, String> {
+fn node(
+    at: &NodeAt,
+    directory: &Path,
+    store: Option<&Database>,
+    banks: &[Bank; 2],
+) -> Result<Process, String> {
     let file = at.name.replace(' ', "-");
     let config = directory.join(format!("{file}.toml"));
-    std::fs::write(&config, settings(&directory.join(&file), at, banks))
+    std::fs::write(&config, settings(&directory.join(&file), at, store, banks))
         .map_err(|e| format!("failed to write settings: {e}"))?;
     Ok(Process {
         name: at.name.into(),
@@ -206,23 +260,32 @@ fn shard_bank(process: &Process) -> Result<Bank, String> {
     Ok(Bank::Shard(ShardBank { name, url, shard }))
 }
 
-fn database(number: usize, (name, url): &(String, String), cluster: &str) -> Bank {
-    Bank::of(Database {
-        name: name.clone(),
-        url: url.clone(),
-        // Both banks may be in one database.
-        own: format!("handfast_{}_{number}", cluster.replace('-', "_")),
+/// `part` tells the banks and the store apart, since all may be in one database.
+fn database(part: &str, name: &str, url: &str, cluster: &str) -> Database {
+    Database {
+        name: name.into(),
+        url: url.into(),
+        own: format!("handfast_{}_{part}", cluster.replace('-', "_")),
         branches: format!("hf1_{cluster}_"),
-    })
+        watcher: Default::default(),
+    }
 }
 
 /// The node's settings. They are in a file, because everybody can see the flags of a process.
-fn settings(data: &Path, at: &NodeAt, banks: &[Bank; 2]) -> String {
-    let data = quoted(&data.to_string_lossy());
+fn settings(data: &Path, at: &NodeAt, store: Option<&Database>, banks: &[Bank; 2]) -> String {
+    let state = match store {
+        None => format!("data_dir = {}", quoted(&data.to_string_lossy())),
+        // The demo does not kill the store, so that needs no standby.
+        Some(store) => format!(
+            "node_name = {}\n\n[store]\nurl = {}\nschema = {}\ndurability = \"single\"",
+            quoted(at.name),
+            quoted(&store.url),
+            quoted(&store.own)
+        ),
+    };
     let (port, cluster) = (at.port, quoted(&at.cluster));
     let mut text = format!(
-        "data_dir = {data}\nlisten = \"127.0.0.1:{port}\"\ncluster = {cluster}\n\
-         recovery_interval_ms = 1000\n"
+        "listen = \"127.0.0.1:{port}\"\ncluster = {cluster}\nrecovery_interval_ms = 1000\n{state}\n"
     );
     for bank in banks {
         let (name, url) = (quoted(bank.name()), quoted(bank.url()));
