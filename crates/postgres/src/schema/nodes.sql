@@ -84,11 +84,29 @@ BEGIN
     RETURN true;
 END $$;
 
+-- Whether the disk has no room for a heartbeat. It tries such a row, and takes it back. A take-over
+-- may still fit, so without this the nodes would depose each other until there is room.
+CREATE FUNCTION {s}.is_full() RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    IF current_setting('transaction_read_only')::boolean THEN
+        RETURN false;
+    END IF;
+    PERFORM set_config('synchronous_commit', 'off', true);
+    BEGIN
+        INSERT INTO {s}.batch (partition, number, id, position, stamp, open_ms)
+            VALUES (0, -pg_backend_pid(), 0, 0, 0, 0);
+        RAISE EXCEPTION 'it fits';
+    EXCEPTION
+        WHEN raise_exception THEN RETURN false;
+        WHEN disk_full THEN RETURN true;
+    END;
+END $$;
+
 -- Whether even a living owner could not get a heartbeat acknowledged now.
-CREATE FUNCTION {s}.is_stalled(accept_unreplicated boolean) RETURNS boolean LANGUAGE sql STABLE
-AS $$
+CREATE FUNCTION {s}.is_stalled(accept_unreplicated boolean) RETURNS boolean LANGUAGE sql AS $$
     SELECT current_setting('transaction_read_only')::boolean
         OR NOT accept_unreplicated AND current_setting('synchronous_standby_names') = ''
+        OR {s}.is_full()
         OR EXISTS (
             SELECT FROM pg_stat_activity a
             WHERE a.datname = current_database() AND a.wait_event ~* '^(SyncRep|WAL)'

@@ -9,6 +9,7 @@ use std::{
 };
 
 use handfast_log::LogError;
+use handfast_postgres::WATCH_EVERY;
 use handfast_storage::Storage as _;
 
 use super::{
@@ -70,6 +71,25 @@ fn an_owner_that_has_written_since_is_not_deposed() {
     bed.await_beats(1);
     assert!(standby.take_over(&seen).unwrap().is_none());
     until(|| owned.check().ok());
+}
+
+#[test]
+fn an_owner_whose_heartbeat_finds_the_disk_full_is_not_deposed() {
+    let mut bed = Bed::new();
+    bed.settings.takeover_after = 3 * WATCH_EVERY;
+    let (owned, standby) = (bed.node("a").take_now().unwrap(), bed.node("b"));
+    bed.sql(
+        "CREATE FUNCTION {s}.fail() RETURNS trigger LANGUAGE plpgsql
+             AS 'BEGIN RAISE disk_full; END';
+         CREATE TRIGGER fail BEFORE INSERT ON {s}.batch EXECUTE FUNCTION {s}.fail()",
+    );
+    for _ in 0..10 {
+        assert!(!standby.watch().is_ok_and(|seen| seen.may_take_over));
+        thread::sleep(WATCH_EVERY);
+    }
+    bed.sql("DROP FUNCTION {s}.fail CASCADE");
+    bed.await_beats(1);
+    put(&owned, "there is room").unwrap();
 }
 
 #[test]
