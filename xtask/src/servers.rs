@@ -4,6 +4,7 @@
 //! They sync to disk as in production, so what is tested and measured here is durable.
 
 mod kinds;
+mod patroni;
 mod user;
 
 use std::{
@@ -27,7 +28,10 @@ use crate::{
     process::{Interrupt, Running, output},
 };
 
-pub use self::kinds::{ETCD, Kind, MARIADB, NEWEST, POSTGRES, REDIS, ZOOKEEPER};
+pub use self::{
+    kinds::{ETCD, Kind, MARIADB, NEWEST, POSTGRES, REDIS, ZOOKEEPER},
+    patroni::Patroni,
+};
 
 /// The longest time from the start of a server to its first answer.
 const READY_WITHIN: Duration = Duration::from_secs(60);

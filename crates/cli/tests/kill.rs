@@ -4,6 +4,7 @@
 
 mod bank;
 mod case;
+mod cluster;
 mod copied;
 mod events;
 mod graceful;
@@ -14,23 +15,28 @@ mod load;
 mod locks;
 mod lost;
 mod matrix;
+mod node;
 mod outlives;
 mod process;
 mod protocol;
 mod proxy;
 mod services;
 mod stops;
+mod store;
 mod subjects;
 mod table;
 mod world;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Most time from the moment when everything is up to the one when nothing is in doubt.
 const SETTLED_WITHIN: Duration = Duration::from_secs(5);
 /// Most time for a stop to be reached.
 const REACHED_WITHIN: Duration = Duration::from_secs(30);
 const BETWEEN_LOOKS: Duration = Duration::from_millis(5);
+/// Most time for anything to happen in a cluster, even the fail-over of its store.
+const PATIENCE: Duration = Duration::from_secs(90);
+const BETWEEN_TRIES: Duration = Duration::from_millis(25);
 
 /// Words for whoever reads the failed test.
 type Result<T> = std::result::Result<T, String>;
@@ -38,4 +44,15 @@ type Result<T> = std::result::Result<T, String>;
 /// Another's error, in words.
 fn said(error: impl std::fmt::Display) -> String {
     error.to_string()
+}
+
+/// Tries until it succeeds. Without success, it returns the last failure.
+async fn until<T, F: Future<Output = Result<T>>>(attempt: impl Fn() -> F) -> Result<T> {
+    let began = Instant::now();
+    loop {
+        match attempt().await {
+            Err(_) if began.elapsed() < PATIENCE => tokio::time::sleep(BETWEEN_TRIES).await,
+            answer => return answer,
+        }
+    }
 }

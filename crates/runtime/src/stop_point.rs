@@ -9,6 +9,8 @@ use std::fmt::Display;
 ///
 /// It kills this process, or the one that `HANDFAST_KILL_PID` names, such as a participant at a
 /// moment that the test chooses. In that case this returns when the other process is dead.
+///
+/// With `HANDFAST_TEST_PAUSE`, this process gets SIGSTOP instead, and goes on when it is woken.
 #[cfg(feature = "kill-points")]
 pub fn reach(place: impl Display) {
     use std::sync::{
@@ -25,8 +27,17 @@ pub fn reach(place: impl Display) {
 
     let Some((target, nth)) = &*TARGET else { return };
     if place.to_string() == *target && REACHED.fetch_add(1, Ordering::SeqCst) + 1 == *nth {
-        kill();
+        if std::env::var_os("HANDFAST_TEST_PAUSE").is_some() { pause() } else { kill() }
     }
+}
+
+#[cfg(feature = "kill-points")]
+fn pause() {
+    use rustix::process::{Signal, getpid, kill_process};
+
+    let _ = kill_process(getpid(), Signal::STOP);
+    // Another thread may take the signal, and this one must not get ahead meanwhile.
+    std::thread::sleep(std::time::Duration::from_millis(250));
 }
 
 #[cfg(feature = "kill-points")]

@@ -288,7 +288,7 @@ pub const HANDFAST: Kind = Kind {
 
 impl Site<'_> {
     /// A command that runs as the servers' user, in the server's directory.
-    fn command(&self, name: &str) -> Result<Command> {
+    pub(super) fn command(&self, name: &str) -> Result<Command> {
         let mut command = self.user.command(&self.program(name)?);
         command.current_dir(self.directory).env("HOME", self.directory).env("LC_ALL", "C");
         // A MariaDB that starts removes the temporary files of others.
@@ -296,7 +296,7 @@ impl Site<'_> {
         Ok(command)
     }
 
-    fn program(&self, name: &str) -> Result<PathBuf> {
+    pub(super) fn program(&self, name: &str) -> Result<PathBuf> {
         let found =
             self.programs.map(|programs| programs.join(name)).or_else(|| find_in_path(name));
         found.ok_or_else(|| format!("there is no program `{name}`").into())

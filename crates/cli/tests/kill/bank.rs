@@ -10,7 +10,12 @@ use std::collections::BTreeMap;
 use handfast_client::Transaction;
 use rustix::process::Pid;
 
-pub use self::{events::EventBank, mysql::Mysql, postgres::Postgres, shard::ShardBank};
+pub use self::{
+    events::{EventBank, all_events},
+    mysql::Mysql,
+    postgres::Postgres,
+    shard::ShardBank,
+};
 use super::Result;
 
 /// Accounts of each bank, numbered from 0.

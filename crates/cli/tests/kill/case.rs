@@ -12,9 +12,9 @@ use handfast_client::{
 use tempfile::TempDir;
 
 use super::{
-    BETWEEN_LOOKS, REACHED_WITHIN, Result, SETTLED_WITHIN,
+    BETWEEN_LOOKS, REACHED_WITHIN, Result,
     bank::{ACCOUNTS, BALANCE},
-    process::Process,
+    node::Node,
     said,
     world::{Banks, World},
 };
@@ -23,7 +23,7 @@ use super::{
 pub type Answers = BTreeMap<String, bool>;
 
 pub struct Case<'a> {
-    pub node: Process,
+    pub node: Node,
     pub banks: Banks<'a>,
     pub hf: Handfast,
     cluster: String,
@@ -36,7 +36,7 @@ impl<'a> Case<'a> {
         let cluster = world.next();
         let directory = tempfile::tempdir().map_err(said)?;
         let of_cluster = format!("cluster={cluster}");
-        let node = Process::new(directory.path(), "node", &["serve", "--set", &of_cluster]);
+        let node = Node::new(&world.way, directory.path(), &["serve", "--set", &of_cluster]);
         let hf = Handfast::builder(&node.url).build().map_err(said)?;
         let banks = world.banks(&node, directory.path());
         Ok(Self { node, banks, hf, cluster, _directory: directory })
@@ -55,7 +55,11 @@ impl<'a> Case<'a> {
 
     /// A transfer from an account of the first bank to the same one of the second.
     pub fn transfer(&self, gid: &str, account: i64, amount: i64) -> Transaction {
-        let transaction = self.hf.transaction(gid);
+        self.moving(self.hf.transaction(gid), account, amount)
+    }
+
+    /// Adds the branches of such a transfer.
+    pub fn moving(&self, transaction: Transaction, account: i64, amount: i64) -> Transaction {
         let transaction = self.banks[0].branch(transaction, "debit", account, -amount);
         self.banks[1].branch(transaction, "credit", account, amount)
     }
@@ -79,7 +83,7 @@ impl<'a> Case<'a> {
 
     /// What became of it: true if committed, `None` if the node has no decision.
     pub async fn found(&self, gid: &str) -> Result<Option<bool>> {
-        match self.hf.wait(gid, SETTLED_WITHIN).await {
+        match self.hf.wait(gid, self.node.settles_within()).await {
             Ok(outcome) => known(gid, outcome).map(Some),
             Err(Error::NotFound(_)) => Ok(None),
             Err(other) => Err(said(other)),
@@ -94,7 +98,7 @@ impl<'a> Case<'a> {
             if left.is_empty() {
                 return Ok(up.elapsed());
             }
-            if up.elapsed() > SETTLED_WITHIN {
+            if up.elapsed() > self.node.settles_within() {
                 return Err(format!("not settled {:?} after all is up: {left:?}", up.elapsed()));
             }
             tokio::time::sleep(BETWEEN_LOOKS).await;

@@ -6,17 +6,22 @@ use tokio::{
     net::TcpStream,
 };
 
-use super::{Result, outlives::outlives, process::Process, said};
+use super::{
+    Result,
+    node::{Node, Way},
+    outlives::outlives,
+    said, until,
+};
 
 /// The second append, after one that is acknowledged.
-const STOPS: [&str; 3] = ["before_event_write:2", "after_event_sync:2", "before_event_reply:2"];
+pub const STOPS: [&str; 3] = ["before_event_write:2", "after_event_sync:2", "before_event_reply:2"];
 
 #[test]
 fn an_append_outlives_its_node() {
-    outlives(&STOPS, dies_at);
+    outlives(&Way::Restart, &STOPS, dies_at);
 }
 
-async fn dies_at(node: &mut Process, stop: &str) -> Result<()> {
+pub async fn dies_at(node: &mut Node, stop: &str) -> Result<()> {
     node.start(&[("HANDFAST_KILL_AT", stop.to_owned())]).await?;
     append(node, "first").await?;
     if let Ok(answer) = append(node, "second").await {
@@ -47,15 +52,28 @@ async fn dies_at(node: &mut Process, stop: &str) -> Result<()> {
 }
 
 /// Appends two events under ids.
-async fn append(node: &Process, name: &str) -> Result<String> {
+async fn append(node: &Node, name: &str) -> Result<String> {
     let event = |part: u8| format!("{{\"stream\":\"s\",\"type\":\"T\",\"id\":\"{name}-{part}\"}}");
     let body = format!("{{\"events\":[{},{}]}}", event(0), event(1));
     send(node, "POST /v1/events:append", &body).await
 }
 
 /// The body of an answer with status 200.
-async fn send(node: &Process, call: &str, body: &str) -> Result<String> {
-    let address = node.url.trim_start_matches("http://");
+async fn send(node: &Node, call: &str, body: &str) -> Result<String> {
+    // On a busy machine, an owner's heartbeat can be late. It then refuses requests.
+    let answer = until(async || match exchange(node, call, body).await {
+        Ok(answer) if answer.contains("store_unavailable") => Err(answer),
+        answer => Ok(answer),
+    });
+    let answer = answer.await??;
+    match answer.split_once("\r\n\r\n") {
+        Some((head, body)) if head.starts_with("HTTP/1.1 200") => Ok(body.to_owned()),
+        _ => Err(format!("{call}: {answer}")),
+    }
+}
+
+async fn exchange(node: &Node, call: &str, body: &str) -> Result<String> {
+    let address = node.address().trim_start_matches("http://");
     let mut stream = TcpStream::connect(address).await.map_err(said)?;
     let length = body.len();
     let request = format!(
@@ -65,8 +83,5 @@ async fn send(node: &Process, call: &str, body: &str) -> Result<String> {
     stream.write_all(request.as_bytes()).await.map_err(said)?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.map_err(said)?;
-    match answer.split_once("\r\n\r\n") {
-        Some((head, body)) if head.starts_with("HTTP/1.1 200") => Ok(body.to_owned()),
-        _ => Err(format!("{call}: {answer}")),
-    }
+    Ok(answer)
 }

@@ -9,10 +9,15 @@ use handfast_client::{
 };
 use tokio::{sync::Notify, time::timeout};
 
-use super::{REACHED_WITHIN, Result, outlives::outlives, process::Process, said};
+use super::{
+    REACHED_WITHIN, Result,
+    node::{Node, Way},
+    outlives::outlives,
+    said,
+};
 
 /// The worker gets events, then acknowledges them. The first sync creates the group.
-const STOPS: [&str; 6] = [
+pub const STOPS: [&str; 6] = [
     "before_sync:2",
     "after_sync:2",
     "before_group_reply:2",
@@ -23,10 +28,10 @@ const STOPS: [&str; 6] = [
 
 #[test]
 fn a_group_outlives_its_node() {
-    outlives(&STOPS, dies_at);
+    outlives(&Way::Restart, &STOPS, dies_at);
 }
 
-async fn dies_at(node: &mut Process, stop: &str) -> Result<()> {
+pub async fn dies_at(node: &mut Node, stop: &str) -> Result<()> {
     node.start(&[("HANDFAST_KILL_AT", stop.to_owned())]).await?;
     let hf = Handfast::connect(&node.url).await.map_err(said)?;
     append(&hf).await?;

@@ -5,10 +5,16 @@ use handfast_client::{
     wire::{BeginKey, BegunKey, CompleteKey, StoredResponse},
 };
 
-use super::{Result, outlives::outlives, process::Process, said};
+use super::{
+    Result,
+    node::{Node, Way},
+    outlives::outlives,
+    process::Process,
+    said,
+};
 
 /// The begin of the run, then its end. Each is one sync and one answer.
-const STOPS: [&str; 6] = [
+pub const STOPS: [&str; 6] = [
     "before_sync:1",
     "after_sync:1",
     "before_key_reply:1",
@@ -19,10 +25,10 @@ const STOPS: [&str; 6] = [
 
 #[test]
 fn a_key_outlives_its_node() {
-    outlives(&STOPS, dies_at);
+    outlives(&Way::Restart, &STOPS, dies_at);
 }
 
-async fn dies_at(node: &mut Process, stop: &str) -> Result<()> {
+pub async fn dies_at(node: &mut Node, stop: &str) -> Result<()> {
     node.start(&[("HANDFAST_KILL_AT", stop.to_owned())]).await?;
     let hf = Handfast::connect(&node.url).await.map_err(said)?;
     // It sends each command again until the node is back.
@@ -54,7 +60,7 @@ async fn a_begin_without_an_answer_leaves_no_run_behind() {
     use std::time::{Duration, Instant};
 
     use handfast_client::{
-        idempotency::{Begun, Node, StoreError, system::KeySystem as _},
+        idempotency::{self, Begun, StoreError, system::KeySystem as _},
         wire::{KeyEnd, KeyState},
     };
 
@@ -63,7 +69,7 @@ async fn a_begin_without_an_answer_leaves_no_run_behind() {
         let mut node = Process::new(directory.path(), "node", &["serve"]);
         node.start(&[("HANDFAST_KILL_AT", format!("before_key_reply:{reply}"))]).await.unwrap();
         let hf = Handfast::connect(&node.url).await.unwrap();
-        let store = Node::new(hf.clone().with_timeout(Duration::from_secs(3)), "pay");
+        let store = idempotency::Node::new(hf.clone().with_timeout(Duration::from_secs(3)), "pay");
         let begin = BeginKey { lease_ms: Some(600_000), ..BeginKey::default() };
         if wanted == KeyState::Unknown {
             let begun = store.begin("k", begin.clone()).await.unwrap();
@@ -88,7 +94,7 @@ async fn a_begin_that_its_caller_has_named_keeps_its_run() {
     use std::time::{Duration, Instant};
 
     use handfast_client::{
-        idempotency::{Begun, Node, system::KeySystem as _},
+        idempotency::{self, Begun, system::KeySystem as _},
         wire::KeyState,
     };
 
@@ -96,7 +102,7 @@ async fn a_begin_that_its_caller_has_named_keeps_its_run() {
     let mut node = Process::new(directory.path(), "node", &["serve"]);
     node.start(&[("HANDFAST_KILL_AT", "before_key_reply:1".into())]).await.unwrap();
     let hf = Handfast::connect(&node.url).await.unwrap();
-    let store = Node::new(hf.clone().with_timeout(Duration::from_secs(1)), "pay");
+    let store = idempotency::Node::new(hf.clone().with_timeout(Duration::from_secs(1)), "pay");
     let begin = BeginKey { lease_ms: Some(600_000), ..BeginKey::default() };
     let named = BeginKey { request: Some("mine".into()), ..begin.clone() };
     assert!(store.begin("named", named.clone()).await.is_err());

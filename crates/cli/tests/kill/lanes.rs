@@ -16,18 +16,25 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 
 use super::{
-    BETWEEN_LOOKS, REACHED_WITHIN, Result, SETTLED_WITHIN, case::known, process::Process, said,
+    BETWEEN_LOOKS, REACHED_WITHIN, Result,
+    case::known,
+    node::{Node, Way},
+    said,
 };
 
 /// Decided in another order than begun, undelivered, and then the node is killed.
 #[test]
 fn ordered_deliveries_keep_the_order_of_their_decisions_over_a_kill() {
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    runtime.block_on(ordered()).unwrap();
+    keep_their_order(&Way::Restart);
 }
 
-async fn ordered() -> Result<()> {
-    let mut case = Case::new().await;
+pub fn keep_their_order(way: &Way) {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    runtime.block_on(ordered(way)).unwrap();
+}
+
+async fn ordered(way: &Way) -> Result<()> {
+    let mut case = Case::new(way).await;
     case.node.start(&[]).await?;
     case.service.is_away(true);
     let message = |gid: &str| case.hf.transaction(gid).deliver("tell", "svc", "POST /tell");
@@ -63,7 +70,7 @@ async fn ordered() -> Result<()> {
 }
 
 struct Case {
-    node: Process,
+    node: Node,
     service: Service,
     hf: Handfast,
     /// Declared last: the process is gone when it is removed.
@@ -71,9 +78,9 @@ struct Case {
 }
 
 impl Case {
-    async fn new() -> Self {
+    async fn new(way: &Way) -> Self {
         let (directory, service) = (TempDir::new().unwrap(), Service::start().await);
-        let mut node = Process::new(directory.path(), "node", &["serve"]);
+        let mut node = Node::new(way, directory.path(), &["serve"]);
         node.arg(["--resource", &format!("svc={}", service.url)]);
         let hf = Handfast::builder(&node.url).build().unwrap();
         Self { node, service, hf, _directory: directory }
@@ -82,7 +89,7 @@ impl Case {
     async fn settled(&self, up: Instant) -> Result<()> {
         let open = ListFilter { state: Some("open".into()), ..ListFilter::default() };
         while !self.hf.list(&open).await.map_err(said)?.transactions.is_empty() {
-            if up.elapsed() > SETTLED_WITHIN {
+            if up.elapsed() > self.node.settles_within() {
                 return Err("not settled in time".into());
             }
             tokio::time::sleep(BETWEEN_LOOKS).await;

@@ -4,14 +4,19 @@ use std::time::Duration;
 
 use handfast_client::{Handfast, lock::Lease};
 
-use super::{Result, outlives::outlives, process::Process, said};
+use super::{
+    Result,
+    node::{Node, Way},
+    outlives::outlives,
+    said,
+};
 
 /// Long enough for a restart of the node.
 const TTL: Duration = Duration::from_secs(3);
 const WAIT: Duration = Duration::from_secs(30);
 
 /// The first grant, then its release. Each is one sync and one answer.
-const STOPS: [&str; 6] = [
+pub const STOPS: [&str; 6] = [
     "before_sync:1",
     "after_sync:1",
     "before_lock_reply:1",
@@ -22,10 +27,10 @@ const STOPS: [&str; 6] = [
 
 #[test]
 fn a_lock_outlives_its_node() {
-    outlives(&STOPS, dies_at);
+    outlives(&Way::Restart, &STOPS, dies_at);
 }
 
-async fn dies_at(node: &mut Process, stop: &str) -> Result<()> {
+pub async fn dies_at(node: &mut Node, stop: &str) -> Result<()> {
     node.start(&[("HANDFAST_KILL_AT", stop.to_owned())]).await?;
     let hf = Handfast::connect(&node.url).await.map_err(said)?;
     let first = tokio::spawn({

@@ -2,23 +2,42 @@
 
 use std::time::{Duration, Instant};
 
+use handfast_client::{Error, Handfast, Outcome, Transaction};
+use rustix::process::Signal;
+use tokio::task::JoinHandle;
+
 use super::{
-    REACHED_WITHIN, Result,
+    PATIENCE, REACHED_WITHIN, Result,
     bank::{BALANCE, Bank},
     case::{Answers, Case, known},
+    node::Way,
     said,
     stops::{HELD, Kind, STOPS, Stop, Victim, Where},
     table::{self, Cells},
     world::{self, World},
 };
 
+type Told = std::result::Result<Outcome, Error>;
+
 #[test]
 fn every_stop_with_every_victim() {
     let available = world::available();
     let kinds: Vec<_> = available.iter().copied().chain([world::Kind::ShardAndEvents]).collect();
+    let cells = side_by_side(&Way::Restart, &kinds);
+    if available == world::Kind::ALL && only().is_empty() {
+        table::compare(table::TRANSFERS, &table::render(&cells));
+    }
+}
+
+/// The cases in which the node dies, in a cluster. The standby must find what a restart finds.
+pub fn again(way: &Way, kinds: &[world::Kind]) {
+    table::agrees(table::TRANSFERS, &table::render(&side_by_side(way, kinds)));
+}
+
+fn side_by_side(way: &Way, kinds: &[world::Kind]) -> Cells {
     let done: Vec<(world::Kind, Result<Cells>)> = std::thread::scope(|scope| {
         let threads: Vec<_> =
-            kinds.iter().map(|kind| (*kind, scope.spawn(|| all(*kind)))).collect();
+            kinds.iter().map(|kind| (*kind, scope.spawn(|| all(way, *kind)))).collect();
         threads.into_iter().map(|(kind, thread)| (kind, thread.join().unwrap())).collect()
     });
     let mut cells = Cells::new();
@@ -30,9 +49,7 @@ fn every_stop_with_every_victim() {
         }
     }
     assert!(failed.is_empty(), "{}", failed.join("\n"));
-    if available == world::Kind::ALL && only().is_empty() {
-        table::compare(table::TRANSFERS, &table::render(&cells));
-    }
+    cells
 }
 
 /// What the names of the wanted cases contain.
@@ -41,8 +58,9 @@ pub fn only() -> String {
 }
 
 /// All cases over one pair, one after the other.
-fn all(kind: world::Kind) -> Result<Cells> {
+fn all(way: &Way, kind: world::Kind) -> Result<Cells> {
     let mut world = World::start(kind)?;
+    world.way = way.clone();
     // Cases run on this very thread, which the servers' restart demands.
     let runtime = tokio::runtime::Runtime::new().map_err(said)?;
     let mut cells = Cells::new();
@@ -50,7 +68,7 @@ fn all(kind: world::Kind) -> Result<Cells> {
     for (row, stop) in STOPS.iter().enumerate() {
         for victim in stop.victims.iter().filter(|victim| is_possible(stop, kind, **victim)) {
             let name = format!("{kind:?} {:?} {} {victim:?}", stop.kind, stop.point);
-            if !name.contains(&only()) {
+            if !name.contains(&only()) || *way != Way::Restart && *victim != Victim::Node {
                 continue;
             }
             let started = Instant::now();
@@ -107,24 +125,12 @@ async fn story(case: &mut Case<'_>, stop: &Stop, victim: Victim) -> Result<Strin
         Kind::Commits => 100,
         Kind::Aborts => BALANCE + 1,
     };
-    let transfer = case.transfer("the-one", 0, amount);
-    let caller = tokio::spawn(transfer.clone().run());
-    // The victim dies and comes back; the caller of a dead node gives up.
-    let told = match bank_of(victim) {
-        None => {
-            case.node.died().await?;
-            caller.abort();
-            case.node.start(&[]).await?;
-            // Not an answer, but `None`, if it was still waiting.
-            caller.await.ok()
-        }
-        Some(bank) => {
-            case.banks[bank].die_and_return().await?;
-            let answer = tokio::time::timeout(REACHED_WITHIN, caller).await;
-            answer.map_err(|_| "the caller was left without an answer")?.ok()
-        }
-    };
-    let up = Instant::now();
+    // It knows no standby, so that nobody repeats the request before the story does.
+    let first = Handfast::builder(case.node.address()).build().map_err(said)?;
+    let first = case.moving(first.transaction("the-one"), 0, amount);
+    let mut caller = tokio::spawn(first.clone().run());
+    let told = dies_and_returns(case, victim, &mut caller).await?;
+    let (up, transfer) = (Instant::now(), case.transfer("the-one", 0, amount));
     let found = case.found("the-one").await?;
     if let Some(told) = told {
         let told = known("the-one", told.map_err(said)?)?;
@@ -141,7 +147,59 @@ async fn story(case: &mut Case<'_>, stop: &Stop, victim: Victim) -> Result<Strin
     case.check(&answers).await?;
     let again = known("the-one", transfer.run().await.map_err(said)?)?;
     same("asked again, the answer is another", Some(answer), Some(again))?;
+    if case.node.pauses() {
+        same("the paused owner is in the way", Some(stop.kind == Kind::Commits), Some(answer))?;
+        wakes(case, caller, first, &answers).await?;
+    }
     Ok(cell(word(found), settled))
+}
+
+/// Returns what the caller was told meanwhile. The caller of a dead node gives up, and that of a
+/// paused one goes on waiting.
+async fn dies_and_returns(
+    case: &mut Case<'_>,
+    victim: Victim,
+    caller: &mut JoinHandle<Told>,
+) -> Result<Option<Told>> {
+    if let Some(bank) = bank_of(victim) {
+        case.banks[bank].die_and_return().await?;
+        let answer = tokio::time::timeout(REACHED_WITHIN, caller).await;
+        return Ok(answer.map_err(|_| "the caller was left without an answer")?.ok());
+    }
+    case.node.died().await?;
+    if !case.node.pauses() {
+        caller.abort();
+    }
+    case.node.start(&[]).await?;
+    case.hf = Handfast::builder(&case.node.url).build().map_err(said)?;
+    // Not an answer, but `None`, if it was still waiting.
+    Ok(if case.node.pauses() { None } else { caller.await.ok() })
+}
+
+/// The old owner goes on from its stop, when all is over. It says nothing untrue to its caller,
+/// forwards as a standby, and leaves nothing behind in the banks.
+async fn wakes(
+    case: &mut Case<'_>,
+    caller: JoinHandle<Told>,
+    transfer: Transaction,
+    answers: &Answers,
+) -> Result<()> {
+    let (old, answer) = (case.node.wake().await?, Some(answers["the-one"]));
+    let late = tokio::time::timeout(PATIENCE, caller).await;
+    let late = late.map_err(|_| "its caller was left without an answer")?.map_err(said)?;
+    if let Ok(told) = known("the-one", late.map_err(said)?) {
+        same("the old owner says otherwise", answer, Some(told))?;
+    }
+    let forwarded = known("the-one", transfer.run().await.map_err(said)?)?;
+    same("as a standby, it says otherwise", answer, Some(forwarded))?;
+    // After its end, no more of its calls can come.
+    old.signal(Signal::TERM);
+    let status = old.ended().await?;
+    if !status.success() {
+        return Err(format!("the old owner has ended badly: {status}"));
+    }
+    case.settled(Instant::now()).await?;
+    case.check(answers).await
 }
 
 /// Starts everything; the right process gets the order to kill.
@@ -172,7 +230,7 @@ async fn finish_held(case: &Case<'_>, victim: Victim, answers: &mut Answers) -> 
         let is_lost = victim == Victim::Node;
         let answer = match told {
             Ok(outcome) => known(&gid, outcome)?,
-            Err(handfast_client::Error::NotFound(_)) if is_lost => false,
+            Err(Error::NotFound(_)) if is_lost => false,
             Err(other) => return Err(format!("{gid}: {other}")),
         };
         same(&format!("{gid} ended otherwise"), Some(wanted && !is_lost), Some(answer))?;

@@ -1,15 +1,19 @@
-//! Stories in which a node dies and is started again.
+//! Stories in which a node dies and is started again, or replaced.
 
 use futures_util::future::join_all;
 
-use super::{Result, process::Process, said};
+use super::{
+    Result,
+    node::{Node, Way},
+    said,
+};
 
 /// Tells the same story for each stop at which the node can die, all at once.
-pub fn outlives(stops: &[&str], story: impl AsyncFn(&mut Process, &str) -> Result<()>) {
+pub fn outlives(way: &Way, stops: &[&str], story: impl AsyncFn(&mut Node, &str) -> Result<()>) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let stories = stops.iter().map(async |stop| {
         let directory = tempfile::tempdir().map_err(said)?;
-        let mut node = Process::new(directory.path(), "node", &["serve"]);
+        let mut node = Node::new(way, directory.path(), &["serve"]);
         let told = story(&mut node, stop).await;
         told.map_err(|why| format!("{stop}: {why}\n{}", node.said()))
     });

@@ -15,13 +15,15 @@ use handfast_client::Handfast;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
-use super::{BETWEEN_LOOKS, REACHED_WITHIN, Result, said};
+use super::{BETWEEN_LOOKS, REACHED_WITHIN, Result, said, until};
 use crate::{HANDFAST, program};
 
 /// Dropped, it is killed.
 pub struct Process {
     program: &'static str,
     args: Vec<String>,
+    /// Those of all its lives.
+    variables: Vec<(&'static str, String)>,
     pub url: String,
     data: String,
     log: PathBuf,
@@ -42,7 +44,20 @@ impl Process {
         let own = ["--listen", &listen, "--data-dir", &data];
         let args = [words, &own].concat().into_iter().map(str::to_owned).collect();
         let log = directory.join(format!("{name}.log"));
-        Self { program, args, url: format!("http://{listen}"), data, log, child: None }
+        let url = format!("http://{listen}");
+        Self { program, args, variables: Vec::new(), url, data, log, child: None }
+    }
+
+    /// A node that has no data directory.
+    pub fn without_data(directory: &Path, name: &str, words: &[&str]) -> Self {
+        let mut process = Self::new(directory, name, words);
+        process.args.truncate(process.args.len() - 2);
+        process
+    }
+
+    /// Sets a variable for all its later starts.
+    pub fn set(&mut self, name: &'static str, value: &str) {
+        self.variables.push((name, value.into()));
     }
 
     /// Adds to its command line.
@@ -72,7 +87,8 @@ impl Process {
         let args = self.args.iter().map(moved).collect();
         let log = self.log.with_file_name(format!("{name}.log"));
         let url = format!("http://{listen}");
-        Ok(Self { program: self.program, args, url, data, log, child: None })
+        let variables = self.variables.clone();
+        Ok(Self { program: self.program, args, variables, url, data, log, child: None })
     }
 
     /// Starts it with these variables.
@@ -80,6 +96,7 @@ impl Process {
         let log = OpenOptions::new().create(true).append(true).open(&self.log).map_err(said)?;
         let args: Vec<&str> = self.args.iter().map(String::as_str).collect();
         let mut command = Command::from(program(self.program, &args));
+        command.envs(self.variables.iter().cloned());
         command.envs(variables.iter().cloned()).kill_on_drop(true).stdin(Stdio::null());
         command.stdout(log.try_clone().map_err(said)?).stderr(log);
         self.child = Some(command.spawn().map_err(said)?);
@@ -115,6 +132,17 @@ impl Process {
         }
     }
 
+    /// Waits until SIGSTOP has paused it.
+    pub async fn paused(&mut self) -> Result<()> {
+        let file = format!("/proc/{}/stat", self.pid().as_raw_nonzero());
+        // The state follows the name, which is in brackets.
+        until(async || match std::fs::read_to_string(&file).map_err(said)?.contains(") T ") {
+            true => Ok(()),
+            false => Err(format!("{} is not paused", self.url)),
+        })
+        .await
+    }
+
     /// Waits until it ends.
     pub async fn ended(&mut self) -> Result<ExitStatus> {
         let ended = tokio::time::timeout(REACHED_WITHIN, self.child().wait()).await;
@@ -133,7 +161,8 @@ impl Process {
     /// What it wrote, over all its lives.
     pub fn said(&self) -> String {
         let text = std::fs::read_to_string(&self.log).unwrap_or_default();
-        let lines: Vec<&str> = text.lines().rev().take(40).collect();
+        let lines: Vec<&str> =
+            text.lines().rev().filter(|line| !line.contains("/readyz")).take(40).collect();
         lines.into_iter().rev().map(|line| format!("    {line}\n")).collect()
     }
 
@@ -144,11 +173,12 @@ impl Process {
 
 /// A port that nobody listens on. Not from the range of outgoing connections: a client that calls
 /// a dead server might be given the server's own port there, and keep it from coming back.
-fn free_port() -> u16 {
+pub fn free_port() -> u16 {
     const FIRST: u16 = 10_000;
     const COUNT: u16 = 8_000;
     static NEXT: AtomicU16 = AtomicU16::new(0);
-    let start = (std::process::id() % u32::from(COUNT)) as u16;
+    // Runs that begin at the same time have neighbouring ids, and must begin far apart.
+    let start = (std::process::id().wrapping_mul(997) % u32::from(COUNT)) as u16;
     loop {
         let step = NEXT.fetch_add(1, Ordering::Relaxed) % COUNT;
         let port = FIRST + (start + step) % COUNT;

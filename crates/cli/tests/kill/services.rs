@@ -15,10 +15,12 @@ use self::{
     case::Case,
     shapes::{SHAPES, Shape, Stop},
 };
-use super::{Result, matrix::only, table, world};
+use super::{Result, matrix::only, node::Way, table, world};
 
 /// Cases that run at once: most of their time is waiting.
 const SIDE_BY_SIDE: usize = 6;
+/// The same in a cluster, which has two nodes and a schema to make.
+const CLUSTERS_SIDE_BY_SIDE: usize = 3;
 
 /// Results by row, and by whether it ran over PostgreSQL.
 type Cells = BTreeMap<(usize, bool), String>;
@@ -27,10 +29,21 @@ type Cells = BTreeMap<(usize, bool), String>;
 fn nodes_and_services_die_at_every_stop() {
     let postgres = postgres();
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let cells = runtime.block_on(all(postgres.as_deref())).unwrap_or_else(|why| panic!("{why}"));
+    let cells = runtime.block_on(all(jobs(&Way::Restart, postgres.as_deref()), SIDE_BY_SIDE));
+    let cells = cells.unwrap_or_else(|why| panic!("{why}"));
     if postgres.is_some() && only().is_empty() {
         table::compare(table::SERVICES, &render(&cells));
     }
+}
+
+/// The cases in which the node dies, in a cluster. The standby must find what a restart finds.
+/// Each runs once: over PostgreSQL if a branch prepares there.
+pub fn again(way: &Way) {
+    let postgres = postgres();
+    let jobs = jobs(way, postgres.as_deref())
+        .filter(|job| job.stop.node.is_some() && job.postgres.is_some() == job.shape.uses_ledger());
+    let cells = tokio::runtime::Runtime::new().unwrap().block_on(all(jobs, CLUSTERS_SIDE_BY_SIDE));
+    table::agrees(table::SERVICES, &render(&cells.unwrap_or_else(|why| panic!("{why}"))));
 }
 
 /// The server that whoever runs the tests has given.
@@ -41,9 +54,9 @@ fn postgres() -> Option<String> {
     })
 }
 
-async fn all(postgres: Option<&str>) -> Result<Cells> {
-    let (mut running, places) = (JoinSet::new(), Arc::new(Semaphore::new(SIDE_BY_SIDE)));
-    for job in jobs(postgres).filter(|job| job.name().contains(&only())) {
+async fn all(jobs: impl Iterator<Item = Job>, at_once: usize) -> Result<Cells> {
+    let (mut running, places) = (JoinSet::new(), Arc::new(Semaphore::new(at_once)));
+    for job in jobs.filter(|job| job.name().contains(&only())) {
         let places = Arc::clone(&places);
         running.spawn(async move {
             let _place = places.acquire().await.expect("it is not closed");
@@ -71,16 +84,17 @@ struct Job {
     row: usize,
     shape: &'static Shape,
     stop: &'static Stop,
+    way: Way,
     postgres: Option<String>,
 }
 
 /// Where only the node dies, and uses no database, PostgreSQL would be nothing new.
-fn jobs(postgres: Option<&str>) -> impl Iterator<Item = Job> {
+fn jobs(way: &Way, postgres: Option<&str>) -> impl Iterator<Item = Job> {
     rows().enumerate().flat_map(move |(row, (shape, stop))| {
         let differs = stop.service.is_some() || shape.uses_ledger();
         let second = postgres.filter(|_| differs).map(|url| Some(url.to_owned()));
         let stores = [Some(None), second].into_iter().flatten();
-        stores.map(move |postgres| Job { row, shape, stop, postgres })
+        stores.map(move |postgres| Job { row, shape, stop, way: way.clone(), postgres })
     })
 }
 
@@ -95,10 +109,11 @@ impl Job {
     }
 
     async fn run(&self) -> Result<String> {
-        let Self { row, shape, stop, postgres } = self;
+        let Self { row, shape, stop, way, postgres } = self;
+        let back = if *way == Way::Restart { 'k' } else { 't' };
         let over = if postgres.is_some() { 'p' } else { 's' };
-        let cluster = format!("k{}{over}{row}", std::process::id());
-        Case::new((shape, stop), &cluster, postgres.as_deref())?.run().await
+        let cluster = format!("{back}{}{over}{row}", std::process::id());
+        Case::new((shape, stop), way, &cluster, postgres.as_deref())?.run().await
     }
 }
 

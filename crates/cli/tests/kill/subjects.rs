@@ -7,44 +7,56 @@ use handfast_client::{
 };
 use serde_json::json;
 
-use super::{REACHED_WITHIN, Result, outlives::outlives, process::Process, said};
+use super::{
+    REACHED_WITHIN, Result,
+    node::{Node, Way},
+    outlives::outlives,
+    said,
+};
 
-const STOPS: [&str; 5] = [
+pub const STOPS: [&str; 5] = [
     "after_schema_sync",
     "after_key_made",
     "after_event_sync",
     "after_key_destroyed",
     "after_event_sync:2",
 ];
+pub const FORGETS: [&str; 1] = ["after_key_destroyed"];
 
 #[test]
 fn schemas_and_subjects_outlive_their_node() {
-    outlives(&STOPS, async |node: &mut Process, stop: &str| {
-        node.start(&[("HANDFAST_KILL_AT", stop.to_owned())]).await?;
-        let hf = Handfast::builder(&node.url).timeout(REACHED_WITHIN).build().map_err(said)?;
-        let restart = async {
-            node.died().await?;
-            node.start(&[]).await
-        };
-        tokio::try_join!(requests(&hf), restart).map(drop)
-    });
+    outlives(&Way::Restart, &STOPS, dies_at);
 }
 
 #[test]
 fn read_models_are_told_though_nobody_asks_again() {
-    outlives(&["after_key_destroyed"], async |node: &mut Process, stop: &str| {
-        node.start(&[("HANDFAST_KILL_AT", stop.to_owned())]).await?;
-        let hf = Handfast::connect(&node.url).await.map_err(said)?;
-        let forget = ForgetSubject { reason: "asked".into(), anyway: true };
-        let lost = hf.with_timeout(std::time::Duration::ZERO).forget("gone", &forget).await;
-        assert!(matches!(lost, Err(handfast_client::Error::NoAnswer { .. })), "{lost:?}");
+    outlives(&Way::Restart, &FORGETS, dies_unasked);
+}
+
+pub async fn dies_at(node: &mut Node, stop: &str) -> Result<()> {
+    node.start(&[("HANDFAST_KILL_AT", stop.to_owned())]).await?;
+    let hf = Handfast::builder(&node.url).timeout(REACHED_WITHIN).build().map_err(said)?;
+    let restart = async {
         node.died().await?;
-        node.start(&[]).await?;
-        let filter = EventFilter { wait_ms: Some(30_000), ..EventFilter::default() };
-        let events = hf.read_events(&filter).await.map_err(said)?.events;
-        assert!(events[0].metadata.text().contains("asked"));
-        Ok(())
-    });
+        node.start(&[]).await
+    };
+    tokio::try_join!(requests(&hf), restart).map(drop)
+}
+
+/// Nobody sends the request again.
+pub async fn dies_unasked(node: &mut Node, stop: &str) -> Result<()> {
+    node.start(&[("HANDFAST_KILL_AT", stop.to_owned())]).await?;
+    let hf = Handfast::connect(node.address()).await.map_err(said)?;
+    let forget = ForgetSubject { reason: "asked".into(), anyway: true };
+    let lost = hf.with_timeout(std::time::Duration::ZERO).forget("gone", &forget).await;
+    assert!(matches!(lost, Err(handfast_client::Error::NoAnswer { .. })), "{lost:?}");
+    node.died().await?;
+    node.start(&[]).await?;
+    let hf = Handfast::connect(node.address()).await.map_err(said)?;
+    let filter = EventFilter { wait_ms: Some(30_000), ..EventFilter::default() };
+    let events = hf.read_events(&filter).await.map_err(said)?.events;
+    assert!(events[0].metadata.text().contains("asked"));
+    Ok(())
 }
 
 async fn requests(hf: &Handfast) -> Result<()> {

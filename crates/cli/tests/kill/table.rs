@@ -17,25 +17,43 @@ pub const TRANSFERS: &str = "kill table";
 pub const SERVICES: &str = "service kill table";
 const VICTIMS: [Victim; 3] = [Victim::Node, Victim::Debit, Victim::Credit];
 
+/// Several tests read and write one page.
+static WRITING: Mutex<()> = Mutex::new(());
+
 /// Results by row, pair and victim.
 pub type Cells = BTreeMap<(usize, world::Kind, Victim), String>;
 
 /// Fails if the page has another table; HANDFAST_BLESS rewrites it. Times are left out.
 pub fn compare(name: &str, new: &str) {
-    /// Two tests write one page.
-    static WRITING: Mutex<()> = Mutex::new(());
     let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
+    let [before, old, after] = parts(name);
+    let new = without_times(new);
+    if std::env::var_os("HANDFAST_BLESS").is_some() {
+        std::fs::write(PAGE, format!("{before}{new}{after}")).unwrap();
+        return;
+    }
+    assert_eq!(old, new, "docs/internals/testing.md is stale: run with HANDFAST_BLESS=1");
+}
+
+/// Fails if a cell that the new table has is another one on the page.
+pub fn agrees(name: &str, new: &str) {
+    let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
+    let ([_, old, _], new) = (parts(name), without_times(new));
+    let differs = |(old, new): &(&str, &str)| {
+        old.split('|').zip(new.split('|')).any(|(old, new)| new != " – " && new != old)
+    };
+    let rows: Vec<_> = old.lines().zip(new.lines()).filter(differs).collect();
+    assert!(rows.is_empty(), "after a restart, and after a take-over: {rows:#?}");
+}
+
+/// The page before a table, the table, and the page after it.
+fn parts(name: &str) -> [String; 3] {
     let begin = format!("<!-- {name}: made by the tests with HANDFAST_BLESS=1 -->\n");
     let end = format!("<!-- end of the {name} -->\n");
     let page = std::fs::read_to_string(PAGE).unwrap();
     let (before, rest) = page.split_once(&begin).expect("the page has the table's beginning");
-    let (old, after) = rest.split_once(&end).expect("the page has the table's end");
-    let new = without_times(new);
-    if std::env::var_os("HANDFAST_BLESS").is_some() {
-        std::fs::write(PAGE, format!("{before}{begin}{new}{end}{after}")).unwrap();
-        return;
-    }
-    assert_eq!(old, new, "docs/internals/testing.md is stale: run with HANDFAST_BLESS=1");
+    let (table, after) = rest.split_once(&end).expect("the page has the table's end");
+    [format!("{before}{begin}"), table.into(), format!("{end}{after}")]
 }
 
 /// The table of transfers.

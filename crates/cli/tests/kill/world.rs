@@ -10,6 +10,7 @@ use xtask::{
 use super::{
     Result,
     bank::{Bank, EventBank, Mysql, Postgres, ShardBank},
+    node::{Node, Way},
     process::Process,
     said,
 };
@@ -41,6 +42,8 @@ impl Kind {
 pub struct World {
     databases: Option<[Bank; 2]>,
     kind: Kind,
+    /// How its nodes come back.
+    pub way: Way,
     cases: u32,
 }
 
@@ -63,7 +66,7 @@ impl World {
                 Some([first, Bank::Mysql(Mysql::new(mariadb))])
             }
         };
-        Ok(Self { databases, kind, cases: 0 })
+        Ok(Self { databases, kind, way: Way::Restart, cases: 0 })
     }
 
     /// A name for the next case, no other's beginning.
@@ -73,13 +76,12 @@ impl World {
     }
 
     /// The banks of a case: those in databases open new accounts, shards are new.
-    pub fn banks(&mut self, node: &Process, directory: &Path) -> Banks<'_> {
+    pub fn banks(&mut self, node: &Node, directory: &Path) -> Banks<'_> {
         match &mut self.databases {
             Some(banks) => Banks::Lent(banks),
             None => Banks::Own(Box::new(["debit", "credit"].map(|name| {
                 if self.kind == Kind::ShardAndEvents && name == "credit" {
-                    let store = Path::new(&node.data()).join("events");
-                    return Bank::Events(EventBank { store });
+                    return Bank::Events(EventBank::of(node));
                 }
                 let words = ["shard", "--coordinator", &node.url];
                 let process = Process::new(directory, name, &words);
@@ -115,15 +117,19 @@ impl std::ops::DerefMut for Banks<'_> {
     }
 }
 
-/// The pairs of the table that can be had here: databases only if their programs are there, which
-/// whoever runs the tests says by the addresses of others.
+/// The pairs of the table that can be had here.
 pub fn available() -> Vec<Kind> {
+    if has_databases() { Kind::ALL.into() } else { vec![Kind::Shards] }
+}
+
+/// Whether their programs are there, which whoever runs the tests says by the addresses of others.
+pub fn has_databases() -> bool {
     let given = |name| std::env::var_os(name).is_some();
     if given("HANDFAST_TEST_POSTGRES") && given("HANDFAST_TEST_MYSQL") {
-        return Kind::ALL.into();
+        return true;
     }
     let required = given("CI") || given("HANDFAST_TEST_REQUIRED");
     assert!(!required, "no database servers are given; use `cargo xtask test`");
     eprintln!("NOT RUN: kill tests over databases: use `cargo xtask test`");
-    vec![Kind::Shards]
+    false
 }

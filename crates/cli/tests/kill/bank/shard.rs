@@ -24,6 +24,11 @@ impl ShardBank {
     }
 
     pub fn branch(&self, to: Transaction, resource: &str, account: i64, by: i64) -> Transaction {
+        Self::change(to, resource, account, by)
+    }
+
+    /// The same for a caller that has no bank at hand.
+    pub fn change(to: Transaction, resource: &str, account: i64, by: i64) -> Transaction {
         // The entry is added to, not put: a branch applied twice would show.
         let entry = format!("entry:{}", to.gid());
         let operations = vec![

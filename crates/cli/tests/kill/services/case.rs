@@ -8,8 +8,12 @@ use tempfile::TempDir;
 
 use super::{
     super::{
-        BETWEEN_LOOKS, REACHED_WITHIN, Result, SETTLED_WITHIN, case::known, matrix,
-        process::Process, said,
+        BETWEEN_LOOKS, REACHED_WITHIN, Result,
+        case::known,
+        matrix,
+        node::{Node, Way},
+        process::Process,
+        said,
     },
     branch::Branch,
     caller::{Caller, http},
@@ -33,7 +37,7 @@ enum Found {
 pub struct Case {
     shape: &'static Shape,
     stop: &'static Stop,
-    node: Process,
+    node: Node,
     service: Process,
     /// If a branch uses it, or the service.
     ledger: Option<Ledger>,
@@ -47,12 +51,13 @@ impl Case {
     /// `cluster` is no other's name.
     pub fn new(
         (shape, stop): (&'static Shape, &'static Stop),
+        way: &Way,
         cluster: &str,
         postgres: Option<&str>,
     ) -> Result<Self> {
         let directory = tempfile::tempdir().map_err(said)?;
         let of_cluster = format!("cluster={cluster}");
-        let mut node = Process::new(directory.path(), "node", &["serve", "--set", &of_cluster]);
+        let mut node = Node::new(way, directory.path(), &["serve", "--set", &of_cluster]);
         let mut service = Process::of(SERVICE, directory.path(), "service", &[]);
         node.arg(["--resource", &format!("service=service+{}", service.url)]);
         let ledger = match postgres {
@@ -157,7 +162,7 @@ impl Case {
 
     /// What the node says of it, before a caller who got so many answers asks again.
     async fn found(&self, answers: usize) -> Result<Found> {
-        let until = Instant::now() + SETTLED_WITHIN;
+        let until = Instant::now() + self.node.settles_within();
         let waits = matches!(self.shape.sender, Sender::Adds(Then::Commits | Then::Aborts));
         let found = loop {
             match self.hf.outcome(GID).await {
@@ -199,7 +204,7 @@ impl Case {
             if left.is_empty() {
                 return Ok(());
             }
-            if up.elapsed() > SETTLED_WITHIN {
+            if up.elapsed() > self.node.settles_within() {
                 return Err(format!("not settled in time: {left:?}"));
             }
             tokio::time::sleep(BETWEEN_LOOKS).await;
