@@ -18,10 +18,11 @@ const RUN_WITHIN: Duration = Duration::from_secs(60 * 60);
 #[derive(clap::Args)]
 pub struct Options {
     /// The benchmarks to run: databases, shards, contention, decisions, recovery, locks, keys,
-    /// events, schemas, projection, backup, saga, instructions; all of them by default.
+    /// events, schemas, projection, backup, saga, cluster, instructions; all of them by default.
     /// `saga-systems` is the first part of saga alone, and `in-flight` the last. The parts of
     /// contention are `contention/postgres`, `/mariadb`, `/shards`, `/locks`, `/functions`,
-    /// `/sagas` and `/overload`.
+    /// `/sagas` and `/overload`; those of cluster are `cluster/idle`, `/kill`, `/kill-sagas`,
+    /// `/handover` and `/sagas`.
     only: Vec<String>,
     /// Rounds of each measurement; the median counts.
     #[arg(long, default_value_t = 3)]
@@ -29,6 +30,9 @@ pub struct Options {
     /// Length of one round, in seconds.
     #[arg(long, default_value_t = 3.0)]
     seconds: f64,
+    /// How long `cluster/idle` watches, in seconds.
+    #[arg(long)]
+    idle_seconds: Option<u64>,
     /// Write the report to docs/internals/benchmarks.md and the chart beside it. If only `saga`
     /// runs, it has a section and a chart of its own.
     #[arg(long)]
@@ -59,6 +63,7 @@ pub fn run(options: &Options) -> Result<()> {
     bench.args(&options.only).envs(servers.variables());
     bench.args(["--rounds", &options.rounds.to_string()]);
     bench.args(["--seconds", &options.seconds.to_string()]);
+    bench.args(options.idle_seconds.map(|seconds| format!("--idle-seconds={seconds}")));
     bench.arg("--binary").arg(programs.join("handfast")).args(yardsticks.flags());
     let place = if options.only == ["saga"] { &SAGAS } else { &ALL };
     if options.record {

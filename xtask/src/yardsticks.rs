@@ -49,9 +49,12 @@ impl Yardsticks {
             Result::Ok(done.map_err(report).ok())
         };
         let mut found = Self::default();
-        if wanted("saga") || wanted("saga-systems") {
+        let has_sagas = wanted("saga") || wanted("saga-systems");
+        if has_sagas || wanted("cluster") || wanted("cluster/sagas") {
             let dtmrs = built(target, "dtmrs", DTMRS_VERSION, &["--features", "full"], interrupt);
             found.dtmrs = installed("dtmrs", dtmrs)?;
+        }
+        if has_sagas {
             found.redis = find_in_path("redis-server");
             if found.redis.is_none() {
                 eprintln!(

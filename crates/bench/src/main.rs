@@ -5,6 +5,7 @@
 
 mod backup;
 mod chart;
+mod cluster;
 mod contention;
 mod databases;
 mod decisions;
@@ -35,10 +36,11 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>
 #[derive(Parser)]
 struct Args {
     /// The benchmarks to run: databases, shards, contention, decisions, recovery, locks, keys,
-    /// events, schemas, projection, backup, saga, instructions; all of them by default.
+    /// events, schemas, projection, backup, saga, cluster, instructions; all of them by default.
     /// `saga-systems` is the first part of saga alone, and `in-flight` the last. The parts of
     /// contention are `contention/postgres`, `/mariadb`, `/shards`, `/locks`, `/functions`,
-    /// `/sagas` and `/overload`.
+    /// `/sagas` and `/overload`; those of cluster are `cluster/idle`, `/kill`, `/kill-sagas`,
+    /// `/handover` and `/sagas`.
     only: Vec<String>,
     /// The binary to measure.
     #[arg(long)]
@@ -71,6 +73,10 @@ struct Args {
     /// The events in the smaller and the larger store of `backup`.
     #[arg(long, value_delimiter = ',', default_value = "1000000,10000000")]
     backup_events: Vec<u64>,
+    /// How long `cluster/idle` watches, in seconds. Two thirds of it should hold two removals of
+    /// old heartbeats, which come every 16 s.
+    #[arg(long, default_value_t = 54)]
+    idle_seconds: u64,
     /// Rounds of each measurement; the median counts.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
@@ -144,7 +150,8 @@ fn measure(args: &Args) -> Result<Vec<Line>> {
     }
     // One thread, so that callers and service take little processor time from what is measured.
     let one_thread = || tokio::runtime::Builder::new_current_thread().enable_all().build();
-    if wanted("contention") || args.only.iter().any(|only| only.starts_with("contention/")) {
+    let has_part = |prefix: &str| args.only.iter().any(|only| only.starts_with(prefix));
+    if wanted("contention") || has_part("contention/") {
         lines.extend(one_thread()?.block_on(contention::run(args))?);
     }
     if wanted("keys") {
@@ -167,6 +174,9 @@ fn measure(args: &Args) -> Result<Vec<Line>> {
         lines.extend(runtime.block_on(backup::run(args))?);
     }
     lines.extend(measure_sagas(args, &runtime, &one_thread()?)?);
+    if wanted("cluster") || has_part("cluster/") {
+        lines.extend(one_thread()?.block_on(cluster::run(args))?);
+    }
     if wanted("instructions") {
         eprintln!("instructions: counted by callgrind …");
         lines.extend(one_thread()?.block_on(instructions::run(args))?);

@@ -11,6 +11,7 @@ use std::{
 };
 
 use handfast_client::Handfast;
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::Result;
@@ -40,13 +41,17 @@ impl Process {
         let port = free_port()?;
         program.arg(command).arg("--data-dir").arg(dir);
         program.args(["--listen", &format!("127.0.0.1:{port}")]).args(args);
-        program.env("HANDFAST_LOG_LEVEL", "warn");
-        let process = Self::listening(&mut program, port).await?;
+        Self::ready(&mut program, port).await
+    }
+
+    /// Starts `handfast` with all its arguments, and waits until it is ready at `port`.
+    pub async fn ready(program: &mut Command, port: u16) -> Result<Self> {
+        let process = Self::listening(program.env("HANDFAST_LOG_LEVEL", "warn"), port).await?;
         let client = Handfast::builder(&process.url).timeout(Duration::from_secs(1)).build()?;
         let start = Instant::now();
         while client.ready().await.is_err() {
             if start.elapsed() > Duration::from_secs(60) {
-                return Err(format!("`{command}` did not become ready").into());
+                return Err(format!("{} did not become ready", process.url).into());
             }
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
@@ -71,6 +76,20 @@ impl Process {
         Ok(process)
     }
 
+    /// Sends SIGTERM, and waits until it has ended with success.
+    pub async fn terminate(mut self) -> Result<()> {
+        kill_process(Pid::from_child(&self.child), Signal::TERM)?;
+        let start = Instant::now();
+        while start.elapsed() < Duration::from_secs(60) {
+            match self.child.try_wait()? {
+                Some(status) if status.success() => return Ok(()),
+                Some(status) => return Err(format!("{} ended: {status}", self.url).into()),
+                None => tokio::time::sleep(Duration::from_millis(2)).await,
+            }
+        }
+        Err(format!("{} does not end", self.url).into())
+    }
+
     /// Its process id.
     pub fn id(&self) -> u32 {
         self.child.id()
@@ -86,15 +105,35 @@ impl Process {
 
     /// Processor time that it has used so far, in seconds.
     pub fn cpu_seconds(&self) -> Result<f64> {
-        /// The unit in which Linux counts, for every program and on every machine.
-        const TICKS_PER_SECOND: f64 = 100.0;
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.child.id()))?;
-        // The name is in parentheses and may have spaces. User and system time are the 12th and
-        // 13th field after it.
-        let (_, fields) = stat.rsplit_once(')').ok_or("no name in stat")?;
-        let ticks = fields.split_whitespace().skip(11).take(2).map(str::parse::<f64>);
-        Ok(ticks.sum::<std::result::Result<f64, _>>()? / TICKS_PER_SECOND)
+        Ok(usage(self.child.id())?.seconds)
     }
+}
+
+/// What Linux has counted for a process.
+pub struct Usage {
+    /// The id of its parent.
+    pub parent: u32,
+    /// Its processor time.
+    pub seconds: f64,
+    /// That of the children that it has waited for.
+    pub seconds_of_ended_children: f64,
+}
+
+/// The usage of any process.
+pub fn usage(id: u32) -> Result<Usage> {
+    /// The unit in which Linux counts, for every program and on every machine.
+    const TICKS_PER_SECOND: f64 = 100.0;
+    let stat = std::fs::read_to_string(format!("/proc/{id}/stat"))?;
+    // The name is in parentheses and may have spaces. The parent is the 2nd field after it. User
+    // and system time are the 12th and 13th, and those of the children follow.
+    let (_, fields) = stat.rsplit_once(')').ok_or("no name in stat")?;
+    let field = |index| Result::Ok(fields.split_whitespace().nth(index).ok_or("a short stat")?);
+    let seconds = |index| Result::Ok(field(index)?.parse::<f64>()? / TICKS_PER_SECOND);
+    Ok(Usage {
+        parent: field(1)?.parse()?,
+        seconds: seconds(11)? + seconds(12)?,
+        seconds_of_ended_children: seconds(13)? + seconds(14)?,
+    })
 }
 
 impl Drop for Process {

@@ -15,16 +15,18 @@ mod systems;
 use std::fmt::Write as _;
 
 use crate::{Args, Line, Result, figure, median, node::Process};
-pub use in_flight::run as in_flight;
-pub use load::Connection;
-use load::{Answers, Gid, Load, Pace, Round};
+pub use in_flight::{Held, run as in_flight};
+use load::{Answers, Round};
+pub use load::{Connection, Gid, Load, Pace};
 pub use parts::{call_ms, sync_ms};
 pub use service::Service;
 use systems::System;
+pub use systems::{DTMRS, HANDFAST, empty_database, start_dtmrs};
 
-const CLIENTS: usize = 64;
+/// The number of callers.
+pub const CLIENTS: usize = 64;
 /// The time before a measurement, in which connections open and caches fill.
-const WARM_UP_SECONDS: f64 = 1.0;
+pub const WARM_UP_SECONDS: f64 = 1.0;
 
 /// The results of one system, by round.
 struct Measured {
@@ -73,7 +75,7 @@ pub async fn compare_systems(args: &Args) -> Result<Vec<Line>> {
 
 /// Runs one saga at a node that has the service as its resource `noop`.
 pub async fn one(node: &mut Connection) -> Result<()> {
-    systems::HANDFAST.send(node, Gid::next(0), 0).await
+    HANDFAST.send(node, Gid::next(0), 0).await
 }
 
 impl Measured {

@@ -20,6 +20,8 @@ use crate::{Args, Line, Result, node};
 
 const MANY: usize = 100_000;
 const KILLED: usize = 10_000;
+/// The part of a step with which it may be delayed for long.
+const PATIENT: &str = r#","retry":{"within_ms":600000}"#;
 /// The longest time until the service has seen all of them, and until all have finished.
 const WITHIN: Duration = Duration::from_secs(120);
 
@@ -35,7 +37,7 @@ pub async fn run(args: &Args) -> Result<Vec<Line>> {
 async fn memory(args: &Args, data: &Path) -> Result<Line> {
     let service = holding()?;
     let process = start_handfast(args, data, service.port, &more_open()).await?;
-    begin(process.port, MANY, r#","retry":{"within_ms":600000}"#).await?;
+    begin(process.port, MANY, PATIENT).await?;
     until(|| marks(&service, |marks| marks.held.len()) == MANY, "not all are held up").await?;
     let resident = process.resident_mib()?;
     service.holds.store(false, Ordering::Relaxed);
@@ -88,6 +90,43 @@ async fn killed(args: &Args, data: &Path) -> Result<Vec<Line>> {
             aim: "near 1",
         },
     ])
+}
+
+/// Sagas that stay open, because their service delays them.
+pub struct Held {
+    service: Arc<Service>,
+    gids: Vec<Gid>,
+}
+
+impl Held {
+    /// Starts the service.
+    pub fn new() -> Result<Self> {
+        Ok(Self { service: holding()?, gids: Vec::new() })
+    }
+
+    /// The resource that the node needs.
+    pub fn resource(&self) -> String {
+        self.service.resource()
+    }
+
+    /// Begins this many at the node at `port`, and waits until all are delayed.
+    pub async fn begin(&mut self, port: u16, sagas: usize) -> Result<()> {
+        self.gids = begin(port, sagas, PATIENT).await?;
+        let held = || marks(&self.service, |marks| marks.held.len());
+        until(|| held() == sagas, "not all are held up").await
+    }
+
+    /// Lets them go on, and checks that all commit.
+    pub async fn finish(self, port: u16) -> Result<()> {
+        self.service.holds.store(false, Ordering::Relaxed);
+        let finished = || marks(&self.service, |marks| marks.finished.len());
+        until(|| finished() == self.gids.len(), "not all ended").await?;
+        if self.service.counts.undo.load(Ordering::Relaxed) > 0 {
+            return Err("a saga was undone".into());
+        }
+        let shares = self.gids.chunks(self.gids.len() / CLIENTS + 1);
+        try_join_all(shares.map(|gids| all_committed(port, gids))).await.map(drop)
+    }
 }
 
 fn holding() -> Result<Arc<Service>> {

@@ -102,6 +102,11 @@ impl Service {
         Ok(service)
     }
 
+    /// The service as Handfast's resource `noop`.
+    pub fn resource(&self) -> String {
+        format!("noop=service+http://127.0.0.1:{}", self.port)
+    }
+
     async fn serve(self: Arc<Self>, stream: TcpStream) {
         let answer = service::service_fn(|request| {
             let service = Arc::clone(&self);

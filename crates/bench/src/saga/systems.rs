@@ -146,21 +146,26 @@ impl System {
                 url
             }
             Self::Sqlite => format!("sqlite:{}", dir.path().join("dtmrs.db").display()),
-            Self::Postgres => empty_database(args, "handfast_bench_dtmrs").await?,
+            Self::Postgres => empty_database(postgres(args)?, "handfast_bench_dtmrs").await?,
         };
-        let (port, grpc) = (node::free_port()?, node::free_port()?);
-        let mut program = Command::new(args.dtmrs.as_ref().ok_or("no dtmrs")?);
-        program.env("DTMRS_DB", store);
-        program.env("DTMRS_ADDR", format!("127.0.0.1:{port}"));
-        program.env("DTMRS_GRPC_ADDR", format!("127.0.0.1:{grpc}"));
-        program.env("RUST_LOG", "off").current_dir(dir.path());
-        let process = node::Process::listening(&mut program, port).await?;
+        let process = start_dtmrs(args, &store, dir.path()).await?;
         Ok(Running { _redis: redis, ..Running::new(process, DTMRS, dir) })
     }
 }
 
+/// Starts dtmrs over this store.
+pub async fn start_dtmrs(args: &Args, store: &str, dir: &Path) -> Result<node::Process> {
+    let (port, grpc) = (node::free_port()?, node::free_port()?);
+    let mut program = Command::new(args.dtmrs.as_ref().ok_or("no dtmrs")?);
+    program.env("DTMRS_DB", store);
+    program.env("DTMRS_ADDR", format!("127.0.0.1:{port}"));
+    program.env("DTMRS_GRPC_ADDR", format!("127.0.0.1:{grpc}"));
+    program.env("RUST_LOG", "off").current_dir(dir);
+    node::Process::listening(&mut program, port).await
+}
+
 /// The request to dtmrs for a saga of two steps.
-const DTMRS: Ask = Ask {
+pub const DTMRS: Ask = Ask {
     path: "/api/dtmsvr/submit",
     body: |gid: Gid, service: u16| {
         let step = |name: &str| {
@@ -208,7 +213,7 @@ async fn restate(args: &Args, dir: TempDir, service: u16) -> Result<Running> {
 
 async fn dbos(args: &Args, dir: TempDir, service: u16) -> Result<Running> {
     let installed = args.peers.as_ref().ok_or("no DBOS")?;
-    let database = empty_database(args, "handfast_bench_dbos").await?;
+    let database = empty_database(postgres(args)?, "handfast_bench_dbos").await?;
     let process = peers::start_dbos(installed, &database, service).await?;
     Ok(Running::new(process, peers::ASK, dir))
 }
@@ -237,8 +242,12 @@ async fn start_redis(args: &Args, dir: &Path, synced: bool) -> Result<node::Proc
     node::Process::listening(&mut program, port).await
 }
 
-async fn empty_database(args: &Args, name: &str) -> Result<String> {
-    let url = args.postgres.first().ok_or("no PostgreSQL server is given")?;
+fn postgres(args: &Args) -> Result<&str> {
+    Ok(args.postgres.first().ok_or("no PostgreSQL server is given")?)
+}
+
+/// Makes an empty database on the server at `url`, and returns its address.
+pub async fn empty_database(url: &str, name: &str) -> Result<String> {
     let (client, connection) = tokio_postgres::connect(url, NoTls).await?;
     tokio::spawn(connection);
     client.batch_execute(&format!("DROP DATABASE IF EXISTS {name} WITH (FORCE)")).await?;

@@ -1,0 +1,66 @@
+//! The three nodes.
+
+use std::{path::PathBuf, process::Command, time::Instant};
+
+use handfast_client::{Handfast, wire::NodeRole};
+
+use super::{look_again, store::Store};
+use crate::{
+    Args, Result,
+    node::{Process, free_port},
+};
+
+/// Three nodes over a database of their own.
+pub struct Nodes {
+    /// Their processes.
+    pub all: Vec<Process>,
+    /// The address of their database.
+    pub store: String,
+    binary: PathBuf,
+    flags: Vec<String>,
+}
+
+impl Nodes {
+    /// Starts them over an empty store. Each resource is `NAME=URL`.
+    pub async fn start(args: &Args, store: &Store, resources: &[String]) -> Result<Self> {
+        let flags = resources.iter().map(|one| format!("--resource={one}")).collect();
+        let store = store.empty_database().await?;
+        let mut nodes = Self { all: Vec::new(), store, binary: args.binary.clone(), flags };
+        for _ in 0..3 {
+            nodes.add(free_port()?).await?;
+        }
+        Ok(nodes)
+    }
+
+    /// Starts a node, and waits until it is ready.
+    pub async fn add(&mut self, port: u16) -> Result<()> {
+        let mut program = Command::new(&self.binary);
+        program.args(["serve", "--store", &self.store, "--listen", &format!("127.0.0.1:{port}")]);
+        self.all.push(Process::ready(program.args(&self.flags), port).await?);
+        Ok(())
+    }
+
+    /// Waits for a node with this role, and returns its index.
+    pub async fn find(&self, role: NodeRole) -> Result<usize> {
+        let since = Instant::now();
+        loop {
+            for (index, node) in self.all.iter().enumerate() {
+                if Handfast::builder(&node.url).build()?.cluster().await?.role == role {
+                    return Ok(index);
+                }
+            }
+            look_again(since, &format!("no node is {}", role.name())).await?;
+        }
+    }
+
+    /// The port of a node with this role.
+    pub async fn port(&self, role: NodeRole) -> Result<u16> {
+        Ok(self.all[self.find(role).await?].port)
+    }
+
+    /// The number of take-overs so far, plus one.
+    pub async fn epoch(&self) -> Result<u32> {
+        let owner = &self.all[self.find(NodeRole::Owner).await?];
+        Ok(Handfast::builder(&owner.url).build()?.cluster().await?.epoch.ok_or("no epoch")?)
+    }
+}

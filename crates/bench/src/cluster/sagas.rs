@@ -1,0 +1,61 @@
+//! Sagas of two steps, compared with dtmrs over the same primary and standby.
+
+use handfast_client::wire::NodeRole;
+
+use super::{nodes::Nodes, store::Store};
+use crate::{
+    Args, Line, Result, median, node,
+    saga::{self, CLIENTS, DTMRS, HANDFAST, Load, Pace, Service, WARM_UP_SECONDS},
+};
+
+/// Measures both in turn, each round over an empty database.
+pub async fn run(args: &Args, store: &Store) -> Result<Vec<Line>> {
+    if args.dtmrs.is_none() {
+        eprintln!("NOT MEASURED: dtmrs, PostgreSQL: dtmrs is not installed");
+    }
+    let (mut direct, mut forwarded, mut rival) = (Vec::new(), Vec::new(), Vec::new());
+    for _ in 0..args.rounds {
+        let [at_owner, at_standby] = handfast(args, store).await?;
+        direct.push(at_owner);
+        forwarded.push(at_standby);
+        if args.dtmrs.is_some() {
+            rival.push(dtmrs(args, store).await?);
+        }
+    }
+    let yardstick = median(rival);
+    let line = |to: &str, rates, aim| Line {
+        what: format!("cluster: saga of two steps, {CLIENTS} clients of {to}"),
+        ours: median(rates),
+        yardstick,
+        unit: "sagas/s, against dtmrs over the same PostgreSQL",
+        aim,
+    };
+    Ok(vec![line("the owner", direct, "≥ 5; floor 2"), line("a standby", forwarded, "none")])
+}
+
+/// Sagas per second at the owner, and through a standby.
+async fn handfast(args: &Args, store: &Store) -> Result<[f64; 2]> {
+    let service = Service::start(CLIENTS)?;
+    let nodes = Nodes::start(args, store, &[service.resource()]).await?;
+    let (mut rates, mut told) = ([0.0; 2], 0);
+    for (role, rate) in [NodeRole::Owner, NodeRole::Standby].into_iter().zip(&mut rates) {
+        let load = Load::new(nodes.port(role).await?, HANDFAST, &service);
+        load.round(CLIENTS, Pace::Done, WARM_UP_SECONDS).await?;
+        *rate = load.round(CLIENTS, Pace::Done, args.seconds).await?.per_second;
+        told += load.told();
+    }
+    service.verify(told).await?;
+    Ok(rates)
+}
+
+/// Sagas per second, at the better one of the two paces.
+async fn dtmrs(args: &Args, store: &Store) -> Result<f64> {
+    let (service, dir) = (Service::start(CLIENTS)?, node::directory()?);
+    let process = saga::start_dtmrs(args, &store.empty_database().await?, dir.path()).await?;
+    let load = Load::new(process.port, DTMRS, &service);
+    load.round(CLIENTS, Pace::Done, WARM_UP_SECONDS).await?;
+    let waiting = load.round(CLIENTS, Pace::Done, args.seconds).await?;
+    let hurried = load.round(CLIENTS, Pace::Answered, args.seconds).await?;
+    service.verify(load.told()).await?;
+    Ok(waiting.per_second.max(hurried.per_second))
+}
