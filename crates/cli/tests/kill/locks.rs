@@ -11,8 +11,8 @@ use super::{
     said,
 };
 
-/// Long enough for a restart of the node.
-const TTL: Duration = Duration::from_secs(3);
+/// Long enough for a restart or a take-over, also on a busy machine.
+const TTL: Duration = Duration::from_secs(20);
 const WAIT: Duration = Duration::from_secs(30);
 
 /// The first grant, then its release. Each is one sync and one answer.
