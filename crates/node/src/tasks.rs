@@ -9,7 +9,7 @@ use futures_util::FutureExt as _;
 use handfast_log::LogError;
 use parking_lot::Mutex;
 use tokio::{runtime::Handle, task::AbortHandle};
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio_util::{future::FutureExt as _, sync::CancellationToken, task::TaskTracker};
 
 type OnFailure = Box<dyn FnOnce(LogError) + Send>;
 
@@ -43,12 +43,14 @@ impl Tasks {
     /// would. Its panic is a failure.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
         let tasks = self.clone();
-        let guarded = async move {
-            let ended = tasks.0.closed.run_until_cancelled(AssertUnwindSafe(task).catch_unwind());
-            if let Some(Err(panic)) = ended.await {
+        // No `async` block here: it would hold the task's state several times, and each spawn
+        // would copy all of it.
+        let task = AssertUnwindSafe(task).catch_unwind();
+        let guarded = task.with_cancellation_token_owned(self.0.closed.clone()).map(move |ended| {
+            if let Some(Err(panic)) = ended {
                 tasks.fail(LogError::panicked("a task", &*panic));
             }
-        };
+        });
         match &self.0.runtime {
             Some(runtime) => self.0.tracker.spawn_on(guarded, runtime).abort_handle(),
             None => self.0.tracker.spawn(guarded).abort_handle(),

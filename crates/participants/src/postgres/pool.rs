@@ -203,6 +203,12 @@ impl Pool {
                 return Ok(Lease { session, reused: true, permit, working });
             }
         }
+        // Boxed, because its state is large: every call's future would carry and copy it.
+        let session = Box::pin(self.connect()).await?;
+        Ok(Lease { session, reused: false, permit, working })
+    }
+
+    async fn connect(&self) -> Result<Session, Fault> {
         let others = Arc::strong_count(&self.open) - 1;
         let connected = self.connector.connect().await;
         let connection = connected.inspect_err(|fault| {
@@ -212,8 +218,7 @@ impl Pool {
         })?;
         let check = || refuse_shared_sessions(&self.connector, &connection.client);
         self.unshared.get_or_try_init(check).await?;
-        let session = Session::open(connection, self.shared.clone(), self.open.clone()).await?;
-        Ok(Lease { session, reused: false, permit, working })
+        Session::open(connection, self.shared.clone(), self.open.clone()).await
     }
 
     /// The last used that is clean already: its memory is warm, on both sides. Else the one that
