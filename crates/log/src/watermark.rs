@@ -59,8 +59,13 @@ impl Mark {
 
     /// One line of fixed length. It is within one sector, so it is replaced as a whole.
     pub fn to_line(self) -> String {
-        let text = format!("position {:020} epoch {:010}", self.position, self.epoch);
-        format!("{text} check {:016x}\n", checksum(text.as_bytes()))
+        // By hand, because this runs with every sync, and `format!` pads digit by digit.
+        let mut line = *b"position 00000000000000000000 epoch 0000000000 check 0000000000000000\n";
+        write_digits::<10>(&mut line[9..29], self.position);
+        write_digits::<10>(&mut line[36..46], self.epoch.into());
+        let check = checksum(&line[..46]);
+        write_digits::<16>(&mut line[53..69], check);
+        String::from_utf8(line.into()).expect("it is ASCII")
     }
 
     /// Reads a line of [`Mark::to_line`]; `None` if it is damaged.
@@ -69,6 +74,17 @@ impl Mark {
         let mark =
             Self { position: words.nth(1)?.parse().ok()?, epoch: words.nth(1)?.parse().ok()? };
         (mark.to_line() == line).then_some(mark)
+    }
+}
+
+/// Writes a number at the end of a field of zeros that is wide enough.
+fn write_digits<const BASE: u64>(field: &mut [u8], mut number: u64) {
+    for digit in field.iter_mut().rev() {
+        if number == 0 {
+            return;
+        }
+        *digit = b"0123456789abcdef"[(number % BASE) as usize];
+        number /= BASE;
     }
 }
 
@@ -176,4 +192,18 @@ fn checksum(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_is_as_in_the_released_format() {
+        for (position, epoch) in [(0, 0), (1, 10), (1_234_567_890_123, 7), (u64::MAX, u32::MAX)] {
+            let text = format!("position {position:020} epoch {epoch:010}");
+            let line = format!("{text} check {:016x}\n", checksum(text.as_bytes()));
+            assert_eq!(Mark { position, epoch }.to_line(), line);
+        }
+    }
 }
