@@ -9,6 +9,8 @@ use serde_json::{Value as Json, json};
 use crate::{
     deadlocks::Database,
     requests::{Answer, World},
+    service::Service,
+    steps::{step, well},
 };
 
 const POSTGRES: &str = "HANDFAST_TEST_POSTGRES";
@@ -21,6 +23,7 @@ struct Bank {
     world: World,
     one: Database,
     other: Database,
+    service: Service,
 }
 
 impl Bank {
@@ -28,7 +31,8 @@ impl Bank {
     async fn new(other: &str, connections_max: &str) -> Option<Self> {
         let one = Database::new(POSTGRES, 0).await?;
         let other = Database::new(other, usize::from(other == POSTGRES)).await?;
-        let mut flags = Vec::new();
+        let service = Service::start(well).await;
+        let mut flags = vec![("resources.svc.url".to_owned(), &*service.url)];
         for (name, url) in [("one", &*one.url), ("other", &*other.url)] {
             let settings = [
                 ("url", url),
@@ -39,7 +43,7 @@ impl Bank {
             flags.extend(settings.map(|(key, value)| (format!("resources.{name}.{key}"), value)));
         }
         let flags: Vec<_> = flags.iter().map(|(key, value)| (&**key, *value)).collect();
-        Some(Self { world: World::new(&flags), one, other })
+        Some(Self { world: World::new(&flags), one, other, service })
     }
 
     fn transfer(&self, gid: &str, row: i32) -> Json {
@@ -205,6 +209,34 @@ async fn a_transaction_that_times_out_in_the_queue_calls_no_database() {
         let aborts = format!("call_seconds_count{{resource=\"{resource}\",call=\"abort\"}}");
         assert_eq!(bank.metric(&aborts).await, 0);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_saga_waits_for_a_hot_row_before_its_first_step() {
+    let Some(bank) = Bank::new(POSTGRES, "32").await else { return };
+    let saga = |gid: &str, row| {
+        let mut saga = bank.transfer(gid, row);
+        saga["branches"].as_array_mut().unwrap().insert(0, step(gid));
+        saga
+    };
+    bank.hold().await;
+    for gid in ["first", "second"] {
+        bank.run(with(bank.transfer(gid, 1), "wait", "none")).await;
+    }
+    bank.until_queued(1).await;
+    let late = bank.run(with(saga("late", 1), "timeout_ms", 50)).await;
+    assert_eq!(late.status, StatusCode::SERVICE_UNAVAILABLE, "{}", late.body);
+    let crowd = join_all((0..20).map(|number| bank.commits(saga(&format!("s{number}"), 1))));
+    let meanwhile = async {
+        bank.until_queued(21).await;
+        bank.commits(saga("elsewhere", 2)).await;
+        assert_eq!(bank.service.calls(), ["do POST /elsewhere"]);
+        bank.release().await;
+    };
+    join(crowd, meanwhile).await;
+    bank.assert_moved(24).await;
+    assert_eq!(bank.service.calls().len(), 21);
+    assert_eq!(bank.metric("transactions_run_again_total").await, 0);
 }
 
 /// The rows of these statements are not predicted. With one connection for work, a transaction that

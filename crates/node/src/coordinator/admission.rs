@@ -8,6 +8,10 @@
 //! A request waits before its transaction begins, so that a refusal leaves no trace. A transaction
 //! that has begun already waits before its prepares: one with steps, one whose caller does not
 //! wait, and one that runs again.
+//!
+//! If the row of a transaction with steps is hot, it also waits before it begins, or all its steps
+//! would run only to be undone. When its turn comes it steps aside for its steps, and comes back to
+//! the place that its age gives it.
 
 mod hidden;
 mod line;
@@ -111,23 +115,15 @@ impl Coordinator {
     ) -> Result<Entry<'_>, Rejected> {
         let admission = &self.inner.admission;
         let no_entry = Entry { admission, number: None };
-        if only_calls(begin) {
-            return Ok(no_entry);
-        }
-        if is_open(begin) || calls_first(begin) {
-            return self.check_later_turn(gid, begin).await.map(|()| no_entry);
-        }
-        let needs = self.needs(begin)?;
-        if needs.is_empty() {
-            return Ok(no_entry);
-        }
+        let Some(needs) = self.needs_now(begin)? else { return Ok(no_entry) };
         let since = Instant::now();
         let deadline_ms = begin.terms.as_ref().and_then(|terms| terms.deadline_ms);
         let left_ms = deadline_ms.map_or(u64::MAX, |at_ms| at_ms.saturating_sub(now_ms()));
         let deadline = since + patience(begin.timeout_ms.min(left_ms));
         let answer_at = since + Duration::from_millis(begin.wait_ms);
         let (entry, turn) = admission.enter(gid, needs, deadline, begin);
-        let Some(turn) = turn else { return Ok(entry) };
+        let has_steps = calls_first(begin);
+        let Some(turn) = turn else { return Ok(entry.step_aside_if(has_steps)) };
         // A repeated request gets the answer of its transaction, and never a refusal.
         if !begin.is_new && self.look(gid).await?.is_some() {
             return Ok(no_entry);
@@ -137,33 +133,37 @@ impl Coordinator {
             None => admission.wait(turn).await,
         };
         let waited_ms = u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX);
-        begin.timeout_ms = begin.timeout_ms.saturating_sub(waited_ms).max(1);
+        if !has_steps {
+            begin.timeout_ms = begin.timeout_ms.saturating_sub(waited_ms).max(1);
+        }
         begin.wait_ms = begin.wait_ms.saturating_sub(waited_ms);
         match waited {
             _ if self.inner.is_stopping() => Err(Rejected::Stopping),
-            Ok(true) => Ok(entry),
+            Ok(true) => Ok(entry.step_aside_if(has_steps)),
             // It waited with the ticket of an equal request, whose caller has left.
             Ok(false) => Box::pin(self.wait_for_turn(gid, begin)).await,
             Err(refusal) => Err(Rejected::Overloaded(refusal.message)),
         }
     }
 
-    /// Checks a new transaction that queues only after its steps, or at its `:commit`. If that is
-    /// hopeless now, its steps would only be undone.
-    async fn check_later_turn(&self, gid: &str, begin: &Begin) -> Result<(), Rejected> {
+    /// What a new transaction must wait for before it begins; `None` if nothing.
+    fn needs_now(&self, begin: &Begin) -> Result<Option<Needs>, Rejected> {
+        if only_calls(begin) {
+            return Ok(None);
+        }
+        if !is_open(begin) && !calls_first(begin) {
+            return Ok(Some(self.needs(begin)?).filter(|needs| !needs.is_empty()));
+        }
+        // It prepares later. Its rows matter now only if others wait for them, and finding them
+        // takes time.
         let admission = &self.inner.admission;
-        // Its rows matter only if others wait for rows, and finding them takes time.
         if is_open(begin) || !admission.lock().scheduler.has_row_lines() {
-            return needs::connections(&self.inner, works(begin)).map(drop).map_err(too_many);
+            return needs::connections(&self.inner, works(begin)).map(|_| None).map_err(too_many);
         }
-        let needs = self.needs(begin)?;
-        let too_slow = admission.lock().too_slow(&needs, patience(begin.timeout_ms));
-        match too_slow {
-            Some(why) if begin.is_new || self.look(gid).await?.is_none() => {
-                Err(Rejected::Overloaded(why))
-            }
-            _ => Ok(()),
-        }
+        let Needs { rows, .. } = self.needs(begin)?;
+        let tickets = admission.lock();
+        let is_hot = rows.iter().any(|(row, _)| tickets.scheduler.has_line(*row));
+        Ok(is_hot.then(|| Needs { rows, ..Needs::default() }))
     }
 
     /// What a new transaction needs before it begins.
@@ -217,7 +217,8 @@ impl Inner {
         voting: impl FnOnce() -> Option<&'a Voting>,
     ) -> Option<Turn> {
         let mut tickets = self.admission.lock();
-        if let Some(number) = tickets.of_run(first(run)) {
+        let known = tickets.of_run(first(run));
+        if let Some(number) = known.filter(|number| !tickets.is_aside(*number)) {
             if tickets.get(number)?.status == Status::Paused {
                 tickets.resume(number, Instant::now());
             }
@@ -235,7 +236,11 @@ impl Inner {
         let values = (&*plan.terms.input, &*outputs.collect::<Vec<_>>());
         let needs = Needs::of(self, branches, values, plan.terms.hold);
         let (mut tickets, now) = (self.admission.lock(), Instant::now());
-        let number = tickets.add(gid, needs, now + patience(plan.terms.timeout_ms), now);
+        let deadline = now + patience(plan.terms.timeout_ms);
+        let number = match known {
+            Some(number) => tickets.come_back(number, needs, deadline, now)?,
+            None => tickets.add(gid, needs, deadline, now),
+        };
         tickets.begun(number, first(run));
         Turn::of(&tickets, number)
     }
@@ -252,6 +257,14 @@ impl Turn {
 }
 
 impl Entry<'_> {
+    /// Frees the rows of a transaction that runs its steps first. It keeps its place in the queue.
+    fn step_aside_if(self, has_steps: bool) -> Self {
+        if let Some(number) = self.number.filter(|_| has_steps) {
+            self.admission.lock().step_aside(number);
+        }
+        self
+    }
+
     /// Hands the ticket to the run. It is given back when the run is decided or closed.
     pub(super) fn begun(mut self, run: RunId) {
         if let Some(number) = self.number.take() {

@@ -199,10 +199,9 @@ impl Scheduler {
         self.row_lines > 0
     }
 
-    /// How long a new transaction would wait for a row; zero if that is not known.
-    pub(super) fn wait_for(&self, row: Row) -> Duration {
-        let line = self.rows.get(&row.id).and_then(|row| row.line.as_deref());
-        line.map_or(Duration::ZERO, Line::expected_wait)
+    /// Whether a transaction waits for this row.
+    pub(super) fn has_line(&self, row: Row) -> bool {
+        self.rows.get(&row.id).is_some_and(|row| row.line.is_some())
     }
 
     /// How many transactions wait for a row, and how many for connections.

@@ -42,7 +42,7 @@ pub(in crate::coordinator) enum Status {
     Waiting,
     Admitted,
     Refused(Refusal),
-    /// Its run collided, and the next one has not started.
+    /// Its run collided and the next one has not started, or it runs its steps.
     Paused,
 }
 
@@ -80,6 +80,8 @@ pub(super) struct Ticket {
     /// Branches that are prepared, and have not answered the decision.
     prepared: usize,
     is_decided: bool,
+    /// It is paused for its steps.
+    is_aside: bool,
     /// If it never was, no branch was asked to prepare.
     pub(super) was_admitted: bool,
 }
@@ -111,6 +113,7 @@ impl Tickets {
             unvoted: 0,
             prepared: 0,
             is_decided: false,
+            is_aside: false,
             was_admitted: false,
         };
         self.all.insert(number, ticket);
@@ -276,17 +279,36 @@ impl Tickets {
         self.settle(Instant::now());
     }
 
-    /// Why a transaction with these needs would not get its rows in time, if that is known.
-    pub(super) fn too_slow(&self, needs: &Needs, within: Duration) -> Option<String> {
-        let waits =
-            needs.rows.iter().map(|(row, branch)| (self.scheduler.wait_for(*row), row.id, branch));
-        let (wait, id, branch) = waits.max().filter(|(wait, ..)| *wait > within)?;
-        self.metrics.refused(Blocker::Row(id, 0));
-        let wait_ms = wait.as_millis();
-        Some(format!(
-            "`branches[{branch}]` would wait {wait_ms} ms for queued transactions that use the \
-             same row, too long for its `timeout_ms`"
-        ))
+    /// Takes the rows back from a transaction until its steps are done.
+    pub(super) fn step_aside(&mut self, number: Number) {
+        // Equal requests may wait with this ticket.
+        self.tell(number, Status::Admitted, Instant::now());
+        self.pause(number, false);
+        if let Some(ticket) = self.all.get_mut(&number) {
+            (ticket.is_aside, ticket.was_admitted) = (true, false);
+        }
+    }
+
+    pub(super) fn is_aside(&self, number: Number) -> bool {
+        self.get(number).is_some_and(|ticket| ticket.is_aside)
+    }
+
+    /// Puts a ticket that stepped aside in the queue again. Its needs may depend on its steps.
+    pub(super) fn come_back(
+        &mut self,
+        number: Number,
+        needs: Result<Needs, Refusal>,
+        deadline: Instant,
+        now: Instant,
+    ) -> Option<Number> {
+        let ticket = self.all.get_mut(&number)?;
+        (ticket.is_aside, ticket.deadline) = (false, Some(deadline));
+        match needs {
+            Ok(needs) => ticket.needs = needs,
+            Err(never) => ticket.status = Status::Refused(never),
+        }
+        self.resume(number, now);
+        Some(number)
     }
 
     /// The branch that has to wait, and for what.
