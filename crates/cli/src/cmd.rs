@@ -44,11 +44,14 @@ use crate::{
 /// The timeout of a request. A person waits, so the command soon reports that the node is down,
 /// instead of retrying for long.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// The timeout with several addresses: enough to notice a paused node, and for a take-over.
+const CLUSTER_PATIENCE: Duration = Duration::from_secs(10);
 
 /// A client for the node that the command line names. A command creates only one, because a token
 /// file may be a pipe, which can be read only once.
 fn client(node: &Node) -> Result<Handfast, Failure> {
-    let mut builder = Handfast::builder(&node.server).timeout(PATIENCE);
+    let timeout = if node.server.contains(',') { CLUSTER_PATIENCE } else { PATIENCE };
+    let mut builder = Handfast::builder(&node.server).timeout(timeout);
     let in_file = node.token_file.as_deref().map(token).transpose()?;
     if let Some(token) = in_file.or_else(|| std::env::var("HANDFAST_TOKEN").ok()) {
         builder = builder.token(token);

@@ -71,6 +71,17 @@ fn problem(status: u16) -> Value {
 }
 
 #[test]
+fn a_command_moves_on_from_a_paused_node() {
+    // The system takes connections for it, as for a paused process.
+    let paused = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (url, _asked) = node(200, &transaction("committed", "committing"));
+    let both = format!("http://{},{url}", paused.local_addr().unwrap());
+    let (code, out, err) = run(&["tx", "show", "order-42", "--server", &both]);
+    assert_eq!((code, err.as_str()), (0, ""));
+    assert!(out.contains("order-42  committing"), "{out}");
+}
+
+#[test]
 fn show_says_what_it_means_and_what_happens_next() {
     let (url, asked) = node(200, &transaction("committed", "committing"));
     let (code, out, err) = run(&["tx", "show", "order-42", "--server", &url]);
