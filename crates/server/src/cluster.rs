@@ -13,12 +13,13 @@ mod status;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use handfast_core::id::Cluster;
 use handfast_log::LogError;
 use handfast_node::{
     Config, StartError,
     config::{ClusterConfig, Hidden, StoreConfig},
 };
-use handfast_participants::{Secret, http::host_name, tls};
+use handfast_participants::{Secret, Start, http::host_name, tls};
 use handfast_postgres::{Member, StoreSettings};
 use tokio::{
     sync::oneshot,
@@ -56,7 +57,8 @@ pub enum ClusterError {
     /// The store cannot be used, and waiting would not help.
     #[error(transparent)]
     Store(#[from] LogError),
-    /// It took over, could not start, and has left the work to another node.
+    /// The settings of a resource are wrong; or it took over, could not start, and has left the
+    /// work to another node.
     #[error(transparent)]
     Start(#[from] StartError),
     /// It failed as the owner. The outcome of unanswered requests is known to the next owner.
@@ -116,10 +118,11 @@ pub async fn serve_on(
     let settings = store_settings(&cluster.store);
     let tls = tls::trusting(cluster.ca_file.as_deref())
         .map_err(|problem| ClusterError::Setting { key: "tls.ca_file", problem })?;
+    check_resources(&config)?;
     let me = member(&cluster, &listener)?;
     let url = format!("{}://{}", listener.scheme(), listener.address());
     tracing::info!(%url, advertise = me.address, node = me.name, "listening");
-    let state = Arc::new(State::new(me, config, cluster.store.takeover_after, tls));
+    let state = Arc::new(State::new(me, config, &settings, tls));
     let life = Life::new(Arc::clone(&state));
     let signal = async {
         shutdown.await;
@@ -159,6 +162,17 @@ async fn run(
     life.following(drained).await;
     state.close();
     ended
+}
+
+/// Finds wrong settings of resources now, and not when the cluster depends on this node. Opening a
+/// resource reads its files, but neither connects nor claims.
+fn check_resources(config: &Config) -> Result<(), StartError> {
+    // The store, which knows the name, may be down.
+    let cluster = config.cluster.clone().unwrap_or_else(|| Cluster::new("any").expect("a name"));
+    for settings in config.resources(&cluster, Start::default()) {
+        handfast_participants::open(settings).map_err(StartError::Resource)?;
+    }
+    Ok(())
 }
 
 /// What other nodes are told about this one.

@@ -21,6 +21,10 @@ impl Contact {
         self.fault.replace(why).is_none()
     }
 
+    pub fn has_fault(&self) -> bool {
+        self.fault.is_some()
+    }
+
     /// The time since the last answer.
     pub fn silent_for(&self) -> Duration {
         self.at.map_or(Duration::MAX, |at| at.elapsed())

@@ -23,7 +23,10 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::{body::Incoming, client::conn::http1::SendRequest};
 use parking_lot::Mutex;
 use rustls::ClientConfig;
-use tokio::time::{sleep, timeout};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
 
 use super::contact::Contact;
 use crate::http::{door::Place, listen::Endless};
@@ -42,6 +45,7 @@ const NOT_PASSED: [HeaderName; 9] = [
     header::TRANSFER_ENCODING,
     header::UPGRADE,
 ];
+const EVENT_STREAM: &str = "text/event-stream";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Well before the owner closes an idle connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -63,6 +67,9 @@ struct Download {
     body: Incoming,
     connection: SendRequest<Full<Bytes>>,
     owner: Arc<Owner>,
+    /// For a follower of events: says when this node stops. Any other answer is whole or broken.
+    ending: Option<watch::Receiver<bool>>,
+    is_between_events: bool,
     _place: Place,
 }
 
@@ -92,10 +99,12 @@ impl Owner {
     }
 
     /// Sends a request. If this future or the answer is dropped, the owner sees its caller hang up.
+    /// A follower's answer ends in good order when `ending` is set, as it does at the owner.
     pub async fn send(
         self: &Arc<Self>,
         request: Request<Bytes>,
         place: &Place,
+        ending: &watch::Sender<bool>,
     ) -> Result<Response, CallError> {
         let (connection, answer) = self.pool.send(self.addressed(request), &mut false).await?;
         let (mut parts, body) = answer.into_parts();
@@ -115,7 +124,10 @@ impl Owner {
             // If no place for waiting is free, it keeps the one that it has.
             let _ = place.wait();
         }
-        let download = Download { body, connection, owner: self.clone(), _place: place.clone() };
+        let follows = parts.headers.get(header::CONTENT_TYPE).is_some_and(|it| it == EVENT_STREAM);
+        let (owner, ending) = (self.clone(), follows.then(|| ending.subscribe()));
+        let (is_between_events, _place) = (true, place.clone());
+        let download = Download { body, connection, owner, ending, is_between_events, _place };
         let body = Body::from_stream(stream::try_unfold(download, Download::next));
         Ok((parts, length.is_none().then_some(Extension(Endless)), body).into_response())
     }
@@ -133,7 +145,7 @@ impl Owner {
 
     async fn probe(&self) -> Result<(), String> {
         let mut request = Request::new(Bytes::new());
-        *request.uri_mut() = Uri::from_static("/healthz");
+        *request.uri_mut() = Uri::from_static("/readyz");
         let sent = self.pool.send(self.addressed(request), &mut false).await;
         let (connection, answer) = sent.map_err(|error| error.to_string())?;
         if !answer.status().is_success() {
@@ -152,8 +164,20 @@ impl Owner {
 
 impl Download {
     async fn next(mut self) -> io::Result<Option<(Bytes, Self)>> {
-        match self.body.frame().await.transpose().map_err(io::Error::other)? {
-            Some(frame) => Ok(Some((frame.into_data().unwrap_or_default(), self))),
+        let frame = match self.ending.as_mut().filter(|_| self.is_between_events) {
+            Some(ending) => tokio::select! {
+                biased;
+                _ = ending.wait_for(|is_ending| *is_ending) => return Ok(None),
+                frame = self.body.frame() => frame,
+            },
+            None => self.body.frame().await,
+        };
+        match frame.transpose().map_err(io::Error::other)? {
+            Some(frame) => {
+                let data = frame.into_data().unwrap_or_default();
+                self.is_between_events = data.ends_with(b"\n\n");
+                Ok(Some((data, self)))
+            }
             // A connection that is closed on this side may look like the end of the body.
             None if self.owner.is_given_up.load(Relaxed) => Err(io::ErrorKind::BrokenPipe.into()),
             None => {
@@ -164,7 +188,7 @@ impl Download {
     }
 }
 
-/// Finds a wrong `advertise` or certificate before a request does.
+/// Finds a wrong `advertise` or certificate, or an owner that cannot act, before a request does.
 async fn keep_probing(owner: Weak<Owner>, contact: Arc<Mutex<Contact>>) {
     while let Some(owner) = owner.upgrade().filter(|owner| !owner.is_given_up.load(Relaxed)) {
         let probed = timeout(2 * PROBE_EVERY, owner.probe()).await;

@@ -3,14 +3,14 @@
 use std::{
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
+        atomic::{AtomicU32, Ordering::Relaxed},
     },
     time::Duration,
 };
 
 use axum::Router;
 use handfast_node::{Config, Node};
-use handfast_postgres::{Member, Status, Store};
+use handfast_postgres::{Member, Status, Store, StoreSettings};
 use parking_lot::Mutex;
 use prometheus_client::metrics::{counter::Counter, family::Family};
 use rustls::ClientConfig;
@@ -39,6 +39,7 @@ pub(super) struct State {
     pub me: Member,
     pub config: Config,
     pub takeover_after: Duration,
+    pub needs_replication: bool,
     /// For other nodes.
     pub tls: ClientConfig,
     pub store: OnceLock<Store>,
@@ -48,7 +49,7 @@ pub(super) struct State {
     /// The newest epoch whose owner was asked to hand over.
     pub ending_epoch: watch::Sender<u32>,
     pub is_leaving: watch::Sender<bool>,
-    ends_connections: AtomicBool,
+    pub ends_connections: watch::Sender<bool>,
     /// Tells the watch that requests wait for an owner.
     pub hurry: Notify,
     pub store_contact: Mutex<Contact>,
@@ -61,21 +62,22 @@ pub(super) struct State {
 }
 
 impl State {
-    pub fn new(me: Member, config: Config, takeover_after: Duration, tls: ClientConfig) -> Self {
+    pub fn new(me: Member, config: Config, store: &StoreSettings, tls: ClientConfig) -> Self {
         // The first requests wait for the first connection.
         let mut store_contact = Contact::default();
         store_contact.succeed();
         Self {
             me,
             config,
-            takeover_after,
+            takeover_after: store.takeover_after,
+            needs_replication: !store.accept_unreplicated,
             tls,
             store: OnceLock::new(),
             seat: watch::Sender::new(Seat::Vacant),
             epoch: AtomicU32::new(0),
             ending_epoch: watch::Sender::new(0),
             is_leaving: watch::Sender::new(false),
-            ends_connections: AtomicBool::new(false),
+            ends_connections: watch::Sender::new(false),
             hurry: Notify::new(),
             store_contact: Mutex::new(store_contact),
             owner_contact: Arc::default(),
@@ -123,7 +125,15 @@ impl State {
                 Ok(()) | Err(handfast_log::LogError::Deposed { .. }) => None,
                 Err(error) => Some(error.to_string()),
             },
-            None => self.store_contact.lock().lost(self.takeover_after),
+            None => {
+                // Silence without a fault may be a take-over that is still at work.
+                let contact = self.store_contact.lock();
+                contact.lost(if contact.has_fault() {
+                    self.takeover_after
+                } else {
+                    self.patience()
+                })
+            }
         }
     }
 
@@ -149,11 +159,11 @@ impl State {
 
     /// From now on, each answer is the last one of its connection.
     pub fn end_connections(&self) {
-        self.ends_connections.store(true, Relaxed);
+        self.ends_connections.send_replace(true);
     }
 
     pub fn ends_connections(&self) -> bool {
-        self.ends_connections.load(Relaxed)
+        *self.ends_connections.borrow()
     }
 
     /// Refuses the requests that wait, and all later ones.

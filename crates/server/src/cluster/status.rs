@@ -41,6 +41,18 @@ impl State {
         answered.map_err(|error| error.to_string())
     }
 
+    /// A store that answers is of no use if every append is refused, as after the promotion of a
+    /// server that has no standby of its own.
+    fn why_unreplicated(&self) -> Option<String> {
+        let last = self.last_status.lock();
+        let has_none = last.as_ref()?.health.synchronous_standby_names.is_empty();
+        (self.needs_replication && has_none).then(|| {
+            "`synchronous_standby_names` is empty, so nothing is written: give the primary a \
+             synchronous standby"
+                .into()
+        })
+    }
+
     /// Whether another node is alive. The error says why the store cannot tell.
     pub async fn has_other(self: &Arc<Self>) -> Result<bool, String> {
         self.refresh().await?;
@@ -50,7 +62,7 @@ impl State {
 
     pub async fn status(self: &Arc<Self>) -> ClusterStatus {
         let mut health = StoreHealth::default();
-        health.error = self.refresh().await.err();
+        health.error = self.refresh().await.err().or_else(|| self.why_unreplicated());
         health.is_up = health.error.is_none();
         let mut status = ClusterStatus::default();
         status.node.clone_from(&self.me.name);
@@ -98,7 +110,11 @@ fn register(status: &ClusterStatus, registry: &mut Registry) {
     let mut gauge = |name, help, value: u32| registry.register(name, help, ConstGauge::new(value));
     gauge("cluster_owner", "1 if this node is the owner", (status.role == NodeRole::Owner).into());
     gauge("cluster_epoch", "The newest epoch that this node knows", status.epoch.unwrap_or(0));
-    gauge("store_up", "1 if the store has answered just now", store.is_some().into());
+    gauge(
+        "store_up",
+        "1 if the store answers, and is replicated as required",
+        store.is_some().into(),
+    );
     let Some(primary) = store.and_then(|store| store.primary.as_ref()) else { return };
     gauge("store_read_only", "1 if the store refuses to write", primary.is_read_only.into());
     gauge("store_standbys", "Servers that replicate the store", primary.standbys);

@@ -4,8 +4,8 @@ use super::{Code, codes};
 
 codes! {
     OF_STORE:
-    STORE_UNAVAILABLE "store_unavailable" 503 "The cluster's store does not answer"
-        "The node cannot reach the database that holds its state, so it can neither record \
+    STORE_UNAVAILABLE "store_unavailable" 503 "The cluster's store is not available"
+        "The node cannot write to the database that holds its state, so it can neither record \
          anything nor know that it is still the owner. Nothing has happened, and nothing is lost."
         "Send the same request again after the time in `Retry-After`. The node goes on by itself \
          when the store is back.";
