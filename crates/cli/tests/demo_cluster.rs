@@ -3,12 +3,12 @@
 use std::{
     fs::{self, Permissions},
     io::{BufRead as _, BufReader},
-    os::unix::fs::PermissionsExt as _,
+    os::unix::{fs::PermissionsExt as _, process::CommandExt as _},
     path::Path,
     process::{Command, Stdio},
 };
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::Value;
 use tempfile::TempDir;
 use xtask::{
@@ -86,14 +86,15 @@ fn an_interrupt_leaves_nothing_here_or_in_given_databases() {
     let (a, b) = (format!("a={url}"), format!("b={url}"));
     for given in [&["--store", url][..], &["--resource", &a, "--resource", &b]] {
         let (mut demo, directory) = demo(&[given, &["--kills", "0", "--pauses", "20"]].concat());
-        let mut child = demo.stderr(Stdio::piped()).spawn().unwrap();
+        let mut child = demo.process_group(0).stderr(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
         assert!(lines.any(|line| line.starts_with("paused the owner")));
         assert_ne!(contents(), before);
-        kill_process(Pid::from_child(&child), Signal::INT).unwrap();
+        // As a terminal does it.
+        kill_process_group(Pid::from_child(&child), Signal::INT).unwrap();
         let rest: String = lines.collect();
         assert_eq!(child.wait().unwrap().code(), Some(1), "{rest}");
-        assert!(rest.contains("interrupted"), "{rest}");
+        assert!(rest.contains("interrupted") && !rest.contains("failed"), "{rest}");
         assert_eq!(contents(), before);
         assert_nothing_is_left(directory.path());
     }

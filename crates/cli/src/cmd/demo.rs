@@ -93,7 +93,10 @@ async fn cluster(args: ClusterDemo, output: &Output) -> Result<Exit, Failure> {
     let screen = Arc::new(Screen::new("transfers", plan.transfers.len()));
     let nodes = Nodes::Cluster(&databases.store);
     let report = match World::start(nodes, &databases.banks, &screen).await {
-        Ok(world) => run_once(world, &plan, &screen, args.keep, output, stop).await,
+        Ok(mut world) => {
+            world.temporary.clone_from(&databases.own);
+            run_once(world, &plan, &screen, args.keep, output, stop).await
+        }
         Err(why) => Err(Failure::new(Exit::No, why)),
     };
     let is_wrong = report.as_ref().is_ok_and(|report| !report.holds());

@@ -19,6 +19,8 @@ pub struct Databases {
     pub store: String,
     /// The names and addresses of the banks.
     pub banks: Vec<(String, String)>,
+    /// The addresses of the demo's own servers.
+    pub own: Vec<String>,
     servers: Option<Servers>,
 }
 
@@ -40,7 +42,7 @@ impl Databases {
         }
         let mut store = args.store.clone().unwrap_or_default();
         if missing.is_empty() {
-            return Ok(Self { store, banks, servers: None });
+            return Ok(Self { store, banks, own: Vec::new(), servers: None });
         }
         let programs = find_programs(args.postgres_dir.as_deref());
         let programs = programs.ok_or_else(|| no_postgres(args))?;
@@ -55,13 +57,13 @@ impl Databases {
                 return Err(failed(why));
             }
         };
-        for (name, url) in missing.into_iter().zip(urls) {
+        for (name, url) in missing.into_iter().zip(urls.clone()) {
             match name {
                 STORE => store = url,
                 _ => banks.push((name.into(), url)),
             }
         }
-        Ok(Self { store, banks, servers: Some(servers) })
+        Ok(Self { store, banks, own: urls, servers: Some(servers) })
     }
 
     /// Stops the demo's own servers. Then removes their data, or returns where they are kept.

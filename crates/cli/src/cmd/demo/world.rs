@@ -38,6 +38,9 @@ pub struct World {
     /// The banks' processes; none for databases, which the demo does not start.
     pub shards: Vec<Process>,
     pub banks: Arc<[Bank; 2]>,
+    /// The addresses of servers that are removed as a whole. Ctrl-C stops them, so a clean-up there
+    /// would fail.
+    pub temporary: Vec<String>,
     directory: TempDir,
 }
 
@@ -103,7 +106,8 @@ impl World {
         let first_branches = format!("hf1_{}_", nodes[0].cluster);
         let nodes = nodes.iter().map(|at| node(at, path, store.as_ref(), &banks));
         let (nodes, banks) = (nodes.collect::<Result<_, _>>()?, Arc::new(banks));
-        let mut world = Self { nodes, store, first_branches, shards, banks, directory };
+        let temporary = Vec::new();
+        let mut world = Self { nodes, store, first_branches, shards, banks, temporary, directory };
         match world.open(screen).await {
             Ok(()) => Ok(world),
             Err(why) => {
@@ -172,10 +176,11 @@ impl World {
         }
         let mut said = Vec::new();
         if !keep {
-            for bank in self.banks.iter() {
+            let stays = |url: &str| !self.temporary.iter().any(|one| one == url);
+            for bank in self.banks.iter().filter(|bank| stays(bank.url())) {
                 said.extend(bank.remove().await.err());
             }
-            if let Some(store) = &self.store {
+            if let Some(store) = self.store.as_ref().filter(|store| stays(&store.url)) {
                 let removed = postgres::remove(store).await;
                 said.extend(removed.err().map(|e| format!("failed to clean up in the store: {e}")));
             }
