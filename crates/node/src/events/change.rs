@@ -94,8 +94,9 @@ async fn change(
         }
         store.read_stream(&found, From::Up(1), 0, &mut |_| unreachable!("it reads no events"))
     };
-    // Not `events_unreadable`, which tells callers that nothing has changed.
-    let state = events.blocking(read).await?.map_err(|why| {
+    let state = events.blocking(read).await.map_err(|closed| closed.to_string());
+    // Neither `events_unreadable` nor `stopping`, which tell callers that nothing has changed.
+    let state = state.and_then(|read| read.map_err(|why| why.to_string())).map_err(|why| {
         Problem::new(&codes::NOT_WRITTEN, format!("the stream was changed, but then: {why}"))
             .cure("Send the same again to get the state of the stream.")
     })?;

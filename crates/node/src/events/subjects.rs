@@ -62,8 +62,9 @@ impl Events {
             // The caller may have gone.
             drop(answer.send(forget(&events, name, anyway, why).await));
         });
-        result.await.unwrap_or_else(|_| {
-            let detail = "the node is stopping; whether the subject is forgotten is not known";
+        self.ownership().unless_down(result).await.and_then(Result::ok).unwrap_or_else(|| {
+            let detail = "the node is stopping, or its store is down; whether the subject is \
+                          forgotten is not known";
             Err(Problem::new(&codes::NOT_WRITTEN, detail).cure("Send the same again."))
         })
     }
@@ -75,7 +76,8 @@ async fn forget(
     anyway: bool,
     why: String,
 ) -> Result<wire::Subject, Problem> {
-    let forgotten = events.write(move |events, _| events.subjects().forget(&name, anyway, &why));
+    // It waits while the store is down: what follows must happen once the key is destroyed.
+    let forgotten = events.blocking(move |events, _| events.subjects().forget(&name, anyway, &why));
     let forgotten = forgotten.await?;
     events.refresh();
     stop_point::reach("after_key_destroyed");

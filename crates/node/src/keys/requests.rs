@@ -257,7 +257,7 @@ impl Keys {
     /// Takes a key away from its run. `by` is the operator.
     ///
     /// # Errors
-    /// The key stays as it is.
+    /// The key stays as it is, unless the error is [`KeyError::NotWritten`].
     pub async fn release(
         &self,
         scope: &str,
@@ -271,7 +271,11 @@ impl Keys {
         match self.0.machines.ask(&name, input).await? {
             Answer::Released => {
                 tracing::warn!(scope, key, reason, by, "an operator released an idempotency key");
-                Ok(self.find(scope, key).await?.0)
+                match self.find(scope, key).await {
+                    // No refusal: its repetition could take the key from the next run.
+                    Err(KeyError::Busy | KeyError::Stopped) => Err(KeyError::NotWritten),
+                    found => Ok(found?.0),
+                }
             }
             other => Err(KeyError::of(other)),
         }
@@ -280,7 +284,7 @@ impl Keys {
     /// As [`Keys::release`], but refuses a reason that an operator's command cannot have.
     ///
     /// # Errors
-    /// The key stays as it is.
+    /// The key stays as it is, unless the code is `not_written`.
     pub async fn take_away(
         &self,
         scope: &str,

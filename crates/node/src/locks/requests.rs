@@ -175,7 +175,11 @@ impl Locks {
             Answer::TakenAway { tokens } => {
                 tracing::warn!(lock = name, ?tokens, reason, by, "an operator took a lock away");
                 self.holders().forget(name, &tokens);
-                self.state(name).await
+                // No refusal: its repetition could take the lock from the next holder.
+                self.state(name).await.map_err(|why| {
+                    let detail = format!("the lock was taken away, but then: {}", why.line());
+                    Problem::new(&codes::NOT_WRITTEN, detail).cure("Look who has the lock now.")
+                })
             }
             other => Err(not_held(name, other).cure("Look who has the lock now.")),
         }

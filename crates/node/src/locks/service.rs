@@ -159,6 +159,19 @@ impl Locks {
         self.machines().ask_or_leave(lock, input, gone).await
     }
 
+    /// As [`Locks::ask_for`], but it also waits while the store is down. A lease without a TTL
+    /// would never end if nobody heard that it was granted.
+    pub(super) async fn ask_until_answered(
+        &self,
+        lock: &Arc<str>,
+        wanted: Wanted,
+        wait_ms: u64,
+    ) -> Answered<Answer> {
+        self.machines().check_room(LOCKS_MAX).await?;
+        let input = |request, now| Input::Acquire { request, now, wanted, wait_ms };
+        self.machines().send(lock, input)?.await.ok_or(NotAsked::Unknown)?
+    }
+
     /// Releases a lease without waiting for the answer.
     pub(super) fn release_later(&self, lock: &Arc<str>, token: u64) {
         // No caller has this request.

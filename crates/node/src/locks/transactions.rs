@@ -94,8 +94,9 @@ impl Locks {
         let first = names.first().cloned().unwrap_or_default();
         let (until, (done, taking)) = (Instant::now() + wait, oneshot::channel());
         self.tasks().spawn(async move { drop(done.send(taken.fill(names, until).await)) });
-        // The task ends early only if the node closes.
-        taking.await.unwrap_or(Err(Refused::Busy(first)))
+        // The task ends early only if the node closes. It outlasts a store that is down.
+        let taken = self.ownership().unless_down(taking).await;
+        taken.and_then(Result::ok).unwrap_or(Err(Refused::Busy(first)))
     }
 
     /// The names of the locks that a transaction holds.
@@ -136,7 +137,7 @@ impl Taken {
                 delay_ms: 0,
             };
             let wait_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
-            match self.locks.ask_for(&lock, wanted.clone(), wait_ms).await {
+            match self.locks.ask_until_answered(&lock, wanted.clone(), wait_ms).await {
                 Ok(Answer::Granted { token, waited_ms, .. }) => {
                     has_waited |= waited_ms > 0;
                     requests.push((Arc::clone(&lock), wanted));

@@ -92,6 +92,41 @@ async fn leases_outlast_a_store_that_is_down() {
 }
 
 #[tokio::test]
+async fn a_transaction_that_was_refused_in_an_outage_keeps_no_lock() {
+    let (node, store, _) = node().await;
+    let lease = acquire(node.clone(), json!({ "ttl_ms": 60_000 })).await.unwrap();
+    let mut wanted = saga("refused");
+    (wanted["locks"], wanted["lock_wait_ms"]) = (json!(["door"]), 20_000.into());
+    let refused = tokio::spawn(begin(node.clone(), wanted));
+    until(async || node.metrics().await.contains("handfast_lock_requests_waiting 1")).await;
+    // The turn that grants it the lock is written only after the outage.
+    store.way.change(|state| state.blocks = true);
+    let mut releasing = Box::pin(node.locks().release(&lease.lease));
+    assert!(futures_util::poll!(&mut releasing).is_pending());
+    store.way.set_down(true);
+    assert_eq!(code(soon(refused).await.unwrap()), "busy");
+
+    store.way.set_down(false);
+    acquire(node.clone(), json!({ "wait_ms": 10_000 })).await.expect("the lock is free");
+}
+
+#[tokio::test]
+async fn what_an_operator_has_taken_away_is_never_reported_as_refused() {
+    let (node, store, _) = node().await;
+    acquire(node.clone(), json!({ "ttl_ms": 60_000 })).await.unwrap();
+    node.keys().begin("scope", "key", from(json!({ "lease_ms": 60_000 }))).await.unwrap();
+    store.way.change(|state| state.blocks = true);
+    let why = || json!({ "reason": "it hangs" });
+    let mut lock = Box::pin(node.locks().take_away("door", from(why()), "a test"));
+    let mut key = Box::pin(node.keys().release("scope", "key", from(why()), "a test"));
+    assert!(futures_util::poll!(&mut lock).is_pending());
+    assert!(futures_util::poll!(&mut key).is_pending());
+    // Both are written, and then nothing can be read.
+    store.way.change(|state| (state.blocks, state.is_down) = (false, true));
+    assert_eq!([code(lock.await), code(key.await)], ["not_written"; 2]);
+}
+
+#[tokio::test]
 async fn a_node_closes_while_its_store_is_down() {
     let (node, store, _) = node().await;
     store.way.change(|state| state.blocks = true);
