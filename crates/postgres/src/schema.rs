@@ -98,6 +98,8 @@ pub(crate) fn prepare(database: &Database) -> Result<Meta, LogError> {
     database.query("SELECT {s}.initialize($1, $2)", &args)?;
     let meta = read_meta(database)?;
     match &settings.cluster {
+        // A restore may not have written the name yet, and the caller refuses this state.
+        _ if meta.state == "importing" => Ok(meta),
         Some(given) if *given != meta.cluster => Err(database.error(Trouble::refused(
             format!("it belongs to cluster `{}`, the settings say `{given}`", meta.cluster),
             "Correct `cluster`, or give this cluster a database or a `store.schema` of its own.",

@@ -25,6 +25,10 @@ fn an_unfinished_restore_is_refused_and_can_be_repeated() {
     let bed = Bed::new();
     let early = bed.connect().unwrap();
     let mut first = StoreTarget::begin(&bed.settings).unwrap();
+    let mut named = bed.settings.clone();
+    named.cluster = Some(Cluster::new("bank").unwrap());
+    let named = handfast_postgres::Store::connect(named);
+    assert_refused(named, &["restore into it is not finished"]);
     fill(&mut first, "stale.1.json");
     assert_refused(bed.connect(), &["restore into it is not finished"]);
     assert_refused(early.watch(), &["restore into it is not finished"]);
