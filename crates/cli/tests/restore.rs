@@ -1,5 +1,6 @@
 //! After a restore, or with parts that do not fit, nothing is done twice in silence.
 
+mod branches;
 mod load;
 mod site;
 

@@ -195,6 +195,17 @@ impl Handfast {
         self.asked("/v1/loss:resume".into(), json(&Because { reason: reason.into() })).await
     }
 
+    /// Commits or rolls back the prepared branches of a run that the node's log has lost.
+    ///
+    /// # Errors
+    /// The command was refused, or the node did not confirm it: then see [`Handfast::loss`].
+    pub async fn end_branches(
+        &self,
+        wanted: &wire::EndBranches,
+    ) -> Result<wire::EndedBranches, Error> {
+        self.asked_once("/v1/loss:end".into(), json(wanted)).await
+    }
+
     /// Returns what a command would do. Nothing happens.
     ///
     /// # Errors

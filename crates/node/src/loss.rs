@@ -1,6 +1,6 @@
 //! The operator's list of what a node cannot know after a restore or another loss.
 
-use std::sync::Arc;
+use std::{cmp::Ordering, sync::Arc};
 
 use handfast_log::LogError;
 use handfast_storage::{Part, Restored, Storage, StoreName};
@@ -8,12 +8,13 @@ use handfast_wire as wire;
 
 use crate::{
     context::Context,
-    coordinator::Coordinator,
+    coordinator::{Coordinator, checks},
     events::Groups,
     hold::Hold,
     keys::Keys,
     locks::Locks,
     operator::needed_reason,
+    peers::parse_branch,
     problem::{Problem, codes},
 };
 
@@ -51,8 +52,8 @@ const MEANINGS: [(&str, &str); 10] = [
     ("retention", "Rules that were changed in the lost time are as before. Check them now."),
     (
         "subjects",
-        "People who were forgotten in the lost time can be read again: forget them again. Data \
-         under keys that are lost cannot be read.",
+        "People who were forgotten after the keys were copied can be read again: forget them \
+         again. Data under newer keys cannot be read.",
     ),
     ("sagas", "Apply the definitions of the lost time again."),
 ];
@@ -124,6 +125,23 @@ impl Losses {
         self.status().await
     }
 
+    /// Commits or rolls back the prepared branches of a run whose decision may be lost. `by` is the
+    /// operator.
+    ///
+    /// # Errors
+    /// No branch was touched, unless the node is stopping.
+    pub async fn end(
+        &self,
+        wanted: wire::EndBranches,
+        by: &str,
+    ) -> Result<wire::EndedBranches, Problem> {
+        self.context.ownership.check().await?;
+        let wire::EndBranches { branch, outcome, reason, anyway } = wanted;
+        let (branch, commits) = (parse_branch(&branch)?, checks::seen(outcome)?);
+        let signed = format!("{} (by {by})", needed_reason(reason)?);
+        self.coordinator.end_lost(branch, (commits, anyway), signed).await
+    }
+
     fn holds(&self) -> Vec<&Hold> {
         let others = [self.locks.hold(), self.keys.hold(), self.groups.hold()];
         self.coordinator.hold().into_iter().chain(others).collect()
@@ -151,10 +169,23 @@ impl Losses {
                 "directory" => storage.is_copy(),
                 _ => restored.is_some() || lost.contains(&part),
             };
-            loss.parts.extend(
-                is_lost.then(|| wire::LostPart { part: part.into(), meaning: meaning.into() }),
-            );
+            let keys = restored.filter(|_| part == "subjects" && loss.backup.is_some());
+            let meaning = meaning.to_owned() + &keys.map(age_of_keys).unwrap_or_default();
+            loss.parts.extend(is_lost.then(|| wire::LostPart { part: part.into(), meaning }));
         }
         loss
+    }
+}
+
+/// Which keys of subjects a restore has used.
+fn age_of_keys(restored: &Restored) -> String {
+    let Some(keys_ms) = restored.keys_taken_at_ms else {
+        return " The restore was without keys.".into();
+    };
+    let apart_s = keys_ms.abs_diff(restored.taken_at_ms).div_ceil(1_000);
+    match keys_ms.cmp(&restored.taken_at_ms) {
+        Ordering::Equal => " The restored keys are as old as the backup.".into(),
+        Ordering::Greater => format!(" The restored keys are {apart_s} s newer than the backup."),
+        Ordering::Less => format!(" The restored keys are {apart_s} s OLDER than the backup."),
     }
 }

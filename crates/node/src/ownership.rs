@@ -258,7 +258,7 @@ impl Ownership {
              cluster's node has worked at the resource `{resource}`, and the log does not know it. \
              Restore the data directory; if it is gone for good, or if the database was copied \
              from another installation with the same `cluster`, do as \"A lost log\" in \
-             docs/operating.md says"
+             docs/how-to/recover.md says"
         );
         self.stop("THE LOG OF THIS NODE IS LOST OR AN OLD COPY", why);
     }

@@ -97,3 +97,35 @@ async fn what_was_prepared_at_an_accepted_loss_is_not_rolled_back_by_itself() {
     let prepared = bank.get("/v1/branches").await;
     assert_eq!(prepared["in_doubt"], json!([]), "{prepared}");
 }
+
+/// Its later steps may be done, and an abort would not undo them.
+#[tokio::test]
+async fn no_deadline_runs_while_a_saga_waits_for_an_operator() {
+    let (world, service) = over(|_| (503, json!("later"))).await;
+    let steps = [step("book"), step("pay")];
+    for gid in ["s1", "s2"] {
+        let body = json!({ "gid": gid, "wait": "none", "deadline_ms": 600_000, "branches": steps });
+        world.post("/v1/transactions", &body).await;
+        shows(&world, gid, |shown| shown["deadline_at_ms"].is_u64()).await;
+    }
+    let accept = |data: &Path| std::fs::write(data.join("accept-loss"), "").unwrap();
+    let world = world.restart_after(accept).await;
+    let shown = shows(&world, "s1", |shown| shown["stuck"] == true).await;
+    assert_eq!(shown["deadline_at_ms"], Json::Null, "{shown}");
+
+    world.post("/v1/transactions/s1:retry", json!({ "reason": "looked" })).await;
+    shows(&world, "s1", |shown| shown["deadline_at_ms"].is_u64()).await;
+    service.answer(well);
+    ends(&world, "s1", "committed").await;
+
+    // One that an operator has resolved to its end waits no more either.
+    shows(&world, "s2", |shown| shown["stuck"] == true).await;
+    assert_eq!(world.get("/v1/loss").await.body["held"], json!(["s2"]));
+    for branch in ["book", "pay"] {
+        let done = json!({ "branch": branch, "outcome": "committed", "reason": "seen there" });
+        shows(&world, "s2", |shown| shown["stuck"] == true).await;
+        let told = world.post("/v1/transactions/s2:resolve", done).await;
+        assert_eq!(told.status.as_u16(), 200, "{}", told.body);
+    }
+    assert_eq!(world.get("/v1/loss").await.body["held"], json!([]));
+}

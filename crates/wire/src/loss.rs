@@ -5,6 +5,8 @@ use serde::{Deserialize, Serialize};
 #[cfg(feature = "openapi")]
 use utoipa::ToSchema;
 
+use super::Outcome;
+
 /// What a node cannot know, because a part of its data was lost or restored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
@@ -27,7 +29,7 @@ pub struct Loss {
     /// The transactions that were unfinished at the loss, and wait for an operator: at most 1000.
     pub held: Vec<String>,
     /// What resources show of transactions that the node's log lacks: at most 1000 branches of each
-    /// kind for each resource.
+    /// kind for each resource, the prepared ones first. Those of `held` are among the prepared.
     pub branches: Vec<LostBranch>,
     /// Why these lists may be incomplete.
     pub incomplete: Vec<String>,
@@ -53,7 +55,39 @@ pub struct LostBranch {
     pub id: String,
     /// Whether it has committed. Otherwise it is prepared, and an operator must end it.
     pub committed: bool,
-    /// The gid of its transaction, where the resource tells it.
+    /// The gid of its transaction, where the log or a resource tells it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gid: Option<String>,
+    /// For a prepared branch: another branch of its run that has committed, and where. Without one,
+    /// the run may have committed all the same.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub committed_sibling: Option<String>,
+}
+
+/// Ends the prepared branches of a run whose decision the node's log may have lost.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct EndBranches {
+    /// The id of any branch of the run.
+    pub branch: String,
+    /// How they must end: `committed` or `aborted`.
+    pub outcome: Outcome,
+    /// Why; for the node's own log.
+    pub reason: String,
+    /// Also if a resource does not answer, and also against evidence of a commit.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub anyway: bool,
+}
+
+/// The result of [`EndBranches`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[serde(default)]
+#[non_exhaustive]
+pub struct EndedBranches {
+    /// The branches that have ended as ordered, each as its id and its resource.
+    pub ended: Vec<String>,
+    /// What may still be prepared, or has ended otherwise, and why. Empty if all went well.
+    pub left: Vec<String>,
 }

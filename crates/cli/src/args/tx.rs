@@ -231,8 +231,7 @@ impl Seen {
     /// The outcome as the API names it.
     pub fn outcome(&self) -> Outcome {
         match self.outcome {
-            Some(Ended::Aborted) => Outcome::Aborted,
-            Some(Ended::Committed) => Outcome::Committed,
+            Some(ended) => ended.into(),
             None if self.done => Outcome::Committed,
             None => Outcome::Aborted,
         }
@@ -240,11 +239,20 @@ impl Seen {
 }
 
 #[derive(Clone, Copy, ValueEnum)]
-enum Ended {
+pub enum Ended {
     /// It is committed there.
     Committed,
     /// It is rolled back there.
     Aborted,
+}
+
+impl From<Ended> for Outcome {
+    fn from(ended: Ended) -> Self {
+        match ended {
+            Ended::Committed => Self::Committed,
+            Ended::Aborted => Self::Aborted,
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]

@@ -1,6 +1,6 @@
 //! `handfast loss`: what a node cannot know after a restore or another loss.
 
-use std::{fmt::Write as _, time::Duration};
+use std::{collections::BTreeSet, fmt::Write as _, time::Duration};
 
 use handfast_client::wire::{self, LostBranch};
 
@@ -23,6 +23,18 @@ pub async fn run(args: Loss, output: &Output) -> Result<Exit, Failure> {
             let is_prepared = loss.branches.iter().any(|branch| !branch.committed);
             let waits = is_prepared || !loss.on_hold.is_empty() || !loss.held.is_empty();
             Ok(if waits { Exit::No } else { Exit::Ok })
+        }
+        LossCommand::End { branch, outcome, reason, anyway } => {
+            let wanted = wire::EndBranches { branch, outcome: outcome.into(), reason, anyway };
+            let result = hf.end_branches(&wanted).await?;
+            let commits = wanted.outcome == wire::Outcome::Committed;
+            let verb = if commits { "committed" } else { "rolled back" };
+            output.data(&result, |result| {
+                let ended = result.ended.iter().map(|one| format!("{verb}: {}\n", clean(one)));
+                let left = result.left.iter().map(|one| format!("LEFT: {}\n", clean(one)));
+                ended.chain(left).collect()
+            });
+            Ok(if result.left.is_empty() { Exit::Ok } else { Exit::No })
         }
         LossCommand::Resume { reason } => {
             output.data(&hf.resume(&reason).await?, |loss| match loss.held.len() {
@@ -54,11 +66,7 @@ fn text(loss: &wire::Loss) -> String {
                  use `handfast tx retry` or `tx resolve`:\n";
         text.extend(loss.held.iter().map(|gid| format!("  {}\n", clean(gid))));
     }
-    if !loss.branches.is_empty() {
-        text += "\nThe node's log lacks the transactions of these branches:\n";
-        let rows: Vec<_> = loss.branches.iter().map(row).collect();
-        text += &table(&["RESOURCE", "BRANCH", "GID", "STATE"], &rows);
-    }
+    text += &branches(&loss.branches);
     text.extend(loss.incomplete.iter().map(|why| format!("\nIncomplete: {}\n", clean(why))));
     if !loss.on_hold.is_empty() {
         let _ = writeln!(
@@ -70,8 +78,37 @@ fn text(loss: &wire::Loss) -> String {
     if text.is_empty() { "The node knows of no loss.".into() } else { text }
 }
 
-fn row(branch: &LostBranch) -> Vec<String> {
-    let state = if branch.committed { "committed" } else { "PREPARED: end it by hand" };
-    let gid = branch.gid.clone().unwrap_or_else(|| "?".into());
-    vec![branch.resource.clone(), branch.id.clone(), gid, state.into()]
+/// The committed branches, then the prepared ones: the operator sees the end of a long text.
+fn branches(all: &[LostBranch]) -> String {
+    let (committed, prepared): (Vec<_>, Vec<_>) = all.iter().partition(|branch| branch.committed);
+    let row = |branch: &LostBranch| {
+        let gid = branch.gid.clone().unwrap_or_else(|| "?".into());
+        vec![branch.resource.clone(), branch.id.clone(), gid]
+    };
+    let mut text = String::new();
+    if !committed.is_empty() {
+        text += "\nThese have committed, and the node's log lacks their transactions:\n";
+        let rows: Vec<_> = committed.into_iter().map(row).collect();
+        text += &table(&["RESOURCE", "BRANCH", "GID"], &rows);
+    }
+    if prepared.is_empty() {
+        return text;
+    }
+    text += "\nThese are PREPARED, and keep their locks until you end them:\n";
+    let with_evidence = |branch: &&LostBranch| {
+        let sibling = branch.committed_sibling.clone().unwrap_or_else(|| "none was found".into());
+        [row(branch), vec![sibling]].concat()
+    };
+    let rows: Vec<_> = prepared.iter().map(with_evidence).collect();
+    text += &table(&["RESOURCE", "BRANCH", "GID", "COMMITTED IN THE SAME RUN"], &rows);
+    text += "\nOne command ends all branches of a run:\n";
+    let mut runs = BTreeSet::new();
+    for LostBranch { id, committed_sibling, .. } in prepared {
+        if runs.insert(id.rsplit_once('_').map(|(run, _)| run)) {
+            let outcome = if committed_sibling.is_some() { "committed" } else { "…" };
+            let id = clean(id);
+            let _ = writeln!(text, "  handfast loss end {id} --outcome {outcome} --reason …");
+        }
+    }
+    text
 }

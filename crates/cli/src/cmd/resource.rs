@@ -57,10 +57,45 @@ pub async fn run(args: Resource, output: &Output) -> Result<Exit, Failure> {
             let since_ms = since.and_then(|since| since.as_millis().try_into().ok());
             let page = Reconcile { since_ms, after: None, dry_run };
             let all = reconcile(&hf, &name, page, output).await?;
-            output.data(&all, |all| differing(&name, all));
-            Ok(if all.found.is_empty() { Exit::Ok } else { Exit::No })
+            let compared = Compared { all, undecided: undecided(&hf, &name).await? };
+            output.data(&compared, |compared| compared.text(&name));
+            let is_well = compared.all.found.is_empty() && compared.undecided.is_empty();
+            Ok(if is_well { Exit::Ok } else { Exit::No })
         }
     }
+}
+
+#[derive(serde::Serialize)]
+struct Compared {
+    #[serde(flatten)]
+    all: Reconciled,
+    /// The prepared branches whose decision may be lost, so that they cannot be compared.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    undecided: Vec<String>,
+}
+
+impl Compared {
+    fn text(&self, name: &str) -> String {
+        let text = differing(name, &self.all);
+        match self.undecided.len() {
+            0 => text,
+            count => format!(
+                "{}\nNOT compared: {count} branches are prepared, and their decision may be lost. \
+                 See `handfast loss status`.",
+                text.trim_end()
+            ),
+        }
+    }
+}
+
+async fn undecided(hf: &Handfast, name: &str) -> Result<Vec<String>, Failure> {
+    let branches = match hf.loss().await {
+        // A node of an earlier release.
+        Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => Vec::new(),
+        loss => loss?.branches,
+    };
+    let here = branches.into_iter().filter(|branch| !branch.committed && branch.resource == name);
+    Ok(here.map(|branch| branch.id).collect())
 }
 
 /// Compares page by page, and joins the results.

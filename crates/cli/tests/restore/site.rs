@@ -12,6 +12,7 @@ use std::{
 };
 
 use axum::{Router, extract::Request};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
@@ -23,7 +24,7 @@ pub type Calls = BTreeMap<String, u32>;
 pub struct Site {
     pub api: Api,
     node: Option<Process>,
-    _shard: Process,
+    shard: Process,
     resources: [String; 2],
     calls: Arc<Mutex<Calls>>,
     _service: tokio::runtime::Runtime,
@@ -114,9 +115,18 @@ impl Site {
         let resources = [shop, format!("bank=http://{}", address.unwrap())];
         let api = Api(String::new());
         let mut site =
-            Self { api, node: None, _shard: shard, resources, calls, _service: service, dir };
+            Self { api, node: None, shard, resources, calls, _service: service, dir };
         site.start("data");
         site
+    }
+
+    /// Gives `bank` another address, from the next start on.
+    pub fn move_bank(&mut self, url: &str) {
+        self.resources[1] = format!("bank={url}");
+    }
+
+    pub fn signal_bank(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.shard.0), signal).unwrap();
     }
 
     pub fn path(&self, name: &str) -> PathBuf {

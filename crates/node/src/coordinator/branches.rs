@@ -202,7 +202,7 @@ impl Call {
     }
 }
 
-async fn within(call: impl Future<Output = Ack>) -> Ack {
+pub(super) async fn within(call: impl Future<Output = Ack>) -> Ack {
     match tokio::time::timeout(TELL_WITHIN, call).await {
         Ok(ack) => ack,
         Err(_) => Ack::Unknown(format!("no answer within {} s", TELL_WITHIN.as_secs())),

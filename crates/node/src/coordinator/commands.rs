@@ -41,6 +41,7 @@ impl Coordinator {
         }
         let (name, branch) = (command.name(), command.branch());
         tracing::info!(gid, by, command = name, branch, reason, "a command");
+        let resolves = matches!(command, Command::Resolve { .. });
         let waiting = self.inner.callers.wait(Wants::Everything);
         let input = input(waiting.request, command, reason, by);
         let Some(Told { answer, known }) = self.ask_machine(gid, input, waiting, wait_ms).await?
@@ -48,6 +49,10 @@ impl Coordinator {
             return Ok(self.transaction(gid).await.unwrap_or_else(|_| view::unknown(gid)));
         };
         let answered = view::answered(gid, answer, AckWhen::Decided)?;
+        if resolves {
+            // The command was carried out. If this fails, the transaction only stays listed.
+            let _ = self.inner.release_finished(gid).await;
+        }
         let Some(known) = known else { return Ok(answered) };
         // The command was carried out, also if its timeline cannot be read now.
         let name = gid.to_owned();

@@ -276,11 +276,23 @@ impl Turn<'_> {
     }
 
     fn arm(&self, gid: Arc<str>, timer: Timer, after_ms: u64, awaited: Option<Place>) {
+        if self.is_put_off(&gid, timer, after_ms) {
+            return;
+        }
         let after_ms = jittered(timer, after_ms, || self.cap_ms(&gid, timer, after_ms));
         let armed = self.inner.driver.arm(after_ms, gid, timer);
         if let Some(useless) = self.inner.runs.keep_timer(run_of(timer), timer, armed, awaited) {
             self.inner.driver.disarm(useless);
         }
+    }
+
+    /// Whether a timer would abort a transaction that waits for an operator, and so is not armed.
+    fn is_put_off(&self, gid: &str, timer: Timer, after_ms: u64) -> bool {
+        let (Timer::Votes(run) | Timer::Deadline(run)) = timer else { return false };
+        // With a question, the deadline only asks the caller.
+        self.inner.loss.is_before(run)
+            && self.awaited(gid, timer).is_none()
+            && self.inner.loss.puts_off(gid, run, timer, now_ms().saturating_add(after_ms))
     }
 
     fn warn_if_stuck(&mut self, gid: &str, timer: Timer) {
@@ -346,6 +358,7 @@ impl Turn<'_> {
     fn close(&mut self, gid: &Arc<str>, run: RunId) {
         self.stuck_log.close(run);
         self.release_locks(gid);
+        self.inner.loss.closed(self.partition, gid, run);
         let Some(open) = self.inner.forget(run) else { return };
         for armed in open.timers() {
             self.inner.driver.disarm(armed);

@@ -5,12 +5,12 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use handfast_core::id::{BranchId, RunId};
 use handfast_log::{Line, ListQuery, LogError, LogReader};
-use handfast_participants::{Finding, InDoubt, Level, try_branch};
+use handfast_participants::{Capabilities, Finding, InDoubt, Level, try_branch};
 use handfast_runtime::now_ms;
 use handfast_wire as wire;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::{Coordinator, Inner, Rejected, reconcile, resource::Resource, runs::Runs, view};
+use super::{Coordinator, Inner, Rejected, lost, reconcile, resource::Resource, runs::Runs, view};
 use crate::events::EVENTS;
 
 /// Most time for one check of a resource. A caller waits for it.
@@ -73,7 +73,8 @@ impl Health {
 /// Handles the result of a search.
 pub(super) fn searched(inner: &Arc<Inner>, resource: &Arc<Resource>, found: &InDoubt) {
     // The event store can be replaced only between two starts.
-    let own = (resource.participant.kind() == EVENTS).then_some("this start");
+    let is_own = resource.participant.capabilities() == Capabilities::NONE;
+    let own = (is_own && resource.name == EVENTS).then_some("this start");
     reconcile::after_change(inner, resource, found.server.as_deref().or(own));
     if inner.health.searched(&resource.name, found) {
         let (tasks, inner, resource) = (&inner.tasks, Arc::clone(inner), Arc::clone(resource));
@@ -101,6 +102,7 @@ async fn check(inner: &Inner, resource: &Resource) -> Vec<Finding> {
     let checked = async {
         let mut findings = resource.participant.check().await;
         findings.extend(inner.strangers.finding(inner, resource).await);
+        findings.extend(lost::finding(inner, resource).await);
         findings.extend(protocols.check(&resource.name, cluster, resources).await);
         findings
     };

@@ -8,7 +8,7 @@
 //! until an operator lets the node resume.
 
 use std::{
-    collections::BTreeSet,
+    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -18,15 +18,17 @@ use std::{
 use futures_util::future::join_all;
 use handfast_core::{
     id::{BranchId, RunId},
-    transaction::Branch,
+    transaction::{Branch, Decision, Known, Timer, Transaction},
 };
 use handfast_log::{Position, sqlite::AcceptedLoss};
+use handfast_runtime::now_ms;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::{Begin, Coordinator, Inner, Rejected, lost::LISTED_MAX, resource::Resource};
 use crate::{
     hold::{self, Hold},
-    problem::Problem,
+    host::Partition,
+    problem::{Problem, codes},
 };
 
 /// The answer to a call of a transaction that is held because of the loss.
@@ -34,11 +36,19 @@ pub(super) const HELD: &str = "the node's log has lost its end since this transa
                                nobody knows whether this call was made and what came after it: \
                                look there, then retry or resolve it";
 
+/// Least time for a transaction to reach its decision after an operator has let it continue.
+const RESPITE_MS: u64 = 60_000;
+
+/// The timers that a held transaction has not armed, each with its time in ms since 1970.
+type PutOff = Vec<(Timer, u64)>;
+
 /// The last loss that was accepted, if there ever was one.
 pub(super) struct Loss {
     accepted: Option<AcceptedLoss>,
     /// Transactions that were open at the loss, until an operator lets them continue.
-    held: Mutex<BTreeSet<Arc<str>>>,
+    held: Mutex<BTreeMap<Arc<str>, PutOff>>,
+    /// Held while an operator's command ends branches, so that two cannot end a run in two ways.
+    pub(super) ending: tokio::sync::Mutex<()>,
     /// Whether a request may still repeat one from before the loss.
     is_recent: AtomicBool,
     /// Whether the error about branches that stay prepared was logged.
@@ -53,10 +63,10 @@ impl Loss {
         held: Vec<String>,
         hold: Option<Hold>,
     ) -> Self {
-        let held = held.into_iter().map(Arc::from).collect();
+        let held = held.into_iter().map(|gid| (Arc::from(gid), PutOff::new())).collect();
         let is_recent = AtomicBool::new(accepted.is_some());
         let (held, is_told) = (Mutex::new(held), AtomicBool::new(false));
-        Self { accepted, held, is_recent, is_told, hold }
+        Self { accepted, held, ending: tokio::sync::Mutex::default(), is_recent, is_told, hold }
     }
 
     /// The position at which the log went on after the loss.
@@ -72,7 +82,44 @@ impl Loss {
     /// Whether a run waits for an operator because of the loss. A transaction that had ended before
     /// the loss does not wait. Neither does a later run that uses a forgotten gid again.
     pub(super) fn holds(&self, gid: &str, run: RunId) -> bool {
-        self.is_before(run) && self.lock().contains(gid)
+        self.is_before(run) && self.lock().contains_key(gid)
+    }
+
+    /// Keeps a timer that would abort a held run until the run may continue. Returns whether it
+    /// did. An abort would not undo the steps that began in the lost part.
+    pub(super) fn puts_off(&self, gid: &str, run: RunId, timer: Timer, at_ms: u64) -> bool {
+        self.is_before(run)
+            && self.lock().get_mut(gid).map(|timers| timers.push((timer, at_ms))).is_some()
+    }
+
+    /// Corrects the advice for a gid that is not in the log: it may be in the lost part.
+    pub(super) fn explain(&self, problem: Problem) -> Problem {
+        let is_missing = problem.wire().code == codes::NO_SUCH_TRANSACTION.name;
+        match is_missing && self.is_recent.load(Ordering::Relaxed) {
+            true => problem.cure(
+                "Check the gid. The node's log has lost its end, so a transaction from the lost \
+                 time may have committed although it is not known: see `handfast loss status`.",
+            ),
+            false => problem,
+        }
+    }
+
+    /// Lets go of a transaction that has ended by a commit without calls of services. That decision
+    /// is older than the loss, and all branches have proved it, so nothing is left to look at.
+    pub(super) fn closed(&self, partition: &mut Partition<Transaction>, gid: &str, run: RunId) {
+        let is_proved = |known: Known| {
+            let has_calls = (0..).take(known.branches.len()).any(|at| known.is_called(at));
+            let prepares = !known.branches.is_empty() && !has_calls;
+            known.finished && known.decision == Some(Decision::Commit) && prepares
+        };
+        if !self.holds(gid, run) {
+            return;
+        }
+        let known = partition.look(gid).ok().flatten().and_then(|(saved, _)| saved.known);
+        // If that is not written, the transaction only stays listed.
+        if known.is_some_and(is_proved) && partition.log().release(gid).is_ok() {
+            self.lock().remove(gid);
+        }
     }
 
     /// Whether the lost part may hold another decision about a run than the log: the log does not
@@ -94,7 +141,7 @@ impl Loss {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<Arc<str>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, PutOff>> {
         self.held.lock()
     }
 }
@@ -106,7 +153,7 @@ impl Coordinator {
 
     /// The first of the transactions that wait for an operator because of the loss.
     pub(crate) fn held(&self) -> Vec<String> {
-        self.inner.loss.lock().iter().take(LISTED_MAX).map(|gid| gid.to_string()).collect()
+        self.inner.loss.lock().keys().take(LISTED_MAX).map(|gid| gid.to_string()).collect()
     }
 
     /// Whether [`Coordinator::check_hold`] has anything to check.
@@ -149,17 +196,35 @@ impl Inner {
                 branch.is_none_or(is_there).then_some(known.run)
             }
         });
-        if !run.await?.is_some_and(|run| self.loss.holds(gid, run)) {
-            return Ok(());
-        }
+        let Some(run) = run.await?.filter(|run| self.loss.holds(gid, *run)) else { return Ok(()) };
         let name = gid.to_owned();
         let released = self.ask(move |partition| partition.log().release(&name)).await?;
         released.map_err(|error| {
             tracing::error!(%error, "an operator's command was not written");
             Rejected::Stopping
         })?;
-        self.loss.lock().remove(gid);
+        let put_off = self.loss.lock().remove(gid);
+        for (timer, at_ms) in put_off.into_iter().flatten() {
+            let after_ms = at_ms.saturating_sub(now_ms()).max(RESPITE_MS);
+            let armed = self.driver.arm(after_ms, gid.into(), timer);
+            if let Some(useless) = self.runs.keep_timer(run, timer, armed, None) {
+                self.driver.disarm(useless);
+            }
+        }
         Ok(())
+    }
+
+    /// Lets go of a held transaction that an operator has resolved to its end.
+    pub(super) async fn release_finished(&self, gid: &str) -> Result<(), Rejected> {
+        if !self.loss.lock().contains_key(gid) {
+            return Ok(());
+        }
+        let name = gid.to_owned();
+        let known = self.ask(move |partition| partition.look(&name).ok().flatten()?.0.known);
+        match known.await? {
+            Some(known) if known.finished => self.release(gid, None).await,
+            _ => Ok(()),
+        }
     }
 
     /// Refuses a request that is not in the log, but in a database: it ran before the loss. A

@@ -1,5 +1,7 @@
 //! What the resources show of the time that the log has lost, and of a log that is not here.
 
+mod ending;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -7,14 +9,19 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use handfast_core::{id::BranchId, transaction::Known};
+use handfast_core::{
+    id::{BranchId, RunId},
+    limits::BRANCHES_MAX,
+    transaction::Known,
+    vote::Proof,
+};
 use handfast_log::ListQuery;
-use handfast_participants::{Finding, InDoubt, Level};
+use handfast_participants::{Finding, InDoubt, Level, Mark};
 use handfast_wire as wire;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use super::{Coordinator, Inner, Rejected, resource::Resource};
+use super::{Coordinator, Inner, Rejected, recovery::gid_of, resource::Resource};
 
 /// Most entries of one list.
 pub(super) const LISTED_MAX: usize = 1_000;
@@ -23,6 +30,8 @@ const MARKS_MAX: usize = 50_000;
 /// Marks are read from so long before the loss: a transaction is in the log only when it is
 /// decided, and the database has a clock of its own.
 const EARLIER_MS: u64 = 60_000;
+/// Most runs of one list for which all resources are asked about committed branches.
+const ASKED_MAX: usize = 20;
 /// Most time for a resource to answer.
 const WITHIN: Duration = Duration::from_secs(5);
 
@@ -37,8 +46,8 @@ impl Coordinator {
             loss.from_ms = last.lines.first().map(|line| line.changed_at_ms);
         }
         let since_ms = loss.from_ms.unwrap_or_default().saturating_sub(EARLIER_MS);
-        let resources = inner.resources.values().filter(|resource| !resource.can.takes_calls);
-        let asked = resources.map(async |resource| {
+        let (mut prepared, mut committed) = (Vec::new(), Vec::new());
+        let asked = preparing(inner).map(async |resource| {
             let asked = async {
                 let prepared = resource.scan().await?.own;
                 let marks = resource.participant.marks_since(since_ms, MARKS_MAX).await;
@@ -47,8 +56,9 @@ impl Coordinator {
             let found = timeout(WITHIN, asked).await.map_err(|_| "it is too slow".to_owned());
             (&resource.name, found.and_then(|found| found.map_err(|fault| fault.0)))
         });
+        let mut marked = Marked::new();
         for (resource, found) in join_all(asked).await {
-            let (prepared, marks) = match found {
+            let (own, marks) = match found {
                 Ok(found) => found,
                 Err(why) => {
                     loss.incomplete.push(format!("`{resource}` was not asked: {why}"));
@@ -57,20 +67,19 @@ impl Coordinator {
             };
             let is_cut = marks.last().is_some_and(|(last, _)| inner.loss.is_before(last.run));
             let is_cut = is_cut && marks.len() == MARKS_MAX;
-            let prepared = unknown(inner, prepared.into_iter().map(|(id, _)| (id, None))).await?;
-            let marks = unknown(inner, marks.into_iter().map(|(id, gid)| (id, Some(gid)))).await?;
-            if is_cut || prepared.len().max(marks.len()) > LISTED_MAX {
+            marked.extend(marks.iter().map(|(id, gid)| (id.run, (gid.clone(), at(id, resource)))));
+            let (own, marks) = (unclear(inner, own).await?, unknown(inner, marks).await?);
+            if is_cut || own.len().max(marks.len()) > LISTED_MAX {
                 loss.incomplete.push(format!("`{resource}` may have more than are listed"));
             }
-            let all =
-                [prepared, marks].into_iter().flat_map(|all| all.into_iter().take(LISTED_MAX));
-            loss.branches.extend(all.map(|(id, gid)| wire::LostBranch {
-                resource: resource.clone(),
-                id: id.to_string(),
-                committed: gid.is_some(),
-                gid,
+            let own = own.into_iter().take(LISTED_MAX);
+            prepared.extend(own.map(|(id, gid)| (id.run, listed(resource, &id, gid))));
+            committed.extend(marks.into_iter().take(LISTED_MAX).map(|(id, gid)| {
+                wire::LostBranch { committed: true, ..listed(resource, &id, Some(gid)) }
             }));
         }
+        add_prepared(inner, loss, prepared, &marked).await;
+        loss.branches.extend(committed);
         if loss.held.len() == LISTED_MAX {
             loss.incomplete.push("more may be held: see `handfast tx ls --state stuck`".into());
         }
@@ -78,12 +87,113 @@ impl Coordinator {
     }
 }
 
+/// By run: its gid, and a branch whose mark is in a database.
+type Marked = BTreeMap<RunId, (String, String)>;
+
+/// Adds prepared branches, run by run, each with the evidence that its run has committed.
+async fn add_prepared(
+    inner: &Inner,
+    loss: &mut wire::Loss,
+    mut prepared: Vec<(RunId, wire::LostBranch)>,
+    marked: &Marked,
+) {
+    prepared.sort_by_key(|(run, _)| *run);
+    let runs = prepared.iter().map(|(run, _)| *run).filter(|run| !marked.contains_key(run));
+    let runs: BTreeSet<_> = runs.collect();
+    if runs.len() > ASKED_MAX {
+        let more = "more runs may have committed branches: end the first ones, and look again";
+        loss.incomplete.push(more.into());
+    }
+    // The event store tells of committed branches only if it is asked for each.
+    let runs: Vec<_> = runs.into_iter().take(ASKED_MAX).collect();
+    let (siblings, silent) = committed_of(inner, &runs).await;
+    loss.incomplete.extend(silent);
+    for (run, mut branch) in prepared {
+        let (gid, sibling) = marked.get(&run).cloned().unzip();
+        branch.gid = branch.gid.or(gid);
+        branch.committed_sibling = sibling.or_else(|| siblings.get(&run).cloned());
+        loss.branches.push(branch);
+    }
+}
+
+/// A committed branch of each of these runs that has left a mark, and why resources did not tell.
+async fn committed_of(inner: &Inner, runs: &[RunId]) -> (BTreeMap<RunId, String>, Vec<String>) {
+    let of_run = |run: &RunId| {
+        let run = *run;
+        (0..=u8::MAX).take(BRANCHES_MAX).map(move |index| inner.branch_id(run, index))
+    };
+    let ids: Vec<_> = runs.iter().flat_map(of_run).collect();
+    let asked = preparing(inner).filter(|_| !ids.is_empty()).map(async |resource| {
+        let asked = ids.iter().map(|id| (id.clone(), Proof::default())).collect();
+        let marks = timeout(WITHIN, resource.participant.marks(asked)).await;
+        let marks = marks.map_err(|_| "it is too slow".to_owned());
+        (&resource.name, marks.and_then(|marks| marks.map_err(|fault| fault.0)))
+    });
+    let (mut found, mut silent) = (BTreeMap::new(), Vec::new());
+    for (resource, marks) in join_all(asked).await {
+        match marks {
+            Ok(marks) => {
+                let present = ids.iter().zip(marks).filter(|(_, mark)| *mark == Mark::Present);
+                found.extend(present.map(|(id, _)| (id.run, at(id, resource))));
+            }
+            Err(why) => silent.push(format!("`{resource}` did not tell what has committed: {why}")),
+        }
+    }
+    (found, silent)
+}
+
+/// The warning about prepared branches that only an operator can end.
+pub(super) async fn finding(inner: &Inner, resource: &Resource) -> Option<Finding> {
+    inner.loss.position().filter(|_| !resource.can.takes_calls)?;
+    let lost = unclear(inner, resource.participant.in_doubt().await.ok()?.own).await.ok()?;
+    let (count, (first, _)) = (lost.len(), lost.first()?);
+    Some(Finding {
+        level: Level::Warning,
+        code: "lost_branches",
+        message: format!(
+            "branches are prepared, and keep their locks, because the node's log may have lost \
+             their decision: {count}, such as {first}"
+        ),
+        cure: "read `handfast loss status`, then use `handfast loss end`".into(),
+    })
+}
+
+/// The resources at which branches are prepared.
+fn preparing(inner: &Inner) -> impl Iterator<Item = &Arc<Resource>> {
+    inner.resources.values().filter(|resource| !resource.can.takes_calls)
+}
+
+fn at(branch: &BranchId, resource: &str) -> String {
+    format!("{branch} at `{resource}`")
+}
+
+fn listed(resource: &str, id: &BranchId, gid: Option<String>) -> wire::LostBranch {
+    wire::LostBranch { resource: resource.into(), id: id.to_string(), gid, ..Default::default() }
+}
+
+/// Those prepared branches whose decision may be lost, each with its gid if the log has it.
+async fn unclear(
+    inner: &Inner,
+    prepared: Vec<(BranchId, Option<u64>)>,
+) -> Result<Vec<(BranchId, Option<String>)>, Rejected> {
+    let mut unclear = Vec::new();
+    for (id, _) in prepared {
+        if inner.loss.is_before(id.run) {
+            let gid = gid_of(inner, id.run).await?;
+            if inner.loss.is_unclear(gid.as_deref(), id.run) {
+                unclear.push((id, gid.map(|gid| gid.to_string())));
+            }
+        }
+    }
+    Ok(unclear)
+}
+
 /// Those branches that are from before the loss, and whose runs the log lacks.
 async fn unknown(
     inner: &Inner,
-    branches: impl Iterator<Item = (BranchId, Option<String>)>,
-) -> Result<Vec<(BranchId, Option<String>)>, Rejected> {
-    let before: Vec<_> = branches.filter(|(id, _)| inner.loss.is_before(id.run)).collect();
+    mut before: Vec<(BranchId, String)>,
+) -> Result<Vec<(BranchId, String)>, Rejected> {
+    before.retain(|(id, _)| inner.loss.is_before(id.run));
     let unknown = inner.read(move |reader| {
         let mut unknown = Vec::new();
         for branch in before {

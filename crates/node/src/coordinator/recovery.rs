@@ -89,7 +89,7 @@ pub(super) async fn search(inner: &Arc<Inner>, resource: &Arc<Resource>) {
         return inner.ownership.fence(&format!(
             "branch {branch} is prepared at resource `{name}`, and this node, at its start \
              {}, never began it. If its data is an old backup, see \"A lost log\" in \
-             docs/operating.md",
+             docs/how-to/recover.md",
             last.epoch
         ));
     }
@@ -142,7 +142,7 @@ fn leave_lost(
                 resource,
                 %run,
                 "branches from before the log lost its end are prepared, and nobody knows what was \
-                 decided: end them by hand, see \"A lost log\" in docs/operating.md"
+                 decided: see `handfast loss status` and `handfast loss end`"
             );
         }
     }

@@ -83,19 +83,19 @@ pub enum StartError {
     /// The log of locks could not be opened. Transactions are not concerned.
     #[error(
         "{0}. These are the locks; the transactions are intact. See \"The log of locks is lost or \
-         damaged\" in docs/operating.md"
+         damaged\" in docs/how-to/recover.md"
     )]
     Locks(LogError),
     /// The log of idempotency keys could not be opened. Transactions are not concerned.
     #[error(
         "{0}. These are the idempotency keys; the transactions are intact. See \"The log of \
-         idempotency keys is lost or damaged\" in docs/operating.md"
+         idempotency keys is lost or damaged\" in docs/how-to/recover.md"
     )]
     Keys(LogError),
     /// The event store could not be opened. Transactions are not concerned.
     #[error(
         "{0}. This is the event store; the transactions are intact. See \"The event store is lost \
-         or damaged\" in docs/operating.md"
+         or damaged\" in docs/how-to/recover.md"
     )]
     Events(LogError),
     /// The log of the consumer groups could not be opened. All else is not concerned.

@@ -125,7 +125,8 @@ impl Transactions {
     /// The gid is not known, or the node cannot look now.
     pub async fn show(&self, gid: &str) -> Result<wire::Transaction, Problem> {
         self.check_about(gid).await?;
-        Ok(self.coordinator.transaction(gid).await?)
+        let shown = self.coordinator.transaction(gid).await;
+        shown.map_err(|rejected| self.coordinator.inner.loss.explain(rejected.into()))
     }
 
     /// Adds a branch to an open transaction. Returns whether it was added, and the state of the
@@ -156,7 +157,9 @@ impl Transactions {
     ) -> Result<wire::Transaction, Problem> {
         let (command, reason) = self.checked_command(gid, command).await?;
         let (is_abort, wait_ms) = (command == Command::Abort, self.rules.limits.wait_ms_max);
-        let known = self.coordinator.command(gid, command, (&reason, by), wait_ms).await?;
+        let known = self.coordinator.command(gid, command, (&reason, by), wait_ms).await;
+        let known =
+            known.map_err(|rejected| self.coordinator.inner.loss.explain(rejected.into()))?;
         if is_abort && known.outcome == wire::Outcome::Committed {
             return Err(Problem::new(&codes::WRONG_STATE, "it is committed").with(known));
         }

@@ -12,7 +12,7 @@ use crate::problem::{Problem, codes};
 /// What to do if events are damaged. The rest of the data directory must stay: an old copy of the
 /// log would undo transactions.
 const DAMAGED_CURE: &str = "Put back a copy of the directory `events`: see \"The event store is \
-                            lost or damaged\" in docs/operating.md.";
+                            lost or damaged\" in docs/how-to/recover.md.";
 
 /// What to do if it is not known whether events were appended.
 const UNKNOWN_CURE: &str = "Wait for the node's next start. If each event has an `id`, send the \

@@ -24,13 +24,14 @@ use crate::{
 /// The routes, and the roles that they need.
 pub(crate) fn routes() -> Routes<Api> {
     let routes = Routes::default().on(Method::GET, "/v1/loss", Read, loss);
+    let routes = routes.on(Method::POST, "/v1/loss:end", Operate, end_branches);
     routes.on(Method::POST, "/v1/loss:resume", Operate, resume)
 }
 
 /// The part of the OpenAPI document for this feature.
 #[cfg(feature = "openapi")]
 #[derive(utoipa::OpenApi)]
-#[openapi(paths(loss, resume))]
+#[openapi(paths(loss, end_branches, resume))]
 pub(crate) struct Document;
 
 /// Lists what the node cannot know after a restore or another loss.
@@ -40,6 +41,25 @@ pub(crate) struct Document;
 ))]
 async fn loss(State(api): State<Api>, _: NoQuery) -> Result<Json<wire::Loss>, Problem> {
     Ok(Json(api.losses().status().await?))
+}
+
+/// Commits or rolls back the prepared branches of a run whose decision the log may have lost.
+///
+/// It ends them at all resources. Without `anyway` it ends none if a resource does not answer, or
+/// if it should roll back a run of which something has committed.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    post, path = "/v1/loss:end", tag = "node",
+    request_body = wire::EndBranches,
+    responses((status = 200, description = "What has ended.", body = wire::EndedBranches))
+))]
+async fn end_branches(
+    State(api): State<Api>,
+    Extension(Caller(by)): Extension<Caller>,
+    _: NoQuery,
+    request: Request,
+) -> Result<Json<wire::EndedBranches>, Problem> {
+    let wanted: wire::EndBranches = body::json(request).await?;
+    Ok(Json(api.losses().end(wanted, &by).await?))
 }
 
 /// Ends the hold after a loss: the node grants locks, and runs new keys and transactions again.

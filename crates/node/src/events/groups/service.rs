@@ -267,7 +267,7 @@ impl Groups {
             return Ok(Some(format!(
                 "the group is at position {position}, and the event store ends at {last}: the \
                  store was replaced by an older one, and the group misses new events. See \"The \
-                 event store is lost or damaged\" in docs/operating.md"
+                 event store is lost or damaged\" in docs/how-to/recover.md"
             )));
         }
         Ok(self.0.troubles.of(&group.name))

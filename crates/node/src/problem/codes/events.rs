@@ -49,7 +49,8 @@ codes! {
     EVENTS_PREPARED "events_prepared" 409 "A transaction is about to append"
         "A branch that is prepared has conditions that this append would break, or events that \
          this append depends on. It ends with its transaction."
-        "Send it again. If this goes on, look for a stuck transaction with `handfast tx ls`.";
+        "Send it again. If this goes on, look for a stuck transaction with `handfast tx ls`, and \
+         after a restore at `handfast loss status`.";
     BAD_EVENTS "bad_events" 422 "The request to the event store is wrong"
         "A name, an event, a check or a query cannot be used, or is too large; the message says \
          which."
@@ -57,7 +58,7 @@ codes! {
     EVENTS_UNREADABLE "events_unreadable" 500 "Events cannot be read"
         "They are not as they were written, or the disk does not return them. The message says \
          which ones; all others can be read."
-        "Look for faults of the disk, and at docs/operating.md.";
+        "Look for faults of the disk, and at docs/how-to/recover.md.";
     BACKUP_FAILED "backup_failed" 500 "The backup could not begin"
         "A part of the node's storage could not be read; the message says which. Nothing has \
          changed."
