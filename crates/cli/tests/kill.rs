@@ -34,7 +34,7 @@ const SETTLED_WITHIN: Duration = Duration::from_secs(5);
 /// Most time for a stop to be reached.
 const REACHED_WITHIN: Duration = Duration::from_secs(30);
 const BETWEEN_LOOKS: Duration = Duration::from_millis(5);
-/// Most time for anything to happen in a cluster, even the fail-over of its store.
+/// Most time for a start, and for anything in a cluster, even the fail-over of its store.
 const PATIENCE: Duration = Duration::from_secs(90);
 const BETWEEN_TRIES: Duration = Duration::from_millis(25);
 

@@ -15,7 +15,7 @@ use handfast_client::Handfast;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
-use super::{BETWEEN_LOOKS, REACHED_WITHIN, Result, said, until};
+use super::{BETWEEN_LOOKS, PATIENCE, REACHED_WITHIN, Result, said, until};
 use crate::{HANDFAST, program};
 
 /// Dropped, it is killed.
@@ -107,7 +107,7 @@ impl Process {
     pub async fn start(&mut self, variables: &[(&str, String)]) -> Result<()> {
         self.launch(variables)?;
         let probe = Handfast::builder(&self.url).build().map_err(said)?;
-        let until = Instant::now() + REACHED_WITHIN;
+        let until = Instant::now() + PATIENCE;
         while let Err(why) = probe.ready().await {
             let ended = self.child().try_wait().map_err(said)?;
             if ended.is_some() || Instant::now() > until {
