@@ -26,12 +26,24 @@ use handfast_node::{Node, config::Config};
 pub use self::system::DOCUMENT;
 use crate::http::{
     auth::Auth,
+    body::Bound,
     door::{App, Door, Listed, Routes},
     room::Room,
 };
 
 /// What the handlers of all features share.
 pub(crate) type Api = Node;
+
+/// The longest body that the handler of this path takes, for a node that reads it in its place.
+pub(crate) fn body_bound(path: &str, Bound(usual): Bound) -> Bound {
+    // A client may encode the colon.
+    let completes = [":complete", "%3Acomplete", "%3acomplete"].iter().any(|it| path.ends_with(it));
+    Bound(match path {
+        events::APPEND => usual.max(events::BODY_BYTES_MAX),
+        _ if completes && path.starts_with("/v1/keys/") => usual.max(keys::COMPLETE_BYTES_MAX),
+        _ => usual,
+    })
+}
 
 struct Feature {
     routes: fn() -> Routes<Api>,

@@ -30,7 +30,8 @@ use crate::{
 };
 
 /// Longest body of an append: the largest one that the store takes, and the names of its fields.
-const BODY_BYTES_MAX: usize = APPEND_BYTES_MAX + (1 << 20);
+pub(super) const BODY_BYTES_MAX: usize = APPEND_BYTES_MAX + (1 << 20);
+pub(super) const APPEND: &str = "/v1/events:append";
 
 /// The routes, and the roles that they need.
 pub(crate) fn routes() -> Routes<Api> {
@@ -38,7 +39,7 @@ pub(crate) fn routes() -> Routes<Api> {
     const POST: Method = Method::POST;
     let to_stream = Access::Verb(&[("close", Write), ("cut", Operate), ("delete", Operate)]);
     Routes::default()
-        .on(POST, "/v1/events:append", Write, append)
+        .on(POST, APPEND, Write, append)
         .on(GET, "/v1/events", Read, read)
         .on(GET, "/v1/streams", Read, list)
         .on(GET, "/v1/streams/{*stream}", Read, read_stream)

@@ -26,7 +26,7 @@ use crate::http::{
 
 /// Longest body of a request with a response. JSON takes up to six bytes for each byte of the
 /// largest one (`\u0000`); the rest is for its headers.
-const COMPLETE_BYTES_MAX: usize = 7 * RESPONSE_BYTES_MAX;
+pub(super) const COMPLETE_BYTES_MAX: usize = 7 * RESPONSE_BYTES_MAX;
 
 /// The state of a server that has keys: a node, or a proxy.
 pub(crate) trait HasKeys: Clone + Send + Sync + 'static {

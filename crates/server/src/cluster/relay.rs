@@ -119,7 +119,8 @@ impl Head {
 
 impl<'a> Relay<'a> {
     async fn run(state: &'a State, head: Head, body: Body, first: Option<Refusal>) -> Response {
-        let mut response = match body::as_sent(body, head.bound, &head.place).await {
+        let bound = crate::api::body_bound(head.uri.path(), head.bound);
+        let mut response = match body::as_sent(body, bound, &head.place).await {
             Ok(body) => Self { state, head, body }.answer(first).await,
             Err(problem) => problem.into_response(),
         };
@@ -153,8 +154,9 @@ impl<'a> Relay<'a> {
             if cause == Cause::Stopping {
                 patience = state.patience() + state.grace();
             }
-            // A long attempt was at work, and has not waited for an owner.
-            waited += began.elapsed().min(SLOW);
+            // A long attempt was at work, and has not waited for an owner. But an owner that is not
+            // ready has waited itself before it says so.
+            waited += began.elapsed().min(if cause == Cause::Starting { patience } else { SLOW });
             if waited >= patience {
                 return answer;
             }
@@ -206,7 +208,8 @@ impl<'a> Relay<'a> {
     }
 
     async fn forward(&self, owner: &Arc<Owner>) -> Result<Response, Refusal> {
-        let mut sent = std::pin::pin!(owner.send(self.request(), &self.head.place));
+        let ending = &self.state.ends_connections;
+        let mut sent = std::pin::pin!(owner.send(self.request(), &self.head.place, ending));
         let sent = match timeout(SLOW, &mut sent).await {
             Ok(sent) => sent,
             Err(_) => {
