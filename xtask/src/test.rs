@@ -2,7 +2,10 @@
 //!
 //! Cargo builds the test binaries. They run here one by one, because some tests kill the servers
 //! that all suites share. Only the simulator, which needs none, runs beside the others. A second
-//! round repeats the tests of databases on MySQL and on the newest PostgreSQL.
+//! round repeats the tests of databases on MySQL and on the newest PostgreSQL. The tests of the
+//! server's API run once more on a cluster.
+
+mod cluster;
 
 use std::{
     collections::BTreeMap,
@@ -16,6 +19,7 @@ use serde_json::Value;
 
 use crate::{
     Result,
+    install::install,
     process::{Interrupt, Stream, follow, output},
     repo,
     servers::{self, Servers},
@@ -36,10 +40,6 @@ const SECOND_ROUND: [(&str, &[&str]); 2] = [
 ];
 /// The suite that only computes. It gets the processor time that the others leave.
 const BESIDE: &str = "handfast-sim tests";
-/// The suites that mostly wait, for timeouts and for processes to start.
-const WAITING: [&str; 2] = ["handfast-cli tests", "handfast-participants tests"];
-/// Fewest of their tests at a time. With more, two cores would be too slow for their timeouts.
-const WAITING_THREADS: usize = 4;
 
 /// Options of the task.
 #[derive(clap::Args)]
@@ -60,10 +60,12 @@ pub fn run(options: &Options) -> Result<()> {
     let interrupt = Interrupt::listen()?;
     let mut suites = build(&interrupt)?;
     let again = second_round(&suites, options.filter.as_deref())?;
+    let on_cluster = on_cluster(&suites, options.filter.as_deref())?;
     match &options.filter {
         Some(filter) => suites = matching(suites, filter)?,
         None => suites.push(documentation()),
     }
+    suites.extend(on_cluster);
     let beside = suites.iter().position(|suite| suite.name == BESIDE).map(|at| suites.remove(at));
     let beside = beside.map(|suite| suite.yielding(options.long));
     let (summary, beside) = thread::scope(|scope| {
@@ -92,6 +94,8 @@ fn rounds(
 ) -> Result<Summary> {
     let mut summary = Summary::default();
     if !suites.is_empty() {
+        // One test starts it, and must not wait for an installation or ask for a password.
+        install(&[servers::Patroni::NEEDS])?;
         summary.run(
             suites,
             &servers::Options { keep, ..servers::Options::default() },
@@ -136,21 +140,43 @@ fn tests_of(command: &Command) -> Result<Vec<String>> {
 fn second_round(suites: &[Suite], filter: Option<&str>) -> Result<Vec<Suite>> {
     let mut again = Vec::new();
     for (name, areas) in SECOND_ROUND {
-        let suite = suites.iter().find(|suite| suite.name == name);
-        let first = &suite.ok_or_else(|| format!("there is no suite `{name}`"))?.command;
-        let mut tests = tests_of(first)?;
-        tests.retain(|test| areas.iter().any(|area| test.starts_with(area)));
-        if tests.is_empty() {
-            return Err(format!("`{name}` has no tests for the second round").into());
-        }
-        tests.retain(|test| test.contains(filter.unwrap_or_default()));
-        if let Some(home) = first.get_current_dir().filter(|_| !tests.is_empty()) {
-            let mut command = in_package(Path::new(first.get_program()), home);
-            command.arg("--exact").args(tests);
-            again.push(Suite { name: format!("{name}, second round"), command });
-        }
+        let is_wanted = |test: &str| areas.iter().any(|area| test.starts_with(area));
+        let command = some_of(suites, name, is_wanted, filter)?;
+        again.extend(
+            command.map(|command| Suite { name: format!("{name}, second round"), command }),
+        );
     }
     Ok(again)
+}
+
+/// The tests of the server's API that match the filter, through a standby over PostgreSQL.
+fn on_cluster(suites: &[Suite], filter: Option<&str>) -> Result<Option<Suite>> {
+    Ok(some_of(suites, cluster::SUITE, cluster::has, filter)?.map(|mut command| {
+        command.envs([cluster::SWITCH, ("RUST_TEST_THREADS", cluster::THREADS)]);
+        Suite { name: format!("{}, on a cluster", cluster::SUITE), command }
+    }))
+}
+
+/// The command for the wanted tests of a suite; `None` if the filter leaves none of them.
+fn some_of(
+    suites: &[Suite],
+    name: &str,
+    is_wanted: impl Fn(&str) -> bool,
+    filter: Option<&str>,
+) -> Result<Option<Command>> {
+    let suite = suites.iter().find(|suite| suite.name == name);
+    let first = &suite.ok_or_else(|| format!("there is no suite `{name}`"))?.command;
+    let mut tests = tests_of(first)?;
+    tests.retain(|test| is_wanted(test));
+    if tests.is_empty() {
+        return Err(format!("`{name}` has no tests to run again").into());
+    }
+    tests.retain(|test| test.contains(filter.unwrap_or_default()));
+    Ok(first.get_current_dir().filter(|_| !tests.is_empty()).map(|home| {
+        let mut command = in_package(Path::new(first.get_program()), home);
+        command.arg("--exact").args(tests);
+        command
+    }))
 }
 
 /// As with `cargo test`, a suite runs in its package's directory.
@@ -233,11 +259,6 @@ impl Suite {
     /// Runs it with the servers, and passes its output on.
     fn run_with(mut self, servers: &Servers, interrupt: &Interrupt) -> Result<Report> {
         self.command.envs(servers.variables());
-        let waits = WAITING.iter().any(|name| self.name.starts_with(name));
-        if waits && std::env::var_os("RUST_TEST_THREADS").is_none() {
-            let threads = thread::available_parallelism()?.get().max(WAITING_THREADS);
-            self.command.env("RUST_TEST_THREADS", threads.to_string());
-        }
         self.run(interrupt, SUITE_WITHIN, |stream, line| match stream {
             Stream::Out => println!("{line}"),
             Stream::Err => eprintln!("{line}"),

@@ -1,7 +1,8 @@
 //! Several nodes over one PostgreSQL: how they start, hand over and take over.
 
 mod forwarding;
-mod nodes;
+pub mod nodes;
+pub mod pair;
 mod settings;
 
 use std::{cell::Cell, collections::BTreeSet};
@@ -13,7 +14,7 @@ use serde_json::{Value as Json, json};
 
 use self::nodes::{Flow, Line, Member, Store};
 use crate::{
-    requests::World,
+    requests::{World, nowhere},
     service::Service,
     steps::{step, well},
 };
@@ -143,12 +144,31 @@ async fn a_store_that_is_down_is_waited_for_and_a_wrong_one_is_not() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_cannot_start_leaves_the_work_to_another() {
     let Some(store) = Store::new() else { return };
-    let wrong = [("resources.s.url", "https://127.0.0.1:1"), ("resources.s.ca_file", "/no/file")];
-    let error = store.start("a", &wrong).await.ended().await.unwrap_err();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let made = rcgen::generate_simple_self_signed(vec!["127.0.0.1".into()]).unwrap();
+    std::fs::write(&file, made.cert.pem()).unwrap();
+    let url = format!("service+https://{}", nowhere());
+    let flags =
+        [("resources.s.url", &*url), ("resources.s.ca_file", file.path().to_str().unwrap())];
+    let (first, mut a) = (store.node("first", &[]).await, store.node("a", &flags).await);
+    file.close().unwrap();
+    first.stop().await;
+    let error = a.ended().await.unwrap_err();
     assert!(matches!(error, ClusterError::Start(_)), "{error}");
     let b = store.start("b", &[("store.takeover_after_ms", "600000")]).await;
     assert_eq!(b.get("/v1/locks").await.status, 200);
     b.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_finds_wrong_settings_of_a_resource_at_its_start() {
+    let Some(store) = Store::new() else { return };
+    let a = store.node("a", &[]).await;
+    let wrong = [("resources.s.url", "https://127.0.0.1:1"), ("resources.s.ca_file", "/no/file")];
+    let error = store.start("b", &wrong).await.ended().await.unwrap_err();
+    assert!(matches!(error, ClusterError::Start(_)), "{error}");
+    assert!(error.to_string().starts_with("resource `s`"), "{error}");
+    a.stop().await;
 }
 
 #[tokio::test]

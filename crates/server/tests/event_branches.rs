@@ -46,7 +46,15 @@ fn committed(answer: &Answer) {
 }
 
 /// Positions, streams, versions and data of all events in the store, read while the node is down.
+/// Over PostgreSQL, the next owner reads them.
 async fn all(world: World) -> (World, Vec<(u64, String, u64, Json)>) {
+    if crate::cluster::pair::is_wanted() {
+        let world = world.restart().await;
+        let page = world.get("/v1/events?after=0&limit=1000").await.body;
+        let fields = |it: &Json| json!([it["position"], it["stream"], it["version"], it["data"]]);
+        let events = page["events"].as_array().unwrap().iter().map(fields).collect();
+        return (world, serde_json::from_value(events).unwrap());
+    }
     let mut events = Vec::new();
     let read = |data: &std::path::Path| {
         let store = Engine::open(&data.join("events")).expect("the node has left it");

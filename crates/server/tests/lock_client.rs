@@ -13,6 +13,8 @@ use crate::{requests::World, services::AMPLE};
 /// A node, and the address where it answers.
 async fn node() -> (World, String) {
     let world = World::new(&[]);
+    // The start of a cluster must not use up a short lease.
+    world.get("/v1/locks").await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let router = world.router.clone();

@@ -1,14 +1,8 @@
 //! Ordered deliveries: one after the other in each lane, also over a restart.
 
-use std::{
-    sync::atomic::{AtomicUsize, Ordering},
-    time::Duration,
-};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
-use axum::Router;
-use handfast_server::{config::Config, features::Services};
 use serde_json::{Value as Json, json};
-use tempfile::TempDir;
 
 use crate::{
     requests::World,
@@ -124,8 +118,7 @@ async fn after_a_restart_the_order_is_that_of_the_decisions() {
         _ => (0, Json::Null),
     });
     let service = service.await;
-    let dir = TempDir::new().unwrap();
-    let first = Running::start(&dir, &service);
+    let first = World::new(&[("resources.svc.url", &service.url)]);
     let slow = |gid: &str| {
         let step = json!({ "name": "slow", "resource": "svc", "kind": "step", "do": "POST /slow" });
         json!({ "gid": gid, "wait": "none", "branches": [step, delivery("k")] })
@@ -133,7 +126,7 @@ async fn after_a_restart_the_order_is_that_of_the_decisions() {
     first.post("/v1/transactions", slow("begun-first")).await;
     service.hears(1).await;
     for gid in ["early", "middle"] {
-        let answer = first.post("/v1/transactions", message(gid, "k")).await;
+        let answer = first.post("/v1/transactions", message(gid, "k")).await.body;
         assert_eq!(answer["outcome"], "committed", "{answer}");
     }
     service.hears(2).await;
@@ -141,51 +134,24 @@ async fn after_a_restart_the_order_is_that_of_the_decisions() {
         "POST /slow" => (200, Json::Null),
         _ => (0, Json::Null),
     });
-    first.reaches("begun-first", "committing").await;
-    first.services.stop(Duration::ZERO).await;
-    let before = service.heard().len();
-    assert_eq!(service.heard().last().unwrap().call, "POST /slow", "the second waits");
-
-    service.answer(well);
-    let second = Running::start(&dir, &service);
+    reaches(&first, "begun-first", "committing").await;
+    let mut before = 0;
+    let second = first.restart_with(|| {
+        before = service.heard().len();
+        assert_eq!(service.heard().last().unwrap().call, "POST /slow", "the second waits");
+        service.answer(well);
+    });
+    let second = second.await;
     service.hears(before + 3).await;
     assert_eq!(gids(&service)[before..], ["early", "middle", "begun-first"]);
-    second.reaches("begun-first", "committed").await;
-    second.services.stop(Duration::ZERO).await;
+    reaches(&second, "begun-first", "committed").await;
 }
 
-/// A node that can be stopped.
-struct Running {
-    services: Services,
-    router: Router,
-}
-
-impl Running {
-    fn start(dir: &TempDir, service: &Service) -> Self {
-        let data = dir.path().join("data").to_str().unwrap().to_owned();
-        let flags =
-            [("data_dir".to_owned(), data), ("resources.svc.url".into(), service.url.clone())];
-        let config = Config::load(None, std::iter::empty(), &flags).unwrap();
-        let services = Services::start(&config, crate::requests::log_failed).unwrap();
-        Self { router: services.router(&config).into(), services }
-    }
-
-    async fn post(&self, path: &str, body: Json) -> Json {
-        crate::requests::post(&self.router, path, body).await.body
-    }
-
-    async fn reaches(&self, gid: &str, state: &str) {
-        let reached = async {
-            while self
-                .services
-                .node
-                .transaction(gid)
-                .await
-                .is_ok_and(|seen| serde_json::to_value(seen.state).unwrap() != state)
-            {
-                tokio::task::yield_now().await;
-            }
-        };
-        tokio::time::timeout(crate::services::AMPLE, reached).await.expect("it comes there");
-    }
+async fn reaches(world: &World, gid: &str, state: &str) {
+    let reached = async {
+        while world.get(&format!("/v1/transactions/{gid}")).await.body["state"] != state {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(crate::services::AMPLE, reached).await.expect("it comes there");
 }

@@ -119,8 +119,8 @@ async fn the_door_of_a_node_guards_a_programs_own_routes() {
         let router = Router::from(door.of(services.node.clone()).guard(routes, ()));
         post(&router, "/own", "{}").await
     };
-    assert_eq!(ask(&first.services).await.body, "done");
-    assert_eq!(ask(&second.services).await.code(), "not_alone");
+    assert_eq!(ask(first.services()).await.body, "done");
+    assert_eq!(ask(second.services()).await.code(), "not_alone");
 }
 
 #[tokio::test]

@@ -22,14 +22,25 @@ use tempfile::TempDir;
 use tower::ServiceExt;
 use tracing::subscriber::DefaultGuard;
 
-use crate::contract;
+use crate::{
+    cluster::pair::{self, Pair},
+    contract,
+};
 
-/// A node of its own in a directory of its own.
+const NEEDS_FILES: &str = "this test needs a data directory: name it in xtask/src/test/cluster.rs";
+
+/// A node of its own in a directory of its own. With `HANDFAST_TEST_STORAGE=postgres`, it is a
+/// standby that forwards to an owner over PostgreSQL.
 pub struct World {
     pub router: Router,
     pub config: Config,
-    pub services: Services,
+    nodes: Nodes,
     dir: TempDir,
+}
+
+enum Nodes {
+    Alone(Services),
+    Cluster(Pair),
 }
 
 /// What came back.
@@ -64,25 +75,50 @@ impl World {
         ];
         all.retain(|(own, _)| flags.iter().all(|(key, _)| key != own));
         all.extend(flags.iter().map(|(key, value)| ((*key).into(), (*value).into())));
-        Self::start(dir, Config::load(None, std::iter::empty(), &all).unwrap())
+        let config = Config::load(None, std::iter::empty(), &all).unwrap();
+        if !pair::is_wanted() {
+            return Self::start(dir, config);
+        }
+        assert!(!data.exists(), "{NEEDS_FILES}");
+        all.retain(|(key, _)| key != "data_dir");
+        let pair = Pair::new(all);
+        Self { router: pair.router(), config, nodes: Nodes::Cluster(pair), dir }
+    }
+
+    /// The node on a directory.
+    pub fn services(&self) -> &Services {
+        match &self.nodes {
+            Nodes::Alone(services) => services,
+            Nodes::Cluster(_) => panic!("{NEEDS_FILES}"),
+        }
     }
 
     /// The node once more, over its own log.
     pub async fn restart(self) -> Self {
-        self.restart_after(|_| {}).await
+        self.restart_with(|| {}).await
+    }
+
+    /// As [`World::restart`], and calls `meanwhile` while no node runs.
+    pub async fn restart_with(mut self, meanwhile: impl FnOnce()) -> Self {
+        let Nodes::Cluster(pair) = &mut self.nodes else {
+            return self.restart_after(|_| meanwhile()).await;
+        };
+        pair.restart(meanwhile).await;
+        self
     }
 
     /// As [`World::restart`], after something has been done to its data directory.
     pub async fn restart_after(self, change: impl FnOnce(&Path)) -> Self {
-        let Self { config, services, dir, .. } = self;
-        services.stop(Duration::ZERO).await;
+        self.services().stop(Duration::ZERO).await;
+        let Self { config, nodes: _stopped, dir, .. } = self;
         change(&config.data_dir);
         Self::start(dir, config)
     }
 
     fn start(dir: TempDir, config: Config) -> Self {
         let services = Services::start(&config, log_failed).unwrap();
-        Self { router: services.router(&config).into(), config, services, dir }
+        let router = services.router(&config).into();
+        Self { router, config, nodes: Nodes::Alone(services), dir }
     }
 
     pub async fn send(&self, request: Request<Body>) -> Answer {

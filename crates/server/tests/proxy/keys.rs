@@ -137,6 +137,24 @@ async fn equal_requests_at_once_have_one_effect_and_one_answer() {
     assert_eq!((shop.effects(), replayed), (1, 199));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn with_the_addresses_of_a_cluster_answers_outlast_the_owner() {
+    let Some(store) = crate::cluster::nodes::Store::new() else { return };
+    let (a, b) = (store.node("a", &[]).await, store.node("b", &[]).await);
+    let (shop, directory) = (Shop::open().await, TempDir::new().unwrap());
+    let nodes = Handfast::builder(&format!("{},{}", a.url, b.url)).build().unwrap();
+    let keys = KeysAt::Node(nodes, "shop".into());
+    let proxy = Running::start(&shop.url, directory.path(), keys, Rule::default()).await;
+    let first = proxy.ask("/orders", "k1", "tea").await;
+    assert!(first.starts_with("HTTP/1.1 201"), "{first}");
+    a.stop().await;
+    assert_eq!(body(&proxy.ask("/orders", "k1", "tea").await), body(&first));
+    assert!(body(&proxy.ask("/orders", "k2", "tea").await).starts_with("effect 002"));
+    assert_eq!(shop.effects(), 2);
+    proxy.stop().await;
+    b.stop().await;
+}
+
 #[tokio::test]
 async fn a_restart_repeats_answers_from_the_log() {
     let (shop, directory) = (Shop::open().await, TempDir::new().unwrap());

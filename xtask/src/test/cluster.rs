@@ -1,0 +1,79 @@
+//! Which tests of the server's API run again through a standby, over PostgreSQL.
+
+/// The suite that has them.
+pub const SUITE: &str = "handfast-server tests";
+/// Tells their harness to start a cluster.
+pub const SWITCH: (&str, &str) = ("HANDFAST_TEST_STORAGE", "postgres");
+/// Tests at a time. Each has two nodes, and all share the connections of one server.
+pub const THREADS: &str = "4";
+
+const MODULES: [&str; 22] = [
+    "api",
+    "bulk",
+    "calls",
+    "deadlocks",
+    "event_branches",
+    "events",
+    "fences",
+    "foretold",
+    "groups",
+    "keys",
+    "large_answers",
+    "lock_client",
+    "locks",
+    "operate",
+    "ordered",
+    "protocols",
+    "reservations",
+    "sagas",
+    "services",
+    "shown",
+    "steps",
+    "timeline",
+];
+
+/// The beginnings of the paths of tests that read or change the files of a data directory.
+const ON_FILES: &[&str] = &[
+    "events::damage::",
+    "events::operate::the_node_gives_the_space_of_deleted_events_back",
+    "api::a_damaged_transaction_does_not_stop_the_node",
+    "events::operate::a_clock_that_was_ahead_is_reported_until_an_operator_resets_it",
+    "events::operate::events_expire_by_when_they_were_appended",
+    "events::personal::a_lost_key_does_not_pass_for_a_forgotten_one",
+    "events::personal::forgetting_destroys_one_key_and_leaves_the_rest",
+    "events::personal::the_events_beside_one_with_a_lost_key_can_be_read",
+    "events::refusals::what_a_prepared_branch_relies_on_stays_until_it_ends",
+    "events::schemas::events_whose_schema_is_lost_are_not_misread",
+    "groups::a_damaged_event_that_is_not_for_the_group_holds_nobody_up",
+    "groups::a_group_stops_just_before_an_event_that_it_cannot_hand_out_and_says_so",
+    "groups::a_group_that_is_ahead_of_its_store_is_in_trouble",
+    "groups::a_parked_stream_stops_before_a_damaged_event_and_skips_nothing",
+    "groups::damage_in_an_event_that_is_handled_does_not_hold_up_its_parked_stream",
+    "protocols::after_a_loss_of_the_log_the_members_tell_how_a_run_ended",
+    "sagas::a_disk_that_does_not_take_it_is_no_bug",
+    "sagas::what_was_kept_without_limits_is_taken_again_and_runs",
+    "services::after_a_restart_too_what_is_aborted_in_line_is_not_called",
+];
+
+/// The same for tests that need their node in their own task: they read its log lines, or count on
+/// a request, its body or its end having arrived at once, with no socket in between.
+const IN_PROCESS: &[&str] = &[
+    "api::a_panic_is_answered_as_unknown",
+    "api::above_the_limit_requests_are_refused_at_once",
+    "bulk::all_pages_together_have_every_transaction_once",
+    "events::followers::the_places_of_followers_are_limited",
+    "events::followers::two_hundred_followers_get_all_events_and_free_their_places",
+    "events::limits::long_bodies_wait_for_memory_and_short_ones_do_not",
+    "events::limits::responses_that_nobody_reads_count_in_the_budget",
+    "locks::waiters_are_served_in_order_and_a_gone_one_is_passed_over",
+    "services::a_step_that_waits_in_line_is_not_called_once_it_is_aborted",
+    "services::no_more_calls_run_at_once_than_may",
+    "api::a_resource_that_is_away_aborts_and_the_answer_never_changes",
+    "steps::what_an_edit_carries_is_not_logged",
+];
+
+/// Whether the test with this path is one of them.
+pub fn has(test: &str) -> bool {
+    test.split_once("::").is_some_and(|(module, _)| MODULES.contains(&module))
+        && !ON_FILES.iter().chain(IN_PROCESS).any(|start| test.starts_with(start))
+}
