@@ -190,8 +190,11 @@ impl NodeLog for StoreLog {
         let open_ms = capped(before.open_ms.saturating_add(ms(passed))).cast_unsigned();
         let old = open_ms.checked_sub(kept).and_then(|ms| self.notes.range(..=ms).next_back());
         let (&from_ms, &old) = old.unwrap_or((&0, &0));
-        let since = self.notes.keys().next_back().map(|at| open_ms.saturating_sub(*at));
-        let noted = since.is_none_or(|since| since > kept / NOTES).then_some(open_ms);
+        // A note of the same position says nothing new, and would make an idle store grow.
+        let is_due = self.notes.last_key_value().is_none_or(|(at, position)| {
+            *position != before.position && open_ms.saturating_sub(*at) > kept / NOTES
+        });
+        let noted = is_due.then_some(open_ms);
         let (kind, from, at) = (self.kind, capped(from_ms), noted.map(capped));
         let position = capped(before.position);
         let args = [arg(&kind), arg(&from), arg(&at), arg(&position)];

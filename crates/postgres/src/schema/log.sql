@@ -127,6 +127,10 @@ CREATE FUNCTION {s}.note_age(_partition smallint, from_ms bigint, _open_ms bigin
 RETURNS void LANGUAGE sql AS $$
     DELETE FROM {s}.age WHERE partition = _partition AND open_ms < from_ms;
     INSERT INTO {s}.age SELECT _partition, _open_ms, _position WHERE _open_ms IS NOT NULL;
+    -- These are the only batches of an idle log, so it must not wait for the next regular removal.
+    DELETE FROM {s}.batch b
+        USING (SELECT max(number) AS last FROM {s}.batch WHERE partition = _partition) newest
+        WHERE b.partition = _partition AND b.number BETWEEN newest.last - 129 AND newest.last - 2;
 $$;
 
 CREATE FUNCTION {s}.release_stream(_kind smallint, _name bytea) RETURNS void LANGUAGE sql AS $$

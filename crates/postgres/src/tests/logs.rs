@@ -145,3 +145,16 @@ fn an_import_refuses_a_position_twice_and_leaves_a_log_that_does_not_open() {
     assert!(import.finish(Gap::None).unwrap_err().to_string().contains("position 1 twice"));
     assert!(to.open().map(drop).unwrap_err().to_string().contains("is not finished"));
 }
+
+#[test]
+fn an_idle_log_does_not_grow() {
+    let (bed, hour) = (Bed::new(), Duration::from_secs(3_600));
+    let mut log = open(&bed.take());
+    append(&mut *log, "a").unwrap();
+    for _ in 0..10 {
+        assert_eq!(log.aged(hour, 20 * hour).unwrap(), 0);
+    }
+    assert_eq!(count(&bed.0, "SELECT count(*) FROM {s}.age"), 1);
+    assert_eq!(count(&bed.0, "SELECT count(*) FROM {s}.batch WHERE partition = 1"), 2);
+    assert_eq!(log.aged(11 * hour, 20 * hour).unwrap(), 1);
+}
