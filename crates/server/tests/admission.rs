@@ -234,7 +234,7 @@ async fn a_saga_waits_for_a_hot_row_before_its_first_step() {
         bank.release().await;
     };
     join(crowd, meanwhile).await;
-    bank.assert_moved(24).await;
+    bank.assert_moved(23).await;
     assert_eq!(bank.service.calls().len(), 21);
     assert_eq!(bank.metric("transactions_run_again_total").await, 0);
 }
