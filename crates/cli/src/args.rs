@@ -26,11 +26,6 @@ use std::{path::PathBuf, time::SystemTime};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use self::time::since;
-#[cfg(feature = "demos")]
-pub use self::{
-    demo::{ClusterDemo, Decide, Demo, DemoPart, Demos, LocksDemo, SagaDemo, WorkerArgs},
-    proof::{Check, Lab, Sim, What},
-};
 pub use self::{
     backup::{Backup, BackupCommand, Restore},
     cluster::{Cluster, ClusterCommand, Store, StoreAt, StoreCommand},
@@ -47,6 +42,11 @@ pub use self::{
     stream::{Append, Change, Retain, Stream, StreamCommand, Which},
     subject::{Subject, SubjectCommand},
     tx::{Edit, Told, Tx, TxCommand, Wait, Whom},
+};
+#[cfg(feature = "demos")]
+pub use self::{
+    demo::{ClusterDemo, Decide, Demo, DemoPart, Demos, LocksDemo, SagaDemo, WorkerArgs},
+    proof::{Check, Lab, Sim, What},
 };
 use crate::exit::{Exit, Failure};
 

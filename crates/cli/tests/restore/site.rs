@@ -114,8 +114,7 @@ impl Site {
         let (shard, address) = launch(&args, &dir.path().join("shard.log"));
         let resources = [shop, format!("bank=http://{}", address.unwrap())];
         let api = Api(String::new());
-        let mut site =
-            Self { api, node: None, shard, resources, calls, _service: service, dir };
+        let mut site = Self { api, node: None, shard, resources, calls, _service: service, dir };
         site.start("data");
         site
     }
