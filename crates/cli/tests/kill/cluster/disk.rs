@@ -25,7 +25,7 @@ const FAIL: &str = "CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS $
 
 pub enum Disk {
     /// All new tables are in a small tmpfs.
-    Small { ballast: PathBuf, _holder: Child, _directory: TempDir },
+    Small { ballast: PathBuf, _holder: Box<Child>, _directory: TempDir },
     /// This process may not mount, so a trigger raises the error of a full disk.
     Pretended,
 }
@@ -43,7 +43,7 @@ impl Disk {
         sql(store, &format!("CREATE TABLESPACE small LOCATION '{path}/tables'")).await?;
         sql(store, "ALTER DATABASE postgres SET default_tablespace = small").await?;
         let ballast = PathBuf::from(path).join("ballast");
-        Ok(Self::Small { ballast, _holder: holder, _directory: directory })
+        Ok(Self::Small { ballast, _holder: Box::new(holder), _directory: directory })
     }
 
     pub async fn fill(&self, store: &str, schema: &str) -> Result<()> {
