@@ -111,7 +111,11 @@ fn site_agrees(mut site: Site, rounds: u64, token: u64) {
         refused += u32::from(api.begin(&again).1["code"] == "on_hold");
     }
     assert!(committed >= 10 && refused >= 5, "{committed} committed, {refused} refused");
-    assert_eq!(site.run(&["resource", "reconcile", "events"]).0, 0);
+    // Transfers that were undecided at the backup cannot be compared, and the command says so.
+    let (code, out, _) = site.run(&["resource", "reconcile", "events", "--json"]);
+    let compared: serde_json::Value = serde_json::from_str(&out).unwrap();
+    assert_eq!(compared["found"], json!([]), "{out}");
+    assert_eq!(code, i32::from(compared.get("undecided").is_some()), "{out}");
     assert_eq!(api.acquire("l0").unwrap().1["code"], "on_hold");
     assert_eq!(api.begin_key("new").unwrap().1["code"], "on_hold");
 
