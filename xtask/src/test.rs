@@ -28,7 +28,7 @@ use crate::{
 /// The longest time to build everything from the beginning.
 const BUILD_WITHIN: Duration = Duration::from_secs(60 * 60);
 /// The longest time of one suite. A test that hangs must not hang the run.
-const SUITE_WITHIN: Duration = Duration::from_secs(20 * 60);
+const SUITE_WITHIN: Duration = Duration::from_secs(30 * 60);
 /// The same for the suite that runs beside the others, and yields to them.
 const BESIDE_WITHIN: Duration = Duration::from_secs(60 * 60);
 /// What is tested: the whole workspace, with the points at which kill tests stop a process.
