@@ -262,4 +262,3 @@ pub fn a_full_log_keeps_every_batch_whole_or_not_at_all<L: Log>(engine: Engine<'
     assert_eq!(open_names(&mut log).len() as u64, 1 + acknowledged);
     assert_eq!(read(&mut log, &format!("b{acknowledged}")), [], "the refused batch");
 }
-

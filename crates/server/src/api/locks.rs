@@ -199,4 +199,3 @@ async fn list(
 async fn waits(State(api): State<Api>) -> Result<Json<wire::LockWaits>, Problem> {
     Ok(Json(api.locks().waits().await?))
 }
-
