@@ -20,10 +20,23 @@ pub enum Work {
     Events(String),
 }
 
+impl Work {
+    /// A session branch: the application sends the statements and prepares them, so the node has
+    /// none.
+    pub fn session() -> Self {
+        Self::Sql(Sql::default())
+    }
+
+    /// Whether this is a [session branch](Self::session).
+    pub fn is_session(&self) -> bool {
+        matches!(self, Self::Sql(sql) if sql.statements.is_empty())
+    }
+}
+
 /// Statements, run in order in one local transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Sql {
-    /// At least one, at most as many as the server's setting allows.
+    /// At most as many as the server's setting allows; none in a [session](Work::session).
     pub statements: Vec<Statement>,
     /// The database's default if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -21,6 +21,8 @@ pub struct Capabilities {
     pub converts_texts: bool,
     /// It may tell a [name](crate::InDoubt::peer) by which it takes part in commit protocols.
     pub may_have_peers: bool,
+    /// An application can prepare a [session branch](crate::Participant::session) there.
+    pub takes_sessions: bool,
 }
 
 impl Capabilities {
@@ -31,11 +33,12 @@ impl Capabilities {
         runs_sql: false,
         converts_texts: false,
         may_have_peers: false,
+        takes_sessions: false,
     };
 
     const CLAIMED: Self = Self { keeps_claims: true, ..Self::NONE };
     pub(crate) const HTTP: Self = Self { may_have_peers: true, ..Self::CLAIMED };
-    pub(crate) const MYSQL: Self = Self { runs_sql: true, ..Self::CLAIMED };
+    pub(crate) const MYSQL: Self = Self { runs_sql: true, takes_sessions: true, ..Self::CLAIMED };
     pub(crate) const POSTGRES: Self = Self { converts_texts: true, ..Self::MYSQL };
     pub(crate) const SERVICE: Self = Self { takes_calls: true, ..Self::NONE };
 

@@ -16,6 +16,7 @@ mod postgres;
 mod refusal;
 mod secret;
 pub mod service;
+mod session;
 mod sql;
 pub mod table;
 pub mod tls;
@@ -40,6 +41,7 @@ use refusal::WRONG_WORK;
 pub use refusal::refusal;
 pub use secret::Secret;
 pub use service::{Absent, ServiceCall, ServiceSettings};
+pub use session::SessionSql;
 pub use trial::try_branch;
 
 /// A future that an adapter returns; boxed, so that adapters of all kinds fit one map.
@@ -97,6 +99,30 @@ pub trait Participant: Send + Sync {
         let _ = (branch, work, within);
         let why = "it cannot keep a branch open without preparing it";
         Box::pin(async move { Prepared::no(refusal(WRONG_WORK, Cause::Request, why)) })
+    }
+
+    /// The statements with which an application does and prepares a session branch in its own
+    /// connection. They make the database end unprepared work after about `within`.
+    fn session(
+        &self,
+        branch: Branch,
+        within: Duration,
+    ) -> Pending<'_, Result<SessionSql, Refusal>> {
+        let _ = (branch, within);
+        Box::pin(async { Err(session::not_taken()) })
+    }
+
+    /// Looks whether the application has prepared a session branch. Never `Vote::No`: it may still
+    /// prepare, so anything but a yes must be followed by [`Participant::abort_session`].
+    fn session_vote(&self, branch: Branch, within: Duration) -> Pending<'_, Prepared> {
+        let _ = (branch, within);
+        Box::pin(async { Prepared::lost(session::not_taken()) })
+    }
+
+    /// Rolls a session branch back. `Ack::Finished` only when nothing is prepared under its id, and
+    /// nothing that the application sends later can be.
+    fn abort_session(&self, branch: BranchId, proof: Proof) -> Pending<'_, Ack> {
+        self.abort(branch, proof)
     }
 
     /// Commits a prepared branch. `Ack::Finished` only with proof that it is committed.

@@ -31,6 +31,7 @@ mod raw_json;
 mod saga;
 mod schema;
 mod service;
+mod session;
 mod snapshot;
 mod subject;
 pub mod template;
@@ -53,6 +54,7 @@ pub use raw_json::*;
 pub use saga::*;
 pub use schema::*;
 pub use service::*;
+pub use session::*;
 pub use snapshot::*;
 pub use subject::*;
 pub use transaction::*;
@@ -91,6 +93,11 @@ pub struct BeginTransaction {
     /// `deadline_ms` is over. Steps are done at once; branches that prepare do so after `:commit`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub open: bool,
+    /// Who runs this open transaction: 1 to 64 letters, digits and `. _ - :`, new for each run of
+    /// the caller's code. A second run under the same gid is then refused instead of joining the
+    /// first.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
     /// The time in which the transaction must be decided; otherwise it aborts. If absent, there is
     /// no limit, but 60 s for `open`, and for `hold` with steps. `timeout_ms` limits only the votes
     /// of branches that prepare.
