@@ -11,7 +11,7 @@
 //! durable before the first call leaves.
 
 use alloc::{boxed::Box, string::String, vec::Vec};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::{transaction::Index, vote::Proof, work::Work};
 
@@ -106,7 +106,22 @@ pub struct Planned {
     #[serde(default = "Patience::until_done", skip_serializing_if = "Patience::is_until_done")]
     pub persistence: Patience,
     /// What it does.
+    #[serde(serialize_with = "write_work")]
     pub work: Work,
+}
+
+/// Writes a session branch without the field `statements`, which older programs require. They must
+/// not read it from any storage: they would take it for a branch with nothing to do, and commit.
+fn write_work<S: Serializer>(work: &Work, to: S) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    #[serde(rename_all = "snake_case")]
+    enum Session {
+        Sql {},
+    }
+    match work.is_session() {
+        true => Session::Sql {}.serialize(to),
+        false => work.serialize(to),
+    }
 }
 
 impl From<Work> for Planned {
@@ -336,6 +351,11 @@ impl Plan {
         planned.is_some_and(|planned| {
             planned.kind == Kind::Prepare && matches!(planned.work, Work::Calls(_))
         })
+    }
+
+    /// Whether a branch is a [session](Work::session): its application prepares it.
+    pub fn is_session(&self, branch: Index) -> bool {
+        self.branches.get(usize::from(branch)).is_some_and(|planned| planned.work.is_session())
     }
 
     /// The retries of a step or reservation. A reservation has no more time than the votes.

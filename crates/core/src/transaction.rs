@@ -43,6 +43,7 @@
 //!   that its gid keeps its answer.
 //! * A transaction of one branch that can prove its outcome commits in one phase. `Delegated` is
 //!   forced first, so that after a crash the branch is asked for its outcome, and never run again.
+//! * A branch that its application prepares may be prepared as soon as it is added: see `session`.
 //! * After a collision with others (a deadlock, a lock wait) the run is rolled back, and the
 //!   transaction runs again under another run id, as long as nothing is recorded: see `again`.
 //! * A run with a commit protocol is never delegated, held or read-only. Its coordinator aborts it
@@ -64,6 +65,7 @@ mod messages;
 mod operate;
 mod paxos;
 mod peers;
+mod session;
 mod state;
 mod steps;
 mod tell;

@@ -29,7 +29,7 @@ impl Work {
 
     /// Whether this is a [session branch](Self::session).
     pub fn is_session(&self) -> bool {
-        matches!(self, Self::Sql(sql) if sql.statements.is_empty())
+        *self == Self::session()
     }
 }
 
@@ -37,6 +37,7 @@ impl Work {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Sql {
     /// At most as many as the server's setting allows; none in a [session](Work::session).
+    #[serde(default)]
     pub statements: Vec<Statement>,
     /// The database's default if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]

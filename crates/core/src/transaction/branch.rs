@@ -10,7 +10,8 @@ use crate::{plan::Kind, vote::Vote};
 pub enum BranchState {
     /// Its turn has not come.
     Waiting,
-    /// It was asked to prepare, to do or to try, and has given no final answer.
+    /// It was asked to prepare, to do or to try, and has given no final answer. Also a session
+    /// branch until its vote is checked.
     Working,
     /// It voted yes, and nothing is decided.
     Prepared,
@@ -158,7 +159,7 @@ impl Voting {
             (Kind::Deliver, _) => BranchState::Waiting,
             (Kind::Step, Some(Vote::Yes(_))) => BranchState::Done,
             (Kind::Step, None) if !is_begun && may_be_done => BranchState::InDoubt,
-            (_, None) if !is_begun => BranchState::Waiting,
+            (_, None) if !is_begun && !self.is_session(at) => BranchState::Waiting,
             (_, None) if is_stuck => BranchState::Stuck,
             (_, vote) => BranchState::voted(vote),
         }

@@ -17,7 +17,8 @@ use crate::{
 /// in bounded time. If the participant is silent, it answers `Lost` or `Unknown`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Effect {
-    /// Let a branch do its work and vote.
+    /// Let a branch do its work and vote. For a [session](Work::session): check that it is
+    /// prepared.
     Prepare {
         /// The run.
         run: RunId,
@@ -49,7 +50,8 @@ pub enum Effect {
         /// The branch is open, not prepared: its commit is the decision.
         one_phase: bool,
     },
-    /// Roll back a branch, after stopping its work if that is still running.
+    /// Roll back a branch, after stopping its work if that is still running. A
+    /// [session](super::Known::is_session) must also be barred from preparing later.
     Abort {
         /// The run.
         run: RunId,
@@ -171,7 +173,7 @@ pub enum Answer {
     Aborted(Reason),
     /// All branches voted yes. The transaction waits for the caller's `:commit` or `:abort`.
     Held,
-    /// The branch was added. It starts after the caller's `:commit`.
+    /// The branch was added. It starts after the caller's `:commit`; a session may begin now.
     Added,
     /// The added step is done, with this output.
     Done(Proof),

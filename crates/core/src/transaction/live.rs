@@ -303,6 +303,10 @@ impl Voting {
                 // The output of a step is recorded already.
                 Some(Vote::Yes(_)) if is_step => (Voted::Yes, Proof::default()),
                 Some(Vote::Yes(proof)) => (Voted::Yes, proof.clone()),
+                // Its application may still prepare it.
+                None | Some(Vote::No(_)) if self.is_session(at as Index) => {
+                    (Voted::Unknown, Proof::default())
+                }
                 Some(Vote::ReadOnly) => (Voted::ReadOnly, Proof::default()),
                 Some(Vote::No(_)) => (Voted::No, Proof::default()),
                 Some(Vote::Lost(_)) => (Voted::Unknown, Proof::default()),

@@ -55,6 +55,7 @@ impl Step<'_> {
             Fate::Heuristic(_) => true,
             // A database may answer that it cannot tell how the branch ended. Other participants
             // lose nothing.
+            Fate::Stuck(_) if known.is_session(*branch) => known.decision == Some(Decision::Commit),
             Fate::Stuck(_) => known.lost_work(*branch).is_some(),
             _ => false,
         };
@@ -62,6 +63,10 @@ impl Step<'_> {
         let lost: Vec<_> = indices(known).filter(is_meant).filter(is_lost).collect();
         let refused = match &known.decision {
             _ if known.finished || lost.is_empty() => Some("no branch of it is lost"),
+            Some(Decision::Commit) if lost.iter().any(|branch| known.is_session(*branch)) => Some(
+                "a session branch cannot run again, since only its application knew its \
+                 statements: do its work by hand, and resolve it",
+            ),
             Some(Decision::Commit) => {
                 let is_kept = lost.iter().all(|branch| known.lost_work(*branch).is_some());
                 (!is_kept).then_some("the log does not hold what the branch did")

@@ -45,6 +45,9 @@ impl Step<'_> {
             let there = plan.and_then(|plan| plan.branches.get(at));
             voting.branches[at].resource == branch.resource && there == Some(&branch.planned)
         };
+        if let Some(why) = voting.refuses_sessions().filter(|_| branch.planned.work.is_session()) {
+            return self.reply(request, Answer::WrongState(why));
+        }
         match at {
             Some(at) if is_same(at) => self.attend_added(request, super::index(at)),
             Some(_) => self.reply(request, Answer::OtherContent),

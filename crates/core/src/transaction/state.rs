@@ -237,9 +237,9 @@ impl Known {
     }
 
     /// The statements of a branch that its database may have lost. Such a branch waits for an
-    /// operator.
+    /// operator. `None` for a session branch: only its application knew them.
     pub fn lost_work(&self, branch: Index) -> Option<Arc<Sql>> {
-        let told = self.branches.get(usize::from(branch))?;
+        let told = self.branches.get(usize::from(branch)).filter(|_| !self.is_session(branch))?;
         let planned = || match &self.plan.as_ref()?.branches.get(usize::from(branch))?.work {
             Work::Sql(sql) => Some(Arc::new(sql.clone())),
             Work::Keys(_) | Work::Calls(_) | Work::Events(_) => None,

@@ -149,6 +149,7 @@ impl Display for Branch {
 impl Display for Planned {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         f.write_str(match self.kind {
+            Kind::Prepare if self.work.is_session() => "session",
             Kind::Prepare => "prepare",
             Kind::Step => "step",
             Kind::Deliver => "deliver",

@@ -70,6 +70,9 @@ pub const MIGRATIONS: &[&str] = &[
     "
     -- A parameter of a statement in a record may be a list.
 ",
+    "
+    -- A branch in a plan may be a session, which its application prepares.
+",
 ];
 
 /// Migrates the database at `file` through `migrations`, all of them or none; returns whether it
