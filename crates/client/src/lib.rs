@@ -60,6 +60,7 @@ mod saga;
 mod shard;
 #[cfg(feature = "signature")]
 pub mod signature;
+mod sql_file;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod transaction;

@@ -27,22 +27,15 @@ pub enum Dialect {
 ///
 /// It locks the row of the lock until the transaction ends, also if the token is the same again.
 pub fn statement(dialect: Dialect) -> &'static str {
-    match dialect {
-        Dialect::Postgres => {
-            "INSERT INTO handfast_fence (lock_name, token) VALUES ($1, $2) ON CONFLICT (lock_name) \
-             DO UPDATE SET previous = handfast_fence.token, token = excluded.token"
-        }
+    // Each is one line, because `handfast lock guard` prints it in a comment.
+    let line = match dialect {
+        Dialect::Postgres => include_str!("fence/postgres.sql"),
         // The assignments run in this order. The name is always stored in the same encoding,
         // whatever the connection's is.
-        Dialect::Mysql => {
-            "INSERT INTO handfast_fence (lock_name, token) VALUES (CONVERT(? USING utf8mb4), ?) \
-             ON DUPLICATE KEY UPDATE previous = token, token = ?"
-        }
-        Dialect::Sqlite => {
-            "INSERT INTO handfast_fence (lock_name, token) VALUES (?, ?) ON CONFLICT (lock_name) \
-             DO UPDATE SET previous = handfast_fence.token, token = excluded.token"
-        }
-    }
+        Dialect::Mysql => include_str!("fence/mysql.sql"),
+        Dialect::Sqlite => include_str!("fence/sqlite.sql"),
+    };
+    line.trim_ascii_end()
 }
 
 impl Fence {

@@ -13,10 +13,7 @@ use std::{
 
 use rusqlite::params;
 
-use super::{
-    Call, Connection, Error, PRUNE_MAX, Row, Settled, Transaction, Verdict,
-    sql::{CLAIM, MARK, PRUNE_SQLITE, TAKE_BACK, WRITE},
-};
+use super::{Call, Connection, Error, PRUNE_MAX, Row, Settled, Transaction, Verdict, sql::SQLITE};
 
 /// [`barrier::run`](super::run) as a blocking function.
 ///
@@ -75,7 +72,7 @@ impl Transaction for rusqlite::Transaction<'_> {
     }
 
     async fn claim(&mut self, call: &Call, now_ms: i64) -> Result<Row, Error> {
-        let mut claim = self.prepare_cached(CLAIM).map_err(failed)?;
+        let mut claim = self.prepare_cached(SQLITE.claim).map_err(failed)?;
         let row = |row: &rusqlite::Row<'_>| {
             Ok(Row {
                 begun: row.get(0)?,
@@ -88,22 +85,22 @@ impl Transaction for rusqlite::Transaction<'_> {
     }
 
     async fn write(&mut self, call: &Call, row: &Row) -> Result<(), Error> {
-        let mut write = self.prepare_cached(WRITE).map_err(failed)?;
+        let mut write = self.prepare_cached(SQLITE.write).map_err(failed)?;
         let Row { begun, begun_answer, ended, ended_answer } = row;
         let params = params![begun, begun_answer, ended, ended_answer, call.gid(), call.branch()];
         if write.exists(params).map_err(failed)? { Ok(()) } else { Err(Error::Ended) }
     }
 
     async fn mark(&mut self) -> Result<(), Error> {
-        self.execute_batch(MARK).map_err(failed)
+        self.execute_batch(SQLITE.mark).map_err(failed)
     }
 
     async fn take_back(&mut self) -> Result<(), Error> {
-        self.execute_batch(TAKE_BACK).map_err(failed)
+        self.execute_batch(SQLITE.take_back).map_err(failed)
     }
 
     async fn prune(&mut self, before_ms: i64) -> Result<u64, Error> {
-        let gone = self.execute(PRUNE_SQLITE, params![before_ms, PRUNE_MAX as i64]);
+        let gone = self.execute(SQLITE.prune, params![before_ms, PRUNE_MAX as i64]);
         gone.map(|gone| gone as u64).map_err(failed)
     }
 }

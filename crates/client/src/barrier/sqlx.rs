@@ -12,7 +12,7 @@ use super::{Error, Row};
 /// Implements the barrier for the transactions of one database. It is a macro because a generic
 /// implementation for all databases of sqlx would have more trait bounds than code.
 macro_rules! transaction {
-    ($database:ty, $connection:ty, $claim:ident, $write:expr, $prune:expr) => {
+    ($database:ty, $connection:ty, $claim:ident, $sql:ident) => {
         impl crate::barrier::Connection for $connection {
             type Ref<'t> = &'t mut Self;
         }
@@ -29,7 +29,7 @@ macro_rules! transaction {
             }
 
             async fn write(&mut self, call: &Call, row: &Row) -> Result<(), Error> {
-                let write = sqlx::query($write).bind(&row.begun).bind(&row.begun_answer);
+                let write = sqlx::query($sql.write).bind(&row.begun).bind(&row.begun_answer);
                 let write = write.bind(&row.ended).bind(&row.ended_answer);
                 let write = write.bind(call.gid()).bind(call.branch());
                 let written = write.execute(&mut **self).await.map_err(failed)?;
@@ -37,18 +37,18 @@ macro_rules! transaction {
             }
 
             async fn mark(&mut self) -> Result<(), Error> {
-                let mark = sqlx::raw_sql(crate::barrier::sql::MARK);
+                let mark = sqlx::raw_sql($sql.mark);
                 mark.execute(&mut **self).await.map_err(failed).map(drop)
             }
 
             async fn take_back(&mut self) -> Result<(), Error> {
-                let take_back = sqlx::raw_sql(crate::barrier::sql::TAKE_BACK);
+                let take_back = sqlx::raw_sql($sql.take_back);
                 take_back.execute(&mut **self).await.map_err(failed).map(drop)
             }
 
             async fn prune(&mut self, before_ms: i64) -> Result<u64, Error> {
                 let most = crate::barrier::PRUNE_MAX as i64;
-                let prune = sqlx::query($prune).bind(before_ms).bind(most);
+                let prune = sqlx::query($sql.prune).bind(before_ms).bind(most);
                 Ok(prune.execute(&mut **self).await.map_err(failed)?.rows_affected())
             }
         }

@@ -7,6 +7,7 @@
 use sqlx::{Connection as _, Pool, Transaction, pool::PoolConnection};
 
 use super::{Connection, Error, Projection, database::Dialect};
+use crate::sql_file::part;
 
 /// With its version, the name of a table must fit into PostgreSQL's 63 bytes.
 const NAME_BYTES_MAX: usize = 48;
@@ -81,23 +82,14 @@ pub(super) async fn open<P: Projection>(
     }
     let mut db = pool.acquire().await?;
     let mut tx = alone(&mut db).await?;
-    let create = format!(
-        "CREATE TABLE IF NOT EXISTS handfast_projection (name varchar(64) NOT NULL, version bigint \
-         NOT NULL, position bigint NOT NULL, state varchar(16) NOT NULL, table_names text NOT \
-         NULL, PRIMARY KEY (name, version)) {}",
-        P::Database::ENGINE
-    );
-    P::Database::run(&mut tx, create).await?;
-    let all = select::<P>(&mut tx, "").await?;
+    run::<P>(&mut tx, "schema", &[]).await?;
+    let all = select::<P>(&mut tx, "all").await?;
     check_others::<P>(&all)?;
     if !all.iter().any(|row| row.name == P::NAME && row.version == P::VERSION) {
         // In MySQL, a crash may have left them.
         drop_tables::<P>(&mut tx, P::TABLES, P::VERSION).await?;
         projection.create(&mut tx).await.map_err(Error::Create)?;
-        let (name, version, tables) = (P::NAME, P::VERSION, P::TABLES.join(" "));
-        let values = format!("('{name}', {version}, 0, 'building', '{tables}')");
-        P::Database::run(&mut tx, format!("INSERT INTO handfast_projection VALUES {values}"))
-            .await?;
+        run::<P>(&mut tx, "insert", &[("{tables}", &P::TABLES.join(" "))]).await?;
     }
     let row = lock::<P>(&mut tx).await?;
     tx.commit().await?;
@@ -124,11 +116,10 @@ fn check_others<P: Projection>(all: &[Row]) -> Result<(), Error> {
 
 /// Locks the row of this version until the transaction ends.
 pub(super) async fn lock<P: Projection>(db: &mut Connection<P>) -> Result<Row, Error> {
-    let locked = format!("{} {}", rows::<P>("="), P::Database::FOR_UPDATE);
-    match select::<P>(db, &locked).await?.pop() {
+    match select::<P>(db, "lock").await?.pop() {
         Some(row) if row.state != State::Replaced => Ok(row),
         _ => {
-            check_others::<P>(&select::<P>(db, "").await?)?;
+            check_others::<P>(&select::<P>(db, "all").await?)?;
             Err(Error::Setup("its row in `handfast_projection` was deleted".into()))
         }
     }
@@ -136,18 +127,15 @@ pub(super) async fn lock<P: Projection>(db: &mut Connection<P>) -> Result<Row, E
 
 /// Ends the earlier versions when the transaction commits. Returns how far they have come.
 pub(super) async fn replace<P: Projection>(db: &mut Connection<P>) -> Result<u64, Error> {
-    let earlier = rows::<P>("<");
-    let locked = select::<P>(db, &format!("{earlier} {}", P::Database::FOR_UPDATE)).await?;
-    P::Database::run(db, format!("UPDATE handfast_projection SET state = 'replaced' {earlier}"))
-        .await?;
+    let locked = select::<P>(db, "lock_earlier").await?;
+    run::<P>(db, "replace", &[]).await?;
     Ok(locked.iter().map(|row| row.position).max().unwrap_or(0))
 }
 
 /// Writes the row of this version, which must be locked.
 pub(super) async fn write<P: Projection>(db: &mut Connection<P>, row: &Row) -> Result<(), Error> {
-    let set = format!("position = {}, state = '{}'", row.position, row.state.name());
-    P::Database::run(db, format!("UPDATE handfast_projection SET {set} {}", rows::<P>("=")))
-        .await?;
+    let position = row.position.to_string();
+    run::<P>(db, "write", &[("{position}", &position), ("{state}", row.state.name())]).await?;
     Ok(())
 }
 
@@ -155,30 +143,22 @@ pub(super) async fn write<P: Projection>(db: &mut Connection<P>, row: &Row) -> R
 pub(super) async fn swap<P: Projection>(pool: &Pool<P::Database>) -> Result<Row, Error> {
     let mut db = pool.acquire().await?;
     let mut tx = alone(&mut db).await?;
-    let quoted = |name: &str| format!("{0}{name}{0}", P::Database::QUOTE);
     let row = lock::<P>(&mut tx).await?;
     if row.state == State::Swapping {
         for name in P::TABLES {
-            let show = P::Database::show(&quoted(name), &table(name, P::VERSION));
-            P::Database::run(&mut tx, show).await?;
+            let table = table(name, P::VERSION);
+            run::<P>(&mut tx, "show", &[("{view}", name), ("{table}", &table)]).await?;
         }
-        for old in select::<P>(&mut tx, &rows::<P>("<")).await? {
+        for old in select::<P>(&mut tx, "earlier").await? {
             for name in &old.tables {
                 if !row.tables.contains(name) {
-                    let drop = format!("DROP VIEW IF EXISTS {}", quoted(name));
-                    P::Database::run(&mut tx, drop).await?;
+                    run::<P>(&mut tx, "drop_view", &[("{view}", name)]).await?;
                 }
             }
             drop_tables::<P>(&mut tx, &old.tables, old.version).await?;
         }
         // Not the position: in MySQL, the row is not locked any more.
-        let end = format!(
-            "DELETE FROM handfast_projection {}; \
-             UPDATE handfast_projection SET state = 'live' {} AND state = 'swapping'",
-            rows::<P>("<"),
-            rows::<P>("="),
-        );
-        P::Database::run(&mut tx, end).await?;
+        run::<P>(&mut tx, "finish", &[]).await?;
     }
     tx.commit().await?;
     Ok(Row { state: State::Live, ..row })
@@ -190,7 +170,7 @@ async fn alone<D: Dialect>(db: &mut PoolConnection<D>) -> sqlx::Result<Transacti
         db.close_on_drop();
     }
     let mut tx = db.begin_with(D::BEGIN).await?;
-    match D::run(&mut tx, D::LOCK.into()).await? == [["1"]] {
+    match D::run(&mut tx, part(D::FILE, "alone").into()).await? == [["1"]] {
         true => Ok(tx),
         false => Err(sqlx::Error::Protocol("another projection is changing its tables".into())),
     }
@@ -203,20 +183,24 @@ async fn drop_tables<P: Projection>(
 ) -> sqlx::Result<()> {
     // Later tables may refer to earlier ones.
     for name in names.iter().rev() {
-        let drop = format!("DROP TABLE IF EXISTS {}", table(name.as_ref(), version));
-        P::Database::run(db, drop).await?;
+        run::<P>(db, "drop_table", &[("{table}", &table(name.as_ref(), version))]).await?;
     }
     Ok(())
 }
 
-/// Selects the versions of this projection that compare so with this one.
-fn rows<P: Projection>(comparison: &str) -> String {
-    format!("WHERE name = '{}' AND version {comparison} {}", P::NAME, P::VERSION)
+/// Runs a part of the dialect's file for this version, with further words replaced.
+async fn run<P: Projection>(
+    db: &mut Connection<P>,
+    name: &str,
+    words: &[(&str, &str)],
+) -> sqlx::Result<Vec<Vec<String>>> {
+    let sql = part(P::Database::FILE, name).replace("{name}", P::NAME);
+    let sql = sql.replace("{version}", &P::VERSION.to_string());
+    P::Database::run(db, words.iter().fold(sql, |sql, (word, by)| sql.replace(word, by))).await
 }
 
-async fn select<P: Projection>(db: &mut Connection<P>, which: &str) -> Result<Vec<Row>, Error> {
-    let columns = "name, version, position, state, table_names";
-    let rows = P::Database::run(db, format!("SELECT {columns} FROM handfast_projection {which}"));
+async fn select<P: Projection>(db: &mut Connection<P>, name: &str) -> Result<Vec<Row>, Error> {
+    let rows = run::<P>(db, name, &[]);
     let rows: Option<_> = rows.await?.iter().map(|columns| Row::read(columns)).collect();
     rows.ok_or_else(|| Error::Setup("`handfast_projection` has a row that cannot be read".into()))
 }

@@ -1,0 +1,26 @@
+-- name: claim
+-- Parameters: gid, branch, and twice the time in ms. It changes 1 row if it inserts, and 2 if it
+-- updates, even if the client counts found rows, because `calls` always changes. `INSERT IGNORE`
+-- would take a shared lock on an existing row, and two transactions with one would deadlock.
+INSERT INTO handfast_barrier (gid, branch, seen_ms) VALUES (?, ?, ?)
+    ON DUPLICATE KEY UPDATE calls = calls + 1, seen_ms = ?;
+
+-- name: read
+-- After a claim that updated. It sees the newest state even if the transaction's snapshot is older,
+-- because the transaction itself has updated the row.
+SELECT begun, begun_answer, ended, ended_answer FROM handfast_barrier WHERE gid = ? AND branch = ?;
+
+-- name: mark
+SAVEPOINT handfast_barrier;
+
+-- name: take_back
+ROLLBACK TO SAVEPOINT handfast_barrier;
+
+-- name: write
+-- It must change one row.
+UPDATE handfast_barrier SET begun = ?, begun_answer = ?, ended = ?, ended_answer = ?
+    WHERE gid = ? AND branch = ?;
+
+-- name: prune
+-- Parameters: a time in ms, the most rows.
+DELETE FROM handfast_barrier WHERE seen_ms < ? ORDER BY seen_ms LIMIT ?;

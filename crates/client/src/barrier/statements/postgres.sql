@@ -1,0 +1,23 @@
+-- name: claim
+-- Parameters: gid, branch, the time in ms. The update locks a row that exists. `DO NOTHING` would
+-- not, and a select would not see what other transactions commit while the insert waits for them.
+INSERT INTO handfast_barrier AS b (gid, branch, seen_ms) VALUES ($1, $2, $3)
+    ON CONFLICT (gid, branch) DO UPDATE SET calls = b.calls + 1, seen_ms = excluded.seen_ms
+    RETURNING begun, begun_answer, ended, ended_answer;
+
+-- name: mark
+SAVEPOINT handfast_barrier;
+
+-- name: take_back
+ROLLBACK TO SAVEPOINT handfast_barrier;
+
+-- name: write
+-- It must return one row.
+UPDATE handfast_barrier SET begun = $1, begun_answer = $2, ended = $3, ended_answer = $4
+    WHERE gid = $5 AND branch = $6 RETURNING calls;
+
+-- name: prune
+-- Parameters: a time in ms, the most rows. A locked row is skipped: its call sets a new `seen_ms`.
+DELETE FROM handfast_barrier WHERE (gid, branch) IN
+    (SELECT gid, branch FROM handfast_barrier WHERE seen_ms < $1
+    ORDER BY seen_ms LIMIT $2 FOR UPDATE SKIP LOCKED) RETURNING calls;
