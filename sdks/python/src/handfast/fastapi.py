@@ -1,0 +1,75 @@
+"""Handlers for Handfast's calls in FastAPI."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from fastapi import Request, Response
+from fastapi.concurrency import run_in_threadpool
+from pydantic import BaseModel
+
+from ._call import Call
+from ._db import is_async_source
+from ._http import of_asgi
+from ._steps import BaseSteps, Work
+
+__all__ = ["Steps"]
+
+Endpoint = Callable[..., Awaitable[Response]]
+
+
+class Steps(BaseSteps):
+    """Makes endpoints with the signature check, a transaction and the barrier."""
+
+    def handler(self, work: Callable[..., object]) -> Endpoint:
+        """Makes an endpoint of `work(call, db, ...)`. FastAPI fills in the further parameters.
+
+        The work returns its response as a JSON value or a model, or raises `Refused`.
+        It is `async def` if the database is asynchronous, and otherwise runs in a thread.
+        """
+        is_async = inspect.iscoroutinefunction(work)
+        if is_async != is_async_source(self._database):
+            wanted = "def" if is_async else "async def"
+            raise TypeError(f"`{work.__name__}` does not fit its database: write `{wanted}`")
+
+        async def endpoint(handfast_request: Request, **arguments: Any) -> Response:
+            def run(call: Call, db: Any) -> object:
+                return _plain(work(call, db, **arguments))
+
+            async def run_async(call: Call, db: Any) -> object:
+                running: Any = work(call, db, **arguments)
+                return _plain(await running)
+
+            return await self._endpoint(handfast_request, run_async if is_async else run)
+
+        endpoint.__name__, endpoint.__doc__ = work.__name__, work.__doc__
+        vars(endpoint)["__signature__"] = _signature(work)
+        return endpoint
+
+    async def ask(self, request: Request) -> Response:
+        """The endpoint that tells Handfast whether an outbox's transaction has committed."""
+        return await self._endpoint(request, None)
+
+    async def _endpoint(self, request: Request, work: Work | None) -> Response:
+        read = of_asgi(request.scope, await request.body())
+        if is_async_source(self._database):
+            response = await self.respond_async(read, work)
+        else:
+            response = await run_in_threadpool(self.respond, read, work)
+        return Response(response.body, response.status, dict(response.headers))
+
+
+def _plain(answer: object) -> object:
+    if isinstance(answer, BaseModel):
+        return answer.model_dump_json(by_alias=True).encode()
+    return answer
+
+
+def _signature(work: Callable[..., object]) -> inspect.Signature:
+    """What FastAPI sees: the request in the place of `call` and `db`."""
+    keyword = inspect.Parameter.KEYWORD_ONLY
+    further = list(inspect.signature(work, eval_str=True).parameters.values())[2:]
+    request = inspect.Parameter("handfast_request", keyword, annotation=Request)
+    return inspect.Signature([request, *(each.replace(kind=keyword) for each in further)])

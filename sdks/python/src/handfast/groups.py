@@ -1,0 +1,216 @@
+"""Consumer groups share events among workers. Each event is handled at least once."""
+
+from __future__ import annotations
+
+import logging
+import os
+import socket
+import time
+import uuid
+from collections import deque
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Literal, Protocol, TypedDict
+
+from ._db import blocking, resolved
+from ._io import Backoff, block
+from ._link import Link, escape, millis, present
+from ._renewal import Renewal, may_pass
+from .errors import HandfastError, ProblemError, Unknown
+from .events import Event
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+    from .client import AsyncHandfast, Handfast
+
+__all__ = ["AsyncGroup", "Group", "Settings", "Stop", "WorkerOptions"]
+
+_log = logging.getLogger("handfast")
+# How long one request waits for events, and so how soon an idle worker stops.
+_WAIT = 1.0
+
+
+class Stop(Protocol):
+    """An event of `threading` or `asyncio`."""
+
+    def is_set(self) -> bool: ...
+
+
+class Settings(TypedDict, total=False):
+    """The settings of a group, as in the API. `start` is its `from`."""
+
+    prefix: str
+    types: Sequence[str]
+    tags: Sequence[str]
+    key: Literal["stream"] | Mapping[str, str]
+    start: Literal["start", "end"] | int
+    retry: Mapping[str, int | str]
+
+
+class WorkerOptions(TypedDict, total=False):
+    """How a worker runs."""
+
+    stop: Stop
+    """When it is set, the worker finishes the events that it has begun, and returns the others."""
+    worker: str
+    """A name for people. Default: host and process."""
+    batch: int
+    """Most events that it takes at once. Default 100."""
+    parallel: int
+    """Most keys that it handles at the same time, in threads or tasks. Default 1."""
+    lease: float
+    """After how many seconds others get its events if it is gone. Default 30."""
+    upcast: str
+
+
+class Group:
+    """A consumer group, which need not exist yet: `hf.group(name)`."""
+
+    def __init__(self, hf: Handfast, name: str) -> None:
+        self._link, self._path = hf._link, f"/v1/groups/{escape(name)}"
+
+    def create(self, **settings: Unpack[Settings]) -> None:
+        """Creates the group. This is safe to repeat, but settings cannot be changed."""
+        block(_create(self._link, self._path, settings))
+
+    def run(self, handler: Callable[[Event], object], **options: Unpack[WorkerOptions]) -> None:
+        """Handles events until `stop` is set. It keeps trying while the node is down.
+
+        Events with the same key are handled in order. If the handler raises, the event is tried
+        again as the group's settings say.
+        """
+        block(_Worker(self._link, self._path, blocking(handler), **options).run())
+
+
+class AsyncGroup:
+    """As `Group`, for asyncio."""
+
+    def __init__(self, hf: AsyncHandfast, name: str) -> None:
+        self._link, self._path = hf._link, f"/v1/groups/{escape(name)}"
+
+    async def create(self, **settings: Unpack[Settings]) -> None:
+        """As `Group.create`."""
+        await _create(self._link, self._path, settings)
+
+    async def run(
+        self, handler: Callable[[Event], Awaitable[object]], **options: Unpack[WorkerOptions]
+    ) -> None:
+        """As `Group.run`."""
+        await _Worker(self._link, self._path, handler, **options).run()
+
+
+async def _create(link: Link, path: str, settings: Settings) -> None:
+    body = {"from" if name == "start" else name: value for name, value in settings.items()}
+    await link.json("PUT", path, body)
+
+
+class _Worker:
+    def __init__(
+        self,
+        link: Link,
+        path: str,
+        handler: Callable[[Event], object],
+        *,
+        stop: Stop | None = None,
+        worker: str | None = None,
+        batch: int = 100,
+        parallel: int = 1,
+        lease: float = 30,
+        upcast: str | None = None,
+    ) -> None:
+        self._link, self._path, self._handler, self._stop = link, path, handler, stop
+        self._parallel = parallel
+        # The lease is counted from the request, so the wait must leave most of it.
+        self._wait = min(_WAIT, lease / 4)
+        self._take = present(
+            worker=worker or f"{socket.gethostname()}/{os.getpid()}",
+            limit=batch,
+            lease_ms=millis(lease),
+            wait_ms=millis(self._wait),
+            upcast=upcast,
+        )
+
+    def _is_ending(self) -> bool:
+        return self._stop is not None and self._stop.is_set()
+
+    async def run(self) -> None:
+        backoff, request = Backoff(0.05, 1), uuid.uuid4().hex
+        while not self._is_ending():
+            sent, take = time.monotonic(), {**self._take, "request": request}
+            try:
+                taken = await self._link.json("POST", f"{self._path}:take", take, own=self._wait)
+            except (HandfastError, Unknown) as error:
+                if not may_pass(error):
+                    raise
+                # The same request gets the events whose answer was lost.
+                await backoff.wait(self._link.io)
+                continue
+            backoff.reset()
+            request = uuid.uuid4().hex
+            if taken.get("events"):
+                await self._handle(taken, sent)
+
+    async def _handle(self, taken: Mapping[str, Any], sent: float) -> None:
+        io, lease = self._link.io, {"lease": taken["lease"]}
+        by_key: dict[str, list[Event]] = {}
+        for each in taken["events"]:
+            by_key.setdefault(each["key"], []).append(Event.of(each["event"]))
+        keys, left = deque(by_key.values()), set(map(id, by_key.values()))
+        renewal = Renewal(self._link, f"{self._path}:renew", lease, taken["lease_ms"], sent)
+
+        async def lane() -> None:
+            with suppress(IndexError):
+                while await self._handle_key(events := keys.popleft(), lease, renewal):
+                    left.discard(id(events))
+
+        jobs = [io.spawn(lane()) for _ in range(min(self._parallel, len(keys)) - 1)]
+        try:
+            await lane()
+            for job in jobs:
+                while not await io.ended(job, 60):
+                    pass
+                job.result()
+        finally:
+            renewal.stop()
+            renewal.is_refused = True
+            for job in jobs:
+                job.cancel()
+        if left:
+            # If this fails, others get the events when the lease is over.
+            release = {**lease, "positions": [], "release": True}
+            await self._link.call("POST", f"{self._path}:done", release, patience=0)
+
+    async def _handle_key(
+        self, events: list[Event], lease: Mapping[str, str], renewal: Renewal
+    ) -> bool:
+        """Returns false if it has left events because the worker or the lease ends."""
+        for event in events:
+            if self._is_ending() or not renewal.is_held:
+                return False
+            try:
+                await resolved(self._handler(event))
+            except Exception as error:
+                _log.exception("the handler of the event at position %d failed", event.position)
+                failed = {**lease, "position": event.position, "reason": repr(error)[:1000]}
+                # The node gives the key's next events to a worker after this one.
+                await self._tell("failed", failed, renewal)
+                break
+            await self._tell("done", {**lease, "positions": [event.position]}, renewal)
+        return True
+
+    async def _tell(self, verb: str, body: Mapping[str, Any], renewal: Renewal) -> None:
+        backoff = Backoff(0.05, 1)
+        while True:
+            try:
+                await self._link.json("POST", f"{self._path}:{verb}", body)
+                return
+            except (HandfastError, Unknown) as error:
+                if isinstance(error, ProblemError) and error.code == "events_lease_lost":
+                    renewal.is_refused = True
+                    return
+                if not may_pass(error):
+                    raise
+                if self._is_ending() and not renewal.is_held:
+                    return
+            await backoff.wait(self._link.io)

@@ -1,0 +1,140 @@
+"""A run of a request: its lease, its steps, and its end."""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+import time
+import uuid
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any
+
+from .._db import blocking, resolved
+from .._http import Request, Response
+from .._io import Backoff, block
+from .._link import Link, escape, present
+from .._renewal import Renewal, may_pass
+from ..errors import HandfastError, ProblemError, Unknown
+from ._answers import NOT_STORED, End, end_of, refusal, stored
+from ._fingerprint import sized
+from ._rule import Rule
+
+log = logging.getLogger("handfast")
+# How long to try to end a run while the node is away.
+KEEP_TRYING = 600
+
+
+class StepNotRecorded(Exception):
+    """The step may have been done, and its result is not recorded. Let the request fail."""
+
+
+class Run:
+    """A request that runs under its key. It is `handfast.run` in the scope or the environ."""
+
+    end: End | None = None
+    """Set it to say how the request ended, if its status does not."""
+
+    def __init__(
+        self, link: Link, rule: Rule, request: Request, key: str, grant: Mapping[str, Any]
+    ) -> None:
+        self._link, self._rule, self._request, self._key = link, rule, request, key
+        self._scope: str = grant["scope"]
+        self._path = f"/v1/keys/{escape(self._scope)}/{escape(key)}"
+        self._owner = {"owner": grant["owner"]}
+        self._points = {point["name"]: point.get("data") for point in grant.get("points", [])}
+        self._steps: set[str] = set()
+        self._lease_ms: int = grant["lease_ms"]
+        self._renewal = Renewal(
+            link, f"{self._path}:renew", self._owner, self._lease_ms, time.monotonic()
+        )
+        self.attempt: int = grant["attempt"]
+        """The number of this run. It is above 1 if an earlier one ended without a response."""
+
+    def key(self, name: str) -> str:
+        """A key for a call to another service, the same in every run of this request."""
+        texts = b"".join(sized(text.encode()) for text in (self._scope, self._key, name))
+        data = bytearray(hashlib.sha256(texts).digest()[:16])
+        data[6], data[8] = data[6] & 0x0F | 0x80, data[8] & 0x3F | 0x80
+        return str(uuid.UUID(bytes=bytes(data)))
+
+    def step(self, name: str, work: Callable[[str], Any]) -> Any:
+        """Runs `work(key)` and records its JSON result, or returns that of an earlier run."""
+        return block(self._step(name, blocking(work)))
+
+    async def step_async(self, name: str, work: Callable[[str], Awaitable[Any]]) -> Any:
+        """As `step`, behind `AsgiMiddleware`."""
+        return await self._step(name, work)
+
+    async def _step(self, name: str, work: Callable[[str], Any]) -> Any:
+        if name in self._steps:
+            raise ValueError(f"there is already a step `{name}`: give each its own name")
+        if name in self._points:
+            self._steps.add(name)
+            return self._points[name]
+        if self._renewal.is_refused:
+            raise StepNotRecorded(f"another run has taken over before the step `{name}`")
+        self._steps.add(name)
+        try:
+            result = await resolved(work(self.key(name)))
+        except BaseException:
+            self._steps.discard(name)
+            raise
+        body = {**self._owner, "point": {"name": name, "data": result}}
+        try:
+            await self._link.json(
+                "POST", f"{self._path}:checkpoint", body, patience=self._lease_ms / 1000
+            )
+        except (HandfastError, Unknown) as error:
+            raise StepNotRecorded(f"the result of `{name}` is not recorded: {error}") from error
+        return result
+
+    async def complete(self, head: Response, body: bytes | None) -> Response | None:
+        """Stores the response. Returns what the caller must get in its place, if anything.
+
+        If the node is away, the caller gets the response all the same: it is true, and an error
+        would make the caller send the request again.
+        """
+        end = self.end or end_of(self._rule, self._request, head)
+        if end in ("retry", "unknown"):
+            await self._finish(end, None)
+            return None
+        first = result = await self._finish(end, stored(self._rule, head, body))
+        if result == "refused":
+            result = await self._finish(end, {"status": head.status, "omitted": True})
+        if result == "superseded":
+            detail = "The request has run, but its lease was over or its key was released. So "
+            return refusal(self._rule, "key_running", detail + "its answer is not stored.")
+        if first != "stored":
+            log.error("the response for the idempotency key `%s` is not stored", self._key)
+            head.headers.append(NOT_STORED)
+        return None
+
+    async def break_off(self) -> Response:
+        """Ends a run that has no response. Returns what to tell the caller."""
+        await self._finish("unknown", None)
+        return refusal(self._rule, "key_unknown", "The request broke off while it was running.")
+
+    async def _finish(self, end: End, response: Mapping[str, Any] | None) -> str:
+        body = present(**self._owner, end=end, response=response)
+        try:
+            result = await self._tell(body)
+        finally:
+            self._renewal.stop()
+        if result == "away":
+            # Otherwise the lease would end, and nobody would know what became of the request.
+            self._link.io.spawn(self._keep_trying(body))
+        return result
+
+    async def _keep_trying(self, body: Mapping[str, Any]) -> None:
+        backoff = Backoff(0.25, 5, KEEP_TRYING)
+        while await backoff.wait(self._link.io) and await self._tell(body) == "away":
+            pass
+
+    async def _tell(self, body: Mapping[str, Any]) -> str:
+        try:
+            await self._link.json("POST", f"{self._path}:complete", body)
+        except (HandfastError, Unknown) as error:
+            if isinstance(error, ProblemError) and error.code in ("key_superseded", "key_ended"):
+                return "superseded"
+            return "away" if may_pass(error) else "refused"
+        return "stored"

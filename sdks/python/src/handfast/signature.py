@@ -1,0 +1,58 @@
+"""Signatures prove that a call comes from Handfast, was sent recently and was not changed."""
+
+from __future__ import annotations
+
+import hashlib
+import hmac
+import re
+import time
+from collections.abc import Sequence
+
+from ._call import BadCall, Headers, one, pairs
+
+__all__ = ["BadSignature", "Secrets", "Verifier"]
+
+Secrets = str | bytes | Sequence[str | bytes]
+"""A signing secret, or several while a new one replaces an old one."""
+
+_SECRET_BYTES_MIN = 16
+_SIGNED = ("handfast-transaction", "handfast-branch", "handfast-call", "handfast-attempt")
+_SIGNATURE = re.compile(r"t=([0-9]{1,19}),v1=([0-9a-fA-F]{64})")
+
+
+class BadSignature(Exception):
+    """The request is not from Handfast, is too old, or was changed. Respond with 401."""
+
+
+class Verifier:
+    """Accepts calls that were signed with a secret, at most `tolerance` seconds from now."""
+
+    def __init__(self, secret: Secrets, *, tolerance: float = 300) -> None:
+        secrets = [secret] if isinstance(secret, str | bytes) else secret
+        self._secrets = [each.encode() if isinstance(each, str) else each for each in secrets]
+        self._tolerance = tolerance
+        # An empty variable must not become a secret that everybody knows.
+        if min(map(len, self._secrets), default=0) < _SECRET_BYTES_MIN:
+            raise ValueError("`secret` must have at least 16 bytes: use the resource's own")
+
+    def verify(
+        self, method: str, target: str, headers: Headers, body: bytes, *, now: float | None = None
+    ) -> None:
+        """Raises `BadSignature`. `target` is the path with its query, as it was received."""
+        found = pairs(headers)
+        try:
+            signature = _SIGNATURE.fullmatch(one(found, "handfast-signature"))
+            values = [one(found, name) for name in _SIGNED]
+        except BadCall as bad:
+            raise BadSignature(str(bad)) from None
+        if not signature:
+            raise BadSignature("`handfast-signature` must be `t=` seconds `,v1=` 64 digits")
+        seconds, code = int(signature[1]), bytes.fromhex(signature[2])
+        apart = abs(int(time.time() if now is None else now) - seconds)
+        if apart > self._tolerance:
+            raise BadSignature(f"it was signed {apart} s from now")
+        lines = [str(seconds), method, target, *values, hashlib.sha256(body).hexdigest()]
+        text = "\n".join(lines).encode(errors="replace")
+        codes = (hmac.digest(secret, text, "sha256") for secret in self._secrets)
+        if not any(hmac.compare_digest(code, expected) for expected in codes):
+            raise BadSignature("the signature does not fit the request")
