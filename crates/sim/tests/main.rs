@@ -14,6 +14,7 @@ mod mutants;
 mod page;
 mod published;
 mod refinement;
+mod sessions;
 mod single;
 mod steps;
 mod walk;
