@@ -41,7 +41,7 @@ use refusal::WRONG_WORK;
 pub use refusal::refusal;
 pub use secret::Secret;
 pub use service::{Absent, ServiceCall, ServiceSettings};
-pub use session::SessionSql;
+pub use session::{Preparer, SessionSql};
 pub use trial::try_branch;
 
 /// A future that an adapter returns; boxed, so that adapters of all kinds fit one map.
@@ -158,6 +158,13 @@ pub trait Participant: Send + Sync {
     /// # Errors
     /// The list could not be read; nothing is known.
     fn in_doubt(&self) -> Asked<'_, InDoubt>;
+
+    /// Who has prepared a branch that [`Participant::in_doubt`] lists. Any user of a database can
+    /// prepare under any name, so a name alone does not show that another node is at work.
+    fn preparer(&self, branch: BranchId) -> Asked<'_, Preparer> {
+        let _ = branch;
+        Box::pin(async { Ok(Preparer::Node) })
+    }
 
     /// Whether committed branches left their marks in this system's data as it is now; one answer
     /// for each branch, in the order given. Asked after a fail-over or a restore, to find what the

@@ -1,12 +1,13 @@
 //! MariaDB and MySQL as participants: `XA PREPARE`, `XA COMMIT`, `XA ROLLBACK`.
 //!
 //! `xa` explains how the end of a branch is proved; `work` is the first phase, `finish` the
-//! second on any session, `sessions` the bounded connections.
+//! second on any session, `sessions` the bounded connections, `application` session branches.
 //!
 //! Both servers are one adapter. They differ in what a session can do after it prepared, see
 //! `connect::Server::detaches`: where it is bound to its branch, it is kept, and the decision
 //! is carried out on that very session.
 
+mod application;
 mod check;
 mod claim;
 mod connect;
@@ -36,7 +37,7 @@ use handfast_core::{
     vote::{
         Ack,
         Cause::{Passing, Request},
-        Proof, Vote,
+        Proof, Refusal, Vote,
     },
     work::{Rows, Work},
 };
@@ -54,7 +55,7 @@ use self::{
 };
 use crate::{
     Asked, Branch, Capabilities, Capacity, Claim, Epoch, EpochClaim, Finding, InDoubt, Mark,
-    Participant, Pending, Prepared, Settings, Unreachable, Wait,
+    Participant, Pending, Prepared, Preparer, SessionSql, Settings, Unreachable, Wait,
     background::{CLOSE_STEP, CLOSED},
     branches::{Branches, reused},
     marks::{PRUNE_TIMEOUT, Pruning},
@@ -76,6 +77,7 @@ pub(crate) fn open(settings: Settings) -> Result<Arc<dyn Participant>, String> {
         witness: LastMark::default(),
         pruning: Pruning::new(finish_timeout),
         branches: Branches::default(),
+        working: application::Working::default(),
         lists: waits::Lists::default(),
         statement_timeout: settings.statement_timeout,
         lock_timeout: settings.lock_timeout,
@@ -93,6 +95,7 @@ struct Mysql {
     witness: LastMark,
     pruning: Pruning,
     branches: Branches<Session>,
+    working: application::Working,
     lists: waits::Lists,
     statement_timeout: Duration,
     lock_timeout: Duration,
@@ -123,6 +126,28 @@ impl Participant for Mysql {
 
     fn hold(&self, branch: Branch, work: Work, within: Duration) -> Pending<'_, Prepared> {
         Box::pin(async move { Prepared::of(self.first_phase(&branch, work, within, true).await) })
+    }
+
+    fn session(
+        &self,
+        branch: Branch,
+        within: Duration,
+    ) -> Pending<'_, Result<SessionSql, Refusal>> {
+        Box::pin(async move { self.session_sql(&branch, within).await })
+    }
+
+    fn session_vote(&self, branch: Branch, within: Duration) -> Pending<'_, Prepared> {
+        Box::pin(async move { self.vote_of_session(&branch.id, within).await })
+    }
+
+    fn abort_session(&self, branch: BranchId, proof: Proof) -> Pending<'_, Ack> {
+        Box::pin(async move { self.bar(&branch, &proof).await })
+    }
+
+    fn preparer(&self, branch: BranchId) -> Asked<'_, Preparer> {
+        Box::pin(self.ask(async move |session: &mut Session| {
+            application::preparer(session, &self.marker, &branch).await
+        }))
     }
 
     fn commit(&self, branch: BranchId, proof: Proof) -> Pending<'_, Ack> {
@@ -191,7 +216,7 @@ impl Participant for Mysql {
 
     fn waits(&self) -> Asked<'_, Vec<Wait>> {
         Box::pin(async move {
-            let active = self.branches.active();
+            let active = [self.branches.active(), self.working.all()].concat();
             self.ask(async |session: &mut Session| self.lists.read(session, &active).await).await
         })
     }

@@ -2,7 +2,9 @@
 //!
 //! `work` and `session` are the first phase on one connection, `finish` is the second and the proof
 //! of what became of a branch, `pool` the bounded connections, `marker` the marker table.
+//! `application` is for session branches.
 
+mod application;
 mod check;
 mod claim;
 mod connect;
@@ -32,7 +34,7 @@ use handfast_core::{
     vote::{
         Ack,
         Cause::{Passing, Request},
-        Proof, Vote,
+        Proof, Refusal, Vote,
     },
     work::{Isolation, Rows, Sql, Work},
 };
@@ -49,7 +51,7 @@ use self::{
 };
 use crate::{
     Asked, Branch, Capabilities, Capacity, Claim, Epoch, EpochClaim, Finding, InDoubt, Mark,
-    Participant, Pending, Prepared, Settings, Unreachable, Wait,
+    Participant, Pending, Prepared, Preparer, SessionSql, Settings, Unreachable, Wait,
     background::{CLOSE_STEP, CLOSED},
     branches::Branches,
     marks::{PRUNE_TIMEOUT, Pruning},
@@ -105,6 +107,26 @@ impl Participant for Postgres {
 
     fn hold(&self, branch: Branch, work: Work, within: Duration) -> Pending<'_, Prepared> {
         Box::pin(async move { Prepared::of(self.first_phase(&branch, work, within, true).await) })
+    }
+
+    fn session(
+        &self,
+        branch: Branch,
+        within: Duration,
+    ) -> Pending<'_, Result<SessionSql, Refusal>> {
+        Box::pin(async move { self.session_sql(&branch, within).await })
+    }
+
+    fn session_vote(&self, branch: Branch, within: Duration) -> Pending<'_, Prepared> {
+        Box::pin(async move { self.vote_of_session(&branch.id, within).await })
+    }
+
+    fn abort_session(&self, branch: BranchId, proof: Proof) -> Pending<'_, Ack> {
+        Box::pin(self.finish(async move |session: &Session| session.bar(&branch, &proof).await))
+    }
+
+    fn preparer(&self, branch: BranchId) -> Asked<'_, Preparer> {
+        Box::pin(self.ask(async move |session: &Session| session.preparer(&branch).await))
     }
 
     fn commit(&self, branch: BranchId, proof: Proof) -> Pending<'_, Ack> {

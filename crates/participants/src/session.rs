@@ -1,8 +1,34 @@
 //! Session branches: the application works and prepares in its own connection.
+//!
+//! It first inserts the branch's mark, and a second row: the **gate**. An abort inserts the gate
+//! alone. That cannot succeed while the application's transaction is open or prepared, and after it
+//! no such transaction can begin. A gate's name is no branch id, so nobody takes it for a commit,
+//! and it begins like one, so it is removed with the marks.
 
-use handfast_core::vote::{Cause, Refusal};
+use std::time::Duration;
 
-use crate::refusal::{WRONG_WORK, refusal};
+use handfast_core::{
+    id::BranchId,
+    vote::{Ack, Cause, Refusal},
+};
+
+use crate::{
+    Prepared,
+    refusal::{NOT_PREPARED, WRONG_WORK, refusal},
+};
+
+/// Most time of a session's work. Its age counts from the vote, and that of its mark from the
+/// beginning: they must differ by less than marks outlast what they prove.
+pub(crate) const SESSION_MAX: Duration = Duration::from_secs(3600);
+
+/// The answer to an abort while the application holds the branch, and may not be cut off.
+pub(crate) const HELD: Ack = Ack::InProgress(250);
+
+/// Why `begin` fails. MariaDB and MySQL cut such a message at a comma.
+pub(crate) const ELSEWHERE: &str = "Handfast: this connection leads to another server or database \
+                                    than the resource of the branch";
+pub(crate) const LATE: &str = "Handfast: the deadline of the transaction has passed";
+pub(crate) const TAKEN: &str = "Handfast: another connection has this branch";
 
 /// The statements of a session branch. None has parameters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,4 +48,47 @@ pub struct SessionSql {
 
 pub(crate) fn not_taken() -> Refusal {
     refusal(WRONG_WORK, Cause::Request, "an application cannot prepare a branch there")
+}
+
+/// Who has prepared a transaction under the id of a branch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Preparer {
+    /// A node, in a connection of its own.
+    Node,
+    /// An application, or anybody else who may use the database.
+    Other {
+        /// Who, as far as the database tells.
+        who: String,
+        /// Whether the node has the right to commit it or roll it back.
+        can_finish: bool,
+    },
+    /// It is not prepared any more.
+    Gone,
+}
+
+/// The name of a branch's gate in the marker table.
+pub(crate) fn gate(branch: &BranchId) -> String {
+    format!("{branch}_gate")
+}
+
+/// The vote of a branch that is not prepared as it should be.
+pub(crate) fn not_prepared(why: impl Into<String>) -> Prepared {
+    Prepared::lost(refusal(NOT_PREPARED, Cause::Request, why))
+}
+
+/// The same, if nothing is prepared under its id.
+pub(crate) fn nothing_prepared() -> Prepared {
+    not_prepared(
+        "nothing is prepared under the branch's id: send the statements of `begin` and `prepare` \
+         before the commit, and give up after any error in between",
+    )
+}
+
+/// The same, if what is prepared lacks the mark.
+pub(crate) fn unmarked() -> Prepared {
+    not_prepared(
+        "what is prepared under the branch's id lacks its mark: send the statements of `begin` \
+         first, in the same transaction, and outside of any savepoint",
+    )
 }

@@ -9,4 +9,5 @@ mod mysql;
 mod postgres;
 mod relay;
 mod service;
+mod sessions;
 mod waits;

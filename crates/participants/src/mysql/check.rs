@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::timeout;
 
 use super::{
+    application,
     connect::{Server, WARNINGS_KEPT, Warnings},
     engines::Engines,
     errors,
@@ -111,6 +112,9 @@ async fn findings(
     }
     engines.read(session).await?;
     found.extend(lasting(engines, marker));
+    if found.iter().all(|one| one.level != Error) {
+        found.push(application::check(session).await?);
+    }
     Ok(found)
 }
 

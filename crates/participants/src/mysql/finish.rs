@@ -9,7 +9,7 @@ use handfast_core::{
 use tokio::time::sleep;
 
 use super::{
-    errors,
+    application, errors,
     marker::{Look, Marker},
     proof::{Origin, doubt},
     sessions::{Session, Stopped},
@@ -22,7 +22,7 @@ const PATIENCE_S: u32 = 1;
 /// How long a session that was killed may take to go away, in seconds.
 const DYING_S: u32 = 3;
 /// A session gives up its name lock shortly before it hands its branch to others.
-const HANDING_OVER: Duration = Duration::from_millis(10);
+pub(super) const HANDING_OVER: Duration = Duration::from_millis(10);
 
 /// How a branch is to end.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -72,14 +72,17 @@ pub(super) async fn finish(
     answer
 }
 
-async fn settle(
+/// As [`finish`], but the session keeps the name lock.
+pub(super) async fn settle(
     session: &mut Session,
     marker: &Marker,
     (branch, proof): (&BranchId, &Proof),
     end: End,
     command: Option<String>,
 ) -> Result<Ack, Stopped> {
-    if !take_over(session, branch, end).await? {
+    let is_ours = take_over(session, branch, end).await?
+        && (session.server.detaches || application::part(session, marker, branch).await?);
+    if !is_ours {
         return Ok(Ack::Unknown("the session that works on it does not go away".into()));
     }
     if let Some(command) = command

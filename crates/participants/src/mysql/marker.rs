@@ -309,7 +309,7 @@ impl Marker {
         let (table, ours, since_s) = (&self.name, self.is_ours(), since_ms / 1_000);
         let read = format!(
             "SELECT branch, gid FROM {table} WHERE at >= FROM_UNIXTIME({since_s}) AND {ours} \
-             ORDER BY at LIMIT {limit}"
+             AND gid IS NOT NULL ORDER BY at LIMIT {limit}"
         );
         let mark = |row: Row| {
             let text = |at| row.get_opt::<String, usize>(at)?.ok();
@@ -379,7 +379,16 @@ impl Marker {
 /// A statement that fails before it reads a table, for there is none, leaves the level to the next
 /// transaction of the session. That may be a branch, so the level is taken back.
 pub(super) async fn batch(session: &mut Session, text: &str) -> Result<Vec<Vec<Row>>, Stopped> {
-    let text = format!("SET TRANSACTION ISOLATION LEVEL READ COMMITTED; {text}");
+    batch_at(session, "READ COMMITTED", text).await
+}
+
+/// The same at any level.
+pub(super) async fn batch_at(
+    session: &mut Session,
+    level: &str,
+    text: &str,
+) -> Result<Vec<Vec<Row>>, Stopped> {
+    let text = format!("SET TRANSACTION ISOLATION LEVEL {level}; {text}");
     let sets = session.batch(&text).await;
     if sets.as_ref().is_err_and(|stopped| !stopped.error.is_fatal()) {
         // Whatever the server's `completion_type` is.

@@ -67,6 +67,16 @@ pub(super) enum Fault {
     Dead(Refusal),
 }
 
+impl Fault {
+    /// The reason for the caller.
+    pub(super) fn refusal(self) -> Refusal {
+        match self {
+            Self::Reused => reused(),
+            Self::Refused(why) | Self::Dead(why) => why,
+        }
+    }
+}
+
 /// Where nothing can have been prepared.
 impl From<Error> for Fault {
     fn from(error: Error) -> Self {
@@ -108,17 +118,35 @@ impl Begun {
     }
 }
 
-impl Task<'_> {
-    /// Starts the branch. Nothing can be prepared by this, whatever happens. If it is held, a mark
-    /// that was committed before it goes with its proof; where none is known, it is made.
-    pub(super) async fn begin(&self, session: &mut Session) -> Result<Begun, Fault> {
-        self.look_at_tables(session).await?;
-        session.works_on(Some(&self.branch.id));
+impl Mysql {
+    /// Makes sure that there is a marker table that can prove anything, and that a branch would not
+    /// harm replicas.
+    pub(super) async fn look_at_server(&self, session: &mut Session) -> Result<(), Fault> {
+        let (marker, engines) = (&self.marker, &self.engines);
+        if marker.form() == Form::Unknown {
+            marker.ensure(session).await?;
+            engines.read(session).await?;
+            if engines.has(&marker.name) {
+                marker.forget();
+                let why = format!("the marker table {} does not roll back", marker.name);
+                return Err(Fault::Refused(refusal(refusal::SQL_ERROR, Passing, why)));
+            }
+        }
         if session.server.logs_statements {
             let message = "the server's binary log holds statements, not rows, and those of a \
                            branch stop its replicas: SET GLOBAL binlog_format = ROW";
             return Err(Fault::Refused(refusal(refusal::SQL_NOT_ALLOWED, Passing, message)));
         }
+        Ok(())
+    }
+}
+
+impl Task<'_> {
+    /// Starts the branch. Nothing can be prepared by this, whatever happens. If it is held, a mark
+    /// that was committed before it goes with its proof; where none is known, it is made.
+    pub(super) async fn begin(&self, session: &mut Session) -> Result<Begun, Fault> {
+        self.db.look_at_server(session).await?;
+        session.works_on(Some(&self.branch.id));
         if !self.branch.is_trial() {
             self.db.marker.note_use(session).await?;
         }
@@ -163,21 +191,6 @@ impl Task<'_> {
             table: Some(self.db.marker.table.clone()),
         };
         Ok(Begun { done: reads_only.then(|| done(&sets)), proof: origin.proof(), read_only })
-    }
-
-    /// Makes sure that there is a marker table that can prove anything.
-    async fn look_at_tables(&self, session: &mut Session) -> Result<(), Fault> {
-        let (marker, engines) = (&self.db.marker, &self.db.engines);
-        if marker.form() == Form::Unknown {
-            marker.ensure(session).await?;
-            engines.read(session).await?;
-            if engines.has(&marker.name) {
-                marker.forget();
-                let why = format!("the marker table {} does not roll back", marker.name);
-                return Err(Fault::Refused(refusal(refusal::SQL_ERROR, Passing, why)));
-            }
-        }
-        Ok(())
     }
 
     /// Runs the statements. Answers their rows.

@@ -4,6 +4,7 @@ use handfast_core::id::{BranchId, Cluster};
 use tokio_postgres::Client;
 
 use super::{
+    application,
     connect::refuse_shared_sessions,
     errors::{FULL, Fault},
     marker::Marks,
@@ -41,6 +42,7 @@ pub(super) async fn check(pool: &Pool, connections_max: usize) -> Vec<Finding> {
         marks(client, &pool.shared.marks).await,
         foreign(client, &pool.shared.marks.cluster).await,
         waits(client).await,
+        application::check(client, &pool.shared).await,
     ] {
         findings.extend(looked.unwrap_or_else(|fault| {
             let cure = "look at the server's log";

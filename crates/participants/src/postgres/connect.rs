@@ -148,6 +148,7 @@ fn adapted(url: &str, tls: TlsMode) -> Result<String, String> {
     for part in query.split('&') {
         match part.split_once('=') {
             Some(("sslmode", mode)) => judge_sslmode(mode, tls)?,
+            Some(("session_role", _)) => drop(session_role(url)?),
             Some(("schema", _)) if query.contains("options=") => {
                 return Err("the address has `schema` beside `options`: put the search path into \
                             `options`"
@@ -167,6 +168,20 @@ fn adapted(url: &str, tls: TlsMode) -> Result<String, String> {
     }
     let sign = if kept.is_empty() { "" } else { "?" };
     Ok(format!("{address}{sign}{}", kept.join("&")))
+}
+
+/// The role under which applications prepare session branches, if the address names one.
+pub(super) fn session_role(url: &str) -> Result<Option<String>, String> {
+    let query = url.split_once('?').unwrap_or_default().1;
+    let role = query.split('&').find_map(|part| part.strip_prefix("session_role="));
+    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
+    match role {
+        Some(role) if !(1..=63).contains(&role.len()) || !role.bytes().all(plain) => {
+            Err("the `session_role` in the address must be 1 to 63 letters, digits, `_` and `-`"
+                .into())
+        }
+        role => Ok(role.map(Into::into)),
+    }
 }
 
 fn judge_sslmode(mode: &str, tls: TlsMode) -> Result<(), String> {

@@ -9,12 +9,17 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures_util::future::join;
 use handfast_core::{
     id::BranchId,
     vote::{Ack, Proof},
 };
 
-use super::{errors::Fault, marker::Evidence, session::Session};
+use super::{
+    errors::Fault,
+    marker::{Evidence, OF_SESSION, rows},
+    session::Session,
+};
 use crate::{
     InDoubt, Mark,
     marks::{self, KEPT_HOURS, PROVES_HOURS},
@@ -45,7 +50,11 @@ impl Session {
         branch: &BranchId,
         proof: &Proof,
     ) -> Result<Ack, Fault> {
-        if !self.end_prepared("COMMIT", branch).await? {
+        let was_prepared = match proof.0.starts_with(OF_SESSION) {
+            true => self.end_as_owner("COMMIT", branch).await?,
+            false => self.end_prepared("COMMIT", branch).await?,
+        };
+        if !was_prepared {
             return self.committed(branch, proof, false).await;
         }
         self.confirm_warned().await?;
@@ -91,18 +100,48 @@ impl Session {
         if self.end_prepared("ROLLBACK", branch).await? || proof.0.is_empty() {
             return Ok(Ack::Finished);
         }
+        self.rolled_back(branch, proof).await
+    }
+
+    /// Whether a branch that ought to be rolled back is.
+    pub(super) async fn rolled_back(&self, branch: &BranchId, proof: &Proof) -> Result<Ack, Fault> {
         Ok(match self.fate(branch, proof, false).await? {
             Fate::RolledBack | Fate::Absent(_) => Ack::Finished,
             Fate::Committed => {
                 Ack::Heuristic("its transaction was committed by someone else".into())
             }
             Fate::Open => Ack::Unknown("its transaction is still open".into()),
+            // It never voted.
+            Fate::Unprovable(_) if proof.0.is_empty() => Ack::Finished,
             Fate::Unprovable(why) => Ack::Broken(why),
         })
     }
 
     /// Commits or rolls back; false if there is no such prepared transaction.
     pub(super) async fn end_prepared(&self, verb: &str, branch: &BranchId) -> Result<bool, Fault> {
+        match self.end_as_is(verb, branch).await {
+            Err(fault) if fault.state() == "42501" => self.end_as_owner(verb, branch).await,
+            ended => ended,
+        }
+    }
+
+    /// The same under the role that prepared it: no other may, not even a member of that role.
+    pub(super) async fn end_as_owner(&self, verb: &str, branch: &BranchId) -> Result<bool, Fault> {
+        let take = format!(
+            "SELECT set_config('role', owner, false) FROM pg_prepared_xacts WHERE gid = '{branch}'"
+        );
+        if rows(&self.client().simple_query(&take).await?).next().is_none() {
+            return Ok(false);
+        }
+        let (ended, reset) =
+            join(self.end_as_is(verb, branch), self.batch(Some("RESET ROLE"))).await;
+        if reset.is_err() {
+            self.retire();
+        }
+        ended
+    }
+
+    async fn end_as_is(&self, verb: &str, branch: &BranchId) -> Result<bool, Fault> {
         let done = self.client().batch_execute(&format!("{verb} PREPARED '{branch}'")).await;
         match done.map_err(Fault::from) {
             Ok(()) => Ok(true),
@@ -311,7 +350,7 @@ impl Session {
         let Ok(table) = &self.table else { return Ok(Vec::new()) };
         let look = format!(
             "SELECT branch, gid FROM {table} WHERE at >= to_timestamp({}) \
-             AND strpos(branch, $1) = 1 ORDER BY at LIMIT {limit}",
+             AND strpos(branch, $1) = 1 AND gid <> '' ORDER BY at LIMIT {limit}",
             since_ms / 1_000
         );
         let ours = format!("{}{}_", BranchId::PREFIX, self.shared.marks.cluster);

@@ -357,6 +357,8 @@ pub(super) fn rows(answers: &[SimpleQueryMessage]) -> impl Iterator<Item = &Simp
 }
 
 const MARKED: &str = "pm:";
+/// Stands before the proof of a session branch, which is prepared under another role.
+pub(super) const OF_SESSION: &str = "session:";
 const UNMARKED: &str = "pg:";
 
 /// The content of a proof.
@@ -371,7 +373,8 @@ pub(super) enum Evidence<'a> {
 impl<'a> Evidence<'a> {
     /// Reads a proof; `None` if it is not ours.
     pub(super) fn read(proof: &'a Proof) -> Option<Self> {
-        if let Some(rest) = proof.0.strip_prefix(MARKED) {
+        let text = proof.0.strip_prefix(OF_SESSION).unwrap_or(&proof.0);
+        if let Some(rest) = text.strip_prefix(MARKED) {
             let mut parts = rest.splitn(4, ':');
             let (server, began_s, witness) = (parts.next()?, parts.next()?, parts.next()?);
             let (began_s, table) = (began_s.parse().ok()?, parts.next());

@@ -17,7 +17,7 @@ use tokio::{
 };
 
 use super::{
-    connect::{Connector, refuse_shared_sessions},
+    connect::{Connector, refuse_shared_sessions, session_role},
     errors::{FULL, Fault},
     marker::Marks,
     session::{Cleaning, Session},
@@ -57,6 +57,8 @@ pub(super) struct Shared {
     /// Most time of a statement in a block, where the branch says nothing, in ms.
     pub(super) statement_timeout_ms: u64,
     pub(super) marks: Marks,
+    /// The role under which applications prepare session branches; else they keep their own.
+    pub(super) session_role: Option<String>,
     /// Whether the server had standbys and could prepare when it was last asked.
     pub(super) needs_two_phases: AtomicBool,
     /// When the server of the newest session was started. Sessions on other servers are not used
@@ -109,6 +111,7 @@ impl Pool {
                     settings.cluster.clone(),
                     settings.start,
                 )?,
+                session_role: session_role(&settings.url)?,
                 needs_two_phases: AtomicBool::new(false),
                 newest_server: Mutex::default(),
             }),

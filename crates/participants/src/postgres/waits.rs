@@ -9,7 +9,7 @@ use std::array;
 use handfast_core::id::BranchId;
 use tokio_postgres::SimpleQueryRow;
 
-use super::{errors::Fault, marker::rows, session::Session};
+use super::{application::NAME_END, errors::Fault, marker::rows, session::Session};
 use crate::{Party, Wait};
 
 /// Each waiting session with each session before it.
@@ -79,7 +79,7 @@ impl Session {
 
 fn party(pid: &str, name: &str) -> Party {
     let session = || Party::Session(pid.parse().unwrap_or_default());
-    BranchId::parse(name).map_or_else(session, Party::Branch)
+    BranchId::parse(name.strip_suffix(NAME_END).unwrap_or(name)).map_or_else(session, Party::Branch)
 }
 
 /// Whether two locks on one thing exclude each other.

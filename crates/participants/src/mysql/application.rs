@@ -1,0 +1,310 @@
+//! [Session branches](crate::session) in MariaDB and MySQL: the node's side.
+//!
+//! The application takes the branch's [name lock](super::xa), as our own sessions do. On MariaDB
+//! that is not enough: a pool that resets the connection frees the lock but not the transaction,
+//! and until that connection closes, `XA COMMIT` answers success, does nothing, and hides the
+//! transaction until the server restarts. So the application also inserts a row with the number of
+//! its connection, and nothing is sent while the server lists that.
+
+mod script;
+
+use std::{collections::HashMap, time::Duration};
+
+use handfast_core::{
+    id::BranchId,
+    vote::{Ack, Cause::Passing, Proof, Refusal, Vote},
+};
+use mysql_async::Row;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep, timeout};
+
+use self::script::Script;
+use super::{
+    Mysql, errors,
+    finish::{End, HANDING_OVER, settle},
+    marker::{Marker, batch, batch_at},
+    proof::Origin,
+    sessions::{Session, Stopped},
+    waits::pair,
+    work::Fault,
+    xa,
+};
+use crate::{
+    Branch, Finding, Level, Prepared, Preparer, SessionSql,
+    refusal::{self, refusal},
+    session::{HELD, SESSION_MAX, gate, not_prepared, nothing_prepared, unmarked},
+};
+
+/// Most time for a connection to leave the server after it was closed or killed.
+const CLOSING: Duration = Duration::from_secs(2);
+/// Wait between two looks at whether it has left.
+const CLOSING_PAUSE: Duration = Duration::from_millis(2);
+
+/// The session belongs to another user, whom ours may not kill.
+const KILL_DENIED: u16 = 1095;
+
+/// The session branches that may be at work, each with its deadline. The server lists no name
+/// locks, so it must be asked for each.
+#[derive(Default)]
+pub(super) struct Working(Mutex<HashMap<BranchId, Instant>>);
+
+impl Working {
+    /// Those that are not late.
+    pub(super) fn all(&self) -> Vec<BranchId> {
+        let (mut working, now) = (self.0.lock(), Instant::now());
+        working.retain(|_, deadline| *deadline > now);
+        working.keys().cloned().collect()
+    }
+
+    fn add(&self, branch: &BranchId, within: Duration) {
+        let (mut working, now) = (self.0.lock(), Instant::now());
+        if working.len() == working.capacity() {
+            working.retain(|_, deadline| *deadline > now);
+        }
+        working.insert(branch.clone(), now + within);
+    }
+
+    fn remove(&self, branch: &BranchId) {
+        self.0.lock().remove(branch);
+    }
+}
+
+/// What a transaction that has not ended has written to the marker table for a branch.
+struct Begun {
+    /// By the server's clock, in seconds since 1970.
+    began_s: i64,
+    has_gate: bool,
+    /// The application's connection, if it is of this run of the server.
+    connection: Option<u64>,
+}
+
+impl Mysql {
+    /// See [`crate::Participant::session`].
+    pub(super) async fn session_sql(
+        &self,
+        branch: &Branch,
+        within: Duration,
+    ) -> Result<SessionSql, Refusal> {
+        let within = within.min(SESSION_MAX);
+        let sql = async {
+            let mut session = self.sessions.alive().await?;
+            if session.reused && !session.takes_writes().await.unwrap_or(false) {
+                // A new connection may lead to the new primary.
+                drop(session);
+                session = self.sessions.alive().await?;
+            }
+            let sql = self.script(&mut session, branch, within).await;
+            session.give_back();
+            sql.map_err(Fault::refusal)
+        };
+        let sql = in_time(self.finish_timeout, sql).await?;
+        self.working.add(&branch.id, within);
+        Ok(sql)
+    }
+
+    async fn script(
+        &self,
+        session: &mut Session,
+        branch: &Branch,
+        within: Duration,
+    ) -> Result<SessionSql, Fault> {
+        if !session.takes_writes().await? {
+            return Err(Fault::Refused(refusal::read_only("read_only")));
+        }
+        self.look_at_server(session).await?;
+        self.marker.note_use(session).await?;
+        let (server, within_ms) = (session.server, within.as_millis());
+        let look = format!(
+            "SELECT {}, CAST(@@timestamp * 1000 AS UNSIGNED) + {within_ms}",
+            script::place(server)
+        );
+        let sets = session.batch(&look).await?;
+        let place: String = xa::cell(&sets, 0).unwrap_or_default();
+        let deadline_ms = xa::cell(&sets, 1).unwrap_or_default();
+        Ok(Script { branch, marker: &self.marker, server, place: &place, deadline_ms }.sql())
+    }
+
+    /// See [`crate::Participant::session_vote`].
+    pub(super) async fn vote_of_session(&self, branch: &BranchId, within: Duration) -> Prepared {
+        self.working.remove(branch);
+        let vote = async {
+            let mut session = self.sessions.alive().await?;
+            let vote = self.find_vote(&mut session, branch, CLOSING.min(within / 2)).await;
+            session.give_back();
+            vote.map_err(|stopped| errors::refused(&stopped.error))
+        };
+        in_time(within, vote).await.unwrap_or_else(Prepared::lost)
+    }
+
+    /// The server has one transaction at most under an id, and `begin` writes the mark in that.
+    async fn find_vote(
+        &self,
+        session: &mut Session,
+        branch: &BranchId,
+        closing: Duration,
+    ) -> Result<Prepared, Stopped> {
+        if !is_prepared(session, branch).await? {
+            return Ok(nothing_prepared());
+        }
+        let begun = begun(session, &self.marker, branch).await?;
+        let Some(begun) = begun.filter(|begun| begun.has_gate) else { return Ok(unmarked()) };
+        if let Some(connection) = begun.connection
+            && !has_left(session, connection, closing).await?
+        {
+            return Ok(not_prepared(
+                "the connection that prepared it is still open, so nobody else can commit it: \
+                 close it before the commit, and do not give it back to a pool",
+            ));
+        }
+        let origin = Origin {
+            began_s: begun.began_s,
+            server: Some(session.identity.as_ref().clone()),
+            witness: None,
+            table: Some(self.marker.table.clone()),
+        };
+        Ok(Prepared { vote: Vote::Yes(origin.proof()), rows: Vec::new() })
+    }
+
+    /// See [`crate::Participant::abort_session`].
+    pub(super) async fn bar(&self, branch: &BranchId, proof: &Proof) -> Ack {
+        self.working.remove(branch);
+        let bar = async |session: &mut Session| {
+            let barred = bar(session, &self.marker, branch, proof).await;
+            session.is_tainted |= session.batch(xa::UNLOCK).await.is_err();
+            Ok(barred.unwrap_or_else(|stopped| match errors::number(&stopped.error) {
+                KILL_DENIED => HELD,
+                _ => errors::not_finished(&stopped.error),
+            }))
+        };
+        self.ask(bar).await.unwrap_or_else(|why| Ack::Unknown(why.0))
+    }
+}
+
+async fn in_time<T>(
+    within: Duration,
+    answer: impl Future<Output = Result<T, Refusal>>,
+) -> Result<T, Refusal> {
+    let late = |_| refusal(refusal::TIMEOUT, Passing, format!("no answer within {within:?}"));
+    timeout(within, answer).await.map_err(late)?
+}
+
+/// Rolls back and inserts the gate, both under the name lock.
+async fn bar(
+    session: &mut Session,
+    marker: &Marker,
+    branch: &BranchId,
+    proof: &Proof,
+) -> Result<Ack, Stopped> {
+    let command = Some(End::RollBack.command(branch));
+    let ack = settle(session, marker, (branch, proof), End::RollBack, command).await?;
+    // Without a table or writes, no application can leave its mark either.
+    if ack != Ack::Finished || !session.takes_writes().await? {
+        return Ok(ack);
+    }
+    session.batch("SET innodb_lock_wait_timeout = 1").await?;
+    let insert = format!("INSERT IGNORE INTO {} (branch) VALUES ('{}')", marker.name, gate(branch));
+    match batch(session, &insert).await {
+        Err(stopped) if errors::number(&stopped.error) != errors::NO_SUCH_TABLE => Err(stopped),
+        _ => Ok(ack),
+    }
+}
+
+/// See [`crate::Participant::preparer`]. The server does not tell who has prepared, but others
+/// either cannot write a mark, or write the gate with it.
+pub(super) async fn preparer(
+    session: &mut Session,
+    marker: &Marker,
+    branch: &BranchId,
+) -> Result<Preparer, Stopped> {
+    Ok(match begun(session, marker, branch).await? {
+        _ if !is_prepared(session, branch).await? => Preparer::Gone,
+        Some(Begun { has_gate: false, .. }) => Preparer::Node,
+        _ => Preparer::Other { who: "a user of the database".into(), can_finish: true },
+    })
+}
+
+/// Makes sure that no application's connection has the branch any more; false if one does.
+pub(super) async fn part(
+    session: &mut Session,
+    marker: &Marker,
+    branch: &BranchId,
+) -> Result<bool, Stopped> {
+    let begun = begun(session, marker, branch).await?;
+    let Some(connection) = begun.and_then(|begun| begun.connection) else { return Ok(true) };
+    if !has_left(session, connection, HANDING_OVER).await? {
+        xa::kill(session, connection).await?;
+    }
+    let has_left = has_left(session, connection, CLOSING).await?;
+    sleep(HANDING_OVER).await;
+    Ok(has_left)
+}
+
+/// Without the right `PROCESS`, the connections of other users seem to have left.
+async fn has_left(session: &mut Session, other: u64, within: Duration) -> Result<bool, Stopped> {
+    let look = format!("SELECT 1 FROM information_schema.processlist WHERE id = {other}");
+    let since = Instant::now();
+    while !session.batch(&look).await?.iter().all(Vec::is_empty) {
+        if since.elapsed() >= within {
+            return Ok(false);
+        }
+        sleep(CLOSING_PAUSE.max(since.elapsed() / 4)).await;
+    }
+    Ok(true)
+}
+
+async fn is_prepared(session: &mut Session, branch: &BranchId) -> Result<bool, Stopped> {
+    Ok(xa::prepared(session).await?.iter().flatten().any(|listed| listed == branch))
+}
+
+/// `None` if there is no mark, or a committed one.
+async fn begun(
+    session: &mut Session,
+    marker: &Marker,
+    branch: &BranchId,
+) -> Result<Option<Begun>, Stopped> {
+    let (name, by) = (branch.to_string(), script::by(branch));
+    let look = format!(
+        "SELECT branch, UNIX_TIMESTAMP(at) FROM {} WHERE branch IN ('{name}', '{}') \
+         OR branch LIKE '{}%' ESCAPE '|'",
+        marker.name,
+        gate(branch),
+        by.replace('_', "|_")
+    );
+    let sets: Vec<Vec<Row>> = match batch_at(session, "READ UNCOMMITTED", &look).await {
+        Err(stopped) if errors::number(&stopped.error) == errors::NO_SUCH_TABLE => Vec::new(),
+        sets => sets?,
+    };
+    let rows: HashMap<String, i64> = sets.iter().flatten().filter_map(pair).collect();
+    let Some(&began_s) = rows.get(&name) else { return Ok(None) };
+    let committed = marker.select(session, &format!("branch = '{name}'")).await?;
+    let connection = rows.keys().find_map(|row| row.strip_prefix(&by)?.parse().ok());
+    Ok(committed.is_some_and(|marks| marks.is_empty()).then(|| Begun {
+        began_s,
+        has_gate: rows.contains_key(&gate(branch)),
+        // A restart gives the numbers out again.
+        connection: connection.filter(|_| began_s >= session.identity.started_s),
+    }))
+}
+
+/// Whether applications can prepare branches where the node can.
+pub(super) async fn check(session: &mut Session) -> Result<Finding, Stopped> {
+    let grants = session.batch("SHOW GRANTS").await?;
+    let grants = grants.iter().flatten().filter_map(|row| row.get_opt::<String, usize>(0)?.ok());
+    let global: String =
+        grants.filter_map(|one| Some(one.split_once(" ON *.*")?.0.to_owned())).collect();
+    let has = |rights: &[&str]| rights.iter().any(|right| global.contains(right));
+    if session.server.mariadb && !has(&["ALL PRIVILEGES", "PROCESS"]) {
+        let message = "session branches of other users are not safe: this user cannot see whether \
+                       their connections are closed, and a commit may then need a restart of the \
+                       server";
+        let cure = "GRANT PROCESS ON *.* TO our user";
+        return Ok(Finding::new(Level::Warning, "sessions_off", message, cure));
+    }
+    let mut message =
+        "with INSERT on the marker table, session branches work for all users".to_owned();
+    if !has(&["ALL PRIVILEGES", "SUPER", "CONNECTION ADMIN", "CONNECTION_ADMIN"]) {
+        message += "; without CONNECTION ADMIN, an abort waits for the application or for the \
+                    database's timeouts";
+    }
+    Ok(Finding::new(Level::Ok, "sessions_work", message, ""))
+}

@@ -1,0 +1,262 @@
+//! [Session branches](crate::session) in PostgreSQL: the node's side.
+
+mod script;
+
+use std::time::Duration;
+
+use handfast_core::{
+    id::BranchId,
+    vote::{
+        Ack,
+        Cause::{Passing, Request},
+        Proof, Refusal, Vote,
+    },
+};
+use tokio::time::timeout;
+use tokio_postgres::Client;
+
+use self::script::Script;
+use super::{
+    Postgres,
+    errors::Fault,
+    marker::{OF_SESSION, rows},
+    pool::Shared,
+    session::Session,
+};
+use crate::{
+    Branch, Finding, Level, Prepared, Preparer, SessionSql,
+    refusal::{self, refusal},
+    session::{HELD, SESSION_MAX, gate, not_prepared, nothing_prepared, unmarked},
+};
+
+/// Follows the id in the `application_name` of a session's block. A node ends the blocks of its
+/// predecessors by their names, and must leave these alone.
+pub(super) const NAME_END: &str = " session";
+
+/// Most time that an abort waits for the application's transaction to go, in ms.
+const BAR_WAIT_MS: u32 = 250;
+
+/// Most roles that a finding names.
+const NAMED_MAX: usize = 10;
+
+/// What `pg_has_role` calls the right to `SET ROLE`.
+const MAY_SET: &str = "CASE WHEN CAST(current_setting('server_version_num') AS int) >= 160000 \
+                       THEN 'SET' ELSE 'MEMBER' END";
+
+/// Tells one run of one server, and a database in it, from all others. Every user may ask.
+const PLACE: &str = "(SELECT concat(CAST(date_part('epoch', pg_postmaster_start_time()) * 1e6 \
+                     AS bigint), '/', oid) FROM pg_database WHERE datname = current_database())";
+
+const OFF: &str = "prepared transactions are off; set max_prepared_transactions and restart the \
+                   server";
+
+impl Postgres {
+    /// See [`crate::Participant::session`].
+    pub(super) async fn session_sql(
+        &self,
+        branch: &Branch,
+        within: Duration,
+    ) -> Result<SessionSql, Refusal> {
+        let within = within.min(SESSION_MAX);
+        let sql = async |session: &Session| session.script(branch, within).await;
+        self.ask_anew(self.finish_timeout, sql).await
+    }
+
+    /// See [`crate::Participant::session_vote`].
+    pub(super) async fn vote_of_session(&self, branch: &BranchId, within: Duration) -> Prepared {
+        let vote = async |session: &Session| session.find_vote(branch).await;
+        self.ask_anew(within, vote).await.unwrap_or_else(Prepared::lost)
+    }
+
+    /// Asks on a session of the pool, and on a new one if that is dead or at an old primary.
+    async fn ask_anew<T>(
+        &self,
+        within: Duration,
+        question: impl AsyncFnOnce(&Session) -> Result<T, Fault> + Copy,
+    ) -> Result<T, Refusal> {
+        let answer = async {
+            loop {
+                let lease = self.pool.finish().await?;
+                match question(&lease.session).await {
+                    Err(_) if lease.reused && lease.session.is_closed() => self.pool.forget_idle(),
+                    Err(broken @ Fault::Broken(_)) => return Err(broken),
+                    answer => {
+                        self.pool.give_back(lease, None);
+                        return answer;
+                    }
+                }
+            }
+        };
+        let late = |_| refusal(refusal::TIMEOUT, Passing, format!("no answer within {within:?}"));
+        timeout(within, answer).await.map_err(late)?.map_err(Fault::refusal)
+    }
+}
+
+impl Session {
+    async fn script(&self, branch: &Branch, within: Duration) -> Result<SessionSql, Fault> {
+        if !self.takes_writes().await? {
+            return Err(Fault::read_only());
+        }
+        let table = self.table.as_ref().map_err(|why| {
+            // The next session looks for the table again.
+            self.retire();
+            let why = format!("a session branch needs the marker table, but {why}");
+            Fault::ours(refusal::PERMISSION, Request, why)
+        })?;
+        self.note_start().await?;
+        let look = format!(
+            "SELECT {PLACE}, CAST(date_part('epoch', clock_timestamp()) * 1000 AS bigint) + {}, \
+             CAST(CAST(quote_ident(session_user) AS regrole) AS oid), \
+             current_setting('max_prepared_transactions')",
+            within.as_millis()
+        );
+        let answers = self.client().simple_query(&look).await?;
+        let told = |at| rows(&answers).next().and_then(|row| row.get(at)).unwrap_or_default();
+        if told(3) == "0" {
+            return Err(Fault::ours(refusal::PREPARED_SLOTS, Request, OFF));
+        }
+        let role = self.shared.session_role.as_deref();
+        let (place, deadline_ms, node) = (told(0), told(1), told(2));
+        Ok(Script { branch, table, role, place, deadline_ms, node }.sql())
+    }
+
+    async fn find_vote(&self, branch: &BranchId) -> Result<Prepared, Fault> {
+        let Some(found) = self.find_prepared(branch).await? else { return Ok(nothing_prepared()) };
+        if !found.is_session || self.table.is_err() {
+            return Ok(unmarked());
+        }
+        if !found.can_finish {
+            return Ok(not_prepared(format!(
+                "it is prepared under the role {}, which Handfast's user may not take: grant it",
+                found.owner
+            )));
+        }
+        // The application's own wait for a standby may be switched off, cut short or under way.
+        if self.ask_role().await?.is_synchronous {
+            self.confirm().await?;
+        }
+        let proof = Proof(format!("{OF_SESSION}{}", self.proof(&found.prepared_s).0));
+        Ok(Prepared { vote: Vote::Yes(proof), rows: Vec::new() })
+    }
+
+    /// See [`crate::Participant::preparer`].
+    pub(super) async fn preparer(&self, branch: &BranchId) -> Result<Preparer, Fault> {
+        Ok(match self.find_prepared(branch).await? {
+            None => Preparer::Gone,
+            Some(found) if found.is_our_role && !found.is_session => Preparer::Node,
+            Some(Found { owner, can_finish, .. }) => {
+                Preparer::Other { who: format!("the role {owner}"), can_finish }
+            }
+        })
+    }
+
+    async fn find_prepared(&self, branch: &BranchId) -> Result<Option<Found>, Fault> {
+        // The locks of a prepared transaction have no session; it also locks its own id.
+        let look = format!(
+            "SELECT owner, owner = current_user, pg_has_role(session_user, owner, {MAY_SET}), \
+             floor(date_part('epoch', prepared))::bigint, \
+             EXISTS (SELECT FROM pg_locks WHERE pid IS NULL GROUP BY virtualtransaction \
+             HAVING bool_or(transactionid = p.transaction) AND bool_or(locktype = 'advisory' \
+             AND (classid::bigint << 32) | objid::bigint = {})) \
+             FROM pg_prepared_xacts p WHERE gid = '{branch}' AND database = current_database()",
+            script::lock_key(branch)
+        );
+        let answers = self.client().simple_query(&look).await?;
+        Ok(rows(&answers).next().map(|row| {
+            let text = |at| row.get(at).unwrap_or_default();
+            let (owner, prepared_s) = (text(0).into(), text(3).into());
+            let [is_our_role, can_finish, is_session] = [1, 2, 4].map(|at| text(at) == "t");
+            Found { owner, is_our_role, can_finish, prepared_s, is_session }
+        }))
+    }
+
+    /// See [`crate::Participant::abort_session`].
+    pub(super) async fn bar(&self, branch: &BranchId, proof: &Proof) -> Result<Ack, Fault> {
+        // The rights are asked first, to keep errors out of the server's log.
+        let end = format!(
+            "SELECT CASE WHEN pg_has_role(usesysid, 'USAGE') \
+             OR pg_has_role('pg_signal_backend', 'USAGE') THEN pg_terminate_backend(pid) END \
+             FROM pg_stat_activity WHERE application_name = '{branch}{NAME_END}'"
+        );
+        match self.client().simple_query(&end).await.map_err(Fault::from) {
+            Ok(ended) if rows(&ended).any(|row| row.get(0).is_none()) => return Ok(HELD),
+            // The application is a superuser.
+            Err(fault) if fault.state() == "42501" => return Ok(HELD),
+            ended => drop(ended?),
+        }
+        let was_prepared = self.end_as_owner("ROLLBACK", branch).await?;
+        // Without a table or writes, no application can leave its mark either.
+        if let Ok(table) = &self.table
+            && self.takes_writes().await?
+        {
+            let bar = format!(
+                "SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE; \
+                 SET LOCAL lock_timeout = {BAR_WAIT_MS}; \
+                 INSERT INTO {table} (branch, gid) VALUES ('{}', '') ON CONFLICT DO NOTHING",
+                gate(branch)
+            );
+            match self.client().batch_execute(&bar).await.map_err(|error| self.unmarked(error)) {
+                Err(fault) if fault.is(refusal::LOCK_TIMEOUT) => return Ok(HELD),
+                barred => barred?,
+            }
+        }
+        match was_prepared {
+            true => Ok(Ack::Finished),
+            false => self.rolled_back(branch, proof).await,
+        }
+    }
+}
+
+/// A transaction that is prepared under the id of a branch.
+struct Found {
+    owner: String,
+    is_our_role: bool,
+    can_finish: bool,
+    /// When it was prepared, in seconds since 1970.
+    prepared_s: String,
+    /// Whether it has the lock that `begin` takes in one statement with the mark.
+    is_session: bool,
+}
+
+/// Whether applications can prepare branches here. Other findings tell if nobody can.
+pub(super) async fn check(client: &Client, shared: &Shared) -> Result<Vec<Finding>, Fault> {
+    let look = format!(
+        "SELECT quote_ident(session_user), \
+         NOT pg_is_in_recovery() AND current_setting('max_prepared_transactions') <> '0', \
+         has_table_privilege('pg_catalog.pg_locks', 'select'), \
+         (SELECT rolsuper FROM pg_roles WHERE rolname = session_user), \
+         pg_has_role('pg_signal_backend', 'USAGE'), \
+         ARRAY(SELECT rolname::text FROM pg_roles WHERE pg_has_role(session_user, oid, {MAY_SET}) \
+         AND NOT starts_with(rolname, 'pg_') AND rolname = coalesce($1::text, rolname) \
+         ORDER BY 1 LIMIT {NAMED_MAX})"
+    );
+    let row = client.query_one(&look, &[&shared.session_role]).await?;
+    let (user, roles): (String, Vec<String>) = (row.try_get(0)?, row.try_get(5)?);
+    let (sees_locks, is_superuser): (bool, bool) = (row.try_get(2)?, row.try_get(3)?);
+    if !row.try_get::<_, bool>(1)? || shared.marks.resolve(client, false).await?.is_err() {
+        return Ok(Vec::new());
+    }
+    let off = |why: String, cure: String| {
+        let message = format!("session branches cannot work: {why}");
+        Ok(vec![Finding::new(Level::Warning, "sessions_off", message, cure)])
+    };
+    let who = match &shared.session_role {
+        _ if !sees_locks => {
+            let why = format!("user {user} may not see locks");
+            return off(why, format!("GRANT SELECT ON pg_locks TO {user}"));
+        }
+        Some(role) if roles.is_empty() => {
+            let why = format!("the session_role {role} does not exist, or {user} may not take it");
+            return off(why, format!("CREATE ROLE \"{role}\"; GRANT \"{role}\" TO {user}"));
+        }
+        Some(role) if !row.try_get::<_, bool>(4)? => format!(
+            "members of the role {role}; without pg_signal_backend, an abort waits for the \
+             application or for the database's timeouts"
+        ),
+        Some(role) => format!("members of the role {role}"),
+        None if is_superuser => "all roles".into(),
+        None => format!("the roles that {user} may take, such as {}", roles.join(", ")),
+    };
+    let message = format!("with INSERT on the marker table, session branches work for {who}");
+    Ok(vec![Finding::new(Level::Ok, "sessions_work", message, "")])
+}

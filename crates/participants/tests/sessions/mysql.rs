@@ -1,0 +1,117 @@
+//! Session branches in MariaDB and MySQL.
+
+use handfast_core::{id::BranchId, vote::Ack};
+use mysql_async::{Conn, prelude::Queryable};
+
+use super::{App, Shop, abort, is_untouched, not_prepared, prepared, working};
+use crate::{
+    conformance::{AMPLE, Bed, START, ask, yes},
+    mysql::bed::{FORMAT, Mysql, bed, connect},
+};
+
+super::cases!(shop);
+
+/// Adds the user `…_app`.
+async fn shop(case: &str) -> Option<Mysql> {
+    let bed = bed(case).await?;
+    // This makes the marker table, on which a right can only be granted once it exists.
+    bed.participant(2).check().await;
+    let db = &bed.db;
+    let user = format!("'{db}_app'@'%'");
+    bed.sql(&format!("CREATE USER {user}")).await;
+    bed.sql(&format!("GRANT SELECT, UPDATE ON {db}.t TO {user}")).await;
+    bed.sql(&format!("GRANT INSERT ON {db}.handfast_marker TO {user}")).await;
+    Some(bed)
+}
+
+async fn log_in(bed: &Mysql, database: &str) -> Conn {
+    let (_, server) = bed.url.split_once('@').unwrap();
+    connect(&format!("mysql://{}_app@{server}", bed.db), Some(database.into())).await
+}
+
+impl Shop for Mysql {
+    type App = Conn;
+
+    fn bed(&self) -> &dyn Bed {
+        self
+    }
+
+    async fn app(&self) -> Conn {
+        log_in(self, &self.db).await
+    }
+
+    async fn elsewhere(&self) -> Conn {
+        log_in(self, "information_schema").await
+    }
+
+    async fn with_the_nodes_user(&self) -> Conn {
+        connect(&self.settings().url, Some(self.db.clone())).await
+    }
+
+    fn add(&self, key: i64) -> String {
+        format!("UPDATE t SET v = v + 1 WHERE id = {key}")
+    }
+
+    fn stray(&self, id: &BranchId) -> Vec<String> {
+        let xa = |verb| format!("XA {verb} '{id}','',{FORMAT}");
+        vec![xa("START"), Shop::add(self, 9), xa("END"), xa("PREPARE")]
+    }
+
+    async fn allow_ending(&self) {
+        let right = if self.is_mariadb().await { "CONNECTION ADMIN" } else { "CONNECTION_ADMIN" };
+        self.sql(&format!("GRANT {right} ON *.* TO '{}'@'%'", self.db)).await;
+    }
+}
+
+impl App for Conn {
+    async fn send(&mut self, text: &str) -> Result<(), String> {
+        self.query_drop(text).await.map_err(|error| error.to_string())
+    }
+
+    async fn settings(&mut self) -> String {
+        const SOME: &str = "SHOW SESSION VARIABLES WHERE Variable_name LIKE '%timeout' \
+                            OR Variable_name LIKE 'max%time' OR Variable_name = 'sql_mode'";
+        format!("{:?}", self.query::<(String, String), _>(SOME).await.unwrap())
+    }
+
+    async fn close(self) {
+        self.disconnect().await.unwrap();
+    }
+}
+
+/// On MariaDB, `XA COMMIT` would answer success, do nothing, and keep the row locked.
+#[tokio::test]
+async fn a_connection_that_is_reset_by_a_pool_loses_nothing() {
+    let Some(shop) = shop("a_connection_that_is_reset_by_a_pool").await else { return };
+    let db = shop.participant(2);
+    let (id, sql, mut app) = working(&shop, &*db, AMPLE).await;
+    app.all(&sql.prepare).await.unwrap();
+    assert!(app.reset().await.unwrap());
+    if shop.detaches().await {
+        let proof = yes(db.session_vote(ask(&id), AMPLE).await);
+        assert_eq!(db.commit(id, proof).await, Ack::Finished);
+        return assert_eq!(shop.value(1).await, Some(START + 1));
+    }
+    assert!(not_prepared(&*db, &id).await.contains("still open"));
+    assert_ne!(db.commit(id.clone(), Default::default()).await, Ack::Finished);
+    let ack = db.abort_session(id.clone(), Default::default()).await;
+    assert!(matches!(ack, Ack::InProgress(_)), "{ack}");
+    shop.allow_ending().await;
+    let db = shop.participant(2);
+    assert_eq!(abort(&*db, &id).await, Ack::Finished);
+    is_untouched(&shop, &*db).await;
+}
+
+#[tokio::test]
+async fn a_marker_table_without_gids_will_do() {
+    let Some(shop) = shop("a_marker_table_without_gids_will_do").await else { return };
+    let table = format!("{}.handfast_marker", shop.db);
+    shop.sql(&format!("ALTER TABLE {table} DROP COLUMN gid")).await;
+    shop.sql(&format!("REVOKE ALTER ON {table} FROM '{}'@'%'", shop.db)).await;
+    let db = shop.participant(2);
+    let (id, _) = prepared(&shop, &*db).await;
+    let proof = yes(db.session_vote(ask(&id), AMPLE).await);
+    assert_eq!(db.commit(id, proof).await, Ack::Finished);
+    assert_eq!(shop.value(1).await, Some(START + 1));
+    super::nothing_begins_after_an_abort(&shop).await;
+}

@@ -1,0 +1,202 @@
+//! Session branches in PostgreSQL.
+
+use handfast_core::{
+    id::BranchId,
+    vote::{Ack, Proof},
+};
+use handfast_participants::{Level, Preparer};
+use tokio_postgres::Client;
+
+use super::{App, Shop, abort, is_untouched, not_prepared, prepared, working};
+use crate::{
+    conformance::{AMPLE, Bed, START, ask, branch, yes},
+    postgres::bed::{Postgres, connect, documented},
+};
+
+super::cases!(shop);
+
+/// The node's user has the name of the table. It shares the role `…_end` with the user `…_app`.
+struct WithRole(Postgres);
+
+async fn shop(case: &str) -> Option<WithRole> {
+    let mut bed = documented(case).await?;
+    let name = bed.table();
+    let make = format!(
+        "CREATE USER {name}_app; GRANT SELECT, UPDATE ON {name} TO {name}_app; \
+         GRANT INSERT ON {name}_marks TO {name}_app; \
+         CREATE ROLE {name}_end; GRANT {name}_end TO {name}, {name}_app"
+    );
+    bed.client.batch_execute(&make).await.unwrap();
+    bed.url += &format!("?session_role={name}_end");
+    Some(WithRole(bed))
+}
+
+impl WithRole {
+    async fn admin(&self, text: &str) {
+        self.0.client.batch_execute(&text.replace('…', &self.0.table())).await.unwrap();
+    }
+
+    /// The same without the setting `session_role`.
+    fn without_role(mut self) -> Self {
+        self.0.url.truncate(self.0.url.find('?').unwrap());
+        self
+    }
+
+    async fn connect(&self, database: Option<&str>) -> Client {
+        let url = self.0.url_for(&format!("{}_app", self.0.table()), database);
+        connect(url.split('?').next().unwrap()).await
+    }
+}
+
+impl Shop for WithRole {
+    type App = Client;
+
+    fn bed(&self) -> &dyn Bed {
+        &self.0
+    }
+
+    async fn app(&self) -> Client {
+        self.connect(None).await
+    }
+
+    async fn elsewhere(&self) -> Client {
+        self.admin("CREATE DATABASE … TEMPLATE template0").await;
+        self.connect(Some(&self.0.table())).await
+    }
+
+    async fn with_the_nodes_user(&self) -> Client {
+        connect(self.0.settings().url.split('?').next().unwrap()).await
+    }
+
+    fn add(&self, key: i64) -> String {
+        format!("UPDATE {} SET v = v + 1 WHERE id = {key}", self.0.table())
+    }
+
+    fn stray(&self, id: &BranchId) -> Vec<String> {
+        let role = format!("SET LOCAL ROLE {}_end", self.0.table());
+        vec!["BEGIN".into(), self.add(9), role, format!("PREPARE TRANSACTION '{id}'")]
+    }
+
+    async fn allow_ending(&self) {
+        self.admin("GRANT pg_signal_backend TO …").await;
+    }
+}
+
+impl App for Client {
+    async fn send(&mut self, text: &str) -> Result<(), String> {
+        self.execute(text, &[]).await.map(drop).map_err(|error| format!("{error:?}"))
+    }
+
+    async fn settings(&mut self) -> String {
+        const ALL: &str = "SELECT concat(current_user, array_agg(setting ORDER BY name), \
+                           (SELECT count(*) FROM pg_cursors WHERE is_holdable)) FROM pg_settings \
+                           WHERE name NOT LIKE 'plpgsql.%'";
+        self.query_one_scalar(ALL, &[]).await.unwrap()
+    }
+
+    async fn close(self) {}
+}
+
+#[tokio::test]
+async fn without_a_session_role_the_node_must_be_a_member() {
+    let Some(shop) = shop("without_a_session_role").await else { return };
+    let shop = shop.without_role();
+    let (db, name) = (shop.0.participant(2), shop.0.table());
+    let (id, mut app) = (branch(&shop.0), shop.app().await);
+    let sql = db.session(ask(&id), AMPLE).await.unwrap();
+    let why = app.all(&sql.begin).await.unwrap_err();
+    assert!(why.contains(&format!("GRANT {name}_app TO {name}")), "{why}");
+
+    let stray = format!("ROLLBACK; BEGIN; PREPARE TRANSACTION '{id}'");
+    app.batch_execute(&stray).await.unwrap();
+    let who = format!("the role {name}_app");
+    assert_eq!(db.preparer(id.clone()).await.unwrap(), Preparer::Other { who, can_finish: false });
+    assert!(matches!(abort(&*db, &id).await, Ack::Broken(_)));
+
+    shop.admin("GRANT …_app TO …").await;
+    assert_eq!(abort(&*db, &id).await, Ack::Finished);
+    // A member may also end the connections of the role.
+    let (id, _, _paused) = working(&shop, &*db, 10 * AMPLE).await;
+    assert_eq!(abort(&*db, &id).await, Ack::Finished);
+    super::a_session_commits_once(&shop).await;
+}
+
+#[tokio::test]
+async fn a_session_role_must_be_granted_to_both() {
+    let Some(shop) = shop("a_session_role_must_be_granted_to_both").await else { return };
+    let db = shop.0.participant(2);
+    let sql = db.session(ask(&branch(&shop.0)), AMPLE).await.unwrap();
+    shop.admin("DROP ROLE …_end").await;
+    let found = db.check().await.into_iter().find(|one| one.code == "sessions_off").unwrap();
+    assert_eq!(found.level, Level::Warning);
+    shop.admin(&found.cure).await;
+    assert!(db.check().await.iter().any(|one| one.code == "sessions_work"));
+    let why = shop.app().await.all(&sql.begin).await.unwrap_err();
+    assert!(why.contains("could not prepare"), "{why}");
+
+    let mut settings = shop.0.settings();
+    settings.url += "%22";
+    let why = handfast_participants::open(settings).err().unwrap();
+    assert!(why.contains("`session_role`"), "{why}");
+}
+
+#[tokio::test]
+async fn a_swallowed_error_is_no_vote() {
+    let Some(shop) = shop("a_swallowed_error_is_no_vote").await else { return };
+    let db = shop.0.participant(2);
+    let (id, sql, mut app) = working(&shop, &*db, AMPLE).await;
+    app.send("SELECT 1 / 0").await.unwrap_err();
+    app.send(&sql.prepare[0]).await.unwrap_err();
+    app.send(&sql.prepare[1]).await.unwrap();
+    not_prepared(&*db, &id).await;
+    is_untouched(&shop, &*db).await;
+}
+
+#[tokio::test]
+async fn the_application_cannot_commit_by_itself() {
+    let Some(shop) = shop("the_application_cannot_commit_by_itself").await else { return };
+    let db = shop.0.participant(2);
+    let (id, sql, mut app) = working(&shop, &*db, AMPLE).await;
+    let why = app.send("COMMIT").await.unwrap_err();
+    assert!(why.contains("only the node commits"), "{why}");
+    let why = app.all(&sql.begin[1..]).await.unwrap_err();
+    assert!(why.contains("send BEGIN first"), "{why}");
+    app.send("BEGIN").await.unwrap();
+    let why = app.all(&sql.prepare).await.unwrap_err();
+    assert!(why.contains("has ended"), "{why}");
+    assert_eq!(db.abort_session(id, Proof::default()).await, Ack::Finished);
+    is_untouched(&shop, &*db).await;
+}
+
+#[tokio::test]
+async fn deferred_triggers_run_under_the_applications_role() {
+    let Some(shop) = shop("deferred_triggers").await else { return };
+    shop.admin(
+        "CREATE FUNCTION …() RETURNS trigger LANGUAGE plpgsql AS \
+         'BEGIN UPDATE … SET v = 7 WHERE id = 2; RETURN NULL; END'; \
+         CREATE CONSTRAINT TRIGGER later AFTER UPDATE ON … DEFERRABLE INITIALLY DEFERRED \
+         FOR EACH ROW WHEN (NEW.id = 1) EXECUTE FUNCTION …()",
+    )
+    .await;
+    let db = shop.0.participant(2);
+    let (id, _) = prepared(&shop, &*db).await;
+    let proof = yes(db.session_vote(ask(&id), AMPLE).await);
+    assert_eq!(db.commit(id, proof).await, Ack::Finished);
+    assert_eq!((shop.0.value(1).await, shop.0.value(2).await), (Some(START + 1), Some(7)));
+}
+
+#[tokio::test]
+async fn a_prepare_leaves_the_connection_as_it_was() {
+    let Some(shop) = shop("a_prepare_leaves_the_connection_as_it_was").await else { return };
+    let (db, id, mut app) = (shop.0.participant(2), branch(&shop.0), shop.app().await);
+    let sql = db.session(ask(&id), 10 * AMPLE).await.unwrap();
+    app.batch_execute("SET statement_timeout = '1min'").await.unwrap();
+    let before = app.settings().await;
+    app.all(&sql.begin).await.unwrap();
+    let limit: String = app.query_one_scalar("SHOW statement_timeout", &[]).await.unwrap();
+    assert_eq!(limit, "1min", "a shorter limit stays");
+    app.all(&sql.prepare).await.unwrap();
+    assert_eq!(app.settings().await, before);
+    assert_eq!(abort(&*db, &id).await, Ack::Finished);
+    app.send("SELECT").await.unwrap();
+}
