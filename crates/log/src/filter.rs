@@ -3,7 +3,7 @@
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Bytes that one term's bits are in: a cache line.
-const LINE: usize = 64;
+pub const LINE: usize = 64;
 /// With these, one term in a hundred that is not there passes.
 const BITS_PER_TERM: usize = 10;
 const BITS_SET: u32 = 6;
@@ -27,10 +27,15 @@ impl Filter {
 
     /// Adds a term.
     pub fn add(&mut self, term: &[u8]) {
+        self.add_hash(hash(term));
+    }
+
+    /// Adds a term by its [`hash`].
+    pub fn add_hash(&mut self, hash: u64) {
         if self.0.is_empty() {
             return;
         }
-        let (line, bits) = place(self.0.len(), term);
+        let (line, bits) = place(self.0.len(), hash);
         for (byte, bit) in bits {
             self.0[line + byte] |= bit;
         }
@@ -38,21 +43,29 @@ impl Filter {
 
     /// False only if the term was not added.
     pub fn may_have(&self, term: &[u8]) -> bool {
-        let (line, mut bits) = place(self.0.len(), term);
+        let (line, mut bits) = place(self.0.len(), hash(term));
         self.0.is_empty() || bits.all(|(byte, bit)| self.0[line + byte] & bit != 0)
     }
 }
 
+/// All that a filter uses of a term.
+pub fn hash(term: &[u8]) -> u64 {
+    xxh3_64(term)
+}
+
+/// Which of so many lines has the bits of a term. That line alone is a filter that gives the same
+/// answer for it.
+pub fn line_of(lines: usize, hash: u64) -> usize {
+    (((hash >> 32) * lines as u64) >> 32) as usize
+}
+
 /// Where a term's line begins, and its bits there, each as a byte's index and its mask.
-fn place(length: usize, term: &[u8]) -> (usize, impl Iterator<Item = (usize, u8)>) {
-    let hash = xxh3_64(term);
-    let lines = (length / LINE) as u64;
-    let line = ((hash >> 32) * lines) >> 32;
+fn place(length: usize, hash: u64) -> (usize, impl Iterator<Item = (usize, u8)>) {
     // The lower half, which does not choose the line, spread over all bits.
     let spread = (hash & 0xffff_ffff).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let bits = (0..BITS_SET).map(move |index| {
         let bit = (spread >> (index * 9 + 10)) as usize % (LINE * 8);
         (bit / 8, 1 << (bit % 8))
     });
-    (line as usize * LINE, bits)
+    (line_of(length / LINE, hash) * LINE, bits)
 }

@@ -104,9 +104,7 @@ impl Flusher {
 fn write_sealed(index: &Arc<Index>) -> Result<(), LogError> {
     let Some(sealed) = index.lists().old.sealed.clone() else { return Ok(()) };
     let (recent, checkpoint) = &*sealed;
-    let run = index.write_run(recent.len() as u64, |writer| {
-        recent.write(|term, list| writer.add(term, list))
-    })?;
+    let run = index.write_run(|writer| recent.write(|term, list| writer.add(term, list)))?;
     index.replace(&[], run, Some(checkpoint))?;
     merge::start(index);
     Ok(())
@@ -116,7 +114,6 @@ impl Index {
     /// Writes a run with the next number.
     pub(super) fn write_run(
         &self,
-        terms_max: u64,
         fill: impl FnOnce(&mut RunWriter) -> Result<(), LogError>,
     ) -> Result<(u64, Arc<Run>), LogError> {
         let number = {
@@ -125,7 +122,7 @@ impl Index {
             manifest.next - 1
         };
         let path = run_path(&self.dir, number);
-        let mut writer = RunWriter::create(path.clone(), terms_max)?;
+        let mut writer = RunWriter::create(path.clone())?;
         let written = fill(&mut writer).and_then(|()| writer.finish());
         if written.is_err() {
             // Without it there may be room for what others write.

@@ -57,8 +57,7 @@ fn merge(index: &Index) -> Result<bool, LogError> {
     if merged.is_empty() {
         return Ok(false);
     }
-    let terms = merged.iter().map(|run| run.terms).sum();
-    let run = index.write_run(terms, |writer| {
+    let run = index.write_run(|writer| {
         let cursors = merged.iter().map(|run| index.noted(run.cursor()));
         let mut cursors = cursors.collect::<Result<Vec<_>, _>>()?;
         while !index.is_closing() {
