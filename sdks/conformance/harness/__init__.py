@@ -1,0 +1,21 @@
+"""What the scenarios run on. It uses no SDK, so that no SDK judges itself."""
+
+import time
+from collections.abc import Callable
+from typing import TypeVar
+
+T = TypeVar("T")
+
+# The longest wait for anything, in seconds. It only turns a hang into a failure.
+PATIENCE = 60
+TOKEN = "conformance-token-0123456789"
+SECRET = "conformance-secret-0123456789"
+
+
+def eventually(look: Callable[[], T]) -> T:
+    """Returns the first true result. Databases and the node have no event to wait for."""
+    end = time.monotonic() + PATIENCE
+    while not (found := look()):
+        assert time.monotonic() < end, "it never happened"
+        time.sleep(0.02)
+    return found

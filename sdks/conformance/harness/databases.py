@@ -1,0 +1,115 @@
+"""Databases whose users have only the rights that the manual names."""
+
+import secrets
+from typing import Any
+from urllib.parse import urlsplit
+
+import psycopg
+import pymysql
+
+from . import eventually
+
+ENTRIES = "CREATE TABLE entry (name varchar(100) NOT NULL, amount bigint NOT NULL)"
+ACCOUNTS = "CREATE TABLE account (name varchar(100) PRIMARY KEY, balance bigint NOT NULL)"
+
+
+class Database:
+    """A new database. `url` is the application's address, and `node_url` is Handfast's."""
+
+    url: str
+    node_url: str
+
+    def __init__(self, resource: str, server: str) -> None:
+        self.resource = resource
+        self.server = urlsplit(server)
+        self.name = f"conform_{secrets.token_hex(4)}"
+        self.create()
+        self.run(ENTRIES)
+        self.run(ACCOUNTS)
+
+    def create(self) -> None:
+        raise NotImplementedError
+
+    def run(self, sql: str) -> list[Any]:
+        """Runs a statement as the administrator."""
+        raise NotImplementedError
+
+    def address(self, user: str) -> str:
+        host = f"{self.server.hostname}:{self.server.port}"
+        return f"{self.server.scheme}://{self.name}_{user}:secret@{host}/{self.name}"
+
+    def account(self, name: str) -> None:
+        self.run(f"INSERT INTO account VALUES ('{name}', 100)")
+
+    def balance(self, name: str) -> int:
+        """The balance, once no transaction holds the row."""
+
+        def look() -> list[Any]:
+            return self.run(
+                f"SELECT balance FROM account WHERE name = '{name}' FOR UPDATE SKIP LOCKED"
+            )
+
+        return int(eventually(look)[0][0])
+
+    def entries(self, name: str) -> list[int]:
+        rows = self.run(f"SELECT amount FROM entry WHERE name = '{name}' ORDER BY amount")
+        return [amount for (amount,) in rows]
+
+
+class Postgres(Database):
+    def create(self) -> None:
+        app, node, finisher = (f"{self.name}_{role}" for role in ("app", "node", "finisher"))
+        with psycopg.connect(self.server.geturl(), autocommit=True) as db:
+            db.execute(f"CREATE DATABASE {self.name}".encode())
+        self.run(f"""
+            CREATE ROLE {finisher};
+            CREATE USER {app} PASSWORD 'secret' IN ROLE {finisher};
+            CREATE USER {node} PASSWORD 'secret' IN ROLE {finisher};
+            CREATE TABLE handfast_marker (
+                branch text PRIMARY KEY, gid text NOT NULL, at timestamptz NOT NULL DEFAULT now());
+            GRANT SELECT, INSERT, DELETE ON handfast_marker TO {node};
+            GRANT INSERT ON handfast_marker TO {app};
+            GRANT CREATE ON SCHEMA public TO {app};
+            ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO {app}""")
+        self.url = self.address("app")
+        self.node_url = f"{self.address('node')}?session_role={finisher}"
+
+    def run(self, sql: str) -> list[Any]:
+        with psycopg.connect(self.server.geturl(), dbname=self.name, autocommit=True) as db:
+            cursor = db.execute(sql.encode())
+            return cursor.fetchall() if cursor.description else []
+
+
+class MySql(Database):
+    def create(self) -> None:
+        app, node = (f"'{self.name}_{role}'@'%'" for role in ("app", "node"))
+        for sql in [
+            f"CREATE DATABASE {self.name}",
+            f"CREATE USER {app} IDENTIFIED BY 'secret'",
+            f"CREATE USER {node} IDENTIFIED BY 'secret'",
+            f"GRANT CREATE, INDEX, SELECT, INSERT, UPDATE, DELETE ON {self.name}.* TO {app}",
+            f"GRANT CREATE, ALTER, SELECT, INSERT, DELETE ON {self.name}.handfast_marker TO {node}",
+            f"GRANT PROCESS ON *.* TO {node}",
+        ]:
+            self.send(None, sql)
+        if "MariaDB" not in self.run("SELECT version()")[0][0]:
+            self.run(f"GRANT XA_RECOVER_ADMIN ON *.* TO {node}")
+        self.url = self.address("app")
+        self.node_url = self.address("node")
+
+    def run(self, sql: str) -> list[Any]:
+        return self.send(self.name, sql)
+
+    def send(self, database: str | None, sql: str) -> list[Any]:
+        server = self.server
+        db = pymysql.connect(
+            host=server.hostname,
+            port=server.port or 3306,
+            user=server.username,
+            password=server.password or "",
+            database=database,
+            autocommit=True,
+        )
+        with db, db.cursor() as cursor:
+            cursor.execute(sql)
+            return list(cursor.fetchall())

@@ -1,0 +1,74 @@
+"""The real node, which scenarios kill and start again."""
+
+import secrets
+import socket
+import subprocess
+from pathlib import Path
+from typing import Any
+
+import httpx
+
+from . import PATIENCE, SECRET, TOKEN, eventually
+
+
+def reserve_port() -> socket.socket:
+    """A port that refuses connections. Only a server with SO_REUSEADDR, like the node, gets it."""
+    held = socket.socket()
+    held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    held.bind(("127.0.0.1", 0))
+    return held
+
+
+class Node:
+    def __init__(self, binary: str, directory: Path, resources: dict[str, str]) -> None:
+        self.binary, self.directory = binary, directory
+        self.reserved = reserve_port()
+        self.port: int = self.reserved.getsockname()[1]
+        self.url = f"http://127.0.0.1:{self.port}"
+        self.http = httpx.Client(
+            base_url=self.url,
+            headers={"Authorization": f"Bearer {TOKEN}"},
+            timeout=PATIENCE,
+            trust_env=False,
+        )
+        for name, content in [("token", TOKEN), ("secret", SECRET)]:
+            (directory / name).touch(0o600)
+            (directory / name).write_text(content)
+        lines = [
+            f'cluster = "c{secrets.token_hex(3)}"',
+            f'listen = "127.0.0.1:{self.port}"',
+            "recovery_interval_ms = 200",
+            '[auth.tokens.suite]\nrole = "operate"\ntoken_file = "token"',
+        ]
+        for name, url in resources.items():
+            lines.append(f'[resources.{name}]\nurl = "{url}"')
+            if url.startswith("service+"):
+                lines.append('signing_secret_file = "secret"')
+        (directory / "handfast.toml").write_text("\n".join(lines))
+        self.start()
+
+    def start(self) -> None:
+        with (self.directory / "node.log").open("a") as log:
+            command = [self.binary, "serve", "--config", "handfast.toml"]
+            self.process = subprocess.Popen(command, cwd=self.directory, stderr=log, env={})
+        eventually(self.is_ready)
+
+    def is_ready(self) -> bool:
+        assert self.process.poll() is None, (self.directory / "node.log").read_text()
+        try:
+            return self.http.get("/readyz").is_success
+        except httpx.TransportError:
+            return False
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+    def ended(self, gid: str) -> Any:
+        """The transaction, once every branch has applied its decision."""
+
+        def look() -> Any:
+            shown = self.http.get(f"/v1/transactions/{gid}").json()
+            return shown.get("state") in ("committed", "aborted", "mixed") and shown
+
+        return eventually(look)

@@ -1,0 +1,106 @@
+"""An HTTP server that records requests, passes them on, and loses what it is told to lose."""
+
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import httpx
+
+from . import PATIENCE
+
+NOT_PASSED = {"connection", "content-encoding", "content-length", "host", "transfer-encoding"}
+
+
+@dataclass
+class Request:
+    method: str
+    path: str
+    headers: dict[str, str]
+    body: bytes
+
+    def send(self, url: str) -> httpx.Response:
+        return httpx.request(
+            self.method,
+            url + self.path,
+            headers=self.headers,
+            content=self.body,
+            timeout=PATIENCE,
+            trust_env=False,
+            verify=False,
+        )
+
+
+# Gets a request, and returns its answer; None closes the connection without one.
+Rule = Callable[[Request], httpx.Response | None]
+
+
+class Relay:
+    """Without a `target` it is a service that answers with the body of the request."""
+
+    def __init__(self) -> None:
+        self.reset()
+        relay = self
+
+        class Handler(BaseHTTPRequestHandler):
+            def relay(self) -> None:
+                # Scenarios kill either side at any time.
+                with suppress(OSError, httpx.TransportError):
+                    relay.handle(self)
+
+            do_GET = do_POST = do_PUT = do_DELETE = relay
+
+            def log_message(self, format: str, *args: object) -> None:
+                pass
+
+        ThreadingHTTPServer.request_queue_size = 128
+        self.server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+        self.url = f"http://127.0.0.1:{self.server.server_port}"
+        threading.Thread(target=self.server.serve_forever, args=[0.02], daemon=True).start()
+
+    def reset(self) -> None:
+        self.target: str | None = None
+        self.rule: Rule = self.forward
+        self.requests: list[Request] = []
+
+    def close(self) -> None:
+        self.server.shutdown()
+        self.server.server_close()
+
+    def forward(self, request: Request) -> httpx.Response:
+        if self.target:
+            return request.send(self.target)
+        json = {"content-type": "application/json"}
+        return httpx.Response(200, headers=json, content=request.body or b"{}")
+
+    def lose_first_answers(self) -> None:
+        """Every different request arrives, but only its repetition is answered."""
+        seen = set()
+
+        def rule(request: Request) -> httpx.Response | None:
+            answer, key = self.forward(request), (request.method, request.path, request.body)
+            if key in seen or request.method == "GET":
+                return answer
+            seen.add(key)
+            return None
+
+        self.rule = rule
+
+    def of(self, gid: str) -> list[Request]:
+        return [one for one in self.requests if one.headers.get("handfast-transaction") == gid]
+
+    def handle(self, http: BaseHTTPRequestHandler) -> None:
+        headers = {name.lower(): value for name, value in http.headers.items()}
+        body = http.rfile.read(int(headers.get("content-length", 0)))
+        headers = {name: value for name, value in headers.items() if name not in NOT_PASSED}
+        request = Request(http.command, http.path, headers, body)
+        self.requests.append(request)
+        if answer := self.rule(request):
+            http.send_response_only(answer.status_code)
+            for name, value in answer.headers.items():
+                if name not in NOT_PASSED:
+                    http.send_header(name, value)
+            http.send_header("Content-Length", str(len(answer.content)))
+            http.end_headers()
+            http.wfile.write(answer.content)

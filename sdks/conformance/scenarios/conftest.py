@@ -1,0 +1,106 @@
+import os
+import secrets
+
+import pytest
+from harness import SECRET
+from harness.databases import MySql, Postgres
+from harness.node import Node
+from harness.program import LANGUAGES, Program
+from harness.relay import Relay
+
+
+@pytest.fixture(scope="session")
+def ledger():
+    return Postgres("ledger", os.environ["HANDFAST_TEST_POSTGRES"].split(",")[0])
+
+
+@pytest.fixture(scope="session")
+def shop():
+    return MySql("shop", os.environ["HANDFAST_TEST_MYSQL"])
+
+
+@pytest.fixture(params=["ledger", "shop"])
+def database(request):
+    return request.getfixturevalue(request.param)
+
+
+@pytest.fixture(scope="session")
+def any_service():
+    relay = Relay()
+    yield relay
+    relay.close()
+
+
+@pytest.fixture
+def service(any_service):
+    """What the node calls as the resource `service`."""
+    any_service.reset()
+    return any_service
+
+
+@pytest.fixture(scope="session")
+def node(tmp_path_factory, ledger, shop, any_service):
+    resources = {"ledger": ledger.node_url, "shop": shop.node_url}
+    resources["service"] = f"service+{any_service.url}"
+    node = Node(os.environ["HANDFAST_BINARY"], tmp_path_factory.mktemp("node"), resources)
+    yield node
+    node.kill()
+
+
+@pytest.fixture
+def network(node):
+    """Stands between a program and the node."""
+    relay = Relay()
+    relay.target = node.url
+    yield relay
+    relay.close()
+
+
+@pytest.fixture(scope="session", params=LANGUAGES)
+def language(request):
+    return request.param
+
+
+@pytest.fixture
+def start(language, node):
+    programs = []
+
+    def start(urls=node.url):
+        programs.append(Program(language, urls))
+        return programs[-1]
+
+    yield start
+    for program in programs:
+        program.kill()
+
+
+@pytest.fixture(scope="session")
+def program(language, node):
+    """Shared by scenarios, so that they find what earlier ones left in its pools."""
+    program = Program(language, node.url)
+    yield program
+    program.kill()
+
+
+@pytest.fixture(scope="session")
+def servers(language, node, ledger, shop):
+    programs = {database: Program(language, node.url) for database in (ledger, shop)}
+    ports = {
+        database: program.run("serve", database=database.url, secret=SECRET)["port"]
+        for database, program in programs.items()
+    }
+    yield {database: f"http://127.0.0.1:{port}" for database, port in ports.items()}
+    for program in programs.values():
+        program.kill()
+
+
+@pytest.fixture
+def served(servers, database, service):
+    """The address of the language's own service, to which the node's calls go."""
+    service.target = servers[database]
+    return service.target
+
+
+@pytest.fixture
+def name():
+    return f"n{secrets.token_hex(6)}"

@@ -1,0 +1,114 @@
+import json
+import threading
+from decimal import Decimal
+
+import httpx
+from harness import PATIENCE
+from harness.node import reserve_port
+
+
+def step(name="a", **more):
+    return {"name": name, "resource": "service", "kind": "step", "do": f"POST /{name}", **more}
+
+
+def test_a_lost_answer_runs_nothing_twice_even_without_a_gid(start, network, service):
+    network.lose_first_answers()
+    ended = start(network.url).run("submit", branches=[step()])
+    assert ended["outcome"] == "committed"
+    sent = [json.loads(one.body)["gid"] for one in network.requests if one.method == "POST"]
+    assert sent == [ended["gid"]] * 2
+    assert len(service.requests) == 1
+
+
+def test_a_refusal_aborts_and_undoes(program, node, service, name):
+    service.rule = lambda call: httpx.Response(422 if call.path == "/b" else 200, json={})
+    ended = program.run("submit", gid=name, branches=[step(undo="POST /undo"), step("b")])
+    assert (ended["outcome"], ended["code"]) == ("aborted", "service_refused")
+    node.ended(name)
+    assert [call.path for call in service.of(name)] == ["/a", "/b", "/undo"]
+
+
+def test_a_bad_request_is_an_error_and_no_outcome(program):
+    ended = program.run("submit", branches=[step(resource="nowhere")])
+    assert ended["error"] == "unknown_resource"
+
+
+def test_no_answer_at_all_is_unknown(start, network, node, service, name):
+    network.rule = lambda request: network.forward(request) and None
+    ended = start(network.url).run("submit", gid=name, branches=[step()], timeout_ms=1000)
+    assert (ended.get("outcome"), ended.get("gid")) == ("unknown", name)
+    assert node.ended(name)["outcome"] == "committed"
+
+
+def test_a_refusal_after_a_lost_answer_is_still_unknown(start, network, service, name):
+    busy = {"code": "overloaded", "status": 503, "title": "Busy", "detail": "busy"}
+
+    def first(request):
+        network.rule = lambda _: httpx.Response(503, json=busy)
+        network.forward(request)
+
+    network.rule = lambda one: first(one) if one.method == "POST" else network.forward(one)
+    ended = start(network.url).run("submit", gid=name, branches=[step()], timeout_ms=1000)
+    assert ended.get("outcome") == "unknown"
+
+
+def test_a_killed_node_is_waited_for(program, node, service, name):
+    called, killed = threading.Event(), threading.Event()
+
+    def slow(call):
+        called.set()
+        killed.wait(PATIENCE)
+        return service.forward(call)
+
+    service.rule = slow
+    program.send("submit", gid=name, branches=[step()], timeout_ms=50_000)
+    assert called.wait(PATIENCE)
+    node.kill()
+    killed.set()
+    node.start()
+    assert program.read()["outcome"] == "committed"
+    assert len({call.headers["idempotency-key"] for call in service.of(name)}) == 1
+
+
+def test_a_dead_address_is_passed_over(start, node, service):
+    with reserve_port() as dead:
+        program = start(f"http://127.0.0.1:{dead.getsockname()[1]},{node.url}")
+        assert program.run("submit", branches=[step()])["outcome"] == "committed"
+
+
+def test_the_trace_reaches_the_service(program, service, name):
+    trace = "4bf92f3577b34da6a3ce929d0e0e4736"
+    program.run(
+        "submit", gid=name, branches=[step()], traceparent=f"00-{trace}-00f067aa0ba902b7-01"
+    )
+    assert service.of(name)[0].headers["traceparent"].split("-")[1] == trace
+
+
+def test_numbers_and_text_keep_their_form(program, service, name):
+    values = {
+        "max": 2**63 - 1,
+        "min": -(2**63),
+        "odd": 2**53 + 1,
+        "text": "ü \"'\\ 🂡 12345678901234567890",
+    }
+    do = {"call": "POST /a", "body": "{{input.values}}"}
+    ended = program.run("submit", gid=name, input={"values": values}, branches=[step(do=do)])
+    assert json.loads(service.of(name)[0].body) == values
+    assert ended["outputs"] == {"a": values}
+
+
+def test_a_decimal_keeps_its_digits(program, service):
+    answer = b'{"price": 1234567890.12345}'
+    service.rule = lambda _: httpx.Response(200, content=answer)
+    ended = program.run("submit", branches=[step()])
+    assert ended["outputs"]["a"]["price"] == Decimal("1234567890.12345")
+
+
+def test_a_saga_runs_once_under_its_gid(start, network, node, service, name):
+    saga = {"name": name, "version": 1, "branches": [step(do="POST /{{input.room}}")]}
+    node.http.put(f"/v1/sagas/{name}", json=saga).raise_for_status()
+    network.lose_first_answers()
+    program = start(network.url)
+    for _ in range(2):
+        assert program.run("saga", name=name, gid=name, input={"room": 7})["outcome"] == "committed"
+    assert [call.path for call in service.of(name)] == ["/7"]
