@@ -6,9 +6,10 @@
 //! server's API run once more on a cluster.
 
 mod cluster;
+mod scripts;
+mod tally;
 
 use std::{
-    collections::BTreeMap,
     path::{Path, PathBuf},
     process::Command,
     thread,
@@ -24,6 +25,7 @@ use crate::{
     repo,
     servers::{self, Servers},
 };
+use tally::Tally;
 
 /// The longest time to build everything from the beginning.
 const BUILD_WITHIN: Duration = Duration::from_secs(60 * 60);
@@ -44,7 +46,8 @@ const BESIDE: &str = "handfast-sim tests";
 /// Options of the task.
 #[derive(clap::Args)]
 pub struct Options {
-    /// Run only tests whose path contains this, and no examples of the documentation.
+    /// Run only tests whose path contains this, such as `locks::` or `sdks/python`, and no examples
+    /// of the documentation.
     #[arg(long)]
     filter: Option<String>,
     /// Run the simulator's large checks to their end, which takes several minutes more.
@@ -66,6 +69,14 @@ pub fn run(options: &Options) -> Result<()> {
         None => suites.push(documentation()),
     }
     suites.extend(on_cluster);
+    let mut left_out = Vec::new();
+    for (name, script) in scripts::all()? {
+        match script {
+            _ if options.filter.as_ref().is_some_and(|filter| !name.contains(filter)) => {}
+            Ok(command) => suites.push(Suite { name: name.into(), command }),
+            Err(missing) => left_out.push(format!("{name}: `{missing}` is not installed")),
+        }
+    }
     let beside = suites.iter().position(|suite| suite.name == BESIDE).map(|at| suites.remove(at));
     let beside = beside.map(|suite| suite.yielding(options.long));
     let (summary, beside) = thread::scope(|scope| {
@@ -77,6 +88,7 @@ pub fn run(options: &Options) -> Result<()> {
         (summary, beside.map(|running| running.join()))
     });
     let mut summary = summary?;
+    summary.left_out.extend(left_out);
     if let Some(ended) = beside {
         let (report, said) = ended.map_err(|_| format!("`{BESIDE}` could not be followed"))?;
         println!("\n=== {BESIDE}, beside the others\n{said}");
@@ -111,7 +123,7 @@ fn rounds(
             }
             Err(why) => {
                 let what = "the tests on MySQL and on the newest PostgreSQL";
-                summary.left_out = Some(format!("{what}: {why}"));
+                summary.left_out.push(format!("{what}: {why}"));
             }
         }
     }
@@ -299,57 +311,13 @@ impl Suite {
     }
 }
 
-/// The counts of a suite, read from its output.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Tally {
-    passed: u64,
-    failed: u64,
-    ignored: u64,
-    /// Tests that passed, by the first word of their path.
-    areas: BTreeMap<String, u64>,
-    /// Lines in which a suite says that it did not run, or that a test failed.
-    loud: Vec<String>,
-    not_run: u64,
-}
-
-impl Tally {
-    fn read(&mut self, line: &str) {
-        let not_run = line.contains("NOT RUN");
-        if not_run || line.strip_prefix("test ").is_some_and(|test| test.ends_with("... FAILED")) {
-            self.loud.push(line.trim().into());
-            self.not_run += u64::from(not_run);
-        }
-        if let Some(counts) = line.strip_prefix("test result: ") {
-            self.add(counts);
-        }
-        let passed = line.strip_prefix("test ").and_then(|test| test.strip_suffix(" ... ok"));
-        if let Some((area, _)) = passed.and_then(|path| path.split_once("::")) {
-            *self.areas.entry(area.into()).or_default() += 1;
-        }
-    }
-
-    /// Adds `ok. 3 passed; 0 failed; 0 ignored; …`.
-    fn add(&mut self, counts: &str) {
-        for count in counts.split([';', '.']) {
-            let mut words = count.split_whitespace();
-            let number = words.next().and_then(|word| word.parse::<u64>().ok());
-            match (number, words.next()) {
-                (Some(number), Some("passed")) => self.passed += number,
-                (Some(number), Some("failed")) => self.failed += number,
-                (Some(number), Some("ignored")) => self.ignored += number,
-                _ => {}
-            }
-        }
-    }
-}
-
 /// The results of all rounds.
 #[derive(Default)]
 struct Summary {
     servers: Vec<String>,
     reports: Vec<Report>,
     /// What could not run on this machine, and why.
-    left_out: Option<String>,
+    left_out: Vec<String>,
 }
 
 impl Summary {
@@ -378,11 +346,11 @@ impl Summary {
         for server in &self.servers {
             println!("ran against {server}");
         }
-        if let Some(what) = &self.left_out {
+        for what in &self.left_out {
             println!("LEFT OUT: {what}");
         }
         print_reports(&self.reports)?;
-        match &self.left_out {
+        match self.left_out.first() {
             Some(what) if all_required => Err(format!("left out: {what}").into()),
             _ => Ok(()),
         }
@@ -427,30 +395,8 @@ mod tests {
         let reports = vec![Report { name: "one".into(), tally, took: Duration::ZERO }];
         let mut summary = Summary { reports, ..Summary::default() };
         assert!(summary.print(true).is_ok());
-        summary.left_out = Some("MySQL".into());
+        summary.left_out.push("MySQL".into());
         assert!(summary.print(false).is_ok());
         assert_eq!(summary.print(true).unwrap_err().to_string(), "left out: MySQL");
-    }
-
-    #[test]
-    fn results_are_summed_and_silence_is_heard() {
-        let mut tally = Tally::default();
-        for line in [
-            "test postgres::prepares ... ok",
-            "test postgres::refuses ... FAILED",
-            "test result: FAILED. 1 passed; 1 failed; 0 ignored; 0 measured; 2 filtered out; \
-             finished in 0.10s",
-            "test result: ok. 4 passed; 0 failed; 3 ignored; 0 measured; 0 filtered out",
-            "postgres: NOT RUN, no server",
-        ] {
-            tally.read(line);
-        }
-        assert_eq!((tally.passed, tally.failed, tally.ignored), (5, 1, 3));
-        assert_eq!(tally.areas, BTreeMap::from([("postgres".into(), 1)]));
-        assert_eq!(tally.not_run, 1);
-        assert_eq!(
-            tally.loud,
-            ["test postgres::refuses ... FAILED", "postgres: NOT RUN, no server"]
-        );
     }
 }

@@ -7,7 +7,7 @@ pub const SWITCH: (&str, &str) = ("HANDFAST_TEST_STORAGE", "postgres");
 /// Tests at a time. Each has two nodes, and all share the connections of one server.
 pub const THREADS: &str = "4";
 
-const MODULES: [&str; 22] = [
+const MODULES: [&str; 23] = [
     "api",
     "bulk",
     "calls",
@@ -27,6 +27,7 @@ const MODULES: [&str; 22] = [
     "reservations",
     "sagas",
     "services",
+    "sessions",
     "shown",
     "steps",
     "timeline",
