@@ -11,7 +11,7 @@ use handfast_core::{
         Transaction, Tried,
     },
     vote::{Ack, Cause, Proof, Refusal, Reply, RetryAfter, Vote},
-    work::{Sql, Work},
+    work::{Sql, Statement, Work},
 };
 
 use crate::{golden, peers};
@@ -223,10 +223,10 @@ fn begin(request: RequestId, words: &[&str]) -> Input {
     })
 }
 
-/// `A@checking` prepares; `A:step@x`, `A:final@x` (a step without undo), `A:deliver@x` and
-/// `A:reserve@x` are of a plan. In a plan every step comes after all branches before it, unless it
-/// is said to be `beside`. It has 30 s, `briefly` 1.5 s. `+` after a kind: it uses the output of
-/// `#0`.
+/// `A@checking` prepares; `A:step@x`, `A:final@x` (a step without undo), `A:deliver@x`,
+/// `A:reserve@x` and `A:session@x` are of a plan. In a plan every step comes after all branches
+/// before it, unless it is said to be `beside`. It has 30 s, `briefly` 1.5 s. `+` after a kind: it
+/// uses the output of `#0`.
 fn spec(word: &str, words: &[&str], at: u8) -> Branch {
     let (name, resource) = word.split_once('@').unwrap();
     let (name, kind) = name.split_once(':').unwrap_or((name, ""));
@@ -236,7 +236,11 @@ fn spec(word: &str, words: &[&str], at: u8) -> Branch {
         "final" => (Kind::Step, calls(false)),
         "deliver" => (Kind::Deliver, calls(false)),
         "reserve" => (Kind::Prepare, calls(true)),
-        _ if words.contains(&"sql") => (Kind::Prepare, Work::Sql(Sql::default())),
+        "session" => (Kind::Prepare, Work::session()),
+        _ if words.contains(&"sql") => {
+            let statements = vec![Statement::default()];
+            (Kind::Prepare, Work::Sql(Sql { statements, ..Sql::default() }))
+        }
         _ => (Kind::Prepare, Work::Keys(Vec::new())),
     };
     let in_order = words.iter().any(|word| word.contains(':')) && !words.contains(&"beside");
