@@ -1,0 +1,84 @@
+// What all commands share. The protocol is in sdks/conformance/README.md.
+
+import { createInterface } from "node:readline";
+
+import { type Connection, Handfast, type Pool, stringifyJson, type wire } from "handfast";
+import mysql from "mysql2/promise";
+import pg from "pg";
+
+/** The fields of all commands; each has only its own. */
+export interface Command {
+  op: string;
+  stops?: string[];
+  timeout_ms?: number;
+  traceparent?: string;
+  gid?: string;
+  input?: Record<string, unknown>;
+  branches?: wire.Branch[];
+  name: string;
+  deadline_ms: number;
+  joins: { resource: string; database: string; sql: string[] }[];
+  swallow?: boolean;
+  fail?: boolean;
+  database: string;
+  sql: string[];
+  ask: wire.Ask;
+  resource: string;
+  type: string;
+  data: unknown;
+  ttl_ms: number;
+  wait_ms: number;
+  until_lost?: boolean;
+  stream: string;
+  events: { id: string; type: string; data: unknown }[];
+  count: number;
+  group: string;
+  fail_once?: boolean;
+  until: number;
+  secret: string;
+}
+
+const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
+const pools = new Map<string, Pool>();
+
+export async function readLine(): Promise<string> {
+  const line = await lines.next();
+  return line.done ? process.exit(0) : line.value;
+}
+
+export function write(value: unknown): void {
+  console.log(stringifyJson(value));
+}
+
+export async function stop(command: Command, at: string): Promise<void> {
+  if (!command.stops?.includes(at)) return;
+  write({ at });
+  await readLine();
+}
+
+export function client({ timeout_ms, traceparent }: Command): Handfast {
+  const { HANDFAST_URL = "", HANDFAST_TOKEN: token } = process.env;
+  return new Handfast(HANDFAST_URL, {
+    token,
+    timeoutMs: timeout_ms,
+    trace: () => ({ traceparent }),
+  });
+}
+
+export function poolOf(url: string): Pool {
+  const pool =
+    pools.get(url) ??
+    (url.startsWith("mysql")
+      ? mysql.createPool(url)
+      : new pg.Pool({ connectionString: url }).on("error", () => undefined));
+  pools.set(url, pool);
+  return pool;
+}
+
+export async function runAll(db: Connection, statements: string[], swallow = false): Promise<void> {
+  for (const statement of statements) {
+    await db.query(statement).catch((error: unknown) => {
+      if (!swallow) throw error;
+    });
+  }
+}

@@ -1,0 +1,84 @@
+// The commands for events and services.
+
+import { once } from "node:events";
+import type { AddressInfo } from "node:net";
+
+import express from "express";
+import { type Handfast, Refusal, barrier, localTransaction } from "handfast";
+import { idempotency, steps } from "handfast/express";
+
+import { type Command, poolOf, runAll, stop } from "./command.js";
+
+export async function append(hf: Handfast, { stream, events }: Command): Promise<object> {
+  await hf.events.append(events.map((event) => ({ ...event, stream })));
+  return { appended: true };
+}
+
+export async function follow(hf: Handfast, command: Command): Promise<object> {
+  const data: unknown[] = [];
+  for await (const event of hf.events.follow({ prefix: command.stream })) {
+    if (event.stream !== command.stream) continue;
+    await stop(command, "event");
+    if (data.push(event.data) === command.count) break;
+  }
+  return { data };
+}
+
+export async function consume(hf: Handfast, command: Command): Promise<object> {
+  const [failed, handled] = [new Set<number>(), new Map<number, unknown>()];
+  const enough = new AbortController();
+  await hf.events.group(command.group).work(
+    ({ position, data }) => {
+      if (command.fail_once && !failed.has(position)) {
+        failed.add(position);
+        throw new Error("the first attempt fails");
+      }
+      if (handled.set(position, data).size === command.count) enough.abort();
+    },
+    { signal: enough.signal },
+  );
+  return { data: [...handled.values()] };
+}
+
+export async function project(hf: Handfast, command: Command): Promise<object> {
+  const filter = { prefix: command.stream };
+  for await (const { data } of hf.events.follow(filter)) {
+    if ((data as { n: number }).n === command.until) break;
+  }
+  const projector = hf.events.projector(poolOf(command.database), {
+    name: command.name,
+    version: 1,
+    tables: [],
+    filter,
+    async apply(db, events) {
+      for (const { data } of events.filter(({ stream }) => stream === command.stream)) {
+        await db.query((data as { sql: string }).sql);
+        await stop(command, "applied");
+      }
+    },
+  });
+  await projector.catchUp();
+  return { done: true };
+}
+
+export async function serve(hf: Handfast, { database, secret }: Command): Promise<object> {
+  const pool = poolOf(database);
+  await barrier.createTable(pool);
+  const { handler, ask } = steps({ pool, secret });
+  const step = handler<{ sql: string[]; refuse?: boolean; output: unknown }>(
+    async ({ db, body }) => {
+      await runAll(db, body.sql);
+      if (body.refuse) throw new Refusal({ refused: true });
+      return body.output;
+    },
+  );
+  const app = express().post(["/do", "/undo"], step).get("/ask", ask);
+  const keyed = idempotency(hf, { service: "conformance" });
+  app.post("/keyed", keyed, express.json(), async (request, response) => {
+    await localTransaction(pool, (db) => runAll(db, request.body.sql));
+    response.status(201).json({ nonce: crypto.randomUUID() });
+  });
+  const server = app.listen(0, "127.0.0.1");
+  await once(server, "listening");
+  return { port: (server.address() as AddressInfo).port };
+}

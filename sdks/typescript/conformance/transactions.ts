@@ -1,0 +1,115 @@
+// The commands for transactions and locks.
+
+import { once } from "node:events";
+
+import {
+  AbortedError,
+  FencedOff,
+  type Handfast,
+  type Outcome,
+  type Pool,
+  UnknownError,
+  barrier,
+  createFenceTable,
+  guard,
+  localTransaction,
+} from "handfast";
+
+import { type Command, poolOf, runAll, stop } from "./command.js";
+
+function shown(seen: Outcome): object {
+  const { outcome, gid } = seen;
+  if (seen.outcome === "aborted") return { outcome, gid, code: seen.code };
+  if (seen.outcome === "unknown") return { outcome, gid };
+  const steps = seen.transaction?.branches?.filter(({ kind }) => kind === "step") ?? [];
+  const outputs = Object.fromEntries(steps.map(({ name }) => [name, seen.output(name)]));
+  return { outcome, gid, outputs };
+}
+
+/** `begun` gives the gid once the application's own code may have thrown. */
+async function outcomeOf(
+  hf: Handfast,
+  running: Promise<Outcome>,
+  begun: () => string | undefined = () => undefined,
+): Promise<object> {
+  try {
+    return shown(await running);
+  } catch (error) {
+    if (error instanceof AbortedError || error instanceof UnknownError) return shown(error);
+    const gid = begun();
+    const seen = gid === undefined ? undefined : await hf.wait(gid, { timeoutMs: 0 });
+    if (seen?.outcome === "aborted") return shown(seen);
+    throw error;
+  }
+}
+
+export function submit(hf: Handfast, { gid, input, branches }: Command): Promise<object> {
+  return outcomeOf(hf, hf.run({ gid, input, branches }));
+}
+
+export function saga(hf: Handfast, { name, gid, input }: Command): Promise<object> {
+  return outcomeOf(hf, hf.saga(name, { gid, input }));
+}
+
+export async function session(hf: Handfast, command: Command): Promise<object> {
+  let gid: string | undefined;
+  const running = hf.transaction(
+    command.gid,
+    async (tx) => {
+      gid = tx.gid;
+      await stop(command, "opened");
+      for (const { resource, database, sql } of command.joins) {
+        const db = await tx.join(resource, poolOf(database));
+        await stop(command, `joined:${resource}`);
+        await runAll(db, sql, command.swallow);
+      }
+      for (const branch of command.branches ?? []) await tx.add(branch);
+      if (command.fail) throw new Error("the block fails");
+      await stop(command, "worked");
+    },
+    { deadlineMs: command.deadline_ms },
+  );
+  return { ...(await outcomeOf(hf, running, () => gid)), ran: gid !== undefined };
+}
+
+/** A pool that calls `before` when the first connection is taken from it. */
+function pausing(pool: Pool, before: () => Promise<void>): Pool {
+  let paused: Promise<void> | undefined;
+  const after = () => (paused ??= before());
+  return "getConnection" in pool
+    ? Object.create(pool, {
+        getConnection: { value: () => after().then(() => pool.getConnection()) },
+      })
+    : Object.create(pool, { connect: { value: () => after().then(() => pool.connect()) } });
+}
+
+export async function outbox(hf: Handfast, command: Command): Promise<object> {
+  const { gid, ask, resource, type, data } = command;
+  await barrier.createTable(poolOf(command.database));
+  const pool = pausing(poolOf(command.database), () => stop(command, "opened"));
+  const deliver = [{ name: "tell", resource, message: { type, data } }];
+  const options = { ask, deliver, deadlineMs: command.deadline_ms };
+  const running = hf.outbox(gid, pool, options, async (db) => {
+    await runAll(db, command.sql);
+    if (command.fail) throw new Error("the work fails");
+    await stop(command, "worked");
+  });
+  return outcomeOf(hf, running, () => gid);
+}
+
+export async function lock(hf: Handfast, command: Command): Promise<object> {
+  const pool = poolOf(command.database);
+  await createFenceTable(pool);
+  await using lease = await hf.lock(command.name, {
+    ttlMs: command.ttl_ms,
+    waitMs: command.wait_ms,
+  });
+  await stop(command, "held");
+  if (command.until_lost && lease.held) await once(lease.signal, "abort");
+  const wrote = await localTransaction(pool, async (db) => {
+    await guard(db, lease);
+    await runAll(db, command.sql);
+    return true;
+  }).catch((error: unknown) => (error instanceof FencedOff ? false : Promise.reject(error)));
+  return { token: lease.token, lost: !lease.held, wrote };
+}

@@ -1,0 +1,80 @@
+// The code of the manual and the README, so that tsc checks it. A test compares the texts.
+
+import { eq } from "drizzle-orm";
+import { drizzle } from "drizzle-orm/node-postgres";
+import { integer, pgTable, text } from "drizzle-orm/pg-core";
+import { Handfast } from "handfast";
+import { startNode } from "handfast/testing";
+import type pg from "pg";
+
+declare const hf: Handfast;
+declare const pool: pg.Pool;
+declare const ledgerPool: pg.Pool;
+declare function writeReport(options: { fence: number; signal: AbortSignal }): Promise<void>;
+const accounts = pgTable("account", { id: text().primaryKey(), balance: integer().notNull() });
+
+export function connect(): Handfast {
+  const hf = new Handfast(["https://a:7400", "https://b:7400"], { token: process.env.TOKEN });
+  return hf;
+}
+
+export async function outcomes(): Promise<void> {
+  const seen = await hf.wait("order-42", { timeoutMs: 60_000 });
+  if (seen.outcome === "committed") console.log(seen.output("charge"));
+  else if (seen.outcome === "aborted") console.log(seen.code);
+  else console.log(`still unknown: ask ${seen.askAt}`);
+}
+
+export async function block(): Promise<void> {
+  const order = await hf.transaction("order-42", async (tx) => {
+    const db = drizzle(await tx.join("ledger", pool));
+    const alice = eq(accounts.id, "alice");
+    const [account] = await db.select().from(accounts).where(alice).for("update");
+    if (!account || account.balance < 100) throw new Error("no credit");
+    const balance = account.balance - 100;
+    await db.update(accounts).set({ balance }).where(alice);
+    await tx.step("ship", "depot", { do: "PUT /parcels/42", undo: "DELETE /parcels/42" });
+    await tx.deliver("tell", "mailer", { message: { type: "OrderPaid", data: { order: 42 } } });
+    return balance;
+  });
+  if (order.ran) console.log(order.value);
+}
+
+export async function whole(): Promise<void> {
+  const debit = "UPDATE account SET balance = balance - $1 WHERE id = $2";
+  await hf.run({
+    gid: "order-43",
+    branches: [{ name: "debit", resource: "ledger", sql: [[debit, [100, "alice"], { rows: 1 }]] }],
+  });
+  const trip = await hf.saga("trip", { gid: "trip-7", input: { room: 7 } });
+  console.log(trip.output<{ price: number }>("book").price);
+}
+
+export async function outbox(): Promise<void> {
+  const ask = { resource: "shop", call: "POST /handfast/ask" };
+  const deliver = [{ name: "tell", resource: "mailer", message: { type: "OrderPlaced" } }];
+  await hf.outbox("order-44", pool, { ask, deliver }, async (db) => {
+    await db.query("INSERT INTO orders VALUES ($1)", [44]);
+  });
+}
+
+export async function lock(): Promise<void> {
+  await using lease = await hf.lock("nightly-report", { ttlMs: 30_000, waitMs: 60_000 });
+  await writeReport({ fence: lease.token, signal: lease.signal });
+}
+
+export async function testing(): Promise<void> {
+  await using node = await startNode({ resources: { ledger: "postgres://app@127.0.0.1/test" } });
+  await node.client.run({ branches: [{ name: "a", resource: "ledger", sql: [["SELECT 1"]] }] });
+  await node.restart();
+}
+
+export async function readme(): Promise<void> {
+  const hf = new Handfast("http://127.0.0.1:7400");
+
+  await hf.transaction("order-42", async (tx) => {
+    const ledger = await tx.join("ledger", ledgerPool);
+    await ledger.query("UPDATE account SET balance = balance - 100 WHERE id = $1", ["alice"]);
+    await tx.deliver("tell", "mailer", { message: { type: "OrderPaid", data: { order: 42 } } });
+  });
+}

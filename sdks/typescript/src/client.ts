@@ -1,0 +1,146 @@
+/** The client of a node. */
+
+import type { ConnectionOf, Pool } from "./database.js";
+import { Events } from "./events/events.js";
+import { type Lease, type LockOptions, acquire, isHeld } from "./lock.js";
+import { type OutboxOptions, runOutbox } from "./outbox.js";
+import { type Committed, type Finished, type Outcome, orThrow, pathOf, poll } from "./outcome.js";
+import { type RunOptions, decisionMs, exactBranch, exactRequest, submit } from "./request.js";
+import { type Transaction, type TransactionOptions, runBlock } from "./transaction.js";
+import { type ClientOptions, Transport, escape } from "./transport.js";
+import type * as wire from "./wire.js";
+
+/** The settings of a saga's run. */
+export interface SagaOptions extends RunOptions {
+  /** How long the saga may take before its outcome counts as unknown. Default 30000. */
+  waitMs?: number;
+}
+
+/**
+ * A client of a node. It connects when it is first used, and needs no closing.
+ *
+ * The methods that run a transaction return only if it has committed. They throw `AbortedError` if
+ * it has aborted, `UnknownError` if that is not known, and `HandfastError` if it did not start.
+ */
+export class Handfast {
+  /** Sends any request of the HTTP API, with the client's addresses, token and retries. */
+  readonly transport: Transport;
+  /** The node's event store. */
+  readonly events: Events;
+
+  /**
+   * @param urls The addresses of a node and its standbys, as a list or with commas between them.
+   * @throws TypeError if an address or option cannot be used.
+   */
+  constructor(urls: string | readonly string[], options: ClientOptions = {}) {
+    this.transport = new Transport(urls, options);
+    this.events = new Events(this.transport);
+  }
+
+  /** Runs a whole transaction. The same gid with the same content is the same transaction. */
+  async run(request: wire.BeginTransaction, options: RunOptions = {}): Promise<Committed> {
+    return orThrow(await this.submit(request, options));
+  }
+
+  /** As {@link run}, but returns any outcome. Use it with `wait: "none"` and `hold`. */
+  async submit(request: wire.BeginTransaction, options: RunOptions = {}): Promise<Outcome> {
+    const all = { ...options, ownMs: decisionMs(request) };
+    return submit(this.transport, "/v1/transactions", exactRequest(request), all);
+  }
+
+  /**
+   * Runs a block as one transaction. If the block throws, the transaction aborts, and the error is
+   * thrown on. If the gid has been used, the block does not run: the result is that of the first
+   * run. Without a gid, a new one is made.
+   */
+  async transaction<T>(
+    gid: string | undefined,
+    block: (tx: Transaction) => T | Promise<T>,
+    options: TransactionOptions = {},
+  ): Promise<Finished<T>> {
+    return runBlock(this.transport, gid, block, options);
+  }
+
+  /**
+   * Runs `work` in a local transaction, and has the node send messages if and only if that commits.
+   * The database needs the barrier's table. Errors and used gids are as for {@link transaction}.
+   */
+  async outbox<P extends Pool, T>(
+    gid: string | undefined,
+    pool: P,
+    options: OutboxOptions,
+    work: (db: ConnectionOf<P>) => T | Promise<T>,
+  ): Promise<Finished<T>> {
+    return runOutbox(this.transport, gid, pool, options, work);
+  }
+
+  /** Stores a saga's definition. Storing the same one again changes nothing. */
+  async defineSaga(definition: wire.SagaDefinition): Promise<wire.Saga> {
+    const body = { ...definition, branches: definition.branches.map(exactBranch) };
+    return this.transport.request("PUT", `/v1/sagas/${escape(definition.name)}`, { body });
+  }
+
+  /** Runs a stored saga. The same gid with the same input is the same transaction. */
+  async saga(name: string, run: wire.RunSaga = {}, options: SagaOptions = {}): Promise<Committed> {
+    const all = { ...options, ownMs: options.waitMs ?? 30_000 };
+    const path = `/v1/sagas/${escape(name)}:run`;
+    return orThrow(await submit(this.transport, path, exactRequest(run), all));
+  }
+
+  /** The state of a transaction, with its branches and timeline. */
+  async get(gid: string): Promise<wire.Transaction> {
+    return this.transport.request("GET", pathOf(gid));
+  }
+
+  /**
+   * Waits for a transaction's outcome, also while the node is away. After `timeoutMs`, it is unknown.
+   *
+   * @throws ProblemError with the code `no_such_transaction` if the node does not know the gid.
+   */
+  async wait(
+    gid: string,
+    options: { timeoutMs?: number; signal?: AbortSignal } = {},
+  ): Promise<Outcome> {
+    return poll(this.transport, gid, options);
+  }
+
+  /**
+   * Takes a lock. After any error, the caller does not hold it.
+   *
+   * @throws ProblemError with the code `lock_held` if others still hold it after `waitMs`.
+   */
+  async lock(name: string, options: LockOptions = {}): Promise<Lease> {
+    return acquire(this.transport, name, options);
+  }
+
+  /** As {@link lock}, but does not wait by default, and returns `undefined` if others hold it. */
+  async tryLock(name: string, options: LockOptions = {}): Promise<Lease | undefined> {
+    try {
+      return await this.lock(name, { ...options, waitMs: options.waitMs ?? 0 });
+    } catch (error) {
+      if (isHeld(error)) return undefined;
+      throw error;
+    }
+  }
+
+  /**
+   * Runs `work` under a lock, and releases it. `work` should stop when `lease.signal` aborts.
+   *
+   * @throws LeaseLostError if the lock was lost before `work` returned.
+   */
+  async withLock<T>(
+    name: string,
+    options: LockOptions,
+    work: (lease: Lease) => T | Promise<T>,
+  ): Promise<T> {
+    const lease = await this.lock(name, options);
+    let value: T;
+    try {
+      value = await work(lease);
+    } finally {
+      await lease.release();
+    }
+    lease.signal.throwIfAborted();
+    return value;
+  }
+}

@@ -1,0 +1,88 @@
+/** The errors. A `HandfastError` is a known failure; an `UnknownError` is not one of them. */
+
+import type * as wire from "./wire.js";
+
+/** A call failed, and the failure is certain. */
+export class HandfastError extends Error {
+  override name = "HandfastError";
+}
+
+/** No node could be reached, or a read got no response. Nothing has changed. */
+export class UnreachableError extends HandfastError {
+  override name = "UnreachableError";
+}
+
+/** The node refused the request. */
+export class ProblemError extends HandfastError {
+  override name = "ProblemError";
+  /** A stable code, explained in the manual's list of errors. */
+  readonly code: string;
+  /** The HTTP status. */
+  readonly status: number;
+
+  constructor(readonly problem: wire.Problem) {
+    super([`${problem.title}: ${problem.detail}`, problem.cure].filter(Boolean).join(" "));
+    this.code = problem.code;
+    this.status = problem.status;
+  }
+}
+
+/** The transaction has aborted: nothing of it happens. */
+export class AbortedError extends HandfastError {
+  override name = "AbortedError";
+  readonly outcome = "aborted";
+  readonly gid: string;
+  /** A stable code, explained in the manual's list of errors. */
+  readonly code: string;
+  /** The branch that caused the abort, if one did. */
+  readonly branch: string | undefined;
+  /** The response of the service, if a service refused. */
+  readonly body: unknown;
+  /** Whether the same work may succeed under a new gid. */
+  readonly retryable: boolean;
+
+  constructor(
+    readonly transaction: wire.Transaction,
+    options?: ErrorOptions,
+  ) {
+    const { gid, reason } = transaction;
+    const why = [reason?.message ?? "no reason is recorded", reason?.cure].filter(Boolean);
+    super(`transaction ${gid} has aborted: ${why.join(" ")}`, options);
+    this.gid = gid;
+    this.code = reason?.code ?? "aborted";
+    this.branch = reason?.branch ?? undefined;
+    this.body = reason?.body;
+    this.retryable = reason?.retryable ?? false;
+  }
+}
+
+/**
+ * The request may or may not have taken effect. This is deliberately not a `HandfastError`: do not
+ * report it as a failure, and do not repeat the work under a new gid.
+ */
+export class UnknownError extends Error {
+  override name = "UnknownError";
+  readonly outcome = "unknown";
+  /** The transaction's gid, if the request concerns one. */
+  readonly gid: string | undefined;
+  /** The address at which to ask for the transaction's outcome. */
+  readonly askAt: string | undefined;
+  /** The undecided transaction, if the node returned it. */
+  readonly transaction: wire.Transaction | undefined;
+
+  constructor(
+    why: string,
+    about: { gid?: string; askAt?: string; transaction?: wire.Transaction; cause?: unknown } = {},
+  ) {
+    const subject = about.gid === undefined ? "the request" : `transaction ${about.gid}`;
+    super(`the outcome of ${subject} is not known: ${why}`, about);
+    this.gid = about.gid;
+    this.askAt = about.askAt;
+    this.transaction = about.transaction;
+  }
+}
+
+/** The message of anything that was thrown. */
+export function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}

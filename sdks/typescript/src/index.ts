@@ -1,0 +1,19 @@
+/** The client of Handfast. */
+
+export { Handfast, type SagaOptions } from "./client.js";
+export {
+  AbortedError,
+  HandfastError,
+  ProblemError,
+  UnknownError,
+  UnreachableError,
+} from "./errors.js";
+export { Decimal, parseJson, stringifyJson } from "./json.js";
+export { type Lease, LeaseLostError, type LockOptions } from "./lock.js";
+export type { OutboxOptions } from "./outbox.js";
+export type { Committed, Finished, Outcome } from "./outcome.js";
+export type { RunOptions } from "./request.js";
+export * from "./service.js";
+export type { Transaction, TransactionOptions } from "./transaction.js";
+export type { CallOptions, ClientOptions, Trace, Transport } from "./transport.js";
+export type * as wire from "./wire.js";

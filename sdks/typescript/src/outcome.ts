@@ -1,0 +1,115 @@
+/** How a transaction ended, as far as that is known. */
+
+import { Backoff } from "./backoff.js";
+import { AbortedError, ProblemError, UnknownError, messageOf } from "./errors.js";
+import { type Call, type CallOptions, type Transport, escape } from "./transport.js";
+import type * as wire from "./wire.js";
+
+/** The transaction has committed: all of it happens. */
+export class Committed {
+  readonly outcome = "committed";
+
+  /** @param transaction Absent if an outbox has committed while the node was away. */
+  constructor(
+    readonly gid: string,
+    readonly transaction: wire.Transaction | undefined,
+  ) {}
+
+  /**
+   * The output of a step or reservation; `null` if it has none. The type is not checked.
+   *
+   * @throws RangeError if there is no such branch.
+   */
+  output<T = unknown>(branch: string): T {
+    const view = this.transaction?.branches?.find(({ name }) => name === branch);
+    if (!view) throw new RangeError(`transaction ${this.gid} has no branch \`${branch}\``);
+    return (view.output ?? null) as T;
+  }
+
+  /**
+   * The rows that a branch's statements with `returns` gave, in order. The node does not keep rows,
+   * so they are `undefined` after a block, and if the request was repeated or the outcome polled.
+   */
+  rows(branch: string): Record<string, unknown>[] | undefined {
+    return this.transaction?.results?.[branch]?.flatMap(({ columns, rows }) =>
+      rows.map((row) => Object.fromEntries(columns.map((column, at) => [column, row[at]]))),
+    );
+  }
+}
+
+/** One of three, told apart by the field `outcome`. */
+export type Outcome = Committed | AbortedError | UnknownError;
+
+/** The result of a block. `ran` is false if an earlier run under the same gid did the work. */
+export type Finished<T> = Committed & ({ ran: true; value: T } | { ran: false; value: undefined });
+
+/** The path of a transaction. */
+export function pathOf(gid: string): string {
+  return `/v1/transactions/${escape(gid)}`;
+}
+
+/** An unknown outcome, with the address at which to ask. */
+export function unknown(
+  transport: Transport,
+  gid: string,
+  why: string,
+  more: { transaction?: wire.Transaction; cause?: unknown } = {},
+): UnknownError {
+  return new UnknownError(why, { gid, askAt: transport.addresses.base() + pathOf(gid), ...more });
+}
+
+function outcomeIn(transport: Transport, transaction: wire.Transaction): Outcome {
+  const { gid, outcome, state } = transaction;
+  if (outcome === "committed") return new Committed(gid, transaction);
+  if (outcome === "aborted") return new AbortedError(transaction);
+  return unknown(transport, gid, `it is not decided yet, but ${state}`, { transaction });
+}
+
+/**
+ * The outcome after a call that may have changed a transaction.
+ *
+ * @throws HandfastError only if the call certainly changed nothing.
+ */
+export function outcomeOf(transport: Transport, gid: string, call: Call): Outcome {
+  const { answer, why, mayHaveArrived } = call;
+  const isSuccess = answer !== undefined && answer.status < 300;
+  const found = isSuccess ? (answer.json as wire.Transaction | null) : answer?.problem?.transaction;
+  if (found?.gid === gid) return outcomeIn(transport, found);
+  if (!isSuccess && !mayHaveArrived) transport.result(call, "POST");
+  return unknown(transport, gid, why);
+}
+
+/** Returns the outcome if it is a commit, and throws it otherwise. */
+export function orThrow(outcome: Outcome): Committed {
+  if (outcome.outcome === "committed") return outcome;
+  throw outcome;
+}
+
+/**
+ * Polls until the outcome is known or `isEnough`, for `timeoutMs` at most.
+ *
+ * @throws ProblemError if the node refuses to tell, or does not know the gid.
+ */
+export async function poll(
+  transport: Transport,
+  gid: string,
+  { timeoutMs = transport.timeoutMs, signal }: Pick<CallOptions, "timeoutMs" | "signal">,
+  isEnough = (outcome: Outcome): boolean => outcome.outcome !== "unknown",
+): Promise<Outcome> {
+  const backoff = new Backoff(5, 1000, timeoutMs);
+  for (;;) {
+    const call = await transport.call("GET", pathOf(gid), { timeoutMs: backoff.left(), signal });
+    const { status = 503, problem, json } = call.answer ?? {};
+    if (problem && status < 500 && ![408, 429].includes(status)) throw new ProblemError(problem);
+    const found = json as wire.Transaction | undefined;
+    const seen =
+      found?.gid === gid ? outcomeIn(transport, found) : unknown(transport, gid, call.why);
+    if (isEnough(seen) || !(await backoff.wait(signal))) return seen;
+  }
+}
+
+/** As {@link poll}, for a transaction that has begun: a failure to ask says nothing about it. */
+export function pollBegun(...args: Parameters<typeof poll>): Promise<Outcome> {
+  const [transport, gid] = args;
+  return poll(...args).catch((cause) => unknown(transport, gid, messageOf(cause), { cause }));
+}

@@ -1,0 +1,85 @@
+/** Whole transactions and sagas: what is sent, and how long the node may need for it. */
+
+import { Decimal, fitsNumber } from "./json.js";
+import { type Outcome, outcomeOf, pollBegun } from "./outcome.js";
+import type { Trace, Transport } from "./transport.js";
+import type * as wire from "./wire.js";
+
+/** The node's defaults. */
+export const VOTES_MS = 5000;
+const LOCK_WAIT_MS = 5000;
+const STEP_MS = 30_000;
+
+/** The settings of a call that runs a transaction. */
+export interface RunOptions extends Trace {
+  /** Replaces the client's `timeoutMs`. */
+  timeoutMs?: number;
+}
+
+/** The longest time until the branch is done or given up; zero if it is not a step. */
+export function stepMs(branch: wire.Branch): number {
+  return branch.kind === "step" ? (branch.retry?.within_ms ?? STEP_MS) : 0;
+}
+
+/** The longest time until the decision: the locks, all steps in turn, then the votes. */
+export function decisionMs(request: wire.BeginTransaction): number {
+  const { branches = [], locks = [], timeout_ms, deadline_ms, lock_wait_ms, open } = request;
+  const votes = open ? 0 : (timeout_ms ?? VOTES_MS);
+  const all = branches.reduce((sum, branch) => sum + stepMs(branch), votes);
+  const locking = locks.length > 0 ? (lock_wait_ms ?? LOCK_WAIT_MS) : 0;
+  return locking + Math.min(all, deadline_ms ?? Infinity);
+}
+
+/** Whether the node would round the value: it keeps 64-bit integers and floating-point numbers. */
+function isRounded(value: unknown): value is bigint | Decimal {
+  if (typeof value === "bigint") return value < -(2n ** 63n) || value >= 2n ** 64n;
+  return value instanceof Decimal && !fitsNumber(value.text);
+}
+
+/** @throws TypeError if the node would round a number in `value`. */
+export function refuseRounding(value: unknown, field: string): void {
+  if (isRounded(value)) {
+    throw new TypeError(`the node would round the number in \`${field}\`: send it as a string`);
+  }
+  if (typeof value !== "object" || value === null) return;
+  for (const [key, inner] of Object.entries(value)) refuseRounding(inner, `${field}.${key}`);
+}
+
+function parameter(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(parameter);
+  if (value instanceof Uint8Array) {
+    throw new TypeError("an SQL parameter is binary: send it as hex, and decode it in the SQL");
+  }
+  return value instanceof Decimal || isRounded(value) ? value.toString() : value;
+}
+
+/** The branch as it is sent. Long numbers become text in SQL parameters; events keep them. */
+export function exactBranch(branch: wire.Branch): wire.Branch {
+  const sql = branch.sql?.map((statement) =>
+    statement.map((part, at) => (at === 1 ? parameter(part) : part)),
+  ) as wire.Branch["sql"];
+  refuseRounding({ ...branch, sql, events: undefined }, branch.name);
+  return { ...branch, sql };
+}
+
+/** The request as it is sent. It has its gid before the first attempt. */
+export function exactRequest<T extends wire.BeginTransaction>(request: T): T & { gid: string } {
+  refuseRounding(request.input, "input");
+  const gid = request.gid ?? crypto.randomUUID();
+  return { ...request, gid, branches: request.branches?.map(exactBranch) };
+}
+
+/** Sends a request that starts a transaction, and waits for its outcome unless told not to. */
+export async function submit(
+  transport: Transport,
+  path: string,
+  body: wire.BeginTransaction & { gid: string },
+  options: RunOptions & { ownMs: number },
+): Promise<Outcome> {
+  const end = performance.now() + options.ownMs + (options.timeoutMs ?? transport.timeoutMs);
+  const call = await transport.call("POST", path, { ...options, body });
+  const seen = outcomeOf(transport, body.gid, call);
+  const waits = body.wait !== "none" && !body.hold && !body.open;
+  if (seen.outcome !== "unknown" || !seen.transaction || !waits) return seen;
+  return pollBegun(transport, body.gid, { timeoutMs: Math.max(0, end - performance.now()) });
+}

@@ -1,0 +1,140 @@
+/** `handfast/testing`: starts the real node for a test, with any runner. */
+
+import { type ChildProcess, spawn } from "node:child_process";
+import { rmSync } from "node:fs";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+
+import { Handfast } from "./client.js";
+import { Transport } from "./transport.js";
+
+const LOG_LINES_MAX = 200;
+
+/** The settings of a test's node. */
+export interface NodeOptions {
+  /** The address of each resource, by its name. */
+  resources?: Record<string, string>;
+  /** Any settings, such as `{ "transaction.timeout_ms": 3000 }`. */
+  settings?: Record<string, string | number | boolean>;
+  /** More variables, for settings such as `signing_secret_env`. */
+  env?: Record<string, string>;
+  /** The token of `client`, if the settings ask for one. */
+  token?: string;
+  /** The program. Default: `HANDFAST_BINARY`, else `handfast` on the `PATH`. */
+  binary?: string;
+  /** How long a start may take. Default 30000. */
+  startWithinMs?: number;
+}
+
+/** A node on a free port of 127.0.0.1, with a data directory of its own. */
+export class TestNode implements AsyncDisposable {
+  /** The address. It stays the same after a restart. */
+  url = "http://127.0.0.1:0";
+  /** The last 200 lines of the node's log. */
+  readonly log: string[] = [];
+  #client: Handfast | undefined;
+  #child: ChildProcess | undefined;
+  #ended: Promise<unknown> = Promise.resolve();
+
+  /** Use {@link startNode}. */
+  constructor(
+    private readonly directory: string,
+    private readonly options: NodeOptions,
+  ) {
+    process.on("exit", this.#abandon);
+  }
+
+  /** A client of this node. */
+  get client(): Handfast {
+    return (this.#client ??= new Handfast(this.url, { token: this.options.token }));
+  }
+
+  /** The process id, while the node runs. */
+  get pid(): number | undefined {
+    return this.#child?.pid;
+  }
+
+  /** Kills the node as a crash would. Its data stays. */
+  async kill(): Promise<void> {
+    this.#child?.kill("SIGKILL");
+    this.#child = undefined;
+    await this.#ended;
+  }
+
+  /** Kills the node if it runs, starts it with the same data and address, and awaits readiness. */
+  async restart(): Promise<void> {
+    await this.kill();
+    const timeoutMs = this.options.startWithinMs ?? 30_000;
+    const timer = setTimeout(() => void this.kill(), timeoutMs);
+    try {
+      this.url = await this.#spawn();
+      const transport = new Transport(this.url, { timeoutMs, token: this.options.token });
+      const { answer, why } = await transport.call("GET", "/readyz");
+      if (answer?.status !== 200) throw new Error(`${why}\n${this.log.join("\n")}`);
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+
+  /** Ends the node and deletes its data. Await the outcomes first: it finishes nothing more. */
+  async stop(): Promise<void> {
+    await this.kill();
+    process.off("exit", this.#abandon);
+    await rm(this.directory, { recursive: true, force: true });
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.stop();
+  }
+
+  readonly #abandon = (): void => {
+    this.#child?.kill("SIGKILL");
+    rmSync(this.directory, { recursive: true, force: true, maxRetries: 3 });
+  };
+
+  #spawn(): Promise<string> {
+    const { resources = {}, settings = {}, env } = this.options;
+    const binary = this.options.binary ?? (process.env.HANDFAST_BINARY || "handfast");
+    const args = [
+      ...["serve", "--json", "--listen", this.url.slice("http://".length)],
+      ...["--data-dir", join(this.directory, "data")],
+      ...Object.entries(resources).flatMap(([name, url]) => ["--resource", `${name}=${url}`]),
+      ...Object.entries(settings).flatMap(([key, value]) => ["--set", `${key}=${value}`]),
+    ];
+    // The developer's own settings must not lead a test to real databases.
+    const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith("HANDFAST_"));
+    const child = spawn(binary, args, { env: { ...Object.fromEntries(inherited), ...env } });
+    this.#child = child;
+    this.#ended = new Promise((resolve) => child.once("close", resolve));
+    return new Promise((resolve, reject) => {
+      const cure = "install Handfast, or set HANDFAST_BINARY";
+      child.on("error", (error) => reject(new Error(`${error.message}: ${cure}`)));
+      child.once("close", () => reject(new Error(`the node ended:\n${this.log.join("\n")}`)));
+      for (const input of [child.stdout, child.stderr]) {
+        createInterface({ input }).on("line", (line) => {
+          if (this.log.push(line) > LOG_LINES_MAX) this.log.shift();
+          const [, url] = /"listening".*"url":"([^"]+)"/.exec(line) ?? [];
+          if (url) resolve(url);
+        });
+      }
+    });
+  }
+}
+
+/**
+ * Starts a node, and waits until it is ready. Call `stop` at the end, or use `await using`.
+ *
+ * @throws Error with the node's log if it does not start.
+ */
+export async function startNode(options: NodeOptions = {}): Promise<TestNode> {
+  const node = new TestNode(await mkdtemp(join(tmpdir(), "handfast-")), options);
+  try {
+    await node.restart();
+    return node;
+  } catch (error) {
+    await node.stop();
+    throw error;
+  }
+}

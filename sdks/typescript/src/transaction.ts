@@ -1,0 +1,187 @@
+/** A transaction as a block of code: it commits when the block returns, and aborts if it throws. */
+
+import type { ConnectionOf, Pool } from "./database.js";
+import { AbortedError, UnknownError } from "./errors.js";
+import { Open } from "./open.js";
+import { type Committed, type Finished, type Outcome, orThrow } from "./outcome.js";
+import type { RunOptions } from "./request.js";
+import { Session } from "./session/session.js";
+import type { Transport } from "./transport.js";
+import type * as wire from "./wire.js";
+
+/** The settings of a block. */
+export interface TransactionOptions extends RunOptions {
+  /** The time in which the transaction must be decided; otherwise it aborts. Default 60000. */
+  deadlineMs?: number;
+  /** The time in which all branches must vote, after the block. Default 5000. */
+  voteMs?: number;
+  /** The values that calls can use as `{{input.field}}`. Pass your users' text this way. */
+  input?: Record<string, unknown>;
+  /** Locks that the transaction holds until it has ended everywhere. */
+  locks?: string[];
+  /** How long to wait for `locks`. Default 5000. */
+  lockWaitMs?: number;
+  /**
+   * What to wait for after the block: the decision, or every branch's commit. By default, the
+   * commits of the joined sessions, so that the caller reads its own writes.
+   */
+  ack?: wire.AckWhen;
+}
+
+type Fields<Required extends keyof wire.Branch, Optional extends keyof wire.Branch> = {
+  [Field in Required]-?: wire.Branch[Field];
+} & Pick<wire.Branch, Optional | "after">;
+type Calls = "retry" | "undo_retry" | "absent_is_undone" | "fence";
+
+/**
+ * What a block adds branches with. Their fields are those of the HTTP API. If one of these calls
+ * fails, the transaction aborts, even if the block catches the error.
+ */
+export interface Transaction {
+  readonly gid: string;
+  /**
+   * Takes a connection from a pool of node-postgres or `mysql2/promise`. All that the block does on
+   * it, directly or through an ORM, commits with the transaction. `name` is that of the branch.
+   */
+  join<P extends Pool>(resource: string, pool: P, name?: string): Promise<ConnectionOf<P>>;
+  /** Does a step now, and returns its output, whose type is not checked. An abort undoes it. */
+  step<T = unknown>(name: string, resource: string, step: Fields<"do", "undo" | Calls>): Promise<T>;
+  /** Adds statements that the node runs after the block. */
+  sql(name: string, resource: string, ...statements: wire.Statement[]): Promise<void>;
+  /** Adds a reservation at a service, which is made after the block. */
+  reserve(
+    name: string,
+    resource: string,
+    calls: Fields<"try" | "confirm" | "cancel", Calls>,
+  ): Promise<void>;
+  /** Adds a call or message that is sent after the commit, and repeated until it arrives. */
+  deliver(
+    name: string,
+    resource: string,
+    delivery: Fields<"do", "retry" | "order_key"> | Fields<"message", "retry" | "order_key">,
+  ): Promise<void>;
+  /** Adds events that are appended to the node's event store with the commit. */
+  events(name: string, append: Fields<"events", "expect" | "checks" | "fence">): Promise<void>;
+  /** Adds any branch. Returns the output if it is a step. */
+  add(branch: wire.Branch): Promise<unknown>;
+}
+
+/** One run of a block. */
+class Run {
+  readonly sessions = new Map<string, Session>();
+  readonly #pending = new Set<Promise<unknown>>();
+  #failure: { error: unknown } | undefined;
+  #isOver = false;
+
+  constructor(private readonly open: Open) {}
+
+  transaction(): Transaction {
+    const add = (branch: wire.Branch) => this.#track(() => this.open.add(branch));
+    const put = (branch: wire.Branch) => add(branch) as Promise<void>;
+    return {
+      gid: this.open.gid,
+      join: <P extends Pool>(resource: string, pool: P, name = resource) =>
+        this.#track(() => this.#join(name, resource, pool)) as Promise<ConnectionOf<P>>,
+      step: <T>(name: string, resource: string, step: object) =>
+        add({ ...step, name, resource, kind: "step" }) as Promise<T>,
+      sql: (name, resource, ...sql) => put({ name, resource, sql }),
+      reserve: (name, resource, calls) => put({ ...calls, name, resource }),
+      deliver: (name, resource, delivery) => put({ ...delivery, name, resource, kind: "deliver" }),
+      events: (name, append) => put({ ...append, name, resource: "events" }),
+      add,
+    };
+  }
+
+  /** Waits for the calls that the block did not await. Returns the first failure of any call. */
+  async end(): Promise<{ error: unknown } | undefined> {
+    while (this.#pending.size > 0) await Promise.all(this.#pending);
+    this.#isOver = true;
+    for (const session of this.sessions.values()) session.seal();
+    return this.#failure;
+  }
+
+  /** Rolls back what is not prepared; the node does the rest. */
+  async abort(reason: string): Promise<Outcome> {
+    await this.end();
+    await Promise.all([...this.sessions.values()].map((session) => session.giveUp()));
+    return this.open.abort(reason);
+  }
+
+  #track(call: () => Promise<unknown>): Promise<unknown> {
+    if (this.#isOver) {
+      return Promise.reject(new Error("the transaction has ended: add branches inside its block"));
+    }
+    const result = call();
+    const settled: Promise<unknown> = result
+      .catch((error: unknown) => (this.#failure ??= { error }))
+      .finally(() => this.#pending.delete(settled));
+    this.#pending.add(settled);
+    return result;
+  }
+
+  async #join(name: string, resource: string, pool: Pool): Promise<unknown> {
+    const session =
+      this.sessions.get(name) ??
+      new Session(resource, pool, () => this.open.addSession(name, resource));
+    if (session.pool !== pool || session.resource !== resource) {
+      throw new TypeError(`\`${name}\` has joined with another pool: give this branch a name`);
+    }
+    this.sessions.set(name, session);
+    return session.client;
+  }
+}
+
+/** What to throw after the block or a prepare has failed with `error`. */
+function afterAbort(open: Open, seen: Outcome, error: unknown, isOwn: boolean): unknown {
+  if (seen.outcome === "committed") {
+    return open.unknown("somebody else committed it before its block was done", error);
+  }
+  // This run never asks for the commit, so the application's error holds without the node's word.
+  const isOfThis = error instanceof UnknownError && error.gid === open.gid;
+  if (isOwn && !isOfThis) return error;
+  if (seen.outcome === "unknown") return open.unknown("the node did not confirm the abort", error);
+  return new AbortedError(seen.transaction, { cause: error });
+}
+
+/** Waits until the databases show the sessions' work. The commit holds even if that takes long. */
+async function visible(open: Open, committed: Committed, names: string[]): Promise<void> {
+  const isApplied = ({ transaction }: Outcome): boolean =>
+    transaction?.state !== "committing" ||
+    (transaction.branches ?? []).every(
+      ({ name, state }) => !names.includes(name) || state === "finished" || state === "stuck",
+    );
+  if (!isApplied(committed)) await open.poll(0, isApplied);
+}
+
+/** See `Handfast.transaction`. */
+export async function runBlock<T>(
+  transport: Transport,
+  gid: string | undefined,
+  block: (tx: Transaction) => T | Promise<T>,
+  options: TransactionOptions,
+): Promise<Finished<T>> {
+  const { input, locks, ack } = options;
+  const times = { deadline_ms: options.deadlineMs, timeout_ms: options.voteMs };
+  const request = { gid, input, locks, ack, lock_wait_ms: options.lockWaitMs, ...times };
+  const open = new Open(transport, request, options);
+  const earlier = await open.begin();
+  if (earlier) return earlier;
+  const run = new Run(open);
+  let value: T;
+  try {
+    value = await block(run.transaction());
+    const failure = await run.end();
+    if (failure) throw failure.error;
+  } catch (error) {
+    // The error's text may hold the application's secrets, so the node gets none of it.
+    throw afterAbort(open, await run.abort("the application's block failed"), error, true);
+  }
+  const prepares = await Promise.allSettled([...run.sessions.values()].map((one) => one.prepare()));
+  const refused = prepares.find((prepare) => prepare.status === "rejected");
+  if (refused) {
+    throw afterAbort(open, await run.abort("a session failed to prepare"), refused.reason, false);
+  }
+  const committed = orThrow(await open.commit());
+  if (ack === undefined) await visible(open, committed, [...run.sessions.keys()]);
+  return Object.assign(committed, { ran: true as const, value });
+}

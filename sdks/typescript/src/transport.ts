@@ -1,0 +1,253 @@
+/**
+ * One call: it is attempted until there is a response, and repeated only where that is safe. A call
+ * never forgets that an earlier attempt may have arrived, at whichever address.
+ */
+
+import { Addresses } from "./addresses.js";
+import { Backoff, TIMER_MS_MAX } from "./backoff.js";
+import {
+  HandfastError,
+  ProblemError,
+  UnknownError,
+  UnreachableError,
+  messageOf,
+} from "./errors.js";
+import { parseJson, stringifyJson } from "./json.js";
+import type * as wire from "./wire.js";
+
+const RESPONSE_BYTES_MAX = 8 << 20;
+/** A round is one attempt at each address, or at one that is busy. */
+const ROUNDS_MAX = 64;
+/** The errors of `fetch` that come before the first byte of a request. */
+const NOT_SENT = /^(ECONNREFUSED|UND_ERR_CONNECT_TIMEOUT|ERR_SSL_WRONG_VERSION_NUMBER)$|CERT|LEAF/;
+
+/** W3C Trace Context. The node passes it on to every service that a transaction calls. */
+export interface Trace {
+  traceparent?: string;
+  tracestate?: string;
+}
+
+/** The settings of a client. */
+export interface ClientOptions {
+  /** The bearer token, if the node wants one. */
+  token?: string;
+  /** How long a call is retried, beyond the time that the node needs for it. Default 10000. */
+  timeoutMs?: number;
+  /** Returns the current trace; called once for each call. */
+  trace?: () => Trace | undefined;
+  /** Replaces the global `fetch`, for example to trust another certificate authority. */
+  fetch?: typeof fetch;
+}
+
+/** The settings of one call. */
+export interface CallOptions extends Trace {
+  /** Sent as JSON. */
+  body?: unknown;
+  /** Fields that are `undefined` are left out. */
+  query?: Record<string, string | number | bigint | boolean | undefined | null>;
+  /** Repeats the request only while it is certain that no node has acted on it. */
+  once?: boolean;
+  /** The time that the node itself may need before it answers. */
+  ownMs?: number;
+  /** Replaces the client's timeout. Zero means one attempt at each address. */
+  timeoutMs?: number;
+  /** Stops the call, which throws the signal's reason. The request may have arrived. */
+  signal?: AbortSignal;
+}
+
+/** A complete response. `json` is `undefined` if the body is not JSON. */
+export interface Answer {
+  status: number;
+  headers: Headers;
+  text: string;
+  json: unknown;
+  /** The problem in the body, if a node sent one. */
+  problem: wire.Problem | undefined;
+}
+
+/** The result of a call: the last attempt's response, or why it has none. */
+export interface Call {
+  answer?: Answer;
+  why: string;
+  /** Whether an attempt may have reached a node without its response coming back. */
+  mayHaveArrived: boolean;
+}
+
+/** `later` and `elsewhere` mean that nothing has happened; after `lost` that is not known. */
+type Next = "enough" | "later" | "elsewhere" | "lost";
+type Attempt = { answer?: Answer; why: string; next: Next };
+
+/** Percent-encodes a part of a path. */
+export function escape(text: string): string {
+  // `fetch` would resolve them, even percent-encoded, and so send the request to another route.
+  if (/^\.{0,2}$/.test(text)) throw new TypeError(`"${text}" cannot be a name: choose another`);
+  return encodeURIComponent(text).replaceAll("%3A", ":");
+}
+
+function withQuery(path: string, query: CallOptions["query"] = {}): string {
+  const fields = Object.entries(query).flatMap(([name, value]) =>
+    value === undefined || value === null ? [] : [`${name}=${encodeURIComponent(String(value))}`],
+  );
+  return fields.length === 0 ? path : `${path}?${fields.join("&")}`;
+}
+
+/** Reads a response to its end. */
+async function readAnswer(response: Response): Promise<Answer> {
+  const chunks: Uint8Array[] = [];
+  let [size, json]: [number, unknown] = [0, undefined];
+  for await (const chunk of (response.body ?? []) as AsyncIterable<Uint8Array>) {
+    size += chunk.length;
+    if (size > RESPONSE_BYTES_MAX) throw new Error("the response is longer than 8 MiB");
+    chunks.push(chunk);
+  }
+  const text = Buffer.concat(chunks).toString();
+  try {
+    json = parseJson(text);
+  } catch {
+    // A proxy's page, or no body.
+  }
+  const { code, title } = (json ?? {}) as Partial<wire.Problem>;
+  const isProblem = !response.ok && typeof code === "string" && typeof title === "string";
+  const problem = isProblem ? (json as wire.Problem) : undefined;
+  return { status: response.status, headers: response.headers, text, json, problem };
+}
+
+function nextAfter(method: string, { status, problem }: Answer): Next {
+  // Only a node's own response proves that nothing happened. A 503 of a proxy does not.
+  if (status === 429) return problem ? "later" : "enough";
+  if (status === 503 && problem) return problem.code === "busy" ? "later" : "elsewhere";
+  if (status === 500 && problem && !["not_written", "unknown"].includes(problem.code)) {
+    const isFinal =
+      problem.code === "events_unreadable" || (method === "GET" && !problem.retryable);
+    if (isFinal) return "enough";
+  }
+  return status === 408 || status >= 500 ? "lost" : "enough";
+}
+
+function failed(error: unknown): Attempt {
+  const cause = (error as { cause?: NodeJS.ErrnoException } | undefined)?.cause;
+  const isUnsent =
+    NOT_SENT.test(cause?.code ?? "") ||
+    ["connect", "getaddrinfo"].includes(cause?.syscall ?? "") ||
+    cause?.message === "bad port";
+  const why = cause?.message || cause?.code || messageOf(error);
+  return { why, next: isUnsent ? "elsewhere" : "lost" };
+}
+
+/** The way to one node, at one of its addresses. */
+export class Transport {
+  readonly addresses: Addresses;
+  readonly timeoutMs: number;
+  readonly #options: ClientOptions;
+
+  constructor(urls: string | readonly string[], options: ClientOptions = {}) {
+    this.#options = { ...options, token: options.token?.trim() };
+    this.timeoutMs = options.timeoutMs ?? 10_000;
+    if (!(this.timeoutMs >= 0)) throw new TypeError("`timeoutMs` must be zero or more");
+    if (/[^\x20-\x7e]/.test(this.#options.token ?? "")) {
+      throw new TypeError("`token` holds characters that HTTP does not allow");
+    }
+    this.addresses = new Addresses(urls, async (base, signal) =>
+      readAnswer(await this.#fetch(`${base}/healthz`, { signal })),
+    );
+  }
+
+  /** Makes a call, and returns the JSON of its successful response. Throws as {@link result}. */
+  async request<T>(method: string, path: string, options: CallOptions = {}): Promise<T> {
+    return this.result(await this.call(method, path, options), method).json as T;
+  }
+
+  /**
+   * The successful response of a call.
+   *
+   * @throws UnknownError if a request that changes something may have arrived.
+   * @throws HandfastError otherwise.
+   */
+  result({ answer, why, mayHaveArrived }: Call, method: string): Answer {
+    const isSuccess = answer !== undefined && answer.status >= 200 && answer.status < 300;
+    if (isSuccess && (answer.json !== undefined || answer.text === "")) return answer;
+    // A repeated request gets the verdict of the first; but "busy" says nothing about the first.
+    const isVerdict = answer?.problem && [400, 404, 409, 410, 412, 422].includes(answer.status);
+    if (method !== "GET" && (isSuccess || (mayHaveArrived && !isVerdict))) {
+      throw new UnknownError(why);
+    }
+    if (answer?.problem && answer.problem.code !== "unknown") {
+      throw new ProblemError(answer.problem);
+    }
+    if (!answer || mayHaveArrived) throw new UnreachableError(`failed to reach ${why}`);
+    throw new HandfastError(`the response is not that of a Handfast node: ${why}`);
+  }
+
+  /** Makes a call. It throws only if the request cannot be written, or `signal` aborts. */
+  async call(method: string, path: string, options: CallOptions = {}): Promise<Call> {
+    const { ownMs = 0, timeoutMs = this.timeoutMs, signal } = options;
+    const body = options.body === undefined ? undefined : stringifyJson(options.body);
+    const init = { method, body, headers: this.#headers(options), signal };
+    const target = withQuery(path, options.query);
+    const attemptMs = ownMs + Math.min(Math.max(timeoutMs, 1000), 10_000);
+    const backoff = new Backoff(50, 1000, timeoutMs === 0 ? 0 : ownMs + timeoutMs);
+    let [at, within, rounds, mayHaveArrived] = [this.addresses.current, attemptMs, 1, false];
+    let faults: string[] = [];
+    for (;;) {
+      const { answer, why, next } = await this.#attempt(at, target, init, within);
+      faults.push(`${this.addresses.base(at)}: ${why}`);
+      mayHaveArrived ||= next === "lost";
+      const call = { answer, why: faults.join("; "), mayHaveArrived };
+      const moves = next === "elsewhere" || next === "lost";
+      at = moves ? this.addresses.leave(at) : this.addresses.stay(at);
+      if (next === "enough" || (mayHaveArrived && options.once)) return call;
+      if (!moves || faults.length === this.addresses.count) {
+        // A standby does not know when another node will be back.
+        const obeys = next === "later" || (this.addresses.count === 1 && next !== "lost");
+        const seconds = (obeys && answer?.headers.get("retry-after")) || "";
+        const pause = /^\d+$/.test(seconds) ? Number(seconds) * 1000 : backoff.pause();
+        if (rounds === ROUNDS_MAX || !(await backoff.wait(signal, pause))) return call;
+        [rounds, faults] = [rounds + 1, []];
+      }
+      if (timeoutMs > 0) within = Math.min(attemptMs, backoff.left());
+      if (within === 0) return call;
+    }
+  }
+
+  #fetch(url: string, init: RequestInit): Promise<Response> {
+    return (this.#options.fetch ?? fetch)(url, { ...init, redirect: "manual" });
+  }
+
+  #headers(options: CallOptions): Headers {
+    const headers = new Headers();
+    const trace = options.traceparent === undefined ? this.#options.trace?.() : options;
+    if (this.#options.token) headers.set("authorization", `Bearer ${this.#options.token}`);
+    if (options.body !== undefined) headers.set("content-type", "application/json");
+    if (trace?.traceparent) headers.set("traceparent", trace.traceparent);
+    if (trace?.traceparent && trace.tracestate) headers.set("tracestate", trace.tracestate);
+    return headers;
+  }
+
+  async #attempt(
+    at: number,
+    target: string,
+    init: RequestInit & { method: string },
+    withinMs: number,
+  ): Promise<Attempt> {
+    init.signal?.throwIfAborted();
+    const attempt = new AbortController();
+    const stop = (why: string) => () => attempt.abort(new Error(why));
+    const late = stop(`no response within ${Math.round(withinMs)} ms`);
+    const timer = setTimeout(late, Math.min(withinMs, TIMER_MS_MAX));
+    const unwatch = this.addresses.watch(at, stop("the node does not even answer `/healthz`"));
+    init.signal?.addEventListener("abort", late);
+    try {
+      const url = this.addresses.base(at) + target;
+      const answer = await readAnswer(await this.#fetch(url, { ...init, signal: attempt.signal }));
+      const why = answer.problem?.detail ?? `HTTP status ${answer.status}`;
+      return { answer, why, next: nextAfter(init.method, answer) };
+    } catch (error) {
+      init.signal?.throwIfAborted();
+      return failed(error);
+    } finally {
+      clearTimeout(timer);
+      unwatch();
+      init.signal?.removeEventListener("abort", late);
+    }
+  }
+}
