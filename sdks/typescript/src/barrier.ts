@@ -1,0 +1,226 @@
+/**
+ * The barrier makes a local transaction safe against calls that arrive twice, too late or in the
+ * wrong order. It writes a row for the branch in the same transaction as the work, so the row
+ * exists if and only if the work was done.
+ */
+
+import { type CallKind, checkName, LOCAL, type ServiceCall } from "./call.js";
+import {
+  type Connection,
+  dialectOf,
+  execute,
+  install,
+  type Pool,
+  requireTransaction,
+  text,
+  transaction,
+} from "./database.js";
+import { BARRIER } from "./sql.js";
+
+/** The maximum length of an answer, in bytes. */
+export const ANSWER_BYTES_MAX = 64 * 1024;
+/** The maximum number of branches that one {@link prune} deletes. */
+export const PRUNE_MAX = 1000;
+
+const NOTHING = new Uint8Array();
+
+/** What the barrier needs to know of a call. */
+export type BarrierCall = Pick<ServiceCall, "gid" | "branch" | "kind">;
+
+/** The result of the work. What a refused work has changed is rolled back. */
+export interface Verdict {
+  readonly result: "done" | "refused";
+  /** It goes to this call and to every duplicate. */
+  readonly answer: Uint8Array;
+}
+
+/** The result of a call. Commit the transaction in every case, then answer. */
+export type Settled =
+  | (Verdict & { readonly repeated: boolean })
+  /** An undo or cancel of a branch that was never done. */
+  | { readonly result: "empty" }
+  /** A do or try after its undo or cancel. */
+  | { readonly result: "late" }
+  /** A confirm, but no try was done. */
+  | { readonly result: "missing" }
+  /** A confirm after a cancel, or the reverse. */
+  | { readonly result: "contradicted" };
+
+/** The transaction must be rolled back. */
+export class BarrierError extends Error {
+  override readonly name = "BarrierError";
+
+  constructor(
+    readonly code: "late" | "marked" | "ended" | "answer_too_long" | "unknown_state",
+    message: string,
+  ) {
+    super(message);
+  }
+}
+
+interface Row {
+  begun: "done" | "refused" | "barred" | null;
+  begunAnswer: Uint8Array | null;
+  ended: "undone" | "empty" | "confirmed" | null;
+  endedAnswer: Uint8Array | null;
+}
+
+/** Creates the table `handfast_barrier`, unless it exists. */
+export function createTable(pool: Pool): Promise<void> {
+  return install(pool, BARRIER[dialectOf(pool)].schema);
+}
+
+/**
+ * Runs the work of a call in the open transaction of `db`, if the call is the first of its kind
+ * and is not too late. Waits while another transaction works on the same branch.
+ * If this throws, roll back, and answer in such a way that the call is repeated.
+ */
+export async function run(
+  db: Connection,
+  call: BarrierCall,
+  work: () => Promise<Verdict>,
+): Promise<Settled> {
+  const row = await claim(db, call);
+  const known = meet(row, call.kind);
+  if (known) {
+    if (known.changed) await write(db, call, known.changed);
+    return known.settled;
+  }
+  await db.query(BARRIER[dialectOf(db)].mark[0]);
+  const takeBack = (): Promise<unknown> => db.query(BARRIER[dialectOf(db)].take_back[0]);
+  try {
+    const { result, answer } = await work();
+    if (answer.length > ANSWER_BYTES_MAX) {
+      const message = `the answer has ${String(answer.length)} bytes, more than 65536`;
+      throw new BarrierError("answer_too_long", message);
+    }
+    // After a deadlock that the work has swallowed, MySQL would write outside a transaction.
+    if (result === "refused") await takeBack();
+    else if (dialectOf(db) === "mysql") await requireTransaction(db, "the barrier");
+    if (call.kind === "do" || call.kind === "try") {
+      await write(db, call, { ...row, begun: result, begunAnswer: answer });
+    } else if (result === "done") {
+      // A refusal is not recorded here: what follows the decision must succeed in the end.
+      const ended = call.kind === "confirm" ? "confirmed" : "undone";
+      await write(db, call, { ...row, ended, endedAnswer: answer });
+    }
+    return { result, answer, repeated: false };
+  } catch (error) {
+    // Even if the caller commits by mistake, half of the work must not remain.
+    await takeBack().catch(() => undefined);
+    throw error;
+  }
+}
+
+/**
+ * Marks the open transaction of `db` as that of a two-phase message, which is delivered if and only
+ * if it commits. Throws {@link BarrierError} `late` if the message was dropped, and `marked` if a
+ * transaction with this mark has committed.
+ */
+export async function mark(db: Connection, gid: string): Promise<void> {
+  const call = { gid, branch: LOCAL, kind: "do" } as const;
+  const row = await claim(db, call);
+  if (row.begun === "done") {
+    throw new BarrierError("marked", "the local transaction has committed already");
+  } else if (row.begun) {
+    throw new BarrierError("late", "the local transaction comes after it was asked for");
+  }
+  await write(db, call, { ...row, begun: "done", begunAnswer: NOTHING });
+}
+
+/**
+ * Whether the local transaction of a two-phase message has committed. If not, it never will,
+ * because its {@link mark} fails from now on. Waits for a marked transaction that is still open.
+ */
+export async function committed(pool: Pool, gid: string): Promise<boolean> {
+  const call = { gid, branch: LOCAL, kind: "ask" } as const;
+  const never = (): Promise<Verdict> => Promise.reject(new TypeError("an ask has no work"));
+  const settled = await transaction(pool, (db) => run(db, call, never));
+  return settled.result === "done";
+}
+
+/**
+ * Deletes up to {@link PRUNE_MAX} branches that have had no call for `olderThanMs`, and returns how
+ * many. A later call counts as the first, so choose longer than a transaction may be stuck.
+ */
+export async function prune(db: Connection, olderThanMs: number): Promise<number> {
+  if (!(olderThanMs >= 0)) throw new RangeError("`olderThanMs` must be 0 or more");
+  const before = Math.floor(Date.now() - olderThanMs);
+  return (await execute(db, BARRIER[dialectOf(db)].prune[0], [before, PRUNE_MAX])).count;
+}
+
+/** The result of a call that needs no work, and the row if that changes. */
+function meet(row: Row, kind: CallKind): { settled: Settled; changed?: Row } | undefined {
+  const recorded = (
+    result: Verdict["result"],
+    answer: Uint8Array | null,
+  ): { settled: Settled } => ({
+    settled: { result, answer: answer ?? NOTHING, repeated: true },
+  });
+  const { begun, ended } = row;
+  switch (kind) {
+    case "do":
+    case "try":
+      if (begun === "barred") return { settled: { result: "late" } };
+      return begun ? recorded(begun, row.begunAnswer) : undefined;
+    case "undo":
+    case "cancel":
+      if (ended === "undone") return recorded("done", row.endedAnswer);
+      if (ended) return { settled: { result: ended === "empty" ? "empty" : "contradicted" } };
+      if (begun === "done") return undefined;
+      return {
+        settled: { result: "empty" },
+        changed: { ...row, begun: begun ?? "barred", ended: "empty" },
+      };
+    case "confirm":
+      if (ended === "confirmed") return recorded("done", row.endedAnswer);
+      if (ended) return { settled: { result: "contradicted" } };
+      return begun === "done" ? undefined : { settled: { result: "missing" } };
+    case "ask":
+      if (begun) return recorded(begun === "done" ? "done" : "refused", row.begunAnswer);
+      return {
+        settled: { result: "refused", answer: NOTHING, repeated: false },
+        changed: { ...row, begun: "barred" },
+      };
+  }
+}
+
+/** Inserts or locks the row of a branch, and returns its newest state. */
+async function claim(db: Connection, { gid, branch }: BarrierCall): Promise<Row> {
+  const [key, now] = [[checkName("gid", gid), checkName("branch", branch)], Date.now()];
+  await requireTransaction(db, "the barrier");
+  let columns: unknown[] | undefined;
+  if (dialectOf(db) === "postgres") {
+    [columns] = (await execute(db, BARRIER.postgres.claim[0], [...key, now])).rows;
+  } else {
+    // The count is 1 for an insert, and 2 for an update.
+    const { count } = await execute(db, BARRIER.mysql.claim[0], [...key, now, now]);
+    if (count === 1) return { begun: null, begunAnswer: null, ended: null, endedAnswer: null };
+    [columns] = (await execute(db, BARRIER.mysql.read[0], key)).rows;
+  }
+  if (!columns) throw ended();
+  return {
+    begun: state(columns[0], ["done", "refused", "barred"]),
+    begunAnswer: columns[1] as Uint8Array | null,
+    ended: state(columns[2], ["undone", "empty", "confirmed"]),
+    endedAnswer: columns[3] as Uint8Array | null,
+  };
+}
+
+async function write(db: Connection, { gid, branch }: BarrierCall, row: Row): Promise<void> {
+  const values = [row.begun, row.begunAnswer, row.ended, row.endedAnswer, gid, branch];
+  const { count } = await execute(db, BARRIER[dialectOf(db)].write[0], values);
+  if (count !== 1) throw ended();
+}
+
+function state<S extends string>(column: unknown, known: readonly S[]): S | null {
+  if (column === null) return null;
+  const found = known.find((name) => name === text(column));
+  if (found) return found;
+  const message = `the barrier's table holds an unknown state \`${text(column)}\``;
+  throw new BarrierError("unknown_state", message);
+}
+
+function ended(): BarrierError {
+  return new BarrierError("ended", "the transaction ended while the work ran");
+}

@@ -1,0 +1,73 @@
+/** The headers of Handfast's calls to a service. */
+
+const KINDS = ["do", "undo", "try", "confirm", "cancel", "ask"] as const;
+
+/** The kind of a call. */
+export type CallKind = (typeof KINDS)[number];
+
+/** The branch that stands for the sender's local transaction of a two-phase message. */
+export const LOCAL = "local";
+
+/** One call of a branch, as a service receives it. */
+export interface ServiceCall {
+  readonly gid: string;
+  readonly branch: string;
+  readonly kind: CallKind;
+  /** From 1. For display only: attempts may overtake each other. */
+  readonly attempt: number;
+  /** The same in all attempts. Pass it on to services that take an idempotency key. */
+  readonly key: string;
+}
+
+/** A header is missing or wrong, so the request is not a call of Handfast. */
+export class BadCall extends Error {
+  override readonly name = "BadCall";
+}
+
+/** The value of a header that must be there. */
+export function header(headers: Headers, name: string): string {
+  const value = headers.get(name);
+  if (value === null) throw new BadCall(`the header \`${name}\` is missing`);
+  return value;
+}
+
+/** Returns a gid or branch if it is valid. */
+export function checkName(field: string, value: string): string {
+  if (/^[\w.:-]{1,64}$/.test(value)) return value;
+  throw new BadCall(`\`${field}\` must be 1 to 64 of letters, digits and . _ - :`);
+}
+
+/** Reads a string of RFC 8941 at the start of `text`. Returns it, and the parameters after it. */
+export function unquote(text: string): [string, string] | undefined {
+  const match = /^"((?:[^"\\]|\\["\\])*)"\s*(;.*)?$/.exec(text);
+  return match ? [(match[1] ?? "").replace(/\\(.)/g, "$1"), match[2] ?? ""] : undefined;
+}
+
+/** The idempotency key of a request, with or without quotes. */
+export function readKey(headers: Headers, name = "idempotency-key"): string {
+  const value = header(headers, name);
+  const key = value.startsWith('"') ? unquote(value)?.[0] : /[ "\\]/.test(value) ? "" : value;
+  if (key === undefined || !/^[ -~]{1,255}$/.test(key)) {
+    throw new BadCall(`\`${name}\` must be 1 to 255 of visible ASCII`);
+  }
+  // A key becomes a segment of a path, where these two have another meaning.
+  if (key === "." || key === "..") {
+    throw new BadCall(`\`${name}\` must be something other than . and ..`);
+  }
+  return key;
+}
+
+/** Reads the call from the headers of a request. Throws {@link BadCall} if they are no call. */
+export function readCall(headers: Headers): ServiceCall {
+  const gid = checkName("handfast-transaction", header(headers, "handfast-transaction"));
+  const kind = KINDS.find((known) => known === header(headers, "handfast-call"));
+  if (!kind) throw new BadCall("`handfast-call` must be do, undo, try, confirm, cancel or ask");
+  const named = header(headers, "handfast-branch");
+  const branch = kind === "ask" ? LOCAL : checkName("handfast-branch", named);
+  const digits = header(headers, "handfast-attempt");
+  const attempt = Number(digits);
+  if (!/^\d+$/.test(digits) || attempt < 1 || attempt >= 2 ** 32) {
+    throw new BadCall("`handfast-attempt` must be a number from 1 to 4294967295");
+  }
+  return { gid, branch, kind, attempt, key: readKey(headers) };
+}

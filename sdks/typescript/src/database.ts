@@ -1,0 +1,163 @@
+/** Local transactions on node-postgres and mysql2. Neither library is imported. */
+
+import { Guard } from "./session/guard.js";
+
+/** The SQL dialect of a database. `mysql` includes MariaDB. */
+export type Dialect = "postgres" | "mysql";
+
+/** A client of node-postgres, or a connection of `mysql2/promise`. */
+export interface Connection {
+  query(sql: string): Promise<unknown>;
+}
+
+/** A pool of node-postgres or of `mysql2/promise`. */
+export type Pool =
+  | { getConnection(): Promise<Connection> }
+  | { connect(): Promise<Connection>; readonly totalCount: number };
+
+/** The type of a pool's connections. */
+export type ConnectionOf<P extends Pool> = P extends { getConnection(): Promise<infer C> }
+  ? C & Connection
+  : P extends { connect(): Promise<infer C>; connect(callback: never): void }
+    ? C & Connection
+    : Connection;
+
+type Parameter = string | number | Uint8Array | null;
+
+interface Postgres {
+  query(query: object): Promise<{ rows?: unknown[][]; rowCount?: number; command?: string }>;
+  on(event: "error", listener: () => void): unknown;
+  off(event: "error", listener: () => void): unknown;
+  release(destroy: boolean): void;
+}
+
+type MysqlResult = [unknown[][] | { affectedRows: number; serverStatus: number }];
+
+interface Mysql {
+  query(query: object): Promise<MysqlResult>;
+  execute(query: object, values: unknown[]): Promise<MysqlResult>;
+  release(): void;
+  destroy(): void;
+}
+
+/** The dialect of a connection or pool. */
+export function dialectOf(db: Connection | Pool): Dialect {
+  return "execute" in db ? "mysql" : "postgres";
+}
+
+/** Runs one statement. Returns its rows, and how many rows it has changed. */
+export async function execute(
+  db: Connection,
+  sql: string,
+  parameters: readonly Parameter[] = [],
+): Promise<{ rows: unknown[][]; count: number }> {
+  // MySQL takes a number for a double, which LIMIT refuses.
+  const values = parameters.map((value) =>
+    value instanceof Uint8Array ? Buffer.from(value) : value === null ? null : String(value),
+  );
+  if (dialectOf(db) === "postgres") {
+    const result = await (db as unknown as Postgres).query({ text: sql, values, rowMode: "array" });
+    return { rows: result.rows ?? [], count: result.rowCount ?? 0 };
+  }
+  const mysql = db as unknown as Mysql;
+  const query = { sql, rowsAsArray: true };
+  // `query` would write the values into the text, which is unsafe with NO_BACKSLASH_ESCAPES.
+  const [result] = await (values.length > 0 ? mysql.execute(query, values) : mysql.query(query));
+  return Array.isArray(result)
+    ? { rows: result, count: 0 }
+    : { rows: [], count: result.affectedRows };
+}
+
+/** A text column, which drivers return as bytes if its collation is binary. */
+export function text(column: unknown): string {
+  return column instanceof Uint8Array ? Buffer.from(column).toString() : String(column);
+}
+
+/** Throws unless a transaction is open. Without one, a mark or a fence would protect nothing. */
+export async function requireTransaction(db: Connection, what: string): Promise<void> {
+  const message = `${what} needs an open transaction: pass its connection, after BEGIN`;
+  if (dialectOf(db) === "mysql") {
+    const [result] = await (db as unknown as Mysql).query({ sql: "DO 0" });
+    const status = Array.isArray(result) ? 0 : result.serverStatus;
+    const [isOpen, autocommits] = [(status & 1) !== 0, (status & 2) !== 0];
+    if (!isOpen && autocommits) throw new TypeError(message);
+    return;
+  }
+  try {
+    await db.query("SAVEPOINT handfast_open; RELEASE SAVEPOINT handfast_open");
+  } catch (cause) {
+    throw (cause as { code?: unknown }).code === "25P01"
+      ? new TypeError(message, { cause })
+      : cause;
+  }
+}
+
+/** Lends a connection to `work`. It is closed instead of reused if `work` calls `discard`. */
+export async function borrow<P extends Pool, T>(
+  pool: P,
+  work: (db: ConnectionOf<P>, discard: () => void) => Promise<T>,
+): Promise<T> {
+  const source: Pool = pool;
+  const db = await ("getConnection" in source ? source.getConnection() : source.connect());
+  const state = { isBroken: false };
+  const discard = (): void => {
+    state.isBroken = true;
+  };
+  const postgres = dialectOf(db) === "postgres" ? (db as unknown as Postgres) : undefined;
+  // Without a listener, a connection that breaks between two statements ends the process.
+  postgres?.on("error", discard);
+  try {
+    return await work(db as ConnectionOf<P>, discard);
+  } finally {
+    postgres?.release(state.isBroken);
+    if (!state.isBroken) postgres?.off("error", discard);
+    if (!postgres) (db as unknown as Mysql)[state.isBroken ? "destroy" : "release"]();
+  }
+}
+
+/** Gives `work` a connection on which it cannot end the transaction, nor go on afterwards. */
+export async function confine<C extends Connection, T>(db: C, work: (db: C) => T): Promise<T> {
+  const guard = new Guard(db);
+  try {
+    return await work(guard.client);
+  } finally {
+    guard.seal();
+  }
+}
+
+/** Commits. PostgreSQL answers COMMIT after a swallowed error by rolling back, with no error. */
+export async function commit(db: Connection): Promise<void> {
+  const result = (await db.query("COMMIT")) as { command?: string };
+  if (result.command === "ROLLBACK") {
+    throw new Error("the transaction was rolled back, because one of its statements had failed");
+  }
+}
+
+/** Runs `work` in a local transaction, which commits unless `work` throws. */
+export function transaction<P extends Pool, T>(
+  pool: P,
+  work: (db: ConnectionOf<P>) => Promise<T>,
+): Promise<T> {
+  return borrow(pool, async (db, discard) => {
+    try {
+      await db.query("BEGIN");
+      const result = await work(db);
+      await commit(db);
+      return result;
+    } catch (error) {
+      await db.query("ROLLBACK").catch(discard);
+      throw error;
+    }
+  });
+}
+
+/** Runs the statements that create one of Handfast's tables. */
+export async function install(pool: Pool, schema: readonly string[]): Promise<void> {
+  await transaction(pool, async (db) => {
+    // Two concurrent CREATE TABLE IF NOT EXISTS can collide in PostgreSQL's catalog.
+    if (dialectOf(db) === "postgres") {
+      await db.query("SELECT pg_advisory_xact_lock(hashtext('handfast_schema'))");
+    }
+    for (const statement of schema) await db.query(statement);
+  });
+}

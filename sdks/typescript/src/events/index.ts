@@ -1,0 +1,8 @@
+/** `handfast/events`: the types of `hf.events`. */
+
+export { Events } from "./events.js";
+export type { EventFilter, ReadOptions, StreamOptions } from "./events.js";
+export type { Group } from "./group.js";
+export type { Projection, Projector, TableNames } from "./projector.js";
+export { ProjectionError } from "./versions.js";
+export type { EventHandler, WorkOptions } from "./worker.js";

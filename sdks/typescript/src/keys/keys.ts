@@ -1,0 +1,206 @@
+/** Runs a request once for each idempotency key, and replays its response. */
+
+import { BadCall, readKey } from "../call.js";
+import type { Handfast } from "../client.js";
+import { messageOf, ProblemError } from "../errors.js";
+import { BadBody, type Incoming } from "../incoming.js";
+import { hasCode } from "../retry.js";
+import type * as wire from "../wire.js";
+import { callerOf, fingerprint, ofRoute, splitPath } from "./fingerprint.js";
+import { refuse } from "./refusal.js";
+import { relay } from "./relay.js";
+import { compile, decoded, type KeyRule, type Rule } from "./rule.js";
+import { isRefusal, type KeyRun, Run, Store } from "./run.js";
+import { endOf, replay } from "./stored.js";
+
+const SAFE = ["GET", "HEAD", "OPTIONS", "TRACE", "CONNECT"];
+/** The address of a running request: its key, method and path. */
+const POLL = /^\/\.handfast\/keys\/([^/]+)\/([^/]+)(\/.*)$/;
+const BROKE_OFF = "An earlier run of this request broke off.";
+const NO_REQUEST = "It was never sent, it may be tried again, or its answer has expired.";
+const AWAY = "Their store does not answer. The request did not run.";
+
+/** The settings of the middleware. */
+export interface KeyOptions {
+  /** The name of your service. Services with different names can share a node. */
+  readonly service: string;
+  /** The first rule whose route matches applies. Without one, the defaults apply. */
+  readonly rules?: readonly KeyRule[];
+  /** Gets the errors of the node and of handlers that threw. Default: `console.error`. */
+  readonly onError?: (error: unknown) => void;
+}
+
+const runs = new WeakMap<object, KeyRun>();
+
+/** The run of a request that has an idempotency key. */
+export function runOf(request: object): KeyRun | undefined {
+  return runs.get(request);
+}
+
+/** The middleware, for any framework. */
+export class Keys {
+  readonly #store: Store;
+  readonly #ruleOf: (method: string, path: string) => Rule;
+
+  constructor(hf: Handfast, { service, rules = [], onError }: KeyOptions) {
+    const log = (error: unknown): void => console.error("handfast: idempotency keys:", error);
+    this.#store = new Store(hf.transport, service, onError ?? log);
+    this.#ruleOf = compile(rules);
+  }
+
+  /** The response to a request, for which `work` may be called. `undefined` if it just passes. */
+  answer(incoming: Incoming, work: () => Promise<Response>): Promise<Response> | undefined {
+    const { method, headers } = incoming;
+    const [path] = splitPath(incoming.path);
+    const [, key, polledMethod = "", polledPath = ""] = POLL.exec(path) ?? [];
+    if (key !== undefined && ["GET", "HEAD"].includes(method)) {
+      return this.#poll(decoded(key), polledMethod, polledPath, headers);
+    }
+    if (SAFE.includes(method)) return undefined;
+    const rule = this.#ruleOf(method, path);
+    if (headers.has(rule.keyHeader)) return this.#exchange(rule, incoming, work);
+    const detail = "This operation is idempotent and it requires correct usage of Idempotency-Key.";
+    return rule.keyRequired ? Promise.resolve(refuse(rule, "key_missing", detail)) : undefined;
+  }
+
+  async #exchange(
+    rule: Rule,
+    incoming: Incoming,
+    work: () => Promise<Response>,
+  ): Promise<Response> {
+    const asked = await read(rule, incoming);
+    if (asked instanceof Response) return asked;
+    let begun: wire.BegunKey;
+    try {
+      begun = await this.#store.begin(asked.key, asked.begin);
+    } catch (error) {
+      const known = conflict(rule, error, asked, incoming);
+      if (known) return known;
+      this.#store.onError(error);
+      if (isRefusal(error)) {
+        return refuse(rule, "keys_refused", `${error.problem.detail}. The request did not run.`);
+      }
+      if (!rule.runWithoutStore || incoming.isGone()) return refuse(rule, "keys_away", AWAY);
+      const given = await work();
+      const response = new Response(given.body, given);
+      response.headers.set("idempotency-stored", "false");
+      return response;
+    }
+    if (begun.state === "done") return replay(rule, begun);
+    const run = new Run(this.#store, asked.key, begun);
+    if (incoming.isGone()) {
+      await run.finish("retry");
+      return refuse(rule, "body_broken", "The caller has gone. The request did not run.");
+    }
+    runs.set(incoming.request, run);
+    try {
+      const response = await work();
+      const end = run.end ?? endOf(rule, incoming.path, response);
+      if (end === "done" || end === "failed") return await relay(rule, run, end, response);
+      await run.finish(end);
+      return response;
+    } catch (error) {
+      this.#store.onError(error);
+      await run.finish(run.end === "retry" ? "retry" : "unknown");
+      if (run.end === "retry") throw error;
+      return refuse(rule, "key_unknown", "The request broke off while it was running.");
+    }
+  }
+
+  async #poll(
+    key: string | undefined,
+    method: string,
+    path: string,
+    headers: Headers,
+  ): Promise<Response> {
+    const rule = this.#ruleOf(method, path);
+    // Nobody was given this address, so it must not show responses to who only knows their keys.
+    if (rule.ifRunning !== "accept" || !key) return refuse(rule, "no_such_key", NO_REQUEST);
+    const look = {
+      fingerprint: ofRoute(method, path),
+      caller: callerOf(rule, headers),
+      look: true,
+    };
+    try {
+      const begun = await this.#store.begin(key, look);
+      if (begun.state === "done") return replay(rule, begun);
+    } catch (error) {
+      if (hasCode(error, "key_running")) return accepted(key, method, path);
+      if (hasCode(error, "key_unknown")) return refuse(rule, "key_unknown", BROKE_OFF);
+      if (!isRefusal(error)) return refuse(rule, "keys_away", AWAY);
+    }
+    return refuse(rule, "no_such_key", NO_REQUEST);
+  }
+}
+
+interface Asked {
+  key: string;
+  begin: wire.BeginKey;
+  isWhole: boolean;
+}
+
+/** Reads a request to its end, so that a caller that disconnects before has begun nothing. */
+async function read(rule: Rule, incoming: Incoming): Promise<Asked | Response> {
+  try {
+    const key = readKey(incoming.headers, rule.keyHeader);
+    const caller = callerOf(rule, incoming.headers);
+    if (caller === undefined && rule.callerRequired) {
+      const detail = `The request has none of these: ${rule.caller.join(", ")}.`;
+      return refuse(rule, "caller_missing", detail);
+    }
+    const { parts, isWhole } = fingerprint(
+      rule,
+      incoming,
+      await incoming.read(rule.requestBytesMax),
+    );
+    const begin = {
+      fingerprint: parts,
+      caller,
+      lease_ms: rule.leaseMs,
+      retain_ms: rule.retainMs,
+      wait_ms: rule.waitMs,
+      if_unknown: rule.ifUnknown,
+    };
+    return { key, begin, isWhole };
+  } catch (error) {
+    if (error instanceof BadCall) return refuse(rule, "key_invalid", messageOf(error));
+    if (!(error instanceof BadBody)) throw error;
+    const detail =
+      error.code === "body_too_long"
+        ? `The body of a request with a key has at most ${rule.requestBytesMax} bytes.`
+        : "The body broke off. The request did not run.";
+    return refuse(rule, error.code, detail);
+  }
+}
+
+/** The response if the node knows the key, and begins no run. */
+function conflict(
+  rule: Rule,
+  error: unknown,
+  asked: Asked,
+  { method, path }: Incoming,
+): Response | undefined {
+  if (!(error instanceof ProblemError)) return undefined;
+  switch (error.code) {
+    case "key_running":
+      if (rule.ifRunning === "accept") return accepted(asked.key, method, splitPath(path)[0]);
+      return refuse(rule, "key_running", "A request with the same key is being processed.");
+    case "key_unknown":
+      return refuse(rule, "key_unknown", BROKE_OFF);
+    case "key_reused": {
+      // If the whole body counts, its fields were not compared.
+      const name = (part: string): string =>
+        asked.isWhole && part.startsWith("body /") ? "body" : part;
+      const differs = [...new Set(error.problem.differs?.map(name))];
+      const detail = `The key was used for a request with another ${differs.join(", ")}.`;
+      return refuse(rule, "key_reused", detail, differs);
+    }
+  }
+  return undefined;
+}
+
+function accepted(key: string, method: string, path: string): Response {
+  const location = `/.handfast/keys/${encodeURIComponent(key)}/${method}${path}`;
+  const headers = { location, "retry-after": "1" };
+  return Response.json({ state: "running", answer_at: location }, { status: 202, headers });
+}

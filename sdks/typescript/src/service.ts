@@ -1,0 +1,14 @@
+/** What a service needs in any framework. */
+
+export * as barrier from "./barrier.js";
+export { BarrierError } from "./barrier.js";
+export { BadCall, type CallKind, readCall, type ServiceCall } from "./call.js";
+export { transaction as localTransaction } from "./database.js";
+export type { Connection, ConnectionOf, Pool } from "./database.js";
+export * from "./events/index.js";
+export { createFenceTable, type Fence, FencedOff, guard, readFence } from "./fence.js";
+export type { KeyOptions } from "./keys/keys.js";
+export type { KeyRule } from "./keys/rule.js";
+export type { KeyRun } from "./keys/run.js";
+export { BadSignature, type Secrets, type SignedRequest, verifySignature } from "./signature.js";
+export { Refusal, type Step, type StepOptions, type Steps } from "./steps.js";

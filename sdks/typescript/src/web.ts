@@ -1,0 +1,64 @@
+/** `handfast/web`: handlers and middleware for frameworks that use `Request` and `Response`. */
+
+import type { Handfast } from "./client.js";
+import type { Pool } from "./database.js";
+import { BadBody, type Incoming } from "./incoming.js";
+import { type KeyOptions, Keys } from "./keys/keys.js";
+import { makeSteps, type StepOptions, type Steps } from "./steps.js";
+
+export { runOf } from "./keys/keys.js";
+export { Refusal } from "./steps.js";
+
+/** A handler of requests. */
+export type Handler = (request: Request) => Promise<Response>;
+
+/** The handlers for Handfast's calls. An error of the work is thrown on to the framework. */
+export function steps<P extends Pool>(options: StepOptions<P>): Steps<P, Request, Handler> {
+  return makeSteps<P, Request, Handler>(
+    options,
+    (answer) => (request) => answer(incoming(request)),
+  );
+}
+
+/** Wraps a handler, so that it runs once for each idempotency key. */
+export function idempotency<R extends Request, Rest extends unknown[]>(
+  hf: Handfast,
+  options: KeyOptions,
+  handler: (request: R, ...rest: Rest) => Response | Promise<Response>,
+): (request: R, ...rest: Rest) => Promise<Response> {
+  const keys = new Keys(hf, options);
+  return (request, ...rest) => {
+    const work = async (): Promise<Response> => handler(request, ...rest);
+    return keys.answer(incoming(request), work) ?? work();
+  };
+}
+
+function incoming(request: Request): Incoming<Request> {
+  return {
+    request,
+    method: request.method,
+    path: request.url.replace(/^[^/]*\/\/[^/]*|#.*$/g, ""),
+    headers: request.headers,
+    read: (bytesMax) => read(request, bytesMax),
+    isGone: () => request.signal.aborted,
+  };
+}
+
+async function read(request: Request, bytesMax: number): Promise<Uint8Array> {
+  if (Number(request.headers.get("content-length")) > bytesMax) throw new BadBody("body_too_long");
+  if (request.bodyUsed) throw new TypeError("the body was read already: let Handfast come first");
+  const reader: ReadableStreamDefaultReader<Uint8Array> | undefined = request
+    .clone()
+    .body?.getReader();
+  const chunks: Uint8Array[] = [];
+  for (let bytes = 0; reader;) {
+    const { done, value } = await reader.read().catch(() => {
+      throw new BadBody("body_broken");
+    });
+    if (done) break;
+    bytes += value.length;
+    if (bytes > bytesMax) throw new BadBody("body_too_long");
+    chunks.push(value);
+  }
+  return Buffer.concat(chunks);
+}

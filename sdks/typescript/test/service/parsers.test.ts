@@ -1,0 +1,100 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { readKey } from "../../src/call.js";
+import { BadCall, BadSignature, readFence, verifySignature } from "../../src/index.js";
+import { canonical } from "../../src/keys/canonical.js";
+import { compile } from "../../src/keys/rule.js";
+import { seeded } from "./support.js";
+
+test("the manual's signature fits, and no changed request does", () => {
+  const [secret, nowMs] = ["0123456789abcdef", 1_700_000_000_000];
+  const fields = {
+    "handfast-signature":
+      "t=1700000000,v1=9b96c3d51610c3be150990058d3b2001c4d8f81d33acab1d48b51fb7550bb927",
+    "handfast-transaction": "order-42",
+    "handfast-branch": "hf1_bank_1_2s_0",
+    "handfast-call": "do",
+    "handfast-attempt": "3",
+  };
+  const [headers, body] = [new Headers(fields), Buffer.from('{"room":7}')];
+  const request = { method: "POST", path: "/shop/bookings?room=7", headers, body };
+  verifySignature(["an older secret, too", secret], request, { nowMs: nowMs + 300_000 });
+  for (const change of [
+    { method: "PUT" },
+    { path: "/shop/bookings" },
+    { body: Buffer.from('{"room":8}') },
+    ...Object.entries(fields).map(([name, value]) => ({
+      headers: new Headers({ ...fields, [name]: `${value}0` }),
+    })),
+  ]) {
+    assert.throws(
+      () => verifySignature(secret, { ...request, ...change }, { nowMs }),
+      BadSignature,
+    );
+  }
+  assert.throws(() => verifySignature(secret, request, { nowMs: nowMs - 301_000 }), /301 s/);
+  assert.throws(() => verifySignature("", request), /at least 16 bytes/);
+});
+
+test("any key and any lock come back from their headers", () => {
+  const below = seeded(1);
+  for (let round = 0; round < 500; round++) {
+    const codes = Array.from({ length: below(20) }, () => 32 + below(95));
+    const key = `k${String.fromCharCode(...codes)}`;
+    const quoted = `"${key.replace(/["\\]/g, "\\$&")}"`;
+    assert.equal(readKey(new Headers({ "idempotency-key": quoted })), key);
+    const fence = (name: string) =>
+      readFence(new Headers({ "handfast-fence": `${name};token="${round + 1}"` }));
+    assert.deepEqual(fence(quoted), { lock: key, token: round + 1 });
+    assert.equal(fence(`%"${encodeURIComponent(`é${key}`)}"`).lock, `é${key}`);
+  }
+  for (const key of ["", "..", "a b", '"a', '"a", "b"', "k".repeat(256)]) {
+    assert.throws(() => readKey(new Headers({ "idempotency-key": key })), BadCall);
+  }
+  for (const fence of ['"l"', '"l";token="0"', '"l";token="9007199254740992"', '%"%f";token="1"']) {
+    assert.throws(() => readFence(new Headers({ "handfast-fence": fence })), BadCall);
+  }
+});
+
+test("JSON is compared by its exact value", () => {
+  const [below, read] = [seeded(2), (text: string) => canonical(Buffer.from(text))];
+  /** Two spellings of one value. */
+  const spell = (depth: number): [string, string] => {
+    const [n, kind] = [1 + below(999), below(depth > 0 ? 4 : 2)];
+    if (kind === 0) return [`${n}`, `${n}0.0E-1`];
+    if (kind === 1) return [`"é\\"]${n}"`, `"\\u00e9\\u0022]${n}"`];
+    const [a, b] = [spell(depth - 1), spell(depth - 1)];
+    if (kind === 2) return [`[${a[0]},${b[0]}]`, `[ ${a[1]} ,\n${b[1]} ]`];
+    return [`{"a":${a[0]},"b":${b[0]}}`, `{ "b" : ${b[1]}, "a":${a[1]}}`];
+  };
+  for (let round = 0; round < 300; round++) {
+    const [one, other] = spell(4);
+    assert.ok(read(one), one);
+    assert.deepEqual(read(one), read(other));
+    assert.notDeepEqual(read(one), read(one.replace(/\d/, "$&1")));
+  }
+  assert.notDeepEqual(read("9007199254740993"), read("9007199254740992"));
+  for (const text of [
+    "",
+    "[1,]",
+    '"\\ud83d"',
+    "1e99999999999999999999",
+    "[".repeat(200) + "]".repeat(200),
+  ]) {
+    assert.equal(read(text), undefined);
+  }
+});
+
+test("a rule applies to every spelling of its route, and a wrong one is refused", () => {
+  const ruleOf = compile([{ route: "POST /pay/{id}" }, { route: "/files/{*path}" }]);
+  for (const path of ["/pay/1", "//Pay/1/", "/p%61y/1"]) {
+    assert.equal(ruleOf("POST", path).route, "POST /pay/{id}");
+  }
+  assert.equal(ruleOf("PUT", "/files/a/b").route, "/files/{*path}");
+  assert.equal(ruleOf("PUT", "/pay/1").route + ruleOf("POST", "/pay").route, "");
+  assert.throws(() => compile([{ route: "POST /pay/:id" }]), /no pattern here/);
+  assert.throws(() => compile([{ route: "PSOT" }]), /not a method/);
+  assert.throws(() => compile([{}, { route: "POST" }]), /never applies/);
+  assert.throws(() => compile([{ caller: ["cookie:a b"] }]), /one cookie/);
+});
