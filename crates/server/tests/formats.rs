@@ -109,6 +109,18 @@ async fn a_data_directory_of_format_5_opens() {
     assert_eq!(world.get("/v1/groups/g").await.status, 200);
 }
 
+/// Its database is not configured here, so the abort of the open session cannot end.
+#[tokio::test]
+async fn a_data_directory_of_format_7_opens() {
+    let world = World::over(data_directory(&[("format-7", "data")]), &[("cluster", "fixture")]);
+    world.post("/v1/transactions/open:abort", "").await;
+    for (gid, state) in [("paid", "committed"), ("open", "aborting")] {
+        let known = world.get(&format!("/v1/transactions/{gid}")).await.body;
+        assert_eq!(known["state"], state, "{known}");
+        assert_eq!(known["branches"][0]["session"], true, "{known}");
+    }
+}
+
 async fn opens(format: &str) -> World {
     let service = Service::start(|_| (200, json!({ "id": 7 }))).await;
     let flags = [("cluster", "fixture"), ("resources.svc.url", service.url.as_str())];
