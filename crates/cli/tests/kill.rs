@@ -21,6 +21,7 @@ mod process;
 mod protocol;
 mod proxy;
 mod services;
+mod sessions;
 mod stops;
 mod store;
 mod subjects;

@@ -26,7 +26,7 @@ pub struct Case<'a> {
     pub node: Node,
     pub banks: Banks<'a>,
     pub hf: Handfast,
-    cluster: String,
+    pub cluster: String,
     /// Declared last: the processes are gone when it is removed.
     _directory: TempDir,
 }
