@@ -1,0 +1,317 @@
+"""The conformance program of the Python SDK. With the argument `asyncio` it uses that API.
+
+One text serves both: without `asyncio`, no coroutine here ever suspends.
+"""
+
+import asyncio
+import contextlib
+import functools
+import inspect
+import os
+import socket
+import sys
+import threading
+import uuid
+from collections.abc import AsyncIterator, Callable, Coroutine
+from typing import Any
+
+import sqlalchemy
+from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
+from sqlalchemy.orm import sessionmaker
+
+import handfast
+from handfast import barrier, fence, json
+
+IS_ASYNC = sys.argv[1:] == ["asyncio"]
+DRIVERS = {
+    "postgres": "postgresql+asyncpg" if IS_ASYNC else "postgresql+psycopg",
+    "mysql": "mysql+aiomysql" if IS_ASYNC else "mysql+pymysql",
+}
+
+Json = dict[str, Any]
+
+
+class OwnError(Exception):
+    """What a block raises when it is told to fail."""
+
+
+def run_blocking(flow: Coroutine[Any, Any, Any]) -> Any:
+    try:
+        flow.send(None)
+    except StopIteration as end:
+        return end.value
+    raise AssertionError("the blocking API has suspended")
+
+
+def callback(function: Callable[..., Any]) -> Callable[..., Any]:
+    """A coroutine function in the form that the API in use takes."""
+    return function if IS_ASYNC else lambda *given: run_blocking(function(*given))
+
+
+async def done(value: Any) -> Any:
+    return await value if inspect.isawaitable(value) else value
+
+
+@contextlib.asynccontextmanager
+async def entered(block: Any) -> AsyncIterator[Any]:
+    async with contextlib.AsyncExitStack() as stack:
+        yield await stack.enter_async_context(block) if IS_ASYNC else stack.enter_context(block)
+
+
+def say(value: Json) -> None:
+    print(json.dumps(value), flush=True)
+
+
+async def read_line() -> str:
+    return await asyncio.to_thread(sys.stdin.readline) if IS_ASYNC else sys.stdin.readline()
+
+
+async def stop(command: Json, name: str) -> None:
+    if name in command.get("stops", []):
+        say({"at": name})
+        await read_line()
+
+
+@functools.cache
+def client(timeout_ms: int) -> Any:
+    return (handfast.AsyncHandfast if IS_ASYNC else handfast.Handfast)(timeout=timeout_ms / 1000)
+
+
+@functools.cache
+def sessions(url: str) -> Any:
+    scheme, rest = url.split("://")
+    url = f"{DRIVERS[scheme]}://{rest}"
+    if IS_ASYNC:
+        return async_sessionmaker(create_async_engine(url))
+    return sessionmaker(sqlalchemy.create_engine(url))
+
+
+async def install(module: Any, url: str) -> None:
+    async with entered(sessions(url).begin()) as db:
+        await done((module.install_async if IS_ASYNC else module.install)(db))
+
+
+async def execute(db: Any, statements: list[str], swallow: bool = False) -> None:
+    for text in statements:
+        with contextlib.suppress(*[sqlalchemy.exc.DBAPIError] * swallow):
+            connection = await done(db.connection())
+            await done(connection.exec_driver_sql(text, None, {"no_parameters": True}))
+
+
+def outcome_of(end: Any) -> Json:
+    if isinstance(end, handfast.Aborted):
+        return {"outcome": "aborted", "gid": end.gid, "code": end.code}
+    if isinstance(end, handfast.Unknown):
+        return {"outcome": "unknown", "gid": end.gid}
+    outputs = handfast.Committed(end.transaction).outputs
+    return {"outcome": "committed", "gid": end.gid, "outputs": outputs}
+
+
+async def submit(hf: Any, command: Json) -> Json:
+    options = {name: command.get(name) for name in ("gid", "input", "traceparent")}
+    return outcome_of(await done(hf.submit(command["branches"], **options)))
+
+
+async def saga(hf: Any, command: Json) -> Json:
+    options = {name: command.get(name) for name in ("gid", "input", "traceparent")}
+    return outcome_of(await done(hf.run_saga(command["name"], **options)))
+
+
+async def run_block(block: Any, command: Json, work: Callable[[], Any]) -> Json:
+    ran = False
+    try:
+        async with entered(block):
+            ran = True
+            await stop(command, "opened")
+            await work()
+            await stop(command, "worked")
+            if command.get("fail"):
+                raise OwnError
+    except (handfast.Aborted, handfast.AlreadyCommitted, handfast.Unknown) as end:
+        return outcome_of(end) | {"ran": ran}
+    except (OwnError, sqlalchemy.exc.DBAPIError):
+        pass
+    told = outcome_of(block.result) if block.result else {}
+    return told | {"outcome": block.outcome, "gid": block.gid, "ran": ran}
+
+
+def block_options(command: Json) -> Json:
+    deadline = command["deadline_ms"] / 1000
+    return {
+        "gid": command.get("gid"),
+        "deadline": deadline,
+        "traceparent": command.get("traceparent"),
+    }
+
+
+async def session(hf: Any, command: Json) -> Json:
+    tx = hf.transaction(**block_options(command))
+
+    async def work() -> None:
+        for join in command["joins"]:
+            db = await stack.enter_async_context(entered(sessions(join["database"])()))
+            await done(tx.join(join["resource"], join["resource"], db))
+            await stop(command, f"joined:{join['resource']}")
+            await execute(db, join["sql"], command.get("swallow", False))
+        for branch in command.get("branches", []):
+            await done(tx.add(branch))
+
+    async with contextlib.AsyncExitStack() as stack:
+        return await run_block(tx, command, work)
+
+
+async def outbox(hf: Any, command: Json) -> Json:
+    async def work() -> None:
+        message = {"type": command["type"], "data": command["data"]}
+        await done(block.deliver("tell", command["resource"], message=message))
+        await execute(db, command["sql"])
+
+    await install(barrier, command["database"])
+    ask = command["ask"]["resource"], command["ask"]["call"]
+    async with entered(sessions(command["database"])()) as db:
+        block = hf.outbox(db, ask=ask, **block_options(command))
+        return await run_block(block, command, work)
+
+
+async def lock(hf: Any, command: Json) -> Json:
+    await install(fence, command["database"])
+    times = {"ttl": command["ttl_ms"] / 1000, "wait": command["wait_ms"] / 1000}
+    held = hf.lock(command["name"], **times, **({"cancel": False} if IS_ASYNC else {}))
+    wrote = False
+    with contextlib.suppress(handfast.LockLost, fence.FencedOff):
+        async with entered(held):
+            await stop(command, "held")
+            if command.get("until_lost"):
+                await done(held.lost.wait())
+            async with entered(sessions(command["database"]).begin()) as db:
+                await done((fence.guard_async if IS_ASYNC else fence.guard)(held, db))
+                await execute(db, command["sql"])
+            wrote = True
+    return {"token": held.token, "lost": held.lost.is_set(), "wrote": wrote}
+
+
+async def append(hf: Any, command: Json) -> Json:
+    events = [handfast.NewEvent(command["stream"], **event) for event in command["events"]]
+    await done(hf.events.append(*events))
+    return {"appended": True}
+
+
+async def follow(hf: Any, command: Json) -> Json:
+    events, data = hf.events.follow(stream=command["stream"]), []
+    while len(data) < command["count"]:
+        data.append((await anext(events) if IS_ASYNC else next(events)).data)
+        await stop(command, "event")
+    return {"data": data}
+
+
+async def consume(hf: Any, command: Json) -> Json:
+    failed, handled, enough = set(), {}, threading.Event()
+
+    async def handle(event: handfast.Event) -> None:
+        if command.get("fail_once") and event.position not in failed:
+            failed.add(event.position)
+            raise OwnError
+        handled[event.position] = event.data
+        if len(handled) == command["count"]:
+            enough.set()
+
+    await done(hf.group(command["group"]).run(callback(handle), stop=enough))
+    return {"data": list(handled.values())}
+
+
+async def project(hf: Any, command: Json) -> Json:
+    async def apply(event: handfast.Event, db: Any) -> None:
+        await execute(db, [event.data["sql"]])
+        await stop(command, "applied")
+
+    events = hf.events.follow(stream=command["stream"])
+    while (await anext(events) if IS_ASYNC else next(events)).data["n"] != command["until"]:
+        pass
+    kind = handfast.AsyncReadModel if IS_ASYNC else handfast.ReadModel
+    source = sessions(command["database"])
+    model = kind(hf, command["name"], source, callback(apply), stream=command["stream"])
+    await done(model.catch_up())
+    return {"done": True}
+
+
+async def step(call: handfast.Call, db: Any) -> Any:
+    body = call.json or {}
+    await execute(db, body.get("sql", []))
+    if body.get("refuse"):
+        raise handfast.Refused({"refused": True})
+    return body.get("output")
+
+
+async def keyed(source: Any, body: bytes) -> Json:
+    async with entered(source.begin()) as db:
+        await execute(db, json.loads(body)["sql"])
+    return {"nonce": uuid.uuid4().hex}
+
+
+def serve_flask(hf: Any, source: Any, secret: bytes) -> int:
+    import flask
+    from werkzeug.serving import make_server
+
+    from handfast.flask import Steps
+    from handfast.idempotency import WsgiMiddleware
+
+    app, steps = flask.Flask("conformance"), Steps(source, secret=secret)
+    for name in ("do", "undo"):
+        app.post(f"/{name}", endpoint=name)(steps.handler(callback(step)))
+    app.get("/ask")(steps.ask)
+    app.post("/keyed")(lambda: (run_blocking(keyed(source, flask.request.get_data())), 201))
+    server = make_server("127.0.0.1", 0, WsgiMiddleware(app, hf, "conformance"), threaded=True)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    return server.server_port
+
+
+def serve_fastapi(hf: Any, source: Any, secret: bytes) -> int:
+    import fastapi
+    import uvicorn
+
+    from handfast.fastapi import Steps
+    from handfast.idempotency import AsgiMiddleware
+
+    app, steps = fastapi.FastAPI(), Steps(source, secret=secret)
+    for name in ("do", "undo"):
+        app.post(f"/{name}")(steps.handler(step))
+    app.get("/ask")(steps.ask)
+
+    @app.post("/keyed", status_code=201)
+    async def _(request: fastapi.Request) -> Json:
+        return await keyed(source, await request.body())
+
+    listener = socket.create_server(("127.0.0.1", 0))
+    config = uvicorn.Config(AsgiMiddleware(app, hf, "conformance"), log_config=None)
+    SERVERS.append(asyncio.create_task(uvicorn.Server(config).serve([listener])))
+    return listener.getsockname()[1]
+
+
+async def serve(hf: Any, command: Json) -> Json:
+    await install(barrier, command["database"])
+    start = serve_fastapi if IS_ASYNC else serve_flask
+    return {"port": start(hf, sessions(command["database"]), command["secret"].encode())}
+
+
+SERVERS: list[asyncio.Task[None]] = []
+OPS = [submit, saga, session, outbox, lock, append, follow, consume, project, serve]
+
+
+async def main() -> None:
+    ops = {op.__name__: op for op in OPS}
+    while line := await read_line():
+        command = json.loads(line)
+        try:
+            say(await ops[command["op"]](client(command.get("timeout_ms", 10_000)), command))
+        except (handfast.Aborted, handfast.Unknown) as end:
+            say(outcome_of(end))
+        except handfast.ProblemError as error:
+            say({"error": error.code})
+        except Exception as error:
+            say({"error": "other", "message": repr(error)})
+    # Servers and pools need no orderly end.
+    os._exit(0)
+
+
+if __name__ == "__main__":
+    (asyncio.run if IS_ASYNC else run_blocking)(main())

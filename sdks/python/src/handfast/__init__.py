@@ -1,0 +1,62 @@
+"""Handfast: transactions over databases and services, locks, and events."""
+
+from .barrier import Call, Refused
+from .branches import Branches
+from .client import AsyncHandfast, Handfast
+from .errors import (
+    Aborted,
+    AlreadyCommitted,
+    BadRequest,
+    Broken,
+    Busy,
+    Forbidden,
+    HandfastError,
+    LockHeld,
+    LockLost,
+    NotFound,
+    NotHandfast,
+    ProblemError,
+    Unknown,
+    Unreachable,
+)
+from .events import Event, NewEvent
+from .fence import Fence, FencedOff
+from .lock import AsyncLock, Lock
+from .outcome import Committed
+from .read_model import AsyncReadModel, ReadModel
+from .transaction import AsyncOutbox, AsyncTransaction, Outbox, Transaction
+
+__all__ = [
+    "Aborted",
+    "AlreadyCommitted",
+    "AsyncHandfast",
+    "AsyncLock",
+    "AsyncOutbox",
+    "AsyncReadModel",
+    "AsyncTransaction",
+    "BadRequest",
+    "Branches",
+    "Broken",
+    "Busy",
+    "Call",
+    "Committed",
+    "Event",
+    "Fence",
+    "FencedOff",
+    "Forbidden",
+    "Handfast",
+    "HandfastError",
+    "Lock",
+    "LockHeld",
+    "LockLost",
+    "NewEvent",
+    "NotFound",
+    "NotHandfast",
+    "Outbox",
+    "ProblemError",
+    "ReadModel",
+    "Refused",
+    "Transaction",
+    "Unknown",
+    "Unreachable",
+]

@@ -1,0 +1,259 @@
+"""The two ways to wait: by blocking, and with asyncio.
+
+Each flow is written once, as a coroutine that waits only through an `Io`. With `BlockingIo` it
+never suspends, so `block` runs it to its end without an event loop.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import os
+import random
+import ssl
+import threading
+import time
+from collections.abc import Coroutine, Mapping
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
+
+import httpx
+
+from . import json
+
+if TYPE_CHECKING:
+    from .wire import Problem
+
+T = TypeVar("T")
+Flow = Coroutine[Any, Any, T]
+
+ANSWER_BYTES_MAX = 8 << 20
+CONNECT_TIMEOUT = 3.0
+# No limit on connections: calls that wait for locks must not hold up the renewal of a lease.
+_LIMITS = httpx.Limits(max_connections=None, max_keepalive_connections=32, keepalive_expiry=30)
+_NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
+
+
+def block(flow: Flow[T]) -> T:
+    """Runs a flow that never suspends."""
+    try:
+        flow.send(None)
+    except StopIteration as end:
+        return cast(T, end.value)
+    flow.close()
+    raise TypeError("a blocking client cannot await: use AsyncHandfast")
+
+
+class Backoff:
+    """Pauses that double, each shortened at random so that callers do not return together."""
+
+    def __init__(self, first: float, longest: float, within: float = float("inf")) -> None:
+        self._first = self._next = first
+        self._longest = longest
+        self._end = time.monotonic() + within
+
+    def left(self) -> float:
+        return max(0.0, self._end - time.monotonic())
+
+    def reset(self) -> None:
+        self._next = self._first
+
+    def pause(self) -> float:
+        pause = self._next * random.uniform(0.5, 1)
+        self._next = min(self._next * 2, self._longest)
+        return pause
+
+    async def wait(self, io: Io, pause: float | None = None) -> bool:
+        """Sleeps for the next pause. Returns false at once if that would reach the end."""
+        pause = self.pause() if pause is None else pause
+        if pause >= self.left():
+            return False
+        await io.sleep(pause)
+        return True
+
+
+@dataclass(frozen=True)
+class Answer:
+    """A complete HTTP answer."""
+
+    status: int
+    headers: Mapping[str, str]
+    body: bytes
+
+    def problem(self) -> Problem | None:
+        """The problem in the body; `None` if the answer is not from a node."""
+        try:
+            value = json.loads(self.body)
+        except ValueError:
+            return None
+        is_problem = isinstance(value, dict) and {"code", "title", "detail"} <= value.keys()
+        return cast("Problem", value) if is_problem else None
+
+    def retry_after(self) -> float | None:
+        text = self.headers.get("retry-after", "").strip()
+        return float(text) if text.isascii() and text.isdigit() else None
+
+
+@dataclass(frozen=True)
+class Fault:
+    """Why an attempt has no answer, and whether the request may have left this process."""
+
+    why: str
+    sent: bool = True
+
+
+class Job(Protocol[T]):  # type: ignore[misc]
+    """A flow that runs beside its caller: in a thread, or in a task."""
+
+    def result(self) -> T: ...
+    def cancel(self) -> bool: ...
+
+
+class Io(Protocol):
+    """All that a flow may wait for."""
+
+    async def sleep(self, seconds: float) -> None: ...
+
+    async def exchange(self, request: httpx.Request, within: float) -> Answer | Fault: ...
+
+    def spawn(self, flow: Flow[T]) -> Job[T]:
+        """Starts a flow. Cancelling it stops a task, but not a thread."""
+
+    async def ended(self, job: Job[Any], within: float) -> bool:
+        """Waits for the end of a job, and says whether it came in time."""
+
+    async def close(self) -> None: ...
+
+
+def _limit(request: httpx.Request, within: float) -> None:
+    timeout = httpx.Timeout(within, connect=min(within, CONNECT_TIMEOUT))
+    request.extensions["timeout"] = timeout.as_dict()
+
+
+def _fault(error: httpx.HTTPError) -> Fault:
+    return Fault(str(error) or type(error).__name__, sent=not isinstance(error, _NOT_SENT))
+
+
+def _late(within: float) -> Fault:
+    return Fault(f"no answer within {within * 1000:.0f} ms")
+
+
+_TOO_LONG = Fault(f"the answer is longer than {ANSWER_BYTES_MAX} bytes")
+
+
+class BlockingIo:
+    """Waits by blocking the thread."""
+
+    def __init__(self, tls: ssl.SSLContext) -> None:
+        self._tls = tls
+        self._pools: dict[int, httpx.HTTPTransport] = {}
+
+    @property
+    def http(self) -> httpx.HTTPTransport:
+        # After a fork, a shared socket would give one process the answer of another.
+        pid = os.getpid()
+        return self._pools.get(pid) or self._pools.setdefault(
+            pid, httpx.HTTPTransport(verify=self._tls, limits=_LIMITS)
+        )
+
+    async def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)  # noqa: ASYNC251
+
+    async def exchange(self, request: httpx.Request, within: float) -> Answer | Fault:
+        _limit(request, within)
+        end, body = time.monotonic() + within, bytearray()
+        try:
+            response = self.http.handle_request(request)
+            try:
+                for chunk in response.iter_bytes():
+                    body += chunk
+                    if len(body) > ANSWER_BYTES_MAX:
+                        return _TOO_LONG
+                    if time.monotonic() > end:
+                        return _late(within)
+            finally:
+                response.close()
+        except (httpx.ReadTimeout, httpx.WriteTimeout):
+            return _late(within)
+        except httpx.HTTPError as error:
+            return _fault(error)
+        return Answer(response.status_code, response.headers, bytes(body))
+
+    def spawn(self, flow: Flow[T]) -> Job[T]:
+        future: concurrent.futures.Future[T] = concurrent.futures.Future()
+        future.set_running_or_notify_cancel()
+
+        def run() -> None:
+            try:
+                future.set_result(block(flow))
+            except BaseException as error:
+                future.set_exception(error)
+
+        threading.Thread(target=run, name="handfast", daemon=True).start()
+        return future
+
+    async def ended(self, job: Job[Any], within: float) -> bool:
+        future = cast("concurrent.futures.Future[Any]", job)
+        return bool(concurrent.futures.wait([future], within).done)
+
+    async def close(self) -> None:
+        if pool := self._pools.pop(os.getpid(), None):
+            pool.close()
+
+
+class AsyncIo:
+    """Waits with asyncio."""
+
+    def __init__(self, tls: ssl.SSLContext) -> None:
+        self._tls = tls
+        self._pools: dict[asyncio.AbstractEventLoop, httpx.AsyncHTTPTransport] = {}
+        # A loop holds its tasks only weakly.
+        self._tasks: set[asyncio.Task[Any]] = set()
+
+    @property
+    def http(self) -> httpx.AsyncHTTPTransport:
+        # A connection works only in the loop that opened it.
+        loop = asyncio.get_running_loop()
+        if loop not in self._pools:
+            for other in list(self._pools):
+                if other.is_closed():
+                    self._pools.pop(other, None)
+            self._pools[loop] = httpx.AsyncHTTPTransport(verify=self._tls, limits=_LIMITS)
+        return self._pools[loop]
+
+    async def sleep(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+
+    async def exchange(self, request: httpx.Request, within: float) -> Answer | Fault:
+        _limit(request, within)
+        end, body = time.monotonic() + within, bytearray()
+        try:
+            response = await self.http.handle_async_request(request)
+            try:
+                async for chunk in response.aiter_bytes():
+                    body += chunk
+                    if len(body) > ANSWER_BYTES_MAX:
+                        return _TOO_LONG
+                    if time.monotonic() > end:
+                        return _late(within)
+            finally:
+                await response.aclose()
+        except (httpx.ReadTimeout, httpx.WriteTimeout):
+            return _late(within)
+        except httpx.HTTPError as error:
+            return _fault(error)
+        return Answer(response.status_code, response.headers, bytes(body))
+
+    def spawn(self, flow: Flow[T]) -> Job[T]:
+        task = asyncio.create_task(flow)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    async def ended(self, job: Job[Any], within: float) -> bool:
+        done, _ = await asyncio.wait([cast("asyncio.Task[Any]", job)], timeout=within)
+        return bool(done)
+
+    async def close(self) -> None:
+        if pool := self._pools.pop(asyncio.get_running_loop(), None):
+            await pool.aclose()

@@ -1,0 +1,85 @@
+"""The application's own database transaction, whichever library runs it."""
+
+from __future__ import annotations
+
+import sys
+from typing import Any, Protocol
+
+from .. import wire
+
+ENDED = (
+    "the local transaction ended inside the block, so its work is lost: "
+    "open the session outside the block, leave commit and rollback to the block, "
+    "and use a savepoint around what may fail"
+)
+
+
+class Local(Protocol):
+    """A session or connection, for the length of one block."""
+
+    @property
+    def db(self) -> Any:
+        """The library's own object."""
+
+    @property
+    def database(self) -> str:
+        """`postgres`, `mysql`, or the library's name of another database."""
+
+    async def check(self) -> None:
+        """Raises `ValueError` if a transaction is open already."""
+
+    async def begin(self, session: wire.Session | None) -> None:
+        """Begins a transaction that the application cannot commit, as a branch if given."""
+
+    async def send(self, statements: list[str]) -> None:
+        """Sends each statement by itself, as it is."""
+
+    async def flush(self) -> None:
+        """Sends the work that the library has held back. Raises if any work is lost."""
+
+    async def prepare(self) -> None:
+        """Prepares the branch, and closes the connection if the node asks for that."""
+
+    async def commit(self) -> None:
+        """Commits a transaction that is no branch."""
+
+    async def settle(self) -> None:
+        """Lets the library do what it does after a commit."""
+
+    async def roll_back(self) -> None:
+        """Gives up, at any point. A connection that cannot is closed."""
+
+
+def in_use(cure: str) -> ValueError:
+    return ValueError(f"the connection is in a transaction already: {cure}")
+
+
+def begin_statements(session: wire.Session | None) -> list[str]:
+    """Without PostgreSQL's `BEGIN`, which the libraries send themselves."""
+    return [text for text in session["begin"] if text != "BEGIN"] if session else []
+
+
+def local_of(db: Any, is_async: bool) -> Local:
+    """Looks only at libraries that the application has imported."""
+    found: tuple[Local, bool] | None = None
+    if "sqlalchemy" in sys.modules:
+        from . import sqlalchemy
+
+        found = sqlalchemy.find(db)
+    if found is None and "psycopg" in sys.modules:
+        from . import psycopg
+
+        found = psycopg.find(db)
+    if found is None and "django.db" in sys.modules:
+        from . import django
+
+        found = django.find(db)
+    if found is None:
+        raise TypeError(
+            f"a {type(db).__name__} cannot take part: pass a session or connection of SQLAlchemy, "
+            "a connection of psycopg 3, or a connection or alias of Django"
+        )
+    if found[1] != is_async:
+        kind, client = ("asyncio", "AsyncHandfast") if found[1] else ("blocking", "Handfast")
+        raise TypeError(f"this {type(db).__name__} is {kind}: use it with `{client}`")
+    return found[0]

@@ -1,0 +1,250 @@
+"""An open transaction, from the start of a block to its outcome."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import uuid
+from typing import Any, cast
+
+from . import wire
+from ._io import Answer, Backoff
+from ._link import Link, present
+from ._local import Local, local_of
+from .branches import exact, refuse_rounded
+from .errors import Aborted, AlreadyCommitted, HandfastError, Unknown
+from .outcome import (
+    VOTES_MS,
+    Committed,
+    gid_or_new,
+    lock_time,
+    path_of,
+    seen_in,
+    step_time,
+    trace,
+    unknown,
+    wait,
+)
+
+log = logging.getLogger("handfast")
+
+
+class Open:
+    """One run of a block. Only this run sends `:commit`, and only at its end."""
+
+    def __init__(self, link: Link, gid: str | None, traceparent: str | None, **fields: Any) -> None:
+        self.link = link
+        self.gid = gid_or_new(gid)
+        self.outcome: wire.Outcome = "unknown"
+        self.result: Committed | None = None
+        self._traceparent = traceparent
+        self._fields = present(**fields)
+        self._path = path_of(self.gid)
+        self._was_entered = self._is_open = False
+        self._aborted: Aborted | None = None
+        # Branches that the node may or may not have: committing would do an unknown amount.
+        self._doubtful: set[str] = set()
+        self._locals: dict[str, Local] = {}
+
+    async def enter(self) -> None:
+        if self._was_entered:
+            raise RuntimeError("this block has run already: ask the client for a new one")
+        self._was_entered = True
+        refuse_rounded(self._fields.get("input"), "input")
+        # The owner tells a repeat of this request from another run under the same gid.
+        body = {**self._fields, "gid": self.gid, "open": True, "owner": uuid.uuid4().hex}
+        headers, own = trace(self._traceparent), lock_time(self._fields)
+        call = await self.link.call("POST", "/v1/transactions", body, headers=headers, own=own)
+        problem = call.last.problem() if isinstance(call.last, Answer) else None
+        if problem and problem["code"] == "other_content":
+            self._note((await self._outcome()).transaction)
+        self._note(seen_in(self.link, self.gid, call))
+        self._is_open = True
+
+    async def _outcome(self, seen: wire.Transaction | None = None) -> Committed:
+        try:
+            return await wait(self.link, self.gid, self.link.timeout, seen)
+        except Aborted:
+            self.outcome = "aborted"
+            raise
+        except HandfastError as error:
+            raise unknown(self.link, self.gid, str(error), seen) from error
+
+    def _note(self, seen: wire.Transaction) -> None:
+        """Raises if the transaction was decided without this run."""
+        self.outcome = seen["outcome"]
+        if self.outcome == "committed":
+            self.result = Committed(seen)
+            raise AlreadyCommitted(seen)
+        if self.outcome == "aborted":
+            self._aborted = Aborted(seen)
+            raise self._aborted
+
+    def _require_open(self) -> None:
+        if not self._is_open:
+            raise RuntimeError("the transaction is not open: add branches inside its `with` block")
+
+    async def add(self, branch: wire.Branch) -> Any:
+        self._require_open()
+        link, name, own = self.link, branch["name"], step_time(branch)
+        backoff = Backoff(0.02, 1, own + link.timeout)
+        body, was_doubtful = link.encoded(exact(branch)), name in self._doubtful
+        self._doubtful.add(name)
+        call = await link.call("POST", f"{self._path}/branches", body, own=own)
+        try:
+            seen = seen_in(link, self.gid, call)
+        except HandfastError:
+            if not was_doubtful:
+                self._doubtful.discard(name)
+            raise
+        self._note(seen)
+        while (view := _ready(seen, name)) is None:
+            if not await backoff.wait(link.io):
+                raise unknown(link, self.gid, f"`{name}` was not done in time", seen)
+            with contextlib.suppress(HandfastError):
+                seen = await link.json("GET", self._path, patience=0)
+            self._note(seen)
+        self._doubtful.discard(name)
+        return view.get("output")
+
+    async def join(self, name: str, resource: str, db: Any, is_async: bool) -> None:
+        self._require_open()
+        if name in self._locals:
+            raise ValueError(f"`{name}` has joined already: give each session its own name")
+        local = local_of(db, is_async)
+        await local.check()
+        session = await self._session({"name": name, "resource": resource, "kind": "session"})
+        if local.database != session["database"]:
+            cure = f"join a connection to `{resource}`, which is {session['database']}"
+            raise ValueError(f"the connection of `{name}` is {local.database}: {cure}")
+        try:
+            await local.begin(session)
+        except BaseException:
+            await _roll_back(local)
+            raise
+        self._locals[name] = local
+
+    async def _session(self, branch: wire.SessionBranch) -> wire.Session:
+        link, backoff = self.link, Backoff(0.02, 1, self.link.timeout)
+        while True:
+            call = await link.call("POST", f"{self._path}/branches", branch)
+            if isinstance(call.last, Answer) and call.last.status == 200:
+                answer = link.parsed(call)
+                if "begin" in answer:
+                    return cast(wire.Session, answer)
+            self._note(seen_in(link, self.gid, call))
+            if not await backoff.wait(link.io):
+                raise unknown(link, self.gid, f"the node gave no statements for `{branch['name']}`")
+
+    async def exit(self, error: BaseException | None) -> None:
+        """Returns if the transaction has committed, or if `error` is to be raised."""
+        self._is_open = False
+        if error is not None:
+            return await self._give_up(error)
+        try:
+            if self._aborted:
+                raise self._aborted
+            if self._doubtful:
+                why = f"it is not known whether `{min(self._doubtful)}` was added"
+                raise unknown(self.link, self.gid, why)
+            for local in self._locals.values():
+                await local.flush()
+        except BaseException as failure:
+            await self._give_up(failure)
+            raise
+        await self.finish()
+
+    async def finish(self) -> None:
+        for name, local in self._locals.items():
+            try:
+                await local.prepare()
+            except BaseException as error:
+                await self._give_up(error, f"`{name}` could not prepare")
+                raise
+        try:
+            self.result = await self._commit()
+            await self._await_sessions(self.result.transaction)
+        finally:
+            for local in self._locals.values():
+                await (settle(local) if self.result else _roll_back(local))
+
+    async def _commit(self) -> Committed:
+        own = 0 if "ask" in self._fields else self._fields.get("timeout_ms", VOTES_MS) / 1000
+        call = await self.link.call("POST", f"{self._path}:commit", {}, own=own)
+        try:
+            seen = seen_in(self.link, self.gid, call)
+        except HandfastError as error:
+            # The command had no effect, but the transaction has not ended either.
+            raise unknown(self.link, self.gid, str(error)) from error
+        result = await self._outcome(seen)
+        self.outcome = "committed"
+        return result
+
+    async def _await_sessions(self, seen: wire.Transaction) -> None:
+        """Databases commit a moment after the decision, and the caller's next read expects it."""
+        backoff = Backoff(0.002, 0.2, self.link.timeout)
+        while self._locals and seen["state"] == "committing":
+            states = {view["name"]: view["state"] for view in seen.get("branches", [])}
+            if all(states.get(name) in ("finished", "resolved", "stuck") for name in self._locals):
+                return
+            if not await backoff.wait(self.link.io):
+                return
+            try:
+                seen = await self.link.json("GET", self._path, patience=0)
+            except HandfastError:
+                return
+
+    async def _give_up(self, error: BaseException, what: str | None = None) -> None:
+        """Rolls back and aborts. Raises only what says more than `error` does."""
+        for local in self._locals.values():
+            await _roll_back(local)
+        if self.outcome != "unknown":
+            return
+        # Only the type: the text of an error may hold secrets.
+        reason = f"{what or 'the block failed'}: {type(error).__name__}"
+        is_interrupt = not isinstance(error, Exception)
+        body, patience = {"reason": reason}, 0 if is_interrupt else None
+        call = await self.link.call("POST", f"{self._path}:abort", body, patience=patience)
+        try:
+            seen = seen_in(self.link, self.gid, call)
+        except (HandfastError, Unknown) as failure:
+            log.warning("`%s` is left to abort at its deadline: %s", self.gid, failure)
+            return
+        self.outcome = seen["outcome"]
+        if self.outcome == "committed" and not is_interrupt:
+            raise unknown(self.link, self.gid, "somebody else has committed it", seen) from error
+        was_unknown = isinstance(error, Unknown) and error.gid == self.gid
+        if self.outcome == "aborted" and (what or was_unknown) and not is_interrupt:
+            raise Aborted(seen) from error
+
+
+def _ready(seen: wire.Transaction, name: str) -> wire.BranchView | None:
+    """The branch, once it is as far as it gets before `:commit`."""
+    views = {view["name"]: view for view in seen.get("branches", [])}
+    view = views.get(name)
+    if view is None or view["state"] in ("done", "resolved"):
+        return view
+    # A step behind a branch that prepares has its turn after `:commit`.
+    before, todo = set[str](), [name]
+    while todo:
+        earlier = set(views[todo.pop()].get("after", [])) & views.keys()
+        todo += earlier - before
+        before |= earlier
+    is_late = any(views[other].get("kind", "prepare") == "prepare" for other in before)
+    return view if view.get("kind") != "step" or is_late else None
+
+
+async def _roll_back(local: Local) -> None:
+    try:
+        await local.roll_back()
+    except Exception:
+        log.debug("a connection was closed, since it could not roll back", exc_info=True)
+
+
+async def settle(local: Local) -> None:
+    """What fails after the commit must not look like a failed transaction."""
+    try:
+        await local.settle()
+    except Exception:
+        log.exception("the transaction has committed, but what follows its commit has failed")
+        await _roll_back(local)

@@ -1,0 +1,156 @@
+"""The kinds of branches. A block and a whole request take them with the same methods."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from decimal import Decimal
+from typing import Any, Generic, TypeVar, cast
+
+from . import wire
+from ._link import present
+
+R = TypeVar("R")
+
+
+class Adds(Generic[R]):
+    """Methods that add a branch.
+
+    A call is `"POST /path"`, or a dict with `call`, `body` and `headers`. Further keywords are
+    the API's fields of a branch, such as `after`, `retry` and `order_key`.
+    """
+
+    def add(self, branch: wire.Branch) -> R:
+        """Adds a branch that is written as in the API."""
+        raise NotImplementedError
+
+    def step(
+        self,
+        name: str,
+        resource: str,
+        do: wire.Call,
+        *,
+        body: Any = None,
+        undo: wire.Call | None = None,
+        **fields: Any,
+    ) -> R:
+        """A call to a service, which `undo` takes back if the transaction aborts."""
+        return self._add(name, resource, kind="step", do=_with(do, body), undo=undo, **fields)
+
+    def reserve(
+        self,
+        name: str,
+        resource: str,
+        attempt: wire.Call,
+        *,
+        confirm: wire.Call,
+        cancel: wire.Call,
+        body: Any = None,
+        **fields: Any,
+    ) -> R:
+        """A reservation at a service: made before the decision, then confirmed or cancelled."""
+        calls = {"try": _with(attempt, body), "confirm": confirm, "cancel": cancel}
+        return self._add(name, resource, **calls, **fields)
+
+    def sql(
+        self,
+        name: str,
+        resource: str,
+        text: str,
+        params: Sequence[Any] = (),
+        *,
+        rows: int | None = None,
+        returns: bool | None = None,
+        **fields: Any,
+    ) -> R:
+        """A statement that the node runs. It must change or return `rows` rows, if given."""
+        if not isinstance(params, (list, tuple)):
+            raise TypeError("`params` is a list or tuple, with one item for each placeholder")
+        statement = [text, list(params), present(rows=rows, returns=returns)]
+        return self._add(name, resource, sql=[statement], **fields)
+
+    def keys(self, name: str, resource: str, keys: Iterable[wire.KeyOp], **fields: Any) -> R:
+        """Operations on the keys of a shard."""
+        return self._add(name, resource, keys=list(keys), **fields)
+
+    def events(
+        self, name: str, events: Iterable[wire.NewEvent], *, resource: str = "events", **fields: Any
+    ) -> R:
+        """Events that are appended only if the transaction commits."""
+        return self._add(name, resource, events=list(events), **fields)
+
+    def deliver(
+        self,
+        name: str,
+        resource: str,
+        do: wire.Call | None = None,
+        *,
+        body: Any = None,
+        message: wire.Message | None = None,
+        **fields: Any,
+    ) -> R:
+        """A call or a `message` that is sent after the commit, until it is accepted."""
+        if (do is None) == (message is None) or (do is None and body is not None):
+            raise TypeError("a delivery has either a call with its `body`, or a `message`")
+        call = None if do is None else _with(do, body)
+        return self._add(name, resource, kind="deliver", do=call, message=message, **fields)
+
+    def _add(self, name: str, resource: str, **fields: Any) -> R:
+        return self.add(cast(wire.Branch, present(name=name, resource=resource, **fields)))
+
+
+class Branches(Adds["Branches"]):
+    """The branches of a whole request: `Branches().step(…).sql(…)`."""
+
+    def __init__(self) -> None:
+        self._all: list[wire.Branch] = []
+
+    def add(self, branch: wire.Branch) -> Branches:
+        self._all.append(branch)
+        return self
+
+    def __iter__(self) -> Iterator[wire.Branch]:
+        return iter(self._all)
+
+
+def _with(call: wire.Call, body: Any) -> wire.Call:
+    if body is None:
+        return call
+    return {"call": call, "body": body} if isinstance(call, str) else {**call, "body": body}
+
+
+def exact(branch: wire.Branch) -> wire.Branch:
+    """The branch in a form in which the node changes none of its numbers."""
+    sent: dict[str, Any] = dict(branch)
+    for field, value in branch.items():
+        if field == "sql":
+            sent[field] = _long_numbers_as_text(value)
+        elif field != "events":
+            refuse_rounded(value, f"{branch.get('name')}.{field}")
+    return cast(wire.Branch, sent)
+
+
+def _long_numbers_as_text(value: Any) -> Any:
+    if isinstance(value, (list, tuple)):
+        return [_long_numbers_as_text(item) for item in value]
+    if isinstance(value, Decimal):
+        return format(value, "f")
+    return str(value) if isinstance(value, int) and _is_rounded(value) else value
+
+
+def _is_rounded(value: int | Decimal) -> bool:
+    if isinstance(value, int) or value.as_tuple().exponent == 0:
+        return not -(2**63) <= value < 2**64
+    return value.is_finite() and Decimal(repr(float(value))) != value
+
+
+def refuse_rounded(value: Any, field: str) -> None:
+    """Raises `ValueError` for a number that the node would read as a different one."""
+    if isinstance(value, (int, Decimal)) and _is_rounded(value):
+        raise ValueError(f"`{field}` has more digits than the node keeps: send it as a str")
+    if isinstance(value, (list, tuple)):
+        value = dict(enumerate(value))
+    elif hasattr(value, "__dataclass_fields__"):
+        value = {name: getattr(value, name) for name in value.__dataclass_fields__}
+    if isinstance(value, Mapping):
+        for key, item in value.items():
+            refuse_rounded(item, f"{field}.{key}")

@@ -1,0 +1,296 @@
+"""The clients: one that blocks, and one for asyncio."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterable, Sequence
+from typing import TYPE_CHECKING, Any, cast
+
+from . import outcome, wire
+from ._io import AsyncIo, BlockingIo, block
+from ._link import Link, addresses, millis, present, tls
+from ._open import Open
+from ._outbox import OpenOutbox
+from .lock import AsyncLock, Lock
+from .outcome import Committed
+from .transaction import AsyncOutbox, AsyncTransaction, Outbox, Transaction
+
+if TYPE_CHECKING:
+    from .events import AsyncEvents, Events
+    from .groups import AsyncGroup, Group
+
+
+def _address(url: str | None, token: str | None) -> tuple[list[str], str | None]:
+    # The token of the environment goes only to the address of the environment.
+    if url is None:
+        url = os.environ.get("HANDFAST_URL") or "http://127.0.0.1:7400"
+        token = token or os.environ.get("HANDFAST_TOKEN") or None
+    return addresses(url), token
+
+
+class Handfast:
+    """A blocking client, which threads may share. It connects at its first call.
+
+    `url` lists the addresses of a node and its standbys, with commas between them. Without it,
+    `HANDFAST_URL` and `HANDFAST_TOKEN` are read. `timeout` is how many seconds a call is retried
+    while no node answers. A transaction that does not commit raises `Aborted` or `Unknown`.
+    """
+
+    def __init__(
+        self,
+        url: str | None = None,
+        *,
+        token: str | None = None,
+        ca_file: str | os.PathLike[str] | None = None,
+        timeout: float = 10,
+    ) -> None:
+        bases, token = _address(url, token)
+        self._link = Link(BlockingIo(tls(bases, ca_file)), bases, token, timeout)
+
+    def transaction(
+        self,
+        gid: str | None = None,
+        *,
+        deadline: float = 60,
+        input: Any = None,
+        locks: Sequence[str] | None = None,
+        traceparent: str | None = None,
+        **fields: Any,
+    ) -> Transaction:
+        """A block that commits when it ends, and aborts if it raises or passes its `deadline`.
+
+        If the gid was used before, the block does not run, and entering it raises how the first
+        run ended: `AlreadyCommitted`, `Aborted` or `Unknown`.
+        """
+        fields = {"deadline_ms": millis(deadline), "input": input, "locks": locks, **fields}
+        return Transaction(Open(self._link, gid, traceparent, **fields))
+
+    def outbox(
+        self,
+        db: Any,
+        gid: str | None = None,
+        *,
+        ask: tuple[str, wire.Call],
+        deadline: float = 30,
+        traceparent: str | None = None,
+        **fields: Any,
+    ) -> Outbox:
+        """A block that is one local transaction of `db`, whose commit releases its deliveries.
+
+        `ask` is the resource and the call at which `Steps.ask` answers for that database.
+        """
+        asked = {"resource": ask[0], "call": ask[1]}
+        fields = {
+            "deadline_ms": millis(deadline),
+            "ask": asked,
+            "traceparent": traceparent,
+            **fields,
+        }
+        return Outbox(OpenOutbox(self._link, gid, db, is_async=False, **fields))
+
+    def submit(
+        self,
+        branches: Iterable[wire.Branch],
+        gid: str | None = None,
+        *,
+        input: Any = None,
+        traceparent: str | None = None,
+        **fields: Any,
+    ) -> Committed:
+        """Runs a whole transaction in one request. It is safe to repeat under the same gid.
+
+        Further keywords are fields of the request, such as `ack`, `locks` and `deadline_ms`.
+        """
+        flow = outcome.submit(self._link, branches, traceparent, gid=gid, input=input, **fields)
+        return block(flow)
+
+    def apply_saga(self, definition: wire.SagaDefinition) -> wire.Saga:
+        """Stores a saga's definition. Applying the same one again changes nothing."""
+        return block(outcome.apply_saga(self._link, definition))
+
+    def run_saga(
+        self,
+        name: str,
+        input: Any = None,
+        gid: str | None = None,
+        *,
+        within: float = 60,
+        traceparent: str | None = None,
+        **fields: Any,
+    ) -> Committed:
+        """Runs a stored saga, which may take `within` seconds. Otherwise as `submit`."""
+        fields = {"gid": gid, "input": input, **fields}
+        return block(outcome.run_saga(self._link, name, within, traceparent, **fields))
+
+    def get(self, gid: str) -> wire.Transaction:
+        """The state of a transaction, with its branches and timeline."""
+        return cast(wire.Transaction, block(self._link.json("GET", outcome.path_of(gid))))
+
+    def wait(self, gid: str, timeout: float = 60) -> Committed:
+        """Waits for an outcome. Raises `NotFound` if the node does not know the gid."""
+        return block(outcome.wait(self._link, gid, timeout))
+
+    def lock(
+        self,
+        name: str,
+        *,
+        ttl: float = 30,
+        wait: float = 30,
+        mode: wire.LockMode | None = None,
+        owner: str | None = None,
+        delay: float | None = None,
+        on_lost: Callable[[], object] | None = None,
+    ) -> Lock:
+        """A block under a lock. Raises `LockHeld` after `wait`, and `LockLost` at its end."""
+        request = present(ttl_ms=millis(ttl), mode=mode, owner=owner, delay_ms=millis(delay))
+        return Lock(self._link, name, wait, request, on_lost)
+
+    @property
+    def events(self) -> Events:
+        """The event store."""
+        from .events import Events
+
+        return Events(self)
+
+    def group(self, name: str) -> Group:
+        """A consumer group."""
+        from .groups import Group
+
+        return Group(self, name)
+
+    def close(self) -> None:
+        """Closes the connections."""
+        block(self._link.io.close())
+
+    def __enter__(self) -> Handfast:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class AsyncHandfast:
+    """`Handfast` for asyncio."""
+
+    def __init__(
+        self,
+        url: str | None = None,
+        *,
+        token: str | None = None,
+        ca_file: str | os.PathLike[str] | None = None,
+        timeout: float = 10,
+    ) -> None:
+        bases, token = _address(url, token)
+        self._link = Link(AsyncIo(tls(bases, ca_file)), bases, token, timeout)
+
+    def transaction(
+        self,
+        gid: str | None = None,
+        *,
+        deadline: float = 60,
+        input: Any = None,
+        locks: Sequence[str] | None = None,
+        traceparent: str | None = None,
+        **fields: Any,
+    ) -> AsyncTransaction:
+        """As `Handfast.transaction`."""
+        fields = {"deadline_ms": millis(deadline), "input": input, "locks": locks, **fields}
+        return AsyncTransaction(Open(self._link, gid, traceparent, **fields))
+
+    def outbox(
+        self,
+        db: Any,
+        gid: str | None = None,
+        *,
+        ask: tuple[str, wire.Call],
+        deadline: float = 30,
+        traceparent: str | None = None,
+        **fields: Any,
+    ) -> AsyncOutbox:
+        """As `Handfast.outbox`."""
+        asked = {"resource": ask[0], "call": ask[1]}
+        fields = {
+            "deadline_ms": millis(deadline),
+            "ask": asked,
+            "traceparent": traceparent,
+            **fields,
+        }
+        return AsyncOutbox(OpenOutbox(self._link, gid, db, is_async=True, **fields))
+
+    async def submit(
+        self,
+        branches: Iterable[wire.Branch],
+        gid: str | None = None,
+        *,
+        input: Any = None,
+        traceparent: str | None = None,
+        **fields: Any,
+    ) -> Committed:
+        """As `Handfast.submit`."""
+        flow = outcome.submit(self._link, branches, traceparent, gid=gid, input=input, **fields)
+        return await flow
+
+    async def apply_saga(self, definition: wire.SagaDefinition) -> wire.Saga:
+        """As `Handfast.apply_saga`."""
+        return await outcome.apply_saga(self._link, definition)
+
+    async def run_saga(
+        self,
+        name: str,
+        input: Any = None,
+        gid: str | None = None,
+        *,
+        within: float = 60,
+        traceparent: str | None = None,
+        **fields: Any,
+    ) -> Committed:
+        """As `Handfast.run_saga`."""
+        fields = {"gid": gid, "input": input, **fields}
+        return await outcome.run_saga(self._link, name, within, traceparent, **fields)
+
+    async def get(self, gid: str) -> wire.Transaction:
+        """As `Handfast.get`."""
+        return cast(wire.Transaction, await self._link.json("GET", outcome.path_of(gid)))
+
+    async def wait(self, gid: str, timeout: float = 60) -> Committed:
+        """As `Handfast.wait`."""
+        return await outcome.wait(self._link, gid, timeout)
+
+    def lock(
+        self,
+        name: str,
+        *,
+        ttl: float = 30,
+        wait: float = 30,
+        mode: wire.LockMode | None = None,
+        owner: str | None = None,
+        delay: float | None = None,
+        on_lost: Callable[[], object] | None = None,
+        cancel: bool = True,
+    ) -> AsyncLock:
+        """As `Handfast.lock`. With `cancel`, a loss cancels the block."""
+        request = present(ttl_ms=millis(ttl), mode=mode, owner=owner, delay_ms=millis(delay))
+        return AsyncLock(self._link, name, wait, request, on_lost, cancel=cancel)
+
+    @property
+    def events(self) -> AsyncEvents:
+        """The event store."""
+        from .events import AsyncEvents
+
+        return AsyncEvents(self)
+
+    def group(self, name: str) -> AsyncGroup:
+        """A consumer group."""
+        from .groups import AsyncGroup
+
+        return AsyncGroup(self, name)
+
+    async def close(self) -> None:
+        """Closes the connections."""
+        await self._link.io.close()
+
+    async def __aenter__(self) -> AsyncHandfast:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()

@@ -1,0 +1,136 @@
+"""What a call raises. `HandfastError` means that it had no effect; `Unknown` that it may have."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from .wire import Problem, Transaction
+
+
+class _Picklable(Exception):
+    """Crosses processes, as in a task queue, whatever its constructor takes."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Exception.__new__, (type(self),), {**self.__dict__, "args": self.args}
+
+
+class HandfastError(_Picklable):
+    """The call failed, and had no effect."""
+
+
+class Unknown(_Picklable):
+    """The call may or may not have had its effect.
+
+    This is no `HandfastError`, so that code which handles a failure never takes it for one.
+    For a transaction, `gid` is what to ask for, and `ask_at` is where.
+    """
+
+    def __init__(
+        self,
+        why: str,
+        *,
+        gid: str | None = None,
+        ask_at: str | None = None,
+        transaction: Transaction | None = None,
+    ) -> None:
+        super().__init__(f"the outcome of `{gid}` is not known: {why}" if gid else why)
+        self.why = why
+        self.gid = gid
+        self.ask_at = ask_at
+        self.transaction = transaction
+
+
+class AlreadyCommitted(_Picklable):
+    """An earlier run under this gid has committed, so the block does not run again.
+
+    This is no `HandfastError`: the work is done. `transaction` has its outputs.
+    """
+
+    def __init__(self, transaction: Transaction) -> None:
+        super().__init__(f"`{transaction['gid']}` has committed in an earlier run")
+        self.gid = transaction["gid"]
+        self.transaction = transaction
+
+
+class Aborted(HandfastError):
+    """The transaction has aborted. If `retryable`, the same work may succeed under a new gid."""
+
+    def __init__(self, transaction: Transaction) -> None:
+        reason: dict[str, Any] = dict(transaction.get("reason") or {})
+        self.gid = transaction["gid"]
+        self.transaction = transaction
+        self.code: str = reason.get("code", "aborted")
+        self.message: str = reason.get("message", "no reason is recorded")
+        self.branch: str | None = reason.get("branch")
+        self.cure: str | None = reason.get("cure")
+        self.body: Any = reason.get("body")
+        self.retryable: bool = reason.get("retryable", False)
+        where = f" at `{self.branch}`" if self.branch else ""
+        super().__init__(f"`{self.gid}` has aborted{where}: {self.message} ({self.code})")
+
+
+class LockLost(_Picklable):
+    """The lock was lost, so another may have held it while the block ran.
+
+    This is no `HandfastError`: the block's work may be done, in part or in whole.
+    """
+
+    def __init__(self, lock: str, why: str) -> None:
+        super().__init__(f"the lock `{lock}` is lost: {why}")
+        self.lock = lock
+        self.why = why
+
+
+class Unreachable(HandfastError):
+    """No node answered, and the request was not sent or only reads."""
+
+
+class NotHandfast(HandfastError):
+    """What answers at the address is not a Handfast node."""
+
+
+class ProblemError(HandfastError):
+    """The node's own refusal. docs/errors.md explains each `code`."""
+
+    def __init__(self, problem: Problem, status: int) -> None:
+        self.problem = problem
+        self.status = status
+        self.code = problem["code"]
+        self.detail = problem["detail"]
+        self.cure = problem.get("cure")
+        self.retryable = problem.get("retryable", False)
+        cure = f" Cure: {self.cure}" if self.cure else ""
+        super().__init__(f"{self.detail} ({self.code}){cure}")
+
+
+class BadRequest(ProblemError):
+    """The request is wrong, or not possible in the current state."""
+
+
+class LockHeld(BadRequest):
+    """Others held the lock for the whole wait."""
+
+
+class Forbidden(ProblemError):
+    """The token is missing or unknown, or its role does not allow the request."""
+
+
+class NotFound(ProblemError):
+    """The node knows nothing of that name."""
+
+
+class Busy(ProblemError):
+    """The node cannot take the request now, even after retries."""
+
+
+class Broken(ProblemError):
+    """The node reports a fault of its own."""
+
+
+def error_of(problem: Problem, status: int) -> ProblemError:
+    """The error for a node's answer."""
+    if problem["code"] == "lock_held":
+        return LockHeld(problem, status)
+    kinds = {401: Forbidden, 403: Forbidden, 404: NotFound, 429: Busy, 503: Busy}
+    return kinds.get(status, Broken if status >= 500 else BadRequest)(problem, status)

@@ -1,0 +1,56 @@
+"""JSON in which numbers keep their digits: a number with a fraction or exponent is a `Decimal`."""
+
+from __future__ import annotations
+
+import dataclasses
+import datetime
+import enum
+import json
+import uuid
+from collections.abc import Mapping
+from decimal import Decimal
+from typing import Any
+
+__all__ = ["dumps", "loads"]
+
+_plain = json.JSONEncoder(ensure_ascii=False, allow_nan=False).encode
+
+
+def loads(text: str | bytes) -> Any:
+    """Reads JSON. Raises `ValueError` if it is none."""
+    return json.loads(text, parse_float=Decimal, parse_constant=_refuse)
+
+
+def dumps(value: Any) -> str:
+    """Writes what `json` writes, and `Decimal`, `UUID`, dates, enums and dataclasses.
+
+    Raises `TypeError` for any other type, and `ValueError` for NaN and infinity.
+    """
+    if isinstance(value, enum.Enum):
+        return dumps(value.value)
+    if value is None or isinstance(value, (str, int, float)):
+        return _plain(value)
+    if isinstance(value, Decimal):
+        return str(value) if value.is_finite() else _refuse(str(value))
+    if isinstance(value, Mapping):
+        return "{" + ",".join(f"{_key(key)}:{dumps(item)}" for key, item in value.items()) + "}"
+    if isinstance(value, (list, tuple)):
+        return "[" + ",".join(map(dumps, value)) + "]"
+    if isinstance(value, uuid.UUID):
+        return _plain(str(value))
+    if isinstance(value, (datetime.date, datetime.time)):
+        return _plain(value.isoformat())
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        return dumps({f.name: getattr(value, f.name) for f in dataclasses.fields(value)})
+    raise TypeError(f"a {type(value).__name__} is not JSON: convert it to a dict, list or str")
+
+
+def _key(key: Any) -> str:
+    text = dumps(key)
+    if text[0] in "[{":
+        raise TypeError(f"a {type(key).__name__} cannot be a key in JSON: use a str")
+    return text if text[0] == '"' else f'"{text}"'
+
+
+def _refuse(name: str) -> str:
+    raise ValueError(f"JSON has no {name}: use a finite number")

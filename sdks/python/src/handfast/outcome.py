@@ -1,0 +1,150 @@
+"""Calls that begin, decide or watch a transaction, and what their answers mean."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import sys
+import uuid
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any, cast
+
+from . import json, wire
+from ._io import Answer, Backoff
+from ._link import Call, Link, escape, present
+from .branches import exact, refuse_rounded
+from .errors import Aborted, Busy, NotHandfast, Unknown, Unreachable
+
+# The node's defaults, from which the time for an answer is worked out.
+VOTES_MS = 5_000
+LOCK_WAIT_MS = 5_000
+STEP_MS = 30_000
+
+_TRACEPARENT = re.compile(r"[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}")
+
+
+@dataclass(frozen=True)
+class Committed:
+    """A transaction that has committed."""
+
+    transaction: wire.Transaction
+
+    @property
+    def gid(self) -> str:
+        return self.transaction["gid"]
+
+    @property
+    def outputs(self) -> dict[str, Any]:
+        """The output of each step and reservation that has one, by name."""
+        views = self.transaction.get("branches", [])
+        return {view["name"]: view["output"] for view in views if "output" in view}
+
+    @property
+    def results(self) -> dict[str, list[wire.ResultSet]]:
+        """The rows of statements with `returns`, by the name of their branch."""
+        return self.transaction.get("results", {})
+
+
+def gid_or_new(gid: str | None) -> str:
+    return str(uuid.uuid4()) if gid is None else gid
+
+
+def path_of(gid: str) -> str:
+    return f"/v1/transactions/{escape(gid)}"
+
+
+def trace(traceparent: str | None) -> dict[str, str]:
+    """The headers of the given trace, or else of OpenTelemetry's current span."""
+    if traceparent is not None:
+        # It usually comes from a stranger's request, which a bad one must not fail.
+        return {"traceparent": traceparent} if _TRACEPARENT.fullmatch(traceparent) else {}
+    headers: dict[str, str] = {}
+    if "opentelemetry.trace" in sys.modules:
+        from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
+
+        TraceContextTextMapPropagator().inject(headers)
+    return headers
+
+
+def unknown(link: Link, gid: str, why: str, seen: wire.Transaction | None = None) -> Unknown:
+    return Unknown(why, gid=gid, ask_at=link.bases[link.at] + path_of(gid), transaction=seen)
+
+
+def seen_in(link: Link, gid: str, call: Call) -> wire.Transaction:
+    """The transaction in an answer. Raises `HandfastError` only if the call changed nothing."""
+    last = call.last
+    if isinstance(last, Answer):
+        if 200 <= last.status < 300:
+            with contextlib.suppress(ValueError):
+                seen = json.loads(last.body)
+                if isinstance(seen, dict) and seen.get("gid") == gid and "outcome" in seen:
+                    return cast(wire.Transaction, seen)
+            raise unknown(link, gid, "the answer is not that of a Handfast node")
+        problem = last.problem()
+        if problem and "transaction" in problem:
+            return problem["transaction"]
+    error = link.error(call)
+    raise unknown(link, gid, str(error)) if call.may_have_acted else error
+
+
+def committed(link: Link, seen: wire.Transaction) -> Committed:
+    """Raises `Aborted` or `Unknown` unless the transaction has committed."""
+    if seen["outcome"] == "committed":
+        return Committed(seen)
+    if seen["outcome"] == "aborted":
+        raise Aborted(seen)
+    raise unknown(link, seen["gid"], "it was not decided when the node last answered", seen)
+
+
+async def wait(
+    link: Link, gid: str, within: float, seen: wire.Transaction | None = None
+) -> Committed:
+    """Asks until the outcome is known or the time is over."""
+    backoff, why = Backoff(0.02, 1, within), "it was not decided in time"
+    while seen is None or seen["outcome"] == "unknown":
+        try:
+            seen = await link.json("GET", path_of(gid), patience=backoff.left())
+        except (Unreachable, Busy, NotHandfast) as error:
+            why = str(error)
+        if (seen is None or seen["outcome"] == "unknown") and not await backoff.wait(link.io):
+            raise unknown(link, gid, why, seen)
+    return committed(link, seen)
+
+
+def step_time(branch: wire.Branch) -> float:
+    """The most seconds until a step is done or given up; 0 for any other branch."""
+    is_step = branch.get("kind") == "step"
+    return branch.get("retry", {}).get("within_ms", STEP_MS) / 1000 if is_step else 0
+
+
+def lock_time(fields: Mapping[str, Any]) -> float:
+    return float(fields.get("lock_wait_ms", LOCK_WAIT_MS)) / 1000 if fields.get("locks") else 0
+
+
+async def submit(
+    link: Link, branches: Iterable[wire.Branch], traceparent: str | None, **fields: Any
+) -> Committed:
+    fields = present(**fields)
+    refuse_rounded(fields.get("input"), "input")
+    gid, sent = gid_or_new(fields.get("gid")), [exact(branch) for branch in branches]
+    work = fields.get("timeout_ms", VOTES_MS) / 1000 + sum(map(step_time, sent))
+    own = lock_time(fields) + min(work, fields.get("deadline_ms", float("inf")) / 1000)
+    body = {**fields, "gid": gid, "branches": sent}
+    call = await link.call("POST", "/v1/transactions", body, headers=trace(traceparent), own=own)
+    return committed(link, seen_in(link, gid, call))
+
+
+async def run_saga(
+    link: Link, name: str, within: float, traceparent: str | None, **fields: Any
+) -> Committed:
+    refuse_rounded(fields["input"], "input")
+    gid = gid_or_new(fields["gid"])
+    body, path = {**present(**fields), "gid": gid}, f"/v1/sagas/{escape(name)}:run"
+    call = await link.call("POST", path, body, headers=trace(traceparent), own=within)
+    return committed(link, seen_in(link, gid, call))
+
+
+async def apply_saga(link: Link, definition: wire.SagaDefinition) -> wire.Saga:
+    body = {**definition, "branches": [exact(branch) for branch in definition["branches"]]}
+    return cast(wire.Saga, await link.json("PUT", f"/v1/sagas/{escape(definition['name'])}", body))

@@ -1,0 +1,39 @@
+"""Fixtures that pytest finds by itself. Override the first two to configure the node."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+import pytest
+
+from .client import Handfast
+from .testing import Node
+
+
+@pytest.fixture
+def handfast_resources() -> Mapping[str, str]:
+    """The node's resources: names and addresses."""
+    return {}
+
+
+@pytest.fixture
+def handfast_settings() -> Mapping[str, object]:
+    """The node's settings, as for `handfast serve --set`."""
+    return {}
+
+
+@pytest.fixture
+def handfast_node(
+    handfast_resources: Mapping[str, str], handfast_settings: Mapping[str, object]
+) -> Iterator[Node]:
+    """A real node with no data, for this test alone."""
+    with Node(handfast_resources, handfast_settings) as node:
+        yield node
+
+
+@pytest.fixture
+def hf(handfast_node: Node) -> Iterator[Handfast]:
+    """A blocking client of that node."""
+    client = Handfast(handfast_node.url)
+    yield client
+    client.close()

@@ -1,0 +1,87 @@
+"""The blocks: `with hf.transaction() as tx` and `with hf.outbox(…) as outbox`."""
+
+from __future__ import annotations
+
+from collections.abc import Coroutine
+from typing import Any, TypeVar
+
+from . import wire
+from ._io import block
+from ._open import Open
+from .branches import Adds
+from .outcome import Committed
+
+D = TypeVar("D")
+B = TypeVar("B", bound="Outbox")
+A = TypeVar("A", bound="AsyncOutbox")
+
+
+class _Block:
+    def __init__(self, run: Open) -> None:
+        self._run = run
+
+    @property
+    def gid(self) -> str:
+        """Known before the first request."""
+        return self._run.gid
+
+    @property
+    def outcome(self) -> wire.Outcome:
+        """What is known so far, also after the block has raised."""
+        return self._run.outcome
+
+    @property
+    def result(self) -> Committed | None:
+        """Outputs and rows, once the node has answered that the transaction has committed."""
+        return self._run.result
+
+
+class Outbox(_Block, Adds[Any]):
+    """A local transaction, with deliveries that leave only if it commits."""
+
+    def add(self, branch: wire.Branch) -> Any:
+        """Adds a branch. A step runs now and returns its output; all others wait for the end."""
+        return block(self._run.add(branch))
+
+    def __enter__(self: B) -> B:
+        block(self._run.enter())
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        block(self._run.exit(error))
+
+
+class Transaction(Outbox):
+    """An open transaction. It commits when the block ends, and aborts if the block raises."""
+
+    def join(self, name: str, resource: str, db: D) -> D:
+        """Makes all further work of a session or connection a branch, and returns `db`.
+
+        `db` is connected to the database of `resource`, and is not in a transaction yet.
+        """
+        block(self._run.join(name, resource, db, is_async=False))
+        return db
+
+
+class AsyncOutbox(_Block, Adds[Coroutine[Any, Any, Any]]):
+    """An `Outbox` for asyncio."""
+
+    async def add(self, branch: wire.Branch) -> Any:
+        """As `Outbox.add`."""
+        return await self._run.add(branch)
+
+    async def __aenter__(self: A) -> A:
+        await self._run.enter()
+        return self
+
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        await self._run.exit(error)
+
+
+class AsyncTransaction(AsyncOutbox):
+    """A `Transaction` for asyncio."""
+
+    async def join(self, name: str, resource: str, db: D) -> D:
+        """As `Transaction.join`."""
+        await self._run.join(name, resource, db, is_async=True)
+        return db

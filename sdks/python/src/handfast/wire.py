@@ -1,0 +1,435 @@
+"""The JSON of the API, under the names that /openapi.json gives it and explains.
+
+A class with an underscore holds the fields that are always there.
+"""
+
+from typing import Any, Literal, TypedDict
+
+AckWhen = Literal["decided", "applied"]
+
+
+class _CallObject(TypedDict):
+    call: str
+
+
+class CallObject(_CallObject, total=False):
+    body: Any
+    headers: dict[str, str]
+
+
+Call = str | CallObject
+
+
+class Ask(TypedDict):
+    call: Call
+    resource: str
+
+
+Expect = Literal["none", "exists", "any"] | int
+
+
+class StreamCheck(TypedDict):
+    expect: Expect
+    stream: str
+
+
+class EventQuery(TypedDict, total=False):
+    tags: list[str]
+    types: list[str]
+
+
+class _QueryCheck(TypedDict):
+    query: list[EventQuery]
+
+
+class QueryCheck(_QueryCheck, total=False):
+    after: int
+
+
+EventCheck = StreamCheck | QueryCheck
+Compensation = Literal["easy", "hard", "none"]
+
+
+class _NewEvent(TypedDict):
+    stream: str
+    type: str
+
+
+class NewEvent(_NewEvent, total=False):
+    data: Any
+    id: str
+    metadata: Any
+    personal: dict[str, Any]
+    schema_version: int
+    tags: list[str]
+    time: str
+
+
+class Fence(TypedDict):
+    lock: str
+    token: int
+
+
+Isolation = Literal["read_committed", "repeatable_read", "serializable"]
+KeyOp = dict[str, Any]
+BranchKind = Literal["prepare", "step", "deliver"]
+
+
+class _Message(TypedDict):
+    type: str
+
+
+class Message(_Message, total=False):
+    data: Any
+    path: str
+    subject: str
+
+
+class Retry(TypedDict, total=False):
+    attempts: int
+    call_ms: int
+    cap_ms: int
+    first_ms: int
+    within_ms: int
+
+
+Statement = list[Any]
+_BranchKeywords = TypedDict("_BranchKeywords", {"try": Call}, total=False)
+
+
+class _Branch(TypedDict):
+    name: str
+    resource: str
+
+
+class Branch(_Branch, _BranchKeywords, total=False):
+    absent_is_undone: bool
+    after: list[str]
+    cancel: Call
+    checks: list[EventCheck]
+    compensation: Compensation
+    confirm: Call
+    do: Call
+    events: list[NewEvent]
+    expect: Expect
+    fence: Fence
+    isolation: Isolation
+    keys: list[KeyOp]
+    kind: BranchKind
+    lock_timeout_ms: int
+    message: Message
+    order_key: str
+    retry: Retry
+    sql: list[Statement]
+    statement_timeout_ms: int
+    undo: Call
+    undo_retry: Retry
+
+
+Decide = Literal["log", "three_phase", "paxos"]
+Wait = Literal["outcome", "none"]
+
+
+class BeginTransaction(TypedDict, total=False):
+    ack: AckWhen
+    ask: Ask
+    branches: list[Branch]
+    deadline_ms: int
+    decide: Decide
+    gid: str
+    hold: bool
+    input: Any
+    lock_wait_ms: int
+    locks: list[str]
+    open: bool
+    owner: str
+    timeout_ms: int
+    wait: Wait
+
+
+class Session(TypedDict):
+    begin: list[str]
+    close: bool
+    database: str
+    id: str
+    prepare: list[str]
+    rollback: list[str]
+
+
+SessionKind = Literal["session"]
+
+
+class SessionBranch(TypedDict):
+    kind: SessionKind
+    name: str
+    resource: str
+
+
+class _Asking(TypedDict):
+    attempts: int
+    resource: str
+
+
+class Asking(_Asking, total=False):
+    last_answer: str
+    next_attempt_at_ms: int
+
+
+class _CallView(TypedDict):
+    call: str
+    verb: str
+
+
+class CallView(_CallView, total=False):
+    body: Any
+    headers: list[str]
+
+
+BranchState = Literal[
+    "waiting",
+    "working",
+    "done",
+    "undone",
+    "skipped",
+    "not-done",
+    "prepared",
+    "read-only",
+    "refused",
+    "in-doubt",
+    "stuck",
+    "finished",
+    "heuristic",
+    "resolved",
+]
+
+
+class _BranchView(TypedDict):
+    id: str
+    name: str
+    resource: str
+    state: BranchState
+
+
+class BranchView(_BranchView, total=False):
+    after: list[str]
+    attempts: int
+    calls: list[CallView]
+    kind: BranchKind
+    last_answer: str
+    next_attempt_at_ms: int
+    output: Any
+    session: bool
+    waits_for: str
+
+
+Outcome = Literal["committed", "aborted", "unknown"]
+
+
+class _AbortReason(TypedDict):
+    code: str
+    message: str
+    retryable: bool
+
+
+class AbortReason(_AbortReason, total=False):
+    body: Any
+    branch: str
+    cure: str
+
+
+class ResultSet(TypedDict):
+    columns: list[str]
+    rows: list[list[Any]]
+
+
+State = Literal[
+    "preparing",
+    "running",
+    "held",
+    "deciding",
+    "committing",
+    "aborting",
+    "committed",
+    "aborted",
+    "mixed",
+]
+
+
+class _TimelineEntry(TypedDict):
+    at_ms: int
+    what: str
+
+
+class TimelineEntry(_TimelineEntry, total=False):
+    branch: str
+    call: str
+    detail: str
+    position: int
+    took_ms: int
+    tries: int
+
+
+class _Transaction(TypedDict):
+    gid: str
+    outcome: Outcome
+    state: State
+
+
+class Transaction(_Transaction, total=False):
+    asking: Asking
+    branches: list[BranchView]
+    deadline_at_ms: int
+    decide: Decide
+    decided_at_ms: int
+    locks: list[str]
+    reason: AbortReason
+    results: dict[str, list[ResultSet]]
+    saga: str
+    stuck: bool
+    timeline: list[TimelineEntry]
+
+
+class _StreamState(TypedDict):
+    first: int
+    last: int
+    name: str
+
+
+class StreamState(_StreamState, total=False):
+    closed: bool
+
+
+class _FailedCheck(TypedDict):
+    detail: str
+    field: str
+
+
+class FailedCheck(_FailedCheck, total=False):
+    position: int
+    stream: StreamState
+
+
+LockMode = Literal["exclusive", "shared"] | dict[str, Any]
+
+
+class _LockHolder(TypedDict):
+    granted_at_ms: int
+    owner: str
+    token: int
+
+
+class LockHolder(_LockHolder, total=False):
+    expires_in_ms: int
+    lost: bool
+    mode: LockMode
+    transaction: bool
+
+
+class _LockHeld(TypedDict):
+    holders: list[LockHolder]
+    name: str
+    place: int
+
+
+class LockHeld(_LockHeld, total=False):
+    expires_in_ms: int
+
+
+class _Problem(TypedDict):
+    code: str
+    detail: str
+    status: int
+    title: str
+    type: str
+
+
+class Problem(_Problem, total=False):
+    branch: str
+    cure: str
+    differs: list[str]
+    failed_checks: list[FailedCheck]
+    lock: LockHeld
+    retryable: bool
+    transaction: Transaction
+
+
+class _SagaDefinition(TypedDict):
+    branches: list[Branch]
+    name: str
+    version: int
+
+
+class SagaDefinition(_SagaDefinition, total=False):
+    deadline_ms: int
+    description: str
+    input: Any
+    lock_wait_ms: int
+    locks: list[str]
+    timeout_ms: int
+
+
+FindingLevel = Literal["ok", "warning", "error"]
+
+
+class _SagaFinding(TypedDict):
+    code: str
+    level: FindingLevel
+    message: str
+
+
+class SagaFinding(_SagaFinding, total=False):
+    better: str
+    branch: str
+
+
+class _Saga(TypedDict):
+    applied_at_ms: int
+    definition: SagaDefinition
+
+
+class Saga(_Saga, total=False):
+    findings: list[SagaFinding]
+
+
+class RunSaga(TypedDict, total=False):
+    ack: AckWhen
+    gid: str
+    input: Any
+    version: int
+    wait: Wait
+
+
+class AcquireLock(TypedDict, total=False):
+    delay_ms: int
+    mode: LockMode
+    owner: str
+    request: str
+    ttl_ms: int
+    wait_ms: int
+
+
+class _Lease(TypedDict):
+    lease: str
+    lock: str
+    token: int
+    ttl_ms: int
+
+
+class Lease(_Lease, total=False):
+    waited_ms: int
+
+
+class _RenewLeases(TypedDict):
+    leases: list[str]
+
+
+class RenewLeases(_RenewLeases, total=False):
+    ttl_ms: int
+
+
+class _RenewedLeases(TypedDict):
+    renewed: dict[str, int]
+
+
+class RenewedLeases(_RenewedLeases, total=False):
+    lost: dict[str, str]

@@ -1,0 +1,375 @@
+"""`join` and `outbox`, through every library, on the real node and databases."""
+
+import asyncio
+import contextlib
+import inspect
+import uuid
+
+import django
+import psycopg
+import pytest
+import sqlalchemy as sa
+from databases import fresh
+from django.conf import settings
+from django.db import connections
+from django.db import transaction as django_transaction
+from recorder import Recorder, ended
+from sqlalchemy import orm
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+
+from handfast import Aborted, AlreadyCommitted, AsyncHandfast, Handfast, Unknown, barrier
+from handfast.testing import Node
+
+pytestmark = pytest.mark.anyio
+
+ALCHEMY = ["session", "connection", "async_session", "async_connection", "async_psycopg_session"]
+PSYCOPG = ["psycopg", "psycopg_autocommit", "async_psycopg"]
+POSTGRES = [("postgres", library) for library in [*ALCHEMY, *PSYCOPG, "django"]]
+ALL = POSTGRES + [("mysql", library) for library in [*ALCHEMY[:4], "django"]]
+
+
+def over(pairs):
+    return pytest.mark.parametrize(("kind", "library"), pairs)
+
+
+def both(*libraries):
+    return over([pair for pair in ALL if pair[1] in libraries])
+
+
+class Base(orm.DeclarativeBase):
+    pass
+
+
+class Item(Base):
+    __tablename__ = "item"
+    name: orm.Mapped[str] = orm.mapped_column(primary_key=True)
+
+
+async def done(value):
+    return await value if inspect.isawaitable(value) else value
+
+
+@contextlib.asynccontextmanager
+async def entered(block):
+    async with contextlib.AsyncExitStack() as stack:
+        is_async = hasattr(block, "__aenter__")
+        yield await done((stack.enter_async_context if is_async else stack.enter_context)(block))
+
+
+@pytest.fixture(scope="module")
+def worlds():
+    with contextlib.ExitStack() as stack:
+        made = {}
+
+        def world(kind):
+            if kind not in made:
+                database, bus = stack.enter_context(fresh(kind)), Recorder()
+                stack.callback(bus.close)
+                database.run("CREATE TABLE item (name varchar(40) PRIMARY KEY)")
+                with contextlib.closing(database.connect()) as connection:
+                    barrier.install(connection)
+                    connection.commit()
+                node = stack.enter_context(Node({"db": database.url, "bus": f"service+{bus.url}"}))
+                made[kind] = database, node, bus
+            return made[kind]
+
+        yield world
+
+
+class App:
+    """One library's session or connection, and a client that fits it."""
+
+    def __init__(self, world, library, db):
+        self.database, self.node, self.bus = world
+        self.library, self.db = library, db
+        self.hf = (AsyncHandfast if "async" in library else Handfast)(self.node.url)
+        self.gid = uuid.uuid4().hex
+        self.bus.answer = lambda _: (200, {})
+
+    async def run(self, sql):
+        if self.library == "django":
+            return self.db.cursor().execute(sql)
+        return await done(self.db.execute(sql if self.library in PSYCOPG else sa.text(sql)))
+
+    async def insert(self, name=None):
+        await self.run(f"INSERT INTO item VALUES ('{name or self.gid}')")
+
+    def has(self, name=None):
+        return bool(self.database.run("SELECT 1 FROM item WHERE name = %s", [name or self.gid]))
+
+    def ended(self):
+        with Handfast(self.node.url) as hf:
+            return ended(hf, self.gid)
+
+    def told(self):
+        return sum(one.body["id"] == f"{self.gid}/tell" for one in self.bus.requests if one.body)
+
+    @contextlib.asynccontextmanager
+    async def joined(self, **options):
+        async with entered(self.hf.transaction(self.gid, **options)) as tx:
+            await done(tx.join("work", "db", self.db))
+            yield tx
+
+    @contextlib.asynccontextmanager
+    async def outbox(self, **options):
+        block = self.hf.outbox(self.db, self.gid, ask=("bus", "POST /ask"), **options)
+        async with entered(block) as outbox:
+            await done(outbox.deliver("tell", "bus", message={"type": "T"}))
+            yield outbox
+
+    async def assert_usable(self):
+        """What the block leaves behind takes part in the next one."""
+        self.gid = uuid.uuid4().hex
+        async with self.joined():
+            await self.insert()
+        assert self.has()
+
+
+async def connect(stack, database, library):
+    if library == "django":
+        if not settings.configured:
+            settings.configure()
+            django.setup()
+        alias = database.name
+        connections.settings[alias] = connections.configure_settings(
+            {"default": database.django()}
+        )["default"]
+        stack.callback(connections.settings.pop, alias)
+        stack.callback(connections[alias].close)
+        return connections[alias]
+    if library in PSYCOPG:
+        kind = psycopg.AsyncConnection if "async" in library else psycopg.Connection
+        db = await done(kind.connect(database.url, autocommit="autocommit" in library))
+    else:
+        # One connection, so that the next block gets what the last one has left in the pool.
+        pool = {"pool_size": 1, "max_overflow": 0}
+        if "async" in library:
+            url = database.sqlalchemy() if "psycopg" in library else database.sqlalchemy_async()
+            engine, session = create_async_engine(url, **pool), AsyncSession
+        else:
+            engine, session = sa.create_engine(database.sqlalchemy(), **pool), orm.Session
+        stack.push_async_callback(lambda: done(engine.dispose()))
+        db = session(engine) if "session" in library else await done(engine.connect())
+    stack.push_async_callback(lambda: done(db.close()))
+    return db
+
+
+@pytest.fixture
+async def app(worlds, kind, library, monkeypatch):
+    # These tests are coroutines only so that one text serves both kinds of libraries.
+    monkeypatch.setenv("DJANGO_ALLOW_ASYNC_UNSAFE", "1")
+    async with contextlib.AsyncExitStack() as stack:
+        world = worlds(kind)
+        app = App(world, library, await connect(stack, world[0], library))
+        yield app
+        await done(app.hf.close())
+
+
+@over(ALL)
+async def test_join_commits_and_is_seen_at_once(app):
+    async with app.joined() as tx:
+        await app.insert()
+        await done(tx.deliver("tell", "bus", message={"type": "T"}))
+        assert not app.has()
+    assert app.has()
+    assert (app.ended(), app.told()) == ("committed", 1)
+    await app.assert_usable()
+
+
+@over(ALL)
+async def test_join_rolls_back_when_the_block_raises(app):
+    with pytest.raises(KeyError):
+        async with app.joined():
+            await app.insert()
+            raise KeyError
+    assert (app.ended(), app.has()) == ("aborted", False)
+    await app.assert_usable()
+
+
+@over(ALL)
+async def test_join_rolls_back_when_another_branch_refuses(app):
+    with pytest.raises(Aborted, match="rows_mismatch"):
+        async with app.joined() as tx:
+            await app.insert()
+            await done(tx.sql("other", "db", "DELETE FROM item WHERE name = 'none'", rows=1))
+    assert (app.ended(), app.has()) == ("aborted", False)
+    await app.assert_usable()
+
+
+@over(POSTGRES)
+async def test_a_swallowed_error_commits_nothing(app):
+    for block in (app.joined, app.outbox):
+        app.gid = uuid.uuid4().hex
+        with pytest.raises(Aborted):
+            async with block():
+                await app.insert()
+                with pytest.raises(Exception, match="division by zero"):
+                    await app.run("SELECT 1 / 0")
+        assert (app.ended(), app.has(), app.told()) == ("aborted", False, 0)
+    await app.assert_usable()
+
+
+@over(ALL)
+async def test_the_application_cannot_commit_in_the_block(app):
+    with pytest.raises(Exception, match=r"instead of `commit|forbidden"):
+        async with app.joined():
+            await app.insert()
+            await done(app.db.commit())
+    gid = app.gid
+    assert app.ended() == "aborted"
+    await app.assert_usable()
+    assert not app.has(gid)
+
+
+@both(*ALCHEMY)
+async def test_work_after_a_rollback_in_the_block_commits_nothing(app):
+    with pytest.raises(RuntimeError):
+        async with app.joined():
+            await done(app.db.rollback())
+            await app.insert()
+    assert (app.ended(), app.has()) == ("aborted", False)
+    await app.assert_usable()
+
+
+@over(ALL)
+async def test_a_connection_with_work_cannot_join(app):
+    with (
+        django_transaction.atomic(app.db.alias)
+        if app.library == "django"
+        else contextlib.nullcontext()
+    ):
+        await app.run("BEGIN" if "autocommit" in app.library else "SELECT 1")
+        with pytest.raises(ValueError, match="in a transaction already"):
+            async with app.joined():
+                pytest.fail("it has joined")
+
+
+@both("session", "async_session", "psycopg", "async_psycopg", "django")
+async def test_a_block_past_its_deadline_aborts(app):
+    with pytest.raises(Aborted, match="deadline"):
+        async with app.joined(deadline=1):
+            await app.insert()
+            assert app.ended() == "aborted"
+    assert not app.has()
+    if app.library not in PSYCOPG:
+        await app.assert_usable()
+
+
+@both("session", "async_session")
+async def test_the_objects_of_a_session_follow_the_outcome(app):
+    seen = []
+    session = getattr(app.db, "sync_session", app.db)
+    sa.event.listen(session, "after_commit", lambda _: seen.append(app.has()))
+    async with app.joined():
+        app.db.add(item := Item(name=app.gid))
+    assert (seen, sa.inspect(item).persistent) == ([True], True)
+    taken, app.gid = app.gid, uuid.uuid4().hex
+    with pytest.raises(Aborted):
+        async with app.joined() as tx:
+            app.db.add(item := Item(name=app.gid))
+            await done(tx.sql("other", "db", f"INSERT INTO item VALUES ('{taken}')"))
+    assert (seen, sa.inspect(item).transient) == ([True], True)
+
+
+@both("session", "async_session")
+async def test_a_failed_flush_is_the_error_unless_it_is_in_a_savepoint(app):
+    taken = uuid.uuid4().hex
+    app.database.run("INSERT INTO item VALUES (%s)", [taken])
+    with pytest.raises(sa.exc.IntegrityError):
+        async with app.joined():
+            app.db.add(Item(name=taken))
+    assert app.ended() == "aborted"
+    app.gid = uuid.uuid4().hex
+    async with app.joined():
+        with pytest.raises(sa.exc.IntegrityError):
+            async with entered(app.db.begin_nested()):
+                app.db.add(Item(name=taken))
+        app.db.add(Item(name=app.gid))
+    assert app.has()
+
+
+@both("django")
+async def test_django_runs_on_commit_only_after_the_outcome(app):
+    seen = []
+    async with app.joined():
+        await app.insert()
+        django_transaction.on_commit(lambda: seen.append(app.has()), app.db.alias)
+    app.gid = uuid.uuid4().hex
+    with pytest.raises(RuntimeError, match="work is lost"):
+        async with app.joined():
+            await app.insert()
+            django_transaction.on_commit(lambda: seen.append("aborted"), app.db.alias)
+            django_transaction.set_rollback(True, app.db.alias)
+    assert (seen, app.has()) == ([True], False)
+
+
+@both("async_session", "async_psycopg")
+async def test_a_task_that_is_cancelled_in_a_statement_aborts(app, kind):
+    working = asyncio.Event()
+
+    async def work():
+        async with app.joined():
+            await app.insert()
+            working.set()
+            await app.run("SELECT pg_sleep(1)" if kind == "postgres" else "SELECT sleep(1)")
+
+    task = asyncio.create_task(work())
+    await asyncio.wait_for(working.wait(), 30)
+    task.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await task
+    assert (app.ended(), app.has()) == ("aborted", False)
+    await app.assert_usable()
+
+
+@over(ALL)
+async def test_an_outbox_sends_only_what_commits(app):
+    with pytest.raises(KeyError):
+        async with app.outbox():
+            await app.insert()
+            raise KeyError
+    assert (app.ended(), app.has(), app.told()) == ("aborted", False, 0)
+    app.gid = uuid.uuid4().hex
+    async with app.outbox():
+        await app.insert()
+    assert (app.has(), app.ended(), app.told()) == (True, "committed", 1)
+    with pytest.raises(AlreadyCommitted):
+        async with app.outbox():
+            pytest.fail("it ran twice")
+
+
+@over([("postgres", "session"), ("postgres", "psycopg"), ("postgres", "django")])
+async def test_an_outbox_aborts_only_if_its_commit_has_surely_failed(app):
+    table = f"t{app.gid}"
+    app.database.run(f"CREATE TABLE {table} (n int UNIQUE DEFERRABLE INITIALLY DEFERRED)")
+    with pytest.raises(Aborted):
+        async with app.outbox():
+            await app.run(f"INSERT INTO {table} VALUES (1), (1)")
+    app.database.run(
+        f"CREATE FUNCTION {table}() RETURNS trigger LANGUAGE plpgsql AS "
+        "'BEGIN PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(9); RETURN NULL; END';"
+        f"CREATE CONSTRAINT TRIGGER cut AFTER INSERT ON {table} INITIALLY DEFERRED "
+        f"FOR EACH ROW EXECUTE FUNCTION {table}()"
+    )
+    app.gid = uuid.uuid4().hex
+    with pytest.raises(Unknown):
+        async with app.outbox():
+            await app.run(f"INSERT INTO {table} VALUES (1)")
+    assert app.hf.get(app.gid)["outcome"] == "unknown"
+
+
+@over([("mysql", "connection"), ("mysql", "django")])
+async def test_an_outbox_sends_nothing_for_work_that_the_server_has_rolled_back(app):
+    with pytest.raises(Aborted):
+        async with app.outbox():
+            await app.insert()
+            await app.run("ROLLBACK")
+    assert (app.ended(), app.has(), app.told()) == ("aborted", False, 0)
+
+
+@both("async_connection", "connection")
+async def test_a_connection_that_commits_each_statement_is_refused(app):
+    await done(app.db.execution_options(isolation_level="AUTOCOMMIT"))
+    with pytest.raises(ValueError, match="AUTOCOMMIT"):
+        async with app.outbox():
+            pytest.fail("it has begun")
