@@ -33,7 +33,9 @@ mod requests;
 mod rerun;
 mod resource;
 mod runs;
+mod sessions;
 mod start;
+mod strays;
 mod stuck_log;
 mod transactions;
 mod view;
@@ -76,6 +78,7 @@ use runs::Runs;
 pub use bulk::BulkCommand;
 pub use handfast_core::transaction::Command;
 pub use requests::{Begin, Present, Rejected, WantedLocks};
+pub use sessions::AddedSession;
 pub use start::{CoordinatorSettings, MakeResources, NodeSettings, StartError};
 pub use transactions::{OperatorCommand, Transactions};
 
@@ -94,12 +97,14 @@ struct Inner {
     runs: Runs,
     admission: Admission,
     deadlocks: Deadlocks,
+    sessions: sessions::Watches,
     resources: BTreeMap<String, Arc<Resource>>,
     protocols: Protocols,
     reader: Arc<dyn LogReader>,
     servers: reconcile::Servers,
     health: health::Health,
     strangers: lost::Strangers,
+    strays: strays::Strays,
     locks: Locks,
     metrics: Metrics,
     loss: Loss,

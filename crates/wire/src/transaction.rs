@@ -105,6 +105,9 @@ pub struct BranchView {
     /// What the branch does before and after the decision.
     #[serde(default)]
     pub kind: BranchKind,
+    /// Whether the application prepares the branch in its own connection. `kind` is `prepare` then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub session: bool,
     /// The branches that run before this one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub after: Vec<String>,

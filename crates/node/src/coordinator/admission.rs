@@ -12,6 +12,9 @@
 //! If the row of a transaction with steps is hot, it also waits before it begins, or all its steps
 //! would run only to be undone. When its turn comes it steps aside for its steps, and comes back to
 //! the place that its age gives it.
+//!
+//! A transaction with a session branch takes no ticket. Its application has locked rows that the
+//! queue does not know, so those ahead of it may be waiting for it.
 
 mod hidden;
 mod line;
@@ -227,12 +230,16 @@ impl Inner {
         drop(tickets);
         let voting = voting()?;
         let plan = voting.plan.as_ref()?;
+        let works = plan.branches.iter().map(|planned| &planned.work);
+        let branches = voting.branches.iter().map(|voter| &*voter.resource).zip(works);
+        if branches.clone().any(|(_, work)| work.is_session()) {
+            let own = branches.filter(|(_, work)| !work.is_session());
+            return needs::connections(self, own).err().map(Turn::Never);
+        }
         let outputs = voting.branches.iter().filter_map(|voter| match &voter.vote {
             Some(Vote::Yes(output)) => Some((voter.name.clone(), output.clone())),
             _ => None,
         });
-        let works = plan.branches.iter().map(|planned| &planned.work);
-        let branches = voting.branches.iter().map(|voter| &*voter.resource).zip(works);
         let values = (&*plan.terms.input, &*outputs.collect::<Vec<_>>());
         let needs = Needs::of(self, branches, values, plan.terms.hold);
         let (mut tickets, now) = (self.admission.lock(), Instant::now());

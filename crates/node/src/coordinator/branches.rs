@@ -52,7 +52,7 @@ impl Call {
         protocol: Option<Protocol>,
     ) {
         let mut vote = VoteOnce::new(&self);
-        if let Some(turn) = turn {
+        if let Some(turn) = turn.filter(|_| !work.is_session()) {
             match self.inner.admission.wait(turn).await {
                 Ok(true) => {}
                 // The transaction was aborted while it waited.
@@ -61,12 +61,12 @@ impl Call {
             }
         }
         let Some(resource) = self.resource() else {
-            return vote
-                .send(Vote::No(refusal("unknown_resource", "it is not configured any more")));
+            let why = refusal("unknown_resource", "it is not configured any more");
+            return vote.send(unasked(&work, why));
         };
         let filled = match &self.filling {
-            Some(filling) => filling.work(work, resource.reads_texts()),
-            None => Ok(work),
+            Some(filling) if !work.is_session() => filling.work(work, resource.reads_texts()),
+            _ => Ok(work),
         };
         let prepared = match filled {
             Ok(work) => self.work(&resource, work, one_phase, within, protocol).await,
@@ -98,7 +98,7 @@ impl Call {
         protocol: Option<Protocol>,
     ) -> Prepared {
         if let Some(fault) = resource.refuses(&self.inner).await {
-            let vote = Vote::No(refusal("resource_down", &fault));
+            let vote = unasked(&work, refusal("resource_down", &fault));
             return Prepared { vote, rows: Vec::new() };
         }
         let kind = if one_phase { metrics::Call::Hold } else { metrics::Call::Prepare };
@@ -107,6 +107,7 @@ impl Call {
         let id = self.inner.branch_id(self.run, self.branch);
         let branch = Branch { id, gid: Arc::clone(&self.gid) };
         let prepare = match (protocol, one_phase) {
+            _ if work.is_session() => resource.participant.session_vote(branch, within),
             (Some(protocol), _) => resource.participant.prepare_in(protocol, branch, work, within),
             (None, false) => resource.participant.prepare(branch, work, within),
             (None, true) => resource.participant.hold(branch, work, within),
@@ -156,7 +157,7 @@ impl Call {
         ack.send(answer, &resource);
     }
 
-    pub(super) async fn abort(self, prepare: Option<Preparing>, proof: Proof) {
+    pub(super) async fn abort(self, prepare: Option<Preparing>, proof: Proof, is_session: bool) {
         if let Some(prepare) = prepare {
             // The task must have ended, so that this process cannot send a late prepare.
             prepare.task.abort();
@@ -171,7 +172,7 @@ impl Call {
         let asked = self.ask(&resource, metrics::Call::Abort);
         stop_point::reach(format_args!("before_abort.{}", self.branch));
         let id = self.inner.branch_id(self.run, self.branch);
-        let answer = within(resource.participant.abort(id, proof)).await;
+        let answer = within(resource.abort(id, proof, is_session)).await;
         stop_point::reach(format_args!("after_abort.{}", self.branch));
         asked.acked(&answer);
         ack.send(answer, &resource);
@@ -207,6 +208,12 @@ pub(super) async fn within(call: impl Future<Output = Ack>) -> Ack {
         Ok(ack) => ack,
         Err(_) => Ack::Unknown(format!("no answer within {} s", TELL_WITHIN.as_secs())),
     }
+}
+
+/// The vote of a branch whose participant is not asked. It holds nothing, unless an application
+/// works on it.
+pub(super) fn unasked(work: &Work, why: Refusal) -> Vote {
+    if work.is_session() { Vote::Lost(why) } else { Vote::No(why) }
 }
 
 pub(super) fn refusal(code: &str, message: &str) -> Refusal {

@@ -38,6 +38,8 @@ const WAIT_MARGIN_MS: u64 = 2_000;
 const LOCK_WAIT: Duration = Duration::from_secs(5);
 /// Most locks of one transaction.
 const LOCKS_MAX: usize = 16;
+/// The longest `owner`.
+const OWNER_BYTES_MAX: usize = 64;
 
 /// The rules for requests.
 #[derive(Clone, Debug)]
@@ -85,10 +87,7 @@ impl Rules {
             branch.kind = branch.kind.filter(|kind| *kind != wire::BranchKind::Prepare);
             branch.compensation = None;
         }
-        if let Some(gid) = &request.gid {
-            self.check_name("gid", gid)?;
-            check_path(gid)?;
-        }
+        self.check_names(&request)?;
         let timeout_ms = self.timeout("timeout_ms", request.timeout_ms)?.unwrap_or(self.timeout_ms);
         self.check_branches(&request.branches, request.open)?;
         if request.hold && !request.decide.is_log() {
@@ -133,6 +132,14 @@ impl Rules {
             wait_ms,
             locks,
         })
+    }
+
+    fn check_names(&self, request: &BeginTransaction) -> Result<(), Problem> {
+        if let Some(gid) = &request.gid {
+            self.check_name("gid", gid)?;
+            check_path(gid)?;
+        }
+        request.owner.as_deref().map_or(Ok(()), check_owner)
     }
 
     fn locks(&self, request: &BeginTransaction) -> Result<WantedLocks, Problem> {
@@ -287,6 +294,17 @@ fn check_path(gid: &str) -> Result<(), Problem> {
     }
 }
 
+fn check_owner(owner: &str) -> Result<(), Problem> {
+    let problem = match check_name(owner) {
+        _ if owner.len() > OWNER_BYTES_MAX => format!("it is longer than {OWNER_BYTES_MAX} bytes"),
+        Err(problem) => problem.to_string(),
+        Ok(()) => return Ok(()),
+    };
+    let cure = "Use 1 to 64 letters, digits and `. _ - :`, such as a random UUID.";
+    Err(Problem::new(&codes::BAD_NAME, format!("`owner` cannot be {owner:?}: {problem}"))
+        .cure(cure))
+}
+
 fn within(field: &str, asked: Option<u64>, max: u64) -> Result<Option<u64>, Problem> {
     match asked {
         Some(ms) if !(1..=max).contains(&ms) => Err(Problem::new(
@@ -301,7 +319,7 @@ fn within(field: &str, asked: Option<u64>, max: u64) -> Result<Option<u64>, Prob
 /// Two requests with the same gid are the same if their fingerprints are equal. They contain what a
 /// request does, but not how long it waits.
 fn fingerprint(request: &BeginTransaction, is_planned: bool) -> String {
-    let BeginTransaction { hold, decide, open, input, ask, branches, locks, .. } = request;
+    let BeginTransaction { hold, decide, open, input, ask, branches, locks, owner, .. } = request;
     // The fingerprint stays in the log, and personal data could be guessed from it.
     let mut branches = Cow::Borrowed(&branches[..]);
     if branches.iter().any(plan::has_personal_data) {
@@ -319,6 +337,9 @@ fn fingerprint(request: &BeginTransaction, is_planned: bool) -> String {
     let mut canonical = canonical.expect("text keys only");
     if !locks.is_empty() {
         serde_json::to_writer(&mut canonical, locks).expect("text keys only");
+    }
+    if let Some(owner) = owner {
+        serde_json::to_writer(&mut canonical, owner).expect("a text");
     }
     let digest = Sha256::digest(canonical);
     let halves = digest.iter().flat_map(|byte| [byte >> 4, byte & 15]);

@@ -116,7 +116,8 @@ impl Coordinator {
     }
 
     /// The names of the branches that may be lost, at one resource if it is given: those that ended
-    /// against the decision, and stuck ones of databases.
+    /// against the decision, and stuck ones of databases. Sessions are left out, because they
+    /// cannot run again.
     ///
     /// # Errors
     /// No branch matches.
@@ -124,7 +125,8 @@ impl Coordinator {
         let (saved, _) = self.look(gid).await?.ok_or(Rejected::NoSuchTransaction)?;
         let lost = saved.known.into_iter().flat_map(|known| {
             let is_lost = |(at, branch): &(Index, &KnownBranch)| {
-                matches!(branch.fate, Fate::Heuristic(_)) || known.lost_work(*at).is_some()
+                let is_against = matches!(branch.fate, Fate::Heuristic(_));
+                is_against && !known.is_session(*at) || known.lost_work(*at).is_some()
             };
             let lost = (0..).zip(&known.branches).filter(is_lost).map(|(_, branch)| branch.clone());
             lost.collect::<Vec<_>>()

@@ -6,6 +6,10 @@
 //! each cycle, the transaction that began last gives way: its machine gets the vote `Lost` for the
 //! branch that waits.
 //!
+//! An application may wait for a lock at any time, so a resource is also asked while it has a
+//! session branch that is not decided. A transaction with one gives way only if all others in the
+//! cycle have one too: the node cannot run it again.
+//!
 //! The answers need not be from the same moment: a wait for a transaction lasts until that
 //! transaction ends, and a transaction that waits itself has not ended.
 
@@ -35,26 +39,34 @@ const PAUSE_PER_ANSWER: u32 = 20;
 /// The longest time between two questions. It is also used if a resource does not answer, or cannot
 /// list its waits.
 const LONG_PAUSE: Duration = Duration::from_secs(1);
+/// Least time between two questions if only sessions are watched, and nobody waits.
+const QUIET_PAUSE: Duration = Duration::from_millis(200);
 
 /// If so many runs wait beside a deadlock, all of them run again in order. Otherwise each would
 /// cause the next deadlock, and only one is found with each question.
 const CROWD: usize = 6;
 
-/// The resources that have slow prepares.
+/// The resources that have slow prepares, or sessions.
 #[derive(Default)]
 pub(super) struct Deadlocks(Mutex<BTreeMap<String, Watched>>);
 
-/// A resource with slow prepares.
+/// A resource with slow prepares, or sessions.
 #[derive(Default)]
 struct Watched {
     /// The number of slow prepares.
     slow: usize,
+    /// The number of session branches that are not decided.
+    sessions: usize,
     /// Its last answer, and the one before.
     waits: [Vec<Wait>; 2],
 }
 
-/// Counts a slow prepare until it is dropped.
+/// One of the numbers of a watched resource.
+type Count = fn(&mut Watched) -> &mut usize;
+
+/// Counts a slow prepare or a session until it is dropped.
 struct Slow<'a> {
+    count: Count,
     inner: &'a Inner,
     resource: &'a str,
 }
@@ -69,17 +81,24 @@ impl Inner {
         if let Ok(prepared) = tokio::time::timeout(SLOW, &mut prepare).await {
             return prepared;
         }
-        let _slow = self.slow(resource);
+        let _slow = self.slow(resource, |watched| &mut watched.slow);
         prepare.await
     }
 
-    fn slow<'a>(self: &'a Arc<Self>, resource: &'a Arc<Resource>) -> Slow<'a> {
+    /// Searches for deadlocks at the resource of a session branch, until this is dropped.
+    pub(super) async fn watch_session(self: Arc<Self>, resource: Arc<Resource>) {
+        tokio::time::sleep(SLOW).await;
+        let _slow = self.slow(&resource, |watched| &mut watched.sessions);
+        std::future::pending().await
+    }
+
+    fn slow<'a>(self: &'a Arc<Self>, resource: &'a Arc<Resource>, count: Count) -> Slow<'a> {
         let mut all = self.deadlocks.lock();
         if !all.contains_key(&resource.name) {
             self.tasks.spawn(ask(Arc::clone(self), Arc::clone(resource)));
         }
-        all.entry(resource.name.clone()).or_default().slow += 1;
-        Slow { inner: self, resource: &resource.name }
+        *count(all.entry(resource.name.clone()).or_default()) += 1;
+        Slow { count, inner: self, resource: &resource.name }
     }
 
     /// Whether the branches of a new transaction prepare one after the other.
@@ -132,7 +151,9 @@ impl Inner {
             self.end_own(waiter.run, waiter.index, holder).await;
         }
         let began = |node: &Node| match node {
-            Node::Run(cluster, run) if *cluster == self.cluster => self.runs.since(*run),
+            Node::Run(cluster, run) if *cluster == self.cluster => {
+                Some((!self.sessions.has(*run), self.runs.since(*run)?))
+            }
             _ => None,
         };
         // A run that is not open any more waits for nothing.
@@ -202,12 +223,12 @@ impl Inner {
     }
 }
 
-/// Asks a resource for its waits as long as it has slow prepares.
+/// Asks a resource for its waits as long as it has slow prepares, or sessions.
 async fn ask(inner: Arc<Inner>, resource: Arc<Resource>) {
     loop {
         let asked = Instant::now();
         let answer = resource.participant.waits().await;
-        let pause = match answer {
+        let mut pause = match answer {
             Ok(_) => (asked.elapsed() * PAUSE_PER_ANSWER).clamp(PAUSE, LONG_PAUSE),
             Err(_) => LONG_PAUSE,
         };
@@ -223,12 +244,15 @@ async fn ask(inner: Arc<Inner>, resource: Arc<Resource>) {
         {
             let mut all = inner.deadlocks.lock();
             let Some(watched) = all.get_mut(&resource.name) else { return };
-            if watched.slow == 0 {
+            if watched.slow + watched.sessions == 0 {
                 all.remove(&resource.name);
                 return;
             }
             watched.waits.swap(0, 1);
             watched.waits[0] = answer.unwrap_or_default();
+            if watched.slow == 0 && watched.waits[0].is_empty() {
+                pause = pause.max(QUIET_PAUSE);
+            }
         }
         inner.break_cycles().await;
         tokio::time::sleep(pause).await;
@@ -238,7 +262,7 @@ async fn ask(inner: Arc<Inner>, resource: Arc<Resource>) {
 impl Drop for Slow<'_> {
     fn drop(&mut self) {
         if let Some(watched) = self.inner.deadlocks.lock().get_mut(self.resource) {
-            watched.slow -= 1;
+            *(self.count)(watched) -= 1;
         }
     }
 }

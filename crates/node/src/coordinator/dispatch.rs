@@ -10,7 +10,7 @@ use handfast_core::{
     plan::{CallContext, Verb},
     retry,
     transaction::{Answer, Decision, Effect, Index, Input, Timer, Transaction},
-    vote::{Ack, Vote},
+    vote::Ack,
 };
 use handfast_log::Position;
 use handfast_runtime::{Effects, now_ms, stop_point};
@@ -19,7 +19,7 @@ use tokio::{runtime::Handle, sync::oneshot};
 
 use super::{
     Inner,
-    branches::{Call, Preparing, refusal},
+    branches::{Call, Preparing, refusal, unasked},
     callers::{Shown, Wants},
     calls::{self, Request},
     filling::Filling,
@@ -88,6 +88,8 @@ impl Turn<'_> {
                 self.arm(gid, timer, after_ms, awaited);
             }
             Effect::ArmAt { timer, at_ms } => {
+                // After a restart, this is the first sign of an open transaction.
+                self.inner.watch_sessions(self.partition, &gid);
                 self.arm(gid, timer, at_ms.saturating_sub(now_ms()), None);
             }
             Effect::Again { run, next } => {
@@ -129,6 +131,7 @@ impl Turn<'_> {
             Answer::Committed => self.told = Some((Arc::clone(&gid), Outcome::Committed)),
             Answer::Aborted(_) => self.told = Some((Arc::clone(&gid), Outcome::Aborted)),
             Answer::Taken => self.settle_queues(&gid),
+            Answer::Added => self.inner.watch_sessions(self.partition, &gid),
             _ => {}
         }
         if tells_outcome(&answer) && self.is_held(&gid) {
@@ -166,8 +169,8 @@ impl Turn<'_> {
     /// Calls a branch that prepares.
     fn tell_branch(&mut self, gid: Arc<str>, effect: Effect) {
         match effect {
-            Effect::Prepare { run, branch, .. } if self.inner.loss.holds(&gid, run) => {
-                let vote = Vote::No(refusal("log_lost", loss::HELD));
+            Effect::Prepare { run, branch, work, .. } if self.inner.loss.holds(&gid, run) => {
+                let vote = unasked(&work, refusal("log_lost", loss::HELD));
                 self.inner.send(&gid, Input::Voted { run, branch, vote, tried: None });
             }
             Effect::Prepare {
@@ -203,13 +206,14 @@ impl Turn<'_> {
             }
             Effect::Abort { run, branch, resource, proof } => {
                 // Without a record this is no decision: the branch is rolled back to run again.
-                let machine = self.partition.machine(&gid);
-                if machine.is_some_and(|(saved, _)| saved.known.is_some()) {
+                let known = self.partition.machine(&gid).and_then(|it| it.0.known.as_ref());
+                let is_session = known.is_some_and(|known| known.is_session(branch));
+                if known.is_some() {
                     self.decided(run, Outcome::Aborted);
                 }
                 let call = self.branch(gid, run, branch, resource, None);
                 let prepare = self.prepares.lock().remove(&(run, branch));
-                self.inner.tasks.spawn(call.abort(prepare, proof));
+                self.inner.tasks.spawn(call.abort(prepare, proof, is_session));
             }
             Effect::Rerun { run, branch, resource, proof, sql, context } => {
                 let call = self.branch(gid, run, branch, resource, context);
@@ -391,6 +395,7 @@ impl Turn<'_> {
         let (took, may_queue) = self.inner.runs.decided(run, outcome);
         if may_queue {
             self.inner.admission.decided(run);
+            self.inner.sessions.end(run);
         }
         if let Some(took) = took {
             self.inner.metrics.decided(outcome, took);

@@ -102,6 +102,7 @@ async fn check(inner: &Inner, resource: &Resource) -> Vec<Finding> {
     let checked = async {
         let mut findings = resource.participant.check().await;
         findings.extend(inner.strangers.finding(inner, resource).await);
+        findings.extend(inner.strays.finding(&resource.name));
         findings.extend(lost::finding(inner, resource).await);
         findings.extend(protocols.check(&resource.name, cluster, resources).await);
         findings

@@ -101,6 +101,7 @@ impl Inner {
         let open = self.runs.remove(run);
         if open.as_ref().is_none_or(Open::may_queue) {
             self.admission.closed(run);
+            self.sessions.end(run);
         }
         open
     }

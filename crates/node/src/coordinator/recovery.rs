@@ -35,8 +35,8 @@ const SOON: [Duration; 4] = [Duration::from_millis(500); 4];
 /// Most orphans of a resource that are finished at once.
 const FINISHED_AT_ONCE: usize = 64;
 
-/// A decision, and the proofs of the branches.
-type Told = (Decision, Vec<Proof>);
+/// A decision, and of each branch its proof and whether it is a session.
+type Told = (Decision, Vec<(Proof, bool)>);
 
 /// Claims the resources and lets effects leave. Then searches all resources, now and every
 /// `interval`, each on its own.
@@ -65,12 +65,13 @@ async fn keep_searching(inner: Arc<Inner>, resource: Arc<Resource>, interval: Du
 
 /// One search of one resource.
 pub(super) async fn search(inner: &Arc<Inner>, resource: &Arc<Resource>) {
-    let Ok(prepared) = resource.scan().await else {
+    let Ok(mut prepared) = resource.scan().await else {
         return resource.suspect(inner);
     };
     if !may_judge(inner, resource) {
         return;
     }
+    let Ok(()) = inner.strays.take_out(inner, resource, &mut prepared).await else { return };
     health::searched(inner, resource, &prepared);
     inner.strangers.searched(inner, resource, &prepared).await;
     let listed = Listed::new(prepared.own.into_iter().map(|(branch, _)| {
@@ -188,7 +189,12 @@ fn told_before(saved: &Saved, live: &Live, branch: &BranchId) -> Option<Told> {
     if !is_left_to_log || live.activity(branch.index) != Activity::Finished {
         return None;
     }
-    let proofs = known.branches.iter().map(|branch| branch.proof.clone());
+    told(known)
+}
+
+fn told(known: &Known) -> Option<Told> {
+    let branches = (0..).zip(&known.branches);
+    let proofs = branches.map(|(at, branch)| (branch.proof.clone(), known.is_session(at)));
     Some((known.decision.clone()?, proofs.collect()))
 }
 
@@ -198,18 +204,25 @@ async fn finish(inner: &Inner, resource: &Resource, branch: BranchId, told: Opti
     if !may_judge(inner, resource) {
         return false;
     }
+    // A decision is not about a branch that its run never had.
+    let told = told.and_then(|(decision, all)| {
+        Some((decision, all.into_iter().nth(usize::from(branch.index))?))
+    });
+    let (proof, is_session) = told.as_ref().map(|(_, own)| own.clone()).unwrap_or_default();
     let ack = match &told {
-        Some((Decision::Commit, proofs)) => {
+        Some((Decision::Commit, _)) => {
             let _call = resource.calling(Call::Commit);
-            let proof = proofs.get(usize::from(branch.index)).cloned().unwrap_or_default();
             tracing::warn!(%branch, "prepared again after its commit: was the server restored?");
             resource.participant.commit(branch.clone(), proof).await
         }
         Some((Decision::Abort(_), _)) | None => {
             let _call = resource.calling(Call::Abort);
-            resource.participant.abort(branch.clone(), Proof::default()).await
+            resource.abort(branch.clone(), Proof::default(), is_session).await
         }
     };
+    if matches!(ack, Ack::Broken(_)) && inner.strays.give_up(resource, &branch).await {
+        return false;
+    }
     if told.is_none() {
         inner.metrics.orphan();
     }
@@ -262,18 +275,12 @@ async fn decided(
 
 /// The decision about a run, and the proofs of its branches.
 fn decision(run: RunId, entries: &[Entry]) -> Option<Told> {
-    let mut case = None;
+    let mut saved = Saved::default();
     for entry in entries {
-        match serde_json::from_str(&entry.body).ok()? {
-            Record::Delegated(begun)
-            | Record::Begun { case: begun, .. }
-            | Record::PreCommitted { case: begun, .. } => case = Some(begun),
-            Record::Decided { decision, case: own } => {
-                let case = own.or(case).filter(|case| case.run == run)?;
-                let proofs = case.branches.into_iter().map(|branch| branch.proof);
-                return Some((decision, proofs.collect()));
-            }
-            _ => {}
+        let record = serde_json::from_str(&entry.body).ok()?;
+        saved.apply(&record);
+        if matches!(record, Record::Decided { .. }) {
+            return told(saved.known.as_ref().filter(|known| known.run == run)?);
         }
     }
     None

@@ -19,7 +19,7 @@ use handfast_storage::{Collection, LogName, OpenError, Part, Restored};
 use super::{
     Coordinator, Inner, admission::Admission, callers, callers::Results, deadlocks::Deadlocks,
     dispatch, health, locking, loss::Loss, lost, metrics::Metrics, ordered, protocols::Protocols,
-    reconcile, recovery, resource::Resource, runs::Runs,
+    reconcile, recovery, resource::Resource, runs::Runs, sessions, strays,
 };
 use crate::{
     config::Config,
@@ -220,12 +220,14 @@ impl Coordinator {
             runs,
             admission: Admission::default(),
             deadlocks: Deadlocks::default(),
+            sessions: sessions::Watches::default(),
             resources,
             protocols,
             reader,
             servers: reconcile::Servers::new(),
             health: health::Health::default(),
             strangers: lost::Strangers::default(),
+            strays: strays::Strays::default(),
             locks,
             metrics,
             loss,

@@ -9,7 +9,7 @@ use handfast_runtime::{now_ms, stop_point};
 use handfast_wire::{self as wire, fence::Dialect};
 
 use super::{
-    Command, Coordinator, Rejected,
+    AddedSession, Command, Coordinator, Rejected,
     checks::{self, Rules, Trace},
 };
 use crate::{
@@ -142,6 +142,28 @@ impl Transactions {
         self.check_about(gid).await?;
         let branch = self.rules.add(&self.coordinator.present(gid).await?, branch, now_ms())?;
         Ok(self.coordinator.add(gid, branch, self.rules.limits.wait_ms_max).await?)
+    }
+
+    /// Adds a branch that the application prepares in its own connection, and returns the
+    /// statements for that. If it is added again, they are for the same branch.
+    ///
+    /// # Errors
+    /// The application must not begin the branch. If its database did not answer, the branch may be
+    /// added all the same: the transaction can then commit only if the request is repeated.
+    pub async fn add_session(
+        &self,
+        gid: &str,
+        wanted: wire::SessionBranch,
+    ) -> Result<AddedSession, Problem> {
+        self.check_about(gid).await?;
+        let (present, name) = (self.coordinator.present(gid).await?, wanted.name.clone());
+        let resource = self.coordinator.inner.resources.get(&wanted.resource);
+        let takes_sessions = resource.is_some_and(|resource| resource.can.takes_sessions);
+        let added = async {
+            let branch = self.rules.add_session(&present, wanted, takes_sessions)?;
+            self.coordinator.add_session(&present, branch, self.rules.limits.wait_ms_max).await
+        };
+        added.await.map_err(|problem| problem.branch(&name))
     }
 
     /// Gives a transaction a command, and returns its state after that. `by` is kept for the audit

@@ -3,6 +3,7 @@
 //! docs/errors.md is generated from this table. A participant of a later version may use a code
 //! that is not in it. The answer is then 409 with the participant's own text.
 
+mod code;
 mod events;
 mod forwarding;
 mod groups;
@@ -10,37 +11,18 @@ mod keys;
 mod loss;
 mod page;
 mod passing;
+mod sessions;
 mod store;
 
+pub use code::Code;
 pub use events::*;
 pub use forwarding::*;
 pub use groups::*;
 pub use keys::*;
 pub use loss::*;
 pub use page::markdown;
+pub use sessions::*;
 pub use store::*;
-
-/// A stable code and what it means.
-#[derive(Clone, Copy, Debug)]
-pub struct Code {
-    /// The code.
-    pub name: &'static str,
-    /// The HTTP status.
-    pub status: u16,
-    /// The meaning of the code in a few words.
-    pub title: &'static str,
-    /// What causes it.
-    pub cause: &'static str,
-    /// What to do.
-    pub cure: &'static str,
-}
-
-impl Code {
-    /// Whether the same request may succeed later, unless the answer itself says otherwise.
-    pub fn retryable(&self) -> bool {
-        passing::PASSING.contains(&self.name) || self.status == 503
-    }
-}
 
 /// Defines codes, and a list of them.
 macro_rules! codes {
@@ -60,7 +42,8 @@ use codes;
 
 /// All codes, in the order of the page.
 pub fn all() -> impl Iterator<Item = &'static Code> {
-    [GENERAL, OF_LOSS, OF_KEYS, OF_EVENTS, OF_GROUPS, OF_FORWARDING, OF_STORE].into_iter().flatten()
+    let features = [OF_SESSIONS, OF_LOSS, OF_KEYS, OF_EVENTS, OF_GROUPS, OF_FORWARDING, OF_STORE];
+    GENERAL.iter().chain(features.into_iter().flatten())
 }
 
 codes! {
@@ -278,9 +261,9 @@ codes! {
         "To resolve a branch is to say what was seen there: `committed` or `aborted`."
         "Look at the participant first.";
     OTHER_CONTENT "other_content" 422 "The gid was used with other content"
-        "A transaction of this gid exists, and its branches, `hold`, `decide`, `open`, `input` or \
-         `ask` differ from this request's; or a branch of that name was added with other content. \
-         A gid names one transaction for the retention period (`retention_ms`)."
+        "A transaction of this gid exists, and its branches, `hold`, `decide`, `open`, `owner`, \
+         `input` or `ask` differ from this request's; or a branch of that name was added with \
+         other content. A gid names one transaction for the retention period (`retention_ms`)."
         "Use a new gid for a new transaction.";
 
     SQL_SYNTAX "sql_syntax" 422 "The database does not understand a statement"

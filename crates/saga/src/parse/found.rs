@@ -17,6 +17,9 @@ use super::shortened;
 /// The maximum length of a value that is repeated in a message, in characters.
 const FOUND_MAX: usize = 100;
 
+const SESSION_IS_ADDED: &str = "For a session branch, begin a transaction with `open`, and add \
+    the branch with POST /v1/transactions/{gid}/branches";
+
 /// Why `value` is not a `T`; `None` if it is one. In YAML a text needs no quotes, so a number is
 /// accepted as a text.
 pub fn why_not<T: DeserializeOwned>(value: &Value, is_yaml: bool) -> Option<String> {
@@ -97,7 +100,12 @@ impl Error for Wrong {
     }
 
     fn unknown_variant(found: &str, wanted: &'static [&'static str]) -> Self {
-        Self::is(Unexpected::Str(found), &any_of(wanted))
+        let Self(wrong) = Self::is(Unexpected::Str(found), &any_of(wanted));
+        // The kinds of a branch: this one exists, but only for a request of its own.
+        match found == "session" && wanted.contains(&"deliver") {
+            true => Self(format!("{wrong}. {SESSION_IS_ADDED}")),
+            false => Self(wrong),
+        }
     }
 
     /// Here the position is the field itself.

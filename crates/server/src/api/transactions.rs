@@ -10,7 +10,8 @@ use axum::{
 };
 use handfast_client::wire::{self, Outcome};
 use handfast_core::id::check_name;
-use handfast_node::coordinator::{OperatorCommand, checks::Trace};
+use handfast_node::coordinator::{AddedSession, OperatorCommand, checks::Trace};
+use serde::{Deserialize, Serialize};
 
 use crate::{
     api::Api,
@@ -163,12 +164,15 @@ async fn show(
 ///
 /// Every other branch is only recorded, and runs after `:commit`. This also applies to a step that
 /// comes after a branch that prepares. If the same branch is sent again, it is still one branch.
+///
+/// For `"kind": "session"`, the answer has the statements with which the application does and
+/// prepares the branch in its own database connection.
 #[cfg_attr(feature = "openapi", utoipa::path(
     post, path = "/v1/transactions/{gid}/branches", tag = "transactions",
     params(("gid" = String, Path, description = "The transaction's gid.")),
-    request_body = wire::Branch,
+    request_body = NewBranch,
     responses(
-        (status = 200, description = "Done, or taken.", body = wire::Transaction),
+        (status = 200, description = "Done, or taken.", body = AddedBranch),
         (status = 202, description = "Not known yet: ask again.", body = wire::Transaction),
         (status = 409, description = "The transaction is aborted, or not open.",
             body = wire::Problem, content_type = "application/problem+json"),
@@ -180,12 +184,52 @@ async fn add(
     _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
-    let branch: wire::Branch = body::json(request).await?;
-    let (is_taken, known) = api.transactions().add(&gid, branch).await?;
-    Ok(match is_taken {
-        true => Json(known).into_response(),
-        false => outcome(known),
-    })
+    let added = match NewBranch::read(request).await? {
+        NewBranch::Branch(branch) => match api.transactions().add(&gid, *branch).await? {
+            (true, known) => AddedBranch::Transaction(Box::new(known)),
+            (false, known) => return Ok(outcome(known)),
+        },
+        NewBranch::Session(branch) => match api.transactions().add_session(&gid, branch).await? {
+            AddedSession::Ready(session) => AddedBranch::Session(session),
+            AddedSession::NotTaken(known) => return Ok(outcome(*known)),
+        },
+    };
+    Ok(Json(added).into_response())
+}
+
+/// A branch that is added to an open transaction.
+#[derive(Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(untagged)]
+enum NewBranch {
+    Branch(Box<wire::Branch>),
+    Session(wire::SessionBranch),
+}
+
+impl NewBranch {
+    /// Looks at `kind` first, so that an error names the wrong field of the type that was meant.
+    async fn read(request: Request) -> Result<Self, Problem> {
+        #[derive(Deserialize)]
+        struct Kind {
+            kind: Option<String>,
+        }
+        let body = body::declared_json(request).await?;
+        match body::parse(&body) {
+            Ok(Kind { kind: Some(kind) }) if kind == "session" => {
+                body::parse(&body).map(Self::Session)
+            }
+            _ => body::parse(&body).map(Self::Branch),
+        }
+    }
+}
+
+/// For a session branch, its statements; for any other, the state of the transaction.
+#[derive(Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(untagged)]
+enum AddedBranch {
+    Transaction(Box<wire::Transaction>),
+    Session(wire::Session),
 }
 
 /// The transaction and the options of a command, as its address and query say.

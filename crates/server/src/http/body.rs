@@ -33,8 +33,13 @@ pub struct Bound(pub usize);
 /// # Errors
 /// What is wrong with the body. Nothing has happened.
 pub async fn json<T: DeserializeOwned>(request: Request) -> Result<T, Problem> {
+    parse(&declared_json(request).await?)
+}
+
+/// Reads a body that is declared as JSON, for [`parse`].
+pub(crate) async fn declared_json(request: Request) -> Result<Bytes, Problem> {
     check_content_type(&request)?;
-    parse(&bytes(request).await?)
+    bytes(request).await
 }
 
 /// Reads the body as a `T`, or returns `T::default()` if there is none.
@@ -173,7 +178,7 @@ fn check_content_type(request: &Request) -> Result<(), Problem> {
     Err(Problem::new(&codes::WRONG_CONTENT_TYPE, detail))
 }
 
-fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Problem> {
+pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Problem> {
     let malformed = |why| Problem::new(&codes::MALFORMED_JSON, why);
     let text = handfast_saga::text(bytes).map_err(malformed)?;
     // A list would be read as the values of the fields, in their order.

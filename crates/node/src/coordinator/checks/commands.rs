@@ -85,7 +85,8 @@ impl Rules {
         self.check_name("a branch name", &branch.name)?;
         let there = present.position(&branch.name);
         let at = there.unwrap_or(present.branches.len());
-        let mut planned = self.planned(present, at, &branch, now_ms)?;
+        let work = self.work(&present.gid, &branch, now_ms)?;
+        let mut planned = self.planned(present, at, &branch, work)?;
         if let Some(Planned { work: before, .. }) = there.map(|at| &present.plan.branches[at])
             && calls::is_same_message(before, &planned.work)
         {
@@ -93,6 +94,35 @@ impl Rules {
         }
         let wire::Branch { name, resource, .. } = branch;
         Ok(Branch { name, resource, planned })
+    }
+
+    /// A session branch that is added to an open transaction. `takes_sessions` is about its
+    /// resource.
+    pub(in crate::coordinator) fn add_session(
+        &self,
+        present: &Present,
+        wire::SessionBranch { name, resource, .. }: wire::SessionBranch,
+        takes_sessions: bool,
+    ) -> Result<Branch, Problem> {
+        self.check_name("a branch name", &name)?;
+        if !self.resources.contains_key(&resource) {
+            return Err(self.unknown_resource(&resource));
+        }
+        if !takes_sessions {
+            let detail = format!("`kind` is `session`, and the `resource` `{resource}` takes none");
+            let cure = "Name a resource that is PostgreSQL, MariaDB or MySQL.";
+            return Err(Problem::new(&codes::WRONG_WORK, detail).cure(cure));
+        }
+        if present.plan.terms.ask.is_some() {
+            let detail = "`kind` is `session`, and the transaction has `ask`, which goes with \
+                          steps and deliveries only";
+            let cure = "Leave `ask` out: deliveries are made if the session commits.";
+            return Err(Problem::new(&codes::BAD_ASK, detail).cure(cure));
+        }
+        let at = present.position(&name).unwrap_or(present.branches.len());
+        let branch = wire::Branch { name, resource, sql: Some(Vec::new()), ..Default::default() };
+        let planned = self.planned(present, at, &branch, Work::session())?;
+        Ok(Branch { name: branch.name, resource: branch.resource, planned })
     }
 
     /// Checks whether this node can run the branches of a saga.
@@ -119,9 +149,8 @@ impl Rules {
         present: &Present,
         at: usize,
         branch: &wire::Branch,
-        now_ms: u64,
+        work: Work,
     ) -> Result<Planned, Problem> {
-        let work = self.work(&present.gid, branch, now_ms)?;
         let mut branches = present.described(at);
         let mut branch = branch.clone();
         if branch.after.is_none() && plan::kind(&branch) == BranchKind::Step {

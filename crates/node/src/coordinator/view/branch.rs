@@ -56,6 +56,7 @@ fn place(view: &mut BranchView, known: &Known, plan: &Plan, at: Index) {
         Kind::Step => BranchKind::Step,
         Kind::Deliver => BranchKind::Deliver,
     };
+    view.session = planned.work.is_session();
     let name = |at: &Index| Some(known.branches.get(usize::from(*at))?.name.clone());
     view.after = planned.after.iter().filter_map(name).collect();
 }
@@ -73,6 +74,7 @@ pub(super) fn bare(name: &str, resource: &str, id: String, state: BranchState) -
         name: name.into(),
         resource: resource.into(),
         kind: BranchKind::Prepare,
+        session: false,
         after: Vec::new(),
         id,
         state: self::state(state),

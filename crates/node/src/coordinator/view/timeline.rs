@@ -348,6 +348,7 @@ fn planned(view: &wire::Transaction, plan: &Plan) -> String {
 
 fn place(view: &wire::Transaction, planned: &Planned, name: &str) -> String {
     let kind = match planned.kind {
+        Kind::Prepare if planned.work.is_session() => "session",
         Kind::Prepare => "prepare",
         Kind::Step => "step",
         Kind::Deliver => "deliver",
