@@ -17,5 +17,6 @@ mod run;
 mod saga;
 mod script;
 mod signature;
+mod sql_pages;
 mod template;
 mod testing;
