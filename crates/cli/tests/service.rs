@@ -7,14 +7,18 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use axum::http::{HeaderMap, Method};
+use handfast_client::signature::Verifier;
 use serde_json::Value;
 
-use crate::run;
+use crate::{ended, handfast, run};
 
 /// A service with rooms, one thread for each request.
 struct Service {
     /// Whether it remembers what was called.
     remembers: bool,
+    /// Checks the signatures of calls.
+    verifier: Option<Verifier>,
     free: Mutex<i64>,
     /// What became of a branch, by gid.
     seen: Mutex<BTreeMap<String, &'static str>>,
@@ -24,10 +28,14 @@ struct Service {
 
 impl Service {
     fn start(remembers: bool, free: i64) -> String {
+        Self::start_with(remembers, free, None)
+    }
+
+    fn start_with(remembers: bool, free: i64, verifier: Option<Verifier>) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let (free, seen, payments) = (Mutex::new(free), Mutex::default(), Mutex::default());
-        let service = Self { remembers, free, seen, payments };
+        let service = Self { remembers, verifier, free, seen, payments };
         let service = Arc::new(service);
         std::thread::spawn(move || {
             for stream in listener.incoming() {
@@ -56,6 +64,7 @@ impl Service {
         let gid = headers.get("handfast-transaction").cloned().unwrap_or_default();
         let (status, body) = match first.split(' ').next().unwrap() {
             "get" => (200, format!("{{\"free\":{}}}", self.free.lock().unwrap())),
+            _ if !self.is_signed(&first, &headers, &body) => (401, String::new()),
             "post" if first.contains("/payments") => self.pay(headers.get("idempotency-key"), body),
             "post" if body == br#"{"room":7}"# => self.book(gid),
             "delete" => self.give_back(gid),
@@ -64,6 +73,14 @@ impl Service {
         let head = format!("HTTP/1.1 {status} X\r\nconnection: close\r\n");
         let answer = format!("{head}content-length: {}\r\n\r\n{body}", body.len());
         stream.write_all(answer.as_bytes()).unwrap();
+    }
+
+    fn is_signed(&self, line: &str, headers: &BTreeMap<String, String>, body: &[u8]) -> bool {
+        let Some(verifier) = &self.verifier else { return true };
+        let words: Vec<&str> = line.split(' ').collect();
+        let method: Method = words[0].to_uppercase().parse().unwrap();
+        let headers = headers.iter().map(|(name, is)| (name.parse().unwrap(), is.parse().unwrap()));
+        verifier.verify(&headers.collect::<HeaderMap>(), &method, words[1], body).is_ok()
     }
 
     fn book(&self, gid: String) -> (u16, String) {
@@ -127,6 +144,28 @@ fn a_good_service_exits_with_0() {
     assert_eq!(code, 0, "{rows:#}{err}");
     assert_eq!(rows.as_array().unwrap().len(), 8);
     assert_eq!(verdict(&rows, "do and undo at the same time"), "holds");
+}
+
+#[test]
+fn a_service_that_checks_signatures_gets_them_or_the_cure_is_told() {
+    const SECRET: &str = "0123456789abcdef";
+    let url = Service::start_with(true, 5, Some(Verifier::new(SECRET))) + "/base";
+    let mut file = tempfile::NamedTempFile::new().unwrap();
+    writeln!(file, "{SECRET}").unwrap();
+    let calls = ["--do", "POST /rooms?a=1", "--undo", "DELETE /rooms", "--body", "{\"room\":7}"];
+    for (flags, expected, said) in [
+        (&["--signing-secret-file", file.path().to_str().unwrap()][..], 0, ""),
+        (&["--signing-secret-env", "RIGHT"], 0, ""),
+        (&[], 2, "if it checks signatures, give --signing-secret-file"),
+        (&["--signing-secret-env", "WRONG"], 2, "the same signing secret"),
+        (&["--signing-secret-env", SECRET], 2, "must be the name of a variable"),
+    ] {
+        let mut command = handfast(&[&["check", "service", &url], &calls[..], flags].concat());
+        command.env("RIGHT", SECRET).env("WRONG", "fedcba9876543210");
+        let (code, out, err) = ended(command.output().unwrap());
+        assert_eq!(code, expected, "{flags:?}: {out}{err}");
+        assert!(err.contains(said) && !err.contains(SECRET), "{flags:?}: {err}");
+    }
 }
 
 #[test]

@@ -77,14 +77,41 @@ pub fn verify(
     if apart > tolerance.as_secs() {
         return Err(BadSignature::Stale(apart));
     }
+    let code = code(secret, signature.seconds, headers, method, path, body)?;
+    code.verify_slice(&signature.code).map_err(|_| BadSignature::Wrong)
+}
+
+/// Signs a request that has the other headers of a call, as a node does.
+#[cfg(feature = "testing")]
+pub(crate) fn sign<B>(
+    secret: &[u8],
+    request: &mut hyper::Request<B>,
+    body: &[u8],
+) -> Result<(), BadCall> {
+    let seconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
+    let code = code(secret, seconds, request.headers(), request.method(), path, body)?;
+    let value = format!("t={seconds},v1={}", hex(&code.finalize().into_bytes()));
+    request.headers_mut().insert(SIGNATURE, value.try_into().expect("it is visible ASCII"));
+    Ok(())
+}
+
+fn code(
+    secret: &[u8],
+    seconds: u64,
+    headers: &HeaderMap,
+    method: &Method,
+    path: &str,
+    body: &[u8],
+) -> Result<Hmac<Sha256>, BadCall> {
     let mut code = Hmac::<Sha256>::new_from_slice(secret).expect("a key may have any length");
-    code.update(format!("{}\n{method}\n{path}\n", signature.seconds).as_bytes());
+    code.update(format!("{seconds}\n{method}\n{path}\n").as_bytes());
     for name in [TRANSACTION, BRANCH, CALL, ATTEMPT] {
         code.update(one(headers, name)?.as_bytes());
         code.update(b"\n");
     }
     code.update(hex(&Sha256::digest(body)).as_bytes());
-    code.verify_slice(&signature.code).map_err(|_| BadSignature::Wrong)
+    Ok(code)
 }
 
 /// Verifies the calls that a service receives. Its secrets are never printed.

@@ -66,6 +66,12 @@ pub struct CheckService {
     /// A file with the bearer token that the service needs.
     #[arg(long, value_name = "FILE")]
     pub token_file: Option<PathBuf>,
+    /// A file with the secret with which the service checks signatures. Calls are signed with it.
+    #[arg(long, value_name = "FILE", conflicts_with = "key")]
+    pub signing_secret_file: Option<PathBuf>,
+    /// The name of an environment variable with that secret, instead of a file.
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["key", "signing_secret_file"])]
+    pub signing_secret_env: Option<String>,
     /// Longest time for one call.
     #[arg(long, value_name = "MS", default_value_t = 10_000)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=600_000))]

@@ -1,17 +1,23 @@
 //! `handfast check service`: tests whether a service can handle every call that Handfast may make,
 //! or with `--key`, whether it handles its own idempotency keys.
 
-use std::{fmt, path::Path, time::Duration};
+use std::{
+    fmt,
+    path::Path,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
 
 use handfast_client::{
     Call,
     testing::{
-        Answer, Services, Unanswered,
+        Answer, Request, Services, Unanswered,
         key::{self, Caller, Keyed},
         service::{self, Case, Verdict},
     },
     wire::Branch,
 };
+use handfast_participants::Secret;
 use serde_json::{Value, json};
 
 use crate::{
@@ -39,11 +45,7 @@ pub async fn run(args: CheckService, output: &Output) -> Result<Exit, Failure> {
         return Err(Failure::new(Exit::Usage, format!("failed to read the state: {unread:?}")));
     }
     let cases = match tested {
-        Tested::Branch(branch) => {
-            let call = |request| services.call(request);
-            let cases = service::check(&branch, &None, call, state).await;
-            cases.map_err(|unfit| Failure::new(Exit::Usage, unfit.0))?
-        }
+        Tested::Branch(branch) => check_branch(&branch, &services, &args, state).await?,
         Tested::Key(keyed) => {
             let other = client(&args, args.keyed.other_token_file.as_deref())?;
             let send = async |call: Call, caller| match caller {
@@ -60,6 +62,51 @@ pub async fn run(args: CheckService, output: &Output) -> Result<Exit, Failure> {
     Ok(exit(&cases))
 }
 
+async fn check_branch(
+    branch: &Branch,
+    services: &Services,
+    args: &CheckService,
+    state: impl AsyncFn() -> State,
+) -> Result<Vec<Case>, Failure> {
+    let (kept_out, let_in) = (AtomicBool::new(false), AtomicBool::new(false));
+    let call = async |request: Request| {
+        let answer = services.call(request).await?;
+        if answer.status == 401 { &kept_out } else { &let_in }.store(true, Relaxed);
+        Ok(answer)
+    };
+    let cases = service::check(branch, &None, call, state).await;
+    let cases = cases.map_err(|unfit| Failure::new(Exit::Usage, unfit.0))?;
+    if !kept_out.load(Relaxed) || let_in.load(Relaxed) {
+        return Ok(cases);
+    }
+    let cure = match args.signing_secret_file.is_some() || args.signing_secret_env.is_some() {
+        true => "check that it has the same signing secret and the right time",
+        false => "if it checks signatures, give --signing-secret-file or --signing-secret-env",
+    };
+    let why = format!(
+        "the service answers every call with 401, so nothing was tested: {cure}; if it needs a \
+         token, give that with --token-file"
+    );
+    Err(Failure::new(Exit::Usage, why))
+}
+
+/// The secret, read as a node reads it.
+fn signing_secret(args: &CheckService) -> Result<Option<String>, Failure> {
+    let read = match (&args.signing_secret_file, &args.signing_secret_env) {
+        (Some(file), _) => {
+            Secret::File(file.clone()).read().map_err(|why| format!("--signing-secret-file: {why}"))
+        }
+        // Without the name: somebody may have given the secret in its place.
+        (None, Some(name)) => {
+            std::env::var(name).ok().filter(|text| !text.is_empty()).ok_or_else(|| {
+                "--signing-secret-env must be the name of a variable that holds the secret".into()
+            })
+        }
+        (None, None) => return Ok(None),
+    };
+    read.map(Some).map_err(|why| Failure::new(Exit::Usage, why))
+}
+
 /// What is tested.
 enum Tested {
     /// The calls of Handfast.
@@ -70,7 +117,10 @@ enum Tested {
 
 fn client(args: &CheckService, token_file: Option<&Path>) -> Result<Services, Failure> {
     let services = Services::new()?.at(SERVICE, &args.url)?;
-    let services = services.within(Duration::from_millis(args.call_ms));
+    let mut services = services.within(Duration::from_millis(args.call_ms));
+    if let Some(secret) = signing_secret(args)? {
+        services = services.signing_secret(secret);
+    }
     Ok(match token_file {
         Some(file) => services.token(&token(file)?)?,
         None => services,

@@ -15,6 +15,7 @@ use crate::{
     barrier::{ANSWER_BYTES_MAX, CallKind},
     http::{Pool, chain, seconds},
     link::{address, bearer, pool},
+    signature::sign,
     wire::Call,
 };
 
@@ -119,6 +120,7 @@ pub struct Services {
     bases: BTreeMap<String, String>,
     /// Marked sensitive, so that it is not printed.
     authorization: Option<HeaderValue>,
+    secret: Option<Vec<u8>>,
     within: Duration,
 }
 
@@ -129,7 +131,7 @@ impl Services {
     /// TLS cannot be set up.
     pub fn new() -> Result<Self, Error> {
         let (bases, authorization, within) = (BTreeMap::new(), None, WITHIN);
-        Ok(Self { pool: pool(None)?, bases, authorization, within })
+        Ok(Self { pool: pool(None)?, bases, authorization, secret: None, within })
     }
 
     /// Sets the address of a resource's service, such as `http://host:port/base`.
@@ -150,6 +152,12 @@ impl Services {
         Ok(self)
     }
 
+    /// Signs each [`call`](Self::call) with this secret, as a node does.
+    pub fn signing_secret(mut self, secret: impl Into<Vec<u8>>) -> Self {
+        self.secret = Some(secret.into());
+        self
+    }
+
     /// The maximum time for one call. Default 10 s.
     pub fn within(mut self, within: Duration) -> Self {
         self.within = within;
@@ -163,7 +171,7 @@ impl Services {
     pub async fn call(&self, request: Request) -> Result<Answer, Unanswered> {
         let Request { resource, method, path, body, .. } = &request;
         let headers = request.headers().map_err(Unanswered::NotSent)?;
-        self.send(resource, method, path, body.as_ref(), headers).await
+        self.send(resource, method, path, body.as_ref(), headers, self.secret.as_deref()).await
     }
 
     /// Sends a `GET` to a service, without the headers of a branch.
@@ -171,7 +179,7 @@ impl Services {
     /// # Errors
     /// As [`call`](Self::call).
     pub async fn look(&self, resource: &str, path: &str) -> Result<Answer, Unanswered> {
-        self.send(resource, "GET", path, None, HeaderMap::new()).await
+        self.send(resource, "GET", path, None, HeaderMap::new(), None).await
     }
 
     /// Sends a request to a service as it is, without the headers of a branch.
@@ -181,7 +189,7 @@ impl Services {
     pub async fn request(&self, resource: &str, request: &Call) -> Result<Answer, Unanswered> {
         let (method, path) = request.call.trim().split_once(' ').unwrap_or_default();
         let headers = sendable(texts(&request.headers)).map_err(Unanswered::NotSent)?;
-        self.send(resource, method, path.trim(), request.body.as_ref(), headers).await
+        self.send(resource, method, path.trim(), request.body.as_ref(), headers, None).await
     }
 
     async fn send(
@@ -191,6 +199,7 @@ impl Services {
         path: &str,
         body: Option<&Value>,
         headers: HeaderMap,
+        secret: Option<&[u8]>,
     ) -> Result<Answer, Unanswered> {
         let base = self.bases.get(resource);
         let nowhere = || Unanswered::NotSent(format!("no address is given for `{resource}`"));
@@ -207,8 +216,11 @@ impl Services {
             }
         }
         let bytes = body.map_or_else(Bytes::new, |body| body.to_string().into());
-        let request = request.body(Full::new(bytes));
-        let request = request.map_err(|e| Unanswered::NotSent(e.to_string()))?;
+        let request = request.body(Full::new(bytes.clone()));
+        let mut request = request.map_err(|e| Unanswered::NotSent(e.to_string()))?;
+        if let Some(secret) = secret {
+            sign(secret, &mut request, &bytes).map_err(|e| Unanswered::NotSent(e.to_string()))?;
+        }
         let exchange = async {
             let answer = self.pool.request(request).await.map_err(|e| match e.is_connect() {
                 true => Unanswered::NotSent(chain(&e)),
