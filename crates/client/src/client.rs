@@ -84,6 +84,13 @@ impl Handfast {
         Self::new(Link { timeout, ..self.link.clone() })
     }
 
+    /// The same client for work within a trace. Its requests have this W3C `traceparent`, so the
+    /// calls of its transactions continue the trace. A value that is no valid header is left out.
+    pub fn with_traceparent(&self, traceparent: &str) -> Self {
+        let link = Link { traceparent: traceparent.try_into().ok(), ..self.link.clone() };
+        Self { link, locks: self.locks.clone() }
+    }
+
     /// A transaction with a gid chosen by the caller. The same gid with the same content is the
     /// same transaction, also after a crash of the client or the node.
     pub fn transaction(&self, gid: impl Into<String>) -> Transaction {
@@ -186,6 +193,12 @@ impl Handfast {
     /// # Errors
     /// The transaction did not start, so nothing of it can happen.
     pub async fn begin(&self, begin: &BeginTransaction) -> Result<Outcome, Error> {
+        let (gid, call) = self.send_begin(begin).await;
+        self.outcome_of(&gid, call)
+    }
+
+    /// Returns the gid, and the node's answer.
+    pub(crate) async fn send_begin(&self, begin: &BeginTransaction) -> (String, Call) {
         let mut begin = begin.clone();
         let gid = begin.gid.get_or_insert_with(|| uuid::Uuid::now_v7().to_string()).clone();
         let path = "/v1/transactions".into();
@@ -193,7 +206,7 @@ impl Handfast {
             .link
             .call_within(Method::POST, path, Some(json(&begin)), until_decided(&begin))
             .await;
-        self.outcome_of(&gid, call)
+        (gid, call)
     }
 
     /// Turns the answer to a call that may have changed a transaction into a result. It is an error
@@ -225,7 +238,7 @@ impl Handfast {
         }
     }
 
-    fn unknown(&self, gid: &str, why: String) -> Unknown {
+    pub(crate) fn unknown(&self, gid: &str, why: String) -> Unknown {
         Unknown { gid: gid.into(), ask_at: self.ask_at(gid), why, transaction: None }
     }
 

@@ -47,6 +47,7 @@ pub(crate) struct Ask {
     /// The maximum time for all attempts, including the waits between them. Zero means one round.
     patience: Duration,
     is_repeatable: bool,
+    traceparent: Option<header::HeaderValue>,
 }
 
 impl Ask {
@@ -57,7 +58,11 @@ impl Ask {
         attempt: Duration,
         patience: Duration,
     ) -> Self {
-        Self { method, path, body, attempt, patience, is_repeatable: true }
+        Self { method, path, body, attempt, patience, is_repeatable: true, traceparent: None }
+    }
+
+    pub fn traced(self, traceparent: Option<header::HeaderValue>) -> Self {
+        Self { traceparent, ..self }
     }
 
     /// Sends the request again only while it is certain that no node has acted on it.
@@ -198,6 +203,9 @@ impl Transport {
         let mut request = Request::builder().method(ask.method.clone()).uri(uri);
         if let Some(value) = &self.authorization {
             request = request.header(header::AUTHORIZATION, value);
+        }
+        if let Some(value) = &ask.traceparent {
+            request = request.header("traceparent", value);
         }
         if ask.body.is_some() {
             request = request.header(header::CONTENT_TYPE, "application/json");

@@ -32,6 +32,7 @@
 mod backoff;
 mod backup;
 pub mod barrier;
+mod block;
 mod client;
 mod cluster;
 pub mod decider;
@@ -57,6 +58,7 @@ pub mod projection;
 #[cfg(any(feature = "idempotency-redis", feature = "locks-redis"))]
 mod redis_server;
 mod saga;
+pub mod session;
 mod shard;
 #[cfg(feature = "signature")]
 pub mod signature;
@@ -68,6 +70,7 @@ mod transaction;
 mod undo;
 
 pub use backup::Backup;
+pub use block::Ran;
 pub use client::Handfast;
 pub use event::Events;
 pub use group::{Group, Worker};

@@ -92,7 +92,8 @@ impl Builder {
             Some(service) => service,
             None => Carrier::Network(pool(self.ca_file)?.into()),
         };
-        Ok(Link { transport: Transport::new(carrier, bases, authorization), timeout: self.timeout })
+        let transport = Transport::new(carrier, bases, authorization);
+        Ok(Link { transport, timeout: self.timeout, traceparent: None })
     }
 }
 
@@ -128,6 +129,7 @@ pub(crate) fn address(url: &str) -> Result<String, Error> {
 pub(crate) struct Link {
     pub transport: Arc<Transport>,
     pub timeout: Duration,
+    pub traceparent: Option<HeaderValue>,
 }
 
 impl Link {
@@ -153,7 +155,7 @@ impl Link {
         body: Option<Bytes>,
         patience: Duration,
     ) -> Call {
-        self.transport.call(&Ask::new(method, path, body, self.attempt(), patience)).await
+        self.send(Ask::new(method, path, body, self.attempt(), patience)).await
     }
 
     /// A call that could do something else the second time. It is repeated only while it is certain
@@ -165,7 +167,7 @@ impl Link {
         body: Option<Bytes>,
         patience: Duration,
     ) -> Call {
-        self.transport.call(&Ask::new(method, path, body, self.attempt(), patience).once()).await
+        self.send(Ask::new(method, path, body, self.attempt(), patience).once()).await
     }
 
     /// A call for which the node itself needs up to `own` before it answers.
@@ -178,7 +180,11 @@ impl Link {
     ) -> Call {
         let attempt = own.saturating_add(self.attempt());
         let patience = own.saturating_add(self.timeout);
-        self.transport.call(&Ask::new(method, path, body, attempt, patience)).await
+        self.send(Ask::new(method, path, body, attempt, patience)).await
+    }
+
+    async fn send(&self, ask: Ask) -> Call {
+        self.transport.call(&ask.traced(self.traceparent.clone())).await
     }
 
     /// The maximum time for one attempt of a request that is answered at once.

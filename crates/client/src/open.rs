@@ -56,8 +56,18 @@ impl Open {
         handfast: Handfast,
         begin: &BeginTransaction,
     ) -> Result<Self, NotDone> {
+        let outcome = handfast.begin(begin).await?;
+        Self::of(handfast, begin, outcome)
+    }
+
+    /// The open transaction, if that is what the node has answered to `begin`.
+    pub(crate) fn of(
+        handfast: Handfast,
+        begin: &BeginTransaction,
+        outcome: Outcome,
+    ) -> Result<Self, NotDone> {
         let timeout_ms = begin.timeout_ms.unwrap_or(crate::client::TRANSACTION_TIMEOUT_MS);
-        match handfast.begin(begin).await? {
+        match outcome {
             Outcome::Unknown(Unknown { gid, transaction: Some(_), .. }) => {
                 Ok(Self { handfast, gid, timeout_ms })
             }
@@ -112,6 +122,24 @@ impl Open {
     /// Adds a branch that is given as a wire type.
     pub fn add(&self, branch: Branch) -> Adding<'_> {
         Adding { open: self, branch }
+    }
+
+    /// Adds a session branch, and returns the statements to send for it. This is for drivers that
+    /// [`join`](Self::join) does not take; `docs/reference/sessions.md` has the rules.
+    ///
+    /// # Errors
+    /// The node has not handed out the branch. [`NotDone`] says why.
+    pub async fn session(&self, branch: &str, resource: &str) -> Result<wire::Session, NotDone> {
+        let Self { handfast, gid, .. } = self;
+        let path = format!("/v1/transactions/{}/branches", escape(gid));
+        let body = Some(json(&wire::SessionBranch::new(branch, resource)));
+        let within = Duration::from_millis(self.timeout_ms);
+        let call = handfast.link.call_within(Method::POST, path, body, within).await;
+        let answer = call.last.as_ref().ok().filter(|answer| answer.status == 200);
+        match answer.and_then(|answer| serde_json::from_slice(&answer.body).ok()) {
+            Some(session) => Ok(session),
+            None => Err(NotDone::of(handfast.outcome_of(gid, call)?)),
+        }
     }
 
     /// Commits the transaction: the branches that prepare do so now, and their votes decide it. If

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::{
-    Error, Handfast, NotDone, Open, Outcome, Value,
+    Error, Handfast, NotDone, Open, Outcome, Ran, Value,
     wire::{AckWhen, Ask, BeginTransaction, Branch, Call, Decide, KeyOp, Message, Statement, Wait},
 };
 
@@ -187,6 +187,24 @@ impl Transaction {
     pub async fn open(mut self) -> Result<Open, NotDone> {
         self.begin.open = true;
         Open::begin(self.handfast, &self.begin).await
+    }
+
+    /// Opens the transaction, runs `block` in it, and commits if the block returns `Ok`; otherwise
+    /// it aborts. The block adds branches, such as [sessions](crate::session).
+    ///
+    /// Of all runs under one gid, only the first enters its block. Any other waits for the first
+    /// one's outcome, at most for the client's timeout, and returns that.
+    ///
+    /// If the future is dropped, or the block panics, the transaction is aborted in the background,
+    /// unless it is decided already.
+    ///
+    /// # Errors
+    /// The transaction did not start, and the block did not run.
+    pub async fn run_with<T, E>(
+        self,
+        block: impl AsyncFnOnce(&Open) -> Result<T, E>,
+    ) -> Result<Ran<T, E>, Error> {
+        crate::block::run(self.handfast, self.begin, block).await
     }
 
     /// Prepares a two-phase message. Its deliveries are made if and only if the local transaction

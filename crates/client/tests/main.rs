@@ -4,6 +4,7 @@
 mod addresses;
 mod ask;
 mod barrier;
+mod block;
 mod decider;
 mod event;
 mod fence;

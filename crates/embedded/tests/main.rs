@@ -4,6 +4,7 @@
 mod both_ways;
 mod life;
 mod service;
+mod sessions;
 mod settings;
 
 use handfast_client::{
