@@ -1,0 +1,85 @@
+//! A command of the suite, and its stops.
+
+use std::time::Duration;
+
+use handfast_client::wire::{Branch, RawJson};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::Result;
+
+/// The fields of all commands; each has some of them.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Command {
+    pub op: String,
+    stops: Vec<String>,
+    pub timeout_ms: Option<u64>,
+    pub traceparent: Option<String>,
+    pub gid: Option<String>,
+    pub name: String,
+    pub input: Option<Value>,
+    pub branches: Vec<Branch>,
+    deadline_ms: u64,
+    pub joins: Vec<Join>,
+    pub swallow: bool,
+    pub fail: bool,
+    pub database: String,
+    pub sql: Vec<String>,
+    pub ask: Ask,
+    pub resource: String,
+    #[serde(rename = "type")]
+    pub message_type: String,
+    pub data: Value,
+    pub ttl_ms: u64,
+    pub wait_ms: u64,
+    pub until_lost: bool,
+    pub stream: String,
+    pub events: Vec<Event>,
+    pub count: usize,
+    pub group: String,
+    pub fail_once: bool,
+    pub until: u64,
+    pub secret: String,
+}
+
+#[derive(Deserialize)]
+pub struct Join {
+    pub resource: String,
+    pub database: String,
+    pub sql: Vec<String>,
+}
+
+#[derive(Default, Deserialize)]
+pub struct Ask {
+    pub resource: String,
+    pub call: String,
+}
+
+#[derive(Deserialize)]
+pub struct Event {
+    pub id: Option<String>,
+    #[serde(rename = "type")]
+    pub event_type: String,
+    pub data: RawJson,
+}
+
+impl Command {
+    pub fn deadline(&self) -> Duration {
+        Duration::from_millis(self.deadline_ms)
+    }
+
+    /// Waits for the suite, if it has asked for this stop.
+    pub async fn stop(&self, name: &str) -> Result<()> {
+        if self.stops.iter().any(|stop| stop == name) {
+            println!("{}", json!({ "at": name }));
+            read_line().await?.ok_or("the input has ended")?;
+        }
+        Ok(())
+    }
+}
+
+/// In another thread, so that renewals go on.
+pub async fn read_line() -> Result<Option<String>> {
+    Ok(tokio::task::spawn_blocking(|| std::io::stdin().lines().next().transpose()).await??)
+}

@@ -1,0 +1,60 @@
+//! The Rust client's program for the conformance suite. `sdks/conformance/README.md` says what it
+//! must do.
+
+mod command;
+mod database;
+mod events;
+mod service;
+mod transactions;
+
+use std::{env, time::Duration};
+
+use handfast_client::{Error, Handfast};
+use serde_json::json;
+
+use self::{command::Command, database::Pools};
+
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+type Result<T, E = Failure> = std::result::Result<T, E>;
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<()> {
+    let hf = Handfast::builder(&env::var("HANDFAST_URL")?).token(env::var("HANDFAST_TOKEN")?);
+    let (hf, pools) = (hf.build()?, Pools::default());
+    while let Some(line) = command::read_line().await? {
+        println!("{}", run(hf.clone(), &pools, &line).await.unwrap_or_else(|error| told(&error)));
+    }
+    Ok(())
+}
+
+async fn run(mut hf: Handfast, pools: &Pools, line: &str) -> Result<String> {
+    let command: Command = serde_json::from_str(line)?;
+    if let Some(ms) = command.timeout_ms {
+        hf = hf.with_timeout(Duration::from_millis(ms));
+    }
+    if let Some(traceparent) = &command.traceparent {
+        hf = hf.with_traceparent(traceparent);
+    }
+    let result = match command.op.as_str() {
+        "submit" => transactions::submit(&hf, &command).await,
+        "saga" => transactions::saga(&hf, &command).await,
+        "session" => transactions::session(&hf, pools, &command).await,
+        "outbox" => transactions::outbox(&hf, pools, &command).await,
+        "lock" => transactions::lock(&hf, pools, &command).await,
+        "append" => events::append(&hf, &command).await,
+        "project" => events::project(&hf, pools, &command).await,
+        "serve" => service::serve(hf, pools, &command).await,
+        // As text, because a `Value` would round the numbers in events.
+        "follow" => return events::follow(&hf, &command).await,
+        "consume" => return events::consume(&hf, &command).await,
+        other => Err(format!("there is no command `{other}`").into()),
+    };
+    Ok(result?.to_string())
+}
+
+fn told(error: &Failure) -> String {
+    match error.downcast_ref::<Error>().and_then(Error::problem) {
+        Some(problem) => json!({ "error": problem.code }).to_string(),
+        None => json!({ "error": "other", "message": error.to_string() }).to_string(),
+    }
+}

@@ -1,0 +1,103 @@
+//! A service with signatures, the barrier and idempotency keys.
+
+use axum::{
+    Extension, Json, Router,
+    http::StatusCode,
+    response::{IntoResponse, Response},
+    routing::{get, post},
+};
+use handfast_client::{
+    Handfast,
+    barrier::{self, Call, Settled, Verdict},
+    idempotency::{Idempotency, Node},
+    signature::{Signed, Verifier},
+    wire::RawJson,
+};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::net::TcpListener;
+
+use crate::{
+    Failure, Result,
+    command::Command,
+    database::{Pool, Pools, either, execute},
+};
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Body {
+    sql: Vec<String>,
+    refuse: bool,
+    output: RawJson,
+}
+
+pub async fn serve(hf: Handfast, pools: &Pools, command: &Command) -> Result<Value> {
+    let pool = pools.with(&command.database, barrier::schema).await?;
+    let routes = Router::new()
+        .route("/do", post(step))
+        .route("/undo", post(step))
+        .route("/ask", get(ask))
+        .route("/keyed", post(keyed).layer(Idempotency::new(Node::new(hf, "conformance"))))
+        .layer(Extension(pool))
+        .with_state(Verifier::new(command.secret.as_str()));
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let port = listener.local_addr()?.port();
+    tokio::spawn(axum::serve(listener, routes).into_future());
+    Ok(json!({ "port": port }))
+}
+
+async fn step(
+    Extension(pool): Extension<Pool>,
+    call: Call,
+    Signed(body): Signed,
+) -> Result<Settled, Failed> {
+    let body: Body = serde_json::from_slice(&body)?;
+    let answer = serde_json::to_vec(&body.output)?;
+    let verdict = if body.refuse { Verdict::Refused(answer) } else { Verdict::Done(answer) };
+    either!(pool, pool => {
+        let mut tx = pool.begin().await?;
+        let settled = barrier::run(&call, &mut tx, async |db| -> Result<Verdict, Failed> {
+            execute!(db, body.sql);
+            Ok(verdict)
+        });
+        let settled = settled.await?;
+        tx.commit().await?;
+        Ok(settled)
+    })
+}
+
+async fn ask(Extension(pool): Extension<Pool>, call: Call, _: Signed) -> Result<Settled, Failed> {
+    either!(pool, pool => {
+        let mut tx = pool.begin().await?;
+        let settled = barrier::ask(&call, &mut tx).await?;
+        tx.commit().await?;
+        Ok(settled)
+    })
+}
+
+async fn keyed(
+    Extension(pool): Extension<Pool>,
+    Json(body): Json<Body>,
+) -> Result<(StatusCode, Json<Value>), Failed> {
+    either!(pool, pool => {
+        let mut tx = pool.begin().await?;
+        execute!(tx, body.sql);
+        tx.commit().await?;
+    });
+    Ok((StatusCode::CREATED, Json(json!({ "nonce": uuid::Uuid::now_v7().to_string() }))))
+}
+
+/// Any error: answered with 500, so that the call is repeated.
+struct Failed(Failure);
+
+impl<E: std::error::Error + Send + Sync + 'static> From<E> for Failed {
+    fn from(error: E) -> Self {
+        Self(error.into())
+    }
+}
+
+impl IntoResponse for Failed {
+    fn into_response(self) -> Response {
+        (StatusCode::INTERNAL_SERVER_ERROR, self.0.to_string()).into_response()
+    }
+}

@@ -1,0 +1,179 @@
+//! Transactions, sagas, sessions, the outbox and locks.
+
+use std::time::Duration;
+
+use handfast_client::{
+    Handfast, Message, NotDone, Open, Outcome, Transaction, barrier,
+    fence::{self, Fence},
+    lock::system::NotGranted,
+    wire::{BeginTransaction, BranchKind, RunSaga},
+};
+use serde_json::{Map, Value, json};
+
+use crate::{
+    Result,
+    command::{Command, Join},
+    database::{Pool, Pools, either, execute},
+};
+
+/// How long the suite's sagas may take.
+const SAGA: Duration = Duration::from_secs(5);
+
+pub async fn submit(hf: &Handfast, command: &Command) -> Result<Value> {
+    let begin = BeginTransaction {
+        gid: command.gid.clone(),
+        input: command.input.clone(),
+        branches: command.branches.clone(),
+        ..BeginTransaction::default()
+    };
+    Ok(told(&hf.begin(&begin).await?))
+}
+
+pub async fn saga(hf: &Handfast, command: &Command) -> Result<Value> {
+    let (gid, input) = (command.gid.clone(), command.input.clone());
+    let run = RunSaga { gid, input, ..RunSaga::default() };
+    Ok(told(&hf.sagas().run(&command.name, &run, SAGA).await?))
+}
+
+pub async fn session(hf: &Handfast, pools: &Pools, command: &Command) -> Result<Value> {
+    let block = async |open: &Open| -> Result<()> {
+        command.stop("opened").await?;
+        // As in the other languages, the branches are prepared when the block ends.
+        let (mut postgres, mut mysql) = (Vec::new(), Vec::new());
+        for join in &command.joins {
+            let name = &join.resource;
+            match pools.of(&join.database)? {
+                Pool::Postgres(pool) => {
+                    let mut db = open.join(name, name, &pool).await?;
+                    work(command, join, async |sql| {
+                        execute!(db, [sql]);
+                        Ok(())
+                    })
+                    .await?;
+                    postgres.push(db);
+                }
+                Pool::Mysql(pool) => {
+                    let mut db = open.join(name, name, &pool).await?;
+                    work(command, join, async |sql| {
+                        execute!(db, [sql]);
+                        Ok(())
+                    })
+                    .await?;
+                    mysql.push(db);
+                }
+            }
+        }
+        for branch in &command.branches {
+            open.add(branch.clone()).await?;
+        }
+        command.stop("worked").await?;
+        if command.fail {
+            return Err("the block fails".into());
+        }
+        for db in postgres {
+            db.prepare().await?;
+        }
+        for db in mysql {
+            db.prepare().await?;
+        }
+        Ok(())
+    };
+    let ran = transaction(hf, command).run_with(block).await?;
+    let mut told = told(&ran.outcome);
+    told["ran"] = ran.returned.is_some().into();
+    Ok(told)
+}
+
+async fn work(
+    command: &Command,
+    join: &Join,
+    mut run: impl AsyncFnMut(&str) -> Result<()>,
+) -> Result<()> {
+    command.stop(&format!("joined:{}", join.resource)).await?;
+    for sql in &join.sql {
+        run(sql).await.or_else(|error| if command.swallow { Ok(()) } else { Err(error) })?;
+    }
+    Ok(())
+}
+
+pub async fn outbox(hf: &Handfast, pools: &Pools, command: &Command) -> Result<Value> {
+    let pool = pools.with(&command.database, barrier::schema).await?;
+    let message = Message::new(&command.message_type, command.data.clone());
+    let message = transaction(hf, command).message("message", &command.resource, message);
+    let open = match message.ask(&command.ask.resource, command.ask.call.as_str()).prepare().await {
+        Ok(open) => open,
+        Err(NotDone::Aborted(abort)) => return Ok(told(&Outcome::Aborted(*abort))),
+        Err(NotDone::Committed(done)) => return Ok(told(&Outcome::Committed(*done))),
+        Err(NotDone::Unknown(unknown)) => return Ok(told(&Outcome::Unknown(*unknown))),
+        Err(NotDone::Error(error)) => return Err(error.into()),
+        Err(other) => return Err(other.into()),
+    };
+    command.stop("opened").await?;
+    // After any other error the local outcome is not known here, and the node asks for it.
+    let commits = either!(pool, pool => {
+        let mut tx = pool.begin().await?;
+        match barrier::mark(open.gid(), &mut tx).await {
+            Err(barrier::Error::Marked) => true,
+            Err(barrier::Error::Late) => false,
+            marked => {
+                marked?;
+                execute!(tx, &command.sql);
+                command.stop("worked").await?;
+                if command.fail { tx.rollback().await? } else { tx.commit().await? }
+                !command.fail
+            }
+        }
+    });
+    Ok(told(&if commits { open.submit().await? } else { open.abort("rolled back").await? }))
+}
+
+pub async fn lock(hf: &Handfast, pools: &Pools, command: &Command) -> Result<Value> {
+    let pool = pools.with(&command.database, fence::schema).await?;
+    let [ttl, wait] = [command.ttl_ms, command.wait_ms].map(Duration::from_millis);
+    let lease = match hf.lock(&command.name).ttl(ttl).wait(wait).acquire().await {
+        Err(NotGranted::Held(_)) => return Ok(json!({ "error": "lock_held" })),
+        Err(NotGranted::Failed(error)) => return Err(error.into()),
+        granted => granted?,
+    };
+    command.stop("held").await?;
+    if command.until_lost {
+        lease.lost().await;
+    }
+    let wrote = either!(pool, pool => {
+        let mut tx = pool.begin().await?;
+        match fence::guard(&Fence::new(&command.name, lease.token()), &mut *tx).await {
+            Err(fence::Error::FencedOff(_)) => false,
+            guarded => {
+                guarded?;
+                execute!(tx, &command.sql);
+                tx.commit().await?;
+                true
+            }
+        }
+    });
+    let (token, lost) = (lease.token(), !lease.is_held());
+    if !lost {
+        lease.release().await?;
+    }
+    Ok(json!({ "token": token, "lost": lost, "wrote": wrote }))
+}
+
+fn transaction(hf: &Handfast, command: &Command) -> Transaction {
+    let named = command.gid.as_ref().map(|gid| hf.transaction(gid));
+    named.unwrap_or_else(|| hf.new_transaction()).deadline(command.deadline())
+}
+
+fn told(outcome: &Outcome) -> Value {
+    match outcome {
+        Outcome::Committed(transaction) => {
+            let steps = transaction.branches.iter().filter(|one| one.kind == BranchKind::Step);
+            let outputs: Map<_, _> =
+                steps.map(|one| (one.name.clone(), json!(one.output))).collect();
+            json!({ "outcome": "committed", "gid": transaction.gid, "outputs": outputs })
+        }
+        Outcome::Aborted(abort) => {
+            json!({ "outcome": "aborted", "gid": abort.transaction.gid, "code": abort.code })
+        }
+        Outcome::Unknown(unknown) => json!({ "outcome": "unknown", "gid": unknown.gid }),
+    }
+}
