@@ -168,6 +168,9 @@ class _Alchemy(Db):
     async def _execute(self, text: str, params: tuple[object, ...]) -> Result:
         options = {"no_parameters": not params}
         core = await self._core()
+        if core.dialect.driver == "aiomysql":
+            # With PyMySQL 1.2 it cannot send bytes. Ours are JSON, and so are UTF-8.
+            params = tuple(each.decode() if isinstance(each, bytes) else each for each in params)
         result = await resolved(core.exec_driver_sql(text, params or None, options))
         rows = [tuple(row) for row in result] if result.returns_rows else []
         return Result(rows, result.rowcount)

@@ -115,14 +115,16 @@ class Keys:
         return Run(self._link, rule, request, key, begun)
 
     async def _ask(self, key: str, begin: Mapping[str, Any], wait: float = 0) -> Any:
-        end = time.monotonic() + wait
+        # The first request does not wait, so that a node that is away is noticed in time.
+        end, wait = time.monotonic() + wait, 0
         while True:
-            wait = min(max(end - time.monotonic(), 0), _WAIT_MAX)
             body = present(**begin, wait_ms=millis(wait) or None)
             try:
                 return await self._link.json("POST", self._path(key), body, own=wait)
             except BadRequest as error:
-                if error.code != "key_running" or wait < _WAIT_MAX:
+                was_last = 0 < wait < _WAIT_MAX
+                wait = min(end - time.monotonic(), _WAIT_MAX)
+                if error.code != "key_running" or was_last or wait <= 0:
                     raise
 
     async def _poll(self, head: Request, key: str, method: str, path: str) -> Response:

@@ -1,0 +1,35 @@
+"""The reference's examples for services run as they are printed."""
+
+import re
+from pathlib import Path
+
+import sqlalchemy
+
+from handfast.signature import Verifier
+
+PAGE = Path(__file__).parents[4] / "docs/reference/python.md"
+
+
+def test_handlers_fences_keys_and_events(hf, postgres, capsys, monkeypatch):
+    postgres.run("CREATE TABLE account (id text PRIMARY KEY, balance int)")
+    postgres.run("INSERT INTO account VALUES ('ann', 100)")
+    engine = sqlalchemy.create_engine(postgres.sqlalchemy(), poolclass=sqlalchemy.NullPool)
+    names = {"__name__": __name__, "hf": hf, "engine": engine, "signing_secret": "s" * 16}
+    sections = dict(part.split("\n", 1) for part in PAGE.read_text().split("\n## "))
+    for title in ("Handlers", "Fences", "Idempotency keys", "Events"):
+        for code in re.findall(r"```python\n(.*?)```", sections[title], re.DOTALL):
+            exec(code, names)
+    assert capsys.readouterr().out == "1 30\nbilled order-42\n"
+
+    client = names["app"].test_client()
+    assert names["api"].test_client().post("/payments").json["code"] == "key_missing"
+    assert client.post("/charges").json["code"] == "bad_signature"
+    monkeypatch.setattr(Verifier, "verify", lambda *_: None)
+    for path, kind, balance in [("/charges", "do", 126), ("/refunds", "undo", 131)]:
+        call = {"transaction": "a", "branch": "b", "call": kind, "attempt": "1"}
+        headers = {f"handfast-{name}": value for name, value in call.items()}
+        headers["idempotency-key"] = kind
+        response = client.post(path, headers=headers, json={"id": "ann", "amount": 5})
+        assert response.status_code == 200
+        )
+        assert postgres.run("TABLE account") == [("ann", balance)]
