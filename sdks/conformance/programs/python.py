@@ -74,7 +74,9 @@ async def stop(command: Json, name: str) -> None:
 
 @functools.cache
 def client(timeout_ms: int) -> Any:
-    return (handfast.AsyncHandfast if IS_ASYNC else handfast.Handfast)(timeout=timeout_ms / 1000)
+    kind = handfast.AsyncHandfast if IS_ASYNC else handfast.Handfast
+    url, token = os.environ["HANDFAST_URL"], os.environ["HANDFAST_TOKEN"]
+    return kind(url, token=token, timeout=timeout_ms / 1000)
 
 
 @functools.cache
@@ -150,7 +152,7 @@ async def session(hf: Any, command: Json) -> Json:
     async def work() -> None:
         for join in command["joins"]:
             db = await stack.enter_async_context(entered(sessions(join["database"])()))
-            await done(tx.join(join["resource"], join["resource"], db))
+            await done(tx.join(join["resource"], db))
             await stop(command, f"joined:{join['resource']}")
             await execute(db, join["sql"], command.get("swallow", False))
         for branch in command.get("branches", []):
@@ -162,8 +164,7 @@ async def session(hf: Any, command: Json) -> Json:
 
 async def outbox(hf: Any, command: Json) -> Json:
     async def work() -> None:
-        message = {"type": command["type"], "data": command["data"]}
-        await done(block.deliver("tell", command["resource"], message=message))
+        await done(block.deliver(command["resource"], command["type"], command["data"]))
         await execute(db, command["sql"])
 
     await install(barrier, command["database"])

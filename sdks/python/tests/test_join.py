@@ -102,19 +102,21 @@ class App:
             return ended(hf, self.gid)
 
     def told(self):
-        return sum(one.body["id"] == f"{self.gid}/tell" for one in self.bus.requests if one.body)
+        return sum(
+            one.body["id"] == f"{self.gid}/delivery-1" for one in self.bus.requests if one.body
+        )
 
     @contextlib.asynccontextmanager
     async def joined(self, **options):
         async with entered(self.hf.transaction(self.gid, **options)) as tx:
-            await done(tx.join("work", "db", self.db))
+            await done(tx.join("db", self.db))
             yield tx
 
     @contextlib.asynccontextmanager
     async def outbox(self, **options):
         block = self.hf.outbox(self.db, self.gid, ask=("bus", "POST /ask"), **options)
         async with entered(block) as outbox:
-            await done(outbox.deliver("tell", "bus", message={"type": "T"}))
+            await done(outbox.deliver("bus", "T"))
             yield outbox
 
     async def assert_usable(self):
@@ -169,7 +171,7 @@ async def app(worlds, kind, library, monkeypatch):
 async def test_join_commits_and_is_seen_at_once(app):
     async with app.joined() as tx:
         await app.insert()
-        await done(tx.deliver("tell", "bus", message={"type": "T"}))
+        await done(tx.deliver("bus", "T"))
         assert not app.has()
     assert app.has()
     assert (app.ended(), app.told()) == ("committed", 1)
@@ -286,6 +288,29 @@ async def test_a_failed_flush_is_the_error_unless_it_is_in_a_savepoint(app):
                 app.db.add(Item(name=taken))
         app.db.add(Item(name=app.gid))
     assert app.has()
+
+
+@both("session", "async_psycopg", "django")
+async def test_a_statement_after_the_deadline_tells_the_reason(app):
+    with pytest.raises(Aborted, match="deadline"):
+        async with app.joined(deadline=1):
+            await app.insert()
+            assert app.ended() == "aborted"
+            await app.run("SELECT 1")
+    assert not app.has()
+
+
+@both("session")
+async def test_a_session_that_nobody_closes_returns_its_connection(app):
+    engine = app.db.get_bind()
+    with app.hf.transaction() as tx:
+        session = tx.join("db", orm.Session(engine))
+        session.add(Item(name=app.gid))
+    assert (app.has(), engine.pool.checkedout()) == (True, 0)
+    with pytest.raises(KeyError), app.hf.transaction() as tx:
+        session = tx.join("db", orm.Session(engine))
+        raise KeyError
+    assert engine.pool.checkedout() == 0
 
 
 @both("django")

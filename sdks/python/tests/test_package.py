@@ -28,7 +28,7 @@ def git_url(directory):
     git = ["git", "-c", "user.name=test", "-c", "user.email=test@example.com"]
     for words in (["init", "-q"], ["add", "."], ["commit", "-q", "--no-gpg-sign", "-m", "test"]):
         run(*git, *words, cwd=copy)
-    return f"handfast @ git+{copy.as_uri()}#subdirectory=sdks/python"
+    return f"git+{copy.as_uri()}#subdirectory=sdks/python"
 
 
 @pytest.mark.parametrize("source", [wheel, git_url])

@@ -28,7 +28,7 @@ def test_a_block_takes_every_kind_of_branch(hf, recorder):
         tx.reserve("seat", "shop", "POST /try", confirm="POST /yes", cancel="POST /no", body=[1])
         tx.step("late", "shop", "POST /late", after=["seat"])
         tx.events("log", [{"stream": "s", "type": "T"}])
-        tx.deliver("tell", "shop", "POST /tell")
+        tx.deliver("shop", "POST /tell")
         assert recorder.paths() == ["/book"]
     assert (tx.outcome, ended(hf, "g")) == ("committed", "committed")
     assert tx.result.outputs["seat"] == [1]
@@ -36,7 +36,7 @@ def test_a_block_takes_every_kind_of_branch(hf, recorder):
     with pytest.raises(AlreadyCommitted), hf.transaction("g"):
         pytest.fail("it ran twice")
     with pytest.raises(RuntimeError, match="not open"):
-        tx.deliver("more", "shop", "POST /more")
+        tx.deliver("shop", "POST /more")
 
 
 def test_an_error_in_the_block_undoes_and_stays_the_error(hf, recorder):
@@ -66,7 +66,7 @@ def test_a_branch_that_may_be_missing_forbids_the_commit(recorder):
     recorder.answer = answer
     hf = Handfast(recorder.url, timeout=0)
     with pytest.raises(Aborted), hf.transaction("g") as tx, pytest.raises(Unknown):
-        tx.deliver("tell", "shop", "POST /tell")
+        tx.deliver("shop", "POST /tell")
     assert recorder.paths()[-1] == "/v1/transactions/g:abort"
 
 
@@ -124,6 +124,28 @@ def test_a_number_is_kept_or_refused_but_never_rounded(hf, number):
         hf.submit(Branches().step("a", "shop", "POST /a", body={"n": number}))
     hf.submit(Branches().events("e", [{"stream": "s", "type": "T", "data": number}]), ack="applied")
     assert [event.data for event in hf.events.read_stream("s")] == [number]
+
+
+def test_a_delivery_is_a_message_or_a_call(hf, recorder):
+    with hf.transaction("g") as tx:
+        for what in ["Placed", "Placed", {"type": "a/b", "subject": "s"}, "PUT /a"]:
+            tx.deliver("shop", what, {"n": 1}, order_key="k")
+        with pytest.raises(BadRequest):
+            tx.deliver("shop", "PUT/a")
+    ended(hf, "g")
+    *messages, call = recorder.requests
+    assert [(one.body["type"], one.body["data"]) for one in messages] == [
+        (kind, {"n": 1}) for kind in ["Placed", "Placed", "a/b"]
+    ]
+    assert (call.method, call.path, call.body) == ("PUT", "/a", {"n": 1})
+
+
+def test_an_output_keeps_its_digits(hf, recorder):
+    output = [10**30 + 1, Decimal("0.123456789012345678901234567891")]
+    recorder.answer = lambda _: (200, output)
+    with hf.transaction() as tx:
+        assert tx.step("a", "shop", "POST /a") == output
+    assert tx.result.outputs == {"a": output}
 
 
 class TestSql:

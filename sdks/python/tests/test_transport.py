@@ -112,6 +112,16 @@ def test_a_bad_address_is_refused_without_its_password(url):
     assert "cret" not in str(caught.value)
 
 
+def test_the_token_of_the_environment_goes_only_to_its_address(recorder, tmp_path, monkeypatch):
+    (tmp_path / "token").write_text("secret\n")
+    monkeypatch.setenv("HANDFAST_SERVER", recorder.url)
+    monkeypatch.setenv("HANDFAST_TOKEN_FILE", str(tmp_path / "token"))
+    Handfast().get("g")
+    Handfast(recorder.url).get("g")
+    sent = [request.headers.get("authorization") for request in recorder.requests]
+    assert sent == ["Bearer secret", None]
+
+
 def test_json_keeps_every_value():
     chance = random.Random(7)
 

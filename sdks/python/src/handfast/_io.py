@@ -55,6 +55,10 @@ class Backoff:
     def left(self) -> float:
         return max(0.0, self._end - time.monotonic())
 
+    def extend(self, seconds: float) -> float:
+        self._end += seconds
+        return seconds
+
     def reset(self) -> None:
         self._next = self._first
 

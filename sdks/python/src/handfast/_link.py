@@ -167,18 +167,19 @@ class Link:
     ) -> Call:
         """Attempts a request until it is answered, or `patience` is over (0: one round).
 
-        `own` is the time that the node itself may need. With `once`, the request is sent again
-        only while it is certain that no node has acted on it.
+        Up to `own` seconds, which the node itself may need, do not count. With `once`, the request
+        is sent again only while it is certain that no node has acted on it.
         """
         patience = self.timeout if patience is None else patience
-        patience += own if patience else 0
         attempt = own + (min(max(self.timeout, 1), 10) if attempt is None else attempt)
         content = self.encoded(body)
         backoff = Backoff(0.05, 1, patience)
         at, within, arrived, failed = self.at, attempt, False, list[str]()
         while True:
             request = self.request(at, method, path, content, query=query, headers=headers)
+            sent = time.monotonic()
             last = await self._unless_silent(at, request, within)
+            own -= backoff.extend(min(own, time.monotonic() - sent) if patience else 0)
             then = _next(method, last)
             arrived |= then is _Next.LOST
             moves = then in (_Next.ELSEWHERE, _Next.LOST)
@@ -199,7 +200,7 @@ class Link:
             if patience and not backoff.left():
                 break
             # An attempt without time would turn a certain refusal into an unknown result.
-            within = min(attempt, max(backoff.left(), 1)) if patience else attempt
+            within = min(attempt, max(own + backoff.left(), 1)) if patience else attempt
             if is_round_over:
                 failed = []
         if isinstance(last, Fault) and len(self.bases) > 1:

@@ -18,6 +18,7 @@ from .outcome import (
     Committed,
     gid_or_new,
     lock_time,
+    output_of,
     path_of,
     seen_in,
     step_time,
@@ -105,12 +106,12 @@ class Open:
                 seen = await link.json("GET", self._path, patience=0)
             self._note(seen)
         self._doubtful.discard(name)
-        return view.get("output")
+        return output_of(view)
 
     async def join(self, name: str, resource: str, db: Any, is_async: bool) -> None:
         self._require_open()
         if name in self._locals:
-            raise ValueError(f"`{name}` has joined already: give each session its own name")
+            raise ValueError(f"`{name}` has joined already: give each session its own `name`")
         local = local_of(db, is_async)
         await local.check()
         session = await self._session({"name": name, "resource": resource, "kind": "session"})
@@ -214,8 +215,17 @@ class Open:
         if self.outcome == "committed" and not is_interrupt:
             raise unknown(self.link, self.gid, "somebody else has committed it", seen) from error
         was_unknown = isinstance(error, Unknown) and error.gid == self.gid
-        if self.outcome == "aborted" and (what or was_unknown) and not is_interrupt:
-            raise Aborted(seen) from error
+        if self.outcome == "aborted" and not is_interrupt:
+            aborted = Aborted(seen)
+            # After a deadlock or the deadline, a driver knows only that its connection is gone.
+            was_cut_off = aborted.code != "caller_abort" and _is_of_a_database(error)
+            if what or was_unknown or was_cut_off:
+                raise aborted from error
+
+
+def _is_of_a_database(error: BaseException) -> bool:
+    kinds = {kind.__name__ for kind in type(error).__mro__}
+    return not kinds.isdisjoint({"DatabaseError", "InterfaceError", "DBAPIError"})
 
 
 def _ready(seen: wire.Transaction, name: str) -> wire.BranchView | None:

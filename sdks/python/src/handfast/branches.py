@@ -19,6 +19,8 @@ class Adds(Generic[R]):
     the API's fields of a branch, such as `after`, `retry` and `order_key`.
     """
 
+    _deliveries = 0
+
     def add(self, branch: wire.Branch) -> R:
         """Adds a branch that is written as in the API."""
         raise NotImplementedError
@@ -80,19 +82,28 @@ class Adds(Generic[R]):
 
     def deliver(
         self,
-        name: str,
         resource: str,
-        do: wire.Call | None = None,
+        what: wire.Call | wire.Message,
+        data: Any = None,
         *,
-        body: Any = None,
-        message: wire.Message | None = None,
+        name: str | None = None,
         **fields: Any,
     ) -> R:
-        """A call or a `message` that is sent after the commit, until it is accepted."""
-        if (do is None) == (message is None) or (do is None and body is not None):
-            raise TypeError("a delivery has either a call with its `body`, or a `message`")
-        call = None if do is None else _with(do, body)
-        return self._add(name, resource, kind="deliver", do=call, message=message, **fields)
+        """Sent after the commit, until it is accepted: a call, or a message of the type `what`.
+
+        `data` is its body or data. Without `name`, deliveries are numbered: `delivery-1`.
+        """
+        sent: Any = what
+        if isinstance(what, str) and " " not in what and "/" not in what:
+            sent = {"type": what}
+        if isinstance(sent, Mapping) and "type" in sent:
+            fields["message"] = {**sent, **present(data=data)}
+        else:
+            fields["do"] = _with(sent, data)
+        if name is None:
+            self._deliveries += 1
+            name = f"delivery-{self._deliveries}"
+        return self._add(name, resource, kind="deliver", **fields)
 
     def _add(self, name: str, resource: str, **fields: Any) -> R:
         return self.add(cast(wire.Branch, present(name=name, resource=resource, **fields)))

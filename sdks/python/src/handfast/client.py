@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterable, Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 
 from . import outcome, wire
@@ -20,20 +21,32 @@ if TYPE_CHECKING:
     from .groups import AsyncGroup, Group
 
 
-def _address(url: str | None, token: str | None) -> tuple[list[str], str | None]:
+def _link(
+    io: type[BlockingIo | AsyncIo],
+    url: str | None,
+    token: str | None,
+    ca_file: str | os.PathLike[str] | None,
+    timeout: float,
+) -> Link:
     # The token of the environment goes only to the address of the environment.
     if url is None:
-        url = os.environ.get("HANDFAST_URL") or "http://127.0.0.1:7400"
-        token = token or os.environ.get("HANDFAST_TOKEN") or None
-    return addresses(url), token
+        variable = os.environ.get
+        url = variable("HANDFAST_SERVER") or "http://127.0.0.1:7400"
+        ca_file = ca_file or variable("HANDFAST_CA_FILE") or None
+        if token is None:
+            file = variable("HANDFAST_TOKEN_FILE")
+            token = Path(file).read_text() if file else variable("HANDFAST_TOKEN") or None
+    bases = addresses(url)
+    return Link(io(tls(bases, ca_file)), bases, token, timeout)
 
 
 class Handfast:
     """A blocking client, which threads may share. It connects at its first call.
 
     `url` lists the addresses of a node and its standbys, with commas between them. Without it,
-    `HANDFAST_URL` and `HANDFAST_TOKEN` are read. `timeout` is how many seconds a call is retried
-    while no node answers. A transaction that does not commit raises `Aborted` or `Unknown`.
+    the command line's variables are read, such as `HANDFAST_SERVER`. `timeout` is how many seconds
+    a call is retried while no node answers. A transaction that does not commit raises `Aborted`
+    or `Unknown`.
     """
 
     def __init__(
@@ -44,8 +57,7 @@ class Handfast:
         ca_file: str | os.PathLike[str] | None = None,
         timeout: float = 10,
     ) -> None:
-        bases, token = _address(url, token)
-        self._link = Link(BlockingIo(tls(bases, ca_file)), bases, token, timeout)
+        self._link = _link(BlockingIo, url, token, ca_file, timeout)
 
     def transaction(
         self,
@@ -180,8 +192,7 @@ class AsyncHandfast:
         ca_file: str | os.PathLike[str] | None = None,
         timeout: float = 10,
     ) -> None:
-        bases, token = _address(url, token)
-        self._link = Link(AsyncIo(tls(bases, ca_file)), bases, token, timeout)
+        self._link = _link(AsyncIo, url, token, ca_file, timeout)
 
     def transaction(
         self,

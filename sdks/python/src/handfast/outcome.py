@@ -38,12 +38,17 @@ class Committed:
     def outputs(self) -> dict[str, Any]:
         """The output of each step and reservation that has one, by name."""
         views = self.transaction.get("branches", [])
-        return {view["name"]: view["output"] for view in views if "output" in view}
+        return {view["name"]: output_of(view) for view in views if "output" in view}
 
     @property
     def results(self) -> dict[str, list[wire.ResultSet]]:
         """The rows of statements with `returns`, by the name of their branch."""
         return self.transaction.get("results", {})
+
+
+def output_of(view: wire.BranchView) -> Any:
+    """The node adds the output as text where `output` has a rounded number."""
+    return json.loads(view["output_json"]) if "output_json" in view else view.get("output")
 
 
 def gid_or_new(gid: str | None) -> str:

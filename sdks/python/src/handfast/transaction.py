@@ -54,12 +54,13 @@ class Outbox(_Block, Adds[Any]):
 class Transaction(Outbox):
     """An open transaction. It commits when the block ends, and aborts if the block raises."""
 
-    def join(self, name: str, resource: str, db: D) -> D:
+    def join(self, resource: str, db: D, *, name: str | None = None) -> D:
         """Makes all further work of a session or connection a branch, and returns `db`.
 
         `db` is connected to the database of `resource`, and is not in a transaction yet.
+        The branch has the name of the resource, unless `name` is given.
         """
-        block(self._run.join(name, resource, db, is_async=False))
+        block(self._run.join(name or resource, resource, db, is_async=False))
         return db
 
 
@@ -81,7 +82,7 @@ class AsyncOutbox(_Block, Adds[Coroutine[Any, Any, Any]]):
 class AsyncTransaction(AsyncOutbox):
     """A `Transaction` for asyncio."""
 
-    async def join(self, name: str, resource: str, db: D) -> D:
+    async def join(self, resource: str, db: D, *, name: str | None = None) -> D:
         """As `Transaction.join`."""
-        await self._run.join(name, resource, db, is_async=True)
+        await self._run.join(name or resource, resource, db, is_async=True)
         return db

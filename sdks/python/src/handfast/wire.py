@@ -220,6 +220,7 @@ class BranchView(_BranchView, total=False):
     output: Any
     session: bool
     waits_for: str
+    output_json: str
 
 
 Outcome = Literal["committed", "aborted", "unknown"]

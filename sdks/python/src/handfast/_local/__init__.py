@@ -9,7 +9,7 @@ from .. import wire
 
 ENDED = (
     "the local transaction ended inside the block, so its work is lost: "
-    "open the session outside the block, leave commit and rollback to the block, "
+    "close the session only after the block, leave commit and rollback to it, "
     "and use a savepoint around what may fail"
 )
 
