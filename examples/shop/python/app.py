@@ -24,20 +24,20 @@ def place(new: NewOrder) -> None:
         order_sessions() as orders,
         hf.transaction(f"order-{new.id}", deadline=5) as tx,
     ):
-        tx.join("stock", "stock", stock)
+        tx.join("stock", stock)
         item = stock.get(Item, new.item, with_for_update=True)
         if item is None or item.count < new.count:
             raise HTTPException(409, "not in stock")
         item.count -= new.count
         total = item.price * new.count
 
-        tx.join("order", "orders", orders)
+        tx.join("orders", orders)
         orders.add(Order(id=new.id, item=new.item, count=new.count, total=total))
 
         charge = {"card": new.card, "amount": total}
         refund = {"call": "POST /refunds", "body": charge}
         tx.step("pay", "payments", "POST /charges", body=charge, undo=refund)
-        tx.deliver("receipt", "payments", "POST /receipts", body={"order": new.id})
+        tx.deliver("payments", "POST /receipts", {"order": new.id})
 
 
 @app.post("/orders")

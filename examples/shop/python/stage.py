@@ -136,7 +136,7 @@ def start(stack: ExitStack) -> None:
     data = stack.enter_context(tempfile.TemporaryDirectory(prefix="shop-"))
     node += ["--data-dir", f"{data}/node", "--listen", f"127.0.0.1:{ports['node']}"]
 
-    client = {**env, "HANDFAST_URL": at["node"]}
+    client = {**env, "HANDFAST_SERVER": at["node"]}
     http = stack.enter_context(httpx.Client(trust_env=False))
     for name in ("payments", "app"):
         serve = [sys.executable, "-m", "uvicorn", f"{name}:app", "--log-level", "warning"]

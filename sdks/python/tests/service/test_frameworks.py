@@ -35,7 +35,7 @@ def keys():
 def service(request, keys):
     kind, framework = request.param.split("-")
     with opened(kind, None) as database:
-        env = {**os.environ, "HANDFAST_URL": keys.url, "PYTHONPATH": str(HERE.parent)}
+        env = {**os.environ, "HANDFAST_SERVER": keys.url, "PYTHONPATH": str(HERE.parent)}
         command = [sys.executable, HERE / "apps.py", framework, database.url]
         with subprocess.Popen(command, env=env, stdout=subprocess.PIPE) as process:
             try:

@@ -31,5 +31,4 @@ def test_handlers_fences_keys_and_events(hf, postgres, capsys, monkeypatch):
         headers["idempotency-key"] = kind
         response = client.post(path, headers=headers, json={"id": "ann", "amount": 5})
         assert response.status_code == 200
-        )
         assert postgres.run("TABLE account") == [("ann", balance)]
