@@ -149,11 +149,25 @@ for (const { name, needs, open } of DATABASES) {
     });
     const SUM = "SELECT sum(n) FROM sums";
 
-    test("has each event once, with two projectors, and is rebuilt by a new version", async () => {
+    test("has each event once, with two projectors, and is rebuilt by a new version", async (t) => {
       await using db = await open();
-      const [stream, { events }] = [`twice-${name}`, node.client];
+      // Both have the page with the first event before either applies it.
+      const [stream, race] = [`twice-${name}`, gate()];
+      let readers = 0;
+      const racing: typeof fetch = async (url, init) => {
+        const response = await fetch(url, init);
+        if ((await response.clone().text()).includes(stream)) {
+          if (++readers === 2) race.open();
+          await race.opened;
+        }
+        return response;
+      };
+      const { events } = new Handfast(node.url, { fetch: racing });
       const both = [1, 2].map(() => events.projector(db.pool, sums(stream)));
-      const running = both.map((one) => one.run());
+      for (const one of both) await one.catchUp();
+      const stop = new AbortController();
+      t.after(() => stop.abort());
+      const running = both.map((one) => one.run({ signal: stop.signal }));
       let position = 0;
       for (let n = 1; n <= 10; n++) ({ position } = await append(stream, n));
       await Promise.all(both.map((one) => one.reached(position)));
@@ -164,10 +178,11 @@ for (const { name, needs, open } of DATABASES) {
       await assert.rejects(db.rows("SELECT * FROM sums__v1"));
     });
 
-    test("stops before an event that fails, and skips none", async () => {
+    test("stops before an event that fails, and skips none", async (t) => {
       await using db = await open();
       const [stream, { events }, stop] = [`fails-${name}`, node.client, new AbortController()];
       const { position } = await append(stream, 1, 2, 4);
+      t.after(() => stop.abort());
       let isFixed = false;
       const projector = events.projector(
         db.pool,
