@@ -2,8 +2,9 @@
 
 import { committed, mark } from "./barrier.js";
 import type { ConnectionOf, Pool } from "./database.js";
+import { messageOf } from "./errors.js";
 import { Open } from "./open.js";
-import { Committed, type Finished } from "./outcome.js";
+import { Committed, type Finished, type Outcome, outcomeOf, pathOf } from "./outcome.js";
 import type { RunOptions } from "./request.js";
 import { borrow, dialectOfPool } from "./session/drivers.js";
 import type { Transport } from "./transport.js";
@@ -49,6 +50,18 @@ async function commitLocally<P extends Pool, T>(
   borrowed.release();
 }
 
+/** Unlike `Open.commit`, this never aborts if the node refuses: the local commit stands. */
+async function release(transport: Transport, open: Open, options: RunOptions): Promise<Outcome> {
+  const { timeoutMs, traceparent, tracestate } = options;
+  const request = { body: {}, timeoutMs, traceparent, tracestate };
+  try {
+    const call = await transport.call("POST", `${pathOf(open.gid)}:commit`, request);
+    return outcomeOf(transport, open.gid, call);
+  } catch (cause) {
+    return open.unknown(messageOf(cause), cause);
+  }
+}
+
 /** See `Handfast.outbox`. */
 export async function runOutbox<P extends Pool, T>(
   transport: Transport,
@@ -79,7 +92,7 @@ export async function runOutbox<P extends Pool, T>(
     }
   }
   // The local commit is the decision. If the node misses this request, it asks at the deadline.
-  const seen = await open.commit();
+  const seen = await release(transport, open, options);
   if (seen.outcome === "aborted") {
     throw open.unknown("the local transaction committed, but the messages were dropped", seen);
   }
