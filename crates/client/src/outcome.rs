@@ -77,7 +77,8 @@ impl Outcome {
         }
     }
 
-    /// The output of a step or reservation.
+    /// The output of a step or reservation. Its numbers keep all digits that `T` can hold, so all
+    /// of them in a `u128` or a [`RawJson`](wire::RawJson).
     ///
     /// # Errors
     /// There is no such branch in the answer, or its output is not a `T`.
@@ -85,7 +86,9 @@ impl Outcome {
         let branches = self.transaction().map_or(&[][..], |transaction| &transaction.branches);
         let view = branches.iter().find(|view| view.name == branch);
         let view = view.ok_or_else(|| NoOutput::NoBranch(branch.into()))?;
-        serde_json::from_value(put_out(view))
+        let exact = view.output_json.as_deref().and_then(|text| serde_json::from_str(text).ok());
+        exact
+            .map_or_else(|| serde_json::from_value(put_out(view)), Ok)
             .map_err(|e| NoOutput::Different { branch: branch.into(), why: e.to_string() })
     }
 

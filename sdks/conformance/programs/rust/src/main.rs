@@ -35,21 +35,20 @@ async fn run(mut hf: Handfast, pools: &Pools, line: &str) -> Result<String> {
     if let Some(traceparent) = &command.traceparent {
         hf = hf.with_traceparent(traceparent);
     }
-    let result = match command.op.as_str() {
+    // Results that hold numbers of the suite are text, because a `Value` would round them.
+    match command.op.as_str() {
         "submit" => transactions::submit(&hf, &command).await,
         "saga" => transactions::saga(&hf, &command).await,
         "session" => transactions::session(&hf, pools, &command).await,
         "outbox" => transactions::outbox(&hf, pools, &command).await,
-        "lock" => transactions::lock(&hf, pools, &command).await,
-        "append" => events::append(&hf, &command).await,
-        "project" => events::project(&hf, pools, &command).await,
-        "serve" => service::serve(hf, pools, &command).await,
-        // As text, because a `Value` would round the numbers in events.
-        "follow" => return events::follow(&hf, &command).await,
-        "consume" => return events::consume(&hf, &command).await,
+        "follow" => events::follow(&hf, &command).await,
+        "consume" => events::consume(&hf, &command).await,
+        "lock" => Ok(transactions::lock(&hf, pools, &command).await?.to_string()),
+        "append" => Ok(events::append(&hf, &command).await?.to_string()),
+        "project" => Ok(events::project(&hf, pools, &command).await?.to_string()),
+        "serve" => Ok(service::serve(hf, pools, &command).await?.to_string()),
         other => Err(format!("there is no command `{other}`").into()),
-    };
-    Ok(result?.to_string())
+    }
 }
 
 fn told(error: &Failure) -> String {

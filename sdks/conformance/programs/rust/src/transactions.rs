@@ -1,14 +1,15 @@
 //! Transactions, sagas, sessions, the outbox and locks.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use handfast_client::{
     Handfast, Message, NotDone, Open, Outcome, Transaction, barrier,
     fence::{self, Fence},
     lock::system::NotGranted,
-    wire::{BeginTransaction, BranchKind, RunSaga},
+    wire::{BeginTransaction, BranchKind, RawJson, RunSaga},
 };
-use serde_json::{Map, Value, json};
+use serde::Serialize;
+use serde_json::{Value, json};
 
 use crate::{
     Result,
@@ -19,23 +20,23 @@ use crate::{
 /// How long the suite's sagas may take.
 const SAGA: Duration = Duration::from_secs(5);
 
-pub async fn submit(hf: &Handfast, command: &Command) -> Result<Value> {
+pub async fn submit(hf: &Handfast, command: &Command) -> Result<String> {
     let begin = BeginTransaction {
         gid: command.gid.clone(),
         input: command.input.clone(),
         branches: command.branches.clone(),
         ..BeginTransaction::default()
     };
-    Ok(told(&hf.begin(&begin).await?))
+    told(&hf.begin(&begin).await?, None)
 }
 
-pub async fn saga(hf: &Handfast, command: &Command) -> Result<Value> {
+pub async fn saga(hf: &Handfast, command: &Command) -> Result<String> {
     let (gid, input) = (command.gid.clone(), command.input.clone());
     let run = RunSaga { gid, input, ..RunSaga::default() };
-    Ok(told(&hf.sagas().run(&command.name, &run, SAGA).await?))
+    told(&hf.sagas().run(&command.name, &run, SAGA).await?, None)
 }
 
-pub async fn session(hf: &Handfast, pools: &Pools, command: &Command) -> Result<Value> {
+pub async fn session(hf: &Handfast, pools: &Pools, command: &Command) -> Result<String> {
     let block = async |open: &Open| -> Result<()> {
         command.stop("opened").await?;
         // As in the other languages, the branches are prepared when the block ends.
@@ -79,9 +80,7 @@ pub async fn session(hf: &Handfast, pools: &Pools, command: &Command) -> Result<
         Ok(())
     };
     let ran = transaction(hf, command).run_with(block).await?;
-    let mut told = told(&ran.outcome);
-    told["ran"] = ran.returned.is_some().into();
-    Ok(told)
+    told(&ran.outcome, Some(ran.returned.is_some()))
 }
 
 async fn work(
@@ -96,15 +95,15 @@ async fn work(
     Ok(())
 }
 
-pub async fn outbox(hf: &Handfast, pools: &Pools, command: &Command) -> Result<Value> {
+pub async fn outbox(hf: &Handfast, pools: &Pools, command: &Command) -> Result<String> {
     let pool = pools.with(&command.database, barrier::schema).await?;
     let message = Message::new(&command.message_type, command.data.clone());
     let message = transaction(hf, command).message("message", &command.resource, message);
     let open = match message.ask(&command.ask.resource, command.ask.call.as_str()).prepare().await {
         Ok(open) => open,
-        Err(NotDone::Aborted(abort)) => return Ok(told(&Outcome::Aborted(*abort))),
-        Err(NotDone::Committed(done)) => return Ok(told(&Outcome::Committed(*done))),
-        Err(NotDone::Unknown(unknown)) => return Ok(told(&Outcome::Unknown(*unknown))),
+        Err(NotDone::Aborted(abort)) => return told(&Outcome::Aborted(*abort), None),
+        Err(NotDone::Committed(done)) => return told(&Outcome::Committed(*done), None),
+        Err(NotDone::Unknown(unknown)) => return told(&Outcome::Unknown(*unknown), None),
         Err(NotDone::Error(error)) => return Err(error.into()),
         Err(other) => return Err(other.into()),
     };
@@ -124,7 +123,7 @@ pub async fn outbox(hf: &Handfast, pools: &Pools, command: &Command) -> Result<V
             }
         }
     });
-    Ok(told(&if commits { open.submit().await? } else { open.abort("rolled back").await? }))
+    told(&if commits { open.submit().await? } else { open.abort("rolled back").await? }, None)
 }
 
 pub async fn lock(hf: &Handfast, pools: &Pools, command: &Command) -> Result<Value> {
@@ -163,17 +162,32 @@ fn transaction(hf: &Handfast, command: &Command) -> Transaction {
     named.unwrap_or_else(|| hf.new_transaction()).deadline(command.deadline())
 }
 
-fn told(outcome: &Outcome) -> Value {
-    match outcome {
+#[derive(Serialize)]
+struct Told<'o> {
+    outcome: &'o str,
+    gid: &'o str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    code: Option<&'o str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    outputs: Option<BTreeMap<&'o str, RawJson>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ran: Option<bool>,
+}
+
+fn told(outcome: &Outcome, ran: Option<bool>) -> Result<String> {
+    let plain = |outcome, gid| Told { outcome, gid, code: None, outputs: None, ran };
+    let told = match outcome {
         Outcome::Committed(transaction) => {
-            let steps = transaction.branches.iter().filter(|one| one.kind == BranchKind::Step);
-            let outputs: Map<_, _> =
-                steps.map(|one| (one.name.clone(), json!(one.output))).collect();
-            json!({ "outcome": "committed", "gid": transaction.gid, "outputs": outputs })
+            let mut outputs = BTreeMap::new();
+            for step in transaction.branches.iter().filter(|one| one.kind == BranchKind::Step) {
+                outputs.insert(step.name.as_str(), outcome.output(&step.name)?);
+            }
+            Told { outputs: Some(outputs), ..plain("committed", &transaction.gid) }
         }
         Outcome::Aborted(abort) => {
-            json!({ "outcome": "aborted", "gid": abort.transaction.gid, "code": abort.code })
+            Told { code: Some(&abort.code), ..plain("aborted", &abort.transaction.gid) }
         }
-        Outcome::Unknown(unknown) => json!({ "outcome": "unknown", "gid": unknown.gid }),
-    }
+        Outcome::Unknown(unknown) => plain("unknown", &unknown.gid),
+    };
+    Ok(serde_json::to_string(&told)?)
 }
