@@ -3,7 +3,9 @@
 import asyncio
 import contextlib
 import inspect
+import threading
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 
 import django
 import psycopg
@@ -298,6 +300,55 @@ async def test_a_statement_after_the_deadline_tells_the_reason(app):
             assert app.ended() == "aborted"
             await app.run("SELECT 1")
     assert not app.has()
+
+
+@both("session", "async_session")
+async def test_what_listeners_write_is_part_of_the_transaction(app):
+    session, calls = getattr(app.db, "sync_session", app.db), []
+
+    @sa.event.listens_for(session, "before_commit")
+    def audit(_):
+        calls.append(app.gid)
+        session.add(Item(name=f"a{app.gid}"))
+        later = Item(name=f"b{app.gid}")
+        sa.event.listen(session, "after_flush_postexec", lambda *_: session.add(later), once=True)
+
+    @sa.event.listens_for(session, "after_commit")
+    def fail(_):
+        raise psycopg.errors.UniqueViolation
+
+    for runs, block in enumerate((app.joined, app.outbox), 1):
+        app.gid = uuid.uuid4().hex
+        async with block():
+            pass
+        assert (app.has(f"a{app.gid}"), app.has(f"b{app.gid}")) == (True, True)
+        assert (app.ended(), len(calls)) == ("committed", runs)
+
+
+def test_the_victim_of_a_deadlock_may_try_again(postgres, mysql):
+    databases, met = {"a": postgres, "b": mysql}, threading.Barrier(2, timeout=60)
+    engines = {}
+    for name, database in databases.items():
+        database.run("CREATE TABLE t AS SELECT 0 AS n")
+        engines[name] = sa.create_engine(database.sqlalchemy(), poolclass=sa.NullPool)
+
+    def work(order):
+        try:
+            with hf.transaction() as tx:
+                for name in order:
+                    tx.join(name, orm.Session(engines[name])).execute(
+                        sa.text("UPDATE t SET n = n + 1")
+                    )
+                    if name == order[0]:
+                        met.wait()
+        except Aborted as error:
+            return error.code, error.retryable
+        return "committed", False
+
+    resources = {name: database.url for name, database in databases.items()}
+    with Node(resources) as node, Handfast(node.url) as hf, ThreadPoolExecutor(2) as pool:
+        assert sorted(pool.map(work, ["ab", "ba"])) == [("committed", False), ("deadlock", True)]
+    assert [database.run("SELECT n FROM t") for database in databases.values()] == [[(1,)]] * 2
 
 
 @both("session")

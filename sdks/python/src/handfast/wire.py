@@ -218,9 +218,9 @@ class BranchView(_BranchView, total=False):
     last_answer: str
     next_attempt_at_ms: int
     output: Any
+    output_json: str
     session: bool
     waits_for: str
-    output_json: str
 
 
 Outcome = Literal["committed", "aborted", "unknown"]

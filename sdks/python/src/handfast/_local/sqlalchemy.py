@@ -7,8 +7,10 @@ and `after_commit` follow the outcome.
 
 from __future__ import annotations
 
+import logging
 import sys
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from sqlalchemy import Connection, RootTransaction, event
@@ -16,6 +18,9 @@ from sqlalchemy.orm import Session, scoped_session
 
 from .. import wire
 from . import ENDED, Local, begin_statements, in_use
+
+# As in SQLAlchemy's own commit.
+_FLUSHES_MAX = 100
 
 
 def find(db: Any) -> tuple[Local, bool] | None:
@@ -39,6 +44,34 @@ def _commits_itself(connection: Connection) -> bool:
     if ask := getattr(pooled.driver_connection, "get_autocommit", None):
         return bool(ask())
     return getattr(pooled.dbapi_connection, "autocommit", None) is True
+
+
+def _flush_as_for_a_commit(session: Session) -> None:
+    """What listeners write, such as audit rows, belongs to the transaction."""
+    session.dispatch.before_commit(session)
+    for _ in range(_FLUSHES_MAX):
+        session.flush()
+        if not (session.new or session.dirty or session.deleted):
+            return
+    raise RuntimeError(f"a listener still adds work after {_FLUSHES_MAX} flushes")
+
+
+def _commit(session: Session) -> None:
+    """`before_commit` has run, and an error of `after_commit` must not look like a refusal."""
+    events: Any = session.dispatch
+    before, after = events.before_commit, events.after_commit
+
+    def logged(session: Session) -> None:
+        try:
+            after(session)
+        except Exception:
+            logging.getLogger("handfast").exception("`after_commit` has failed")
+
+    events.before_commit, events.after_commit = lambda _: None, logged
+    try:
+        session.commit()
+    finally:
+        events.before_commit, events.after_commit = before, after
 
 
 class _Closed:
@@ -133,7 +166,7 @@ class _SqlAlchemy:
         if self._target.in_nested_transaction():
             raise RuntimeError("a savepoint is still open: end it inside the block")
         if isinstance(self._target, Session):
-            await self._run(self._target.flush)
+            await self._run(partial(_flush_as_for_a_commit, self._target))
 
     async def prepare(self) -> None:
         await self._run(self._prepare)
@@ -149,7 +182,8 @@ class _SqlAlchemy:
 
     async def commit(self) -> None:
         self._drop_guards()
-        await self._run(self._target.commit)
+        target = self._target
+        await self._run(partial(_commit, target) if isinstance(target, Session) else target.commit)
 
     async def settle(self) -> None:
         if self._session:
