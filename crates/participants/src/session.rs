@@ -13,7 +13,7 @@ use handfast_core::{
 };
 
 use crate::{
-    Prepared,
+    Finding, Level, Prepared,
     refusal::{NOT_PREPARED, WRONG_WORK, refusal},
 };
 
@@ -56,7 +56,8 @@ pub(crate) fn not_taken() -> Refusal {
 pub enum Preparer {
     /// A node, in a connection of its own.
     Node,
-    /// An application, or anybody else who may use the database.
+    /// An application, or anybody else who may use the database. Where the database does not tell,
+    /// this includes the starts of the node that its log knows.
     Other {
         /// Who, as far as the database tells.
         who: String,
@@ -91,4 +92,17 @@ pub(crate) fn unmarked() -> Prepared {
         "what is prepared under the branch's id lacks its mark: send the statements of `begin` \
          first, in the same transaction, and outside of any savepoint",
     )
+}
+
+/// Adds for whom session branches work to the first finding, which describes the server.
+pub(crate) fn report_working(found: &mut [Finding], who: &str) {
+    if let Some(server) = found.first_mut() {
+        server.message += &format!("; session branches work for {who}");
+    }
+}
+
+/// The finding that session branches cannot be used, although other branches can.
+pub(crate) fn unusable(why: &str, cure: &str) -> Finding {
+    let message = format!("session branches cannot be used: {why}");
+    Finding::new(Level::Warning, "sessions_unusable", message, cure)
 }

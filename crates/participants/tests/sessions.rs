@@ -11,7 +11,7 @@ use handfast_core::{
     vote::{Ack, Proof, Vote},
 };
 use handfast_participants::{
-    Branch, Epoch, EpochClaim, Level, Mark, Participant, Party, Preparer, SessionSql, Wait,
+    Branch, Epoch, EpochClaim, Mark, Participant, Party, Preparer, SessionSql, Wait,
 };
 
 use crate::conformance::{AMPLE, Bed, START, ask, branch, commit_work, own, work, yes};
@@ -127,7 +127,7 @@ async fn a_session_commits_once(shop: &impl Shop) {
     // The node's connections are under their own role again.
     commit_work(&*db, bed, work([bed.add(2, 1)])).await.unwrap();
     let found = db.check().await;
-    assert!(found.iter().any(|one| (one.level, one.code) == (Level::Ok, "sessions_work")));
+    assert!(found[0].message.contains("session branches work for"), "{found:?}");
 }
 
 async fn an_abort_bars_and_leaves_no_mark(shop: &impl Shop) {
@@ -229,7 +229,8 @@ async fn a_stray_is_neither_a_vote_nor_a_node(shop: &impl Shop) {
     app.close().await;
     assert!(not_prepared(&*db, &stray).await.contains("lacks its mark"));
     assert!(matches!(db.preparer(stray.clone()).await.unwrap(), Preparer::Other { .. }));
-    assert_eq!(db.preparer(ours.clone()).await.unwrap(), Preparer::Node);
+    // A copy of the node that has the same start.
+    assert_eq!(bed.participant(2).preparer(ours.clone()).await.unwrap(), Preparer::Node);
     assert_eq!(db.abort(ours, proof).await, Ack::Finished);
     bed.finish(stray, false).await;
 }

@@ -30,9 +30,11 @@ use super::{
     xa,
 };
 use crate::{
-    Branch, Finding, Level, Prepared, Preparer, SessionSql,
+    Branch, Finding, Prepared, Preparer, SessionSql,
     refusal::{self, refusal},
-    session::{HELD, SESSION_MAX, gate, not_prepared, nothing_prepared, unmarked},
+    session::{
+        HELD, SESSION_MAX, gate, not_prepared, nothing_prepared, report_working, unmarked, unusable,
+    },
 };
 
 /// Most time for a connection to leave the server after it was closed or killed.
@@ -209,8 +211,8 @@ async fn bar(
     }
 }
 
-/// See [`crate::Participant::preparer`]. The server does not tell who has prepared, but others
-/// either cannot write a mark, or write the gate with it.
+/// See [`crate::Participant::preparer`]. The server does not tell who has prepared. A node writes
+/// a mark without a gate, and before that it replaces the row of the last start.
 pub(super) async fn preparer(
     session: &mut Session,
     marker: &Marker,
@@ -218,7 +220,9 @@ pub(super) async fn preparer(
 ) -> Result<Preparer, Stopped> {
     Ok(match begun(session, marker, branch).await? {
         _ if !is_prepared(session, branch).await? => Preparer::Gone,
-        Some(Begun { has_gate: false, .. }) => Preparer::Node,
+        Some(Begun { has_gate: false, .. }) if marker.may_be_used_by_another(session).await? => {
+            Preparer::Node
+        }
         _ => Preparer::Other { who: "a user of the database".into(), can_finish: true },
     })
 }
@@ -287,24 +291,21 @@ async fn begun(
 }
 
 /// Whether applications can prepare branches where the node can.
-pub(super) async fn check(session: &mut Session) -> Result<Finding, Stopped> {
+pub(super) async fn check(session: &mut Session, found: &mut Vec<Finding>) -> Result<(), Stopped> {
     let grants = session.batch("SHOW GRANTS").await?;
     let grants = grants.iter().flatten().filter_map(|row| row.get_opt::<String, usize>(0)?.ok());
     let global: String =
         grants.filter_map(|one| Some(one.split_once(" ON *.*")?.0.to_owned())).collect();
     let has = |rights: &[&str]| rights.iter().any(|right| global.contains(right));
     if session.server.mariadb && !has(&["ALL PRIVILEGES", "PROCESS"]) {
-        let message = "session branches of other users are not safe: this user cannot see whether \
-                       their connections are closed, and a commit may then need a restart of the \
-                       server";
-        let cure = "GRANT PROCESS ON *.* TO our user";
-        return Ok(Finding::new(Level::Warning, "sessions_off", message, cure));
+        let why = "this user cannot see whether the connections of others are closed, so a commit \
+                   may need a restart of the server";
+        found.push(unusable(why, "GRANT PROCESS ON *.* TO our user"));
+    } else if has(&["ALL PRIVILEGES", "SUPER", "CONNECTION ADMIN", "CONNECTION_ADMIN"]) {
+        report_working(found, "all users");
+    } else {
+        let who = "all users, but an abort cannot end their connections without CONNECTION ADMIN";
+        report_working(found, who);
     }
-    let mut message =
-        "with INSERT on the marker table, session branches work for all users".to_owned();
-    if !has(&["ALL PRIVILEGES", "SUPER", "CONNECTION ADMIN", "CONNECTION_ADMIN"]) {
-        message += "; without CONNECTION ADMIN, an abort waits for the application or for the \
-                    database's timeouts";
-    }
-    Ok(Finding::new(Level::Ok, "sessions_work", message, ""))
+    Ok(())
 }

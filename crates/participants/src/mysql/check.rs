@@ -113,7 +113,7 @@ async fn findings(
     engines.read(session).await?;
     found.extend(lasting(engines, marker));
     if found.iter().all(|one| one.level != Error) {
-        found.push(application::check(session).await?);
+        application::check(session, &mut found).await?;
     }
     Ok(found)
 }

@@ -47,6 +47,9 @@ pub(super) struct Marker {
     form: Mutex<Form>,
     /// Whether the cluster's birth, and this start, are noted there.
     is_noted: AtomicBool,
+    /// Whether the row of this start was missing once. If not, a copy of the log may have run under
+    /// the same number.
+    is_start_new: AtomicBool,
 }
 
 /// The columns of the table.
@@ -89,6 +92,7 @@ impl Marker {
             start: settings.start,
             form: Mutex::new(Form::Unknown),
             is_noted: AtomicBool::new(false),
+            is_start_new: AtomicBool::new(false),
         })
     }
 
@@ -115,6 +119,11 @@ impl Marker {
         if self.is_noted.load(Relaxed) || !session.takes_writes().await? {
             return Ok(());
         }
+        if let Err(stopped) = self.starts(session).await
+            && stopped.error.is_fatal()
+        {
+            return Err(stopped);
+        }
         // A table of the first released form may be full of marks: it is as old as the oldest.
         let (table, birth) = (&self.name, marks::birth(&self.cluster));
         let start = format!("start_{}_{}", self.cluster, self.start);
@@ -138,11 +147,33 @@ impl Marker {
 
     /// The start that has worked here last, if our log does not know it.
     pub(super) async fn later_start(&self, session: &mut Session) -> Result<Option<u32>, Stopped> {
+        let starts = self.starts(session).await?;
+        let unknown = starts.iter().filter_map(|start| self.start.unknown(start)).max();
+        Ok(unknown.max(self.start.before(&self.epochs(session).await?)))
+    }
+
+    /// Whether a start may have worked here of which our log knows nothing. It would have deleted
+    /// the rows of the others, which an application cannot do.
+    pub(super) async fn may_be_used_by_another(
+        &self,
+        session: &mut Session,
+    ) -> Result<bool, Stopped> {
+        let (starts, ours) = (self.starts(session).await?, self.start.to_string());
+        let is_known = |start: &String| match *start == ours {
+            true => self.is_start_new.load(Relaxed),
+            false => self.start.unknown(start).is_none(),
+        };
+        Ok(!starts.is_empty() && !starts.iter().any(is_known))
+    }
+
+    /// The starts that have a row: one, but for a moment.
+    async fn starts(&self, session: &mut Session) -> Result<Vec<String>, Stopped> {
         let prefix = format!("start_{}_", self.cluster);
         let names = self.select(session, &self.is_start()).await?.unwrap_or_default();
         let starts = names.iter().filter_map(|name| name.strip_prefix(&prefix));
-        let unknown = starts.filter_map(|start| self.start.unknown(start)).max();
-        Ok(unknown.max(self.start.before(&self.epochs(session).await?)))
+        let starts: Vec<String> = starts.map(Into::into).collect();
+        self.is_start_new.fetch_or(!starts.contains(&self.start.to_string()), Relaxed);
+        Ok(starts)
     }
 
     /// Selects since when the table has all marks of the cluster, in seconds since 1970. Until its

@@ -24,9 +24,11 @@ use super::{
     session::Session,
 };
 use crate::{
-    Branch, Finding, Level, Prepared, Preparer, SessionSql,
+    Branch, Finding, Prepared, Preparer, SessionSql,
     refusal::{self, refusal},
-    session::{HELD, SESSION_MAX, gate, not_prepared, nothing_prepared, unmarked},
+    session::{
+        HELD, SESSION_MAX, gate, not_prepared, nothing_prepared, report_working, unmarked, unusable,
+    },
 };
 
 /// Follows the id in the `application_name` of a session's block. A node ends the blocks of its
@@ -154,7 +156,7 @@ impl Session {
         // The locks of a prepared transaction have no session; it also locks its own id.
         let look = format!(
             "SELECT owner, owner = current_user, pg_has_role(session_user, owner, {MAY_SET}), \
-             floor(date_part('epoch', prepared))::bigint, \
+             date_part('epoch', prepared)::bigint, \
              EXISTS (SELECT FROM pg_locks WHERE pid IS NULL GROUP BY virtualtransaction \
              HAVING bool_or(transactionid = p.transaction) AND bool_or(locktype = 'advisory' \
              AND (classid::bigint << 32) | objid::bigint = {})) \
@@ -218,11 +220,15 @@ struct Found {
     is_session: bool,
 }
 
-/// Whether applications can prepare branches here. Other findings tell if nobody can.
-pub(super) async fn check(client: &Client, shared: &Shared) -> Result<Vec<Finding>, Fault> {
+/// Whether applications can prepare branches where the node can. Another finding tells of missing
+/// marks.
+pub(super) async fn check(
+    client: &Client,
+    shared: &Shared,
+    found: &mut Vec<Finding>,
+) -> Result<(), Fault> {
     let look = format!(
         "SELECT quote_ident(session_user), \
-         NOT pg_is_in_recovery() AND current_setting('max_prepared_transactions') <> '0', \
          has_table_privilege('pg_catalog.pg_locks', 'select'), \
          (SELECT rolsuper FROM pg_roles WHERE rolname = session_user), \
          pg_has_role('pg_signal_backend', 'USAGE'), \
@@ -231,32 +237,28 @@ pub(super) async fn check(client: &Client, shared: &Shared) -> Result<Vec<Findin
          ORDER BY 1 LIMIT {NAMED_MAX})"
     );
     let row = client.query_one(&look, &[&shared.session_role]).await?;
-    let (user, roles): (String, Vec<String>) = (row.try_get(0)?, row.try_get(5)?);
-    let (sees_locks, is_superuser): (bool, bool) = (row.try_get(2)?, row.try_get(3)?);
-    if !row.try_get::<_, bool>(1)? || shared.marks.resolve(client, false).await?.is_err() {
-        return Ok(Vec::new());
+    let (user, roles): (String, Vec<String>) = (row.try_get(0)?, row.try_get(4)?);
+    let (sees_locks, is_superuser): (bool, bool) = (row.try_get(1)?, row.try_get(2)?);
+    if shared.marks.resolve(client, false).await?.is_err() {
+        return Ok(());
     }
-    let off = |why: String, cure: String| {
-        let message = format!("session branches cannot work: {why}");
-        Ok(vec![Finding::new(Level::Warning, "sessions_off", message, cure)])
-    };
-    let who = match &shared.session_role {
+    match &shared.session_role {
         _ if !sees_locks => {
             let why = format!("user {user} may not see locks");
-            return off(why, format!("GRANT SELECT ON pg_locks TO {user}"));
+            found.push(unusable(&why, &format!("GRANT SELECT ON pg_locks TO {user}")));
         }
         Some(role) if roles.is_empty() => {
             let why = format!("the session_role {role} does not exist, or {user} may not take it");
-            return off(why, format!("CREATE ROLE \"{role}\"; GRANT \"{role}\" TO {user}"));
+            let cure = format!("CREATE ROLE \"{role}\"; GRANT \"{role}\" TO {user}");
+            found.push(unusable(&why, &cure));
         }
-        Some(role) if !row.try_get::<_, bool>(4)? => format!(
-            "members of the role {role}; without pg_signal_backend, an abort waits for the \
-             application or for the database's timeouts"
-        ),
-        Some(role) => format!("members of the role {role}"),
-        None if is_superuser => "all roles".into(),
-        None => format!("the roles that {user} may take, such as {}", roles.join(", ")),
-    };
-    let message = format!("with INSERT on the marker table, session branches work for {who}");
-    Ok(vec![Finding::new(Level::Ok, "sessions_work", message, "")])
+        Some(role) if !row.try_get::<_, bool>(3)? => {
+            let but = "but an abort cannot end their connections without pg_signal_backend";
+            report_working(found, &format!("members of {role}, {but}"));
+        }
+        Some(role) => report_working(found, &format!("members of {role}")),
+        None if is_superuser => report_working(found, "all roles"),
+        None => report_working(found, &format!("roles such as {}", roles.join(", "))),
+    }
+    Ok(())
 }

@@ -42,14 +42,18 @@ pub(super) async fn check(pool: &Pool, connections_max: usize) -> Vec<Finding> {
         marks(client, &pool.shared.marks).await,
         foreign(client, &pool.shared.marks.cluster).await,
         waits(client).await,
-        application::check(client, &pool.shared).await,
     ] {
-        findings.extend(looked.unwrap_or_else(|fault| {
-            let cure = "look at the server's log";
-            vec![Finding::new(Error, "check_failed", fault.message(), cure)]
-        }));
+        findings.extend(looked.unwrap_or_else(|fault| vec![failed(fault)]));
+    }
+    if findings.iter().all(|one| one.level != Error) {
+        let looked = application::check(client, &pool.shared, &mut findings).await;
+        findings.extend(looked.err().map(failed));
     }
     findings
+}
+
+fn failed(fault: Fault) -> Finding {
+    Finding::new(Error, "check_failed", fault.message(), "look at the server's log")
 }
 
 fn unreachable(fault: Fault) -> Finding {

@@ -1,11 +1,12 @@
 //! Session branches in MariaDB and MySQL.
 
 use handfast_core::{id::BranchId, vote::Ack};
+use handfast_participants::Preparer;
 use mysql_async::{Conn, prelude::Queryable};
 
 use super::{App, Shop, abort, is_untouched, not_prepared, prepared, working};
 use crate::{
-    conformance::{AMPLE, Bed, START, ask, yes},
+    conformance::{AMPLE, Bed, START, ask, branch, commit_work, work, yes},
     mysql::bed::{FORMAT, Mysql, bed, connect},
 };
 
@@ -114,4 +115,23 @@ async fn a_marker_table_without_gids_will_do() {
     assert_eq!(db.commit(id, proof).await, Ack::Finished);
     assert_eq!(shop.value(1).await, Some(START + 1));
     super::nothing_begins_after_an_abort(&shop).await;
+}
+
+#[tokio::test]
+async fn a_mark_alone_does_not_show_a_node() {
+    let Some(shop) = shop("a_mark_alone_does_not_show_a_node").await else { return };
+    let start = |number| shop.open(|settings| settings.start.number = number);
+    let (db, id, mut app) = (start(1), branch(&shop), shop.app().await);
+    commit_work(&*db, &shop, work([Bed::add(&shop, 1, 1)])).await.unwrap();
+    let mut stray = shop.stray(&id);
+    stray.insert(1, format!("INSERT INTO handfast_marker (branch) VALUES ('{id}')"));
+    app.all(&stray).await.unwrap();
+    app.close().await;
+    let later = start(2);
+    for db in [&db, &later] {
+        assert!(matches!(db.preparer(id.clone()).await.unwrap(), Preparer::Other { .. }));
+    }
+    commit_work(&*later, &shop, work([Bed::add(&shop, 1, 1)])).await.unwrap();
+    assert_eq!(db.preparer(id.clone()).await.unwrap(), Preparer::Node);
+    shop.finish(id, false).await;
 }

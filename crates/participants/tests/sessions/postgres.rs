@@ -127,10 +127,10 @@ async fn a_session_role_must_be_granted_to_both() {
     let db = shop.0.participant(2);
     let sql = db.session(ask(&branch(&shop.0)), AMPLE).await.unwrap();
     shop.admin("DROP ROLE …_end").await;
-    let found = db.check().await.into_iter().find(|one| one.code == "sessions_off").unwrap();
+    let found = db.check().await.into_iter().find(|one| one.code == "sessions_unusable").unwrap();
     assert_eq!(found.level, Level::Warning);
     shop.admin(&found.cure).await;
-    assert!(db.check().await.iter().any(|one| one.code == "sessions_work"));
+    assert!(db.check().await[0].message.contains("without pg_signal_backend"));
     let why = shop.app().await.all(&sql.begin).await.unwrap_err();
     assert!(why.contains("could not prepare"), "{why}");
 

@@ -52,7 +52,8 @@ impl Script<'_> {
         let (left_ms, key, gate) = (self.left_ms(), lock_key(id), gate(id));
         format!(
             "DECLARE left_ms bigint = {left_ms}; owner name = {owner}; setting text; BEGIN \
-             IF {PLACE} <> '{place}' THEN RAISE '{ELSEWHERE}, or the server was restarted'; END IF; \
+             IF {PLACE} <> '{place}' THEN \
+             RAISE '{ELSEWHERE}, or the server was restarted'; END IF; \
              IF left_ms <= 0 THEN RAISE '{LATE}'; END IF; \
              IF NOT pg_has_role(CAST({node} AS oid), owner, {MAY_SET}) THEN RAISE USING MESSAGE = \
              concat('Handfast: the node could not finish this branch; GRANT ', quote_ident(owner), \
