@@ -6,6 +6,7 @@ import {
   type Outcome,
   orThrow,
   outcomeOf,
+  outputOf,
   pathOf,
   pollBegun,
   unknown,
@@ -65,7 +66,7 @@ export class Open {
     const isEnough = (one: Outcome) => one.outcome !== "unknown" || !!reached(one, branch);
     if (!isEnough(seen) && seen.transaction) seen = await this.poll(ownMs, isEnough);
     const view = seen.outcome === "unknown" && reached(seen, branch);
-    if (view) return view.output ?? null;
+    if (view) return outputOf(view);
     throw this.#notOpen(seen);
   }
 

@@ -2,8 +2,14 @@
 
 import { Backoff } from "./backoff.js";
 import { AbortedError, ProblemError, UnknownError, messageOf } from "./errors.js";
+import { parseJson } from "./json.js";
 import { type Call, type CallOptions, type Transport, escape } from "./transport.js";
 import type * as wire from "./wire.js";
+
+/** The output of a branch, with all digits of its numbers. */
+export function outputOf(view: wire.BranchView): unknown {
+  return view.output_json ? parseJson(view.output_json) : (view.output ?? null);
+}
 
 /** The transaction has committed: all of it happens. */
 export class Committed {
@@ -23,7 +29,7 @@ export class Committed {
   output<T = unknown>(branch: string): T {
     const view = this.transaction?.branches?.find(({ name }) => name === branch);
     if (!view) throw new RangeError(`transaction ${this.gid} has no branch \`${branch}\``);
-    return (view.output ?? null) as T;
+    return outputOf(view) as T;
   }
 
   /**

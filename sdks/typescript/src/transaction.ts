@@ -138,7 +138,9 @@ function afterAbort(open: Open, seen: Outcome, error: unknown, isOwn: boolean): 
   }
   // This run never asks for the commit, so the application's error holds without the node's word.
   const isOfThis = error instanceof UnknownError && error.gid === open.gid;
-  if (isOwn && !isOfThis) return error;
+  // After a deadlock or the deadline, a driver knows only that its connection is gone.
+  const wasCutOff = seen.outcome === "aborted" && seen.code !== "caller_abort";
+  if (isOwn && !isOfThis && (!wasCutOff || error instanceof AbortedError)) return error;
   if (seen.outcome === "unknown") return open.unknown("the node did not confirm the abort", error);
   return new AbortedError(seen.transaction, { cause: error });
 }

@@ -331,6 +331,11 @@ export type BranchView = {
    * and versions of its events, as after an append.
    */
   output?: unknown;
+  /**
+   * The output as JSON text, as the service wrote it. Only if `output` may lose some of it: a
+   * number with more than 15 digits that is no 64-bit integer, or a key that comes twice.
+   */
+  output_json?: string;
   /** The resource of the branch. */
   resource: string;
   /** Whether the application prepares the branch in its own connection. `kind` is `prepare` then. */

@@ -113,6 +113,15 @@ for (const [dialect, needs, create] of [
       assert.deepEqual(await db.rows("SELECT n FROM item WHERE id = 6"), [{ n: 1 }]);
     });
 
+    test("a block that the node has cut off gets the node's reason, not the driver's", async () => {
+      const late = run(async (client) => {
+        await put(client, 61);
+        await db.rows("INSERT INTO item (id, n) VALUES (61, 1)");
+        await put(client, 62);
+      }, 2000);
+      await assert.rejects(late, { name: "AbortedError", code: "deadline" });
+    });
+
     test("a swallowed deadlock commits nothing of its victim", async () => {
       await Promise.all([7, 8].map((id) => put(db.pool, id)));
       let holding = 0;
