@@ -98,10 +98,10 @@ def test_numbers_and_text_keep_their_form(program, service, name):
 
 
 def test_a_decimal_keeps_its_digits(program, service):
-    answer = b'{"price": 1234567890.12345}'
+    answer = b'{"price": 1234567890.12345678901234567891}'
     service.rule = lambda _: httpx.Response(200, content=answer)
     ended = program.run("submit", branches=[step()])
-    assert ended["outputs"]["a"]["price"] == Decimal("1234567890.12345")
+    assert ended["outputs"]["a"]["price"] == Decimal("1234567890.12345678901234567891")
 
 
 def test_a_saga_runs_once_under_its_gid(start, network, node, service, name):

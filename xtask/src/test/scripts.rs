@@ -1,24 +1,26 @@
-//! The suites in other languages than Rust. Each is a script `check`, which installs its libraries.
+//! The suites in other languages than Rust. Each is a script that installs its libraries.
 
 use std::process::Command;
 
 use crate::{Result, install::find_in_path, repo};
 
-/// The directory of each script, and the programs that it needs.
-const SCRIPTS: [(&str, &[&str]); 3] = [
-    ("sdks/python", &["python3"]),
-    ("sdks/typescript", &["npm"]),
-    ("sdks/conformance", &["python3", "npm"]),
+/// Each script, and the programs that it needs.
+const SCRIPTS: [(&str, &[&str]); 5] = [
+    ("sdks/python/check", &["python3"]),
+    ("examples/shop/python/start", &["python3"]),
+    ("sdks/typescript/check", &["npm"]),
+    ("examples/shop/typescript/start", &["npm"]),
+    ("sdks/conformance/check", &["python3", "npm"]),
 ];
 
 /// The command of each suite by its name, or the program that is missing for it.
 pub fn all() -> Result<Vec<(&'static str, std::result::Result<Command, &'static str>)>> {
     let binary = repo::target_directory()?.join("debug/handfast");
-    let one = |(directory, needs): (&'static str, &[&'static str])| {
-        let mut command = Command::new(repo::root().join(directory).join("check"));
+    let one = |(script, needs): (&'static str, &[&'static str])| {
+        let mut command = Command::new(repo::root().join(script));
         command.arg("test").env("HANDFAST_BINARY", &binary);
         let missing = needs.iter().copied().find(|program| find_in_path(program).is_none());
-        (directory, missing.map_or(Ok(command), Err))
+        (script, missing.map_or(Ok(command), Err))
     };
     Ok(SCRIPTS.map(one).into())
 }
