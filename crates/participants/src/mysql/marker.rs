@@ -163,7 +163,8 @@ impl Marker {
             true => self.is_start_new.load(Relaxed),
             false => self.start.unknown(start).is_none(),
         };
-        Ok(!starts.is_empty() && !starts.iter().any(is_known))
+        let was_used = !starts.is_empty() || self.is_noted.load(Relaxed);
+        Ok(was_used && !starts.iter().any(is_known))
     }
 
     /// The starts that have a row: one, but for a moment.
