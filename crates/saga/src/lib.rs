@@ -18,7 +18,7 @@ pub use graph::{graph, graph_of};
 pub use lint::lint;
 pub use order::{BRANCHES_MAX, Misplaced, Order, kind_word};
 pub use parse::{
-    Format, Unreadable, json, parse, parse_as, request, text, texts_by_schema, why_not,
+    Format, Unreadable, is_kept, json, parse, parse_as, request, text, texts_by_schema, why_not,
 };
 pub use schema::{Schema, parts};
 

@@ -142,6 +142,11 @@ pub fn json<T: DeserializeOwned>(text: &str) -> Result<T, Unreadable> {
     read_json(text, scan::passed_over)
 }
 
+/// Whether a `serde_json::Value` keeps all of this well-formed JSON: each number, and each key.
+pub fn is_kept(text: &str) -> bool {
+    scan::passed_over(text).is_none()
+}
+
 /// Reads JSON that programs send. It differs from [`json`] in that long numbers are rounded, as
 /// docs/services.md says.
 ///

@@ -39,3 +39,21 @@ async fn a_value_that_is_too_long_is_not_sent_in_part_and_the_step_is_undone() {
     assert!(done.to_string().contains("`{{book.rows}}` is missing, or was not kept"), "{done}");
     assert_eq!(calls, ["do POST /book", "undo DELETE /book/7"]);
 }
+
+#[tokio::test]
+async fn an_output_that_would_be_rounded_is_also_given_as_it_was_written() {
+    const LONG: &str = r#"{"sum": 0.123456789012345678901234567890}"#;
+    let outputs = [("/long", LONG), ("/short", r#"{"sum": 1.5, "id": 18446744073709551615}"#)];
+    let answers = outputs.into_iter().fold(axum::Router::new(), |router, (path, text)| {
+        router.route(path, axum::routing::post(async move || text))
+    });
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("service+http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async { axum::serve(listener, answers).await });
+    let world = crate::requests::World::new(&[("resources.svc.url", &url)]);
+    let body = json!({ "branches": [crate::steps::step("long"), crate::steps::step("short")] });
+    let done = world.post("/v1/transactions", body).await.body;
+    assert_eq!(done["branches"][0]["output_json"], LONG, "{done}");
+    assert_eq!(done["branches"][1].get("output_json"), None);
+    assert_eq!(done["branches"][1]["output"]["id"], u64::MAX);
+}

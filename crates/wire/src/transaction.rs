@@ -123,6 +123,10 @@ pub struct BranchView {
     /// and versions of its events, as after an append.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub output: Option<serde_json::Value>,
+    /// The output as JSON text, as the service wrote it. Only if `output` may lose some of it: a
+    /// number with more than 15 digits that is no 64-bit integer, or a key that comes twice.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub output_json: Option<String>,
     /// The last answer of the participant that was not a success.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_answer: Option<String>,

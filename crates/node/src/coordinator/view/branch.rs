@@ -25,7 +25,11 @@ pub(super) fn known(known: &Known, live: &Live, at: Index, id: String) -> Branch
             _ => None,
         };
         place(&mut view, known, plan, at);
-        view.output = output(plan, at, voted.unwrap_or(&branch.proof));
+        if let Some(text) = output(plan, at, voted.unwrap_or(&branch.proof)) {
+            view.output = serde_json::from_str(text).ok();
+            let is_kept = view.output.is_some() && handfast_saga::is_kept(text);
+            view.output_json = (!is_kept).then(|| text.into());
+        }
     }
     view
 }
@@ -62,11 +66,10 @@ fn place(view: &mut BranchView, known: &Known, plan: &Plan, at: Index) {
 }
 
 /// The output of a step or reservation. What a database returns with its vote is not an output.
-fn output(plan: &Plan, at: Index, proof: &Proof) -> Option<serde_json::Value> {
+fn output<'p>(plan: &Plan, at: Index, proof: &'p Proof) -> Option<&'p str> {
     let planned = plan.branches.get(usize::from(at))?;
     let is_called = matches!(planned.work, Work::Calls(_));
-    let text = Some(&proof.0).filter(|text| is_called && !text.is_empty())?;
-    serde_json::from_str(text).ok()
+    Some(&*proof.0).filter(|text| is_called && !text.is_empty())
 }
 
 pub(super) fn bare(name: &str, resource: &str, id: String, state: BranchState) -> BranchView {
@@ -80,6 +83,7 @@ pub(super) fn bare(name: &str, resource: &str, id: String, state: BranchState) -
         state: self::state(state),
         attempts: 0,
         output: None,
+        output_json: None,
         last_answer: None,
         next_attempt_at_ms: None,
         waits_for: None,
