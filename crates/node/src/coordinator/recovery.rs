@@ -71,7 +71,7 @@ pub(super) async fn search(inner: &Arc<Inner>, resource: &Arc<Resource>) {
     if !may_judge(inner, resource) {
         return;
     }
-    let Ok(()) = inner.strays.take_out(inner, resource, &mut prepared).await else { return };
+    inner.strays.take_out(inner, resource, &mut prepared).await;
     health::searched(inner, resource, &prepared);
     inner.strangers.searched(inner, resource, &prepared).await;
     let listed = Listed::new(prepared.own.into_iter().map(|(branch, _)| {
@@ -220,7 +220,9 @@ async fn finish(inner: &Inner, resource: &Resource, branch: BranchId, told: Opti
             resource.abort(branch.clone(), Proof::default(), is_session).await
         }
     };
-    if matches!(ack, Ack::Broken(_)) && inner.strays.give_up(resource, &branch).await {
+    // What is to commit is ours, and is tried again until the node has the right.
+    let commits = matches!(told, Some((Decision::Commit, _)));
+    if !commits && matches!(ack, Ack::Broken(_)) && inner.strays.give_up(resource, &branch).await {
         return false;
     }
     if told.is_none() {

@@ -2,7 +2,8 @@
 //!
 //! A branch of a run that this node has not begun yet may be that of a second node, and then this
 //! one must stop. But any user of a database can prepare under any id. So the node stops only if
-//! the participant knows that a node prepared it. Otherwise it is reported and left alone.
+//! the participant knows that a node prepared it. Otherwise it is reported, and left alone until
+//! the node gives out its id or restarts.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,8 +20,9 @@ use super::{Inner, resource::Resource};
 /// Most time for a resource to tell who prepared a branch.
 const WITHIN: Duration = Duration::from_secs(5);
 
-const CURE: &str = "find who prepared it. Unless a second node of this cluster gave out its id, \
-    end it with ROLLBACK PREPARED or XA ROLLBACK";
+const CURE: &str = "find who prepared it. If another node of this cluster gave out its id, or \
+    this node's data is an old copy, see \"A lost log\" in docs/how-to/recover.md before any \
+    restart, which may roll it back. Otherwise end it with ROLLBACK PREPARED or XA ROLLBACK";
 
 /// The strays that the last search found, by resource.
 #[derive(Default)]
@@ -28,15 +30,7 @@ pub(super) struct Strays(Mutex<BTreeMap<String, BTreeSet<BranchId>>>);
 
 impl Strays {
     /// Takes the strays out of what was found prepared. The branches of a second node stay in.
-    ///
-    /// # Errors
-    /// The resource did not tell who prepared one.
-    pub(super) async fn take_out(
-        &self,
-        inner: &Inner,
-        resource: &Resource,
-        found: &mut InDoubt,
-    ) -> Result<(), Unreachable> {
+    pub(super) async fn take_out(&self, inner: &Inner, resource: &Resource, found: &mut InDoubt) {
         let (name, last) = (&resource.name, inner.runs.last());
         let before = self.0.lock().get(name).cloned().unwrap_or_default();
         let mut strays = Vec::new();
@@ -48,18 +42,21 @@ impl Strays {
             } else if id.run <= last {
                 found.own.push((id, age_ms));
             } else {
-                match preparer(resource, id.clone()).await? {
-                    Preparer::Node => found.own.push((id, age_ms)),
-                    Preparer::Other { who, .. } => {
+                match preparer(resource, id.clone()).await {
+                    Ok(Preparer::Node) => found.own.push((id, age_ms)),
+                    Ok(Preparer::Other { who, .. }) => {
                         warn(name, &id, &who);
                         strays.push(id);
                     }
-                    _ => {}
+                    Ok(_) => {}
+                    // The next search asks again; the orphans need not wait for that.
+                    Err(why) => {
+                        tracing::warn!(resource = name, %id, %why, "its preparer is not known");
+                    }
                 }
             }
         }
         self.0.lock().insert(name.clone(), strays.into_iter().collect());
-        Ok(())
     }
 
     /// Makes a stray of an orphan that the node has no right to finish. Returns whether it is one.
