@@ -141,3 +141,23 @@ fn a_step_that_cannot_be_undone_is_told_as_that() {
     assert!(!out.contains("last answer:") && !out.contains("it should stay done"), "{out}");
     holds(&show(), &["it should stay done  "]);
 }
+
+/// An operator's commit would come too early, and the node has no statements to run again.
+#[test]
+fn a_session_is_left_to_its_application() {
+    let session = |state: &str| {
+        json!([{ "name": "pay", "resource": "r", "id": "1",
+            "session": true, "state": state }])
+    };
+    let (url, _asked) = node_says(vec![
+        (200, transaction("unknown", "held", session("working"))),
+        (200, transaction("committed", "committing", session("stuck"))),
+    ]);
+    let show = || run(&["tx", "show", "o-1", "--server", &url]).1;
+    let out = show();
+    holds(&out, &["Next: the application prepares branch pay at r.\n", "pay     session"]);
+    assert!(!out.contains("tx commit"), "{out}");
+    let out = show();
+    holds(&out, &["resolve o-1 pay --outcome committed"]);
+    assert!(!out.contains("rerun") && !out.contains("reservation"), "{out}");
+}

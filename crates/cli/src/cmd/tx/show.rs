@@ -74,6 +74,9 @@ fn meaning(t: &Transaction, now_ms: u64) -> String {
     match t.state {
         State::Preparing => "Not decided: it waits for votes.".into(),
         State::Running => "Not decided: its steps are being done.".into(),
+        State::Held if t.branches.iter().any(|b| b.session) => {
+            "Not decided: its application prepares its sessions, and then asks to commit.".into()
+        }
         State::Held if waiting(t).any(|b| b.kind != BranchKind::Deliver) => {
             "Not decided: it waits for a commit or an abort; a commit runs more branches.".into()
         }
@@ -194,7 +197,7 @@ fn branches(branches: &[BranchView], now_ms: u64) -> String {
     let row = |b: &BranchView| {
         vec![
             b.name.clone(),
-            kind_word(b.kind).into(),
+            if b.session { "session" } else { kind_word(b.kind) }.into(),
             right_before(b, branches).join(", "),
             b.resource.clone(),
             branch_word(b.state).into(),

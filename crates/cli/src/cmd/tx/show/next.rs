@@ -28,9 +28,13 @@ fn whole(t: &Transaction) -> Option<String> {
     let gid = &t.gid;
     match t.state {
         State::Preparing => Some("it is aborted if votes are missing at its timeout.".into()),
+        // A commit by anybody else would come before the application has prepared.
+        State::Held if t.branches.iter().any(|b| b.session) => {
+            Some(format!("its application commits it, or `handfast tx abort {gid}`."))
+        }
         State::Held => Some(format!("`handfast tx commit {gid}` or `handfast tx abort {gid}`.")),
         State::Mixed => Some(match against(t) {
-            Some(b) if was(t, b, "found missing") => format!(
+            Some(b) if was(t, b, "found missing") && !b.session => format!(
                 "`handfast tx rerun {gid} {} --reason …` runs it again as it was; or correct the \
                  data by hand, then `handfast tx resolve {gid} {} --outcome … --reason …`.",
                 b.name, b.name
@@ -75,6 +79,11 @@ fn in_time(t: &Transaction, now_ms: u64) -> Option<String> {
 /// What a branch does next by itself.
 fn by_itself(t: &Transaction, b: &BranchView, now_ms: u64) -> Option<String> {
     let BranchView { name, resource, .. } = b;
+    if b.session && t.state == State::Held {
+        let waits = b.waits_for.as_ref().map(|it| format!(", after {}", clean(it)));
+        let waits = waits.unwrap_or_default();
+        return Some(format!("the application prepares branch {name} at {resource}{waits}."));
+    }
     let doing = match (b.state, b.kind) {
         (BranchState::Working, BranchKind::Step) => "done",
         (BranchState::Working, _) => "asked for its vote",
@@ -147,10 +156,9 @@ fn last_answer(b: &BranchView) -> String {
     }
 }
 
-/// A stuck branch, and the commands that apply, ready to copy.
-fn stuck_branch(t: &Transaction, b: &BranchView, now_ms: u64) -> String {
-    let (gid, BranchView { name, resource, id, .. }) = (&t.gid, b);
-    let mut text = format!("  Branch {name} is STUCK and waits for a person");
+/// That a branch is stuck, with its last answer and its calls.
+fn why_stuck(b: &BranchView, now_ms: u64) -> String {
+    let mut text = format!("  Branch {} is STUCK and waits for a person", b.name);
     if let Some(at) = b.next_attempt_at_ms {
         let _ = write!(text, "; the next attempt comes {}", soon(at, now_ms));
     }
@@ -159,6 +167,13 @@ fn stuck_branch(t: &Transaction, b: &BranchView, now_ms: u64) -> String {
     for call in call_lines(&b.calls) {
         let _ = writeln!(text, "  It calls: {}", clean(&call));
     }
+    text
+}
+
+/// A stuck branch, and the commands that apply, ready to copy.
+fn stuck_branch(t: &Transaction, b: &BranchView, now_ms: u64) -> String {
+    let (gid, BranchView { name, resource, id, .. }) = (&t.gid, b);
+    let mut text = why_stuck(b, now_ms);
     let is_decided = !matches!(t.state, State::Running | State::Preparing | State::Held);
     let resolve = |seen: &str| format!("resolve {gid} {name} {seen} --reason '…'");
     let whole = format!("edit {gid} --branch-file FILE --reason '…'");
@@ -190,10 +205,13 @@ fn stuck_branch(t: &Transaction, b: &BranchView, now_ms: u64) -> String {
         BranchKind::Prepare => {
             word(&format!("{id} is committed there"), resolve("--outcome committed"));
             word(&format!("{id} is rolled back there"), resolve("--outcome aborted"));
-            if is_decided {
+            if is_decided && !b.session {
                 word("a reservation: call something else", whole);
             }
-            if matches!(t.state, State::Committing | State::Mixed) && t.reason.is_none() {
+            if matches!(t.state, State::Committing | State::Mixed)
+                && t.reason.is_none()
+                && !b.session
+            {
                 let rerun = format!("rerun {gid} {name} --reason '…'");
                 word("its database has lost it: run it again", rerun);
             }
