@@ -38,6 +38,7 @@ mod sagas;
 mod serve;
 mod service;
 mod services;
+mod sessions;
 mod shard;
 mod shown;
 mod steps;
