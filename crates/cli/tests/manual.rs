@@ -7,8 +7,11 @@
 //!   `…` matches any text.
 //! * `<!-- test: COMMAND -->` runs a command that readers do not see. `$BLOCK` is a file with the
 //!   previous block, and `ready PORT` waits for a server.
+//! * After `<!-- test: sdks -->` a page may use the SDKs. Without Node.js, it ends there.
+//!   `cargo run --bin NAME` runs the page's `NAME.rs`, which `examples/manual` has compiled.
 
 use std::{
+    collections::BTreeSet,
     fmt::Write as _,
     fs,
     net::TcpListener,
@@ -20,7 +23,7 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process_group};
 use xtask::{
-    install::{Needs, install},
+    install::{Needs, find_in_path, install},
     process::Interrupt,
     servers::{MARIADB, Options, POSTGRES, Servers},
 };
@@ -34,6 +37,7 @@ const TOOLS: Needs = Needs {
     programs: &["curl", "openssl", "python3", "sqlite3"],
     packages: &["curl", "openssl", "python3", "sqlite3"],
 };
+const SDKS: &str = "<!-- test: sdks -->";
 const PRELUDE: &str = r#"set -e -o pipefail
 export HANDFAST_LISTEN=127.0.0.1:7400 HANDFAST_SERVER=http://127.0.0.1:7400
 ready() {
@@ -41,6 +45,15 @@ ready() {
     do sleep 0.1; done
 }
 first_tutorial() { cp ../first-transaction/{handfast.toml,*.password} .; }
+cargo() { PROGRAM=$3 PORTS=$PORTS handfast-manual "${@:4}"; }
+sdks() {
+    "$SDKS/python/check" install
+    "$SDKS/typescript/check" build
+    PATH=$SDKS/python/.venv/bin:$PATH
+    mkdir node_modules
+    ln -s "$SDKS"/typescript/node_modules/{.bin,*} node_modules
+    ln -s "$SDKS/typescript" node_modules/handfast
+}
 "#;
 
 #[test]
@@ -72,8 +85,15 @@ fn tutorials_and_guides_work() {
         let free = listeners.map(|listener| listener.local_addr().unwrap().port().to_string());
         let ports: Vec<_> = PORTS.into_iter().zip(free).chain(databases.clone()).collect();
         let directory = root.path().join(page.file_stem().unwrap());
-        let script = Script::of(&fs::read_to_string(&page).unwrap());
-        run(&directory, &with_ports(&format!("{setup}{}", script.commands), &ports));
+        let mut text = fs::read_to_string(&page).unwrap();
+        if let Some(end) = text.find(SDKS).filter(|_| find_in_path("npm").is_none()) {
+            eprintln!("LEFT OUT: the programs in {}: `npm` is not installed", page.display());
+            text.truncate(end);
+        }
+        let script = Script::of(&text);
+        let commands = with_ports(&format!("{setup}{}", script.commands), &ports);
+        let ports: Vec<_> = ports.iter().map(|(old, new)| format!("{old}={new}")).collect();
+        run(&directory, &format!("PORTS={}\n{commands}", ports.join(",")));
         for (file, expected) in &script.outputs {
             let output = fs::read_to_string(directory.join(file)).unwrap();
             assert!(matches(expected, &output), "{}:\n{expected}\ngot:\n{output}", page.display());
@@ -86,8 +106,11 @@ fn tutorials_and_guides_work() {
 /// Tutorials come first, because guides build on them.
 fn pages() -> Vec<PathBuf> {
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
-    let folders = ["tutorials", "how-to"].map(|folder| fs::read_dir(docs.join(folder)).unwrap());
-    folders.into_iter().flatten().map(|entry| entry.unwrap().path()).collect()
+    let sorted = |folder| {
+        let entries = fs::read_dir(docs.join(folder)).unwrap();
+        entries.map(|entry| entry.unwrap().path()).collect::<BTreeSet<_>>()
+    };
+    ["tutorials", "how-to"].into_iter().flat_map(sorted).collect()
 }
 
 /// Replaces whole numbers in one pass, so that a new port is never taken for an old one.
@@ -143,7 +166,8 @@ fn comment<'a>(line: &'a str, keyword: &str) -> Option<&'a str> {
 }
 
 fn file_name(block: &str) -> Option<&str> {
-    let name = block.lines().next()?.strip_prefix("# ")?;
+    let first = block.lines().next()?;
+    let name = first.strip_prefix("# ").or_else(|| first.strip_prefix("// "))?;
     (name.contains('.') && !name.contains([' ', '/'])).then_some(name)
 }
 
@@ -171,6 +195,7 @@ fn shell(directory: &Path) -> Command {
     let binaries = Path::new(HANDFAST).parent().unwrap().display();
     let mut shell = program("bash", &["-e", ".script"]);
     shell.env("PATH", format!("{binaries}:{}", std::env::var("PATH").unwrap()));
+    shell.env("SDKS", Path::new(env!("CARGO_MANIFEST_DIR")).join("../../sdks"));
     shell.env("no_proxy", "*").current_dir(directory).process_group(0);
     shell.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
     shell
