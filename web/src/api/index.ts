@@ -1,0 +1,5 @@
+export { ApiError, get, path, post, type Query, request, withQuery } from "./client";
+export { Decimal, parseExact, parseJson, stringifyJson } from "./json";
+export { type Live, refreshAll, useLive } from "./live";
+export { type Role, useCan, useRole } from "./login";
+export type * from "./types";

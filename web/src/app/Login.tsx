@@ -1,0 +1,67 @@
+import type { ComponentChildren } from "preact";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import type { ApiError } from "../api";
+import { logIn, session } from "../api/login";
+import { Button, Card, Field, PageHeader } from "../ui";
+import { Brand } from "./Sidebar";
+
+const UNKNOWN_TOKEN = "The node does not know this token. Check that you pasted all of it.";
+const NO_COOKIE =
+  "The token is right, but the browser did not keep the cookie. Allow cookies here.";
+
+/** A card in the middle of an empty page. */
+export function Entrance({ children }: { children: ComponentChildren }) {
+  return (
+    <main class="entrance">
+      <Brand />
+      <Card>{children}</Card>
+    </main>
+  );
+}
+
+/** Asks for a token. The address stays, so a link leads to its page after the login. */
+export function LoginPage() {
+  const input = useRef<HTMLInputElement>(null);
+  const [busy, setBusy] = useState(false);
+  const [error, setError] = useState("");
+  useLayoutEffect(() => input.current?.focus(), []);
+  const submit = async (event: Event) => {
+    event.preventDefault();
+    setBusy(true);
+    setError("");
+    try {
+      await logIn(input.current?.value.trim() ?? "");
+      const after = session.get();
+      if (!after.viewer) setError(after.error?.message ?? NO_COOKIE);
+    } catch (caught) {
+      const { status, message } = caught as ApiError;
+      setError(status === 401 ? UNKNOWN_TOKEN : message);
+      input.current?.select();
+    }
+    setBusy(false);
+  };
+  const hint = (
+    <>
+      Whoever runs the node sets tokens under <code>auth.tokens</code>.
+    </>
+  );
+  return (
+    <Entrance>
+      <form class="stack" method="post" onSubmit={(event) => void submit(event)}>
+        <PageHeader title="Log in" description="Your token decides what you may see and do." />
+        <Field label="Token" hint={hint} error={error}>
+          <input
+            ref={input}
+            type="password"
+            required
+            autocomplete="current-password"
+            aria-invalid={error !== ""}
+          />
+        </Field>
+        <Button type="submit" kind="primary" busy={busy}>
+          Log in
+        </Button>
+      </form>
+    </Entrance>
+  );
+}
