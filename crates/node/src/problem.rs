@@ -50,6 +50,12 @@ impl Problem {
         self
     }
 
+    /// With the status 503, which tells clients to send the same request again.
+    pub(crate) fn passing(mut self) -> Self {
+        self.0.status = 503;
+        self
+    }
+
     /// Adds a sentence to the cure.
     pub fn or_cure(mut self, cure: &str) -> Self {
         self.0.cure = format!("{} {cure}", self.0.cure);

@@ -101,7 +101,7 @@ async fn node_dies(case: &mut Case<'_>, point: &str, word: &str, commits: bool) 
     case.node.died().await?;
     case.node.start(&[]).await?;
     let up = Instant::now();
-    application.is_told(commits).await?;
+    application.ends_with(commits).await?;
     case.settled(up).await?;
     unlocked(case, 0, Instant::now()).await?;
     case.check(&Answers::from([("t".into(), commits)])).await
@@ -111,7 +111,7 @@ async fn application_stops(case: &mut Case<'_>) -> Result<()> {
     case.open().await?;
     case.node.start(&[]).await?;
     let whole = Application::start(case, ("whole", 0), NEVER_MS, "commit", None)?;
-    let stops = whole.is_told(true).await?;
+    let stops = whole.ends_with(true).await?;
     case.settled(Instant::now()).await?;
     let all = (1..=stops.len()).flat_map(|at| [false, true].map(|pauses| Stop { at, pauses }));
     let (all, shared) = (Vec::from_iter(all), &*case);
@@ -143,7 +143,7 @@ async fn application_stops_at(case: &Case<'_>, account: i64, stop: Stop) -> Resu
     unlocked(case, account, deadline).await?;
     if stop.pauses {
         application.wake()?;
-        application.is_told(false).await?;
+        application.ends_with(false).await?;
         unlocked(case, account, Instant::now()).await?;
     }
     Ok(())
@@ -157,7 +157,7 @@ async fn nobody_is_there(case: &mut Case<'_>, stop: Stop) -> Result<()> {
     unlocked(case, 0, deadline).await?;
     application.wake()?;
     case.node.start(&[]).await?;
-    application.is_told(false).await.map(drop)
+    application.ends_with(false).await.map(drop)
 }
 
 /// An application that has come to its stop, its gid, and a time that is not before its deadline.
@@ -174,7 +174,7 @@ async fn stopped(
         if application.stops().await? {
             return Ok((application, gid, Instant::now() + Duration::from_millis(deadline_ms)));
         }
-        application.is_told(false).await?;
+        application.ends_with(false).await?;
     }
     Err("the application never came to its stop".into())
 }
@@ -250,7 +250,7 @@ impl Application {
     }
 
     /// Waits until it ends with this outcome. Returns the stops that it has passed.
-    async fn is_told(self, commits: bool) -> Result<Vec<String>> {
+    async fn ends_with(self, commits: bool) -> Result<Vec<String>> {
         let ended = timeout(PATIENCE, self.0.wait_with_output()).await;
         let output = ended.map_err(|_| "the application does not end")?.map_err(said)?;
         let text = String::from_utf8_lossy(&output.stdout);

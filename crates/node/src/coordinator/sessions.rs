@@ -6,7 +6,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use handfast_core::{
     id::{BranchId, RunId},
     transaction::{Branch, Index, Transaction},
-    vote::{Ack, Proof, Refusal},
+    vote::{Ack, Cause, Proof, Refusal},
 };
 use handfast_participants::{self as participants, Pending, SessionSql};
 use handfast_runtime::now_ms;
@@ -82,10 +82,11 @@ fn answer(id: &BranchId, sql: SessionSql) -> wire::Session {
 /// The cures of these codes are for aborts, and this transaction is still open.
 fn not_made(why: &Refusal) -> Problem {
     let code = codes::find(&why.code).unwrap_or(&codes::UNREACHABLE);
-    Problem::new(code, why.message.as_str()).cure(
+    let problem = Problem::new(code, why.message.as_str()).cure(
         "The transaction is still open: abort it, or send this request again when `handfast \
          resource check` finds nothing wrong.",
-    )
+    );
+    if why.cause == Cause::Passing { problem.passing() } else { problem }
 }
 
 impl Resource {

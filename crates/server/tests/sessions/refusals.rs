@@ -35,10 +35,12 @@ async fn a_wrong_session_is_refused_with_field_and_cure_and_leaves_no_branch() {
         (with_sql, "wrong_shape", "`sql` is unknown"),
         (json!({ "name": "", "resource": "bank", "kind": "session" }), "bad_name", "branch name"),
         (json!({ "name": "s", "resource": "bank", "sql": [] }), "no_statements", ""),
-        (session("bank"), "resource_down", "still open"),
     ] {
         assert_refused(&world.post("/v1/transactions/t/branches", branch).await, code, words);
     }
+    let down = world.post("/v1/transactions/t/branches", session("bank")).await;
+    assert_eq!((down.status.as_u16(), down.code()), (503, "resource_down"));
+    assert!(down.body["cure"].as_str().unwrap().contains("still open"));
     assert_eq!(world.get("/v1/transactions/t").await.body["branches"], json!([]));
     world.post("/v1/transactions/t:abort", "").await;
     let late = world.post("/v1/transactions/t/branches", session("bank")).await;
