@@ -1,0 +1,39 @@
+/** How a consumer group is doing, in words. */
+import type { ConsumerGroup, GroupSettings } from "../../api";
+import { Badge, plural } from "../../ui";
+
+/** With so many parked keys, a group hands out no more events. */
+export const PARKED_MAX = 1000;
+
+/** The workers that have events or wait for some. One that pauses between requests is not seen. */
+export function workersOf({ leases = [], waiting = 0 }: ConsumerGroup): number {
+  return leases.length + waiting;
+}
+
+/** The worst that can be said of a group. */
+export function Standing({ group }: { group: ConsumerGroup }) {
+  const { trouble, lag, parked = 0, resuming = 0, leases = [], waiting = 0 } = group;
+  if (trouble !== undefined) return <Badge tone="danger">Cannot read</Badge>;
+  if (parked > 0)
+    return (
+      <Badge tone="danger" icon="pause">
+        {plural(parked, "key")} parked
+      </Badge>
+    );
+  if (leases.length > 0) return <Badge tone="info">Working</Badge>;
+  if (lag + resuming === 0) return <Badge tone="ok">Up to date</Badge>;
+  if (waiting > 0) return <Badge tone="info">Behind</Badge>;
+  return (
+    <Badge tone="warn" icon="warning">
+      Behind, no worker
+    </Badge>
+  );
+}
+
+/** The events that are for a group, and their order. */
+export function describe({ types = [], prefix, tags = [], key = "stream" }: GroupSettings): string {
+  const what = types.length > 0 ? types.join(", ") : "All events";
+  const where = prefix ? ` of streams ${prefix}…` : "";
+  const tagged = tags.length > 0 ? ` with the tags ${tags.join(", ")}` : "";
+  return `${what}${where}${tagged}, in the order of each ${key === "stream" ? key : `tag ${key.tag}…`}`;
+}
