@@ -1,0 +1,87 @@
+// One branch in full: its calls with their values, what was answered, and the commands for it.
+
+import { TransactionActions } from "../../actions";
+import type { BranchView, Transaction } from "../../api";
+import { href } from "../../router";
+import { directPredecessors } from "../../ui/graphLayout";
+import { clock, Code, duration, Json, KeyValues, timestamp } from "../../ui";
+import { type Attempt, runsOf } from "./attempts";
+import { Calls } from "./Calls";
+import { branchesOf } from "./facts";
+import { LongText } from "./LongText";
+import { MarkBadge } from "./Mark";
+import { waitsFor } from "./next";
+
+function Attempts({ attempts }: { attempts: readonly Attempt[] }) {
+  const runs = runsOf(attempts, (one) => JSON.stringify([one.verb, one.result, one.answer]));
+  return (
+    <ol class="tx-attempts">
+      {runs.map((run, index) => {
+        const { at, verb, result, mark, took, answer, tries = 1 } = run.at(-1) ?? run[0];
+        const notes = [
+          verb && took !== undefined && duration(took),
+          run.length > 1 && `${run.length} times since ${clock(run[0].at)}`,
+          tries > 1 && `attempt ${tries}`,
+        ];
+        return (
+          <li key={index}>
+            <span class="muted mono small" title={timestamp(at)}>
+              {clock(at)}
+            </span>
+            <div>
+              <div class="row">
+                {verb && <strong>{verb}</strong>}
+                <MarkBadge mark={mark}>{result}</MarkBadge>
+                <span class="muted small">{notes.filter(Boolean).join(" · ")}</span>
+              </div>
+              {answer && <LongText text={answer} />}
+            </div>
+          </li>
+        );
+      })}
+    </ol>
+  );
+}
+
+function Facts({ tx, branch }: { tx: Transaction; branch: BranchView }) {
+  const order = branchesOf(tx).map(({ name, after = [] }) => ({ id: name, after }));
+  const { resource, id, output, output_json: exact, last_answer: answer } = branch;
+  const refusal = tx.reason?.branch === branch.name ? tx.reason.body : undefined;
+  return (
+    <KeyValues
+      items={[
+        ["Resource", <a href={href("transactions", undefined, { resource })}>{resource}</a>],
+        ["Id there", id && <Code text={id} />],
+        ["After", directPredecessors(order).get(branch.name)?.join(", ")],
+        ["Waits for", waitsFor(tx, branch)],
+        ["Attempts", branch.attempts || undefined],
+        ["Last answer", answer && <Code block text={answer} />],
+        ["Refusal", refusal !== undefined && <Json value={refusal} />],
+        [
+          "Output",
+          exact ? <Code block text={exact} /> : output !== undefined && <Json value={output} />,
+        ],
+      ]}
+    />
+  );
+}
+
+interface Props {
+  tx: Transaction;
+  branch: BranchView;
+  attempts: readonly Attempt[];
+  onDone: () => void;
+}
+
+export function BranchDetails({ tx, branch, attempts, onDone }: Props) {
+  return (
+    <div class="tx-details">
+      <div class="stack">
+        <TransactionActions transaction={tx} branch={branch.name} onDone={onDone} />
+        <Facts tx={tx} branch={branch} />
+        {attempts.length > 0 && <Attempts attempts={attempts} />}
+      </div>
+      <Calls tx={tx} branch={branch} />
+    </div>
+  );
+}

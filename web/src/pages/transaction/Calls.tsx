@@ -1,0 +1,56 @@
+// The calls of a branch. They say what is or would be sent, not that it was.
+
+import type { BranchView, CallView, Transaction } from "../../api";
+import { Badge, Code, Json } from "../../ui";
+import { curlOf } from "./curl";
+import { dueVerb } from "./facts";
+
+interface Props {
+  tx: Transaction;
+  branch: BranchView;
+  call: CallView;
+}
+
+function ByHand({ tx, branch, call }: Props) {
+  if (!call.sent) return null;
+  return (
+    <details>
+      <summary>Send the {call.verb} by hand</summary>
+      <Code block text={curlOf(tx.gid, branch, call, call.sent)} />
+      <p class="muted small">
+        Set the variables, and add the credentials of {branch.resource}. Handfast does not learn of
+        your call: afterwards, retry or resolve the branch.
+      </p>
+    </details>
+  );
+}
+
+function Call({ tx, branch, call }: Props) {
+  const { verb, sent, missing, headers, body } = call;
+  return (
+    <div class="tx-request">
+      <div class="row">
+        <h3>{verb}</h3>
+        {dueVerb(tx, branch) === verb && <Badge tone="info">Due</Badge>}
+        {!sent && <span class="muted small">as stored, without values</span>}
+      </div>
+      <Code block text={sent?.call ?? call.call} />
+      {sent?.body !== undefined && <Code block text={sent.body} />}
+      {!sent && body !== undefined && <Json value={body} />}
+      {missing && <p class="muted small">{missing}</p>}
+      {headers && <p class="muted small">Headers, whose values are hidden: {headers.join(", ")}</p>}
+      <ByHand tx={tx} branch={branch} call={call} />
+    </div>
+  );
+}
+
+export function Calls({ tx, branch }: Omit<Props, "call">) {
+  if (!branch.calls) return null;
+  return (
+    <div class="stack">
+      {branch.calls.map((call) => (
+        <Call key={call.verb} tx={tx} branch={branch} call={call} />
+      ))}
+    </div>
+  );
+}

@@ -1,0 +1,108 @@
+// The records of a transaction, and the attempts that only the node's memory has.
+
+import { useState } from "preact/hooks";
+import type { TimelineEntry, Transaction } from "../../api";
+import { Button, Card, clock, type Column, duration, Empty, Table, timestamp } from "../../ui";
+import { askedIn, markOf, runsOf } from "./attempts";
+import { LongText } from "./LongText";
+import { MarkBadge } from "./Mark";
+
+/** A longer history shows only its latest lines at first. */
+const LINES = 20;
+
+/** The last of `times` entries that say the same. */
+interface Line {
+  entry: TimelineEntry;
+  times: number;
+  index: number;
+  passed?: number;
+}
+
+function linesOf(timeline: readonly TimelineEntry[]): Line[] {
+  const runs = runsOf(timeline, (entry) => {
+    const asked = askedIn(entry);
+    return asked?.answer ? JSON.stringify([entry.branch, asked.verb, asked.answer]) : entry;
+  });
+  return runs.map((run, index) => {
+    const [entry, before] = [run.at(-1) ?? run[0], runs[index - 1]?.at(-1)];
+    return { entry, times: run.length, index, passed: before && entry.at_ms - before.at_ms };
+  });
+}
+
+function When({ entry, passed }: Line) {
+  return (
+    <span class="mono small nowrap" title={timestamp(entry.at_ms)}>
+      {clock(entry.at_ms)} <span class="muted">{passed ? `+${duration(passed)}` : ""}</span>
+    </span>
+  );
+}
+
+function What({ entry, times }: Line) {
+  const asked = askedIn(entry);
+  if (!asked) return <MarkBadge mark={markOf(entry.what)}>{entry.what}</MarkBadge>;
+  return (
+    <span class="muted nowrap">
+      {asked.verb} called{times > 1 && ` ${times} times`}
+    </span>
+  );
+}
+
+function Detail({ entry }: Line) {
+  const asked = askedIn(entry);
+  const took = asked ? asked.took : entry.took_ms;
+  const text = asked ? asked.answer : entry.detail;
+  const notes = [
+    (entry.tries ?? 0) > 1 && `attempt ${entry.tries}`,
+    took === undefined ? asked?.result : duration(took),
+  ];
+  return (
+    <>
+      {text && <LongText text={text} />}
+      <span class="muted small nowrap">{notes.filter(Boolean).join(" · ")}</span>
+    </>
+  );
+}
+
+const COLUMNS: Column<Line>[] = [
+  { title: "Time", cell: (line) => <When {...line} /> },
+  { title: "Event", cell: (line) => <What {...line} /> },
+  { title: "Branch", cell: ({ entry }) => entry.branch },
+  { title: "Detail", cell: (line) => <Detail {...line} /> },
+  {
+    title: "Record",
+    align: "right",
+    optional: true,
+    cell: ({ entry }) => <span class="muted mono small">{entry.position ?? "–"}</span>,
+  },
+];
+
+export function History({ tx }: { tx: Transaction }) {
+  const [isAll, setAll] = useState(false);
+  const lines = linesOf(tx.timeline ?? []);
+  const earlier = isAll ? 0 : Math.max(0, lines.length - LINES);
+  const isInMemory = lines.some(({ entry }) => entry.position === undefined);
+  return (
+    <Card
+      title="History"
+      description={isInMemory && "Calls without a record are the latest that the node remembers."}
+      actions={
+        earlier > 0 && (
+          <Button small onClick={() => setAll(true)}>
+            Show {earlier} earlier
+          </Button>
+        )
+      }
+      flush
+    >
+      <Table
+        label="History"
+        columns={COLUMNS}
+        rows={lines.slice(earlier)}
+        rowKey={(line) => line.index}
+        empty={
+          <Empty title="Nothing is recorded yet">Its first record will be the decision.</Empty>
+        }
+      />
+    </Card>
+  );
+}

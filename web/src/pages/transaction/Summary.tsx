@@ -1,0 +1,129 @@
+// The top of the page: what is known, why, and what happens next.
+
+import type { AbortReason, BranchView, Transaction } from "../../api";
+import { Icon, lookOf } from "../../ui";
+import { runsOf } from "./attempts";
+import { Countdown } from "./Countdown";
+import { branchesOf, nameList, stays, whyNotCalled } from "./facts";
+import { LongText } from "./LongText";
+import { nextOf } from "./next";
+import { Stages } from "./Stages";
+import { verdictOf } from "./verdict";
+
+const TROUBLES_MAX = 3;
+
+function Reason({ reason }: { reason: AbortReason }) {
+  return (
+    <>
+      <p>
+        {reason.branch ? `Aborted because of ${reason.branch}: ` : "Aborted: "}
+        <LongText text={reason.message} />
+        <span class="muted mono small">[{reason.code}]</span>
+      </p>
+      {reason.cure && <p class="muted">Cure: {reason.cure}</p>}
+      {reason.retryable && <p class="muted">The same work may succeed under a new gid.</p>}
+    </>
+  );
+}
+
+/** Branches that stand alike, with the same answer. */
+function Trouble({ branches }: { branches: [BranchView, ...BranchView[]] }) {
+  const [first] = branches;
+  const verb = branches.length > 1 ? "are" : "is";
+  const how = { stuck: "stuck", heuristic: "against the decision" }[first.state as string];
+  const notCalled = whyNotCalled(first);
+  const lead = first.state === "heuristic" ? "Found" : "Last answer";
+  return (
+    <p>
+      <strong>
+        {nameList(branches)} {verb} {how ?? "being retried"} at {first.resource}.
+      </strong>{" "}
+      {notCalled ? "It cannot be called" : lead}:{" "}
+      <LongText text={notCalled ?? first.last_answer ?? "none is known"} />
+    </p>
+  );
+}
+
+/** The branches whose last answer holds the transaction up, those that need a person first. */
+function troublesOf(tx: Transaction): [BranchView, ...BranchView[]][] {
+  const order = ["heuristic", "stuck", "in-doubt", "working"];
+  const key = (one: BranchView) => `${order.indexOf(one.state)} ${one.resource} ${one.last_answer}`;
+  const troubled = branchesOf(tx).filter(
+    (one) => order.includes(one.state) && one.last_answer && !stays(tx, one),
+  );
+  return runsOf(
+    troubled.sort((a, b) => key(a).localeCompare(key(b))),
+    key,
+  );
+}
+
+function Why({ tx }: { tx: Transaction }) {
+  const troubles = troublesOf(tx);
+  const asked = tx.asking?.last_answer;
+  if (!tx.reason && !asked && troubles.length === 0) return null;
+  const others = troubles.slice(TROUBLES_MAX).flat();
+  return (
+    <div>
+      <dt>Why</dt>
+      <dd>
+        {troubles.slice(0, TROUBLES_MAX).map((branches) => (
+          <Trouble key={branches[0].name} branches={branches} />
+        ))}
+        {others.length > 0 && <p>See below for {nameList(others)}.</p>}
+        {asked && (
+          <p>
+            <strong>{tx.asking?.resource} has not said whether its caller committed.</strong> Last
+            answer: <LongText text={asked} />
+          </p>
+        )}
+        {tx.reason && <Reason reason={tx.reason} />}
+      </dd>
+    </div>
+  );
+}
+
+function Next({ tx }: { tx: Transaction }) {
+  const lines = nextOf(tx);
+  if (lines.length === 0) return null;
+  return (
+    <div>
+      <dt>Next</dt>
+      <dd>
+        {lines.map(({ text, at }) => (
+          <p key={text}>
+            {text}
+            {at !== undefined && " "}
+            {at !== undefined && <Countdown at={at} />}.
+          </p>
+        ))}
+      </dd>
+    </div>
+  );
+}
+
+export function Summary({ tx }: { tx: Transaction }) {
+  const [headline, detail] = verdictOf(tx);
+  const isLeft = tx.state === "aborted" && branchesOf(tx).some((one) => stays(tx, one));
+  const look = lookOf(tx.stuck ? "stuck" : isLeft ? "unknown" : tx.state);
+  return (
+    <section class={`card tx-summary tone-${look.tone}`} aria-label="Summary">
+      <div class="tx-verdict">
+        <span class="tx-verdict-icon">
+          <Icon name={look.icon} />
+        </span>
+        <div role="status">
+          <h2>
+            {headline}
+            {tx.stuck && " It needs a person."}
+          </h2>
+          <p>{detail}</p>
+        </div>
+      </div>
+      <dl class="tx-facts">
+        <Why tx={tx} />
+        <Next tx={tx} />
+      </dl>
+      <Stages tx={tx} />
+    </section>
+  );
+}

@@ -1,0 +1,116 @@
+// Turns the entries of a timeline into calls with a start, a duration and a result.
+
+import type { BranchView, TimelineEntry, Transaction } from "../../api";
+import type { Mark } from "./Mark";
+import { standingOf } from "./standing";
+
+/** One call, or one event of a branch that is no call. */
+export interface Attempt {
+  readonly at: number;
+  /** Absent while the call is running. */
+  readonly took?: number | undefined;
+  readonly verb?: string | undefined;
+  readonly result: string;
+  readonly mark: Mark;
+  readonly answer?: string | undefined;
+  /** How many attempts the record counts, this one included. */
+  readonly tries?: number | undefined;
+}
+
+const WORDS: readonly (readonly [Mark, readonly string[]])[] = [
+  ["voted", ["voted yes", "precommitted"]],
+  ["decided", ["decided to commit", "decided to abort"]],
+  ["applied", ["done", "committed", "confirmed", "delivered", "found committed", "declared done"]],
+  ["undone", ["undone", "cancelled", "rolled back", "declared undone"]],
+  ["refused", ["voted no", "not done", "not called", "not reached"]],
+  ["unknown", ["vote not known", "not known to be done"]],
+  ["danger", ["stuck", "asking back is stuck", "found missing"]],
+  ["danger", ["found finished against the decision"]],
+];
+
+/** The mark of a record. */
+export const markOf = (what: string): Mark =>
+  WORDS.find(([, words]) => words.includes(what))?.[0] ?? "idle";
+
+/** An attempt that only the node's memory has: `undo, took 9 ms: the answer`. */
+export function askedIn(entry: TimelineEntry): Attempt | undefined {
+  const form = /^(\w+), (?:took (\d+) ms|not answered yet)(?:: (.*))?$/s;
+  const found = entry.what === "asked" ? form.exec(entry.detail ?? "") : null;
+  if (!found) return undefined;
+  const [, verb, took, answer] = found;
+  const at = entry.at_ms;
+  if (took === undefined) return { at, verb, result: "no answer yet", mark: "working" };
+  // An error or a timeout does not say that the call had no effect.
+  if (answer)
+    return { at, verb, took: Number(took), result: "no success", mark: "unknown", answer };
+  return { at, verb, took: Number(took), result: "answered", mark: "idle" };
+}
+
+function recorded(entry: TimelineEntry): Attempt {
+  const took = entry.took_ms ?? 0;
+  return {
+    at: entry.at_ms - took,
+    took,
+    verb: entry.call ?? undefined,
+    result: entry.what,
+    mark: markOf(entry.what),
+    answer: entry.detail,
+    tries: entry.tries ?? undefined,
+  };
+}
+
+/**
+ * The entries of a branch. While a transaction is open, the last attempt of a call is
+ * both in memory and in a record; it counts once.
+ */
+function loggedAttempts(timeline: readonly TimelineEntry[], branch: string): Attempt[] {
+  const all: Attempt[] = [];
+  const entries = timeline.filter((entry) => entry.branch === branch);
+  for (const entry of entries) {
+    const asked = askedIn(entry);
+    if (asked) all.push(asked);
+  }
+  const asked = [...all];
+  for (const record of entries.filter((entry) => !askedIn(entry)).map(recorded)) {
+    const end = record.at + (record.took ?? 0);
+    const same = asked.filter((one) => one.verb === record.verb && one.at <= end).pop();
+    const place = same?.took === undefined ? -1 : all.indexOf(same);
+    if (!same || place < 0) all.push(record);
+    else all[place] = { ...record, at: same.at, answer: same.answer ?? record.answer };
+  }
+  return all;
+}
+
+/** A transaction that only prepares has no record for each branch; its own records say enough. */
+function impliedEvents(tx: Transaction, branch: BranchView): Attempt[] {
+  const answer = "by this time";
+  return (tx.timeline ?? []).flatMap(({ at_ms: at, what, detail = "" }) => {
+    if (what === "finished" && branch.state === "finished") {
+      const [label, mark] = standingOf(tx, branch);
+      return [{ at, result: label.toLowerCase(), mark, answer }];
+    }
+    if (!what.startsWith("decided")) return [];
+    const fates = detail.split("; ").pop()?.split(", ") ?? [];
+    const fate = fates.find((one) => one.startsWith(`${branch.name} `));
+    const result = fate?.slice(branch.name.length + 1) ?? "";
+    return markOf(result) === "idle" ? [] : [{ at, result, mark: markOf(result), answer }];
+  });
+}
+
+/** All that is known to have happened to a branch, oldest first. */
+export function attemptsOf(tx: Transaction, branch: BranchView): Attempt[] {
+  const logged = loggedAttempts(tx.timeline ?? [], branch.name);
+  const isNew = (event: Attempt): boolean => !logged.some((one) => one.result === event.result);
+  return [...logged, ...impliedEvents(tx, branch).filter(isNew)].sort((a, b) => a.at - b.at);
+}
+
+/** Joins neighbours that have the same key. */
+export function runsOf<T>(items: readonly T[], key: (item: T) => unknown): [T, ...T[]][] {
+  const runs: [T, ...T[]][] = [];
+  for (const item of items) {
+    const run = runs[runs.length - 1];
+    if (run && key(run[0]) === key(item)) run.push(item);
+    else runs.push([item]);
+  }
+  return runs;
+}

@@ -1,0 +1,139 @@
+// What happens next without a command, and when.
+
+import type { BranchView, Transaction } from "../../api";
+import {
+  branchesOf,
+  decidesWithShards,
+  decisionOf,
+  dueVerb,
+  isOver,
+  isRerun,
+  nameList,
+  was,
+  whyNotCalled,
+} from "./facts";
+
+/** A sentence without its full stop. The time until `at` completes it. */
+export interface Next {
+  readonly text: string;
+  readonly at?: number | undefined;
+}
+
+const ACTS: Readonly<Record<string, string>> = {
+  do: "do",
+  undo: "undo",
+  deliver: "deliver",
+  try: "reserve",
+  confirm: "confirm",
+  cancel: "cancel",
+  prepare: "prepare",
+  commit: "commit",
+  abort: "roll back",
+};
+
+/** The later step whose undo comes before the undo of this one. */
+function undoneFirst(tx: Transaction, branch: BranchView): BranchView | undefined {
+  const later = branchesOf(tx).filter((other) => other.after?.includes(branch.name));
+  const open = later.filter((other) => dueVerb(tx, other) === "undo");
+  return open.sort((a, b) => (b.after?.length ?? 0) - (a.after?.length ?? 0))[0];
+}
+
+/** What keeps a branch from making its next call, if it is not the clock. */
+export function waitsFor(tx: Transaction, branch: BranchView): string | undefined {
+  const first = dueVerb(tx, branch) === "undo" ? undoneFirst(tx, branch) : undefined;
+  if (first) return `the undo of ${first.name}`;
+  if (branch.waits_for) return branch.waits_for;
+  if (branch.session && branch.state === "working" && tx.state === "held") return "its application";
+  if (branch.state !== "waiting") return undefined;
+  if (branch.kind === "deliver" && !decisionOf(tx)) return "a decision to commit";
+  const open = branchesOf(tx).filter(
+    (other) =>
+      branch.after?.includes(other.name) &&
+      (other.state === "waiting" || dueVerb(tx, other) !== undefined),
+  );
+  if (open.length > 0) return nameList(open);
+  return tx.state === "held" ? "the request to commit" : undefined;
+}
+
+/** The sentence for a branch, with a gap for the names of all branches that share it. */
+function byItself(tx: Transaction, branch: BranchView): ((names: string) => string) | undefined {
+  const verb = dueVerb(tx, branch);
+  if (!verb || tx.state === "deciding") return undefined;
+  const act = isRerun(tx, branch) ? "rerun" : (ACTS[verb] ?? verb);
+  const first = waitsFor(tx, branch);
+  if (whyNotCalled(branch)) return (names) => `Handfast cannot ${act} ${names} without an operator`;
+  if (first === "its application") return (names) => `The application prepares ${names}`;
+  if (first) return (names) => `To ${act} ${names}, Handfast waits for ${first}`;
+  if (branch.next_attempt_at_ms) return (names) => `Handfast tries again to ${act} ${names}`;
+  return (names) => `Handfast is trying to ${act} ${names}`;
+}
+
+function ofBranches(tx: Transaction): Next[] {
+  const alike = new Map<string, { say: (names: string) => string; all: BranchView[] }>();
+  for (const branch of branchesOf(tx)) {
+    const say = byItself(tx, branch);
+    if (say) alike.set(say(""), { say, all: [...(alike.get(say(""))?.all ?? []), branch] });
+  }
+  const lines = [...alike.values()].map(({ say, all }) => {
+    const isTimed = all.every((one) => !waitsFor(tx, one) && !whyNotCalled(one));
+    const times = isTimed ? all.flatMap((one) => one.next_attempt_at_ms ?? []) : [];
+    return { text: say(nameList(all)), at: times.length > 0 ? Math.min(...times) : undefined };
+  });
+  return lines.sort((a, b) => Number(!a.at) - Number(!b.at));
+}
+
+function ofMixed(tx: Transaction): Next[] {
+  const found = branchesOf(tx).find((branch) => branch.state === "heuristic");
+  if (!found) {
+    const isBusy = branchesOf(tx).some((branch) => dueVerb(tx, branch));
+    return isBusy ? [] : [{ text: "Nothing. It stays in the lists for as long as it is kept" }];
+  }
+  const canRerun = was(tx, found, "found missing") && !found.session;
+  const cure = canRerun ? `Rerun ${found.name}, or correct` : "Correct";
+  return [{ text: `${cure} the data at ${found.resource} by hand and resolve ${found.name}` }];
+}
+
+function ofDeciding(tx: Transaction): Next[] {
+  if (tx.stuck) return [{ text: "Look how its branches ended, and resolve them" }];
+  const times = branchesOf(tx).flatMap((branch) => branch.next_attempt_at_ms ?? []);
+  const whom = decidesWithShards(tx) ? "its shards" : (branchesOf(tx)[0]?.resource ?? "its branch");
+  if (times.length === 0) return [{ text: `Handfast learns the outcome from ${whom}` }];
+  return [{ text: `Handfast asks ${whom} again`, at: Math.min(...times) }];
+}
+
+function ofWhole(tx: Transaction): Next[] {
+  if (tx.state === "mixed") return ofMixed(tx);
+  if (tx.state === "deciding") return ofDeciding(tx);
+  if (tx.asking) {
+    const question = "whether the caller's local transaction has committed";
+    const text = `Handfast asks ${tx.asking.resource} ${question}`;
+    return [{ text, at: tx.asking.next_attempt_at_ms ?? undefined }];
+  }
+  if (decisionOf(tx)) return [];
+  const without = tx.state === "held" ? "Without a commit or an abort" : "If it is not decided";
+  if (tx.deadline_at_ms) return [{ text: `${without}, it times out`, at: tx.deadline_at_ms }];
+  return [{ text: `${without}, it ends at its timeout` }];
+}
+
+function later(tx: Transaction): Next[] {
+  const waiting = branchesOf(tx).filter((branch) => branch.state === "waiting");
+  // `after` lists all predecessors, so a later branch has more of them.
+  waiting.sort((a, b) => (a.after?.length ?? 0) - (b.after?.length ?? 0));
+  const before = nameList(waiting.filter((branch) => branch.kind !== "deliver"));
+  const last = nameList(waiting.filter((branch) => branch.kind === "deliver"));
+  const when = decisionOf(tx) ? "Still to be delivered" : "After a decision to commit";
+  return [before && `Before the decision: ${before}`, last && `${when}: ${last}`]
+    .filter((text) => text !== "")
+    .map((text) => ({ text }));
+}
+
+const BRANCH_LINES_MAX = 4;
+
+export function nextOf(tx: Transaction): Next[] {
+  if (isOver(tx)) return [];
+  const lines = ofBranches(tx);
+  if (lines.length > BRANCH_LINES_MAX) {
+    lines.splice(BRANCH_LINES_MAX - 1, Infinity, { text: "Other branches wait too; see below" });
+  }
+  return [...lines, ...ofWhole(tx), ...later(tx)];
+}

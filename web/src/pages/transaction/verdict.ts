@@ -1,0 +1,94 @@
+// What is known about a transaction, for somebody who was just woken up.
+
+import type { Transaction } from "../../api";
+import {
+  branchesOf,
+  decidesWithShards,
+  decisionOf,
+  isAgainst,
+  isRerun,
+  nameList,
+  stays,
+  was,
+} from "./facts";
+
+/** Whether it happens, and how far it has come. */
+export type Verdict = readonly [headline: string, detail: string];
+
+const UNDECIDED = "Not decided.";
+
+function held(tx: Transaction): Verdict {
+  const branches = branchesOf(tx);
+  if (tx.asking) return [UNDECIDED, "Its caller did not commit or abort it in time."];
+  if (branches.length === 0) return [UNDECIDED, "It is open, and has no branches yet."];
+  if (branches.some((branch) => branch.session)) {
+    return [UNDECIDED, "Its application prepares its sessions, and then asks to commit."];
+  }
+  if (branches.some((branch) => branch.state === "waiting")) {
+    return [UNDECIDED, "It waits for a commit or an abort. A commit runs more branches."];
+  }
+  return [UNDECIDED, "Every branch is done or voted yes, but it can still be aborted."];
+}
+
+function mixed(tx: Transaction): Verdict {
+  const branches = branchesOf(tx);
+  const against = branches.filter((branch) => isAgainst(tx, branch));
+  let headline = "Part of it happened.";
+  if (against.length === branches.length) {
+    headline = tx.reason
+      ? "All of it happened, though abort was decided."
+      : "Nothing of it happened, though commit was decided.";
+  }
+  const found = branches.find((branch) => branch.state === "heuristic");
+  if (found && was(tx, found, "found missing")) {
+    return [headline, `${found.resource} has lost ${found.name}, which was committed there.`];
+  }
+  const decision = `against the decision to ${decisionOf(tx) ?? "commit"}`;
+  if (found) return [headline, `Somebody else finished ${found.name} ${decision}.`];
+  if (branches.some((branch) => isRerun(tx, branch))) {
+    return ["Part of it is missing.", "The branches that a database has lost are run again."];
+  }
+  return [
+    headline,
+    `An operator declared that ${nameList(against) || "a branch"} ended ${decision}.`,
+  ];
+}
+
+function aborted(tx: Transaction): Verdict {
+  const left = branchesOf(tx).filter((branch) => stays(tx, branch));
+  const noUndo = `Nothing undoes ${nameList(left)}.`;
+  if (tx.state === "aborting") {
+    const detail = "Abort is decided, but not yet undone everywhere.";
+    return ["It will not happen.", left.length > 0 ? `${detail} ${noUndo}` : detail];
+  }
+  if (left.length === 0) return ["It did not happen.", "It is aborted, and nothing of it is left."];
+  const isSure = left.some((branch) => branch.state === "done");
+  return [`It is aborted, but some of it ${isSure ? "stays" : "may stay"}.`, noUndo];
+}
+
+export function verdictOf(tx: Transaction): Verdict {
+  switch (tx.state) {
+    case "preparing":
+      return [UNDECIDED, "It waits for votes, and can still be aborted."];
+    case "running":
+      return tx.asking ? held(tx) : [UNDECIDED, "Its steps are being done."];
+    case "held":
+      return held(tx);
+    case "deciding":
+      return [
+        "The outcome is not known yet.",
+        decidesWithShards(tx)
+          ? "Its shards may have decided it. The node waits for their answers."
+          : "Its only branch decides by committing. The node waits for the answer.",
+      ];
+    case "committing":
+      return ["It will happen.", "Commit is decided, but not yet applied everywhere."];
+    case "committed":
+      return ["It happened.", "It is committed, and applied everywhere."];
+    case "aborting":
+    case "aborted":
+      return aborted(tx);
+    case "mixed":
+      return mixed(tx);
+  }
+}

@@ -1,0 +1,64 @@
+// Draws boxes with any content, and arrows in the order in which they run.
+
+import type { ComponentChildren, JSX } from "preact";
+import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+
+import "./graph.css";
+import { type GraphNode, type GraphOptions, layoutGraph } from "./graphLayout";
+
+/** A box of a graph. */
+export interface GraphBox extends GraphNode {
+  readonly content: ComponentChildren;
+  readonly class?: string;
+}
+
+interface Props extends GraphOptions {
+  readonly label: string;
+  readonly nodes: readonly GraphBox[];
+}
+
+/** Room for the focus ring of a box. */
+const MARGIN = 4;
+
+/** Without a `direction`, it runs to the right, or down if that hides much less of it. */
+export function Graph({ label, nodes, ...options }: Props): JSX.Element {
+  const arrow = useId();
+  const frame = useRef<HTMLDivElement>(null);
+  const [room, setRoom] = useState(Infinity);
+  useLayoutEffect(() => {
+    const measure = (): void => {
+      setRoom(frame.current?.clientWidth ?? Infinity);
+    };
+    const observer = new ResizeObserver(measure);
+    if (frame.current) observer.observe(frame.current);
+    measure();
+    return () => {
+      observer.disconnect();
+    };
+  }, []);
+  let layout = layoutGraph(nodes, options);
+  if (!options.direction && layout.width > room * 1.5) {
+    const down = layoutGraph(nodes, { ...options, direction: "down" });
+    if (down.width < layout.width) layout = down;
+  }
+  const size = { width: options.width, height: options.height };
+  return (
+    <div class="graph" ref={frame} role="group" aria-label={label} tabIndex={0}>
+      <svg width={layout.width + 2 * MARGIN} height={layout.height + 2 * MARGIN} role="none">
+        <marker id={arrow} markerWidth="5" markerHeight="6" refX="5" refY="3" orient="auto">
+          <path class="graph-arrow" d="M0 0.5L5 3L0 5.5z" />
+        </marker>
+        <g transform={`translate(${String(MARGIN)} ${String(MARGIN)})`}>
+          {layout.edges.map(({ path }) => (
+            <path key={path} class="graph-edge" d={path} marker-end={`url(#${arrow})`} />
+          ))}
+          {layout.nodes.map(({ id, x, y }, at) => (
+            <foreignObject key={id} x={x} y={y} {...size}>
+              <div class={`graph-box ${nodes[at]?.class ?? ""}`}>{nodes[at]?.content}</div>
+            </foreignObject>
+          ))}
+        </g>
+      </svg>
+    </div>
+  );
+}
