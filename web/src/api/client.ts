@@ -1,6 +1,7 @@
 /** Requests to the node that served the page. */
 import { parseExact, parseJson, stringifyJson } from "./json";
 import { createStore } from "./store";
+import { compareClocks } from "./time";
 import type { Problem } from "./types";
 
 const READ_WITHIN_MS = 10_000;
@@ -71,6 +72,7 @@ export async function request<T>(
   const relative = address.replace(/^\/+/, "");
   const timeout = AbortSignal.timeout(method === "GET" ? READ_WITHIN_MS : WRITE_WITHIN_MS);
   const hasBody = options.body !== undefined;
+  const sentAt = Date.now();
   let response: Response, text: string;
   try {
     response = await fetch(`./${relative}`, {
@@ -84,6 +86,7 @@ export async function request<T>(
       body: hasBody ? stringifyJson(options.body) : undefined,
       signal: options.signal ? AbortSignal.any([options.signal, timeout]) : timeout,
     });
+    compareClocks(response.headers.get("Date"), sentAt);
     text = await response.text();
   } catch {
     throw new ApiError("The node does not answer.", 0);

@@ -2,4 +2,5 @@ export { ApiError, get, path, post, type Query, request, withQuery } from "./cli
 export { Decimal, parseExact, parseJson, stringifyJson } from "./json";
 export { type Live, refreshAll, useLive } from "./live";
 export { type Role, useCan, useRole } from "./login";
+export { nodeNow } from "./time";
 export type * from "./types";

@@ -2,11 +2,15 @@
 import { useMemo } from "preact/hooks";
 import { type ApiError, type Query, request, withQuery } from "./client";
 import { createStore, type Store, useStore } from "./store";
+import { nodeNow } from "./time";
 
 const EVERY_MS = 2000;
 const LONGEST_PAUSE_MS = 8000;
 /** An answer that takes longer makes the data stale before the request fails. */
 const SLOW_MS = 4000;
+/** Data of this age, as in a tab that was hidden, is stale unless an answer comes at once. */
+const OLD_MS = 30_000;
+const AT_ONCE_MS = 400;
 
 /** What is known of one address. */
 export interface Live<T> {
@@ -30,12 +34,16 @@ export interface LiveOptions {
   exact?: boolean;
 }
 
-/** Set while some data on the page cannot be renewed. `since` is the age of the oldest. */
+/** Set while some data on the page cannot be renewed. `since` is when the oldest came. */
 export const staleness = createStore<{ since?: number; reason: string } | undefined>(undefined);
+
+/** Whether some data on the page has come, and is renewed by itself. */
+export const following = createStore(false);
 
 const polls = new Map<string, Poll>();
 
 function reportStaleness(): void {
+  following.set([...polls.values()].some((poll) => poll.repeats && !poll.get().loading));
   const stale = [...polls.values()].filter((poll) => poll.trouble !== undefined);
   const times = stale.flatMap((poll) => poll.get().at ?? []);
   const since = times.length > 0 ? Math.min(...times) : undefined;
@@ -60,6 +68,10 @@ class Poll implements Store<Live<unknown>> {
     private readonly address: string,
     private readonly options: LiveOptions,
   ) {}
+
+  get repeats(): boolean {
+    return this.options.everyMs !== 0;
+  }
 
   get(): Live<unknown> {
     return this.state.get();
@@ -92,21 +104,24 @@ class Poll implements Store<Live<unknown>> {
   }
 
   wake(): void {
-    if (this.options.everyMs !== 0 || this.trouble !== undefined) this.refresh();
+    if (this.repeats || this.trouble !== undefined) this.refresh();
   }
 
   private async ask(): Promise<void> {
     clearTimeout(this.timer);
     const { signal } = (this.flight = new AbortController());
-    const { refresh } = this.get();
-    const slow = setTimeout(() => {
-      this.trouble ??= "The node is slow to answer.";
-      reportStaleness();
-    }, SLOW_MS);
+    const { refresh, at = nodeNow() } = this.get();
+    const slow = setTimeout(
+      () => {
+        this.trouble ??= "The node is slow to answer.";
+        reportStaleness();
+      },
+      nodeNow() - at > OLD_MS ? AT_ONCE_MS : SLOW_MS,
+    );
     try {
       const data = await request("GET", this.address, { signal, exact: this.options.exact });
       this.trouble = undefined;
-      this.set({ data, at: Date.now(), loading: false, refresh });
+      this.set({ data, at: nodeNow(), loading: false, refresh });
     } catch (caught) {
       const error = caught as ApiError;
       const final = (error.refused && error.status !== 429) || error.status === 501;

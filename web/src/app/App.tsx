@@ -1,7 +1,7 @@
 /** The frame around every page. */
 import type { ComponentChildren } from "preact";
 import { useErrorBoundary, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { refreshAll, staleness } from "../api/live";
+import { following, refreshAll, staleness } from "../api/live";
 import { session, type Viewer } from "../api/login";
 import { useStore } from "../api/store";
 import { useRoute } from "../router";
@@ -64,10 +64,7 @@ function Frame({ viewer }: { viewer: Viewer }) {
               </Button>
             </span>
             <SearchBox />
-            <span class={`liveness small ${stale ? "tone-warn" : "tone-ok"}`}>
-              <Icon name={stale ? "warning" : "pulse"} />
-              {stale ? "Stale" : "Live"}
-            </span>
+            <Liveness stale={stale} />
           </div>
           <div aria-live="polite">
             <StaleBanner />
@@ -78,6 +75,16 @@ function Frame({ viewer }: { viewer: Viewer }) {
         </main>
       </div>
     </div>
+  );
+}
+
+function Liveness({ stale }: { stale: boolean }) {
+  if (!useStore(following) && !stale) return null;
+  return (
+    <span class={`liveness small ${stale ? "tone-warn" : "tone-ok"}`}>
+      <Icon name={stale ? "warning" : "pulse"} />
+      {stale ? "Stale" : "Live"}
+    </span>
   );
 }
 

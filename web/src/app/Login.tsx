@@ -42,7 +42,7 @@ export function LoginPage() {
   };
   const hint = (
     <>
-      Whoever runs the node sets tokens under <code>auth.tokens</code>.
+      Tokens are in the setting <code>auth.tokens</code>.
     </>
   );
   return (

@@ -1,13 +1,14 @@
 import { createStore, useStore } from "../api/store";
+import { nodeNow } from "../api/time";
 import { duration, timestamp } from "./format";
 
 const ticks = createStore(0);
 setInterval(() => document.hidden || ticks.set(ticks.get() + 1), 1000);
 
-/** The time. The component is drawn again each second. */
+/** The time at the node. The component is drawn again each second. */
 export function useNow(): number {
   useStore(ticks);
-  return Date.now();
+  return nodeNow();
 }
 
 /** `3 min ago` or `in 5 s`, with the exact time as its title. */
