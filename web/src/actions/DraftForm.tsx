@@ -1,0 +1,147 @@
+/** The form in which calls are edited. */
+
+import { useEffect, useState } from "preact/hooks";
+
+import { Field } from "../ui";
+import type { Command } from "./command";
+import {
+  branchOf,
+  type Draft,
+  type DraftCall,
+  type DraftHeader,
+  faultOf,
+  isSameDraft,
+  lossesOf,
+  readDraft,
+} from "./draft";
+import { Check } from "./forms";
+import { messageOf } from "./action";
+
+function Text(props: {
+  label: string;
+  value: string;
+  disabled?: boolean;
+  hint?: string;
+  onInput: (text: string) => void;
+}) {
+  return (
+    <Field label={props.label} hint={props.hint}>
+      <input
+        type="text"
+        class="mono"
+        autocomplete="off"
+        spellcheck={false}
+        disabled={props.disabled}
+        value={props.value}
+        onInput={(event) => props.onInput(event.currentTarget.value)}
+      />
+    </Field>
+  );
+}
+
+function CallForm({ call, onChange }: { call: DraftCall; onChange: (call: DraftCall) => void }) {
+  const isMessage = call.field === "message";
+  const setHeader = (at: number, header: DraftHeader) =>
+    onChange({ ...call, headers: call.headers.with(at, header) });
+  return (
+    <fieldset class="action-fields">
+      <legend class="mono">{call.field}</legend>
+      <Text
+        label={isMessage ? "Path" : "Method and path"}
+        value={call.call}
+        onInput={(text) => onChange({ ...call, call: text })}
+      />
+      {call.headers.map((header, at) => (
+        <div key={header.name}>
+          <Text
+            label={`Header ${header.name}`}
+            value={header.value}
+            disabled={header.isDropped}
+            onInput={(value) => setHeader(at, { ...header, value })}
+          />
+          <Check
+            checked={header.isDropped}
+            onChange={(isDropped) => setHeader(at, { ...header, isDropped })}
+          >
+            Drop {header.name}
+          </Check>
+        </div>
+      ))}
+      <Field label={isMessage ? "Message (JSON)" : "Body (JSON, or empty)"}>
+        <textarea
+          class="mono"
+          spellcheck={false}
+          rows={Math.min(call.body.split("\n").length, 10)}
+          value={call.body}
+          onInput={(event) => onChange({ ...call, body: event.currentTarget.value })}
+        />
+      </Field>
+    </fieldset>
+  );
+}
+
+function DraftForm({ draft, onChange }: { draft: Draft; onChange: (draft: Draft) => void }) {
+  const has = (field: string) => draft.calls.some((call) => call.field === field);
+  return (
+    <>
+      <div class="action-calls">
+        {draft.calls.map((call, at) => (
+          <CallForm
+            key={call.field}
+            call={call}
+            onChange={(next) => onChange({ ...draft, calls: draft.calls.with(at, next) })}
+          />
+        ))}
+      </div>
+      {draft.kind === "deliver" && (
+        <Text
+          label="Order key"
+          value={draft.orderKey}
+          onInput={(orderKey) => onChange({ ...draft, orderKey })}
+        />
+      )}
+      {(has("undo") || has("cancel")) && (
+        <Check
+          checked={draft.absentIsUndone}
+          onChange={(absentIsUndone) => onChange({ ...draft, absentIsUndone })}
+          hint="If the branch had this setting, set it again."
+        >
+          404 or 410 means that there is nothing to undo.
+        </Check>
+      )}
+      <p class="muted small">
+        An edit replaces all calls of the branch. The node never shows the values of headers, so
+        enter them again. A changed call gets a new idempotency key: what the service did under the
+        old one may be done again.
+      </p>
+    </>
+  );
+}
+
+/** A form that begins with the calls of this branch, and its command or why there is none yet. */
+export function useDraft(gid: string | undefined, name: string) {
+  const key = `${gid}/${name}`;
+  const [state, setState] = useState<{
+    key?: string;
+    original?: Draft;
+    draft?: Draft;
+    fault?: string;
+  }>({});
+  useEffect(() => {
+    if (gid === undefined) return;
+    let isWanted = true;
+    const fault = "This branch calls no service, and only calls can be edited.";
+    readDraft(gid, name).then(
+      (original) => isWanted && setState({ key, original, draft: original, fault }),
+      (error: unknown) => isWanted && setState({ key, fault: messageOf(error) }),
+    );
+    return () => void (isWanted = false);
+  }, [gid, name, key]);
+  const { original, draft, fault = "Reading the calls…" } = state.key === key ? state : {};
+  if (!draft) return { command: fault, losses: [] };
+  const unchanged = isSameDraft(draft, original) ? "Change a call." : undefined;
+  const command: Command | string = faultOf(draft) ??
+    unchanged ?? { verb: "edit", branch: name, edited: branchOf(draft) };
+  const form = <DraftForm draft={draft} onChange={(next) => setState({ ...state, draft: next })} />;
+  return { command, original, form, losses: lossesOf(draft) };
+}

@@ -1,0 +1,35 @@
+/** A dry run in words. */
+
+import type { DryRun } from "../api";
+import { StateBadge } from "../ui";
+
+function Lines({ title, lines = [] }: { title: string; lines?: string[] }) {
+  if (lines.length === 0) return null;
+  return (
+    <div>
+      <dt>{title}</dt>
+      {lines.map((line, at) => (
+        <dd key={at}>{line}</dd>
+      ))}
+    </div>
+  );
+}
+
+/** What a command would record and send. The warning is shown by the dialog. */
+export function Plan({ dry }: { dry: DryRun }) {
+  return (
+    <dl class="action-plan">
+      <Lines title="It records" lines={dry.records} />
+      <Lines title="At once" lines={dry.effects.length > 0 ? dry.effects : ["no call is sent"]} />
+      <Lines title="Later" lines={dry.later} />
+      {dry.state && (
+        <div>
+          <dt>State after it</dt>
+          <dd>
+            <StateBadge state={dry.state} />
+          </dd>
+        </div>
+      )}
+    </dl>
+  );
+}

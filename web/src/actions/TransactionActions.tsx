@@ -1,0 +1,182 @@
+/** The commands to one transaction. */
+
+import { useState } from "preact/hooks";
+
+import { type BranchView, type DryRun, stringifyJson, type Transaction, useCan } from "../api";
+import { Button, Code, Notice, StateBadge } from "../ui";
+import { type Action, checkUnchanged, waitingFor } from "./action";
+import { ActionDialog } from "./ActionDialog";
+import { verbsOf, verbsOfBranch } from "./applies";
+import { type Command, dryRun, type Ending, give, type Verb, wordsOf } from "./command";
+import { useDraft } from "./DraftForm";
+import { BranchChoice, Check, EndingChoice, type Options } from "./forms";
+import { openDialog } from "./open";
+import { Plan } from "./Plan";
+import { LABELS, mannerOf, MEANINGS, warningsOf } from "./wording";
+
+const TAKEN: Record<Verb, string> = {
+  retry: "The calls are being made again",
+  edit: "The new calls are recorded, and are being made",
+  rerun: "The lost work is being run again",
+  resolve: "Your declaration is recorded",
+  commit: "Commit is decided",
+  abort: "Abort is decided",
+};
+
+/** A text in place of the command says what the operator must do first. */
+function stepsOf(
+  gid: string,
+  command: Command | string,
+  losses: string[],
+): Pick<Action<DryRun>, "preview" | "run" | "command"> {
+  if (typeof command === "string") return waitingFor(command);
+  return {
+    command: (reason) => wordsOf(gid, command, reason),
+    async preview() {
+      const dry = await dryRun(gid, command);
+      return { body: <Plan dry={dry} />, warning: warningsOf(dry.warning, ...losses), seen: dry };
+    },
+    async run(reason, { seen }) {
+      // A timeout may have decided the transaction while the operator was reading.
+      await checkUnchanged(async () => {
+        const { state, warning } = await dryRun(gid, command);
+        return state === seen?.state && warning === seen?.warning;
+      });
+      const { state } = await give(gid, command, reason);
+      return (
+        <Notice tone={state === "mixed" ? "warn" : "info"} title={TAKEN[command.verb]}>
+          State when the node answered: <StateBadge state={state} />
+        </Notice>
+      );
+    },
+  };
+}
+
+function useResolve(branch: BranchView | undefined) {
+  const [chosen, setChosen] = useState<{ name?: string; outcome?: Ending; anyway?: boolean }>({});
+  if (!branch) return { command: "Choose a branch." };
+  const { name, state, calls, id } = branch;
+  const { outcome, anyway = false } = chosen.name === name ? chosen : {};
+  const command: Command | string = outcome
+    ? { verb: "resolve", branch: name, outcome, anyway }
+    : "Say what you saw.";
+  const form = (
+    <>
+      <EndingChoice
+        branch={branch}
+        value={outcome}
+        onChange={(next) => setChosen({ name, outcome: next, anyway })}
+      >
+        <div class="muted small">
+          Its id there: <Code text={id} />
+        </div>
+      </EndingChoice>
+      {state === "in-doubt" && !calls?.length && (
+        <Check
+          checked={anyway}
+          onChange={(next) => setChosen({ name, outcome, anyway: next })}
+          hint="If it returns, the branch is ended as you declared. If it had ended the other way before, you must reverse your correction."
+        >
+          Declare it although the resource may come back.
+        </Check>
+      )}
+    </>
+  );
+  return { command, form };
+}
+
+function useRetry(branch: BranchView | undefined) {
+  const [isWanted, setWanted] = useState(false);
+  const canBeFresh = !!branch?.calls?.length;
+  const freshKey = isWanted && canBeFresh;
+  const command: Command = { verb: "retry", branch: branch?.name, freshKey };
+  const form = canBeFresh && (
+    <Check checked={freshKey} onChange={setWanted} hint="For a service that repeats an old error.">
+      Use a new idempotency key.
+    </Check>
+  );
+  return {
+    command,
+    form,
+    losses: freshKey ? ["What the service did under the old key may be done again."] : [],
+  };
+}
+
+interface Props {
+  transaction: Transaction;
+  /** Only the commands to the branch of this name. */
+  branch?: string;
+  onDone?: () => void;
+}
+
+function CommandDialog({
+  verb,
+  transaction,
+  branch: only,
+  onDone,
+  onClose,
+}: Props & { verb: Verb; onClose: () => void }) {
+  const { gid, branches = [] } = transaction;
+  const fitting = branches.filter(
+    (one) => (only ?? one.name) === one.name && verbsOfBranch(transaction, one).includes(verb),
+  );
+  const all = verb === "retry" || verb === "rerun" ? "All" : undefined;
+  const first = fitting.find((one) => one.state === "stuck") ?? fitting[0];
+  const [name, setName] = useState(all && fitting.length > 1 ? "" : (first?.name ?? ""));
+  const branch = fitting.find((one) => one.name === name);
+  const {
+    command,
+    form,
+    losses = [],
+  }: Options = {
+    retry: useRetry(branch),
+    edit: useDraft(verb === "edit" ? gid : undefined, name),
+    resolve: useResolve(branch),
+    rerun: { command: { verb: "rerun", branch: branch?.name } as const },
+    commit: { command: { verb: "commit" } as const },
+    abort: { command: { verb: "abort" } as const },
+  }[verb];
+  const title = `${LABELS[verb]} ${name && `${name} of `}${gid}`;
+  const action = { title, ...mannerOf(verb), ...stepsOf(gid, command, losses), onDone };
+  return (
+    <ActionDialog action={action} options={stringifyJson(command)} onClose={onClose}>
+      <p class="muted">{MEANINGS[verb]}</p>
+      <BranchChoice
+        names={fitting.map((one) => one.name)}
+        value={name}
+        all={all}
+        onChange={setName}
+      />
+      {form}
+    </ActionDialog>
+  );
+}
+
+/** A button for each command that applies, and that the viewer may give. */
+export function TransactionActions(props: Props) {
+  const { transaction, branch: name } = props;
+  const [canWrite, canOperate] = [useCan("write"), useCan("operate")];
+  const branch = transaction.branches?.find((one) => one.name === name);
+  const applying =
+    name === undefined ? verbsOf(transaction) : branch ? verbsOfBranch(transaction, branch) : [];
+  const verbs = applying.filter(
+    (verb) => canOperate || (canWrite && ["commit", "abort"].includes(verb)),
+  );
+  if (verbs.length === 0) return null;
+  return (
+    <div class="row" role="group" aria-label={`Actions for ${name ?? transaction.gid}`}>
+      {verbs.map((verb) => (
+        <Button
+          key={verb}
+          small={name !== undefined}
+          title={MEANINGS[verb]}
+          onClick={() =>
+            openDialog((close) => <CommandDialog {...props} verb={verb} onClose={close} />)
+          }
+        >
+          {LABELS[verb]}
+        </Button>
+      ))}
+    </div>
+  );
+}

@@ -1,0 +1,66 @@
+/** Which commands are offered. The dry run has the last word. */
+
+import type { BranchView, Transaction } from "../api";
+import { type Filter, selecting, type Verb } from "./command";
+
+export function isDecided({ state }: Transaction): boolean {
+  return !["preparing", "running", "held"].includes(state);
+}
+
+/** Whether a database may have lost the branch, and the node can have its statements. */
+export function mayBeLost(transaction: Transaction, branch: BranchView): boolean {
+  const commits = ["committing", "mixed"].includes(transaction.state) && !transaction.reason;
+  const isSql = (branch.kind ?? "prepare") === "prepare" && !branch.calls?.length;
+  return commits && isSql && !branch.session && ["heuristic", "stuck"].includes(branch.state);
+}
+
+/** The commands that apply to a branch. */
+export function verbsOfBranch(transaction: Transaction, branch: BranchView): Verb[] {
+  if (["committed", "aborted"].includes(transaction.state)) return [];
+  const { state, kind, calls, last_answer } = branch;
+  const isFailing = state === "stuck" || (["in-doubt", "working"].includes(state) && !!last_answer);
+  const isOpen = isFailing || (state === "in-doubt" && isDecided(transaction));
+  const canChange = isDecided(transaction) || kind === "step";
+  const isCallable = !last_answer?.startsWith("it could not be called");
+  const applies: [Verb, boolean][] = [
+    ["retry", isOpen && isCallable && transaction.state !== "preparing"],
+    ["edit", isOpen && canChange && !!calls?.length],
+    ["rerun", mayBeLost(transaction, branch)],
+    ["resolve", (isOpen && canChange) || state === "heuristic"],
+  ];
+  return applies.flatMap(([verb, does]) => (does ? [verb] : []));
+}
+
+/** The commands that apply to a transaction, or to one of its branches. */
+export function verbsOf(transaction: Transaction): Verb[] {
+  const { state, asking, branches = [] } = transaction;
+  const verbs = new Set(branches.flatMap((branch) => verbsOfBranch(transaction, branch)));
+  if (asking) verbs.add("retry");
+  // A commit by anybody else would come before the application has prepared its session.
+  if ((state === "held" || asking) && !branches.some((branch) => branch.session)) {
+    verbs.add("commit");
+  }
+  if (!isDecided(transaction)) verbs.add("abort");
+  const order: Verb[] = ["retry", "edit", "rerun", "resolve", "commit", "abort"];
+  return order.filter((verb) => verbs.has(verb));
+}
+
+const VERBS_OF_STATE: Record<string, Verb[]> = {
+  stuck: ["retry", "edit", "rerun", "resolve", "abort"],
+  retrying: ["retry"],
+  mixed: ["rerun", "resolve"],
+  held: ["commit", "abort"],
+  preparing: ["abort"],
+  running: ["retry", "abort"],
+  open: ["retry", "abort"],
+  "in-doubt": ["retry"],
+  deciding: ["retry"],
+  committing: ["retry"],
+  aborting: ["retry"],
+};
+
+/** The commands that can apply to transactions of a filter. */
+export function verbsOfGroup(filter: Filter): Verb[] {
+  if (Object.keys(selecting(filter)).length === 0) return [];
+  return VERBS_OF_STATE[selecting(filter).state ?? "open"] ?? [];
+}

@@ -1,0 +1,141 @@
+/** The calls of a branch while an operator edits them. */
+
+import {
+  type BranchView,
+  type CallView,
+  parseExact,
+  path,
+  request,
+  stringifyJson,
+  type Transaction,
+} from "../api";
+
+export interface DraftHeader {
+  name: string;
+  /** Empty at first: the node never shows the values. */
+  value: string;
+  isDropped: boolean;
+}
+
+export interface DraftCall {
+  /** The field of the branch: `do`, `undo`, `try`, `confirm`, `cancel` or `message`. */
+  field: string;
+  /** Method and path; of a message, only the path. */
+  call: string;
+  headers: DraftHeader[];
+  /** JSON, or empty. Of a message: its type, subject and data. */
+  body: string;
+}
+
+export interface Draft {
+  name: string;
+  resource: string;
+  kind: NonNullable<BranchView["kind"]>;
+  calls: DraftCall[];
+  /** The node does not show this and the next, and an edit replaces both. */
+  orderKey: string;
+  absentIsUndone: boolean;
+}
+
+/** The node keeps this header through an edit. */
+const FENCE = "handfast-fence";
+
+const STRING_OR_NUMBER = /"(?:[^"\\]|\\.)*"|-?\d[\d.eE+-]*/g;
+
+function draftCall({ verb, call, headers = [], body }: CallView, messageId: string): DraftCall {
+  const names = headers.filter((name) => name.toLowerCase() !== FENCE);
+  const { specversion, id, type, subject, data } = (body ?? {}) as Record<string, unknown>;
+  if (verb === "deliver" && names.length === 1 && specversion && id === messageId) {
+    const message = stringifyJson({ type, subject, data }, 2);
+    return { field: "message", call: call.replace(/^POST /, ""), headers: [], body: message };
+  }
+  return {
+    field: verb === "deliver" ? "do" : verb,
+    call,
+    headers: names.map((name) => ({ name, value: "", isDropped: false })),
+    body: body === undefined ? "" : stringifyJson(body, 2),
+  };
+}
+
+/** Reads the calls that a branch has now, with all digits of their numbers; if it has any. */
+export async function readDraft(gid: string, name: string): Promise<Draft | undefined> {
+  const address = path`v1/transactions/${gid}`;
+  const { branches } = await request<Transaction>("GET", address, { exact: true });
+  const branch = branches?.find((one) => one.name === name);
+  if (!branch?.calls?.length) return undefined;
+  const calls = branch.calls.map((view) => draftCall(view, `${gid}/${name}`));
+  const { resource, kind = "prepare" } = branch;
+  return { name, resource, kind, calls, orderKey: "", absentIsUndone: false };
+}
+
+export function isSameDraft(one: Draft | undefined, other: Draft | undefined): boolean {
+  return JSON.stringify(one) === JSON.stringify(other);
+}
+
+/** What the operator must correct before the draft can be sent. */
+export function faultOf({ calls }: Draft): string | undefined {
+  for (const { field, headers, body } of calls) {
+    const empty = headers.find(({ value, isDropped }) => !value && !isDropped);
+    if (empty) return `Enter the value of the header ${empty.name} of “${field}”, or drop it.`;
+    try {
+      if (body.trim() || field === "message") parseExact(body);
+    } catch (error) {
+      return `The body of “${field}” is not JSON: ${(error as Error).message}`;
+    }
+    if (field === "message" && !body.trim().startsWith("{")) {
+      return "The message must be an object with “type”, and perhaps “subject” and “data”.";
+    }
+  }
+  return undefined;
+}
+
+/** Whether the node keeps all digits of a number. It has 64 bits for each. */
+function isKept(number: string): boolean {
+  if (/^-?\d+$/.test(number)) return BigInt(number) >= -(2n ** 63n) && BigInt(number) < 2n ** 64n;
+  const [mantissa = ""] = number.split(/e/i);
+  const digits = mantissa.replace(/\D/g, "").replace(/^0+/, "");
+  const size = Math.abs(Number(number));
+  const fits = digits === "" || (size > 1e-300 && size < 1e300);
+  return fits && digits.length <= 15 && !/\.\d+0$/.test(mantissa);
+}
+
+function roundedNumbers(json: string): string[] {
+  const tokens = json.match(STRING_OR_NUMBER) ?? [];
+  return [...new Set(tokens.filter((token) => !token.startsWith('"') && !isKept(token)))];
+}
+
+/** What is lost if the draft is sent. */
+export function lossesOf({ calls, kind, orderKey }: Draft): string[] {
+  const losses = calls.flatMap(({ field, headers, body }) => [
+    ...headers.flatMap(({ name, isDropped }) =>
+      isDropped ? [`“${field}” is sent without its header ${name}.`] : [],
+    ),
+    ...roundedNumbers(body).map(
+      (number) => `The number ${number} may lose digits. Put it in quotes to keep them all.`,
+    ),
+  ]);
+  if (kind === "deliver" && !orderKey) {
+    losses.push("If the delivery has an order key, enter it again: without it, order is not kept.");
+  }
+  return losses;
+}
+
+function callOf({ field, call, headers, body }: DraftCall): object {
+  const value = body.trim() ? parseExact(body) : undefined;
+  if (field === "message") return { ...(value as object), path: call.trim() };
+  const kept = headers.filter(({ isDropped }) => !isDropped);
+  const byName = Object.fromEntries(kept.map(({ name, value }) => [name, value]));
+  return { call: call.trim(), headers: kept.length > 0 ? byName : undefined, body: value };
+}
+
+/** The new branch, from a draft without a fault. */
+export function branchOf({ name, resource, kind, calls, orderKey, absentIsUndone }: Draft): object {
+  return {
+    name,
+    resource,
+    kind,
+    ...Object.fromEntries(calls.map((call) => [call.field, callOf(call)])),
+    order_key: orderKey || undefined,
+    absent_is_undone: absentIsUndone || undefined,
+  };
+}

@@ -1,0 +1,150 @@
+/**
+ * A command to a group. Its dry run names the transactions, and the command then goes to each of
+ * them by gid: a bulk request would also reach those that have come to match the filter since.
+ */
+
+import { get, path, type Transaction } from "../api";
+import { isRefusal, messageOf, NotKnownYet } from "./action";
+import { mayBeLost } from "./applies";
+import { type Command, dryRun, dryRunAll, type Filter, give } from "./command";
+import { type Draft, isSameDraft, readDraft } from "./draft";
+
+/** The most transactions that one dry run looks at. */
+export const GROUP_MAX = 10_000;
+const PAGE = 500;
+/** A browser has six connections to a node, and the page needs some. */
+const AT_ONCE = 4;
+
+/** Texts by gid. */
+export type Notes = Map<string, string>;
+
+export interface GroupPlan {
+  taken: string[];
+  warnings: Notes;
+  refused: Notes;
+  /** How many have the wanted outcome already. */
+  already: number;
+  /** Whether more transactions match than were looked at. */
+  isPartial: boolean;
+}
+
+export interface GroupResult {
+  taken: string[];
+  refused: Notes;
+  unknown: Notes;
+  /** Why it ended before all had the command, unless the operator stopped it. */
+  halted?: string;
+}
+
+/** Works on several items at a time, and begins no further one once `goesOn` says no. */
+async function each(gids: string[], goesOn: () => boolean, work: (gid: string) => Promise<void>) {
+  const left = gids.values();
+  const worker = async () => {
+    for (const gid of left) {
+      if (!goesOn()) return;
+      await work(gid);
+    }
+  };
+  await Promise.all(Array.from({ length: AT_ONCE }, worker));
+}
+
+/** The dry run. `tell` hears how many transactions it has looked at. */
+export async function planGroup(
+  filter: Filter,
+  command: Command,
+  signal: AbortSignal,
+  tell: (looked: number) => void,
+): Promise<GroupPlan> {
+  const [taken, warnings, refused] = [
+    new Set<string>(),
+    new Map<string, string>(),
+    new Map<string, string>(),
+  ];
+  let [already, looked] = [0, 0];
+  let after: string | undefined;
+  do {
+    signal.throwIfAborted();
+    const page = await dryRunAll({ ...filter, limit: PAGE, after }, command);
+    for (const gid of page.taken) taken.add(gid);
+    for (const [gid, text] of Object.entries(page.warnings ?? {})) warnings.set(gid, text);
+    for (const [gid, text] of Object.entries(page.refused ?? {})) refused.set(gid, text);
+    already += page.already?.length ?? 0;
+    tell((looked = taken.size + refused.size + already));
+    after = page.next;
+  } while (after !== undefined && looked < GROUP_MAX);
+  return { taken: [...taken], warnings, refused, already, isPartial: after !== undefined };
+}
+
+/** Leaves out those whose calls are not the ones that were edited: they would lose their own. */
+export async function keepAlike(
+  plan: GroupPlan,
+  original: Draft,
+  signal: AbortSignal,
+): Promise<void> {
+  await each(
+    plan.taken,
+    () => !signal.aborted,
+    async (gid) => {
+      if (isSameDraft(await readDraft(gid, original.name), original)) return;
+      plan.refused.set(gid, "its calls differ from those in the form; edit it alone");
+      plan.warnings.delete(gid);
+    },
+  );
+  plan.taken = plan.taken.filter((gid) => !plan.refused.has(gid));
+}
+
+/** The commands for one transaction, or why it gets none. It changes nothing. */
+async function commandsFor(
+  gid: string,
+  command: Command,
+  filter: Filter,
+  plan: GroupPlan,
+): Promise<Command[] | string> {
+  if (command.verb === "resolve") {
+    const { warning } = await dryRun(gid, command);
+    if (warning && warning !== plan.warnings.get(gid)) return `since the dry run: ${warning}`;
+  }
+  if (command.verb !== "rerun" || !filter.resource) return [command];
+  const transaction = await get<Transaction>(path`v1/transactions/${gid}`);
+  const lost = (transaction.branches ?? []).filter(
+    (branch) => branch.resource === filter.resource && mayBeLost(transaction, branch),
+  );
+  if (lost.length === 0) return "no branch of it is lost there";
+  return lost.map(({ name }) => ({ verb: "rerun", branch: name }));
+}
+
+interface Order {
+  filter: Filter;
+  command: Command;
+  reason: string;
+  plan: GroupPlan;
+}
+
+/** Gives the command to the transactions of the plan, and to no other. It never throws. */
+export async function runGroup(
+  { filter, command, reason, plan }: Order,
+  signal: AbortSignal,
+  tell: (result: GroupResult) => void,
+): Promise<GroupResult> {
+  const result: GroupResult = { taken: [], refused: new Map(), unknown: new Map() };
+  const giveTo = async (gid: string) => {
+    let isSent = false;
+    try {
+      const commands = await commandsFor(gid, command, filter, plan);
+      if (typeof commands === "string") return void result.refused.set(gid, commands);
+      isSent = true;
+      for (const one of commands) await give(gid, one, reason);
+      result.taken.push(gid);
+    } catch (error) {
+      if (isRefusal(error)) result.refused.set(gid, error.message);
+      else if (isSent) result.unknown.set(gid, messageOf(error));
+      const isOfThisOne = isRefusal(error)
+        ? ![401, 403, 503].includes(error.status)
+        : error instanceof NotKnownYet;
+      if (!isOfThisOne) result.halted ??= messageOf(error);
+    }
+  };
+  const goesOn = () => !signal.aborted && result.halted === undefined;
+  await each(plan.taken, goesOn, (gid) => giveTo(gid).then(() => tell(result)));
+  return result;
+}

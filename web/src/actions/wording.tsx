@@ -1,0 +1,38 @@
+/** The words for each command. */
+
+import type { Action } from "./action";
+import type { Verb } from "./command";
+
+export const LABELS: Record<Verb, string> = {
+  retry: "Retry",
+  edit: "Edit",
+  rerun: "Rerun",
+  resolve: "Resolve",
+  commit: "Commit",
+  abort: "Abort",
+};
+
+/** What a command does, for those who have not met it. */
+export const MEANINGS: Record<Verb, string> = {
+  retry: "Makes the waiting calls now, with fresh attempt counts.",
+  edit: "Gives a branch other calls, and tries it again.",
+  rerun: "Runs again what a database has lost. What is there after all is not done twice.",
+  resolve: "Declares how a branch ended. Look at its participant first.",
+  commit: "Commits in place of the caller. This cannot be taken back.",
+  abort: "Aborts, and undoes what is done. This cannot be taken back.",
+};
+
+export function mannerOf(verb: Verb): Pick<Action, "confirm" | "danger" | "reason"> {
+  return {
+    confirm: LABELS[verb],
+    danger: ["resolve", "commit", "abort"].includes(verb),
+    reason: verb === "retry" ? "optional" : "required",
+  };
+}
+
+/** The warnings that there are, a paragraph each; or nothing. */
+export function warningsOf(...warnings: (string | undefined | false)[]) {
+  const present = warnings.filter((warning) => typeof warning === "string");
+  if (present.length === 0) return undefined;
+  return present.map((text) => <p key={text}>{text.charAt(0).toUpperCase() + text.slice(1)}</p>);
+}
