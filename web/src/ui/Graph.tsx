@@ -19,6 +19,10 @@ interface Props extends GraphOptions {
 
 /** Room for the focus ring of a box. */
 const MARGIN = 4;
+/** The frame's padding and the margin, on both sides. */
+const PADDING = 32;
+/** In a narrower frame, nothing should have to be scrolled sideways. */
+const NARROW = 600;
 
 /** Without a `direction`, it runs to the right, or down if that hides much less of it. */
 export function Graph({ label, nodes, ...options }: Props): JSX.Element {
@@ -37,7 +41,7 @@ export function Graph({ label, nodes, ...options }: Props): JSX.Element {
     };
   }, []);
   let layout = layoutGraph(nodes, options);
-  if (!options.direction && layout.width > room * 1.5) {
+  if (!options.direction && layout.width > (room < NARROW ? room - PADDING : room * 1.5)) {
     const down = layoutGraph(nodes, { ...options, direction: "down" });
     if (down.width < layout.width) layout = down;
   }

@@ -5,23 +5,27 @@ import type { BranchView, Transaction } from "../../api";
 import { href } from "../../router";
 import { directPredecessors } from "../../ui/graphLayout";
 import { clock, Code, duration, Json, KeyValues, timestamp } from "../../ui";
-import { type Attempt, runsOf } from "./attempts";
+import { type Attempt, isSameAnswer, runsOf } from "./attempts";
 import { Calls } from "./Calls";
-import { branchesOf } from "./facts";
+import { bareAnswer, branchesOf } from "./facts";
 import { LongText } from "./LongText";
 import { MarkBadge } from "./Mark";
 import { waitsFor } from "./next";
+import { Sentence } from "./Sentence";
 
 function Attempts({ attempts }: { attempts: readonly Attempt[] }) {
   const runs = runsOf(attempts, (one) => JSON.stringify([one.verb, one.result, one.answer]));
   return (
     <ol class="tx-attempts">
       {runs.map((run, index) => {
-        const { at, verb, result, mark, took, answer, tries = 1 } = run.at(-1) ?? run[0];
+        const { at, verb, result, mark, took, answer, tries = 1, isEarlier } = run.at(-1) ?? run[0];
+        const isRepeated = isSameAnswer(answer, runs[index - 1]?.[0].answer);
         const notes = [
           verb && took !== undefined && duration(took),
           run.length > 1 && `${run.length} times since ${clock(run[0].at)}`,
           tries > 1 && `attempt ${tries}`,
+          isEarlier && "by this time",
+          isRepeated && "the same answer",
         ];
         return (
           <li key={index}>
@@ -34,7 +38,7 @@ function Attempts({ attempts }: { attempts: readonly Attempt[] }) {
                 <MarkBadge mark={mark}>{result}</MarkBadge>
                 <span class="muted small">{notes.filter(Boolean).join(" · ")}</span>
               </div>
-              {answer && <LongText text={answer} />}
+              {answer && !isRepeated && <LongText text={bareAnswer(answer)} />}
             </div>
           </li>
         );
@@ -46,6 +50,7 @@ function Attempts({ attempts }: { attempts: readonly Attempt[] }) {
 function Facts({ tx, branch }: { tx: Transaction; branch: BranchView }) {
   const order = branchesOf(tx).map(({ name, after = [] }) => ({ id: name, after }));
   const { resource, id, output, output_json: exact, last_answer: answer } = branch;
+  const first = waitsFor(tx, branch);
   const refusal = tx.reason?.branch === branch.name ? tx.reason.body : undefined;
   return (
     <KeyValues
@@ -53,9 +58,9 @@ function Facts({ tx, branch }: { tx: Transaction; branch: BranchView }) {
         ["Resource", <a href={href("transactions", undefined, { resource })}>{resource}</a>],
         ["Id there", id && <Code text={id} />],
         ["After", directPredecessors(order).get(branch.name)?.join(", ")],
-        ["Waits for", waitsFor(tx, branch)],
+        ["Waits for", first && <Sentence text={first} />],
         ["Attempts", branch.attempts || undefined],
-        ["Last answer", answer && <Code block text={answer} />],
+        ["Last answer", answer && <Code block text={bareAnswer(answer)} />],
         ["Refusal", refusal !== undefined && <Json value={refusal} />],
         [
           "Output",

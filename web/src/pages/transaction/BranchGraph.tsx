@@ -2,7 +2,7 @@
 
 import type { BranchView, Transaction } from "../../api";
 import { Graph, type GraphBox } from "../../ui/Graph";
-import { branchesOf, decidesWithShards, decisionOf, kindOf, nameList } from "./facts";
+import { branchesOf, decidesWithShards, decisionOf, kindOf } from "./facts";
 import { fold, type Part } from "./fold";
 import { MarkBadge, toneClass } from "./Mark";
 import { type Standing, standingOf } from "./standing";
@@ -51,7 +51,7 @@ function Node({ tx, branches, onPick }: NodeProps) {
     <button
       type="button"
       class={`tx-node ${toneClass(mark)} tx-mark-${mark} ${isMany ? "tx-many" : ""}`}
-      title={nameList(branches)}
+      title={branches.map((branch) => branch.name).join(", ")}
       onClick={() => onPick(branches.map((branch) => branch.name))}
     >
       <strong class="truncate">{isMany ? `${branches.length} branches` : first.name}</strong>
@@ -73,5 +73,5 @@ export function BranchGraph({ tx, onPick }: Omit<NodeProps, "branches">) {
       content: <Node tx={tx} branches={branches} onPick={onPick} />,
     };
   });
-  return <Graph label="Order of the branches" nodes={nodes} width={164} height={80} />;
+  return <Graph label="Order of the branches" nodes={nodes} width={160} height={80} />;
 }

@@ -15,7 +15,7 @@ import { standingOf } from "./standing";
 import { Axis, endOf, type Frame, Track } from "./Track";
 
 /** With more branches, only this many are listed at first: those in trouble, then the first. */
-const LINES = 12;
+const LINES = 8;
 
 /** Lower is more urgent. Up to `URGENT`, a person has something to look at. */
 function urgency(tx: Transaction, branch: BranchView): number {
@@ -30,7 +30,6 @@ function frameOf(tx: Transaction, attempts: readonly Attempt[], at: number): Fra
   const events = (tx.timeline ?? []).map((entry) => entry.at_ms);
   const isStill =
     isOver(tx) || (tx.state === "mixed" && !branchesOf(tx).some((one) => dueVerb(tx, one)));
-  // The viewer's clock may be behind the node's.
   const now = isStill ? undefined : Math.max(at, ...events);
   const times = [
     ...events,
@@ -48,7 +47,7 @@ function frameOf(tx: Transaction, attempts: readonly Attempt[], at: number): Fra
 
 function Note({ tx, branch }: { tx: Transaction; branch: BranchView }) {
   const first = waitsFor(tx, branch);
-  if (first) return <span title={first}>waits for {first}</span>;
+  if (first) return <span>waits for {first.replaceAll("`", "")}</span>;
   if (branch.next_attempt_at_ms) {
     return (
       <span>

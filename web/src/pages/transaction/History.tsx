@@ -4,11 +4,12 @@ import { useState } from "preact/hooks";
 import type { TimelineEntry, Transaction } from "../../api";
 import { Button, Card, clock, type Column, duration, Empty, Table, timestamp } from "../../ui";
 import { askedIn, markOf, runsOf } from "./attempts";
+import { bareAnswer } from "./facts";
 import { LongText } from "./LongText";
 import { MarkBadge } from "./Mark";
 
 /** A longer history shows only its latest lines at first. */
-const LINES = 20;
+const LINES = 15;
 
 /** The last of `times` entries that say the same. */
 interface Line {
@@ -47,7 +48,7 @@ function What({ entry, times }: Line) {
   );
 }
 
-function Detail({ entry }: Line) {
+function detailOf({ entry }: Line) {
   const asked = askedIn(entry);
   const took = asked ? asked.took : entry.took_ms;
   const text = asked ? asked.answer : entry.detail;
@@ -55,9 +56,10 @@ function Detail({ entry }: Line) {
     (entry.tries ?? 0) > 1 && `attempt ${entry.tries}`,
     took === undefined ? asked?.result : duration(took),
   ];
+  if (!text && !notes.some(Boolean)) return null;
   return (
     <>
-      {text && <LongText text={text} />}
+      {text && <LongText text={bareAnswer(text)} />}
       <span class="muted small nowrap">{notes.filter(Boolean).join(" · ")}</span>
     </>
   );
@@ -67,7 +69,7 @@ const COLUMNS: Column<Line>[] = [
   { title: "Time", cell: (line) => <When {...line} /> },
   { title: "Event", cell: (line) => <What {...line} /> },
   { title: "Branch", cell: ({ entry }) => entry.branch },
-  { title: "Detail", cell: (line) => <Detail {...line} /> },
+  { title: "Detail", cell: detailOf },
   {
     title: "Record",
     align: "right",

@@ -13,7 +13,7 @@ export function LongText({ text }: { text: string }) {
         <button type="button" class="tx-more" onClick={() => setWhole(!isWhole)}>
           {isWhole ? "Show less" : "Show all"}
         </button>
-      )}
+      )}{" "}
     </span>
   );
 }

@@ -41,7 +41,7 @@ function applied(tx: Transaction): Stage {
   const against = branches.filter((branch) => isAgainst(tx, branch)).length;
   if (against > 0) return ["danger", `${against} against the decision`];
   const left = branches.filter((branch) => stays(tx, branch));
-  if (isOver(tx) && left.length > 0) return ["warning", `All but ${left.length} without undo`];
+  if (isOver(tx) && left.length > 0) return ["warning", `${left.length} without an undo`];
   if (isOver(tx)) return [decided === "commit" ? "applied" : "undone", "Everywhere"];
   const open = branches.filter(
     (one) => ["waiting", "working", "in-doubt", "stuck"].includes(one.state) && !left.includes(one),

@@ -1,12 +1,14 @@
 // The top of the page: what is known, why, and what happens next.
 
 import type { AbortReason, BranchView, Transaction } from "../../api";
+import { href } from "../../router";
 import { Icon, lookOf } from "../../ui";
 import { runsOf } from "./attempts";
 import { Countdown } from "./Countdown";
-import { branchesOf, nameList, stays, whyNotCalled } from "./facts";
+import { bareAnswer, branchesOf, named, nameList, stays, whyNotCalled } from "./facts";
 import { LongText } from "./LongText";
 import { nextOf } from "./next";
+import { Sentence } from "./Sentence";
 import { Stages } from "./Stages";
 import { verdictOf } from "./verdict";
 
@@ -16,11 +18,17 @@ function Reason({ reason }: { reason: AbortReason }) {
   return (
     <>
       <p>
-        {reason.branch ? `Aborted because of ${reason.branch}: ` : "Aborted: "}
-        <LongText text={reason.message} />
+        <Sentence
+          text={reason.branch ? `Aborted because of ${named(reason.branch)}: ` : "Aborted: "}
+        />
+        <LongText text={bareAnswer(reason.message)} />
         <span class="muted mono small">[{reason.code}]</span>
       </p>
-      {reason.cure && <p class="muted">Cure: {reason.cure}</p>}
+      {reason.cure && (
+        <p class="muted">
+          Cure: <Sentence text={reason.cure} />
+        </p>
+      )}
       {reason.retryable && <p class="muted">The same work may succeed under a new gid.</p>}
     </>
   );
@@ -36,10 +44,20 @@ function Trouble({ branches }: { branches: [BranchView, ...BranchView[]] }) {
   return (
     <p>
       <strong>
-        {nameList(branches)} {verb} {how ?? "being retried"} at {first.resource}.
+        <Sentence
+          text={`${nameList(branches)} ${verb} ${how ?? "being retried"} at ${named(first.resource)}.`}
+        />
       </strong>{" "}
       {notCalled ? "It cannot be called" : lead}:{" "}
-      <LongText text={notCalled ?? first.last_answer ?? "none is known"} />
+      <LongText text={notCalled ?? bareAnswer(first.last_answer ?? "")} />
+      {first.state === "stuck" && (
+        <a
+          class="small nowrap"
+          href={href("transactions", undefined, { state: "stuck", resource: first.resource })}
+        >
+          All that are stuck there
+        </a>
+      )}
     </p>
   );
 }
@@ -69,11 +87,15 @@ function Why({ tx }: { tx: Transaction }) {
         {troubles.slice(0, TROUBLES_MAX).map((branches) => (
           <Trouble key={branches[0].name} branches={branches} />
         ))}
-        {others.length > 0 && <p>See below for {nameList(others)}.</p>}
+        {others.length > 0 && (
+          <p>
+            <Sentence text={`See below for ${nameList(others)}.`} />
+          </p>
+        )}
         {asked && (
           <p>
-            <strong>{tx.asking?.resource} has not said whether its caller committed.</strong> Last
-            answer: <LongText text={asked} />
+            <strong>Its caller's service has not said whether to commit.</strong> Last answer:{" "}
+            <LongText text={bareAnswer(asked)} />
           </p>
         )}
         {tx.reason && <Reason reason={tx.reason} />}
@@ -91,7 +113,7 @@ function Next({ tx }: { tx: Transaction }) {
       <dd>
         {lines.map(({ text, at }) => (
           <p key={text}>
-            {text}
+            <Sentence text={text} />
             {at !== undefined && " "}
             {at !== undefined && <Countdown at={at} />}.
           </p>
@@ -104,9 +126,9 @@ function Next({ tx }: { tx: Transaction }) {
 export function Summary({ tx }: { tx: Transaction }) {
   const [headline, detail] = verdictOf(tx);
   const isLeft = tx.state === "aborted" && branchesOf(tx).some((one) => stays(tx, one));
-  const look = lookOf(tx.stuck ? "stuck" : isLeft ? "unknown" : tx.state);
+  const look = lookOf(tx.stuck || isLeft ? "stuck" : tx.state);
   return (
-    <section class={`card tx-summary tone-${look.tone}`} aria-label="Summary">
+    <section class={`card tx-summary tone-${isLeft ? "warn" : look.tone}`} aria-label="Summary">
       <div class="tx-verdict">
         <span class="tx-verdict-icon">
           <Icon name={look.icon} />
@@ -116,7 +138,9 @@ export function Summary({ tx }: { tx: Transaction }) {
             {headline}
             {tx.stuck && " It needs a person."}
           </h2>
-          <p>{detail}</p>
+          <p>
+            <Sentence text={detail} />
+          </p>
         </div>
       </div>
       <dl class="tx-facts">

@@ -1,7 +1,7 @@
 // One line of the timeline: the attempts of a branch, on the axis that all lines share.
 
 import { duration, Icon } from "../../ui";
-import type { Attempt } from "./attempts";
+import { type Attempt, runsOf } from "./attempts";
 import { MARKS, toneClass } from "./Mark";
 import type { Scale } from "./scale";
 
@@ -13,7 +13,9 @@ export interface Frame {
 }
 
 export const endOf = (attempt: Attempt, now?: number): number =>
-  attempt.mark === "working" ? Math.max(now ?? 0, attempt.at) : attempt.at + (attempt.took ?? 0);
+  attempt.mark === "working"
+    ? Math.max(now ?? 0, attempt.at)
+    : attempt.at + (attempt.isEarlier ? 0 : (attempt.took ?? 0));
 
 const percent = (frame: Frame, at: number): string => `${frame.scale.place(at).toFixed(2)}%`;
 
@@ -22,22 +24,22 @@ function Upright({ frame, at, kind }: { frame: Frame; at?: number; kind: string 
   return <line class={kind} x1={percent(frame, at)} x2={percent(frame, at)} y1="0" y2="100%" />;
 }
 
-function Call({ frame, attempt }: { frame: Frame; attempt: Attempt }) {
-  const [start, end] = [percent(frame, attempt.at), percent(frame, endOf(attempt, frame.now))];
-  const took = attempt.verb && attempt.took !== undefined && duration(attempt.took);
+function End({ frame, attempt }: { frame: Frame; attempt: Attempt }) {
+  const { verb, result, took, answer, mark } = attempt;
+  const words = [verb, result, verb && took !== undefined && duration(took), answer];
   return (
-    <g class={toneClass(attempt.mark)}>
-      <title>
-        {[attempt.verb, attempt.result, took, attempt.answer].filter(Boolean).join(" · ")}
-      </title>
-      <line class="tx-call" x1={start} x2={end} y1="50%" y2="50%" />
-      <svg x={end} y="50%" overflow="visible">
-        <circle class="tx-end" r="8" />
-        <svg x="-5.5" y="-5.5" width="11" height="11">
-          <Icon name={MARKS[attempt.mark][1]} />
-        </svg>
+    <svg
+      class={toneClass(mark)}
+      x={percent(frame, endOf(attempt, frame.now))}
+      y="50%"
+      overflow="visible"
+    >
+      <title>{words.filter(Boolean).join(" · ")}</title>
+      <circle class="tx-end" r="8" />
+      <svg x="-5.5" y="-5.5" width="11" height="11">
+        <Icon name={MARKS[mark][1]} />
       </svg>
-    </g>
+    </svg>
   );
 }
 
@@ -51,6 +53,10 @@ interface TrackProps {
 /** Screen readers skip it: the branch's details list the same attempts. */
 export function Track({ frame, attempts, next }: TrackProps) {
   const last = attempts.at(-1);
+  // Where they overlap, results lie on top of the attempts that had none.
+  const ends = [...attempts].sort(
+    (a, b) => Number(a.mark !== "unknown") - Number(b.mark !== "unknown"),
+  );
   const span = (from: number, to: number) => ({ x1: percent(frame, from), x2: percent(frame, to) });
   const from = last ? endOf(last, frame.now) : frame.now;
   return (
@@ -64,8 +70,17 @@ export function Track({ frame, attempts, next }: TrackProps) {
           <circle class="tx-planned" cx={percent(frame, next)} cy="50%" r="6" />
         </g>
       )}
-      {attempts.map((attempt, index) => (
-        <Call key={index} frame={frame} attempt={attempt} />
+      {attempts.map((one, index) => (
+        <line
+          key={index}
+          class={`tx-call ${toneClass(one.mark)}`}
+          {...span(one.at, endOf(one, frame.now))}
+          y1="50%"
+          y2="50%"
+        />
+      ))}
+      {ends.map((attempt, index) => (
+        <End key={index} frame={frame} attempt={attempt} />
       ))}
     </svg>
   );
@@ -92,9 +107,10 @@ export function Axis({ frame }: { frame: Frame }) {
   const isNear = (a: number, b?: number) =>
     b !== undefined && Math.abs(scale.place(a) - scale.place(b)) < 16;
   const [start = 0] = scale.ticks;
+  const ticks = runsOf(scale.ticks, (at) => duration(at - start)).map(([first]) => first);
   return (
     <svg class="tx-track tx-axis" aria-hidden="true">
-      {scale.ticks.map((at) => label(at, 12, at === start ? "0" : `+${duration(at - start)}`))}
+      {ticks.map((at) => label(at, 12, at === start ? "0" : `+${duration(at - start)}`))}
       {decidedAt !== undefined && label(decidedAt, 29, "decision", "tx-decided-label")}
       {now !== undefined && !isNear(now, decidedAt) && label(now, 29, "now", "tx-now-label")}
     </svg>

@@ -15,6 +15,8 @@ export interface Attempt {
   readonly answer?: string | undefined;
   /** How many attempts the record counts, this one included. */
   readonly tries?: number | undefined;
+  /** It ended at `at` or earlier: it was only recorded with a later event. */
+  readonly isEarlier?: boolean;
 }
 
 const WORDS: readonly (readonly [Mark, readonly string[]])[] = [
@@ -28,6 +30,16 @@ const WORDS: readonly (readonly [Mark, readonly string[]])[] = [
   ["danger", ["found finished against the decision"]],
 ];
 
+/** The node cuts the answer of an attempt to this size, at the end of a character. */
+const ANSWER_BYTES = 200;
+
+/** Whether two answers agree, as far as a cut one shows. */
+export function isSameAnswer(one?: string, other?: string): boolean {
+  if (!one || !other) return false;
+  const begins = (a: string, b: string) => b.endsWith("…") && a.startsWith(b.slice(0, -1));
+  return one === other || begins(one, other) || begins(other, one);
+}
+
 /** The mark of a record. */
 export const markOf = (what: string): Mark =>
   WORDS.find(([, words]) => words.includes(what))?.[0] ?? "idle";
@@ -37,7 +49,8 @@ export function askedIn(entry: TimelineEntry): Attempt | undefined {
   const form = /^(\w+), (?:took (\d+) ms|not answered yet)(?:: (.*))?$/s;
   const found = entry.what === "asked" ? form.exec(entry.detail ?? "") : null;
   if (!found) return undefined;
-  const [, verb, took, answer] = found;
+  const [, verb, took, kept = ""] = found;
+  const answer = kept + (new TextEncoder().encode(kept).length > ANSWER_BYTES - 4 ? "…" : "");
   const at = entry.at_ms;
   if (took === undefined) return { at, verb, result: "no answer yet", mark: "working" };
   // An error or a timeout does not say that the call had no effect.
@@ -46,11 +59,13 @@ export function askedIn(entry: TimelineEntry): Attempt | undefined {
   return { at, verb, took: Number(took), result: "answered", mark: "idle" };
 }
 
-function recorded(entry: TimelineEntry): Attempt {
-  const took = entry.took_ms ?? 0;
+/** The last calls before the decision have no record of their own, and so no time. */
+function recorded(entry: TimelineEntry, decision?: TimelineEntry): Attempt {
+  const isEarlier = entry.call !== undefined && entry.position === decision?.position;
   return {
-    at: entry.at_ms - took,
-    took,
+    at: entry.at_ms - (isEarlier ? 0 : (entry.took_ms ?? 0)),
+    isEarlier,
+    took: entry.took_ms,
     verb: entry.call ?? undefined,
     result: entry.what,
     mark: markOf(entry.what),
@@ -71,29 +86,36 @@ function loggedAttempts(timeline: readonly TimelineEntry[], branch: string): Att
     if (asked) all.push(asked);
   }
   const asked = [...all];
-  for (const record of entries.filter((entry) => !askedIn(entry)).map(recorded)) {
-    const end = record.at + (record.took ?? 0);
-    const same = asked.filter((one) => one.verb === record.verb && one.at <= end).pop();
+  const decision = timeline.find((entry) => entry.what.startsWith("decided"));
+  for (const entry of entries.filter((one) => !askedIn(one))) {
+    const record = recorded(entry, decision);
+    const same = asked.filter((one) => one.verb === record.verb && one.at <= entry.at_ms).pop();
     const place = same?.took === undefined ? -1 : all.indexOf(same);
     if (!same || place < 0) all.push(record);
-    else all[place] = { ...record, at: same.at, answer: same.answer ?? record.answer };
+    else
+      all[place] = {
+        ...record,
+        ...same,
+        result: record.result,
+        mark: record.mark,
+        isEarlier: false,
+      };
   }
   return all;
 }
 
 /** A transaction that only prepares has no record for each branch; its own records say enough. */
 function impliedEvents(tx: Transaction, branch: BranchView): Attempt[] {
-  const answer = "by this time";
   return (tx.timeline ?? []).flatMap(({ at_ms: at, what, detail = "" }) => {
     if (what === "finished" && branch.state === "finished") {
       const [label, mark] = standingOf(tx, branch);
-      return [{ at, result: label.toLowerCase(), mark, answer }];
+      return [{ at, result: label.toLowerCase(), mark, isEarlier: true }];
     }
     if (!what.startsWith("decided")) return [];
     const fates = detail.split("; ").pop()?.split(", ") ?? [];
     const fate = fates.find((one) => one.startsWith(`${branch.name} `));
     const result = fate?.slice(branch.name.length + 1) ?? "";
-    return markOf(result) === "idle" ? [] : [{ at, result, mark: markOf(result), answer }];
+    return markOf(result) === "idle" ? [] : [{ at, result, mark: markOf(result), isEarlier: true }];
   });
 }
 

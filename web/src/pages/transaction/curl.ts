@@ -8,17 +8,26 @@ const quoted = (word: string): string => shellCommand([word]).slice("handfast ".
 /** A value that the console does not know. The shell refuses to run the command without it. */
 const variable = (name: string): string => `"\${${name.toUpperCase().replace(/\W/g, "_")}:?}"`;
 
+/** Whether the body is a message that Handfast has made. */
+function isMessage(gid: string, branch: BranchView, call: CallView): boolean {
+  const body = call.body as { specversion?: unknown; id?: unknown } | null | undefined;
+  return body?.specversion !== undefined && body.id === `${gid}/${branch.name}`;
+}
+
 /** It has the headers by which a service recognises the call, if Handfast makes it again. */
 export function curlOf(gid: string, branch: BranchView, call: CallView, sent: SentCall): string {
   const [method = "", ...path] = sent.call.split(" ");
-  const own = call.headers ?? [];
-  const isJson = sent.body !== undefined && !own.some((name) => /^content-type$/i.test(name));
+  const isType = (name: string): boolean => /^content-type$/i.test(name);
+  const message = isMessage(gid, branch, call);
+  const own = (call.headers ?? []).filter((name) => !(message && isType(name)));
+  const type = message ? "application/cloudevents+json" : "application/json";
+  const isTypeKnown = sent.body !== undefined && !own.some(isType);
   const headers = [
     `Handfast-Transaction: ${gid}`,
     `Handfast-Branch: ${branch.id}`,
     `Handfast-Call: ${call.verb === "deliver" ? "do" : call.verb}`,
     `Idempotency-Key: ${sent.idempotency_key}`,
-    ...(isJson ? ["Content-Type: application/json"] : []),
+    ...(isTypeKnown ? [`Content-Type: ${type}`] : []),
   ];
   return [
     `curl --globoff -X ${quoted(method)} ${variable("service_url")}${quoted(path.join(" "))}`,

@@ -79,11 +79,17 @@ export function dueVerb(tx: Transaction, branch: BranchView): string | undefined
   return decision === "commit" ? "confirm" : "cancel";
 }
 
+/** An answer without the words that a label beside it already says. */
+export const bareAnswer = (answer: string): string => answer.replace(/^it answered /, "");
+
+/** A name as `Sentence` sets it off. */
+export const named = (name: string): string => `\`${name}\``;
+
 const NAMES_MAX = 4;
 
-/** `a, b and c`, or `a, b, c and 61 more`. */
+/** For a `Sentence`: "a, b and c", or "a, b, c and 61 more". */
 export function nameList(branches: readonly BranchView[]): string {
-  const names = branches.map((branch) => branch.name);
+  const names = branches.map((branch) => named(branch.name));
   const rest = names.splice(Math.min(names.length, NAMES_MAX) - 1);
   const last = rest.length > 1 ? `${String(rest.length)} more` : rest.join("");
   return names.length > 0 ? `${names.join(", ")} and ${last}` : last;

@@ -69,7 +69,7 @@ function Unknown({ gid }: { gid: string }) {
   return (
     <Card>
       <Empty title="The node does not know this gid" icon="search">
-        The transaction has not committed, or it ended before the retention period.{" "}
+        <p>The transaction did not commit here, or it ended before the retention period.</p>
         <a href={href("search", undefined, { q: gid })}>Search for it</a>
       </Empty>
     </Card>

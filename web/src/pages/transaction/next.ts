@@ -8,6 +8,7 @@ import {
   dueVerb,
   isOver,
   isRerun,
+  named,
   nameList,
   was,
   whyNotCalled,
@@ -41,7 +42,7 @@ function undoneFirst(tx: Transaction, branch: BranchView): BranchView | undefine
 /** What keeps a branch from making its next call, if it is not the clock. */
 export function waitsFor(tx: Transaction, branch: BranchView): string | undefined {
   const first = dueVerb(tx, branch) === "undo" ? undoneFirst(tx, branch) : undefined;
-  if (first) return `the undo of ${first.name}`;
+  if (first) return `the undo of ${named(first.name)}`;
   if (branch.waits_for) return branch.waits_for;
   if (branch.session && branch.state === "working" && tx.state === "held") return "its application";
   if (branch.state !== "waiting") return undefined;
@@ -52,7 +53,7 @@ export function waitsFor(tx: Transaction, branch: BranchView): string | undefine
       (other.state === "waiting" || dueVerb(tx, other) !== undefined),
   );
   if (open.length > 0) return nameList(open);
-  return tx.state === "held" ? "the request to commit" : undefined;
+  return tx.state === "held" ? "a commit" : undefined;
 }
 
 /** The sentence for a branch, with a gap for the names of all branches that share it. */
@@ -89,14 +90,18 @@ function ofMixed(tx: Transaction): Next[] {
     return isBusy ? [] : [{ text: "Nothing. It stays in the lists for as long as it is kept" }];
   }
   const canRerun = was(tx, found, "found missing") && !found.session;
-  const cure = canRerun ? `Rerun ${found.name}, or correct` : "Correct";
-  return [{ text: `${cure} the data at ${found.resource} by hand and resolve ${found.name}` }];
+  const cure = canRerun ? `Rerun ${named(found.name)}, or correct` : "Correct";
+  return [
+    {
+      text: `${cure} the data at ${named(found.resource)} by hand and resolve ${named(found.name)}`,
+    },
+  ];
 }
 
 function ofDeciding(tx: Transaction): Next[] {
   if (tx.stuck) return [{ text: "Look how its branches ended, and resolve them" }];
   const times = branchesOf(tx).flatMap((branch) => branch.next_attempt_at_ms ?? []);
-  const whom = decidesWithShards(tx) ? "its shards" : (branchesOf(tx)[0]?.resource ?? "its branch");
+  const whom = decidesWithShards(tx) ? "its shards" : "its only branch";
   if (times.length === 0) return [{ text: `Handfast learns the outcome from ${whom}` }];
   return [{ text: `Handfast asks ${whom} again`, at: Math.min(...times) }];
 }
@@ -105,8 +110,8 @@ function ofWhole(tx: Transaction): Next[] {
   if (tx.state === "mixed") return ofMixed(tx);
   if (tx.state === "deciding") return ofDeciding(tx);
   if (tx.asking) {
-    const question = "whether the caller's local transaction has committed";
-    const text = `Handfast asks ${tx.asking.resource} ${question}`;
+    const question = "whether its caller committed";
+    const text = `To learn ${question}, Handfast asks ${named(tx.asking.resource)}`;
     return [{ text, at: tx.asking.next_attempt_at_ms ?? undefined }];
   }
   if (decisionOf(tx)) return [];
@@ -121,8 +126,8 @@ function later(tx: Transaction): Next[] {
   waiting.sort((a, b) => (a.after?.length ?? 0) - (b.after?.length ?? 0));
   const before = nameList(waiting.filter((branch) => branch.kind !== "deliver"));
   const last = nameList(waiting.filter((branch) => branch.kind === "deliver"));
-  const when = decisionOf(tx) ? "Still to be delivered" : "After a decision to commit";
-  return [before && `Before the decision: ${before}`, last && `${when}: ${last}`]
+  const when = decisionOf(tx) ? "Still to be delivered" : "To deliver after a decision to commit";
+  return [before && `Still to run before the decision: ${before}`, last && `${when}: ${last}`]
     .filter((text) => text !== "")
     .map((text) => ({ text }));
 }

@@ -8,6 +8,8 @@ export interface Scale {
 }
 
 const TICK_DISTANCE = 22;
+/** Keeps events apart that follow each other at once. */
+const LEAST_ROOM = 3;
 
 /** The room between two neighbouring times grows with the logarithm of their distance. */
 export function scaleOf(all: readonly number[]): Scale {
@@ -15,7 +17,7 @@ export function scaleOf(all: readonly number[]): Scale {
   const sums = new Map<number, number>();
   let total = 0;
   times.forEach((at, index) => {
-    total += Math.log1p(at - (times[index - 1] ?? at));
+    if (index > 0) total += LEAST_ROOM + Math.log1p(at - (times[index - 1] ?? at));
     sums.set(at, total);
   });
   const place = (at: number): number => (total > 0 ? ((sums.get(at) ?? 0) / total) * 100 : 0);

@@ -17,7 +17,7 @@ function working(branch: BranchView): Standing {
 function inDoubt(tx: Transaction, branch: BranchView): Standing {
   const decision = decisionOf(tx);
   if (!decision) return [branch.kind === "step" ? "May be done" : "Not known", "unknown"];
-  if (stays(tx, branch)) return ["May be done, no undo", "unknown"];
+  if (stays(tx, branch)) return ["May stay done", "unknown"];
   if (isRerun(tx, branch)) return ["Runs again", "decided"];
   if (branch.kind === "deliver") return ["To be delivered", "decided"];
   if (branch.kind === "step") return ["To be undone", "decided"];

@@ -7,6 +7,7 @@ import {
   decisionOf,
   isAgainst,
   isRerun,
+  named,
   nameList,
   stays,
   was,
@@ -41,10 +42,13 @@ function mixed(tx: Transaction): Verdict {
   }
   const found = branches.find((branch) => branch.state === "heuristic");
   if (found && was(tx, found, "found missing")) {
-    return [headline, `${found.resource} has lost ${found.name}, which was committed there.`];
+    return [
+      headline,
+      `${named(found.resource)} has lost ${named(found.name)}, which was committed there.`,
+    ];
   }
   const decision = `against the decision to ${decisionOf(tx) ?? "commit"}`;
-  if (found) return [headline, `Somebody else finished ${found.name} ${decision}.`];
+  if (found) return [headline, `Somebody else finished ${named(found.name)} ${decision}.`];
   if (branches.some((branch) => isRerun(tx, branch))) {
     return ["Part of it is missing.", "The branches that a database has lost are run again."];
   }

@@ -31,7 +31,7 @@ export function Filters({ filter }: { filter: Filter }) {
   const { state = "", resource, saga, prefix, error } = filter;
   const pick = (picked: string) => change({ state: picked, error: undefined });
   return (
-    <div class="toolbar" role="group" aria-label="Filters">
+    <div class="toolbar txs-filters" role="group" aria-label="Filters">
       <Segments label="Group of states" value={state} options={GROUPS} onChange={pick} />
       <select
         aria-label="State"

@@ -15,10 +15,11 @@ import {
   Table,
   Time,
 } from "../../ui";
+import { bareAnswer } from "../transaction/facts";
 import { type Filter, filterOf, Filters } from "./Filters";
 import "./transactions.css";
 
-const RESOURCES_MAX = 4;
+const RESOURCES_MAX = 6;
 
 const addressOf = (line: TransactionLine): string => href("transactions", line.gid);
 
@@ -45,7 +46,7 @@ function Where({ line }: { line: TransactionLine }) {
         {first.branch ?? "Asking back"} at {first.resource}
         {others.length > 0 && ` and ${others.length} more`}:
       </strong>{" "}
-      {first.last_answer}
+      {bareAnswer(first.last_answer)}
     </div>
   );
 }
