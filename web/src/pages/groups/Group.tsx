@@ -28,7 +28,7 @@ import {
 } from "../../ui";
 import { EventDialog, EventLink, PAGE_ROWS } from "../streams/events";
 import { Retry, Skip } from "./actions";
-import { describe, PARKED_MAX, Standing, workersOf } from "./standing";
+import { describe, PARKED_MAX, policy, Standing, workersOf } from "./standing";
 
 const KEY: Column<{ key: string }> = {
   title: "Key",
@@ -93,7 +93,7 @@ function Failing({ group }: { group: ConsumerGroup }) {
     <Card
       flush
       title="Failing keys"
-      description="The later events of such a key wait. A parked key waits for you."
+      description={policy(group.settings)}
       actions={failing.length > 0 && <Retry group={name} />}
     >
       <Table
@@ -108,8 +108,8 @@ function Failing({ group }: { group: ConsumerGroup }) {
   );
 }
 
-function Details({ group }: { group: ConsumerGroup }) {
-  const { trouble, parked = 0, resuming = 0, leases = [], waiting = 0, skipped = [] } = group;
+function Troubles({ group }: { group: ConsumerGroup }) {
+  const { trouble, parked = 0, resuming = 0 } = group;
   return (
     <>
       {trouble !== undefined && (
@@ -122,12 +122,26 @@ function Details({ group }: { group: ConsumerGroup }) {
           With {count(PARKED_MAX)} parked keys it hands out no more events.
         </Notice>
       )}
+      {workersOf(group) === 0 && group.lag + resuming > 0 && (
+        <Notice tone="warn" title="No worker is taking events">
+          The group goes on when one does. Check that its program runs.
+        </Notice>
+      )}
+    </>
+  );
+}
+
+function Details({ group }: { group: ConsumerGroup }) {
+  const { parked = 0, resuming = 0, leases = [], waiting = 0, skipped = [] } = group;
+  return (
+    <>
+      <Troubles group={group} />
       <div class="stats">
-        <Stat label="Lag" value={count(group.lag)} hint="events, also those for other groups" />
+        <Stat label="Lag" value={count(group.lag)} hint="later events, of any type" />
         <Stat
           label="Position"
           value={count(group.position)}
-          hint="handled, but for keys that failed"
+          hint="handled up to here, except failed keys"
         />
         <Stat
           label="Workers"

@@ -37,3 +37,9 @@ export function describe({ types = [], prefix, tags = [], key = "stream" }: Grou
   const tagged = tags.length > 0 ? ` with the tags ${tags.join(", ")}` : "";
   return `${what}${where}${tagged}, in the order of each ${key === "stream" ? key : `tag ${key.tag}…`}`;
 }
+
+/** What happens to an event whose handler fails. */
+export function policy({ retry: { attempts = 5, then = "park" } = {} }: GroupSettings): string {
+  const end = then === "park" ? "its key is parked, and waits for you" : "it is skipped";
+  return `An event gets ${plural(attempts, "try", "tries")}. Then ${end}.`;
+}

@@ -57,11 +57,11 @@ const POSITION: Column<StoredEvent> = {
   title: "Position",
   cell: ({ position }) => count(position),
 };
+const TYPE: Column<StoredEvent> = {
+  title: "Type",
+  cell: ({ position, type }) => <EventLink position={position}>{type}</EventLink>,
+};
 const CONTENT: Column<StoredEvent>[] = [
-  {
-    title: "Type",
-    cell: ({ position, type }) => <EventLink position={position}>{type}</EventLink>,
-  },
   {
     title: "Data",
     optional: true,
@@ -86,7 +86,11 @@ export function EventTable({ events, ofOneStream, empty }: TableProps) {
   return (
     <Table
       label="Events"
-      columns={ofOneStream ? [VERSION, ...CONTENT] : [POSITION, STREAM, ...CONTENT]}
+      columns={
+        ofOneStream
+          ? [TYPE, VERSION, { ...POSITION, optional: true }, ...CONTENT]
+          : [TYPE, STREAM, POSITION, ...CONTENT]
+      }
       rows={events}
       rowKey={(event) => event.position}
       rowHref={(event) => href(section, name, { ...query, event: event.position })}
