@@ -103,6 +103,33 @@ function SameCommand({
   );
 }
 
+interface AfterwardsProps {
+  phase: Run["phase"];
+  stop: (() => void) | false | undefined;
+  again: () => void;
+  close: () => void;
+}
+
+/** The buttons once the action is confirmed. They ignore the rest of a double click on that. */
+function Afterwards({ phase, stop, again, close }: AfterwardsProps) {
+  if (phase === "running") {
+    const click = (event: MouseEvent) => event.detail < 2 && stop && stop();
+    return (
+      <Button busy={!stop} onClick={click}>
+        {stop ? "Stop" : "Sending…"}
+      </Button>
+    );
+  }
+  return (
+    <>
+      {phase === "not done" && <Button onClick={() => again()}>New dry run</Button>}
+      <Button kind="primary" onClick={(event) => event.detail < 2 && close()}>
+        Close
+      </Button>
+    </>
+  );
+}
+
 /** Closes at a link that is followed, and keeps the focus inside when the buttons change. */
 function useBody(phase: Run["phase"], close: () => void) {
   const body = useRef<HTMLDivElement>(null);
@@ -126,41 +153,19 @@ export function ActionDialog<Seen>({ action, children, options = "", onClose }: 
   const confirm = () => void (isReady && start(reason, preview.seen));
   const close = () => void (run.phase === "running" || onClose());
   const body = useBody(run.phase, close);
-  const footers = {
-    asking: [
-      <Button key="cancel" onClick={close}>
-        Cancel
-      </Button>,
-      <Button
-        key="confirm"
-        kind={action.danger ? "danger" : "primary"}
-        disabled={!isReady}
-        onClick={confirm}
-      >
-        {preview?.confirm ?? action.confirm}
-      </Button>,
-    ],
-    running: (
-      <Button key="stop" busy={!action.canStop} onClick={stop}>
-        {action.canStop ? "Stop" : "Sending…"}
-      </Button>
-    ),
-    done: (
-      <Button key="close" kind="primary" onClick={close}>
-        Close
-      </Button>
-    ),
-    "not done": [
-      <Button key="again" onClick={() => again()}>
-        New dry run
-      </Button>,
-      <Button key="close" kind="primary" onClick={close}>
-        Close
-      </Button>,
-    ],
-  };
+  const footer =
+    run.phase === "asking" ? (
+      <>
+        <Button onClick={close}>Cancel</Button>
+        <Button kind={action.danger ? "danger" : "primary"} disabled={!isReady} onClick={confirm}>
+          {preview?.confirm ?? action.confirm}
+        </Button>
+      </>
+    ) : (
+      <Afterwards phase={run.phase} stop={action.canStop && stop} again={again} close={close} />
+    );
   return (
-    <Dialog wide title={action.title} onClose={close} footer={footers[run.phase]}>
+    <Dialog wide title={action.title} onClose={close} footer={footer}>
       <div class="action-body stack" ref={body} tabIndex={-1}>
         {run.phase === "asking" && (
           <>

@@ -10,12 +10,22 @@ import {
   type Transaction,
   type TransactionPage,
   useCan,
+  useLive,
+  type Resource,
 } from "../api";
 import { Badge, Button, count, plural } from "../ui";
 import { type Action, messageOf, waitingFor } from "./action";
 import { ActionDialog } from "./ActionDialog";
-import { verbsOfBranch, verbsOfGroup } from "./applies";
-import { type Command, type Ending, type Filter, selecting, type Verb, wordsOf } from "./command";
+import { mayApply, verbsOfBranch, verbsOfFilter } from "./applies";
+import {
+  type Command,
+  dryRun,
+  type Ending,
+  type Filter,
+  selecting,
+  type Verb,
+  wordsOf,
+} from "./command";
 import type { Draft } from "./draft";
 import { useDraft } from "./DraftForm";
 import { BranchChoice, EndingChoice, type Options } from "./forms";
@@ -93,9 +103,12 @@ function stepsOf(
       );
       if (original) await keepAlike(plan, original, signal);
       const [first] = plan.warnings;
+      const [gid] = plan.taken;
+      // It is only an example, and its transaction may have ended since.
+      const example = gid ? await dryRun(gid, command).catch(() => undefined) : undefined;
       return {
         seen: plan,
-        body: <PlanReport plan={plan} />,
+        body: <PlanReport plan={plan} example={example} />,
         confirm: `${LABELS[command.verb]} ${plural(plan.taken.length, "transaction")}`,
         blocked: plan.taken.length === 0 && "No transaction would accept the command.",
         warning: warningsOf(
@@ -191,10 +204,24 @@ function GroupDialog({
   );
 }
 
+/** The commands to offer. What applies to a group changes seldom, so it is read seldom. */
+function useVerbs(filter: Filter): Verb[] {
+  const verbs = useCan("operate") ? verbsOfFilter(filter) : [];
+  const hasChoice = verbs.length > 1;
+  const query = { ...selecting(filter), limit: 100 };
+  const page = useLive<TransactionPage>(hasChoice ? "v1/transactions" : null, query, {
+    everyMs: 15_000,
+  });
+  const resources = useLive<Resource[]>(hasChoice ? "v1/resources" : null, {}, { everyMs: 0 });
+  const [lines, all] = [page.data, resources.data];
+  if (page.loading || resources.loading) return [];
+  return lines && all ? verbs.filter((verb) => mayApply(verb, filter, lines, all)) : verbs;
+}
+
 /** A button for each command that can apply to the group. Only the role `operate` sees them. */
 export function GroupActions({ filter, onDone }: Props) {
-  const verbs = verbsOfGroup(filter);
-  if (!useCan("operate") || verbs.length === 0) return null;
+  const verbs = useVerbs(filter);
+  if (verbs.length === 0) return null;
   const open = (verb: Verb) =>
     openDialog((close) => (
       <GroupDialog verb={verb} filter={selecting(filter)} onDone={onDone} onClose={close} />

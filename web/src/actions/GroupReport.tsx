@@ -1,8 +1,10 @@
 /** The dry run, the progress and the result of a command to a group. */
 
+import type { DryRun } from "../api";
 import { href } from "../router";
 import { CopyButton, count, Notice, plural } from "../ui";
 import type { GroupPlan, GroupResult, Notes } from "./group";
+import { Plan } from "./Plan";
 
 /** The most gids that a list draws. Its button copies all. */
 const SHOWN_MAX = 100;
@@ -36,7 +38,7 @@ function Gids({ title, of, open }: { title: string; of: Notes | string[]; open?:
   );
 }
 
-export function PlanReport({ plan }: { plan: GroupPlan }) {
+export function PlanReport({ plan, example }: { plan: GroupPlan; example?: DryRun }) {
   return (
     <>
       {plan.taken.length > 0 && (
@@ -46,8 +48,16 @@ export function PlanReport({ plan }: { plan: GroupPlan }) {
           {plan.already > 0 && ` ${count(plan.already)} more have that outcome already.`}
         </p>
       )}
+      {example && (
+        <>
+          <p class="muted">
+            For example, <span class="mono">{plan.taken[0]}</span>:
+          </p>
+          <Plan dry={example} />
+        </>
+      )}
       <div>
-        <Gids title="Get the command" of={plan.taken} />
+        <Gids title="Would accept it" of={plan.taken} />
         <Gids title="With a warning" of={plan.warnings} />
         <Gids title="Left out" of={plan.refused} open={plan.taken.length === 0} />
       </div>

@@ -1,10 +1,13 @@
 /** Which commands are offered. The dry run has the last word. */
 
-import type { BranchView, Transaction } from "../api";
+import type { BranchView, Resource, Transaction, TransactionLine, TransactionPage } from "../api";
 import { type Filter, selecting, type Verb } from "./command";
 
-export function isDecided({ state }: Transaction): boolean {
-  return !["preparing", "running", "held"].includes(state);
+const UNDECIDED = ["preparing", "running", "held"];
+const ENDED = ["committed", "aborted"];
+
+function isDecided({ state }: Transaction): boolean {
+  return !UNDECIDED.includes(state);
 }
 
 /** Whether a database may have lost the branch, and the node can have its statements. */
@@ -16,7 +19,7 @@ export function mayBeLost(transaction: Transaction, branch: BranchView): boolean
 
 /** The commands that apply to a branch. */
 export function verbsOfBranch(transaction: Transaction, branch: BranchView): Verb[] {
-  if (["committed", "aborted"].includes(transaction.state)) return [];
+  if (ENDED.includes(transaction.state)) return [];
   const { state, kind, calls, last_answer } = branch;
   const isFailing = state === "stuck" || (["in-doubt", "working"].includes(state) && !!last_answer);
   const isOpen = isFailing || (state === "in-doubt" && isDecided(transaction));
@@ -59,8 +62,37 @@ const VERBS_OF_STATE: Record<string, Verb[]> = {
   aborting: ["retry"],
 };
 
-/** The commands that can apply to transactions of a filter. */
-export function verbsOfGroup(filter: Filter): Verb[] {
+/** The states of transactions that can accept a command, where not all can. */
+const STATES_OF_VERB: Partial<Record<Verb, string[]>> = {
+  abort: UNDECIDED,
+  rerun: ["committing", "mixed"],
+};
+
+/** The kinds of resources whose branches can accept a command, where not all can. */
+const KINDS_OF_VERB: Partial<Record<Verb, string[]>> = {
+  edit: ["service"],
+  rerun: ["postgres", "mysql"],
+};
+
+/** The commands that can apply to transactions of a filter, whichever they are. */
+export function verbsOfFilter(filter: Filter): Verb[] {
   if (Object.keys(selecting(filter)).length === 0) return [];
   return VERBS_OF_STATE[selecting(filter).state ?? "open"] ?? [];
+}
+
+/** Whether the command is worth a button. If the group has more pages, it may apply to those. */
+export function mayApply(
+  verb: Verb,
+  filter: Filter,
+  page: TransactionPage,
+  resources: Resource[],
+): boolean {
+  const kinds = KINDS_OF_VERB[verb];
+  const fits = (name: string) =>
+    !kinds || resources.some((one) => one.name === name && kinds.includes(one.kind));
+  if (filter.resource && !fits(filter.resource)) return false;
+  const accepts = (line: TransactionLine) =>
+    (STATES_OF_VERB[verb]?.includes(line.state) ?? !ENDED.includes(line.state)) &&
+    (!kinds || line.resources.some(fits));
+  return page.next !== undefined || page.transactions.some(accepts);
 }

@@ -128,15 +128,18 @@ export async function runGroup(
 ): Promise<GroupResult> {
   const result: GroupResult = { taken: [], refused: new Map(), unknown: new Map() };
   const giveTo = async (gid: string) => {
-    let isSent = false;
+    let [isSent, before] = [false, ""];
     try {
       const commands = await commandsFor(gid, command, filter, plan);
       if (typeof commands === "string") return void result.refused.set(gid, commands);
       isSent = true;
-      for (const one of commands) await give(gid, one, reason);
+      for (const one of commands) {
+        await give(gid, one, reason);
+        before = "after another of its branches had accepted it: ";
+      }
       result.taken.push(gid);
     } catch (error) {
-      if (isRefusal(error)) result.refused.set(gid, error.message);
+      if (isRefusal(error)) result.refused.set(gid, before + error.message);
       else if (isSent) result.unknown.set(gid, messageOf(error));
       const isOfThisOne = isRefusal(error)
         ? ![401, 403, 503].includes(error.status)

@@ -34,7 +34,7 @@ function End({ end }: KeyAttempt) {
 }
 
 const RUNS: Column<KeyAttempt>[] = [
-  { title: "Run", cell: (run) => run.attempt },
+  { title: "Run", cell: (run) => `#${run.attempt}` },
   {
     title: "Worker",
     cell: (run) => <span class={run.worker ? "mono" : "muted"}>{run.worker ?? "not named"}</span>,

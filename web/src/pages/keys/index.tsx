@@ -15,6 +15,7 @@ import {
   Table,
   Time,
 } from "../../ui";
+import "./keys.css";
 import { OneKey } from "./OneKey";
 
 function keyHref({ scope, key }: IdempotencyKey): string {
@@ -64,18 +65,20 @@ function Keys({ state, title, none }: { state: string; title: string; none: stri
   const nothing = !isWhole ? "No such key on this page" : prefix || scope ? "No key matches" : none;
   return (
     <Card flush title={title} description={DESCRIPTIONS[state]}>
-      <Loaded live={live}>
-        {({ keys }) => (
-          <Table
-            label={title}
-            columns={COLUMNS}
-            rows={keys}
-            rowKey={keyHref}
-            rowHref={keyHref}
-            empty={<Empty icon="key" title={nothing} />}
-          />
-        )}
-      </Loaded>
+      <div class="keys-list">
+        <Loaded live={live}>
+          {({ keys }) => (
+            <Table
+              label={title}
+              columns={COLUMNS}
+              rows={keys}
+              rowKey={keyHref}
+              rowHref={keyHref}
+              empty={<Empty icon="key" title={nothing} />}
+            />
+          )}
+        </Loaded>
+      </div>
       <Pager after={after} next={next} onPage={(to) => setQuery({ state, after: to })} />
     </Card>
   );

@@ -50,16 +50,16 @@ function HeldLocks() {
     );
   const filters = (
     <>
-      <FilterInput
-        label="Name begins with"
-        value={prefix}
-        onChange={(text) => setQuery({ prefix: text, after: undefined })}
-      />
       <Segments
         label="Which locks"
         value={contended ?? ""}
         options={CHOICES}
         onChange={(value) => setQuery({ contended: value, after: undefined })}
+      />
+      <FilterInput
+        label="Name begins with"
+        value={prefix}
+        onChange={(text) => setQuery({ prefix: text, after: undefined })}
       />
     </>
   );
