@@ -1,0 +1,72 @@
+import type { ResourceLoad } from "../../api";
+import { href } from "../../router";
+import { Badge, Card, type Column, count, duration, StateBadge, Table } from "../../ui";
+
+const NONE = <span class="muted">–</span>;
+
+function figure(title: string, value: (row: ResourceLoad) => string | false): Column<ResourceLoad> {
+  return { title, align: "right", cell: (row) => value(row) || NONE };
+}
+
+const COLUMNS: Column<ResourceLoad>[] = [
+  {
+    title: "Resource",
+    cell: ({ resource: { name } }) => (
+      <a class="mono" href={href("transactions", undefined, { resource: name })}>
+        {name}
+      </a>
+    ),
+  },
+  {
+    title: "Kind",
+    optional: true,
+    cell: ({ resource: { kind } }) => <span class="muted">{kind === "http" ? "shard" : kind}</span>,
+  },
+  {
+    title: "Health",
+    cell: ({ resource: { health, unfit } }) =>
+      unfit && health === "up" ? <Badge tone="danger">Unfit</Badge> : <StateBadge state={health} />,
+  },
+  figure("Calls a second", (row) => count(row.calls_per_second)),
+  figure("Median", ({ latency }) => latency != null && duration(latency.p50_ms)),
+  {
+    ...figure("99th percentile", ({ latency }) => latency != null && duration(latency.p99_ms)),
+    optional: true,
+  },
+  figure(
+    "Prepared",
+    ({ resource: { prepared, kind } }) => kind !== "service" && prepared != null && count(prepared),
+  ),
+  figure(
+    "Oldest in doubt",
+    ({ resource: { oldest_in_doubt_ms: ms } }) => ms != null && duration(ms),
+  ),
+  {
+    title: "Stuck",
+    align: "right",
+    cell: ({ resource: { name, stuck } }) =>
+      stuck ? (
+        <a href={href("transactions", undefined, { state: "stuck", resource: name })}>
+          {count(stuck)}
+        </a>
+      ) : (
+        NONE
+      ),
+  },
+];
+
+/** The databases, shards and services. */
+export function Resources({ resources }: { resources: ResourceLoad[] }) {
+  return (
+    <Card title="Resources" description="Calls of the last 10 to 20 seconds" flush>
+      <div class="overview-resources">
+        <Table
+          label="Resources"
+          columns={COLUMNS}
+          rows={resources}
+          rowKey={(row) => row.resource.name}
+        />
+      </div>
+    </Card>
+  );
+}

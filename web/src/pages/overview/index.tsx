@@ -1,0 +1,34 @@
+/** Is everything well? What needs a person comes first. */
+import { type ClusterStatus, useLive } from "../../api";
+import { Loaded, PageHeader } from "../../ui";
+import { Charts } from "./Charts";
+import { Concerns } from "./Concerns";
+import { useOverview } from "./history";
+import { Nodes } from "./Nodes";
+import { Resources } from "./Resources";
+import { Stages } from "./Stages";
+import { Verdict } from "./Verdict";
+import "./overview.css";
+
+/** The first page. The nodes are shown also while the store is down, and no overview comes. */
+export function OverviewPage() {
+  const live = useOverview();
+  const cluster = useLive<ClusterStatus>("v1/cluster", undefined, { everyMs: 5000 });
+  return (
+    <>
+      <PageHeader title="Overview" />
+      <Loaded live={live}>
+        {(overview) => (
+          <>
+            <Verdict overview={overview} isStale={live.error !== undefined} />
+            <Concerns overview={overview} onDone={live.refresh} />
+            <Stages overview={overview} />
+            <Resources resources={overview.resources} />
+            <Charts overview={overview} />
+          </>
+        )}
+      </Loaded>
+      {cluster.data && <Nodes cluster={cluster.data} />}
+    </>
+  );
+}
