@@ -7,7 +7,7 @@ use hyper::Method;
 use crate::{
     Error, Handfast, Outcome,
     link::{escape, json},
-    wire::{RunSaga, Saga, SagaDefinition, SagaLine},
+    wire::{RunSaga, Saga, SagaDefinition, SagaLine, SagaRuns},
 };
 
 /// The sagas that a node keeps.
@@ -51,6 +51,15 @@ impl Sagas {
     pub async fn get(&self, name: &str, version: Option<u32>) -> Result<Saga, Error> {
         let version = version.map(|version| format!("?version={version}")).unwrap_or_default();
         self.handfast.link.read(format!("/v1/sagas/{}{version}", escape(name))).await
+    }
+
+    /// How many runs are at each branch now, and where the last ones failed. The counts may be a
+    /// second old.
+    ///
+    /// # Errors
+    /// [`Error::NotFound`]: there is no such saga.
+    pub async fn runs(&self, name: &str) -> Result<SagaRuns, Error> {
+        self.handfast.link.read(format!("/v1/sagas/{}/runs", escape(name))).await
     }
 
     /// Runs a saga. Without a gid, it gets a new one. The same gid with the same input is the same

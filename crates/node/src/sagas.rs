@@ -1,6 +1,8 @@
 //! Sagas: stores, shows and runs definitions.
 
+mod counts;
 mod store;
+mod window;
 
 use std::sync::Arc;
 
@@ -24,12 +26,13 @@ const FINDINGS_MAX: usize = 8;
 pub struct Definitions {
     sagas: Arc<Sagas>,
     transactions: Transactions,
+    counts: Arc<counts::Counts>,
 }
 
 impl Definitions {
     /// Stores definitions in `sagas`, and runs them as `transactions`.
     pub fn new(sagas: Arc<Sagas>, transactions: Transactions) -> Self {
-        Self { sagas, transactions }
+        Self { sagas, transactions, counts: Arc::default() }
     }
 
     /// Checks and stores a version of the saga `name`. If the same definition is stored already,
@@ -99,6 +102,18 @@ impl Definitions {
     pub async fn show(&self, name: &str, version: Option<u32>) -> Result<wire::Saga, Problem> {
         self.ownership().check_confirmed().await?;
         Ok(self.find(name, version)?.saga.clone())
+    }
+
+    /// How many runs are at each branch of a saga, and where the last ones failed.
+    ///
+    /// # Errors
+    /// There is no such saga, or the node cannot look now.
+    pub async fn runs(&self, name: &str) -> Result<wire::SagaRuns, Problem> {
+        self.ownership().check_confirmed().await?;
+        self.find(name, None)?;
+        let kept = self.sagas.versions(name);
+        let versions: Vec<_> = kept.iter().map(|kept| &kept.saga.definition).collect();
+        Ok(self.counts.runs(self.transactions.coordinator(), name, &versions).await?)
     }
 
     /// Runs a saga, as [`Transactions::begin`] runs a transaction.

@@ -1,5 +1,7 @@
 //! Sagas: kept durably, never changed, and run.
 
+mod runs;
+
 use std::{fs::Permissions, os::unix::fs::PermissionsExt, time::Duration};
 
 use axum::{body::Body, http::Request};

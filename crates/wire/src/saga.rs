@@ -122,3 +122,95 @@ pub struct SagaFinding {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub better: String,
 }
+
+/// Where the runs of a saga are now, and how the last ones were decided.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+pub struct SagaRuns {
+    /// The name of the saga.
+    pub name: String,
+    /// When the runs were counted, in milliseconds since 1970.
+    pub counted_at_ms: u64,
+    /// Which decided runs are counted.
+    pub window: RunsWindow,
+    /// All versions, ascending.
+    pub versions: Vec<VersionRuns>,
+}
+
+/// The decided runs that are counted: those that changed last, of all versions together.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+pub struct RunsWindow {
+    /// The number of runs in the window.
+    pub runs: u64,
+    /// The most runs that the window holds.
+    pub runs_max: u64,
+    /// When the oldest of them last changed, in milliseconds since 1970; absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since_ms: Option<u64>,
+    /// Whether the log has no decided run of the saga outside of the window.
+    pub complete: bool,
+}
+
+/// The runs of one version of a saga.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+pub struct VersionRuns {
+    /// The version.
+    pub version: u32,
+    /// The number of runs that are not finished.
+    pub open: u64,
+    /// The number of open runs that need an operator.
+    pub stuck: u64,
+    /// The number of runs in the window that are decided to commit.
+    pub committed: u64,
+    /// The number of runs in the window that are decided to abort.
+    pub aborted: u64,
+    /// The number of runs in the window of which a branch ended against the decision.
+    pub mixed: u64,
+    /// The open runs at each branch, in the order of the definition. A run with parallel branches
+    /// counts at each of them.
+    pub branches: Vec<BranchRuns>,
+    /// Where and why the aborted runs in the window failed, the most frequent first.
+    pub failures: Vec<RunFailure>,
+}
+
+/// The open runs that are at one branch now.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+pub struct BranchRuns {
+    /// The name of the branch.
+    pub name: String,
+    /// Runs that do, prepare, commit or deliver it, or wait to try that again.
+    pub doing: SomeRuns,
+    /// Runs that undo it or roll it back, or wait to try that again.
+    pub undoing: SomeRuns,
+    /// Runs that need an operator here. They do not count as doing or undoing.
+    pub stuck: SomeRuns,
+}
+
+/// A number of runs, and some of them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+pub struct SomeRuns {
+    /// The number of runs.
+    pub count: u64,
+    /// The gids of at most 5 of them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub gids: Vec<String>,
+}
+
+/// Runs that were aborted at the same branch with the same code.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+pub struct RunFailure {
+    /// The branch that caused it; absent if it was not a branch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub branch: Option<String>,
+    /// The code of the reason; `unreadable` if the records of the run are damaged or removed.
+    pub code: String,
+    /// The beginning of the message of the newest of these runs.
+    pub message: String,
+    /// The runs, the newest first.
+    pub runs: SomeRuns,
+}

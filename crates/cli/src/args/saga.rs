@@ -31,6 +31,11 @@ pub enum SagaCommand {
         #[arg(long)]
         version: Option<u32>,
     },
+    /// Show how many runs are at each branch now, and where the last ones failed.
+    Status {
+        /// The saga's name.
+        name: String,
+    },
     /// Report errors and warnings in a definition. This needs no node.
     Lint {
         /// YAML or JSON; `-` for stdin.

@@ -1,6 +1,7 @@
 //! `handfast saga`: definitions of sagas.
 
 mod page;
+mod status;
 
 use std::{
     path::Path,
@@ -31,6 +32,10 @@ pub async fn run(args: Saga, output: &Output) -> Result<Exit, Failure> {
         SagaCommand::Show { name, version } => {
             let saga = hf()?.sagas().get(&name, version).await?;
             output.data(&saga, page::saga);
+            Ok(Exit::Ok)
+        }
+        SagaCommand::Status { name } => {
+            output.data(&hf()?.sagas().runs(&name).await?, status::text);
             Ok(Exit::Ok)
         }
         SagaCommand::Lint { file, strict } => lint(&file, strict, output),

@@ -226,6 +226,11 @@ impl Sagas {
         }
     }
 
+    /// All versions of a saga, ascending.
+    pub(super) fn versions(&self, name: &str) -> Vec<Arc<Kept>> {
+        self.lock().get(name).into_iter().flat_map(Versions::values).cloned().collect()
+    }
+
     /// All sagas, sorted by name.
     pub fn list(&self) -> Vec<SagaLine> {
         let line = |(name, versions): (&String, &Versions)| {

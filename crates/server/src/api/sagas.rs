@@ -28,6 +28,7 @@ pub(crate) fn routes() -> Routes<Api> {
     Routes::default()
         .on(Method::GET, "/v1/sagas", Read, list)
         .on(Method::GET, "/v1/sagas/{name}", Read, show)
+        .on(Method::GET, "/v1/sagas/{name}/runs", Read, runs)
         .on(Method::PUT, "/v1/sagas/{name}", Operate, apply)
         .on(Method::POST, "/v1/sagas/{name}", Access::Verb(&[("run", Write)]), tell)
 }
@@ -35,7 +36,7 @@ pub(crate) fn routes() -> Routes<Api> {
 /// The part of the OpenAPI document for this feature.
 #[cfg(feature = "openapi")]
 #[derive(utoipa::OpenApi)]
-#[openapi(paths(apply, list, show, run))]
+#[openapi(paths(apply, list, show, runs, run))]
 pub(crate) struct Document;
 
 /// Selects a version.
@@ -93,6 +94,22 @@ async fn show(
     Asked(Which { version }): Asked<Which>,
 ) -> Result<Json<wire::Saga>, Problem> {
     Ok(Json(api.sagas().show(&name, version).await?))
+}
+
+/// Counts the runs of a saga: the open ones at each branch, and where the last ones failed.
+///
+/// All callers share one count, which is made at most once a second.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    get, path = "/v1/sagas/{name}/runs", operation_id = "count_saga_runs", tag = "sagas",
+    params(("name" = String, Path, description = "The saga's name.")),
+    responses((status = 200, description = "The counts of each version.", body = wire::SagaRuns))
+))]
+async fn runs(
+    State(api): State<Api>,
+    PathParam(name): PathParam,
+    _: NoQuery,
+) -> Result<Json<wire::SagaRuns>, Problem> {
+    Ok(Json(api.sagas().runs(&name).await?))
 }
 
 /// Passes `POST /v1/sagas/{name}:run` to the handler of the verb.

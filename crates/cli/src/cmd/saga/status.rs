@@ -1,0 +1,49 @@
+//! The text output of `handfast saga status`.
+
+use std::fmt::Write as _;
+
+use handfast_client::wire::{BranchRuns, RunFailure, RunsWindow, SagaRuns, VersionRuns};
+
+use crate::output::{table, utc};
+
+/// Shows the last version, and each other one that has runs.
+pub fn text(runs: &SagaRuns) -> String {
+    let mut text = String::new();
+    for (age, version) in runs.versions.iter().rev().enumerate() {
+        let VersionRuns { version: number, open, stuck, committed, aborted, mixed, .. } = version;
+        if age > 0 && open + committed + aborted + mixed == 0 {
+            continue;
+        }
+        let _ = writeln!(text, "{} {number}: {open} open, {stuck} of them stuck", runs.name);
+        let _ = writeln!(text, "Decided: {committed} commit, {aborted} abort, {mixed} mixed\n");
+        let _ = writeln!(text, "{}", branches(&version.branches));
+        if !version.failures.is_empty() {
+            let _ = writeln!(text, "{}", failures(&version.failures));
+        }
+    }
+    let RunsWindow { runs: count, since_ms, complete, .. } = runs.window;
+    let since = since_ms.map(|at| format!(", since {}", utc(at))).unwrap_or_default();
+    let which = if complete { "all" } else { "the last" };
+    let _ = writeln!(text, "Decided runs that are counted: {which} {count}{since}");
+    text
+}
+
+fn branches(branches: &[BranchRuns]) -> String {
+    let row = |BranchRuns { name, doing, undoing, stuck }: &BranchRuns| {
+        let example = [stuck, undoing, doing].into_iter().find_map(|runs| runs.gids.first());
+        let counts = [doing, undoing, stuck].map(|runs| runs.count.to_string());
+        [&[name.clone()][..], &counts, &[example.cloned().unwrap_or_default()]].concat()
+    };
+    let head = ["BRANCH", "DOING", "UNDOING", "STUCK", "FOR EXAMPLE"];
+    table(&head, &branches.iter().map(row).collect::<Vec<_>>())
+}
+
+fn failures(failures: &[RunFailure]) -> String {
+    let row = |RunFailure { branch, code, message, runs }: &RunFailure| {
+        let place = branch.clone().unwrap_or_else(|| "-".into());
+        let newest = runs.gids.first().cloned().unwrap_or_default();
+        vec![place, runs.count.to_string(), code.clone(), newest, message.clone()]
+    };
+    let head = ["FAILED AT", "RUNS", "CODE", "NEWEST", "MESSAGE"];
+    table(&head, &failures.iter().map(row).collect::<Vec<_>>())
+}

@@ -1,0 +1,149 @@
+//! Counts the runs of sagas, once for all who ask.
+
+use std::{
+    cmp::Reverse,
+    collections::HashMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use handfast_runtime::now_ms;
+use handfast_wire as wire;
+use parking_lot::Mutex;
+
+use super::window::{How, Window};
+use crate::coordinator::{Coordinator, Position, Rejected};
+
+/// How long a count is used.
+const FRESH: Duration = Duration::from_secs(1);
+/// Most gids that are named for one number.
+const GIDS_MAX: usize = 5;
+
+/// The last counts.
+#[derive(Default)]
+pub(super) struct Counts {
+    open: Shared<Open>,
+    /// By saga. Only sagas that exist get here.
+    windows: Mutex<HashMap<String, Arc<Shared<Window>>>>,
+}
+
+/// The open runs of all sagas.
+#[derive(Default)]
+struct Open {
+    at_ms: u64,
+    /// By `order@3`. Branches have no names, and those at the end may be missing.
+    versions: HashMap<Arc<str>, wire::VersionRuns>,
+}
+
+/// A value that one caller renews while the others wait for it.
+#[derive(Default)]
+struct Shared<T>(tokio::sync::Mutex<(Option<Instant>, Arc<T>)>);
+
+impl<T> Shared<T> {
+    async fn get<F>(&self, renew: impl FnOnce(Arc<T>) -> F) -> Result<Arc<T>, Rejected>
+    where
+        F: Future<Output = Result<T, Rejected>>,
+    {
+        let (made, value) = &mut *self.0.lock().await;
+        if made.is_none_or(|made| made.elapsed() >= FRESH) {
+            *value = Arc::new(renew(Arc::clone(value)).await?);
+            *made = Some(Instant::now());
+        }
+        Ok(Arc::clone(value))
+    }
+}
+
+impl Counts {
+    /// The runs of the saga `name`, which has these versions.
+    pub(super) async fn runs(
+        &self,
+        coordinator: &Coordinator,
+        name: &str,
+        versions: &[&wire::SagaDefinition],
+    ) -> Result<wire::SagaRuns, Rejected> {
+        let open = self.open.get(|_| async { Ok(Open::of(coordinator.positions().await?)) });
+        let shared = Arc::clone(self.windows.lock().entry(name.into()).or_default());
+        let window = shared.get(|before| {
+            let name = name.to_owned();
+            coordinator.read(move |reader| {
+                let mut window = Window::clone(&before);
+                window.look(reader, &name).map(|()| window)
+            })
+        });
+        let (open, window) = tokio::try_join!(open, window)?;
+        Ok(wire::SagaRuns {
+            name: name.into(),
+            counted_at_ms: open.at_ms,
+            window: window.view(),
+            versions: versions.iter().map(|one| version(one, &open, &window)).collect(),
+        })
+    }
+}
+
+impl Open {
+    fn of(positions: Vec<(Arc<str>, Position)>) -> Self {
+        let mut versions: HashMap<_, wire::VersionRuns> = HashMap::new();
+        for (gid, Position { saga, undoes, at_work, stuck }) in positions {
+            let runs = versions.entry(saga).or_default();
+            runs.open += 1;
+            runs.stuck += u64::from(stuck != 0);
+            let branches = (u64::BITS - (at_work | stuck).leading_zeros()) as usize;
+            runs.branches.resize_with(branches.max(runs.branches.len()), Default::default);
+            for (at, branch) in runs.branches.iter_mut().enumerate() {
+                let runs = match ((stuck >> at) & 1, (at_work >> at) & 1) {
+                    (1, _) => &mut branch.stuck,
+                    (_, 1) if undoes => &mut branch.undoing,
+                    (_, 1) => &mut branch.doing,
+                    _ => continue,
+                };
+                add_sorted(runs, &gid);
+            }
+        }
+        Self { at_ms: now_ms(), versions }
+    }
+}
+
+/// Names the lowest gids, so that they stay the same from one count to the next.
+fn add_sorted(runs: &mut wire::SomeRuns, gid: &str) {
+    runs.count += 1;
+    let at = runs.gids.partition_point(|there| there.as_str() < gid);
+    if at < GIDS_MAX {
+        runs.gids.insert(at, gid.into());
+        runs.gids.truncate(GIDS_MAX);
+    }
+}
+
+fn version(definition: &wire::SagaDefinition, open: &Open, window: &Window) -> wire::VersionRuns {
+    let wire::SagaDefinition { name, version, branches, .. } = definition;
+    let mut runs = open.versions.get(&*format!("{name}@{version}")).cloned().unwrap_or_default();
+    runs.version = *version;
+    runs.branches.resize_with(branches.len(), Default::default);
+    for (runs, branch) in runs.branches.iter_mut().zip(branches) {
+        runs.name.clone_from(&branch.name);
+    }
+    for run in window.runs.iter().filter(|run| run.version == *version) {
+        match &run.how {
+            How::Committed => runs.committed += 1,
+            How::Mixed => runs.mixed += 1,
+            How::Aborted(cause) => {
+                runs.aborted += 1;
+                add_failure(&mut runs.failures, cause, &run.gid);
+            }
+        }
+    }
+    runs.failures.sort_by_key(|failure| Reverse(failure.runs.count));
+    runs
+}
+
+fn add_failure(failures: &mut Vec<wire::RunFailure>, cause: &wire::RunFailure, gid: &str) {
+    let is_same = |one: &wire::RunFailure| one.branch == cause.branch && one.code == cause.code;
+    let at = failures.iter().position(is_same).unwrap_or_else(|| {
+        failures.push(cause.clone());
+        failures.len() - 1
+    });
+    let runs = &mut failures[at].runs;
+    runs.count += 1;
+    if runs.gids.len() < GIDS_MAX {
+        runs.gids.push(gid.into());
+    }
+}
