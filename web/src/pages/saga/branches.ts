@@ -1,0 +1,53 @@
+/** What a definition says about its branches. */
+import type { Branch, Call } from "../../api";
+
+/** The branches that run before each branch, with the defaults that the node fills in. */
+export function orderOf(branches: Branch[]): Map<string, string[]> {
+  const order = new Map<string, string[]>();
+  const steps: string[] = [];
+  for (const { name, kind, after } of branches) {
+    order.set(name, after ?? (kind === "step" ? steps.slice(-1) : []));
+    if (kind === "step") steps.push(name);
+  }
+  const before = (name: string): Set<string> => {
+    const found = new Set(order.get(name));
+    for (const near of found) order.get(near)?.forEach((far) => found.add(far));
+    return found;
+  };
+  const voters = branches.filter(({ kind }) => kind !== "deliver").map(({ name }) => name);
+  for (const { name, kind = "prepare", after } of branches) {
+    if (kind === "prepare" && !after)
+      order.set(
+        name,
+        steps.filter((step) => !before(step).has(name)),
+      );
+    // A delivery waits for the decision, and so for all that vote.
+    if (kind === "deliver") order.set(name, [...new Set([...voters, ...(after ?? [])])]);
+  }
+  return order;
+}
+
+/** The kind of a branch in a word. */
+export function kindOf(branch: Branch): string {
+  if (branch.kind === "step") return "step";
+  if (branch.kind === "deliver") return "delivery";
+  return branch.try ? "reservation" : "prepares";
+}
+
+function lineOf(call?: Call): string | undefined {
+  return typeof call === "string" ? call : call?.call;
+}
+
+/** What a branch does, in a line. */
+export function workOf(branch: Branch): string {
+  const statements = branch.sql?.map((one) => (typeof one === "string" ? one : one[0]));
+  const keys = branch.keys?.map(({ op, key }) => `${op} ${key}`);
+  const events = branch.events?.map(({ type, stream }) => `${type} to ${stream}`);
+  const list = statements ?? keys ?? events;
+  return lineOf(branch.do ?? branch.try) ?? branch.message?.type ?? list?.join("; ") ?? "";
+}
+
+/** The call that takes a branch back. */
+export function undoOf(branch: Branch): string | undefined {
+  return lineOf(branch.undo ?? branch.cancel);
+}

@@ -1,0 +1,100 @@
+/** One saga: its runs, its definition, and a form that starts it. */
+import { path, type Saga, type SagaRuns, useCan, useLive } from "../../api";
+import { href, setQuery, useRoute } from "../../router";
+import { Card, Loaded, PageHeader, Segments } from "../../ui";
+import { Definition } from "./Definition";
+import { Runs } from "./Runs";
+import "./saga.css";
+import { Start } from "./Start";
+
+function VersionChoice({
+  versions,
+  last,
+  shown,
+  runs,
+}: {
+  versions: number[];
+  last: number;
+  shown: string;
+  runs?: SagaRuns;
+}) {
+  const label = (version: number) => {
+    const open = runs?.versions.find((one) => one.version === version)?.open;
+    const notes = [version === last && "latest", open && `${open} open`].filter(Boolean);
+    return `Version ${version}${notes.length > 0 ? ` (${notes.join(", ")})` : ""}`;
+  };
+  return (
+    <select
+      aria-label="Version"
+      class="saga-version"
+      value={shown}
+      onChange={(event) => setQuery({ version: event.currentTarget.value }, { replace: false })}
+    >
+      {[...versions].reverse().map((version) => (
+        <option key={version} value={version}>
+          {label(version)}
+        </option>
+      ))}
+    </select>
+  );
+}
+
+function OneSaga({ name }: { name: string }) {
+  const { query } = useRoute();
+  const mayStart = useCan("write");
+  // A version never changes. Without one in the address, the page stays with the one it got.
+  const saga = useLive<Saga>(
+    path`v1/sagas/${name}`,
+    { version: query.version },
+    { everyMs: 0, exact: true },
+  );
+  const definition = saga.data?.definition;
+  const runs = useLive<SagaRuns>(definition ? path`v1/sagas/${name}/runs` : null);
+  const versions = runs.data?.versions.map((one) => one.version);
+  const tabs = [
+    { value: "runs", label: "Runs" },
+    { value: "definition", label: "Definition" },
+  ];
+  if (mayStart) tabs.push({ value: "start", label: "Start a run" });
+  const tab = tabs.find(({ value }) => value === query.tab)?.value ?? "runs";
+  const show = (value: string) =>
+    setQuery({ tab: value === "runs" ? "" : value }, { replace: false });
+  return (
+    <>
+      <PageHeader
+        title={name}
+        mono
+        back={{ href: href("sagas"), label: "Sagas" }}
+        description={definition?.description}
+        actions={
+          definition && (
+            <>
+              <VersionChoice
+                versions={versions ?? [definition.version]}
+                last={versions?.at(-1) ?? 0}
+                shown={String(definition.version)}
+                runs={runs.data}
+              />
+              <Segments label="View" value={tab} options={tabs} onChange={show} />
+            </>
+          )
+        }
+      />
+      {!saga.data && (
+        <Card flush>
+          <Loaded live={saga}>{() => null}</Loaded>
+        </Card>
+      )}
+      {definition && tab === "runs" && <Runs definition={definition} live={runs} />}
+      {saga.data && tab === "definition" && <Definition saga={saga.data} />}
+      {definition && mayStart && (
+        <Start key={definition.version} definition={definition} hidden={tab !== "start"} />
+      )}
+    </>
+  );
+}
+
+/** The page of the saga `name`. */
+export function SagaPage({ name }: { name: string }) {
+  return <OneSaga key={name} name={name} />;
+}
