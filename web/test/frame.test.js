@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 
-import { TRACE_ID, fill, lock, suite } from "./support/harness.js";
+import { TRACE_ID, fill, key, suite } from "./support/harness.js";
 
 const it = suite(fill);
 const heading = (page, name) => page.getByRole("heading", { level: 1, name }).waitFor();
@@ -20,7 +20,7 @@ it("a trace id leads to its transaction, by keyboard alone", async ({ page, open
 
 it("the search box suggests names, which stay text", async ({ page, stage, open, axe }) => {
   const name = "odd/<b>bold</b>&amp;";
-  await lock(stage, name, ["somebody"]);
+  await key(stage, "payments", name, "done");
   await open("/sagas");
   await page.getByRole("combobox", { name: "Search" }).fill("odd/");
   await page.getByRole("option").filter({ hasText: name }).waitFor();
@@ -28,7 +28,7 @@ it("the search box suggests names, which stay text", async ({ page, stage, open,
   await page.getByRole("option", { selected: true }).filter({ hasText: name }).waitFor();
   await axe();
   await page.keyboard.press("Enter");
-  await page.waitForURL(/#\/locks\?name=odd%2F/);
+  await page.waitForURL(/#\/keys\?scope=payments&key=odd%2F/);
 });
 
 it("the first Tab offers to skip the navigation", async ({ page, open }) => {
@@ -85,7 +85,7 @@ it("a viewer's wrong clock does not change ages", async ({ page, open }) => {
 
 it("a page that cannot be drawn leaves the others working", async ({ page, open, allow }) => {
   allow(/TypeError/);
-  await page.route("**/v1/transactions?*", (route) =>
+  await page.route(/\/v1\/transactions/, (route) =>
     route.fulfill({ json: { transactions: [null] } }),
   );
   await open("/transactions");

@@ -57,6 +57,7 @@ export function SearchPage() {
                 label="Results"
                 columns={COLUMNS}
                 rows={found}
+                rowHref={(one) => describe(one).address ?? location.hash}
                 rowKey={(one) => JSON.stringify(one)}
                 empty={
                   <Empty
