@@ -12,7 +12,8 @@ interface Props {
 }
 
 function ByHand({ tx, branch, call }: Props) {
-  if (!call.sent) return null;
+  // Any other call would be repeated, or go against the decision.
+  if (!call.sent || dueVerb(tx, branch) !== call.verb) return null;
   return (
     <details>
       <summary>Send the {call.verb} by hand</summary>

@@ -1,6 +1,5 @@
 // The shapes and colours of this page. A vote, a decision and a result each have their own.
 
-import type { ComponentChildren } from "preact";
 import { Badge, type IconName, type Tone } from "../../ui";
 
 export const MARKS = {
@@ -20,11 +19,11 @@ export type Mark = keyof typeof MARKS;
 
 export const toneClass = (mark: Mark): string => `tone-${MARKS[mark][0]}`;
 
-export function MarkBadge({ mark, children }: { mark: Mark; children: ComponentChildren }) {
+export function MarkBadge({ mark, children }: { mark: Mark; children: string }) {
   const [tone, icon] = MARKS[mark];
   return (
     <Badge tone={tone} icon={icon}>
-      {children}
+      {children.charAt(0).toUpperCase() + children.slice(1)}
     </Badge>
   );
 }

@@ -39,14 +39,13 @@ function Trouble({ branches }: { branches: [BranchView, ...BranchView[]] }) {
   const [first] = branches;
   const verb = branches.length > 1 ? "are" : "is";
   const how = { stuck: "stuck", heuristic: "against the decision" }[first.state as string];
+  const stands = `${verb} ${how ?? "being retried"}`;
   const notCalled = whyNotCalled(first);
   const lead = first.state === "heuristic" ? "Found" : "Last answer";
   return (
     <p>
       <strong>
-        <Sentence
-          text={`${nameList(branches)} ${verb} ${how ?? "being retried"} at ${named(first.resource)}.`}
-        />
+        <Sentence text={`${nameList(branches)} ${stands} at ${named(first.resource)}.`} />
       </strong>{" "}
       {notCalled ? "It cannot be called" : lead}:{" "}
       <LongText text={notCalled ?? bareAnswer(first.last_answer ?? "")} />

@@ -86,7 +86,7 @@ export function Track({ frame, attempts, next }: TrackProps) {
   );
 }
 
-/** The labels above the lines: the decision and the present, over the time since the first event. */
+/** The labels above the lines: the time since the first event, the decision and the present. */
 export function Axis({ frame }: { frame: Frame }) {
   const { scale, decidedAt, now } = frame;
   const label = (at: number, y: number, text: string, kind = "") => {

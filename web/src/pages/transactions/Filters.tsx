@@ -46,7 +46,7 @@ export function Filters({ filter }: { filter: Filter }) {
         ))}
       </select>
       <FilterInput
-        label="Gid starts with"
+        label="Gid begins with"
         value={prefix}
         onChange={(text) => change({ prefix: text.trim() })}
       />

@@ -101,6 +101,7 @@ export function TransactionsPage() {
     <>
       <PageHeader
         title="Transactions"
+        description="All that are open, and the finished ones until the retention period ends."
         actions={!isEmpty && !isOver && <GroupActions filter={filter} onDone={live.refresh} />}
       />
       <Filters filter={filter} />
