@@ -46,7 +46,7 @@ export async function openTab(browser, url, { role = "operate", look = "light" }
     timezoneId: "UTC",
     reducedMotion: "reduce",
   });
-  context.setDefaultTimeout(30_000);
+  context.setDefaultTimeout(20_000);
   if (role) {
     const headers = { "Handfast-Console": "1", Origin: new URL(url).origin };
     const data = { token: TOKENS[role] };
@@ -84,7 +84,7 @@ class Tab {
     page.on("requestfinished", (request) => this.#asking.delete(request));
     page.on("requestfailed", (request) => this.#asking.delete(request));
     await page.addInitScript(() => {
-      globalThis.addEventListener("securitypolicyviolation", (event) =>
+      window.addEventListener("securitypolicyviolation", (event) =>
         console.error(`against the policy: ${event.violatedDirective} ${event.blockedURI}`),
       );
     });
@@ -106,8 +106,7 @@ class Tab {
   settled = async () => {
     const calm = async () => {
       const drawn = await this.page.evaluate(async () => {
-        for (let frame = 0; frame < 3; frame++) await new Promise(globalThis.requestAnimationFrame);
-        const { document } = globalThis;
+        for (let frame = 0; frame < 3; frame++) await new Promise(window.requestAnimationFrame);
         return (
           document.body.innerText !== "" && !document.querySelector(".loading, [aria-busy=true]")
         );
@@ -128,15 +127,15 @@ class Tab {
   sees = (text) => this.page.getByText(text).filter({ visible: true }).first().waitFor();
 
   /** What axe finds on the page as it is, a line for each rule. */
-  violations = async () => {
+  violations = async (onlyRules) => {
     if (!(await this.page.evaluate("'axe' in window"))) {
       const source = createRequire(import.meta.url).resolve("axe-core/axe.min.js");
       await this.page.evaluate(await readFile(source, "utf8"));
     }
-    const found = await this.page.evaluate(async () => {
-      const options = { preload: false, resultTypes: ["violations"] };
-      return (await globalThis.axe.run(options)).violations;
-    });
+    const found = await this.page.evaluate(async (runOnly) => {
+      const options = { runOnly, preload: false, resultTypes: ["violations"] };
+      return (await window.axe.run(options)).violations;
+    }, onlyRules);
     return found.map(({ id, nodes }) => {
       const [{ html, failureSummary }] = nodes;
       return `${id} (${nodes.length}): ${html.slice(0, 200)} ${failureSummary}`;

@@ -27,22 +27,24 @@ export const atEnd = (cleanup) => void cleanups.push(cleanup);
 
 /**
  * Returns `it(name, [options], body)`, whose tests share one stage, on which `prepare` has run.
+ * `stageOptions` are those of `Stage.start`, but `store` is a function that makes the database.
  * The options are `role`, `look`, `prefix` (through a proxy) and those of `test`.
  * The body gets `{ stage, page, url, open, sees, settled, look, axe, allow }`.
  */
 export function suite(prepare, stageOptions) {
   let staged;
   const start = async () => {
+    const store = stageOptions?.store?.();
     const stage = new Stage();
     atEnd(() => stage.stop());
-    await stage.start(stageOptions);
+    await stage.start({ ...stageOptions, store });
     await prepare?.(stage);
     return stage;
   };
   return (name, ...rest) => {
     const body = rest.pop();
     const { role, look, prefix, ...options } = rest[0] ?? {};
-    test(name, { timeout: 300_000, ...options }, async (t) => {
+    test(name, { timeout: 150_000, ...options }, async (t) => {
       const [stage, started] = await Promise.all([(staged ??= start()), (browser ??= launch())]);
       let { url } = stage;
       if (directory || prefix !== undefined) {
@@ -58,7 +60,11 @@ export function suite(prepare, stageOptions) {
         await body({ ...tab, stage, t });
         await tab.check();
       } catch (error) {
-        const shown = await tab.page.locator("body").ariaSnapshot({ timeout: 5000 }).catch(String);
+        const shown = await tab.page
+          .locator("main, dialog")
+          .last()
+          .ariaSnapshot({ timeout: 5000 })
+          .catch(String);
         t.diagnostic([tab.page.url(), ...tab.faults(), shown.slice(0, 6000)].join("\n"));
         throw error;
       } finally {

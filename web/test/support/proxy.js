@@ -3,9 +3,9 @@
 import { readFile } from "node:fs/promises";
 import { request as forward } from "node:http";
 import { extname, join } from "node:path";
+import { gzipSync } from "node:zlib";
 
 import { listen } from "./http.js";
-import { TOKENS, TOKEN_NAMES } from "./stage.js";
 
 const TYPES = {
   ".html": "text/html; charset=utf-8",
@@ -20,10 +20,7 @@ const TYPES = {
  */
 export async function startProxy(target, { prefix = "", directory } = {}) {
   const page = await fetch(target(), { headers: { accept: "text/html" } });
-  const policy = page.headers.get("content-security-policy") ?? "default-src 'self'";
-  const shim =
-    (await fetch(`${target()}/v1/login`, { headers: { authorization: `Bearer ${TOKENS.read}` } }))
-      .status === 404; // SHIM
+  const policy = page.headers.get("content-security-policy");
   const proxy = await listen(async (request, response) => {
     if (!request.url.startsWith(`${prefix}/`)) return response.writeHead(404).end();
     const path = request.url.slice(prefix.length);
@@ -32,9 +29,11 @@ export async function startProxy(target, { prefix = "", directory } = {}) {
     if (directory && file) {
       const body = await readFile(join(directory, file)).catch(() => undefined);
       const headers = { "content-type": TYPES[extname(file)], "content-security-policy": policy };
-      return response.writeHead(body ? 200 : 404, headers).end(body);
+      if (!body) return response.writeHead(404).end();
+      return response
+        .writeHead(200, { ...headers, "content-encoding": "gzip" })
+        .end(gzipSync(body));
     }
-    if (shim && (await login(request, response, path))) return; // SHIM
     const { hostname, port } = new URL(target());
     const { method, headers } = request;
     const sent = forward({ hostname, port, path, method, headers, agent: false }, (answer) => {
@@ -48,35 +47,4 @@ export async function startProxy(target, { prefix = "", directory } = {}) {
     request.pipe(sent);
   });
   return { ...proxy, url: proxy.url + prefix };
-}
-// SHIM BELOW
-async function login(request, response, path) {
-  let role = /role=(\w+)/.exec(request.headers.cookie ?? "")?.[1];
-  if (role) request.headers.authorization = `Bearer ${TOKENS[role]}`;
-  delete request.headers.origin;
-  if (path !== "/v1/login") return false;
-  if (request.method === "POST") {
-    const { token } = await (await import("node:stream/consumers")).json(request);
-    role = Object.keys(TOKENS).find((one) => TOKENS[one] === token);
-  }
-  const out = request.method === "DELETE";
-  response.writeHead(out ? 204 : role ? 200 : 401, {
-    "content-type": "application/json",
-    "set-cookie": `role=${out ? "" : (role ?? "")}; Path=/; HttpOnly`,
-  });
-  response.end(
-    out
-      ? undefined
-      : JSON.stringify(
-          role
-            ? { name: TOKEN_NAMES[role], role, tokens: true }
-            : {
-                code: "unauthorized",
-                title: "No valid token",
-                detail: "This token is not known.",
-                status: 401,
-              },
-        ),
-  );
-  return true;
 }

@@ -13,7 +13,7 @@ export const TOKENS = {
   write: "test-token-that-may-write",
   operate: "test-token-that-may-operate",
 };
-export const TOKEN_NAMES = { read: "viewer", write: "shop", operate: "on-call" };
+const TOKEN_NAMES = { read: "viewer", write: "shop", operate: "on-call" };
 
 /** Text that runs a script or makes an element if a page takes it for HTML. */
 export const MARKUP = `<img src=x onerror="window.injected=1" data-injected>&amp;'`;
