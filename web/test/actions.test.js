@@ -1,13 +1,12 @@
 import assert from "node:assert/strict";
 
-import { MARKUP, openShop, stuckOrder, suite, TOKENS, transfer, until } from "./support/harness.js";
+import { MARKUP, suite, TOKENS, transfer, until } from "./support/harness.js";
 import { runShown } from "./support/terminal.js";
 
 const REASON = `-it's "$HOME" ${MARKUP}`;
 const BIG = "9007199254740993";
 
-const it = suite(async (stage) => {
-  await openShop(stage);
+const it = suite((stage) => {
   stage.services.mail.answer("POST /old", 400, MARKUP);
 });
 
@@ -196,8 +195,9 @@ it("the commands beside the actions run in a shell", async (tab) => {
     await run(`/transactions/${name}`, name);
     await stage.reaches(name, state);
   }
-  const gid = await stuckOrder(stage, 1);
-  stage.services.stock.mend("POST /release/sofa");
+  stage.services.stock.answer("POST /old", 400, MARKUP);
+  await stuckDelivery(stage, "by-error", { resource: "stock", do: "POST /old" });
+  stage.services.stock.mend("POST /old");
   const { concerns } = await stage.api("GET /v1/overview");
   const { filter } = concerns.find((concern) => concern.filter?.resource === "stock");
   await run(
@@ -206,7 +206,7 @@ it("the commands beside the actions run in a shell", async (tab) => {
     () => sees("error: "),
     "--yes",
   );
-  await stage.reaches(gid, "aborted");
+  await stage.reaches("by-error", "committed");
 });
 
 it("the role read sees no actions", { role: "read" }, async ({ stage, page, open, sees }) => {

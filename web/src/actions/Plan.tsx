@@ -27,6 +27,7 @@ export function Plan({ dry }: { dry: DryRun }) {
           <dt>State after it</dt>
           <dd>
             <StateBadge state={dry.state} />
+            {dry.effects.length > 0 && <span class="muted"> until the answers come</span>}
           </dd>
         </div>
       )}
