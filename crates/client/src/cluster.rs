@@ -19,6 +19,14 @@ impl Handfast {
         self.link.read("/v1/cluster".into()).await
     }
 
+    /// The name and role of this client's token. Any node answers by itself.
+    ///
+    /// # Errors
+    /// No node answered, or it does not know the token.
+    pub async fn identity(&self) -> Result<crate::wire::Identity, Error> {
+        self.link.read("/v1/login".into()).await
+    }
+
     /// Tells the owner to hand over to a standby, and returns the cluster once it has a new owner.
     ///
     /// # Errors

@@ -10,12 +10,15 @@ mod events;
 mod groups;
 pub(crate) mod keys;
 mod locks;
+pub(crate) mod login;
 mod loss;
+mod overview;
 mod peers;
 mod projections;
 mod resources;
 mod sagas;
 mod schemas;
+mod search;
 mod snapshots;
 mod subjects;
 pub(crate) mod system;
@@ -62,7 +65,7 @@ macro_rules! features {
     };
 }
 
-const ALL: [Feature; 16] = features![
+const ALL: &[Feature] = &features![
     transactions,
     sagas,
     locks,
@@ -73,11 +76,14 @@ const ALL: [Feature; 16] = features![
     subjects,
     snapshots,
     projections,
+    overview,
     resources,
+    search,
     loss,
     peers,
     backup,
     cluster,
+    login,
     system
 ];
 
@@ -95,12 +101,13 @@ pub fn in_process_router(node: &Node, config: &Config) -> App {
 
 fn guarded(node: &Node, config: &Config, auth: Auth, room: Room) -> App {
     node.coordinator().limit_queue(room.requests);
-    door(config, auth, room).guard(routes(), node.clone())
+    door(config, auth, room).guard(routes().and(crate::console::routes()), node.clone())
 }
 
 /// Who may call over the network.
 pub(crate) fn network_auth(config: &Config) -> Auth {
     Auth::new(config.tokens.clone(), !config.allow_remote_without_auth)
+        .with_tls(config.tls.is_some())
 }
 
 /// A door with the configured limits.

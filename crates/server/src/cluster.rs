@@ -121,6 +121,7 @@ pub async fn serve_on(
     check_resources(&config)?;
     let me = member(&cluster, &listener)?;
     let url = format!("{}://{}", listener.scheme(), listener.address());
+    crate::console::announce(&url);
     tracing::info!(%url, advertise = me.address, node = me.name, "listening");
     let state = Arc::new(State::new(me, config, &settings, tls));
     let life = Life::new(Arc::clone(&state));

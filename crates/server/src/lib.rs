@@ -4,6 +4,7 @@
 
 mod api;
 pub mod cluster;
+mod console;
 pub mod features;
 pub mod http;
 pub mod logging;

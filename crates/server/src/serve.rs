@@ -107,7 +107,9 @@ async fn run<E>(
     failure: impl Future<Output = Option<E>>,
 ) -> Result<(), E> {
     let app = api::router(node, config);
-    tracing::info!(url = %format!("{}://{}", listener.scheme(), listener.address()), "listening");
+    let url = format!("{}://{}", listener.scheme(), listener.address());
+    crate::console::announce(&url);
+    tracing::info!(%url, "listening");
     let stopped = listener.serve_until(app, shutdown, failure).await;
     let grace = Duration::from_millis(config.stop_grace_ms);
     // Together, because some requests end only when the node closes.

@@ -101,6 +101,11 @@ async fn every_request_is_refused_while_another_node_is_at_work() {
     let (listed, mut wrong) = (features::listed(), Vec::new());
     assert!(listed.len() > 70, "{listed:?}");
     for Listed { method, path, .. } in listed {
+        // It concerns only the caller, who must get into the console to see what is wrong.
+        if path == "/v1/login" {
+            assert_ne!(second.send(request(&document, &method, &path)).await.status, 503);
+            continue;
+        }
         let answer = second.send(request(&document, &method, &path)).await;
         let wanted = if ALWAYS_SERVED.contains(&&*path) { (200, "") } else { (503, "not_alone") };
         if (answer.status.as_u16(), answer.code()) != wanted {

@@ -199,8 +199,9 @@ impl<'a> Relay<'a> {
     fn for_this_node(&self) -> Request {
         let mut request = self.request().map(Body::from);
         let auth = Auth::new(self.state.config.tokens.clone(), false);
-        if let Ok(caller) = auth.admit(&self.head.headers, Role::Read) {
+        if let Ok((caller, role)) = auth.enter(request.headers_mut(), Role::Read) {
             request.extensions_mut().insert(caller);
+            request.extensions_mut().insert(role);
         }
         request.extensions_mut().insert(self.head.bound);
         request.extensions_mut().insert(self.head.place.clone());

@@ -18,7 +18,8 @@ use super::{
     state::{Seat, State},
 };
 use crate::{
-    api::{self, cluster, system},
+    api::{self, cluster, login, system},
+    console,
     http::{
         Problem,
         asked::NoQuery,
@@ -34,6 +35,7 @@ pub(super) fn of_standby(state: &Arc<State>, door: Door) -> App {
     let for_handler = Arc::clone(state);
     let forward = move |request: Request| relay::at_standby(for_handler, request);
     let routes = api::routes().answered_by(forward).replace(system::fixed()).replace(own(state));
+    let routes = routes.replace(login::routes()).and(console::routes());
     let door = door.around(|id: &str, mut request: Request, next: Next| {
         if let Ok(id) = HeaderValue::from_str(id) {
             request.headers_mut().insert(REQUEST_ID, id);
@@ -53,7 +55,7 @@ pub(super) fn of_owner(state: &Arc<State>, door: Door, node: &Node, epoch: u32) 
     let door = door.around(move |id, request, next| {
         Box::pin(relay::at_owner(Arc::clone(&for_door), id.into(), request, next))
     });
-    (door.guard(routes, node.clone()), unguarded)
+    (door.guard(routes.and(console::routes()), node.clone()), unguarded)
 }
 
 /// What each node answers about itself.

@@ -1,6 +1,8 @@
 //! Access control: bearer tokens with roles, and protection against web pages that send requests
 //! through a browser.
 
+pub(crate) mod cookie;
+
 use std::{
     net::{IpAddr, SocketAddr},
     sync::LazyLock,
@@ -12,6 +14,13 @@ use handfast_node::config::Token;
 use sha2::{Digest, Sha256};
 
 use super::{Problem, codes};
+
+/// Marks a request of the console. A page of another origin cannot set it: the browser would ask
+/// first, and is never given leave.
+pub(super) const CONSOLE: HeaderName = HeaderName::from_static("handfast-console");
+/// How the browser's page relates to the address that it calls. No script can set it.
+const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
+const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 
 /// The host name of this machine, as the system reports it. It is never looked up on the network.
 /// It may be empty.
@@ -69,6 +78,7 @@ pub struct Auth {
     /// machine as `Host`, because a browser can be tricked into using another name for it (DNS
     /// rebinding).
     local_only: bool,
+    is_tls: bool,
 }
 
 impl Auth {
@@ -76,7 +86,16 @@ impl Auth {
     /// `local_only` only those from this machine.
     pub fn new(tokens: Vec<Token>, local_only: bool) -> Self {
         let local_only = tokens.is_empty() && local_only;
-        Self { tokens, local_only }
+        Self { tokens, local_only, is_tls: false }
+    }
+
+    /// Says whether the listener uses TLS.
+    pub(crate) fn with_tls(self, is_tls: bool) -> Self {
+        Self { is_tls, ..self }
+    }
+
+    pub(crate) fn has_tokens(&self) -> bool {
+        !self.tokens.is_empty()
     }
 
     /// Checks whether a request with these headers is allowed, if it needs this role.
@@ -84,24 +103,45 @@ impl Auth {
     /// # Errors
     /// Why not. Nothing has happened.
     pub fn admit(&self, headers: &HeaderMap, needed: Role) -> Result<Caller, Denied> {
+        self.check(headers, needed).map(|(caller, _)| caller)
+    }
+
+    /// As [`Auth::admit`], but the console may show its cookie, and the caller's role is returned
+    /// too. The cookie's token is put into `Authorization`, so that a standby forwards the request
+    /// like any other.
+    pub(crate) fn enter(
+        &self,
+        headers: &mut HeaderMap,
+        needed: Role,
+    ) -> Result<(Caller, Role), Denied> {
+        // Another scheme is meant for a proxy.
+        if headers.contains_key(CONSOLE)
+            && only(headers, header::AUTHORIZATION)?.and_then(bearer).is_none()
+            && let Some(secret) = cookie::secret(headers, &self.tokens)
+            && let Ok(mut value) = HeaderValue::from_bytes(&[b"Bearer ", &*secret].concat())
+        {
+            value.set_sensitive(true);
+            headers.insert(header::AUTHORIZATION, value);
+        }
+        self.check(headers, needed)
+    }
+
+    fn check(&self, headers: &HeaderMap, needed: Role) -> Result<(Caller, Role), Denied> {
         self.check_origin(headers)?;
         let given = only(headers, header::AUTHORIZATION)?;
         only(headers, header::CONTENT_TYPE)?;
         if self.tokens.is_empty() {
-            return Ok(Caller("anonymous".into()));
+            return Ok((Caller("anonymous".into()), Role::Operate));
         }
-        let token = given.and_then(|given| self.token(given)).ok_or(Denied::Unauthorized)?;
+        let token = given.and_then(|given| self.token_of(bearer(given)?));
+        let token = token.ok_or(Denied::Unauthorized)?;
         if token.role < needed {
             return Err(Denied::Forbidden { needed });
         }
-        Ok(Caller(token.name.clone()))
+        Ok((Caller(token.name.clone()), token.role))
     }
 
-    fn token(&self, given: &HeaderValue) -> Option<&Token> {
-        let (scheme, secret) = given.as_bytes().split_at_checked("Bearer ".len())?;
-        if !scheme.eq_ignore_ascii_case(b"Bearer ") {
-            return None;
-        }
+    pub(crate) fn token_of(&self, secret: &[u8]) -> Option<&Token> {
         let digest: [u8; 32] = Sha256::digest(secret).into();
         // All tokens are compared, so that the duration does not show which one was similar.
         self.tokens.iter().fold(None, |found, token| {
@@ -109,15 +149,25 @@ impl Auth {
         })
     }
 
-    fn check_origin(&self, headers: &HeaderMap) -> Result<(), Denied> {
+    pub(crate) fn check_origin(&self, headers: &HeaderMap) -> Result<(), Denied> {
         let text = |name| {
             let value = only(headers, name)?;
             Ok(value.map(|value| value.to_str().unwrap_or("?")))
         };
         let host = text(header::HOST)?;
+        let is_console = headers.contains_key(CONSOLE);
+        let site = if is_console { text(FETCH_SITE)? } else { None };
+        if site.is_some_and(|site| site != "same-origin") {
+            return Err(Denied::CrossOrigin);
+        }
         if let Some(origin) = text(header::ORIGIN)? {
-            let origin_host = origin.split_once("://").map(|(_, host)| host);
-            if host.is_none() || origin_host != host {
+            let (_, page) = origin.split_once("://").ok_or(Denied::CrossOrigin)?;
+            // A proxy may have replaced `Host`. Then the browser or the proxy must say that the
+            // page is the node's own, and its name counts in the place of `Host`.
+            let is_proxied = is_console
+                && (site.is_some() || headers.get(FORWARDED_HOST).is_some_and(|it| it == page))
+                && (!self.local_only || is_local_name(page, &OWN_NAME));
+            if host != Some(page) && !is_proxied {
                 return Err(Denied::CrossOrigin);
             }
         }
@@ -128,6 +178,11 @@ impl Auth {
             _ => Ok(()),
         }
     }
+}
+
+fn bearer(authorization: &HeaderValue) -> Option<&[u8]> {
+    let (scheme, secret) = authorization.as_bytes().split_at_checked("Bearer ".len())?;
+    scheme.eq_ignore_ascii_case(b"Bearer ").then_some(secret)
 }
 
 /// The value of a header, which must not be there twice.

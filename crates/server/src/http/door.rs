@@ -15,7 +15,7 @@ use axum::{
     Router,
     extract::{Request, State},
     handler::Handler as _,
-    http::{HeaderMap, HeaderName, HeaderValue, Method, Uri},
+    http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header},
     middleware::{self, Next},
     response::{IntoResponse, Response},
 };
@@ -35,7 +35,7 @@ pub(crate) use self::{
 };
 use super::{
     Problem,
-    auth::{Auth, Role},
+    auth::{Auth, CONSOLE, Role},
     body::Bound,
     codes,
     memory::{self, Memory},
@@ -55,7 +55,7 @@ type Around = dyn Fn(&str, Request, Next) -> BoxFuture<'static, Response> + Send
 /// Decides which requests reach a handler. Clones share their capacity.
 #[derive(Clone)]
 pub struct Door {
-    auth: Auth,
+    auth: Arc<Auth>,
     callers: Arc<Semaphore>,
     /// Shards finish transactions. Callers who wait for this must not take the capacity that shards
     /// need for it.
@@ -86,7 +86,7 @@ impl Door {
             .map(|places| Arc::new(Semaphore::new(places)));
         let [memory, peers_memory] = [(); 2].map(|()| Arc::new(Memory::new(memory::DEFAULT_BYTES)));
         Self {
-            auth,
+            auth: Arc::new(auth),
             callers,
             peers,
             waiting,
@@ -138,6 +138,7 @@ impl Door {
 
     /// Checks a request: first for free capacity, then for a token with the right role.
     async fn admit(&self, access: Access, id: &str, mut request: Request, next: Next) -> Response {
+        request.extensions_mut().insert(Arc::clone(&self.auth));
         let (places, memory, body_bytes_max) = match access {
             Access::Everybody => return next.run(request).await,
             // Peers may send as much as the protocol allows, whatever the limit for callers is.
@@ -150,14 +151,16 @@ impl Door {
         };
         // It is kept until the request is answered.
         let place = Place::new(place, Arc::clone(&self.waiting), Arc::clone(memory));
-        match self.auth.admit(request.headers(), access.role(request.uri().path())) {
-            Ok(caller) => {
+        let needed = access.role(request.uri().path());
+        match self.auth.enter(request.headers_mut(), needed) {
+            Ok((caller, role)) => {
                 if let Some(condition) = &self.condition
                     && let Err(refused) = condition(request.uri().path()).await
                 {
                     return refused.into_response();
                 }
                 request.extensions_mut().insert(caller);
+                request.extensions_mut().insert(role);
                 request.extensions_mut().insert(Bound(body_bytes_max));
                 request.extensions_mut().insert(place.clone());
                 let is_get = request.method() == Method::GET;
@@ -178,6 +181,7 @@ async fn enter(State(entrance): State<Entrance>, request: Request, next: Next) -
     let Entrance { door, access } = entrance;
     let id = request_id(request.headers());
     let (method, uri) = (request.method().clone(), request.uri().clone());
+    let is_console = request.headers().contains_key(CONSOLE);
     let path = || logged(uri.path());
     // At the level `debug`, all lines of a request carry its id and gid.
     let span = tracing::debug_span!("request", %id, gid = tracing::field::Empty);
@@ -200,6 +204,10 @@ async fn enter(State(entrance): State<Entrance>, request: Request, next: Next) -
     }
     if let Ok(id) = HeaderValue::try_from(id) {
         response.headers_mut().insert(REQUEST_ID, id);
+    }
+    if is_console {
+        // A cache on the way takes only a request with `Authorization` for a private one.
+        response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     }
     response
 }
