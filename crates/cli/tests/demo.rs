@@ -79,3 +79,34 @@ fn databases() -> Option<(String, String)> {
     }
     found
 }
+
+#[test]
+fn the_console_is_served_until_the_demo_is_stopped() {
+    use std::{
+        io::{BufRead as _, BufReader, Read as _},
+        process::Stdio,
+    };
+
+    use rustix::process::{Pid, Signal, kill_process};
+
+    let mut command = crate::handfast(&["demo", "--console", "--listen", "127.0.0.1:0", "--json"]);
+    let mut demo = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+    let (mut out, mut text) = (BufReader::new(demo.stdout.take().unwrap()), String::new());
+    out.read_line(&mut text).unwrap();
+    let first: Value = serde_json::from_str(&text).unwrap();
+    let url = first["console"].as_str().unwrap();
+    let listed = || run(&["tx", "ls", "--state", "committed", "--json", "--server", url]).1;
+    let money_moves = (0..500).any(|_| listed().contains("\"gid\""));
+    let second = run(&["demo", "--console", "--listen", url["http://".len()..].trim_matches('/')]);
+    kill_process(Pid::from_child(&demo), Signal::INT).unwrap();
+    text.clear();
+    out.read_to_string(&mut text).unwrap();
+    assert!(demo.wait().unwrap().success() && money_moves, "{text}");
+    let report: Value = serde_json::from_str(&text).unwrap();
+    assert_eq!(report["money_after"], 200_000);
+    assert!(report["committed"].as_u64().unwrap() > 0, "{text}");
+
+    assert!(second.0 == 1 && second.2.contains("failed to listen"), "{second:?}");
+    let (code, _, err) = run(&["demo", "--console", "--listen", "0.0.0.0:7400"]);
+    assert!(code == 2 && err.contains("loopback"), "{err}");
+}

@@ -26,6 +26,11 @@ impl Screen {
         Self { bar, what, total }
     }
 
+    /// For a run without a known end, which shows no progress.
+    pub fn plain() -> Self {
+        Self { bar: None, what: "", total: u64::MAX }
+    }
+
     /// Prints a line that stays.
     pub fn say(&self, line: &str) {
         match &self.bar {

@@ -1,6 +1,6 @@
 //! `handfast demo`, and its parts `cluster`, `saga` and `locks`.
 
-use std::path::PathBuf;
+use std::{net::SocketAddr, path::PathBuf};
 
 use clap::{Args, Subcommand, ValueEnum};
 use handfast_client::wire;
@@ -16,6 +16,12 @@ pub struct Demos {
     pub part: Option<DemoPart>,
     #[command(flatten)]
     pub bank: Demo,
+    /// Print the address of the node's console, and run slowly until Ctrl-C, so that you can watch.
+    #[arg(long, conflicts_with_all = ["transfers", "kills", "decide"])]
+    pub console: bool,
+    /// The loopback address of the console, such as 127.0.0.1:7400. Default: a free port.
+    #[arg(long, value_name = "ADDRESS", requires = "console")]
+    pub listen: Option<SocketAddr>,
 }
 
 #[derive(Subcommand)]

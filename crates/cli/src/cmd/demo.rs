@@ -3,6 +3,7 @@
 
 mod bank;
 mod books;
+mod console;
 mod databases;
 mod doubt;
 mod killer;
@@ -40,6 +41,7 @@ use crate::{
 
 pub async fn run(args: Demos, output: &Output) -> Result<Exit, Failure> {
     match args.part {
+        None if args.console => console::run(args.bank, args.listen, output).await,
         None => bank(args.bank, output).await,
         Some(DemoPart::Cluster(args)) => cluster(args, output).await,
         Some(DemoPart::Saga(args)) => saga::run(args, output).await,

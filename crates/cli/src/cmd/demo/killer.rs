@@ -1,13 +1,13 @@
 //! Kills processes and database sessions, and starts the processes again.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use handfast_example_kit::{Process, Screen};
 use tokio::time::Instant;
 
 use super::{
     doubt,
-    plan::{Kill, Plan, Victim},
+    plan::{Plan, Victim},
     takeover::{self, TakeOver},
     teller::Tellers,
     world::World,
@@ -23,6 +23,12 @@ pub struct Kills {
     pub left_in_doubt: Option<bool>,
     /// The changes of a cluster's owner.
     pub take_overs: Vec<TakeOver>,
+}
+
+impl Kills {
+    fn count(&mut self, victim: &str) {
+        *self.met.entry(victim.into()).or_default() += 1;
+    }
 }
 
 /// Carries out the plan's kills. The first of two nodes stays dead while others are killed. Any
@@ -44,7 +50,8 @@ pub async fn run(
                 tellers.reached(kill.after).await;
             }
         }
-        let who = match kill.victim {
+        let when = format!(" after {} transfers", kill.after);
+        match kill.victim {
             Victim::FirstNode => {
                 let left_in_doubt = doubt::pause_in_doubt(world, 0).await.is_some();
                 kills.left_in_doubt = Some(left_in_doubt);
@@ -56,19 +63,19 @@ pub async fn run(
                 let comes_back = plan.decide == Decide::Log;
                 back_at = comes_back.then(|| Instant::now() + kill.dead);
                 let dead = if comes_back { span_of(kill.dead) } else { "good".into() };
-                say(screen, node, kill, &dead);
-                node.name.clone()
+                say(screen, node, &when, &dead);
+                kills.count(&node.name);
             }
             Victim::Owner { is_paused } => {
                 let take_over = takeover::force(world, is_paused, screen).await?;
-                let who = format!("the owner {}", take_over.how);
+                kills.count(&format!("the owner {}", take_over.how));
                 kills.take_overs.push(take_over);
-                who
             }
-            Victim::Node => strike(world, None, kill, screen).await?,
-            Victim::Bank(bank) => strike(world, Some(bank), kill, screen).await?,
-        };
-        *kills.met.entry(who).or_default() += 1;
+            Victim::Node => strike(world, None, kill.dead, &when, &mut kills, screen).await?,
+            Victim::Bank(bank) => {
+                strike(world, Some(bank), kill.dead, &when, &mut kills, screen).await?;
+            }
+        }
     }
     if back_at.is_some() {
         until(back_at).await;
@@ -83,17 +90,19 @@ async fn until(at: Option<Instant>) {
     }
 }
 
-fn say(screen: &Screen, process: &Process, kill: &Kill, dead: &str) {
-    screen.say(&format!("killed {} after {} transfers, for {dead}", process.name, kill.after));
+fn say(screen: &Screen, process: &Process, when: &str, dead: &str) {
+    screen.say(&format!("killed {}{when}, for {dead}", process.name));
 }
 
 /// Kills a bank, or else the last node, and starts it again if it is a process.
-async fn strike(
+pub async fn strike(
     world: &mut World,
     bank: Option<usize>,
-    kill: &Kill,
+    dead: Duration,
+    when: &str,
+    kills: &mut Kills,
     screen: &Screen,
-) -> Result<String, String> {
+) -> Result<(), String> {
     let last = world.nodes.len() - 1;
     let process = match bank {
         None => &mut world.nodes[last],
@@ -103,13 +112,14 @@ async fn strike(
                 let bank = &world.banks[bank];
                 let killed = bank.kill_sessions().await?;
                 screen.say(&format!("killed {killed} sessions of {}", bank.name()));
-                return Ok(format!("sessions of {}", bank.name()));
+                kills.count(&format!("sessions of {}", bank.name()));
+                return Ok(());
             }
         },
     };
     process.kill().await;
-    say(screen, process, kill, &span_of(kill.dead));
-    tokio::time::sleep(kill.dead).await;
-    process.start().await?;
-    Ok(process.name.clone())
+    kills.count(&process.name);
+    say(screen, process, when, &span_of(dead));
+    tokio::time::sleep(dead).await;
+    process.start().await
 }

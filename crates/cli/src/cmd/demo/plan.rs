@@ -16,6 +16,8 @@ pub struct Plan {
     /// The prefix that distinguishes the gids of this demo from those of all others.
     pub name: String,
     pub clients: u32,
+    /// How long a caller waits between its transfers.
+    pub pause: Duration,
     pub decide: Decide,
     pub has_two_nodes: bool,
     pub transfers: Vec<Transfer>,
@@ -65,7 +67,8 @@ impl Plan {
         let transfers = (0..args.transfers).map(|_| Transfer::choose(&mut chance)).collect();
         let kills = kills(args, &mut chance);
         let Demo { clients, decide, .. } = *args;
-        Self { seed, name, clients, decide, has_two_nodes: false, transfers, kills }
+        let pause = Duration::ZERO;
+        Self { seed, name, clients, pause, decide, has_two_nodes: false, transfers, kills }
     }
 
     /// A plan for two nodes. The first is killed in the middle of the run, and for good if `decide`

@@ -62,7 +62,7 @@ impl Report {
             seed: plan.seed,
             decide: plan.decide.name(),
             clients: plan.clients,
-            transfers: plan.transfers.len(),
+            transfers: answers.len(),
             disagreements: disagreements(plan, &answers, &story.books),
             left_in_doubt: kills.left_in_doubt,
             take_overs: kills.take_overs,

@@ -3,7 +3,7 @@
 use std::{
     sync::{
         Arc, Mutex,
-        atomic::{AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -42,6 +42,7 @@ struct Shared {
     banks: Arc<[Bank; 2]>,
     screen: Arc<Screen>,
     next: AtomicUsize,
+    is_closed: AtomicBool,
     answers: Mutex<Answers>,
     done: watch::Sender<u32>,
 }
@@ -56,13 +57,13 @@ struct Answers {
 
 pub fn open(world: &World, plan: &Arc<Plan>, screen: &Arc<Screen>) -> Result<Tellers, String> {
     let (sender, done) = watch::channel(0);
-    let all = vec![None; plan.transfers.len()];
     let shared = Arc::new(Shared {
         plan: plan.clone(),
         banks: world.banks.clone(),
         screen: screen.clone(),
         next: AtomicUsize::new(0),
-        answers: Mutex::new(Answers { all, ..Answers::default() }),
+        is_closed: AtomicBool::new(false),
+        answers: Mutex::default(),
         done: sender,
     });
     let mut tasks = JoinSet::new();
@@ -84,6 +85,8 @@ pub fn open(world: &World, plan: &Arc<Plan>, screen: &Arc<Screen>) -> Result<Tel
         let nodes = nodes.collect::<Result<Vec<_>, _>>().map_err(|e| e.to_string())?;
         let shared = shared.clone();
         tasks.spawn(async move {
+            // Spreads the callers over the time of one pause.
+            shared.rest(shared.plan.pause * number / shared.plan.clients).await;
             shared.work(&nodes, timeout).await;
             Ok(())
         });
@@ -96,6 +99,11 @@ impl Tellers {
     pub async fn reached(&self, count: u32) {
         // This cannot fail, because `shared` keeps the sender.
         let _ = self.done.clone().wait_for(|done| *done >= count).await;
+    }
+
+    /// Lets the callers take no more transfers.
+    pub fn close(&self) {
+        self.shared.is_closed.store(true, Relaxed);
     }
 
     /// Waits for all callers, and returns their answers in the plan's order.
@@ -113,7 +121,7 @@ impl Shared {
         let mut pause = PAUSE_FIRST;
         let mut turn = nodes.iter().cycle();
         let mut hf = turn.next().expect("a cycle has no end");
-        loop {
+        while !self.is_closed.load(Relaxed) {
             let number = self.next.fetch_add(1, Relaxed);
             let Some(transfer) = self.plan.transfers.get(number) else { return };
             let ended = self.ask(hf, timeout, &self.plan.gid(number), transfer).await;
@@ -135,6 +143,14 @@ impl Shared {
             } else {
                 pause = PAUSE_FIRST;
             }
+            self.rest(self.plan.pause).await;
+        }
+    }
+
+    async fn rest(&self, time: Duration) {
+        // Even a sleep of no time lasts until the timer's next tick.
+        if !time.is_zero() {
+            tokio::time::sleep(time).await;
         }
     }
 
@@ -160,6 +176,8 @@ impl Shared {
                 Answer::Unknown(_) => answers.unknown += 1,
                 Answer::Aborted(_) | Answer::NotSent | Answer::Wrong(_) => answers.aborted += 1,
             }
+            let length = answers.all.len().max(number + 1);
+            answers.all.resize(length, None);
             answers.all[number] = Some(answer);
             (answers.committed, answers.aborted, answers.unknown)
         };

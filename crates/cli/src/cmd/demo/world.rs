@@ -1,7 +1,12 @@
 //! The processes and banks of one demo, in a directory of their own.
 
 use std::{
-    ffi::OsString, fmt::Write as _, fs::Permissions, os::unix::fs::PermissionsExt as _, path::Path,
+    ffi::OsString,
+    fmt::Write as _,
+    fs::Permissions,
+    net::{Ipv4Addr, SocketAddr},
+    os::unix::fs::PermissionsExt as _,
+    path::Path,
     sync::Arc,
 };
 
@@ -22,10 +27,23 @@ pub const FIRST_NODE: &str = "the first node";
 #[derive(Clone, Copy)]
 pub enum Nodes<'a> {
     One,
+    /// One at this address. Port 0 stands for any.
+    OneAt(SocketAddr),
     /// Two that know nothing of each other. The second runs until the end.
     Two,
     /// Three that share the store at this address.
     Cluster(&'a str),
+}
+
+impl Nodes<'_> {
+    /// The address of a node for which this port is free.
+    fn address(self, free: u16) -> SocketAddr {
+        match self {
+            Self::OneAt(listen) if listen.port() == 0 => (listen.ip(), free).into(),
+            Self::OneAt(listen) => listen,
+            _ => (Ipv4Addr::LOCALHOST, free).into(),
+        }
+    }
 }
 
 pub struct World {
@@ -76,17 +94,18 @@ impl World {
         let path = directory.path();
         let [port_a, port_b, of_nodes @ ..] = free_ports::<5>()?;
         let cluster = fresh_name();
+        let of_nodes = of_nodes.map(|port| nodes.address(port));
         let (names, store): (&[_], _) = match nodes {
-            Nodes::One => (&["the node"], None),
+            Nodes::One | Nodes::OneAt(_) => (&["the node"], None),
             Nodes::Two => (&[FIRST_NODE, "the second node"], None),
             Nodes::Cluster(url) => (
                 &["node-1", "node-2", "node-3"],
                 Some(database("store", "the store", url, &cluster)),
             ),
         };
-        let nodes = names.iter().zip(of_nodes).map(|(name, port)| {
+        let nodes = names.iter().zip(of_nodes).map(|(name, listen)| {
             let cluster = if store.is_some() { cluster.clone() } else { fresh_name() };
-            NodeAt { name, port, cluster }
+            NodeAt { name, listen, cluster }
         });
         let nodes: Vec<NodeAt> = nodes.collect();
         let (shards, banks) = match resources {
@@ -205,13 +224,13 @@ impl World {
 /// The name and the address of a node that is to be started.
 struct NodeAt {
     name: &'static str,
-    port: u16,
+    listen: SocketAddr,
     cluster: String,
 }
 
 impl NodeAt {
     fn url(&self) -> String {
-        format!("http://127.0.0.1:{}", self.port)
+        format!("http://{}", self.listen)
     }
 }
 
@@ -288,9 +307,9 @@ fn settings(data: &Path, at: &NodeAt, store: Option<&Database>, banks: &[Bank; 2
             quoted(&store.own)
         ),
     };
-    let (port, cluster) = (at.port, quoted(&at.cluster));
+    let (listen, cluster) = (at.listen, quoted(&at.cluster));
     let mut text = format!(
-        "listen = \"127.0.0.1:{port}\"\ncluster = {cluster}\nrecovery_interval_ms = 1000\n{state}\n"
+        "listen = \"{listen}\"\ncluster = {cluster}\nrecovery_interval_ms = 1000\n{state}\n"
     );
     for bank in banks {
         let (name, url) = (quoted(bank.name()), quoted(bank.url()));
