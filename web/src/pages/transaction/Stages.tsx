@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 import type { Transaction } from "../../api";
-import { Icon, Time } from "../../ui";
+import { Icon, plural, Time } from "../../ui";
 import { branchesOf, decisionOf, isAgainst, isOver, stays } from "./facts";
 import { type Mark, MARKS, toneClass } from "./Mark";
 
@@ -16,7 +16,7 @@ function votes(tx: Transaction): Stage {
   if (tx.state === "deciding") return ["unknown", "Not final"];
   if (decision) {
     const refused = voters.filter((branch) => branch.state === "refused").length;
-    return refused > 0 ? ["refused", `${refused} of ${voters.length} no`] : ["idle", "Ended"];
+    return refused > 0 ? ["refused", `${refused} said no`] : ["idle", "Ended"];
   }
   const yes = voters.filter((branch) => ["prepared", "done", "read-only"].includes(branch.state));
   const mark = yes.length === voters.length ? "voted" : "working";
@@ -46,7 +46,7 @@ function applied(tx: Transaction): Stage {
   const open = branches.filter(
     (one) => ["waiting", "working", "in-doubt", "stuck"].includes(one.state) && !left.includes(one),
   );
-  return [tx.stuck ? "danger" : "working", `${open.length} of ${branches.length} to go`];
+  return [tx.stuck ? "danger" : "working", `${plural(open.length, "branch", "branches")} to go`];
 }
 
 export function Stages({ tx }: { tx: Transaction }) {
