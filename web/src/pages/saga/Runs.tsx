@@ -89,7 +89,7 @@ function Box({
 }) {
   return (
     <div class="saga-box">
-      <strong class="mono truncate" title={branch.name}>
+      <strong class="truncate" title={branch.name}>
         {branch.name}
       </strong>
       <span class="muted small truncate" title={branch.resource}>

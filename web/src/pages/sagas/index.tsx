@@ -120,10 +120,10 @@ export function SagasPage() {
       <PageHeader
         title="Sagas"
         description="Transactions that are defined once, and run with an input."
-        actions={
-          <FilterInput label="Filter sagas" value={part} onChange={(name) => setQuery({ name })} />
-        }
       />
+      <div class="toolbar">
+        <FilterInput label="Filter sagas" value={part} onChange={(name) => setQuery({ name })} />
+      </div>
       <Card flush>
         <Loaded live={live}>{(sagas) => <List key={part} sagas={sagas} part={part} />}</Loaded>
       </Card>
