@@ -26,6 +26,7 @@ pub mod transfer;
 
 pub mod journal;
 
+pub mod scan;
 pub mod sqlite;
 
 pub mod memory;

@@ -8,6 +8,7 @@ use handfast_core::id::Cluster;
 
 use crate::{
     log::{Batch, Entry, FirstPages, Log, LogError, Position},
+    scan::VisitMark,
     sqlite::{AcceptedLoss, ListQuery, Page},
     transfer::{Export, LogItem},
 };
@@ -75,6 +76,25 @@ pub trait LogReader: Send + Sync {
     /// # Errors
     /// See the trait.
     fn list(&self, query: &ListQuery) -> Result<Page, LogError>;
+
+    /// As [`LogReader::list`], but looks at all streams, so only the last page is short. `None` if
+    /// the engine does not scan, is busy with other scans, or has more streams than
+    /// [`SCAN_MAX`](crate::scan::SCAN_MAX).
+    ///
+    /// # Errors
+    /// See the trait.
+    fn scan(&self, _query: &ListQuery) -> Result<Option<Page>, LogError> {
+        Ok(None)
+    }
+
+    /// Visits the streams that have a mark, in any order. Returns false if it left some out that
+    /// `visit` wanted, for the reasons of [`LogReader::scan`].
+    ///
+    /// # Errors
+    /// See the trait.
+    fn visit_marks(&self, _visit: VisitMark<'_>) -> Result<bool, LogError> {
+        Ok(false)
+    }
 
     /// For each word in the labels that begins with `starts`: how many open streams have it. The
     /// keys are the words without `starts`.

@@ -49,6 +49,7 @@ mod reader;
 mod recent;
 mod records;
 mod rest;
+mod scan;
 pub mod schema;
 mod tables;
 mod written;

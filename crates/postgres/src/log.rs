@@ -220,7 +220,7 @@ impl NodeLog for StoreLog {
     }
 
     fn reader(&self) -> Arc<dyn LogReader> {
-        Arc::new(Lists { reader: self.writer.reader(), kind: self.kind, rows: self.rows.clone() })
+        Arc::new(Lists::new(self.writer.reader(), self.kind, self.rows.clone()))
     }
 
     fn close_boxed(self: Box<Self>) -> Result<(), LogError> {

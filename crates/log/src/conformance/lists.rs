@@ -54,6 +54,12 @@ fn lists_show_the_last_changed_first(fresh: &mut Fresh<'_>) {
             let query = ListQuery { limit, ..query.clone() };
             let names: Vec<_> = lines(&*reader, &query).into_iter().map(|it| it.name).collect();
             assert_eq!(names, expected, "{query:?}");
+            if let Some(page) = reader.scan(&query).expect("scan") {
+                let listed = reader.list(&query).expect("list");
+                assert_eq!(page, listed, "{query:?}");
+                let query = ListQuery { before: page.next, ..query };
+                assert_eq!(reader.scan(&query).expect("scan"), reader.list(&query).ok());
+            }
         }
     }
     let (name, state, label) = ("ab".into(), "done".into(), "at:x other".into());

@@ -17,12 +17,13 @@ use super::{
     from_sql,
     index::Index,
     opening::prepare_once,
-    records, schema, to_sql,
+    records, scan, schema, to_sql,
 };
 use crate::{
     files::Files,
     log::{Entry, LogError, Position},
     node_log::LogReader,
+    scan::{OneAtATime, VisitMark},
     transfer::{Export, LogItem},
 };
 
@@ -58,6 +59,8 @@ struct Pool {
     idle: Mutex<Option<Vec<Reader>>>,
     /// The snapshots of exports. `None` once closed.
     exports: Mutex<Option<Vec<Weak<Snapshot>>>>,
+    scans: OneAtATime,
+    visits: OneAtATime,
 }
 
 /// Most connections that are kept open for later questions.
@@ -66,7 +69,8 @@ const IDLE_MAX: usize = 4;
 impl Readers {
     pub(super) fn new(dir: PathBuf, files: Files, index: Arc<Index>) -> Self {
         let (idle, exports) = (Mutex::new(Some(Vec::new())), Mutex::new(Some(Vec::new())));
-        Self(Arc::new(Pool { dir, files, index, idle, exports }))
+        let (scans, visits) = Default::default();
+        Self(Arc::new(Pool { dir, files, index, idle, exports, scans, visits }))
     }
 
     /// Asks a reader, which sees everything that was acknowledged. Blocks.
@@ -102,6 +106,16 @@ impl Readers {
 impl LogReader for Readers {
     fn list(&self, query: &ListQuery) -> Result<Page, LogError> {
         self.ask(|reader| reader.list(query))
+    }
+
+    fn scan(&self, query: &ListQuery) -> Result<Option<Page>, LogError> {
+        let Some(_permit) = self.0.scans.enter() else { return Ok(None) };
+        self.ask(|it| scan::page(&it.connection, query).map_err(fault("read", &it.file)))
+    }
+
+    fn visit_marks(&self, visit: VisitMark<'_>) -> Result<bool, LogError> {
+        let Some(_permit) = self.0.visits.enter() else { return Ok(false) };
+        self.ask(|it| scan::marks(&it.connection, visit).map_err(fault("read", &it.file)))
     }
 
     fn count_open(&self, starts: &str) -> Result<BTreeMap<String, u64>, LogError> {
@@ -245,30 +259,7 @@ impl Reader {
             // Without an `OR`, which would keep SQLite from using the index of names.
             false => "stream WHERE name >= :prefix AND name < :beyond AND".into(),
         };
-        let sql = format!(
-            "SELECT name, state, label, open, changed_at_ms, last_position FROM {source}
-             last_position < :before
-             AND (:states = '[]' OR state IN (SELECT value FROM json_each(:states)))
-             AND (:label IS NULL OR instr(' ' || label || ' ', ' ' || :label || ' ') > 0)
-             AND (:starts IS NULL OR instr(' ' || label, ' ' || :starts) > 0)
-             AND (:prefix IS NULL OR name >= :prefix AND name < :beyond)
-             ORDER BY {} DESC LIMIT :limit",
-            if walks { "position" } else { "last_position" }
-        );
-        let mut statement = self.connection.prepare_cached(&sql)?;
-        let rows = statement.query_map(
-            named_params! {
-                ":before": to_sql(query.before.unwrap_or(u64::MAX)),
-                ":states": serde_json::Value::from(query.states.as_slice()).to_string(),
-                ":label": query.label,
-                ":starts": query.starts,
-                ":prefix": query.prefix,
-                ":beyond": query.prefix.as_deref().map(beyond),
-                ":limit": to_sql(query.limit as u64),
-            },
-            line,
-        )?;
-        rows.collect()
+        select(&self.connection, query, &source, if walks { "position" } else { "last_position" })
     }
 
     /// Where a walk that did not fill its page ended; `None` if it reached the log's first record.
@@ -328,6 +319,40 @@ impl Reader {
         // One page, so that all records come from the same snapshot.
         Ok(records::stored_page(&self.connection, &self.file, name, None, usize::MAX)?.entries)
     }
+}
+
+/// The lines that fit the query, with the highest `order` first. `source` ends in `WHERE` or `AND`.
+pub(super) fn select(
+    connection: &Connection,
+    query: &ListQuery,
+    source: &str,
+    order: &str,
+) -> rusqlite::Result<Vec<Line>> {
+    // The first `instr` of each pair copies nothing, and refuses most rows.
+    let sql = format!(
+        "SELECT name, state, label, open, changed_at_ms, last_position FROM {source}
+         last_position < :before
+         AND (:states = '[]' OR state IN (SELECT value FROM json_each(:states)))
+         AND (:label IS NULL OR instr(label, :label)
+             AND instr(' ' || label || ' ', ' ' || :label || ' '))
+         AND (:starts IS NULL OR instr(label, :starts) AND instr(' ' || label, ' ' || :starts))
+         AND (:prefix IS NULL OR name >= :prefix AND name < :beyond)
+         ORDER BY {order} DESC LIMIT :limit"
+    );
+    let mut statement = connection.prepare_cached(&sql)?;
+    let rows = statement.query_map(
+        named_params! {
+            ":before": to_sql(query.before.unwrap_or(u64::MAX)),
+            ":states": serde_json::Value::from(query.states.as_slice()).to_string(),
+            ":label": query.label,
+            ":starts": query.starts,
+            ":prefix": query.prefix,
+            ":beyond": query.prefix.as_deref().map(beyond),
+            ":limit": to_sql(query.limit as u64),
+        },
+        line,
+    )?;
+    rows.collect()
 }
 
 /// A connection that cannot write.

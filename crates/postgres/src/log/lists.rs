@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use handfast_log::{
     Entry, Line, ListQuery, LogError, LogReader, Page,
+    scan::{OneAtATime, SCAN_MAX, VisitMark},
     sqlite::WALK_MAX,
     transfer::{Export, LogItem},
 };
@@ -24,13 +25,43 @@ const COUNT_OPEN: &str = "SELECT decode(word, 'escape') AS label, count(*) \
         unnest(string_to_array(encode(s.label, 'escape') COLLATE \"C\", ' ')) AS word \
     WHERE starts_with(word, encode($2, 'escape')) GROUP BY word";
 
+/// The sum keeps the indexes out of the plan: reading the table in its order is quicker.
+const SCAN: &str = "SELECT name, state, label, is_open, changed_at_ms, last_position \
+    FROM {s}.stream WHERE kind + 0 = $1 AND last_position + 0 < $2 AND (is_open OR NOT $4) \
+        AND (cardinality($5) = 0 OR state = ANY ($5)) \
+        AND ($6 = '' OR position($6 IN label) > 0 \
+            AND position(' '::bytea || $6 || ' '::bytea IN ' '::bytea || label || ' '::bytea) > 0) \
+        AND ($7 = '' OR position($7 IN label) > 0 \
+            AND position(' '::bytea || $7 IN ' '::bytea || label) > 0) \
+        AND ($8 = '' OR substring(name FOR length($8)) = $8) \
+    ORDER BY last_position + 0 DESC LIMIT $3";
+
+/// One row, because a row for each stream would take ten times the memory.
+const MARKS: &str = "SELECT array_agg(name), array_agg(mark) FROM ( \
+    SELECT name, mark FROM {s}.stream WHERE kind + 0 = $1 AND length(mark) > 0 LIMIT $2) AS marked";
+
+/// The streams of all logs, as the planner estimates them. A count would be a scan itself.
+const STREAMS: &str = "SELECT reltuples::bigint FROM pg_catalog.pg_class \
+    WHERE oid = '{s}.stream'::regclass";
+
 pub(super) struct Lists {
-    pub reader: Reader,
-    pub kind: i16,
-    pub rows: Rows,
+    reader: Reader,
+    kind: i16,
+    rows: Rows,
+    scans: OneAtATime,
+    visits: OneAtATime,
 }
 
 impl Lists {
+    pub(super) fn new(reader: Reader, kind: i16, rows: Rows) -> Self {
+        Self { reader, kind, rows, scans: OneAtATime::default(), visits: OneAtATime::default() }
+    }
+
+    fn is_too_long(&self) -> Result<bool, LogError> {
+        let rows = self.reader.read(STREAMS, &[])?;
+        Ok(rows.first().is_none_or(|row| row.get::<_, i64>(0) > capped(SCAN_MAX)))
+    }
+
     fn line(&self, row: &Row) -> Result<Line, LogError> {
         let text = |column| self.rows.text(row, column).map(String::from);
         Ok(Line {
@@ -71,6 +102,49 @@ impl LogReader for Lists {
         let lines = named.map(|row| self.line(row)).collect::<Result<Vec<_>, _>>()?;
         let goes_on = lines.len() == query.limit || lines.len() < rows.len();
         Ok(Page { lines, next: rows.last().filter(|_| goes_on).map(|row| number(row, 5)) })
+    }
+
+    fn scan(&self, query: &ListQuery) -> Result<Option<Page>, LogError> {
+        let Some(_permit) = self.scans.enter() else { return Ok(None) };
+        if self.is_too_long()? {
+            return Ok(None);
+        }
+        let (before, most) = (query.before.map_or(i64::MAX, capped), capped(query.limit));
+        let states: Vec<_> = query.states.iter().map(String::as_bytes).collect();
+        let [word, start, prefix] = [&query.label, &query.starts, &query.prefix]
+            .map(|text| text.as_deref().unwrap_or_default().as_bytes());
+        let args = [
+            arg(&self.kind),
+            arg(&before),
+            arg(&most),
+            arg(&query.open_only),
+            arg(&states),
+            arg(&word),
+            arg(&start),
+            arg(&prefix),
+        ];
+        // No word is empty or has a space.
+        let is_no_word =
+            query.label.as_deref() == Some("") || [word, start].concat().contains(&b' ');
+        let rows = if is_no_word { Vec::new() } else { self.reader.read_settled(SCAN, &args)? };
+        let lines = rows.iter().map(|row| self.line(row)).collect::<Result<Vec<_>, _>>()?;
+        let last = lines.last().filter(|_| lines.len() == query.limit);
+        Ok(Some(Page { next: last.map(|line| line.last_position), lines }))
+    }
+
+    fn visit_marks(&self, visit: VisitMark<'_>) -> Result<bool, LogError> {
+        let Some(_permit) = self.visits.enter() else { return Ok(false) };
+        if self.is_too_long()? {
+            return Ok(false);
+        }
+        let most = capped(SCAN_MAX + 1);
+        let rows = self.reader.read_settled(MARKS, &[arg(&self.kind), arg(&most)])?;
+        let column = |at| rows.first().and_then(|row| row.get::<_, Option<Vec<&[u8]>>>(at));
+        let [names, marks] = [0, 1].map(|at: usize| column(at).unwrap_or_default());
+        let text = String::from_utf8_lossy;
+        let mut all = names.iter().zip(marks);
+        let is_found = all.any(|(name, mark)| visit(&text(name), &text(mark)).is_break());
+        Ok(is_found || names.len() as u64 <= SCAN_MAX)
     }
 
     fn count_open(&self, starts: &str) -> Result<BTreeMap<String, u64>, LogError> {

@@ -112,6 +112,9 @@ fn a_large_log_is_listed_in_bounded_pages_and_moves_whole() {
     let page = list(failed.clone());
     assert_eq!((page.lines, page.next), (vec![], Some(2)));
     assert_eq!(list(ListQuery { before: page.next, ..failed }).next, None);
+    let old = ListQuery { prefix: Some("n1".into()), before: Some(4), limit: 5, ..<_>::default() };
+    let scanned = reader.scan(&old).unwrap().unwrap();
+    assert_eq!((&*scanned.lines[0].name, scanned.lines.len(), scanned.next), ("n1", 1, None));
     let page = list(ListQuery { prefix: Some("r".into()), ..ListQuery::default() });
     assert_eq!((&*page.lines[0].name, page.next), ("rare", None));
 

@@ -9,7 +9,7 @@ use handfast_core::{
     id::RunId,
     transaction::{Transaction, Voting},
 };
-use handfast_log::{ListQuery, LogError, LogReader, Position};
+use handfast_log::{ListQuery, LogError, LogReader, Position, scan::full_page};
 use handfast_runtime::now_ms;
 use handfast_wire as wire;
 
@@ -142,7 +142,7 @@ impl List {
             Some(_) if is_full => last,
             Some(query) => {
                 let limit = self.limit - transactions.len();
-                let recorded = reader.list(&ListQuery { limit, ..query.clone() })?;
+                let recorded = full_page(reader, &ListQuery { limit, ..query.clone() })?;
                 let lines = recorded.lines.into_iter();
                 transactions.extend(lines.map(|line| recorded_line(reader, line)));
                 recorded.next.map(|position| position.to_string())
@@ -208,11 +208,12 @@ fn in_log(filter: &wire::ListFilter) -> Result<Option<ListQuery>, Rejected> {
             | "mixed"),
         ) => {
             query.states = vec![name.into()];
+            query.open_only = !matches!(name, "committed" | "aborted" | "mixed");
         }
         Some(other) => {
             return Err(Rejected::WrongState(format!(
                 "unknown state `{other}`; there are open, in-doubt, stuck, preparing, held, \
-                 running, deciding, committing, aborting, committed, aborted, mixed"
+                 running, deciding, committing, aborting, committed, aborted, mixed, retrying"
             )));
         }
     }
