@@ -75,8 +75,12 @@ pub enum Command {
     /// or send orders through services, or increment a number under a lock.
     #[cfg(feature = "demos")]
     Demo(Demos),
+    /// Show whether everything is well, and what needs a person. Exits with 1 unless all is well.
+    Status(Node),
     /// Begin and inspect transactions, and resolve those that are stuck.
     Tx(Tx),
+    /// Find what an id from a log belongs to: a transaction, lock, key, stream, group or saga.
+    Search(Search),
     /// Check, store, draw and run saga definitions.
     Saga(Saga),
     /// Run a command under a distributed lock, and inspect locks.
@@ -120,6 +124,14 @@ pub enum Command {
     /// Print the SQL for the barrier, which protects a service from repeated, late and reordered
     /// calls.
     Barrier(Barrier),
+}
+
+#[derive(Args)]
+pub struct Search {
+    #[command(flatten)]
+    pub node: Node,
+    /// A gid, branch id, message id, trace id or traceparent; or a name, or its beginning.
+    pub text: String,
 }
 
 #[derive(Args)]

@@ -20,10 +20,12 @@ pub mod proxy;
 pub mod resource;
 pub mod saga;
 pub mod schema;
+pub mod search;
 pub mod serve;
 pub mod shard;
 #[cfg(feature = "demos")]
 pub mod sim;
+pub mod status;
 pub mod store;
 pub mod stream;
 pub mod subject;

@@ -52,7 +52,9 @@ fn run(command: Command, output: &Output) -> Result<Exit, Failure> {
             Command::Shard(args) => cmd::shard::run(args).await,
             #[cfg(feature = "demos")]
             Command::Demo(args) => cmd::demo::run(args, output).await,
+            Command::Status(args) => cmd::status::run(args, output).await,
             Command::Tx(args) => cmd::tx::run(args, output).await,
+            Command::Search(args) => cmd::search::run(args, output).await,
             Command::Saga(args) => cmd::saga::run(args, output).await,
             Command::Lock(args) => cmd::lock::run(args, output).await,
             Command::Proxy(args) => cmd::proxy::run(args).await,

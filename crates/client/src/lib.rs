@@ -48,6 +48,7 @@ pub mod lock;
 mod open;
 mod operate;
 mod outcome;
+mod overview;
 mod params;
 #[cfg(any(
     feature = "projection-mysql",
@@ -58,6 +59,7 @@ pub mod projection;
 #[cfg(any(feature = "idempotency-redis", feature = "locks-redis"))]
 mod redis_server;
 mod saga;
+mod search;
 pub mod session;
 mod shard;
 #[cfg(feature = "signature")]

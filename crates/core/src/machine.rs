@@ -93,6 +93,12 @@ pub trait Machine: Send + 'static {
     /// The state's name and a label to filter lists by, for the log's read side.
     fn summary(saved: &Self::Saved) -> Summary;
 
+    /// An id from outside by which the machine is searched, without spaces. Several machines may
+    /// have the same. The log keeps it in the label, after [`Summary::ALIAS`].
+    fn alias(_saved: &Self::Saved) -> Option<&str> {
+        None
+    }
+
     /// One record that rebuilds `saved` from nothing, for machines with long streams.
     fn snapshot(saved: &Self::Saved) -> Option<Self::Record>;
 }
@@ -107,6 +113,9 @@ pub struct Summary {
 }
 
 impl Summary {
+    /// The beginning of the label's word for a [`Machine::alias`].
+    pub const ALIAS: &str = "!=";
+
     /// The label's first word if it starts with `!`. It must never change, because the machine can
     /// be looked up by it, as by its name.
     pub fn mark(&self) -> Option<&str> {

@@ -77,6 +77,13 @@ pub struct Terms {
     pub trace_state: String,
 }
 
+impl Terms {
+    /// The trace id in the caller's `traceparent`, if it sent one.
+    pub fn trace_id(&self) -> Option<&str> {
+        self.trace.split('-').nth(1)
+    }
+}
+
 /// Where to ask whether a caller's local transaction committed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Ask {

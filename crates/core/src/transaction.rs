@@ -166,6 +166,10 @@ impl Machine for Transaction {
         saved.summary()
     }
 
+    fn alias(saved: &Saved) -> Option<&str> {
+        saved.known.as_ref()?.plan.as_ref()?.terms.trace_id()
+    }
+
     /// None: a transaction's stream is short.
     fn snapshot(_: &Saved) -> Option<Record> {
         None

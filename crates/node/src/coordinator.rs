@@ -26,6 +26,7 @@ mod loss;
 mod lost;
 mod metrics;
 mod ordered;
+mod positions;
 mod protocols;
 mod reconcile;
 mod recovery;
@@ -33,11 +34,14 @@ mod requests;
 mod rerun;
 mod resource;
 mod runs;
+mod search;
 mod sessions;
 mod start;
 mod strays;
 mod stuck_log;
+mod trace_id;
 mod transactions;
+mod troubles;
 mod view;
 
 use std::{
@@ -77,10 +81,12 @@ use runs::Runs;
 
 pub use bulk::BulkCommand;
 pub use handfast_core::transaction::Command;
+pub(crate) use positions::Position;
 pub use requests::{Begin, Present, Rejected, WantedLocks};
 pub use sessions::AddedSession;
 pub use start::{CoordinatorSettings, MakeResources, NodeSettings, StartError};
 pub use transactions::{OperatorCommand, Transactions};
+pub(crate) use view::reason_in_brief;
 
 /// A running coordinator, which takes checked requests in the types of the core. [`Transactions`]
 /// takes those of the API. Cheap to clone.
@@ -105,6 +111,8 @@ struct Inner {
     health: health::Health,
     strangers: lost::Strangers,
     strays: strays::Strays,
+    positions: Arc<positions::Positions>,
+    troubles: Arc<troubles::Troubles>,
     locks: Locks,
     metrics: Metrics,
     loss: Loss,
@@ -260,10 +268,21 @@ impl Coordinator {
     /// # Errors
     /// The gid is not known, or the node is too busy to look.
     pub async fn transaction(&self, gid: &str) -> Result<wire::Transaction, Rejected> {
-        let look = async || {
-            let found = self.look(gid).await?;
-            Ok::<_, Rejected>(found.and_then(|(saved, live)| self.inner.shown(gid, &saved, &live)))
+        self.shown(gid, false).await
+    }
+
+    async fn shown(&self, gid: &str, with_values: bool) -> Result<wire::Transaction, Rejected> {
+        let detailed = |(saved, live): (Saved, Live)| {
+            let mut shown = self.inner.shown(gid, &saved, &live)?;
+            if let Some(known) = &saved.known {
+                shown.view.trace_id = trace_id::trace_id(gid, &self.inner.cluster, known);
+                if with_values {
+                    view::add_values(&mut shown.view, known, &live);
+                }
+            }
+            Some(shown)
         };
+        let look = async || Ok::<_, Rejected>(self.look(gid).await?.and_then(detailed));
         let shown = match look().await? {
             Some(shown) => shown,
             None => match self.inner.admission.queued(gid) {
@@ -289,6 +308,9 @@ impl Coordinator {
     /// # Errors
     /// `WrongState` for an invalid filter.
     pub async fn list(&self, filter: wire::ListFilter) -> Result<wire::TransactionPage, Rejected> {
+        if troubles::is_selected_here(&filter) {
+            return self.list_troubled(filter).await;
+        }
         let list = view::List::new(filter)?;
         let (inner, asked) = (Arc::clone(&self.inner), list.clone());
         let voting = match list.begins_in_memory() {
@@ -364,6 +386,21 @@ impl Coordinator {
         metrics.text(others, runs.len(), protocols.counts(), &resources)
     }
 
+    /// The counters and histograms of transactions and calls, as Prometheus text.
+    pub(crate) fn own_metrics(&self) -> String {
+        self.inner.metrics.own_text()
+    }
+
+    /// How many transactions do not go on, because their records are damaged.
+    pub(crate) fn damaged(&self) -> u64 {
+        self.inner.metrics.damaged_count()
+    }
+
+    /// How many transactions were requested since the start.
+    pub(crate) fn begun(&self) -> u64 {
+        self.inner.metrics.begun_count()
+    }
+
     /// Refuses new transactions, waits up to `grace` for the callers that wait, syncs and closes
     /// the log. Unfinished transactions continue at the next start.
     pub async fn stop(&self, grace: Duration) {
@@ -407,7 +444,7 @@ impl Coordinator {
         Ok(host::ask(&self.inner.ownership, &self.inner.driver, question).await?)
     }
 
-    async fn read<T: Send + 'static>(
+    pub(crate) async fn read<T: Send + 'static>(
         &self,
         question: impl FnOnce(&dyn LogReader) -> Result<T, LogError> + Send + 'static,
     ) -> Result<T, Rejected> {

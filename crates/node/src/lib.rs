@@ -32,9 +32,11 @@ mod template;
 pub mod coordinator;
 
 pub mod loss;
+pub mod overview;
 pub mod sagas;
 
 mod node;
+mod search;
 
 pub use self::{
     config::Config,

@@ -9,7 +9,7 @@ mod request;
 mod signature;
 mod valid_json;
 
-pub use request::check_call;
+pub use request::{check_call, idempotency_key};
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 

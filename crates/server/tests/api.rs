@@ -387,6 +387,8 @@ fn transaction(outcome: wire::Outcome, code: Option<&str>) -> wire::Transaction 
         deadline_at_ms: None,
         asking: None,
         locks: Vec::new(),
+        input: None,
+        trace_id: None,
         branches: Vec::new(),
         results: Default::default(),
         timeline: Vec::new(),

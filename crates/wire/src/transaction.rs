@@ -45,6 +45,14 @@ pub struct Transaction {
     /// The locks that the transaction holds now.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub locks: Vec<String>,
+    /// The values that calls use as `{{input.field}}`. Only if one transaction is shown, and only
+    /// to the role `operate`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub input: Option<serde_json::Value>,
+    /// The W3C trace id that its calls to services carry: 32 hexadecimal digits. Only if one
+    /// transaction is shown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trace_id: Option<String>,
     /// The branches, in the caller's order.
     #[serde(default)]
     pub branches: Vec<BranchView>,
@@ -157,6 +165,27 @@ pub struct CallView {
     /// The body, sent as JSON; absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub body: Option<serde_json::Value>,
+    /// The call with its values, as it is or would be sent. It does not say that the call was made.
+    /// Only to the role `operate`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sent: Option<SentCall>,
+    /// Why there is no `sent`: which value is not there yet, or does not fit. Only to the role
+    /// `operate`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing: Option<String>,
+}
+
+/// A call with its templates filled in. The values of headers are left out: they may be secrets.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+pub struct SentCall {
+    /// Method and path: `DELETE /bookings/17`.
+    pub call: String,
+    /// The exact text of the body, so that no digit of a number is lost; absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub body: Option<String>,
+    /// The value of the header `Idempotency-Key`.
+    pub idempotency_key: String,
 }
 
 /// The state of a branch.

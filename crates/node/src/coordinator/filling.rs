@@ -1,10 +1,6 @@
 //! The values for a call: the plan, and the outputs of earlier branches.
 
-use std::{
-    hash::{DefaultHasher, Hash, Hasher},
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use handfast_core::{
     id::BranchId,
@@ -17,7 +13,7 @@ use handfast_core::{
 use handfast_participants::{Absent, ServiceCall};
 use handfast_wire::AppendEvents;
 
-use super::calls::missing;
+use super::{calls::missing, trace_id::traceparent};
 use crate::{host::Partition, template};
 
 /// The values that the calls of a branch may use now.
@@ -164,43 +160,4 @@ impl Filling {
 
 fn said(error: serde_json::Error) -> String {
     format!("the events cannot be read: {error}")
-}
-
-/// The `traceparent` (W3C Trace Context) of a transaction whose caller sent none. It is computed
-/// from recorded values that no other run has. So all calls of the transaction have the same one,
-/// also after a restart, and a repeated request does not differ from the first. It is computed for
-/// every call, so it must cost little.
-///
-/// It is hashed because samplers that keep a part of all traces decide by the bits of the trace id.
-/// The flag says "sampled" although nothing has decided that: the usual samplers follow the parent,
-/// and would otherwise record nothing of the trace.
-fn traceparent(gid: &str, BranchId { cluster, run, .. }: &BranchId) -> String {
-    let [high, low, parent] = [0_u8, 1, 2].map(|part| {
-        let mut hasher = DefaultHasher::new();
-        (part, cluster.as_str(), run, gid).hash(&mut hasher);
-        hasher.finish()
-    });
-    // An id of zeros is invalid.
-    format!("00-{high:016x}{:016x}-{:016x}-01", low.max(1), parent.max(1))
-}
-
-#[cfg(test)]
-mod tests {
-    use handfast_core::id::{Cluster, RunId};
-
-    use super::*;
-
-    #[test]
-    fn a_made_traceparent_is_one_for_each_run_and_not_for_each_branch() {
-        let of = |gid: &str, number: u64, index: Index| {
-            let cluster = Cluster::new("test").unwrap();
-            let run = RunId { epoch: 1, number };
-            traceparent(gid, &BranchId { cluster, run, index })
-        };
-        let made = of("a", 1, 0);
-        assert_eq!(made, of("a", 1, 5));
-        assert_ne!(made[3..35], of("a", 2, 0)[3..35]);
-        assert_ne!(made[3..35], of("b", 1, 0)[3..35]);
-        assert_ne!(made[3..19], made[19..35]);
-    }
 }

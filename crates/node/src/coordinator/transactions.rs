@@ -129,6 +129,17 @@ impl Transactions {
         shown.map_err(|rejected| self.coordinator.inner.loss.explain(rejected.into()))
     }
 
+    /// As [`Transactions::show`], with the input and the calls as they are sent. These may be
+    /// personal data, so they are for operators.
+    ///
+    /// # Errors
+    /// The gid is not known, or the node cannot look now.
+    pub async fn show_with_values(&self, gid: &str) -> Result<wire::Transaction, Problem> {
+        self.check_about(gid).await?;
+        let shown = self.coordinator.shown(gid, true).await;
+        shown.map_err(|rejected| self.coordinator.inner.loss.explain(rejected.into()))
+    }
+
     /// Adds a branch to an open transaction. Returns whether it was added, and the state of the
     /// transaction.
     ///

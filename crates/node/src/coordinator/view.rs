@@ -3,8 +3,9 @@
 mod branch;
 mod later;
 mod list;
-mod stuck;
+pub(super) mod stuck;
 mod timeline;
+mod values;
 mod waits;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
@@ -25,6 +26,7 @@ pub(super) use branch::add_calls;
 pub(super) use later::later;
 pub(super) use list::List;
 pub(super) use timeline::{add_attempts, add_timeline, dry_record};
+pub(super) use values::add_values;
 
 /// A transaction of which only the gid is known here.
 pub(super) fn unknown(gid: &str) -> wire::Transaction {
@@ -59,6 +61,8 @@ fn bare(gid: &str, outcome: wire::Outcome, state: wire::State) -> wire::Transact
         deadline_at_ms: None,
         asking: None,
         locks: Vec::new(),
+        input: None,
+        trace_id: None,
         branches: Vec::new(),
         results: Default::default(),
         timeline: Vec::new(),
@@ -132,6 +136,11 @@ fn message(reason: &Reason) -> String {
         Some(serde_json::Value::String(text)) => shortened(text, REASON_BYTES_MAX),
         _ => shortened(reason.refusal.message.clone(), REASON_BYTES_MAX),
     }
+}
+
+/// The beginning of the reason of an abort, for a list.
+pub(crate) fn reason_in_brief(reason: &Reason) -> String {
+    shortened(message(reason), 256)
 }
 
 /// Cuts a text to `bytes_max` bytes. An ellipsis at its end shows the cut.
@@ -235,7 +244,7 @@ fn outcome(known: &Known) -> wire::Outcome {
 }
 
 /// The API's state for a name from [`Known::state`].
-fn state(name: &str) -> wire::State {
+pub(super) fn state(name: &str) -> wire::State {
     match name {
         "deciding" => wire::State::Deciding,
         "committing" => wire::State::Committing,

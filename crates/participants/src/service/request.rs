@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use handfast_core::plan::Call;
+use handfast_core::plan::{Call, Verb};
 use http_body_util::Full;
 use hyper::{
     HeaderMap, Method, Request,
@@ -43,11 +43,7 @@ impl Service {
         // Configured headers win over those of the transaction's caller.
         headers.extend(self.headers.clone());
         let (branch, verb) = (call.branch.to_string(), call.verb.name());
-        let key = match call.call.key {
-            0 => [&branch, "/", verb].concat(),
-            edits => format!("{branch}/{verb}/{edits}"),
-        };
-        headers.insert(KEY, value(key)?);
+        headers.insert(KEY, value(idempotency_key(&branch, call.verb, call.call.key))?);
         headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
         headers.insert(TRANSACTION, value(call.gid)?);
         headers.insert(BRANCH, value(branch)?);
@@ -66,6 +62,14 @@ impl Service {
             signer.sign(&mut request, &body_sha256, SystemTime::now());
         }
         Ok(request)
+    }
+}
+
+/// The `Idempotency-Key` of a call whose key an operator has changed `edits` times.
+pub fn idempotency_key(branch_id: &str, verb: Verb, edits: u32) -> String {
+    match edits {
+        0 => [branch_id, "/", verb.name()].concat(),
+        edits => format!("{branch_id}/{}/{edits}", verb.name()),
     }
 }
 

@@ -64,13 +64,17 @@ impl<M: Machine> Slot<M> {
             self.length.add(body.len());
             records.push(body);
         }
+        let mut summary = M::summary(&self.saved);
+        if let Some(alias) = M::alias(&self.saved) {
+            summary.label.extend([" ", handfast_core::machine::Summary::ALIAS, alias]);
+        }
         Ok(Change {
             stream,
             records,
             snapshot: snapshot.is_some(),
             open: M::is_open(&self.saved),
             kept: M::is_kept(&self.saved),
-            summary: M::summary(&self.saved),
+            summary,
         })
     }
 }

@@ -20,7 +20,7 @@ use crate::{
         asked::{Asked, How, NoQuery},
         auth::{
             Caller,
-            Role::{Operate, Read, Write},
+            Role::{self, Operate, Read, Write},
         },
         body::{self, Json},
         codes,
@@ -145,6 +145,8 @@ async fn list(
 }
 
 /// Shows the current state of a transaction, with its timeline.
+///
+/// The role `operate` also sees its input, and its calls as they are sent.
 #[cfg_attr(feature = "openapi", utoipa::path(
     get, path = "/v1/transactions/{gid}", tag = "transactions",
     params(("gid" = String, Path, description = "The transaction's gid.")),
@@ -152,9 +154,13 @@ async fn list(
 ))]
 async fn show(
     State(api): State<Api>,
+    Extension(role): Extension<Role>,
     PathParam(gid): PathParam,
 ) -> Result<Json<wire::Transaction>, Problem> {
-    Ok(Json(api.transactions().show(&gid).await?))
+    Ok(Json(match role >= Operate {
+        true => api.transactions().show_with_values(&gid).await?,
+        false => api.transactions().show(&gid).await?,
+    }))
 }
 
 /// Adds a branch to an open transaction.

@@ -57,7 +57,13 @@ fn calls(branch: &Branch) -> Vec<CallView> {
     let view = |(verb, call): (&str, &Option<Call>)| {
         let Call { call, headers, body } = call.as_ref()?;
         let (headers, body) = (headers.keys().cloned().collect(), body.clone());
-        Some(CallView { verb: verb.into(), call: call.clone(), headers, body })
+        Some(CallView {
+            verb: verb.into(),
+            call: call.clone(),
+            headers,
+            body,
+            ..CallView::default()
+        })
     };
     let message = branch.message.iter().map(|message| CallView {
         verb: act.into(),

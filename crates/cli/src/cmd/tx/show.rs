@@ -2,6 +2,7 @@
 //! state means, then what happens next and which commands apply, then it shows the details.
 
 mod next;
+mod values;
 
 use std::fmt::Write as _;
 
@@ -21,6 +22,9 @@ pub fn page(t: &Transaction, now_ms: u64) -> String {
     let _ = writeln!(text, "  {}", meaning(t, now_ms));
     if let Some(saga) = &t.saga {
         let _ = writeln!(text, "  A run of the saga {saga}.");
+    }
+    if let Some(trace_id) = &t.trace_id {
+        let _ = writeln!(text, "  Its trace id is {}.", clean(trace_id));
     }
     if !t.locks.is_empty() {
         let _ = writeln!(text, "  It holds the locks {}.", clean(&t.locks.join(", ")));
@@ -48,6 +52,7 @@ pub fn page(t: &Transaction, now_ms: u64) -> String {
         let _ = write!(text, "\n{}", branches(&t.branches, now_ms));
         let _ = write!(text, "\n{}", there(&t.branches));
     }
+    text.push_str(&values::lines(t));
     if !t.timeline.is_empty() {
         let _ = write!(text, "\n{}", timeline(&t.timeline, now_ms));
     }
@@ -328,7 +333,7 @@ fn detail(entry: &TimelineEntry) -> String {
 
 /// The calls of a branch, one on each line.
 pub fn call_lines(calls: &[CallView]) -> impl Iterator<Item = String> + '_ {
-    calls.iter().map(|CallView { verb, call, headers, body }| {
+    calls.iter().map(|CallView { verb, call, headers, body, .. }| {
         let headers = match headers.is_empty() {
             true => String::new(),
             false => format!(" with {}", headers.join(", ")),

@@ -1,7 +1,7 @@
 //! Converts the state of one branch into the types of the API.
 
 use handfast_core::{
-    plan::{Call, Kind, Plan},
+    plan::{Call, Calls, Kind, Plan, Verb},
     transaction::{BranchState, Index, Known, Live, NotDone, Progress, Voter},
     vote::{Proof, Vote},
     work::Work,
@@ -102,21 +102,29 @@ pub(in crate::coordinator) fn add_calls(view: &mut Transaction, plan: &Plan) {
 fn calls(plan: &Plan, at: usize) -> Vec<CallView> {
     let Some(planned) = plan.branches.get(at) else { return Vec::new() };
     let Work::Calls(calls) = &planned.work else { return Vec::new() };
-    let (act, undo) = match planned.kind {
-        Kind::Prepare => ("try", "cancel"),
-        Kind::Step => ("do", "undo"),
-        Kind::Deliver => ("deliver", ""),
+    let view = |(verb, Call { method, path, headers, body, .. }): (Verb, &Call)| CallView {
+        verb: verb_word(verb).into(),
+        call: format!("{method} {path}"),
+        headers: headers.iter().map(|(name, _)| name.clone()).collect(),
+        body: serde_json::from_str(body).ok(),
+        ..CallView::default()
+    };
+    each_call(planned.kind, calls).map(view).collect()
+}
+
+/// The calls that a branch has, each with its purpose.
+pub(super) fn each_call(kind: Kind, calls: &Calls) -> impl Iterator<Item = (Verb, &Call)> {
+    let (act, undo) = match kind {
+        Kind::Prepare => (Verb::Try, Verb::Cancel),
+        Kind::Step => (Verb::Do, Verb::Undo),
+        Kind::Deliver => (Verb::Deliver, Verb::Undo),
     };
     let (confirm, taken_back) = (calls.confirm.as_ref(), calls.undo.as_ref());
-    let all = [(act, Some(&calls.act)), ("confirm", confirm), (undo, taken_back)];
-    let view = |(verb, call): (&str, Option<&Call>)| {
-        let Call { method, path, headers, body, .. } = call?;
-        Some(CallView {
-            verb: verb.into(),
-            call: format!("{method} {path}"),
-            headers: headers.iter().map(|(name, _)| name.clone()).collect(),
-            body: serde_json::from_str(body).ok(),
-        })
-    };
-    all.into_iter().filter_map(view).collect()
+    let all = [(act, Some(&calls.act)), (Verb::Confirm, confirm), (undo, taken_back)];
+    all.into_iter().filter_map(|(verb, call)| Some((verb, call?)))
+}
+
+/// Unlike the service, the API tells a delivery from a do.
+pub(super) fn verb_word(verb: Verb) -> &'static str {
+    if verb == Verb::Deliver { "deliver" } else { verb.name() }
 }

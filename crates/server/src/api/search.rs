@@ -1,0 +1,37 @@
+//! The search for an id from a log.
+
+use axum::{extract::State, http::Method};
+use handfast_client::wire;
+
+use crate::{
+    api::Api,
+    http::{Problem, asked::Asked, auth::Role::Read, body::Json, door::Routes},
+};
+
+/// The routes, and the roles that they need.
+pub(crate) fn routes() -> Routes<Api> {
+    Routes::default().on(Method::GET, "/v1/search", Read, search)
+}
+
+/// The part of the OpenAPI document for this feature.
+#[cfg(feature = "openapi")]
+#[derive(utoipa::OpenApi)]
+#[openapi(paths(search))]
+pub(crate) struct Document;
+
+/// Finds what an id from a log belongs to.
+///
+/// A transaction is found by its gid, a branch id, the idempotency key of a call, the id of a
+/// message, a trace id or a `traceparent`. Transactions, locks, keys, streams, groups, sagas and
+/// resources are also found by their names, and by the beginnings of these.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    get, path = "/v1/search", tag = "transactions",
+    params(wire::Search),
+    responses((status = 200, description = "What was found.", body = wire::Searched))
+))]
+async fn search(
+    State(api): State<Api>,
+    Asked(wire::Search { q }): Asked<wire::Search>,
+) -> Result<Json<wire::Searched>, Problem> {
+    Ok(Json(api.search(&q).await?))
+}
