@@ -19,4 +19,4 @@ mod worker;
 
 pub use callers::{Callers, Waiting};
 pub use driver::{Armed, Driver, NotTaken, Starter, TURN_MAX, now_ms};
-pub use partition::{Addressed, Effects, Partition, Refused, Staged};
+pub use partition::{Addressed, Effects, OnChange, Partition, Refused, Staged};

@@ -61,7 +61,12 @@ pub struct Partition<M: Machine, L> {
     /// Whether the log failed. Memory is then ahead of it, or behind it.
     broken: bool,
     on_stall: Option<stall::OnStall<M>>,
+    on_change: Vec<OnChange<M>>,
 }
+
+/// Gets the stream of a machine, its saved and live state, and whether it is evicted now.
+pub type OnChange<M> =
+    Arc<dyn Fn(&Arc<str>, &<M as Machine>::Saved, &<M as Machine>::Live, bool) + Send + Sync>;
 
 /// The machines that were read because they were not in memory, and the damaged ones among them.
 struct Absent<M: Machine> {
@@ -154,6 +159,7 @@ impl<M: Machine, L: Log> Partition<M, L> {
             touched: Vec::new(),
             broken: false,
             on_stall: None,
+            on_change: Vec::new(),
         };
         let (mut staged, mut damaged) = (Staged::default(), Vec::new());
         for streams in partition.log.open_streams()?.chunks(OPEN_AT_ONCE) {
@@ -261,24 +267,30 @@ impl<M: Machine, L: Log> Partition<M, L> {
     /// machines.
     pub fn retire(&mut self) {
         for stream in self.touched.drain(..) {
+            let Some((name, slot)) = self.machines.get_key_value(&stream) else { continue };
+            let Slot { saved, live, unwritten, .. } = &**slot;
             // The log would not restore unwritten records.
-            let slot = self.machines.get(&stream).filter(|slot| slot.unwritten.is_empty());
-            let Some(Slot { saved, live, .. }) = slot.map(|slot| &**slot) else { continue };
-            if !M::is_open(saved) {
-                if M::is_idle(live) {
-                    self.machines.remove(&stream);
-                }
-            } else if self.machines.len() > AWAKE_MAX
-                && let Some(evicted) = M::evict(saved, live)
-                // The map's own copy of the name, which is shared. The input may have brought
-                // another copy.
-                && let Some((stream, _)) = self.machines.remove_entry(&stream)
-            {
-                self.evicted.insert(stream, evicted);
+            let (may_leave, is_open) = (unwritten.is_empty(), M::is_open(saved));
+            let must_leave = may_leave && is_open && self.machines.len() > AWAKE_MAX;
+            let evicted = must_leave.then(|| M::evict(saved, live)).flatten();
+            for on_change in &self.on_change {
+                on_change(name, saved, live, evicted.is_some());
             }
+            if let Some(evicted) = evicted {
+                // The map's own copy of the name, which is shared. The input may have another.
+                self.evicted.insert(Arc::clone(name), evicted);
+            } else if !may_leave || is_open || !M::is_idle(live) {
+                continue;
+            }
+            self.machines.remove(&stream);
         }
         // A start touches all open machines.
         self.touched.shrink_to(8 * AWAKE_MAX);
+    }
+
+    /// Makes [`Partition::retire`] show each machine that may have changed to `on_change`.
+    pub fn on_change(&mut self, on_change: OnChange<M>) {
+        self.on_change.push(on_change);
     }
 
     /// A machine's saved state, and its live state if it is in memory or evicted; `None` if it
