@@ -159,6 +159,7 @@ impl Handfast {
             ("resource", filter.resource.as_deref()),
             ("saga", filter.saga.as_deref()),
             ("prefix", filter.prefix.as_deref()),
+            ("error", filter.error.as_deref()),
             ("limit", limit.as_deref()),
             ("after", filter.after.as_deref()),
         ]);

@@ -148,7 +148,7 @@ impl Losses {
     }
 
     /// What is known without asking anybody.
-    fn known(&self) -> wire::Loss {
+    pub(crate) fn known(&self) -> wire::Loss {
         let (holds, storage): (_, &dyn Storage) = (self.holds(), &*self.context.storage);
         let mut loss = wire::Loss::default();
         loss.on_hold.extend(holds.iter().filter(|it| it.is_on()).map(|it| it.name().into()));

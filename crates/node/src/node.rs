@@ -16,6 +16,7 @@ use crate::{
     keys::Keys,
     locks::Locks,
     loss::Losses,
+    overview::Overview,
     ownership::Ownership,
     sagas::{Definitions, Sagas},
     tasks::Tasks,
@@ -48,6 +49,7 @@ struct Features {
     groups: Groups,
     projections: Projections,
     losses: Losses,
+    overview: Overview,
 }
 
 #[derive(Default)]
@@ -257,6 +259,11 @@ impl Node {
     pub fn losses(&self) -> &Losses {
         &self.0.features.losses
     }
+
+    /// Whether everything is well.
+    pub fn overview(&self) -> &Overview {
+        &self.0.features.overview
+    }
 }
 
 impl Drop for Shared {
@@ -345,6 +352,8 @@ impl Opened {
         let sagas = Definitions::new(sagas, transactions.clone());
         let held = (locks.clone(), keys.clone(), groups.clone());
         let losses = Losses::open(context, coordinator.clone(), held, restored);
+        let watched = (keys.clone(), groups.clone(), losses.clone());
+        let overview = Overview::open(context, coordinator.clone(), watched);
         let context = context.clone();
         Ok(Features {
             context,
@@ -357,6 +366,7 @@ impl Opened {
             groups,
             projections,
             losses,
+            overview,
         })
     }
 

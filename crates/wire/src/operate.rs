@@ -64,7 +64,7 @@ pub struct TransactionPage {
 #[serde(deny_unknown_fields)]
 pub struct ListFilter {
     /// The name of a state, or `open` (not finished), `in-doubt` (decided or being decided, but not
-    /// finished) or `stuck`.
+    /// finished), `stuck`, or `retrying` (a call has failed three times or more, and is repeated).
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub state: Option<String>,
     /// Only transactions with a branch at this resource. With state `stuck`, only those that are
@@ -77,6 +77,10 @@ pub struct ListFilter {
     /// Only transactions whose gid starts with this text.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
+    /// Only transactions with a branch that is mixed, stuck or retrying with this error; with
+    /// `resource`, at that resource. Ids and numbers in it are ignored, except for an HTTP status.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
     /// The maximum number of transactions on a page, 1 to 500; default 50.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(minimum = 1), param(minimum = 1))]

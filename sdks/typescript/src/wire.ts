@@ -299,6 +299,18 @@ export type Branch = {
 /** What a branch does before and after the decision. */
 export type BranchKind = "prepare" | "step" | "deliver";
 
+/** The open runs that are at one branch now. */
+export type BranchRuns = {
+  /** Runs that do, prepare, commit or deliver it, or wait to try that again. */
+  doing: SomeRuns;
+  /** The name of the branch. */
+  name: string;
+  /** Runs that need an operator here. They do not count as doing or undoing. */
+  stuck: SomeRuns;
+  /** Runs that undo it or roll it back, or wait to try that again. */
+  undoing: SomeRuns;
+};
+
 /** The state of a branch. */
 export type BranchState = "waiting" | "working" | "done" | "undone" | "skipped" | "not-done" | "prepared" | "read-only" | "refused" | "in-doubt" | "stuck" | "finished" | "heuristic" | "resolved";
 
@@ -435,6 +447,16 @@ export type CallView = {
   call: string;
   /** The names of its headers. */
   headers?: Array<string>;
+  /**
+   * Why there is no `sent`: which value is not there yet, or does not fit. Only to the role
+   * `operate`.
+   */
+  missing?: string;
+  /**
+   * The call with its values, as it is or would be sent. It does not say that the call was made.
+   * Only to the role `operate`.
+   */
+  sent?: SentCall;
   /** `do`, `undo`, `deliver`, `try`, `confirm` or `cancel`. */
   verb: string;
 };
@@ -509,6 +531,31 @@ export type CompleteKey = {
   /** The answer that later requests get; needed for `done` and `failed`. */
   response?: StoredResponse;
 };
+
+/** One thing that is not well: for transactions, all with the same error at the same resource. */
+export type Concern = {
+  /** Whether there may be more than `count`. */
+  at_least?: boolean;
+  /** How many transactions or keys it concerns; 1 for a resource or a group as a whole. */
+  count: number;
+  /** The error. For transactions it is a recent answer that one of them got. */
+  error: string;
+  /** Up to three of them: gids, keys of a group, or idempotency keys as `scope/key`. */
+  examples: Array<string>;
+  /** Selects exactly these transactions, in a list or a bulk command. */
+  filter?: ListFilter;
+  /** The consumer group in which it happens. */
+  group?: string;
+  /** What is not well. */
+  kind: ConcernKind;
+  /** Since when the oldest of them waits, in milliseconds since 1970, if that is known. */
+  oldest_at_ms?: number;
+  /** The resource at which it happens. */
+  resource?: string;
+};
+
+/** What is not well, the worst first. */
+export type ConcernKind = "mixed" | "stuck" | "retrying" | "down" | "unfit" | "loss" | "unknown_keys" | "parked_keys" | "group_blocked";
 
 /** A consumer group. */
 export type ConsumerGroup = {
@@ -833,6 +880,21 @@ export type ForgetSubject = {
   reason: string;
 };
 
+/** One thing that a search found. */
+export type Found = {
+  /** What matched: `gid`, `branch id`, `message id`, `trace id`, `name` or `prefix`. */
+  by: string;
+  /**
+   * `transaction`, `lock`, `key`, `stream`, `saga`, `group` or `resource`. Later releases may
+   * add others.
+   */
+  kind: string;
+  /** Its name; of a transaction, the gid. */
+  name: string;
+  /** The scope of a key. */
+  scope?: string;
+};
+
 /** What happens to an event that was tried for the last time. */
 export type GroupGivesUp = "park" | "skip";
 
@@ -929,6 +991,16 @@ export type IdempotencyKey = {
   state: KeyState;
   /** The number of requests that wait for its run to end; not in lists. */
   waiting?: number;
+};
+
+/** Who a caller is to the node. */
+export type Identity = {
+  /** The name of the caller's token; absent if the node has no tokens. */
+  name?: string;
+  /** `read`, `write` or `operate`. Each includes those before it. */
+  role: string;
+  /** Whether the node has tokens. If not, every caller has the role `operate`. */
+  tokens: boolean;
 };
 
 /** What happens if it is not known what became of an earlier run: its lease ended, or it said so. */
@@ -1045,6 +1117,14 @@ export type KeyRun = {
 /** What is known about the request of a key. */
 export type KeyState = "running" | "done" | "failed" | "retry" | "unknown";
 
+/** Durations, estimated from a histogram whose buckets begin at 0.5 ms and double. */
+export type Latency = {
+  /** Half took at most this many milliseconds. */
+  p50_ms: number;
+  /** 99 of 100 took at most this many milliseconds. */
+  p99_ms: number;
+};
+
 /** A lock that was granted. */
 export type Lease = {
   /** Identifies the lease. */
@@ -1063,6 +1143,11 @@ export type Lease = {
 export type ListFilter = {
   /** The `next` of the previous page. */
   after?: string;
+  /**
+   * Only transactions with a branch that is mixed, stuck or retrying with this error; with
+   * `resource`, at that resource. Ids and numbers in it are ignored, except for an HTTP status.
+   */
+  error?: string;
   /** The maximum number of transactions on a page, 1 to 500; default 50. */
   limit?: number;
   /** Only transactions whose gid starts with this text. */
@@ -1076,7 +1161,7 @@ export type ListFilter = {
   saga?: string;
   /**
    * The name of a state, or `open` (not finished), `in-doubt` (decided or being decided, but not
-   * finished) or `stuck`.
+   * finished), `stuck`, or `retrying` (a call has failed three times or more, and is repeated).
    */
   state?: string;
 };
@@ -1176,6 +1261,12 @@ export type LockWaiter = {
 export type LockWaits = {
   /** One entry for each request that waits; at most 1000, the longest wait first. */
   waits: Array<LockWait>;
+};
+
+/** A request to log in. */
+export type Login = {
+  /** One of the node's tokens: at most 2048 bytes. */
+  token: string;
 };
 
 /** What a node cannot know, because a part of its data was lost or restored. */
@@ -1291,6 +1382,33 @@ export type NodeRole = "owner" | "standby" | "dead";
 
 /** The outcome of a transaction, as far as it is known. */
 export type Outcome = "committed" | "aborted" | "unknown";
+
+/** The state of a node at a glance. */
+export type Overview = {
+  /** When this was true, in milliseconds since 1970. */
+  at_ms: number;
+  /**
+   * What is not well, the worst kind first, and in a kind the largest first. At most 20 of each
+   * kind.
+   */
+  concerns: Array<Concern>;
+  /** The number of concerns that are left out. */
+  concerns_omitted: number;
+  /** How many transactions are in each state. */
+  counts: StateCounts;
+  /** All resources. */
+  resources: Array<ResourceLoad>;
+  /** The time between two samples, in milliseconds. */
+  sample_ms: number;
+  /** The last hour, the oldest first. */
+  samples: Array<Sample>;
+  /** When this node began to run the transactions. It has no samples from before. */
+  started_at_ms: number;
+  /** What could not be looked at, and why. The verdict is not `well` then. */
+  unchecked: Array<string>;
+  /** Whether everything is well. */
+  verdict: Verdict;
+};
 
 /** An earlier holder of a lock. */
 export type PastHolder = {
@@ -1560,6 +1678,16 @@ export type Resource = {
   unfit?: string;
 };
 
+/** A resource, and its calls in the last 10 to 20 seconds. */
+export type ResourceLoad = {
+  /** How many calls ended each second. */
+  calls_per_second: number;
+  /** How long they took; absent without calls. */
+  latency?: Latency;
+  /** Its state. */
+  resource: Resource;
+};
+
 /** The rows that one statement returned. */
 export type ResultSet = {
   /** The names of the columns. */
@@ -1632,6 +1760,18 @@ export type RetryNow = {
   reason?: string;
 };
 
+/** Runs that were aborted at the same branch with the same code. */
+export type RunFailure = {
+  /** The branch that caused it; absent if it was not a branch. */
+  branch?: string;
+  /** The code of the reason; `unreadable` if the records of the run are damaged or removed. */
+  code: string;
+  /** The beginning of the message of the newest of these runs. */
+  message: string;
+  /** The runs, the newest first. */
+  runs: SomeRuns;
+};
+
 /** Runs a saga. The answer is the transaction, as for a transaction without a saga. */
 export type RunSaga = {
   /**
@@ -1653,6 +1793,18 @@ export type RunSaga = {
 export type RunningKey = (KeyRun) & ({
   state: "running";
 });
+
+/** The decided runs that are counted: those that changed last, of all versions together. */
+export type RunsWindow = {
+  /** Whether the log has no decided run of the saga outside of the window. */
+  complete: boolean;
+  /** The number of runs in the window. */
+  runs: number;
+  /** The most runs that the window holds. */
+  runs_max: number;
+  /** When the oldest of them last changed, in milliseconds since 1970; absent if there is none. */
+  since_ms?: number;
+};
 
 /** A definition as the node stores it. */
 export type Saga = {
@@ -1721,6 +1873,34 @@ export type SagaLine = {
   versions: Array<number>;
 };
 
+/** Where the runs of a saga are now, and how the last ones were decided. */
+export type SagaRuns = {
+  /** When the runs were counted, in milliseconds since 1970. */
+  counted_at_ms: number;
+  /** The name of the saga. */
+  name: string;
+  /** All versions, ascending. */
+  versions: Array<VersionRuns>;
+  /** Which decided runs are counted. */
+  window: RunsWindow;
+};
+
+/** What happened since the sample before. */
+export type Sample = {
+  /** Transactions whose abort was applied everywhere. */
+  aborted: number;
+  /** When it was taken, in milliseconds since 1970. */
+  at_ms: number;
+  /** Transactions whose commit was applied everywhere. */
+  committed: number;
+  /** How long transactions took until their decision; absent if none was decided. */
+  latency?: Latency;
+  /** Transactions that were not finished at this time. */
+  open: number;
+  /** Those of them that waited for an operator. */
+  stuck: number;
+};
+
 /** The event types that have a schema. */
 export type SchemaList = {
   /** The latest version of each type. There are at most 10000. */
@@ -1738,6 +1918,27 @@ export type SchemaVersion = {
    * `{"rename": {"field": "/sum", "to": "amount"}}`.
    */
   upcast?: Array<RawJson>;
+};
+
+/** The result of a search. */
+export type Searched = {
+  /** What was found: exact matches first, then names that begin with the text. */
+  found: Array<Found>;
+  /**
+   * Where the search could not look, or found more than it shows; one sentence for each place.
+   * If this is absent, `found` has everything.
+   */
+  incomplete?: Array<string>;
+};
+
+/** A call with its templates filled in. The values of headers are left out: they may be secrets. */
+export type SentCall = {
+  /** The exact text of the body, so that no digit of a number is lost; absent if there is none. */
+  body?: string;
+  /** Method and path: `DELETE /bookings/17`. */
+  call: string;
+  /** The value of the header `Idempotency-Key`. */
+  idempotency_key: string;
 };
 
 /** The statements that the application sends for a session branch: each by itself, in order. */
@@ -1818,8 +2019,45 @@ export type Snapshot = {
   version: number;
 };
 
+/** A number of runs, and some of them. */
+export type SomeRuns = {
+  /** The number of runs. */
+  count: number;
+  /** The gids of at most 5 of them. */
+  gids?: Array<string>;
+};
+
 /** What a transaction waits for, or how it ended. */
 export type State = "preparing" | "running" | "held" | "deciding" | "committing" | "aborting" | "committed" | "aborted" | "mixed";
+
+/**
+ * How many transactions are in each state. `stuck` and `retrying` are not states: such a
+ * transaction is also counted under its state.
+ */
+export type StateCounts = {
+  /** Aborted everywhere in the last hour, of those that began after `started_at_ms`. */
+  aborted: number;
+  /** Decided to abort, and not yet applied everywhere. */
+  aborting: number;
+  /** Committed everywhere in the last hour, of those that began after `started_at_ms`. */
+  committed: number;
+  /** Decided to commit, and not yet applied everywhere. */
+  committing: number;
+  /** Their only branch or their shards are deciding. The outcome is not known yet. */
+  deciding: number;
+  /** Not decided: all branches voted yes, and they wait for `:commit` or `:abort`. */
+  held: number;
+  /** Unfinished, with a branch that ended against the decision. */
+  mixed: number;
+  /** Not decided: they wait for votes. */
+  preparing: number;
+  /** A call of theirs has failed three times or more, and is tried again. */
+  retrying: number;
+  /** Not decided: their steps are being done. */
+  running: number;
+  /** They wait for an operator, because they are stuck or mixed. */
+  stuck: number;
+};
 
 /**
  * `["text", [parameters], {"rows": 1, "returns": true}]`; the last two may be left out.
@@ -2079,6 +2317,11 @@ export type Transaction = {
   decided_at_ms?: number;
   /** The gid of the transaction. */
   gid: string;
+  /**
+   * The values that calls use as `{{input.field}}`. Only if one transaction is shown, and only
+   * to the role `operate`.
+   */
+  input?: unknown;
   /** The locks that the transaction holds now. */
   locks?: Array<string>;
   /** The outcome, as far as it is known. */
@@ -2095,6 +2338,11 @@ export type Transaction = {
   stuck?: boolean;
   /** The events of the transaction, in order. */
   timeline?: Array<TimelineEntry>;
+  /**
+   * The W3C trace id that its calls to services carry: 32 hexadecimal digits. Only if one
+   * transaction is shown.
+   */
+  trace_id?: string;
 };
 
 /** A transaction in a list. */
@@ -2124,6 +2372,32 @@ export type TransactionPage = {
   next?: string;
   /** The transactions. There may be fewer than `limit`, or none, although other pages follow. */
   transactions: Array<TransactionLine>;
+};
+
+/** Whether everything is well. */
+export type Verdict = "well" | "watch" | "act";
+
+/** The runs of one version of a saga. */
+export type VersionRuns = {
+  /** The number of runs in the window that are decided to abort. */
+  aborted: number;
+  /**
+   * The open runs at each branch, in the order of the definition. A run with parallel branches
+   * counts at each of them.
+   */
+  branches: Array<BranchRuns>;
+  /** The number of runs in the window that are decided to commit. */
+  committed: number;
+  /** Where and why the aborted runs in the window failed, the most frequent first. */
+  failures: Array<RunFailure>;
+  /** The number of runs in the window of which a branch ended against the decision. */
+  mixed: number;
+  /** The number of runs that are not finished. */
+  open: number;
+  /** The number of open runs that need an operator. */
+  stuck: number;
+  /** The version. */
+  version: number;
 };
 
 /** Whether a request waits for the outcome. */

@@ -115,7 +115,7 @@ pub enum TxCommand {
 /// Selects transactions.
 #[derive(Args)]
 pub struct Filter {
-    /// Only transactions in this state: open, in-doubt, stuck, or the name of a state.
+    /// Only transactions in this state: open, in-doubt, stuck, retrying, or the name of a state.
     #[arg(long)]
     pub state: Option<String>,
     /// Only transactions with a branch at this resource; with --state stuck, only if stuck there.
@@ -127,16 +127,20 @@ pub struct Filter {
     /// Only transactions with this prefix of the gid.
     #[arg(long)]
     pub prefix: Option<String>,
+    /// Only transactions that are mixed, stuck or retrying with this error, as `handfast status`
+    /// shows it. Ids and numbers in it are ignored.
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    pub error: Option<String>,
 }
 
 impl From<Filter> for ListFilter {
-    fn from(Filter { state, resource, saga, prefix }: Filter) -> Self {
-        Self { state, resource, saga, prefix, ..Self::default() }
+    fn from(Filter { state, resource, saga, prefix, error }: Filter) -> Self {
+        Self { state, resource, saga, prefix, error, ..Self::default() }
     }
 }
 
 /// The filters. With any of them, a command is a bulk command.
-const MANY: [&str; 4] = ["state", "resource", "saga", "prefix"];
+const MANY: [&str; 5] = ["state", "resource", "saga", "prefix", "error"];
 
 /// A command needs a gid or a filter.
 fn one_or_many() -> ArgGroup {
@@ -148,7 +152,7 @@ fn one_or_many() -> ArgGroup {
 #[command(group = one_or_many())]
 pub struct Whom {
     /// The transaction's name. For many transactions, give filters instead: --state, --resource,
-    /// --saga, --prefix.
+    /// --saga, --prefix, --error.
     #[arg(conflicts_with_all = MANY, conflicts_with = "yes")]
     pub gid: Option<String>,
     #[command(flatten)]

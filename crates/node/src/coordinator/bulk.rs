@@ -69,11 +69,13 @@ impl BulkCommand {
             }
             Self::Resolve(wire::BulkResolve { filter, branch, outcome, reason, dry_run }) => {
                 let (committed, reason) = (checks::seen(outcome)?, needed_reason(reason)?);
-                let resolve = Bulk::ResolveStuck { branch, at: filter.resource.clone(), committed };
+                let (at, error) = (filter.resource.clone(), filter.error.clone());
+                let resolve = Bulk::ResolveStuck { branch, at, error, committed };
                 Ok((page(filter, reason, dry_run), resolve))
             }
             Self::Rerun(wire::Bulk { filter, reason, dry_run }) => {
-                let rerun = Bulk::Rerun { at: filter.resource.clone() };
+                let rerun =
+                    Bulk::Rerun { at: filter.resource.clone(), error: filter.error.clone() };
                 Ok((page(filter, needed_reason(reason)?, dry_run), rerun))
             }
         }
@@ -86,10 +88,16 @@ enum Bulk {
     Same(Command),
     /// Other calls for a branch, if the transaction has it and the calls fit.
     Edit(Box<wire::Edit>),
-    /// Declares stuck branches: all of them, the one of this name, or those at one resource.
-    ResolveStuck { branch: Option<String>, at: Option<String>, committed: bool },
-    /// Runs lost branches again: all of them, or those at one resource.
-    Rerun { at: Option<String> },
+    /// Declares stuck branches: all of them, the one of this name, or those at one resource or with
+    /// one error.
+    ResolveStuck {
+        branch: Option<String>,
+        at: Option<String>,
+        error: Option<String>,
+        committed: bool,
+    },
+    /// Runs lost branches again: all of them, or those at one resource or with one error.
+    Rerun { at: Option<String>, error: Option<String> },
 }
 
 impl Bulk {
@@ -109,20 +117,22 @@ impl Bulk {
         transactions: &Transactions,
         gid: &str,
     ) -> Result<Vec<Command>, Problem> {
+        let coordinator = transactions.coordinator();
         match self {
             Self::Same(command) => Ok(vec![command.clone()]),
             Self::Edit(edit) => {
-                let present = transactions.coordinator().present(gid).await?;
+                let present = coordinator.present(gid).await?;
                 let edit = wire::Edit::clone(edit);
                 Ok(vec![transactions.rules().edit(&present, edit, now_ms())?.0])
             }
-            Self::Rerun { at } => {
-                let lost = transactions.coordinator().lost(gid, at.as_deref()).await?.into_iter();
+            Self::Rerun { at, error } => {
+                let lost = coordinator.lost(gid, at.as_deref()).await?;
+                let lost = coordinator.with_error(gid, lost, error.as_deref()).await?.into_iter();
                 Ok(lost.map(|branch| Command::Rerun { branch: Some(branch) }).collect())
             }
-            Self::ResolveStuck { branch, at, committed } => {
-                let stuck =
-                    transactions.coordinator().stuck(gid, branch.as_deref(), at.as_deref()).await?;
+            Self::ResolveStuck { branch, at, error, committed } => {
+                let stuck = coordinator.stuck(gid, branch.as_deref(), at.as_deref()).await?;
+                let stuck = coordinator.with_error(gid, stuck, error.as_deref()).await?;
                 let (committed, anyway) = (*committed, false);
                 let resolve = |branch| Command::Resolve { branch, committed, anyway };
                 Ok(stuck.into_iter().map(resolve).collect())
@@ -139,8 +149,8 @@ async fn run(
 ) -> Result<wire::BulkDone, Problem> {
     let Page { filter, reason, dry_run } = page;
     transactions.check_limit(filter.limit)?;
-    let wire::ListFilter { state, resource, saga, prefix, .. } = &filter;
-    if [state, resource, saga, prefix].into_iter().flatten().all(String::is_empty) {
+    let wire::ListFilter { state, resource, saga, prefix, error, .. } = &filter;
+    if [state, resource, saga, prefix, error].into_iter().flatten().all(String::is_empty) {
         return Err(Problem::new(&codes::NO_FILTER, "the filter is empty, and means all of them"));
     }
     let page = transactions.coordinator().list(filter).await.map_err(bad_query)?;

@@ -10,7 +10,10 @@ use handfast_runtime::now_ms;
 use handfast_wire as wire;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::{Coordinator, Inner, Rejected, lost, reconcile, resource::Resource, runs::Runs, view};
+use super::{
+    Coordinator, Inner, Rejected, lost, reconcile, resource::Resource, runs::Runs,
+    troubles::Troubles, view,
+};
 use crate::events::EVENTS;
 
 /// Most time for one check of a resource. A caller waits for it.
@@ -53,7 +56,7 @@ impl Health {
         let is_old = found.unfit.is_some() && now_ms > found.checked_at_ms + CHECK_EVERY_MS;
         let is_changed = found.checked != listed.server || found.read_only != listed.read_only;
         found.read_only = listed.read_only;
-        let is_due = listed.server.is_some() && (is_changed || is_old);
+        let is_due = is_old || (is_changed && listed.server.is_some());
         if is_due {
             (found.checked, found.checked_at_ms) = (listed.server.clone(), now_ms);
         }
@@ -82,11 +85,18 @@ pub(super) fn searched(inner: &Arc<Inner>, resource: &Arc<Resource>, found: &InD
     }
 }
 
-/// Restores since when transactions are in doubt that an earlier process decided.
-pub(super) fn date(runs: &Runs, reader: &dyn LogReader, open_max: usize) -> Result<(), LogError> {
-    let states = ["deciding", "committing", "aborting"].map(String::from).to_vec();
-    let query = ListQuery { states, open_only: true, limit: open_max, ..ListQuery::default() };
-    for Line { label, changed_at_ms, .. } in reader.list(&query)?.lines {
+/// Restores since when transactions of an earlier process wait, and are in doubt.
+pub(super) fn date(
+    (runs, troubles): (&Runs, &Troubles),
+    reader: &dyn LogReader,
+    open_max: usize,
+) -> Result<(), LogError> {
+    let query = ListQuery { open_only: true, limit: open_max, ..ListQuery::default() };
+    for Line { name, state, label, changed_at_ms, .. } in reader.list(&query)?.lines {
+        troubles.date(&name, changed_at_ms);
+        if !matches!(&*state, "deciding" | "committing" | "aborting") {
+            continue;
+        }
         let run = label.split(' ').next().and_then(|mark| mark.strip_prefix('!'));
         if let Some((epoch, number)) = run.and_then(|run| run.split_once('.'))
             && let (Ok(epoch), Ok(number)) = (epoch.parse(), number.parse())
@@ -161,7 +171,15 @@ impl Coordinator {
     /// All resources.
     pub async fn resources(&self) -> Vec<wire::Resource> {
         let stuck = self.read(|reader| reader.count_open("!stuck@")).await.ok();
-        let stuck_at = |name: &str| Some(stuck.as_ref()?.get(name).copied().unwrap_or_default());
+        self.resources_with(stuck.as_ref())
+    }
+
+    /// All resources. `stuck` counts the stuck transactions of each.
+    pub(super) fn resources_with(
+        &self,
+        stuck: Option<&BTreeMap<String, u64>>,
+    ) -> Vec<wire::Resource> {
+        let stuck_at = |name: &str| Some(stuck?.get(name).copied().unwrap_or_default());
         let unfit = |name: &str| self.inner.health.lock().get(name)?.unfit.clone();
         let resources = self.inner.resources.iter();
         let view = |(name, resource): (&String, &Arc<Resource>)| wire::Resource {

@@ -264,6 +264,22 @@ impl Metrics {
         self.orphans.inc();
     }
 
+    pub(super) fn damaged_count(&self) -> u64 {
+        self.damaged.get()
+    }
+
+    pub(super) fn begun_count(&self) -> u64 {
+        self.begun.get()
+    }
+
+    /// The counters and histograms as text.
+    pub(super) fn own_text(&self) -> String {
+        let mut text = String::new();
+        // Writing to a string does not fail.
+        let _ = encode_registry(&mut text, &self.registry);
+        text
+    }
+
     /// Everything as text: the counters, those of other features, and the gauges as they are now.
     pub(super) fn text(
         &self,
@@ -272,9 +288,7 @@ impl Metrics {
         messages: (u64, u64),
         resources: &[wire::Resource],
     ) -> String {
-        let mut text = String::new();
-        // Writing to a string does not fail.
-        let _ = encode_registry(&mut text, &self.registry);
+        let mut text = self.own_text();
         let _ = encode_registry(&mut text, others);
         gauge(&mut text, "transactions_open", "Transactions that are not finished");
         let _ = writeln!(text, "handfast_transactions_open {open}");

@@ -19,7 +19,7 @@ use handfast_storage::{Collection, LogName, OpenError, Part, Restored};
 use super::{
     Coordinator, Inner, admission::Admission, callers, callers::Results, deadlocks::Deadlocks,
     dispatch, health, locking, loss::Loss, lost, metrics::Metrics, ordered, protocols::Protocols,
-    reconcile, recovery, resource::Resource, runs::Runs, sessions, strays,
+    reconcile, recovery, resource::Resource, runs::Runs, sessions, strays, troubles::Troubles,
 };
 use crate::{
     config::Config,
@@ -211,7 +211,8 @@ impl Coordinator {
         let mut recovered = recover(log, &tasks, &runs, &metrics)?;
         locking::release_ended(&locks, recovered.partition.log(), &loss)?;
         let decided_at = ordered::decided_at(&mut recovered.partition)?;
-        health::date(&runs, &*reader, open_max)?;
+        let troubles = Troubles::watch(&mut recovered.partition);
+        health::date((&runs, &troubles), &*reader, open_max)?;
         let inner = Arc::new(Inner {
             driver: recovered.driver(),
             cluster,
@@ -228,6 +229,8 @@ impl Coordinator {
             health: health::Health::default(),
             strangers: lost::Strangers::default(),
             strays: strays::Strays::default(),
+            positions: super::positions::Positions::watch(&mut recovered.partition),
+            troubles,
             locks,
             metrics,
             loss,

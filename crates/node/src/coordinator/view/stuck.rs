@@ -26,7 +26,7 @@ fn saved(entries: &[Entry]) -> Saved {
 }
 
 /// The stuck branches, with the answers from memory, which are newer than those in the log.
-pub(super) fn stuck_at(known: &Known, live: &Live) -> Vec<StuckAt> {
+pub(in crate::coordinator) fn stuck_at(known: &Known, live: &Live) -> Vec<StuckAt> {
     if known.finished {
         return Vec::new();
     }
@@ -35,11 +35,16 @@ pub(super) fn stuck_at(known: &Known, live: &Live) -> Vec<StuckAt> {
         Some(StuckAt {
             branch: Some(branch.name.clone()),
             resource: branch.resource.clone(),
-            last_answer: shortened(answer.into(), ANSWER_BYTES_MAX),
+            last_answer: short_answer(answer),
         })
     };
     let branches = (0..).zip(&known.branches).filter_map(branch);
     branches.chain(asking(known, live)).collect()
+}
+
+/// The beginning of an answer, as a list shows it.
+pub(in crate::coordinator) fn short_answer(answer: &str) -> String {
+    shortened(answer.into(), ANSWER_BYTES_MAX)
 }
 
 /// The service that was asked in vain whether its caller's local transaction committed.

@@ -1,0 +1,124 @@
+//! `handfast status`: whether everything is well, on one screen.
+
+use std::{fmt::Write as _, time::Duration};
+
+use handfast_client::wire::{
+    Concern, ConcernKind, Health, ListFilter, Overview, ResourceLoad, StateCounts, Verdict,
+};
+
+use super::client;
+use crate::{
+    args::Node,
+    exit::{Exit, Failure},
+    output::{Output, clean, span, table},
+};
+
+/// A node that has just started with many open transactions answers late.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// Most concerns that the text shows.
+const SHOWN_MAX: usize = 8;
+
+pub async fn run(node: Node, output: &Output) -> Result<Exit, Failure> {
+    let overview = client(&node)?.with_timeout(PATIENCE).overview(0).await?;
+    output.data(&overview, page);
+    Ok(if overview.verdict == Verdict::Well { Exit::Ok } else { Exit::No })
+}
+
+fn page(overview: &Overview) -> String {
+    let mut page = String::from(match overview.verdict {
+        Verdict::Well => "All is well.\n",
+        Verdict::Watch => "NOT ALL IS WELL. Handfast goes on trying.\n",
+        Verdict::Act => "SOMETHING NEEDS A PERSON.\n",
+    });
+    for concern in overview.concerns.iter().take(SHOWN_MAX) {
+        let _ = write!(page, "\n{}", clean(&title(concern)));
+        if let Some(at_ms) = concern.oldest_at_ms {
+            let _ = write!(page, ", for up to {}", span(overview.at_ms.saturating_sub(at_ms)));
+        }
+        if let Some(example) = concern.examples.first() {
+            let _ = write!(page, ", such as {}", clean(example));
+        }
+        let (error, command) = (clean(&concern.error), clean(&command(concern)));
+        let _ = writeln!(page, "\n    {error}\n    see: handfast {command}");
+    }
+    let more = overview.concerns.len().saturating_sub(SHOWN_MAX) as u64 + overview.concerns_omitted;
+    if more > 0 {
+        let _ = writeln!(page, "\nand {more} more: see `handfast status --json`");
+    }
+    for unchecked in &overview.unchecked {
+        let _ = writeln!(page, "\nnot checked: {}", clean(unchecked));
+    }
+    let head = ["RESOURCE", "HEALTH", "CALLS/S", "P50", "P99", "PREPARED", "OLDEST IN DOUBT"];
+    let rows: Vec<_> = overview.resources.iter().map(row).collect();
+    format!("{page}\n{}\n{}", counts(overview), table(&head, &rows))
+}
+
+fn title(concern: &Concern) -> String {
+    let at = concern.resource.as_ref().or(concern.group.as_ref()).map_or("", String::as_str);
+    let count = format!("{}{}", concern.count, if concern.at_least { " or more" } else { "" });
+    match concern.kind {
+        ConcernKind::Mixed => format!("MIXED at {at}: {count}"),
+        ConcernKind::Stuck => format!("STUCK at {at}: {count}"),
+        ConcernKind::Retrying => format!("RETRYING at {at}: {count}"),
+        ConcernKind::Down => format!("DOWN: {at}"),
+        ConcernKind::Unfit => format!("CANNOT TAKE PART: {at}"),
+        ConcernKind::Loss => format!("DATA WAS LOST; transactions held: {count}"),
+        ConcernKind::UnknownKeys => format!("UNKNOWN idempotency keys: {count}"),
+        ConcernKind::ParkedKeys => format!("PARKED keys in group {at}: {count}"),
+        ConcernKind::GroupBlocked => format!("BLOCKED: group {at}"),
+    }
+}
+
+/// The command that shows more.
+fn command(concern: &Concern) -> String {
+    let word = |word: &Option<String>| quoted(word.as_deref().unwrap_or_default());
+    match (&concern.filter, concern.kind) {
+        (Some(ListFilter { state, resource, error, .. }), _) => {
+            let (state, resource, error) = (word(state), word(resource), word(error));
+            format!("tx ls --state {state} --resource {resource} --error {error}")
+        }
+        (_, ConcernKind::Loss) => "loss status".into(),
+        (_, ConcernKind::UnknownKeys) => "key ls --state unknown".into(),
+        _ if concern.group.is_some() => format!("group show {}", word(&concern.group)),
+        _ => format!("resource check {}", word(&concern.resource)),
+    }
+}
+
+/// Text as one word of a shell.
+fn quoted(text: &str) -> String {
+    match text.chars().all(|c| c.is_ascii_alphanumeric() || "._-:".contains(c)) {
+        true => text.into(),
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
+}
+
+fn counts(overview: &Overview) -> String {
+    let StateCounts { preparing, running, held, deciding, committing, aborting, mixed, .. } =
+        overview.counts;
+    let StateCounts { committed, aborted, .. } = overview.counts;
+    let time = span(overview.at_ms.saturating_sub(overview.started_at_ms).min(3_600_000));
+    format!(
+        "not decided           {preparing} voting, {running} running steps, {deciding} deciding\n\
+         voted yes, held       {held}\n\
+         decided, not applied  {committing} committing, {aborting} aborting, {mixed} mixed\n\
+         applied               {committed} committed, {aborted} aborted in the last {time}\n"
+    )
+}
+
+fn row(ResourceLoad { resource, calls_per_second, latency }: &ResourceLoad) -> Vec<String> {
+    let health = match resource.health {
+        Health::Up => "up",
+        Health::Down => "DOWN",
+        Health::Unknown => "unknown",
+    };
+    let cells = [
+        Some(clean(&resource.name)),
+        Some(health.into()),
+        Some(format!("{calls_per_second:.1}")),
+        latency.map(|latency| format!("{:.1} ms", latency.p50_ms)),
+        latency.map(|latency| format!("{:.1} ms", latency.p99_ms)),
+        resource.prepared.map(|prepared| prepared.to_string()),
+        resource.oldest_in_doubt_ms.map(span),
+    ];
+    cells.into_iter().map(|cell| cell.unwrap_or_else(|| "-".into())).collect()
+}

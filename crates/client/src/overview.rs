@@ -1,0 +1,14 @@
+//! Whether everything is well.
+
+use crate::{Error, Handfast, wire::Overview};
+
+impl Handfast {
+    /// The state of the node at a glance: counts, what needs a person, and the resources. Of the
+    /// last hour it has the samples after `after_ms`, so all of them for 0.
+    ///
+    /// # Errors
+    /// No node answered, or it cannot look now.
+    pub async fn overview(&self, after_ms: u64) -> Result<Overview, Error> {
+        self.link.read(format!("/v1/overview?after_ms={after_ms}")).await
+    }
+}

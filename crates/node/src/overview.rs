@@ -1,0 +1,242 @@
+//! Whether everything is well: counts, what needs a person, the resources, and the last hour.
+//!
+//! It is made only when somebody asks, and all who ask within a second share it.
+
+mod history;
+mod reading;
+mod unknown_keys;
+
+use std::{
+    cmp::Reverse,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use handfast_runtime::now_ms;
+use handfast_wire::{self as wire, ConcernKind, Verdict};
+use parking_lot::Mutex;
+
+use self::{
+    history::{History, SAMPLE_EVERY},
+    reading::Reading,
+    unknown_keys::UnknownKeys,
+};
+use crate::{
+    context::Context, coordinator::Coordinator, events::groups::Groups, keys::Keys, loss::Losses,
+    problem::Problem,
+};
+
+/// How long an overview is given to all who ask.
+const FRESH: Duration = Duration::from_secs(1);
+/// Most concerns of one kind.
+const CONCERNS_MAX: usize = 20;
+/// How many keys or transactions a concern names.
+const EXAMPLES: usize = 3;
+/// As many as there can be.
+const GROUPS_MAX: usize = 1_000;
+/// How many failing keys of a group are searched for parked ones.
+const FAILING_MAX: usize = 100;
+
+/// The state of a node at a glance. Cheap to clone.
+#[derive(Clone)]
+pub struct Overview(Arc<Shared>);
+
+struct Shared {
+    coordinator: Coordinator,
+    groups: Groups,
+    losses: Losses,
+    unknown_keys: UnknownKeys,
+    started_at_ms: u64,
+    history: Arc<Mutex<History>>,
+    /// The last overview, without samples. The lock is held while the next one is made.
+    last: tokio::sync::Mutex<Option<(Instant, wire::Overview)>>,
+}
+
+impl Overview {
+    /// Starts to take samples.
+    pub(crate) fn open(
+        context: &Context,
+        coordinator: Coordinator,
+        (keys, groups, losses): (Keys, Groups, Losses),
+    ) -> Self {
+        let history = Arc::new(Mutex::new(History::new()));
+        context.tasks.spawn(take_samples(coordinator.clone(), Arc::clone(&history)));
+        Self(Arc::new(Shared {
+            coordinator,
+            groups,
+            losses,
+            unknown_keys: UnknownKeys::new(keys),
+            started_at_ms: now_ms(),
+            history,
+            last: tokio::sync::Mutex::default(),
+        }))
+    }
+
+    /// The overview, at most a second old.
+    ///
+    /// # Errors
+    /// The node must not answer, or cannot look now.
+    pub async fn show(&self, filter: wire::OverviewFilter) -> Result<wire::Overview, Problem> {
+        self.0.coordinator.ownership().check().await?;
+        let mut last = self.0.last.lock().await;
+        let overview = match last.as_ref().filter(|(made, _)| made.elapsed() < FRESH) {
+            Some((_, overview)) => overview.clone(),
+            None => {
+                let overview = self.0.make().await?;
+                last.insert((Instant::now(), overview)).1.clone()
+            }
+        };
+        let samples = self.0.history.lock().after(filter.after_ms.unwrap_or(0));
+        Ok(wire::Overview { samples, ..overview })
+    }
+}
+
+async fn take_samples(coordinator: Coordinator, history: Arc<Mutex<History>>) {
+    let (mut reading, mut was_idle) = (Reading::default(), None);
+    loop {
+        tokio::time::sleep(SAMPLE_EVERY).await;
+        // The histograms stay as they are while nothing is open and nothing begins.
+        let (begun, open) = (coordinator.begun(), coordinator.open_and_stuck());
+        let is_idle = (open.0 == 0).then_some(begun);
+        if is_idle.is_none() || is_idle != was_idle {
+            reading = Reading::of(&coordinator.own_metrics());
+        }
+        was_idle = is_idle;
+        history.lock().add(now_ms(), reading.clone(), open);
+    }
+}
+
+impl Shared {
+    async fn make(&self) -> Result<wire::Overview, Problem> {
+        let at_ms = now_ms();
+        let (mut counts, mut concerns) = self.coordinator.census().await?;
+        let resources = self.coordinator.resources_now();
+        let mut unchecked = self.unchecked(&resources);
+        concerns.extend(resources.iter().filter_map(of_resource));
+        concerns.extend(of_loss(self.losses.known()));
+        match self.unknown_keys.get().await {
+            Ok(keys) => concerns.extend(keys),
+            Err(why) => unchecked.push(format!("idempotency keys: {why}")),
+        }
+        match self.of_groups().await {
+            Ok(groups) => concerns.extend(groups),
+            Err(problem) => unchecked.push(format!("consumer groups: {}", problem.line())),
+        }
+        let verdict = verdict(&concerns, &unchecked);
+        let concerns_omitted = keep_worst(&mut concerns);
+        for concern in concerns.iter_mut().filter(|it| it.kind == ConcernKind::ParkedKeys) {
+            self.add_parked(concern).await;
+        }
+        let reading = Reading::of(&self.coordinator.own_metrics());
+        let history = self.history.lock();
+        (counts.committed, counts.aborted) = history.applied(&reading);
+        Ok(wire::Overview {
+            at_ms,
+            started_at_ms: self.started_at_ms,
+            verdict,
+            counts,
+            concerns,
+            concerns_omitted,
+            unchecked,
+            resources: resources.into_iter().map(|one| history.load(one, &reading)).collect(),
+            sample_ms: SAMPLE_EVERY.as_secs() * 1_000,
+            samples: Vec::new(),
+        })
+    }
+
+    /// The resources and transactions of which nothing is known.
+    fn unchecked(&self, resources: &[wire::Resource]) -> Vec<String> {
+        let silent = resources.iter().filter(|one| one.health == wire::Health::Unknown);
+        let silent = silent.map(|one| format!("resource {}: it has not answered yet", one.name));
+        let damaged = Some(self.coordinator.damaged()).filter(|count| *count > 0).map(|count| {
+            format!("transactions with damaged records ({count}): the log output names them")
+        });
+        silent.chain(damaged).collect()
+    }
+
+    async fn of_groups(&self) -> Result<Vec<wire::Concern>, Problem> {
+        let all = wire::GroupFilter { limit: Some(GROUPS_MAX), ..wire::GroupFilter::default() };
+        let mut concerns = Vec::new();
+        for group in self.groups.list(all).await?.groups {
+            let blocked = group.trouble.map(|why| concern(ConcernKind::GroupBlocked, &why, 1));
+            let parked = (group.parked > 0).then(|| {
+                concern(ConcernKind::ParkedKeys, "an event failed too often", group.parked)
+            });
+            let named = |concern| wire::Concern { group: Some(group.name.clone()), ..concern };
+            concerns.extend(blocked.into_iter().chain(parked).map(named));
+        }
+        Ok(concerns)
+    }
+
+    /// Adds examples of a group's parked keys, and what the worker said of the first.
+    async fn add_parked(&self, concern: &mut wire::Concern) {
+        let (name, limit) = (concern.group.as_deref().unwrap_or_default(), Some(FAILING_MAX));
+        let group = self.groups.show(name, wire::FailingFilter { after: None, limit }).await;
+        let Ok(wire::ConsumerGroup { mut failing, next, .. }) = group else { return };
+        failing.retain(|key| key.parked_at_ms.is_some());
+        failing.sort_by_key(|key| key.parked_at_ms);
+        if let Some(oldest) = failing.first() {
+            concern.error.clone_from(&oldest.reason);
+            concern.oldest_at_ms = oldest.parked_at_ms.filter(|_| next.is_none());
+        }
+        concern.examples = failing.into_iter().take(EXAMPLES).map(|key| key.key).collect();
+    }
+}
+
+fn concern(kind: ConcernKind, error: &str, count: u64) -> wire::Concern {
+    wire::Concern {
+        kind,
+        resource: None,
+        group: None,
+        error: error.into(),
+        count,
+        at_least: false,
+        oldest_at_ms: None,
+        examples: Vec::new(),
+        filter: None,
+    }
+}
+
+fn of_resource(resource: &wire::Resource) -> Option<wire::Concern> {
+    let found = match resource.health {
+        wire::Health::Down => {
+            let fault = resource.last_fault.as_deref().unwrap_or("it does not answer");
+            concern(ConcernKind::Down, fault, 1)
+        }
+        _ => concern(ConcernKind::Unfit, resource.unfit.as_ref()?, 1),
+    };
+    Some(wire::Concern { resource: Some(resource.name.clone()), ..found })
+}
+
+fn of_loss(wire::Loss { on_hold, held, until_ms, .. }: wire::Loss) -> Option<wire::Concern> {
+    let error = match (on_hold.is_empty(), held.is_empty()) {
+        (true, true) => return None,
+        (true, false) => "transactions that were unfinished at the loss wait for a command".into(),
+        (false, _) => format!("the node refuses new work: {}", on_hold.join(", ")),
+    };
+    Some(wire::Concern {
+        // The list of held transactions ends there.
+        at_least: held.len() >= 1_000,
+        oldest_at_ms: until_ms,
+        examples: held.iter().take(EXAMPLES).cloned().collect(),
+        ..concern(ConcernKind::Loss, &error, held.len() as u64)
+    })
+}
+
+fn verdict(concerns: &[wire::Concern], unchecked: &[String]) -> Verdict {
+    let may_pass =
+        |it: &wire::Concern| matches!(it.kind, ConcernKind::Retrying | ConcernKind::Down);
+    match concerns.iter().all(may_pass) {
+        false => Verdict::Act,
+        true if concerns.is_empty() && unchecked.is_empty() => Verdict::Well,
+        true => Verdict::Watch,
+    }
+}
+
+/// Sorts the concerns, and keeps the largest of each kind. Returns how many it has removed.
+fn keep_worst(concerns: &mut Vec<wire::Concern>) -> u64 {
+    concerns.sort_by_key(|concern| (concern.kind, Reverse(concern.count)));
+    let (all, kinds) = (concerns.len(), concerns.chunk_by(|one, other| one.kind == other.kind));
+    *concerns = kinds.flat_map(|kind| kind.iter().take(CONCERNS_MAX).cloned()).collect();
+    (all - concerns.len()) as u64
+}

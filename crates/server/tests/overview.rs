@@ -1,0 +1,140 @@
+//! The overview, and the lists and bulk commands that its groups select.
+
+use serde_json::{Value as Json, json};
+
+use crate::{
+    requests::World,
+    service::Service,
+    services::{AMPLE, ends},
+};
+
+/// A call of `/STATUS/TEXT` is answered with that status and text.
+async fn world() -> (World, Service) {
+    let service = Service::start(|heard| {
+        let mut parts = heard.call.split('/').skip(1);
+        (parts.next().and_then(|status| status.parse().ok()).unwrap_or(200), json!(parts.next()))
+    })
+    .await;
+    (World::new(&[("resources.svc.url", &service.url)]), service)
+}
+
+/// Begins a transaction with a delivery to each path. They are named `d0`, `d1` and so on.
+async fn deliver(world: &World, gid: &str, paths: &[&str], wait_ms: u64) {
+    let branch = |(at, path)| {
+        json!({ "name": format!("d{at}"), "resource": "svc", "kind": "deliver",
+            "do": format!("POST {path}"),
+            "retry": { "first_ms": wait_ms, "cap_ms": wait_ms, "within_ms": 86_400_000 } })
+    };
+    let branches: Vec<_> = paths.iter().enumerate().map(branch).collect();
+    let begun = world.post("/v1/transactions", json!({ "gid": gid, "branches": branches })).await;
+    assert!(begun.status.is_success(), "{}", begun.body);
+}
+
+/// Waits until the overview has these kinds of concerns with these counts, and no others.
+async fn shows(world: &World, concerns: Json) -> Json {
+    let short = |overview: &Json| -> Option<Json> {
+        let all = overview["concerns"].as_array()?.iter();
+        Some(all.map(|one| json!([one["kind"], one["count"]])).collect())
+    };
+    let mut overview = Json::Null;
+    let looks = async {
+        while short(&overview).as_ref() != Some(&concerns) || overview["unchecked"] != json!([]) {
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+            overview = world.get("/v1/overview").await.body;
+        }
+    };
+    let came = tokio::time::timeout(AMPLE, looks).await.is_ok();
+    assert!(came, "{overview}");
+    overview
+}
+
+/// Gives a command to all pages of a filter, and returns the transactions that took it, sorted.
+async fn tell(world: &World, verb: &str, mut command: Json) -> Vec<String> {
+    let mut taken = Vec::new();
+    loop {
+        let done = world.post(&format!("/v1/transactions:{verb}"), &command).await.body;
+        taken.extend(serde_json::from_value::<Vec<String>>(done["taken"].clone()).unwrap());
+        match done.get("next") {
+            Some(next) => command["filter"]["after"] = next.clone(),
+            None => break,
+        }
+    }
+    taken.sort();
+    taken
+}
+
+#[tokio::test]
+async fn errors_that_differ_in_ids_are_one_group_and_its_filter_selects_it() {
+    let (world, service) = world().await;
+    deliver(&world, "good", &["/200/fine"], 300_000).await;
+    deliver(&world, "a1", &["/400/order-17"], 300_000).await;
+    deliver(&world, "a2", &["/400/order-4711"], 300_000).await;
+    deliver(&world, "both", &["/400/order-5", "/403/order-5"], 300_000).await;
+    deliver(&world, "flaky", &["/503/busy"], 50).await;
+    let step = json!({ "name": "s", "resource": "svc", "kind": "step", "do": "POST /200/s",
+        "undo": "POST /200/u" });
+    let held = json!({ "gid": "held", "hold": true, "branches": [step] });
+    assert_eq!(world.post("/v1/transactions", held).await.body["state"], "held");
+
+    let overview = shows(&world, json!([["stuck", 3], ["stuck", 1], ["retrying", 1]])).await;
+    let counts = json!({ "preparing": 0, "running": 0, "held": 1, "deciding": 0, "committing": 4,
+        "aborting": 0, "mixed": 0, "stuck": 3, "retrying": 1, "committed": 1, "aborted": 0 });
+    assert_eq!((&overview["verdict"], &overview["counts"]), (&json!("act"), &counts));
+    let (group, svc) = (&overview["concerns"][0], &overview["resources"][1]);
+    assert_eq!(group["examples"], json!(["a1", "a2", "both"]));
+    assert_eq!(json!([svc["resource"]["name"], svc["resource"]["stuck"]]), json!(["svc", 3]));
+    assert!(svc["calls_per_second"].as_f64() > Some(0.0) && svc["latency"].is_object(), "{svc}");
+
+    for (query, gid) in [("state=retrying", "flaky"), ("error=it+answered+403:+%22x-9%22", "both")]
+    {
+        let page = world.get(&format!("/v1/transactions?{query}")).await.body;
+        let [line] = &page["transactions"].as_array().unwrap()[..] else { panic!("{page}") };
+        assert_eq!(line["gid"], gid);
+    }
+    for query in ["error=", "error=x&state=odd", "error=x&after=7"] {
+        assert_eq!(world.get(&format!("/v1/transactions?{query}")).await.code(), "bad_query");
+    }
+
+    let resolve = json!({ "filter": group["filter"], "outcome": "committed", "reason": "by hand" });
+    assert_eq!(tell(&world, "resolve", resolve).await, ["a1", "a2", "both"]);
+    let left = shows(&world, json!([["stuck", 1], ["retrying", 1]])).await;
+    assert_eq!(left["concerns"][0]["examples"], json!(["both"]), "its other error stays");
+
+    service.answer(|_| (200, Json::Null));
+    tell(&world, "retry", json!({ "filter": left["concerns"][0]["filter"] })).await;
+    ends(&world, "both", "committed").await;
+    assert_eq!(shows(&world, json!([])).await["verdict"], "well");
+}
+
+#[tokio::test]
+async fn evicted_transactions_are_counted_also_after_a_restart() {
+    let (world, _service) = world().await;
+    let many = handfast_runtime::partition::AWAKE_MAX + 100;
+    for number in 0..many {
+        deliver(&world, &format!("s{number}"), &[&format!("/400/{number}")], 300_000).await;
+    }
+    let before = shows(&world, json!([["stuck", many]])).await;
+    assert_eq!(before["counts"]["committing"], many);
+
+    let world = world.restart().await;
+    let overview = shows(&world, json!([["stuck", many]])).await;
+    let group = &overview["concerns"][0];
+    assert_eq!(overview["counts"], before["counts"]);
+    assert!(group["oldest_at_ms"].as_u64() < before["at_ms"].as_u64(), "{group}");
+    let resolve = json!({ "filter": group["filter"], "outcome": "committed", "reason": "by hand" });
+    assert_eq!(tell(&world, "resolve", resolve).await.len(), many);
+    assert_eq!(shows(&world, json!([])).await["counts"]["committing"], 0);
+}
+
+#[tokio::test]
+async fn a_key_whose_outcome_is_unknown_needs_a_person() {
+    let (world, _service) = world().await;
+    let begin = json!({ "fingerprint": { "body": "x" } });
+    let run = world.post("/v1/keys/pay/k1:begin", begin).await.body;
+    let end = json!({ "owner": run["owner"], "end": "unknown" });
+    let ended = world.post("/v1/keys/pay/k1:complete", end).await;
+    assert!(ended.status.is_success(), "{run} {}", ended.body);
+    let overview = shows(&world, json!([["unknown_keys", 1]])).await;
+    assert_eq!(overview["concerns"][0]["examples"], json!(["pay/k1"]));
+    assert_eq!(overview["verdict"], "act");
+}

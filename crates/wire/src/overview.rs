@@ -1,0 +1,185 @@
+//! Whether everything is well, and what needs a person if not.
+
+use serde::{Deserialize, Serialize};
+
+#[cfg(feature = "openapi")]
+use utoipa::ToSchema;
+
+use super::{ListFilter, Resource};
+
+/// Selects how much of the last hour an overview contains.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams))]
+#[cfg_attr(feature = "openapi", into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub struct OverviewFilter {
+    /// Only samples after this time, in milliseconds since 1970. A caller that polls gives the
+    /// `at_ms` of the last sample that it has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after_ms: Option<u64>,
+}
+
+/// The state of a node at a glance.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+pub struct Overview {
+    /// When this was true, in milliseconds since 1970.
+    pub at_ms: u64,
+    /// When this node began to run the transactions. It has no samples from before.
+    pub started_at_ms: u64,
+    /// Whether everything is well.
+    pub verdict: Verdict,
+    /// How many transactions are in each state.
+    pub counts: StateCounts,
+    /// What is not well, the worst kind first, and in a kind the largest first. At most 20 of each
+    /// kind.
+    pub concerns: Vec<Concern>,
+    /// The number of concerns that are left out.
+    pub concerns_omitted: u64,
+    /// What could not be looked at, and why. The verdict is not `well` then.
+    pub unchecked: Vec<String>,
+    /// All resources.
+    pub resources: Vec<ResourceLoad>,
+    /// The time between two samples, in milliseconds.
+    pub sample_ms: u64,
+    /// The last hour, the oldest first.
+    pub samples: Vec<Sample>,
+}
+
+/// Whether everything is well.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum Verdict {
+    /// Nothing is wrong.
+    Well,
+    /// Something fails or could not be looked at, but Handfast goes on trying by itself.
+    Watch,
+    /// Something waits for a person.
+    Act,
+}
+
+/// How many transactions are in each state. `stuck` and `retrying` are not states: such a
+/// transaction is also counted under its state.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+pub struct StateCounts {
+    /// Not decided: they wait for votes.
+    pub preparing: u64,
+    /// Not decided: their steps are being done.
+    pub running: u64,
+    /// Not decided: all branches voted yes, and they wait for `:commit` or `:abort`.
+    pub held: u64,
+    /// Their only branch or their shards are deciding. The outcome is not known yet.
+    pub deciding: u64,
+    /// Decided to commit, and not yet applied everywhere.
+    pub committing: u64,
+    /// Decided to abort, and not yet applied everywhere.
+    pub aborting: u64,
+    /// Unfinished, with a branch that ended against the decision.
+    pub mixed: u64,
+    /// They wait for an operator, because they are stuck or mixed.
+    pub stuck: u64,
+    /// A call of theirs has failed three times or more, and is tried again.
+    pub retrying: u64,
+    /// Committed everywhere in the last hour, of those that began after `started_at_ms`.
+    pub committed: u64,
+    /// Aborted everywhere in the last hour, of those that began after `started_at_ms`.
+    pub aborted: u64,
+}
+
+/// One thing that is not well: for transactions, all with the same error at the same resource.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+pub struct Concern {
+    /// What is not well.
+    pub kind: ConcernKind,
+    /// The resource at which it happens.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resource: Option<String>,
+    /// The consumer group in which it happens.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
+    /// The error. For transactions it is a recent answer that one of them got.
+    pub error: String,
+    /// How many transactions or keys it concerns; 1 for a resource or a group as a whole.
+    pub count: u64,
+    /// Whether there may be more than `count`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub at_least: bool,
+    /// Since when the oldest of them waits, in milliseconds since 1970, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub oldest_at_ms: Option<u64>,
+    /// Up to three of them: gids, keys of a group, or idempotency keys as `scope/key`.
+    pub examples: Vec<String>,
+    /// Selects exactly these transactions, in a list or a bulk command.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub filter: Option<ListFilter>,
+}
+
+/// What is not well, the worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum ConcernKind {
+    /// Branches ended against the decision.
+    Mixed,
+    /// Branches get answers that only an operator can deal with.
+    Stuck,
+    /// Calls have failed three times or more, and are tried again.
+    Retrying,
+    /// A resource does not answer.
+    Down,
+    /// A resource answers, but a check has found that it cannot take part.
+    Unfit,
+    /// After a loss of data, the node holds work back.
+    Loss,
+    /// It is not known whether the requests of idempotency keys were done.
+    UnknownKeys,
+    /// Keys of a consumer group are parked.
+    ParkedKeys,
+    /// A consumer group cannot read its next events.
+    GroupBlocked,
+}
+
+/// A resource, and its calls in the last 10 to 20 seconds.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+pub struct ResourceLoad {
+    /// Its state.
+    pub resource: Resource,
+    /// How many calls ended each second.
+    pub calls_per_second: f64,
+    /// How long they took; absent without calls.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub latency: Option<Latency>,
+}
+
+/// Durations, estimated from a histogram whose buckets begin at 0.5 ms and double.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+pub struct Latency {
+    /// Half took at most this many milliseconds.
+    pub p50_ms: f64,
+    /// 99 of 100 took at most this many milliseconds.
+    pub p99_ms: f64,
+}
+
+/// What happened since the sample before.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+pub struct Sample {
+    /// When it was taken, in milliseconds since 1970.
+    pub at_ms: u64,
+    /// Transactions whose commit was applied everywhere.
+    pub committed: u64,
+    /// Transactions whose abort was applied everywhere.
+    pub aborted: u64,
+    /// Transactions that were not finished at this time.
+    pub open: u64,
+    /// Those of them that waited for an operator.
+    pub stuck: u64,
+    /// How long transactions took until their decision; absent if none was decided.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub latency: Option<Latency>,
+}
