@@ -16,7 +16,7 @@ const KINDS: Record<Concern["kind"], [string, Tone, IconName, string]> = {
   unfit: ["Unfit", "danger", "warning", "cannot take part"],
   loss: ["On hold", "danger", "pause", "A loss of data holds work back"],
   unknown_keys: ["Unknown", "warn", "question", ""],
-  parked_keys: ["Parked", "danger", "pause", ""],
+  parked_keys: ["Parked", "warn", "pause", ""],
   group_blocked: ["Blocked", "danger", "pause", "cannot read its events"],
 };
 
