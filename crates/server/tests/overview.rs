@@ -30,10 +30,11 @@ async fn deliver(world: &World, gid: &str, paths: &[&str], wait_ms: u64) {
     assert!(begun.status.is_success(), "{}", begun.body);
 }
 
-/// Waits until the overview has these kinds of concerns with these counts, and no others.
+/// Waits until the overview has these kinds of concerns with these counts. The world's database
+/// and shard are always down, which is left out.
 async fn shows(world: &World, concerns: Json) -> Json {
     let short = |overview: &Json| -> Option<Json> {
-        let all = overview["concerns"].as_array()?.iter();
+        let all = overview["concerns"].as_array()?.iter().filter(|one| one["kind"] != "down");
         Some(all.map(|one| json!([one["kind"], one["count"]])).collect())
     };
     let mut overview = Json::Null;
@@ -80,12 +81,15 @@ async fn errors_that_differ_in_ids_are_one_group_and_its_filter_selects_it() {
     let counts = json!({ "preparing": 0, "running": 0, "held": 1, "deciding": 0, "committing": 4,
         "aborting": 0, "mixed": 0, "stuck": 3, "retrying": 1, "committed": 1, "aborted": 0 });
     assert_eq!((&overview["verdict"], &overview["counts"]), (&json!("act"), &counts));
-    let (group, svc) = (&overview["concerns"][0], &overview["resources"][1]);
+    let group = &overview["concerns"][0];
+    let mut resources = overview["resources"].as_array().unwrap().iter();
+    let svc = resources.find(|one| one["resource"]["name"] == "svc").unwrap();
     assert_eq!(group["examples"], json!(["a1", "a2", "both"]));
-    assert_eq!(json!([svc["resource"]["name"], svc["resource"]["stuck"]]), json!(["svc", 3]));
+    assert_eq!(svc["resource"]["stuck"], 3);
     assert!(svc["calls_per_second"].as_f64() > Some(0.0) && svc["latency"].is_object(), "{svc}");
 
-    for (query, gid) in [("state=retrying", "flaky"), ("error=it+answered+403:+%22x-9%22", "both")]
+    for (query, gid) in
+        [("state=retrying", "flaky"), ("error=it+answered+403+Forbidden:+%22x-9%22", "both")]
     {
         let page = world.get(&format!("/v1/transactions?{query}")).await.body;
         let [line] = &page["transactions"].as_array().unwrap()[..] else { panic!("{page}") };
@@ -103,7 +107,10 @@ async fn errors_that_differ_in_ids_are_one_group_and_its_filter_selects_it() {
     service.answer(|_| (200, Json::Null));
     tell(&world, "retry", json!({ "filter": left["concerns"][0]["filter"] })).await;
     ends(&world, "both", "committed").await;
-    assert_eq!(shows(&world, json!([])).await["verdict"], "well");
+    let calm = shows(&world, json!([])).await;
+    let down =
+        json!([calm["verdict"], calm["concerns"][0]["kind"], calm["concerns"][0]["resource"]]);
+    assert_eq!(down, json!(["watch", "down", "bank"]));
 }
 
 #[tokio::test]
@@ -129,12 +136,13 @@ async fn evicted_transactions_are_counted_also_after_a_restart() {
 #[tokio::test]
 async fn a_key_whose_outcome_is_unknown_needs_a_person() {
     let (world, _service) = world().await;
-    let begin = json!({ "fingerprint": { "body": "x" } });
+    let begin = json!({ "fingerprint": { "body": format!("sha256:{}", "a".repeat(64)) } });
     let run = world.post("/v1/keys/pay/k1:begin", begin).await.body;
     let end = json!({ "owner": run["owner"], "end": "unknown" });
     let ended = world.post("/v1/keys/pay/k1:complete", end).await;
     assert!(ended.status.is_success(), "{run} {}", ended.body);
     let overview = shows(&world, json!([["unknown_keys", 1]])).await;
-    assert_eq!(overview["concerns"][0]["examples"], json!(["pay/k1"]));
+    let last = overview["concerns"].as_array().unwrap().last().unwrap();
+    assert_eq!(last["examples"], json!(["pay/k1"]));
     assert_eq!(overview["verdict"], "act");
 }
