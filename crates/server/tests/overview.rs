@@ -23,7 +23,7 @@ async fn deliver(world: &World, gid: &str, paths: &[&str], wait_ms: u64) {
     let branch = |(at, path)| {
         json!({ "name": format!("d{at}"), "resource": "svc", "kind": "deliver",
             "do": format!("POST {path}"),
-            "retry": { "first_ms": wait_ms, "cap_ms": wait_ms, "within_ms": 86_400_000 } })
+            "retry": { "first_ms": wait_ms, "cap_ms": wait_ms, "attempts": 1000 } })
     };
     let branches: Vec<_> = paths.iter().enumerate().map(branch).collect();
     let begun = world.post("/v1/transactions", json!({ "gid": gid, "branches": branches })).await;
@@ -74,7 +74,7 @@ async fn errors_that_differ_in_ids_are_one_group_and_its_filter_selects_it() {
     deliver(&world, "flaky", &["/503/busy"], 50).await;
     let step = json!({ "name": "s", "resource": "svc", "kind": "step", "do": "POST /200/s",
         "undo": "POST /200/u" });
-    let held = json!({ "gid": "held", "hold": true, "branches": [step] });
+    let held = json!({ "gid": "held", "hold": true, "timeout_ms": 60_000, "branches": [step] });
     assert_eq!(world.post("/v1/transactions", held).await.body["state"], "held");
 
     let overview = shows(&world, json!([["stuck", 3], ["stuck", 1], ["retrying", 1]])).await;
