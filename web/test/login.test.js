@@ -8,7 +8,6 @@ import { listen } from "./support/http.js";
 const it = suite(async (stage) => {
   await openShop(stage);
   await stuckOrder(stage, 2001);
-  await transfer(stage, "transfer-held", 700, { hold: true, deadline_ms: 3_600_000 });
 });
 
 async function logIn(page, token) {
@@ -92,6 +91,7 @@ async function askToAbort(url) {
 }
 
 async function anotherOriginCanDoNothing({ page, stage, url, open, sees }) {
+  await transfer(stage, "transfer-held", 700, { hold: true, timeout_ms: 300_000 });
   await open("/transactions/transfer-held");
   await sees("debit");
   // Another port is the hard case: it is the same site, so the browser sends the cookie.
@@ -125,10 +125,7 @@ it("a page of another origin can do nothing", async (tab) => {
   await anotherOriginCanDoNothing(tab);
 });
 
-const withoutTokens = suite(
-  (stage) => transfer(stage, "transfer-held", 700, { hold: true, deadline_ms: 3_600_000 }),
-  { tokens: false },
-);
+const withoutTokens = suite(undefined, { tokens: false });
 
 withoutTokens("without tokens there is no login, and still no other origin", async (tab) => {
   tab.allow(/status of 4\d\d/);

@@ -57,7 +57,7 @@ const PLACES = {
   [`/keys?scope=scope%3Cb%2Fdata-injected%3E&key=${encoded("key")}`]: [marked("response")],
   "/streams": [marked("stream")],
   [`/streams/${encoded("stream")}`]: [marked("type"), "data<b data-injected>"],
-  "/streams?view=events": [marked("stream"), marked("tag")],
+  "/streams?view=events&event=1": [marked("stream"), marked("tag")],
   "/groups/billing": [marked("stream"), marked("parked")],
   "/projections": [marked("error")],
   [`/search?q=${encoded("question")}`]: [marked("question")],

@@ -137,7 +137,7 @@ export async function fillTransactions(stage) {
   await many(1001, 8, (number) => order(stage, number));
   await many(1, 12, (number) => transfer(stage, `transfer-${number}`, number * 100));
   await transfer(stage, "transfer-too-much", 9000);
-  await transfer(stage, "transfer-held", 700, { hold: true, deadline_ms: 86_400_000 });
+  await transfer(stage, "transfer-held", 700, { hold: true, timeout_ms: 300_000 });
   await stage.api("POST /v1/transactions", { gid: "cart-77", open: true, deadline_ms: 86_400_000 });
   await Promise.all([
     many(1101, 2, (number) => order(stage, number, "aborted", { card: "expired" })),
