@@ -22,7 +22,7 @@ pub struct Options {
     /// `saga-systems` is the first part of saga alone, and `in-flight` the last. The parts of
     /// contention are `contention/postgres`, `/mariadb`, `/shards`, `/locks`, `/functions`,
     /// `/sagas` and `/overload`; those of cluster are `cluster/idle`, `/kill`, `/kill-sagas`,
-    /// `/handover` and `/sagas`.
+    /// `/handover` and `/sagas`. `console` and `console/postgres` run only if they are named.
     only: Vec<String>,
     /// Rounds of each measurement; the median counts.
     #[arg(long, default_value_t = 3)]

@@ -6,6 +6,7 @@
 mod backup;
 mod chart;
 mod cluster;
+mod console;
 mod contention;
 mod databases;
 mod decisions;
@@ -40,7 +41,7 @@ struct Args {
     /// `saga-systems` is the first part of saga alone, and `in-flight` the last. The parts of
     /// contention are `contention/postgres`, `/mariadb`, `/shards`, `/locks`, `/functions`,
     /// `/sagas` and `/overload`; those of cluster are `cluster/idle`, `/kill`, `/kill-sagas`,
-    /// `/handover` and `/sagas`.
+    /// `/handover` and `/sagas`. `console` and `console/postgres` run only if they are named.
     only: Vec<String>,
     /// The binary to measure.
     #[arg(long)]
@@ -73,6 +74,12 @@ struct Args {
     /// The events in the smaller and the larger store of `backup`.
     #[arg(long, value_delimiter = ',', default_value = "1000000,10000000")]
     backup_events: Vec<u64>,
+    /// The finished transactions of `console`.
+    #[arg(long, default_value_t = 1_000_000)]
+    console_finished: usize,
+    /// The open transactions of `console`.
+    #[arg(long, default_value_t = 50_000)]
+    console_open: usize,
     /// How long `cluster/idle` watches, in seconds. Two thirds of it should hold two removals of
     /// old heartbeats, which come every 16 s.
     #[arg(long, default_value_t = 54)]
@@ -174,6 +181,7 @@ fn measure(args: &Args) -> Result<Vec<Line>> {
         lines.extend(runtime.block_on(backup::run(args))?);
     }
     lines.extend(measure_sagas(args, &runtime, &one_thread()?)?);
+    lines.extend(measure_console(args, &one_thread()?)?);
     if wanted("cluster") || has_part("cluster/") {
         lines.extend(one_thread()?.block_on(cluster::run(args))?);
     }
@@ -198,6 +206,18 @@ fn measure_sagas(args: &Args, runtime: &Runtime, one_thread: &Runtime) -> Result
     if named("in-flight") {
         eprintln!("saga: in flight …");
         lines.extend(runtime.block_on(saga::in_flight(args))?);
+    }
+    Ok(lines)
+}
+
+/// Runs the benchmarks of the console that are named. Filling their nodes takes minutes.
+fn measure_console(args: &Args, runtime: &Runtime) -> Result<Vec<Line>> {
+    let mut lines = Vec::new();
+    for (name, in_store) in [("console", false), ("console/postgres", true)] {
+        if args.only.iter().any(|only| only == name) {
+            eprintln!("{name}: the pages of a full node, and open consoles …");
+            lines.extend(runtime.block_on(console::run(args, in_store))?);
+        }
     }
     Ok(lines)
 }

@@ -17,7 +17,7 @@ use std::fmt::Write as _;
 use crate::{Args, Line, Result, figure, median, node::Process};
 pub use in_flight::{Held, run as in_flight};
 use load::{Answers, Round};
-pub use load::{Connection, Gid, Load, Pace};
+pub use load::{Ask, Connection, Gid, Load, Pace};
 pub use parts::{call_ms, sync_ms};
 pub use service::Service;
 use systems::System;
