@@ -47,6 +47,12 @@ function Line({ parts, tone, isFirst }: { parts: number[][][]; tone: Tone; isFir
   );
 }
 
+/** Where the pointer is, from 0 at the left to 100. */
+function percent(event: PointerEvent): number {
+  const { left, width } = (event.currentTarget as Element).getBoundingClientRect();
+  return ((event.clientX - left) / width) * 100;
+}
+
 /** Two lines over time. The legend has the values under the pointer, or the last ones. */
 export function Chart({ title, samples, series, format, span, end }: Props) {
   const [pointed, setPointed] = useState<number>();
@@ -65,10 +71,6 @@ export function Chart({ title, samples, series, format, span, end }: Props) {
         return found === undefined ? undefined : [x(one.at_ms), 100 - (found / top) * 100];
       }),
     );
-  const point = (event: PointerEvent) => {
-    const { left, width } = (event.currentTarget as Element).getBoundingClientRect();
-    setPointed(((event.clientX - left) / width) * 100);
-  };
   return (
     <Card title={title}>
       <div class="overview-chart small">
@@ -82,7 +84,7 @@ export function Chart({ title, samples, series, format, span, end }: Props) {
           preserveAspectRatio="none"
           role="img"
           aria-label={`${title} in the last ${duration(span)}: at most ${format(most)}`}
-          onPointerMove={point}
+          onPointerMove={(event) => setPointed(percent(event))}
           onPointerLeave={() => setPointed(undefined)}
         >
           <path class="overview-grid" d="M0,0H100M0,50H100M0,100H100" />
