@@ -175,6 +175,15 @@ class Asking(_Asking, total=False):
     next_attempt_at_ms: int
 
 
+class _SentCall(TypedDict):
+    call: str
+    idempotency_key: str
+
+
+class SentCall(_SentCall, total=False):
+    body: str
+
+
 class _CallView(TypedDict):
     call: str
     verb: str
@@ -183,6 +192,8 @@ class _CallView(TypedDict):
 class CallView(_CallView, total=False):
     body: Any
     headers: list[str]
+    missing: str
+    sent: SentCall
 
 
 BranchState = Literal[
@@ -282,12 +293,14 @@ class Transaction(_Transaction, total=False):
     deadline_at_ms: int
     decide: Decide
     decided_at_ms: int
+    input: Any
     locks: list[str]
     reason: AbortReason
     results: dict[str, list[ResultSet]]
     saga: str
     stuck: bool
     timeline: list[TimelineEntry]
+    trace_id: str
 
 
 class _StreamState(TypedDict):
