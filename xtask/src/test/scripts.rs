@@ -2,19 +2,30 @@
 
 use std::process::Command;
 
-use crate::{Result, install::find_in_path, repo};
+use crate::{
+    Result,
+    install::{Needs, find_in_path, install},
+    repo,
+};
+
+const BROWSER: Needs = Needs { programs: &["chromium"], packages: &["chromium"] };
 
 /// Each script, and the programs that it needs.
-const SCRIPTS: [(&str, &[&str]); 5] = [
+const SCRIPTS: [(&str, &[&str]); 6] = [
     ("sdks/python/check", &["python3"]),
     ("examples/shop/python/start", &["python3"]),
     ("sdks/typescript/check", &["npm"]),
     ("examples/shop/typescript/start", &["npm"]),
     ("sdks/conformance/check", &["python3", "npm"]),
+    ("web/check", &["npm", "chromium"]),
 ];
 
 /// The command of each suite by its name, or the program that is missing for it.
 pub fn all() -> Result<Vec<(&'static str, std::result::Result<Command, &'static str>)>> {
+    // It is large, so elsewhere its suite is left out instead.
+    if std::env::var_os("CI").is_some() {
+        install(&[BROWSER])?;
+    }
     let binary = repo::target_directory()?.join("debug/handfast");
     let one = |(script, needs): (&'static str, &[&'static str])| {
         let mut command = Command::new(repo::root().join(script));
