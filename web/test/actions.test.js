@@ -151,6 +151,8 @@ it("a group's edit leaves out those with other calls", async (tab) => {
   await stuckDelivery(stage, "note-3", message("its own"));
   await dialog.getByLabel("Path").fill("/new");
   await dialog.getByLabel("Reason").fill("moved");
+  await dialog.getByText("No single command does the same").waitFor();
+  assert.equal(await dialog.locator(".action-command").count(), 0);
   await button(dialog, "Edit 2 transactions").click();
   await sees("Left out by the dry run: 1");
   for (const gid of ["note-1", "note-2"]) {

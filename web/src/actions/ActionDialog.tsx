@@ -4,7 +4,7 @@ import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 
 import { Button, Dialog, ErrorState, Field, Loading, Notice } from "../ui";
-import { type Action, isRefusal, messageOf } from "./action";
+import { type Action, isRefusal, messageOf, type Preview } from "./action";
 import "./actions.css";
 import { CommandLine } from "./CommandLine";
 import { type Looked, type Run, usePreview, useRun } from "./useAction";
@@ -88,12 +88,15 @@ function isTooLong(reason: string): boolean {
 
 function SameCommand({
   action,
+  preview,
   reason,
 }: {
+  preview: Preview | undefined;
   action: Pick<Action, "command" | "commandNote">;
   reason: string;
 }) {
-  if (!action.command) return null;
+  if (!action.command || !preview || preview.blocked) return null;
+  if (preview.noCommand) return <p class="muted small">{preview.noCommand}</p>;
   return (
     <div class="action-command">
       <div class="field-label">The same on the command line</div>
@@ -177,9 +180,7 @@ export function ActionDialog<Seen>({ action, children, options = "", onClose }: 
             )}
             <DryRun looked={looked} onRetry={() => again()} />
             <Reason need={action.reason} value={typed} onInput={setTyped} onEnter={confirm} />
-            {!preview?.blocked && (
-              <SameCommand action={action} reason={reason || (hasReason ? "" : "WHY")} />
-            )}
+            <SameCommand {...{ action, preview }} reason={reason || (hasReason ? "" : "WHY")} />
           </>
         )}
         <div class="action-result stack" role="status" aria-busy={run.phase === "running"}>

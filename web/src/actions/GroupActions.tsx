@@ -90,6 +90,9 @@ function useSamples(filter: Filter, verb: Verb): Sample[] | string {
   return samples;
 }
 
+const NO_EDIT_COMMAND =
+  "No single command does the same: `tx edit` with this filter would give these calls also to transactions that have other ones. Edit each by its gid.";
+
 function stepsOf(
   filter: Filter,
   { command, losses = [], original }: Options & { original?: Draft },
@@ -101,20 +104,23 @@ function stepsOf(
       const plan = await planGroup(filter, command, signal, (looked) =>
         show(<p>Looked at {plural(looked, "transaction")}…</p>),
       );
+      const matching = plan.taken.length;
       if (original) await keepAlike(plan, original, signal);
+      const mayDiffer = original && (plan.taken.length < matching || plan.isPartial);
       const [first] = plan.warnings;
       const [gid] = plan.taken;
       // It is only an example, and its transaction may have ended since.
       const example = gid ? await dryRun(gid, command).catch(() => undefined) : undefined;
       return {
         seen: plan,
+        noCommand: mayDiffer ? NO_EDIT_COMMAND : undefined,
         body: <PlanReport plan={plan} example={example} />,
         confirm: `${LABELS[command.verb]} ${plural(plan.taken.length, "transaction")}`,
         blocked: plan.taken.length === 0 && "No transaction would accept the command.",
         warning: warningsOf(
           first && `${count(plan.warnings.size)} with a warning, such as ${first[0]}: ${first[1]}`,
           plan.isPartial &&
-            `Only the newest ${count(GROUP_MAX)} were looked at. The command line reaches all.`,
+            `Only the newest ${count(GROUP_MAX)} were looked at.${original ? "" : " The command line reaches all."}`,
           ...losses,
         ),
       };

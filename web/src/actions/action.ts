@@ -13,6 +13,8 @@ export interface Preview<Seen = unknown> {
   blocked?: boolean | string | undefined;
   /** Replaces the action's text on its button. */
   confirm?: string;
+  /** Why no command would do the same. It is shown in the command's place. */
+  noCommand?: string | undefined;
   /** Given to `run`, so that it can keep to what was shown. */
   seen?: Seen;
 }

@@ -34,7 +34,7 @@ export function Charts({ overview: { samples, sample_ms } }: { overview: Overvie
       />
       <Chart
         {...frame}
-        title="Time until the decision"
+        title="Time until the decision, estimated"
         format={duration}
         series={[
           { name: "Median", tone: "decided", value: (one) => one.latency?.p50_ms },

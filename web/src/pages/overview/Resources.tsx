@@ -58,7 +58,11 @@ const COLUMNS: Column<ResourceLoad>[] = [
 /** The databases, shards and services. */
 export function Resources({ resources }: { resources: ResourceLoad[] }) {
   return (
-    <Card title="Resources" description="Calls of the last 10 to 20 seconds" flush>
+    <Card
+      title="Resources"
+      description="Calls of the last 10 to 20 seconds; times are estimates, within a factor of two"
+      flush
+    >
       <div class="overview-resources">
         <Table
           label="Resources"

@@ -59,7 +59,10 @@ function Facts({ tx, branch }: { tx: Transaction; branch: BranchView }) {
         ["Id there", id && <Code text={id} />],
         ["After", directPredecessors(order).get(branch.name)?.join(", ")],
         ["Waits for", first && <Sentence text={first} />],
-        ["Attempts", branch.attempts || undefined],
+        [
+          "Attempts",
+          branch.attempts ? `${branch.attempts} (a restart of the node counts anew)` : undefined,
+        ],
         ["Last answer", answer && <Code block text={bareAnswer(answer)} />],
         ["Refusal", refusal !== undefined && <Json value={refusal} />],
         [
