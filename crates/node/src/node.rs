@@ -352,7 +352,7 @@ impl Opened {
         let sagas = Definitions::new(sagas, transactions.clone());
         let held = (locks.clone(), keys.clone(), groups.clone());
         let losses = Losses::open(context, coordinator.clone(), held, restored);
-        let watched = (keys.clone(), groups.clone(), losses.clone());
+        let watched = (keys.clone(), groups.clone(), projections.clone(), losses.clone());
         let overview = Overview::open(context, coordinator.clone(), watched);
         let context = context.clone();
         Ok(Features {

@@ -22,7 +22,11 @@ use self::{
     unknown_keys::UnknownKeys,
 };
 use crate::{
-    context::Context, coordinator::Coordinator, events::groups::Groups, keys::Keys, loss::Losses,
+    context::Context,
+    coordinator::Coordinator,
+    events::{groups::Groups, projections::Projections},
+    keys::Keys,
+    loss::Losses,
     problem::Problem,
 };
 
@@ -44,6 +48,7 @@ pub struct Overview(Arc<Shared>);
 struct Shared {
     coordinator: Coordinator,
     groups: Groups,
+    projections: Projections,
     losses: Losses,
     unknown_keys: UnknownKeys,
     started_at_ms: u64,
@@ -57,13 +62,14 @@ impl Overview {
     pub(crate) fn open(
         context: &Context,
         coordinator: Coordinator,
-        (keys, groups, losses): (Keys, Groups, Losses),
+        (keys, groups, projections, losses): (Keys, Groups, Projections, Losses),
     ) -> Self {
         let history = Arc::new(Mutex::new(History::new()));
         context.tasks.spawn(take_samples(coordinator.clone(), Arc::clone(&history)));
         Self(Arc::new(Shared {
             coordinator,
             groups,
+            projections,
             losses,
             unknown_keys: UnknownKeys::new(keys),
             started_at_ms: now_ms(),
@@ -122,6 +128,8 @@ impl Shared {
             Ok(groups) => concerns.extend(groups),
             Err(problem) => unchecked.push(format!("consumer groups: {}", problem.line())),
         }
+        let failing = self.projections.failing().await.into_iter();
+        unchecked.extend(failing.take(CONCERNS_MAX).map(of_projection));
         let verdict = verdict(&concerns, &unchecked);
         let concerns_omitted = keep_worst(&mut concerns);
         for concern in concerns.iter_mut().filter(|it| it.kind == ConcernKind::ParkedKeys) {
@@ -206,6 +214,12 @@ fn of_resource(resource: &wire::Resource) -> Option<wire::Concern> {
         _ => concern(ConcernKind::Unfit, resource.unfit.as_ref()?, 1),
     };
     Some(wire::Concern { resource: Some(resource.name.clone()), ..found })
+}
+
+/// The node only has the projection's word, and cannot tell whether the failure passes.
+fn of_projection((name, progress): (String, wire::ProjectionProgress)) -> String {
+    let (version, error) = (progress.version, progress.error.unwrap_or_default());
+    format!("projection {name}, version {version}: it reports that it fails: {error}")
 }
 
 fn of_loss(wire::Loss { on_hold, held, until_ms, .. }: wire::Loss) -> Option<wire::Concern> {

@@ -99,6 +99,11 @@ async fn errors_that_differ_in_ids_are_one_group_and_its_filter_selects_it() {
         assert_eq!(world.get(&format!("/v1/transactions?{query}")).await.code(), "bad_query");
     }
 
+    let mut wrong = json!({ "filter": { "state": "retrying" }, "reason": "by hand" });
+    assert_eq!(world.post("/v1/transactions:rerun", &wrong).await.code(), "bad_query");
+    wrong["outcome"] = json!("committed");
+    assert_eq!(world.post("/v1/transactions:resolve", &wrong).await.code(), "bad_query");
+
     let resolve = json!({ "filter": group["filter"], "outcome": "committed", "reason": "by hand" });
     assert_eq!(tell(&world, "resolve", resolve).await, ["a1", "a2", "both"]);
     let left = shows(&world, json!([["stuck", 1], ["retrying", 1]])).await;
@@ -145,4 +150,16 @@ async fn a_key_whose_outcome_is_unknown_needs_a_person() {
     let last = overview["concerns"].as_array().unwrap().last().unwrap();
     assert_eq!(last["examples"], json!(["pay/k1"]));
     assert_eq!(overview["verdict"], "act");
+}
+
+#[tokio::test]
+async fn a_failing_projection_is_named() {
+    let (world, _service) = world().await;
+    let report = json!({ "version": 2, "position": 0, "error": "no such table" }).to_string();
+    let put = axum::http::Request::put("/v1/projections/customers");
+    let put = put.header("content-type", "application/json").body(report.into()).unwrap();
+    assert!(world.send(put).await.status.is_success());
+    let overview = world.get("/v1/overview").await.body;
+    let line = json!("projection customers, version 2: it reports that it fails: no such table");
+    assert!(overview["unchecked"].as_array().unwrap().contains(&line), "{overview}");
 }

@@ -68,18 +68,29 @@ impl BulkCommand {
                 Ok((page(filter, reason, dry_run), Bulk::Edit(edit.into())))
             }
             Self::Resolve(wire::BulkResolve { filter, branch, outcome, reason, dry_run }) => {
+                check_not_retrying(&filter)?;
                 let (committed, reason) = (checks::seen(outcome)?, needed_reason(reason)?);
                 let (at, error) = (filter.resource.clone(), filter.error.clone());
                 let resolve = Bulk::ResolveStuck { branch, at, error, committed };
                 Ok((page(filter, reason, dry_run), resolve))
             }
             Self::Rerun(wire::Bulk { filter, reason, dry_run }) => {
+                check_not_retrying(&filter)?;
                 let rerun =
                     Bulk::Rerun { at: filter.resource.clone(), error: filter.error.clone() };
                 Ok((page(filter, needed_reason(reason)?, dry_run), rerun))
             }
         }
     }
+}
+
+/// Such a filter selects a transaction for one branch, and the command would go to its others.
+fn check_not_retrying(filter: &wire::ListFilter) -> Result<(), Problem> {
+    if filter.state.as_deref() != Some("retrying") {
+        return Ok(());
+    }
+    let cause = "`state` is `retrying`, but this command is for branches that wait for an operator";
+    Err(Problem::new(&codes::BAD_QUERY, cause).cure("Select them with the state `stuck`."))
 }
 
 /// A bulk command, before the commands for each transaction are known.

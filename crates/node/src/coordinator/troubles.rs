@@ -10,7 +10,8 @@ mod pattern;
 mod summary;
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
+    ops::Bound,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -24,7 +25,7 @@ use handfast_core::{
 };
 use handfast_runtime::now_ms;
 use handfast_wire::{self as wire, ConcernKind};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::view;
 use crate::host::Partition;
@@ -35,6 +36,9 @@ use pattern::pattern;
 /// A branch is retrying after this many failed calls. Fewer are the usual noise of a network.
 const FAILED_CALLS_MIN: u32 = 3;
 
+/// Most entries that are copied, or machines that are counted, while a turn may wait.
+const AT_ONCE: usize = 1_024;
+
 /// Bounded by the number of open transactions.
 #[derive(Default)]
 pub(super) struct Troubles {
@@ -44,10 +48,11 @@ pub(super) struct Troubles {
 
 #[derive(Default)]
 struct Table {
-    entries: HashMap<Arc<str>, Entry, RandomState>,
+    entries: BTreeMap<Arc<str>, Entry>,
     shapes: HashMap<Arc<Shape>, Sharers, RandomState>,
 }
 
+#[derive(Clone)]
 struct Entry {
     run: RunId,
     /// When it got this entry; for one from before this process, when it last changed.
@@ -115,6 +120,23 @@ impl Troubles {
         let since_ms = table.remove(gid).unwrap_or_else(now_ms);
         table.entries.insert(Arc::clone(gid), Entry { run: known.run, since_ms, shape });
         self.has_entries.store(true, Ordering::Relaxed);
+    }
+
+    /// A copy of the entries. The partition's thread gets the lock between its pieces.
+    fn entries(&self) -> Vec<(Arc<str>, Entry)> {
+        let mut all = Vec::<(Arc<str>, Entry)>::new();
+        loop {
+            all.reserve(AT_ONCE);
+            let after =
+                all.last().map_or(Bound::Unbounded, |it| Bound::Excluded(Arc::clone(&it.0)));
+            let (before, table) = (all.len(), self.table.lock());
+            let piece = table.entries.range((after, Bound::Unbounded)).take(AT_ONCE);
+            all.extend(piece.map(|(gid, entry)| (Arc::clone(gid), entry.clone())));
+            MutexGuard::unlock_fair(table);
+            if all.len() - before < AT_ONCE {
+                return all;
+            }
+        }
     }
 
     /// Tells since when a transaction from before this process waits.

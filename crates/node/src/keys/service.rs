@@ -2,15 +2,21 @@
 //!
 //! They have a log of their own, so that they do not slow down transactions.
 
-use std::{collections::HashMap, path::Path, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    path::Path,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use handfast_core::{
     id::Cluster,
-    key::{Answer, Effect, Input, Key, Record},
+    key::{Answer, Effect, End, Input, Key, Record},
 };
 use handfast_log::{LogError, LogReader};
 use handfast_runtime::{Armed, Effects, stop_point};
 use handfast_storage::{LogName, Part};
+use parking_lot::Mutex;
 use prometheus_client::{metrics::counter::Counter, registry::Registry};
 
 use super::{checks, secret::Secret};
@@ -34,6 +40,7 @@ pub(super) struct Shared {
     pub replays: Counter,
     reused: Counter,
     leases_over: Counter,
+    last_unknown: Mutex<Option<Instant>>,
 }
 
 impl Keys {
@@ -86,6 +93,7 @@ impl Keys {
             replays: Counter::default(),
             reused: Counter::default(),
             leases_over: Counter::default(),
+            last_unknown: Mutex::default(),
         }));
         let (for_effects, mut armed) = (keys.clone(), HashMap::new());
         let on_effects = move |_: &mut _, effects| for_effects.dispatch(&mut armed, effects);
@@ -112,6 +120,11 @@ impl Keys {
         &self.0.hold
     }
 
+    /// When a run last ended with an unknown outcome, since the start.
+    pub(crate) fn last_unknown(&self) -> Option<Instant> {
+        *self.0.last_unknown.lock()
+    }
+
     /// Adds the metrics.
     pub fn register(&self, metrics: &mut Registry) {
         let Shared { runs, replays, reused, leases_over, .. } = &*self.0;
@@ -130,6 +143,7 @@ impl Keys {
     /// of each key.
     fn dispatch(&self, armed: &mut HashMap<Arc<str>, Armed>, effects: Effects<Key>) {
         let Shared { machines, runs, replays, reused, leases_over, .. } = &*self.0;
+        let note_unknown = || *self.0.last_unknown.lock() = Some(Instant::now());
         for (name, effect) in effects {
             match effect {
                 Effect::Reply { request, answer } => {
@@ -138,6 +152,7 @@ impl Keys {
                         Answer::Runs { .. } => drop(runs.inc()),
                         Answer::Done { .. } => drop(replays.inc()),
                         Answer::Reused { .. } => drop(reused.inc()),
+                        Answer::Ended { end: End::Unknown, .. } => note_unknown(),
                         _ => {}
                     }
                     machines.answer(request, Ok(answer));
@@ -156,6 +171,7 @@ impl Keys {
                 Effect::TellTime => machines.tell(&name, Input::Time(machines.now())),
                 Effect::LeaseOver(run) => {
                     leases_over.inc();
+                    note_unknown();
                     let (scope, key) = checks::parts(&name);
                     let (attempt, worker) = (run.attempt, run.begin.worker.as_deref());
                     tracing::warn!(scope, key, attempt, worker, "the lease of a run is over");

@@ -1,7 +1,7 @@
 //! Counts the idempotency keys whose outcome is unknown.
 //!
 //! That reads the whole log of keys. So it runs only while somebody asks, in a task of its own, and
-//! the longer it takes, the more rarely.
+//! the longer it takes, the more rarely. A run that ends with an unknown outcome outdates the count.
 
 use std::time::{Duration, Instant};
 
@@ -16,6 +16,10 @@ const COUNT_MAX: usize = 1_000;
 const PAGE: usize = 500;
 /// After a count, the next one waits this many times as long as it took.
 const PAUSE_FACTOR: u32 = 100;
+/// The same, if the count is outdated.
+const OUTDATED_FACTOR: u32 = 10;
+/// The end of a lease is not forced to the log, so a count may miss it for this long.
+const WRITTEN_WITHIN: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_secs(300);
 /// How long a caller waits for a count, before it takes the one before.
 const WAIT: Duration = Duration::from_millis(200);
@@ -23,37 +27,71 @@ const WAIT: Duration = Duration::from_millis(200);
 /// The keys if there are any, or why they are not counted.
 type Counted = Result<Option<wire::Concern>, String>;
 
+struct Last {
+    counted: Counted,
+    began: Instant,
+    took: Duration,
+    /// Whether the next count runs.
+    is_counting: bool,
+}
+
+impl Last {
+    fn is_outdated(&self, last_unknown: Option<Instant>) -> bool {
+        last_unknown.is_some_and(|at| self.began < at + WRITTEN_WITHIN)
+    }
+
+    fn is_due(&self, last_unknown: Option<Instant>, now: Instant) -> bool {
+        let factor = match self.counted {
+            Err(_) => 1,
+            Ok(_) if self.is_outdated(last_unknown) => OUTDATED_FACTOR,
+            Ok(_) => PAUSE_FACTOR,
+        };
+        !self.is_counting && self.began + self.took + (self.took * factor).min(PAUSE_MAX) <= now
+    }
+
+    fn shown(&self, last_unknown: Option<Instant>) -> Counted {
+        match self.counted {
+            Ok(None) if self.is_outdated(last_unknown) => {
+                Err("a run has ended with an unknown outcome, so they are counted again".into())
+            }
+            _ => self.counted.clone(),
+        }
+    }
+}
+
 pub(super) struct UnknownKeys {
     keys: Keys,
-    /// The last count, and when the next one may begin; `None` while one runs.
-    last: watch::Sender<(Counted, Option<Instant>)>,
+    last: watch::Sender<Last>,
 }
 
 impl UnknownKeys {
     pub fn new(keys: Keys) -> Self {
-        let first = (Err("they are being counted".into()), Some(Instant::now()));
+        let (counted, began) = (Err("they are being counted".into()), Instant::now());
+        let first = Last { counted, began, took: Duration::ZERO, is_counting: false };
         Self { keys, last: watch::Sender::new(first) }
     }
 
     pub async fn get(&self) -> Counted {
         if self.start_if_due() {
             let mut last = self.last.subscribe();
-            let _ = tokio::time::timeout(WAIT, last.wait_for(|last| last.1.is_some())).await;
+            let _ = tokio::time::timeout(WAIT, last.wait_for(|last| !last.is_counting)).await;
         }
-        self.last.borrow().0.clone()
+        self.last.borrow().shown(self.keys.last_unknown())
     }
 
     fn start_if_due(&self) -> bool {
-        let is_due = self
-            .last
-            .send_if_modified(|(_, next)| next.take_if(|next| *next <= Instant::now()).is_some());
+        let began = Instant::now();
+        let is_due = self.last.send_if_modified(|last| {
+            let is_due = last.is_due(self.keys.last_unknown(), began);
+            last.is_counting |= is_due;
+            is_due
+        });
         if is_due {
-            let (keys, last, since) = (self.keys.clone(), self.last.clone(), Instant::now());
+            let (keys, last) = (self.keys.clone(), self.last.clone());
             self.keys.context().tasks.spawn(async move {
                 let counted = count(&keys).await;
-                let factor = if counted.is_ok() { PAUSE_FACTOR } else { 1 };
-                let pause = (since.elapsed() * factor).min(PAUSE_MAX);
-                last.send_modify(|last| *last = (counted, Some(Instant::now() + pause)));
+                let took = began.elapsed();
+                last.send_replace(Last { counted, began, took, is_counting: false });
             });
         }
         is_due
@@ -80,4 +118,21 @@ async fn count(keys: &Keys) -> Counted {
         examples: found.iter().rev().take(EXAMPLES).map(name).collect(),
         ..concern(ConcernKind::UnknownKeys, error, found.len() as u64)
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_outcome_ends_the_trust_in_a_count_and_brings_the_next_one_forward() {
+        let (began, took) = (Instant::now(), Duration::from_secs(1));
+        let last = Last { counted: Ok(None), began, took, is_counting: false };
+        let at = |seconds: u32| began + took * seconds;
+        assert_eq!(last.shown(None), Ok(None));
+        assert!(last.shown(Some(at(5))).is_err());
+        assert_eq!([100, 101].map(|now| last.is_due(None, at(now))), [false, true]);
+        assert_eq!([10, 11].map(|now| last.is_due(Some(at(5)), at(now))), [false, true]);
+        assert_eq!(Last { began: at(11), ..last }.shown(Some(at(5))), Ok(None));
+    }
 }

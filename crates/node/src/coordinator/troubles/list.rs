@@ -72,8 +72,7 @@ impl Troubles {
     /// The transactions of a page, and one more if there is one.
     fn select(&self, wanted: &Wanted) -> Vec<(RunId, Arc<str>)> {
         let prefix = wanted.filter.prefix.as_deref().unwrap_or_default();
-        let table = self.table.lock();
-        let found = table.entries.iter().filter(|(gid, entry)| {
+        let found = self.entries().into_iter().filter(|(gid, entry)| {
             wanted.after.is_none_or(|after| entry.run < after)
                 && wanted.fits(&entry.shape)
                 && (prefix.is_empty() || gid.starts_with(prefix))
@@ -84,7 +83,7 @@ impl Troubles {
             found.truncate(wanted.limit + 1);
         }
         found.sort_unstable();
-        found.into_iter().map(|(run, gid)| (run.0, Arc::clone(gid))).collect()
+        found.into_iter().map(|(run, gid)| (run.0, gid)).collect()
     }
 }
 

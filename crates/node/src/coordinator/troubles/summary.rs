@@ -1,22 +1,16 @@
 //! How many transactions are in each state, and which of them have the same trouble.
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
-use foldhash::fast::RandomState;
 use handfast_core::transaction::Transaction;
 use handfast_wire::{self as wire, ConcernKind};
 
-use super::{Shape, Table, Trouble, Troubles, state};
+use super::{AT_ONCE, Entry, Shape, Trouble, Troubles, state};
 use crate::{
     coordinator::{Coordinator, Rejected},
     host::Partition,
 };
 
-/// Most machines that are counted between two turns.
-const AT_ONCE: usize = 1_024;
 /// How many transactions a concern names.
 const EXAMPLES: usize = 3;
 
@@ -33,39 +27,44 @@ impl<'a> Oldest<'a> {
     }
 }
 
-impl Table {
-    fn counts(&self) -> wire::StateCounts {
-        let mut counts = wire::StateCounts::default();
-        for (shape, sharers) in &self.shapes {
-            add(&mut counts, shape.state, sharers.count);
-            let retries = || shape.troubles.iter().map(|one| one.kind == ConcernKind::Retrying);
-            counts.stuck += sharers.count * u64::from(retries().any(|retries| !retries));
-            counts.retrying += sharers.count * u64::from(retries().any(|retries| retries));
-        }
-        counts
+/// Counts shapes, each with the number of its transactions.
+fn counts<'a>(shapes: impl Iterator<Item = (&'a Shape, u64)>) -> wire::StateCounts {
+    let mut counts = wire::StateCounts::default();
+    for (shape, count) in shapes {
+        add(&mut counts, shape.state, count);
+        let retries = || shape.troubles.iter().map(|one| one.kind == ConcernKind::Retrying);
+        counts.stuck += count * u64::from(retries().any(|retries| !retries));
+        counts.retrying += count * u64::from(retries().any(|retries| retries));
     }
+    counts
+}
 
-    fn concerns(&self) -> Vec<wire::Concern> {
-        // By address, because there are many entries and a shape is slow to hash.
-        let mut by_shape = HashMap::<*const Shape, Oldest, RandomState>::default();
-        for (gid, entry) in self.entries.iter().filter(|(_, it)| !it.shape.troubles.is_empty()) {
-            by_shape.entry(Arc::as_ptr(&entry.shape)).or_default().add((entry.since_ms, gid));
-        }
-        let mut groups = BTreeMap::<&Trouble, (u64, &str, Oldest)>::new();
-        for (shape, sharers) in &self.shapes {
-            let Some(oldest) = by_shape.get(&Arc::as_ptr(shape)) else { continue };
-            for (trouble, answer) in shape.troubles.iter().zip(&sharers.answers) {
-                let group = groups.entry(trouble).or_default();
-                (group.0, group.1) = (group.0 + sharers.count, answer);
-                oldest.0.iter().for_each(|one| group.2.add(*one));
+/// The transactions with one trouble.
+struct Group<'a> {
+    count: u64,
+    oldest: Oldest<'a>,
+    /// A shape that has the trouble, and where.
+    source: (&'a Shape, usize),
+}
+
+impl Troubles {
+    fn concerns(&self, entries: &[(Arc<str>, Entry)]) -> Vec<wire::Concern> {
+        let mut groups = BTreeMap::<&Trouble, Group>::new();
+        for (gid, entry) in entries {
+            for (at, trouble) in entry.shape.troubles.iter().enumerate() {
+                let source = (&*entry.shape, at);
+                let new = || Group { count: 0, oldest: Oldest::default(), source };
+                let group = groups.entry(trouble).or_insert_with(new);
+                group.count += 1;
+                group.oldest.add((entry.since_ms, gid));
             }
         }
         let concern =
-            |(trouble, (count, answer, oldest)): (&Trouble, (u64, &str, Oldest))| wire::Concern {
+            |(trouble, Group { count, oldest, source }): (&Trouble, Group)| wire::Concern {
                 kind: trouble.kind,
                 resource: Some(trouble.resource.clone()),
                 group: None,
-                error: answer.into(),
+                error: self.answer(source).unwrap_or_else(|| trouble.error.clone()),
                 count,
                 at_least: false,
                 oldest_at_ms: oldest.0.first().map(|(since_ms, _)| *since_ms),
@@ -74,9 +73,12 @@ impl Table {
             };
         groups.into_iter().map(concern).collect()
     }
-}
 
-impl Troubles {
+    /// A recent answer for a trouble of a shape, if a transaction still has that shape.
+    fn answer(&self, (shape, at): (&Shape, usize)) -> Option<String> {
+        self.table.lock().shapes.get(shape)?.answers.get(at).cloned()
+    }
+
     /// Counts some of the machines that have no entry. Returns the first of the rest.
     fn count_others(
         &self,
@@ -104,8 +106,9 @@ impl Coordinator {
         // After a start, the partition evicts machines before it answers.
         self.ask(|_| ()).await?;
         let noted = self.inner.tasks.blocking(move || {
-            let table = inner.troubles.table.lock();
-            (table.counts(), table.concerns())
+            let entries = inner.troubles.entries();
+            let shapes = entries.iter().map(|(_, entry)| (&*entry.shape, 1));
+            (counts(shapes), inner.troubles.concerns(&entries))
         });
         let (mut counts, concerns) = noted.await.ok_or(Rejected::Stopping)?;
         while let Some(first) = next {
@@ -120,7 +123,8 @@ impl Coordinator {
 
     /// How many transactions are open, and how many of them wait for an operator.
     pub(crate) fn open_and_stuck(&self) -> (u64, u64) {
-        (self.inner.runs.len() as u64, self.inner.troubles.table.lock().counts().stuck)
+        let (open, table) = (self.inner.runs.len() as u64, self.inner.troubles.table.lock());
+        (open, counts(table.shapes.iter().map(|(shape, them)| (&**shape, them.count))).stuck)
     }
 
     /// All resources. Unlike [`Coordinator::resources`], this does not read the log.

@@ -135,6 +135,13 @@ impl Projections {
         Ok(ProjectionList { projections: self.states().await? })
     }
 
+    /// The names and last reports of the projections that report an error. Reads no events.
+    pub(crate) async fn failing(&self) -> Vec<(String, ProjectionProgress)> {
+        let reports = self.reports.lock().await;
+        let failing = reports.all.iter().filter(|one| one.progress.error.is_some());
+        failing.map(|one| (one.name.clone(), one.progress.clone())).collect()
+    }
+
     async fn states(&self) -> Result<Vec<ProjectionState>, Closed> {
         let all = self.reports.lock().await.all.clone().into_iter();
         self.events.with_store(|store| all.map(|report| report.state(store)).collect()).await
