@@ -1,7 +1,7 @@
 //! Counts the idempotency keys whose outcome is unknown.
 //!
 //! That reads the whole log of keys. So it runs only while somebody asks, in a task of its own, and
-//! the longer it takes, the more rarely. A run that ends with an unknown outcome outdates the count.
+//! the longer it takes, the more rarely. A new unknown outcome outdates the count.
 
 use std::time::{Duration, Instant};
 
