@@ -101,6 +101,7 @@ struct Inner {
     callers: Callers<Wants, Answered>,
     results: Results,
     runs: Runs,
+    scans: crate::scans::Scans,
     admission: Admission,
     deadlocks: Deadlocks,
     sessions: sessions::Watches,
@@ -317,8 +318,8 @@ impl Coordinator {
             true => self.ask(move |partition| asked.voting(partition, &inner.runs)).await?,
             false => Vec::new(),
         };
-        let asked = list.clone();
-        let mut page = self.read(move |reader| asked.page(reader, voting)).await?;
+        let (inner, asked) = (Arc::clone(&self.inner), list.clone());
+        let mut page = self.read(move |reader| asked.page(reader, &inner.scans, voting)).await?;
         if page.transactions.iter().any(view::List::is_more_in_memory) {
             let told = move |partition: &mut _| {
                 list.tell_live(partition, &mut page);

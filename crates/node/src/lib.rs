@@ -19,6 +19,7 @@ pub mod tasks;
 
 pub mod context;
 mod hold;
+mod scans;
 pub mod host;
 pub mod peers;
 mod standalone;

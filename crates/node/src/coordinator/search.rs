@@ -7,9 +7,10 @@ use handfast_core::{
     machine::Summary,
     transaction::Known,
 };
-use handfast_log::{ListQuery, scan::full_page};
+use handfast_log::ListQuery;
 
 use super::{Coordinator, Rejected, trace_id::is_made_for};
+use crate::scans::full_page;
 
 /// The transactions of a trace.
 pub(crate) struct Traced {

@@ -219,6 +219,7 @@ impl Coordinator {
             callers: Callers::default(),
             results: Results::default(),
             runs,
+            scans: crate::scans::Scans::default(),
             admission: Admission::default(),
             deadlocks: Deadlocks::default(),
             sessions: sessions::Watches::default(),

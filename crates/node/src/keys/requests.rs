@@ -7,7 +7,7 @@ use handfast_core::{
     key::{Answer, Begin, Input, Waiting},
     time::Now,
 };
-use handfast_log::{ListQuery, scan::full_page};
+use handfast_log::ListQuery;
 use handfast_wire::{
     BeginKey, BegunKey, CheckpointKey, CompleteKey, EndedKey, IdempotencyKey, KeyFilter, KeyLease,
     KeyPage, KeyReplay, KeyRun, KeyState, ReleaseKey, RenewKey,
@@ -248,7 +248,8 @@ impl Keys {
             ..ListQuery::default()
         };
         let reader = Arc::clone(&self.0.reader);
-        let page = self.0.context.tasks.blocking(move || full_page(&*reader, &query)).await;
+        let page =
+            self.0.context.tasks.blocking(move || crate::scans::full_page(&*reader, &query)).await;
         let page = page.ok_or(KeyError::Stopped)??;
         let mut keys: Vec<_> = page.lines.into_iter().map(view::line).collect();
         keys.retain(|key| key.scope.starts_with(&scope));

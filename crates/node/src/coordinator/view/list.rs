@@ -9,12 +9,12 @@ use handfast_core::{
     id::RunId,
     transaction::{Transaction, Voting},
 };
-use handfast_log::{ListQuery, LogError, LogReader, Position, scan::full_page};
+use handfast_log::{ListQuery, LogError, LogReader, Position};
 use handfast_runtime::now_ms;
 use handfast_wire as wire;
 
 use super::{Rejected, state, stuck, voting_state};
-use crate::{coordinator::runs::Runs, host::Partition};
+use crate::{coordinator::runs::Runs, host::Partition, scans::Scans};
 
 /// Most lines on a page, and the default.
 const LINES_MAX: usize = 500;
@@ -124,6 +124,7 @@ impl List {
     pub(in crate::coordinator) fn page(
         &self,
         reader: &dyn LogReader,
+        scans: &Scans,
         mut voting: Vec<(RunId, wire::TransactionLine)>,
     ) -> Result<wire::TransactionPage, LogError> {
         let has_more = voting.len() > self.limit;
@@ -142,7 +143,7 @@ impl List {
             Some(_) if is_full => last,
             Some(query) => {
                 let limit = self.limit - transactions.len();
-                let recorded = full_page(reader, &ListQuery { limit, ..query.clone() })?;
+                let recorded = scans.page(reader, &ListQuery { limit, ..query.clone() })?;
                 let lines = recorded.lines.into_iter();
                 transactions.extend(lines.map(|line| recorded_line(reader, line)));
                 recorded.next.map(|position| position.to_string())
