@@ -36,9 +36,14 @@ const SCAN: &str = "SELECT name, state, label, is_open, changed_at_ms, last_posi
         AND ($8 = '' OR substring(name FOR length($8)) = $8) \
     ORDER BY last_position + 0 DESC LIMIT $3";
 
-/// One row, because a row for each stream would take ten times the memory.
-const MARKS: &str = "SELECT array_agg(name), array_agg(mark) FROM ( \
-    SELECT name, mark FROM {s}.stream WHERE kind + 0 = $1 AND length(mark) > 0 LIMIT $2) AS marked";
+/// A page of marks in one row, because a row for each stream would take ten times the memory. Pages
+/// go by name, which a stream keeps when it changes between two of them.
+const MARKS: &str = "SELECT array_agg(name), array_agg(coalesce(mark, '')) FROM ( \
+    SELECT name, mark FROM {s}.stream WHERE kind = $1 AND name >= $2 \
+    ORDER BY name LIMIT $3) AS page";
+
+/// The streams in a page of marks.
+const MARKS_PAGE: u64 = 16_384;
 
 /// The streams of all logs, as the planner estimates them. A count would be a scan itself.
 const STREAMS: &str = "SELECT reltuples::bigint FROM pg_catalog.pg_class \
@@ -137,14 +142,20 @@ impl LogReader for Lists {
         if self.is_too_long()? {
             return Ok(false);
         }
-        let most = capped(SCAN_MAX + 1);
-        let rows = self.reader.read_settled(MARKS, &[arg(&self.kind), arg(&most)])?;
-        let column = |at| rows.first().and_then(|row| row.get::<_, Option<Vec<&[u8]>>>(at));
-        let [names, marks] = [0, 1].map(|at: usize| column(at).unwrap_or_default());
-        let text = String::from_utf8_lossy;
-        let mut all = names.iter().zip(marks);
-        let is_found = all.any(|(name, mark)| visit(&text(name), &text(mark)).is_break());
-        Ok(is_found || names.len() as u64 <= SCAN_MAX)
+        let (mut from, most, text) = (Vec::new(), capped(MARKS_PAGE), String::from_utf8_lossy);
+        for _ in 0..=SCAN_MAX / MARKS_PAGE {
+            let args = [arg(&self.kind), arg(&from), arg(&most)];
+            let rows = self.reader.read_settled(MARKS, &args)?;
+            let column = |at| rows.first().and_then(|row| row.get::<_, Option<Vec<&[u8]>>>(at));
+            let [names, marks] = [0, 1].map(|at: usize| column(at).unwrap_or_default());
+            let mut marked = names.iter().zip(marks).filter(|(_, mark)| !mark.is_empty());
+            let is_found = marked.any(|(name, mark)| visit(&text(name), &text(mark)).is_break());
+            let goes_on = !is_found && names.len() as u64 == MARKS_PAGE;
+            let Some(last) = names.iter().max().filter(|_| goes_on) else { return Ok(true) };
+            // The first name after it.
+            from = [last, &[0][..]].concat();
+        }
+        Ok(false)
     }
 
     fn count_open(&self, starts: &str) -> Result<BTreeMap<String, u64>, LogError> {

@@ -161,3 +161,20 @@ fn an_idle_log_does_not_grow() {
     assert_eq!(count(&bed.0, "SELECT count(*) FROM {s}.batch WHERE partition = 1"), 2);
     assert_eq!(log.aged(11 * hour, 20 * hour).unwrap(), 1);
 }
+
+#[test]
+fn each_mark_is_visited_once_across_pages() {
+    let bed = Bed::new();
+    let mut log = open(&bed.take());
+    log.append(&batch((0..17_000).map(|number| change(&format!("n{number}")))), 1).unwrap();
+    run(&bed.0, "UPDATE {s}.stream SET mark = nullif(name, 'n7')");
+    let mut seen = Vec::new();
+    let is_whole = log.reader().visit_marks(&mut |name, mark| {
+        assert_eq!(name, mark);
+        seen.push(name.to_owned());
+        std::ops::ControlFlow::Continue(())
+    });
+    assert!(is_whole.unwrap());
+    assert_eq!(seen.len(), 16_999);
+    assert_eq!(seen.iter().collect::<std::collections::BTreeSet<_>>().len(), 16_999);
+}
