@@ -474,3 +474,20 @@ fn add_waits_for_a_step_and_shows_its_output() {
     let args = ["tx", "add", "o-1", file.to_str().unwrap(), "--server", &url];
     assert_eq!(run(&args).0, 1);
 }
+
+#[test]
+fn a_stuck_undo_is_shown_as_it_is_sent() {
+    let show = |call: Value| {
+        let mut whole = running();
+        whole["state"] = json!("aborting");
+        whole["branches"][1]["calls"] = json!([call]);
+        let (url, _asked) = node_says(vec![(200, whole)]);
+        run(&["tx", "show", "o-1", "--server", &url]).1
+    };
+    let mut call = json!({ "verb": "undo", "call": "POST /free", "body": "{{input.item}}" });
+    holds(&show(call.clone()), &["shown only to the role `operate`.\n", "edit o-1 pay --undo '"]);
+    call["sent"] = json!({ "call": "POST /free", "body": "7", "idempotency_key": "k" });
+    let out = show(call);
+    holds(&out, &["  It calls: undo POST /free 7\n"]);
+    assert!(!out.contains("`operate`"), "{out}");
+}

@@ -2,7 +2,9 @@
 
 use std::fmt::Write as _;
 
-use handfast_client::wire::{BranchKind, BranchState, BranchView, Decide, State, Transaction};
+use handfast_client::wire::{
+    BranchKind, BranchState, BranchView, CallView, Decide, State, Transaction,
+};
 
 use super::{against, call_lines, clean, is_rerun, soon, waiting, was};
 use crate::output::relative;
@@ -156,6 +158,14 @@ fn last_answer(b: &BranchView) -> String {
     }
 }
 
+/// A call with its values, if the node has told them.
+fn as_sent(view: &CallView) -> Option<String> {
+    let sent = view.sent.as_ref()?;
+    let head = CallView { call: sent.call.clone(), body: None, ..view.clone() };
+    let head = call_lines(&[head]).next()?;
+    Some(sent.body.as_ref().map_or(head.clone(), |body| format!("{head} {body}")))
+}
+
 /// That a branch is stuck, with its last answer and its calls.
 fn why_stuck(b: &BranchView, now_ms: u64) -> String {
     let mut text = format!("  Branch {} is STUCK and waits for a person", b.name);
@@ -164,10 +174,27 @@ fn why_stuck(b: &BranchView, now_ms: u64) -> String {
     }
     text.push_str(".\n");
     text.push_str(&last_answer(b));
-    for call in call_lines(&b.calls) {
-        let _ = writeln!(text, "  It calls: {}", clean(&call));
+    let mut is_hidden = false;
+    for (view, stored) in b.calls.iter().zip(call_lines(&b.calls)) {
+        is_hidden |= view.sent.is_none() && view.missing.is_none() && stored.contains("{{");
+        let _ = writeln!(text, "  It calls: {}", clean(&as_sent(view).unwrap_or(stored)));
+    }
+    if is_hidden {
+        text.push_str("  The values of {{…}} are shown only to the role `operate`.\n");
     }
     text
+}
+
+/// What an edit of a step is for, and its flags. After the decision only an undo can be stuck, but
+/// an edit replaces all calls.
+fn new_calls(is_decided: bool) -> (&'static str, &'static str) {
+    match is_decided {
+        true => (
+            "call another undo (give do as it was)",
+            "--undo 'DELETE /…' --undo-body '…' --do '…' --body '…'",
+        ),
+        false => ("call something else", "--do 'POST /…' --body '…' --undo 'DELETE /…'"),
+    }
 }
 
 /// A stuck branch, and the commands that apply, ready to copy.
@@ -186,8 +213,8 @@ fn stuck_branch(t: &Transaction, b: &BranchView, now_ms: u64) -> String {
     }
     match b.kind {
         BranchKind::Step => {
-            let calls = "--do 'POST /…' --body '…' --undo 'DELETE /…'";
-            word("call something else", format!("edit {gid} {name} {calls} --reason '…'"));
+            let (when, calls) = new_calls(is_decided);
+            word(when, format!("edit {gid} {name} {calls} --reason '…'"));
             let (undone, done) = match is_decided {
                 true if is_known_done(t, b) => ("it is undone there", "it should stay done"),
                 true => ("it is not done there", "it is done there, and should stay done"),
