@@ -19,9 +19,9 @@ pub mod tasks;
 
 pub mod context;
 mod hold;
-mod scans;
 pub mod host;
 pub mod peers;
+mod scans;
 mod standalone;
 
 pub mod events;
