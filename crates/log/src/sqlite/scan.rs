@@ -18,10 +18,11 @@ pub(super) fn page(connection: &Connection, query: &ListQuery) -> rusqlite::Resu
     }
     // Sorting all that fit is slow if most do. The streams that began last are nearly the page, so
     // no line of it is older than the oldest of them.
-    let mut lines = select(connection, query, "stream WHERE", "id")?;
+    let source = if query.open_only { "stream WHERE open = 1 AND" } else { "stream WHERE" };
+    let mut lines = select(connection, query, source, "id")?;
     let oldest = lines.iter().map(|line| line.last_position).min();
     if let Some(oldest) = oldest.filter(|_| lines.len() >= query.limit) {
-        let newer = format!("stream WHERE last_position >= {oldest} AND");
+        let newer = format!("{source} last_position >= {oldest} AND");
         lines = select(connection, query, &newer, "last_position")?;
     }
     lines.sort_unstable_by_key(|line| std::cmp::Reverse(line.last_position));
