@@ -93,10 +93,14 @@ async fn calls_are_shown_without_what_their_headers_say() {
     let done = world.post("/v1/transactions", body).await;
     assert_eq!(done.status.as_u16(), 200, "{}", done.body);
     let shown = world.get("/v1/transactions/s1").await.body;
+    let key = |verb: &str| format!("{}/{verb}", shown["branches"][1]["id"].as_str().unwrap());
     let calls = json!([
         { "verb": "do", "call": "POST /pay/{{book.id}}", "headers": ["x-key"],
-          "body": { "card": "{{book.id}}" } },
-        { "verb": "undo", "call": "DELETE /pay" },
+          "body": { "card": "{{book.id}}" },
+          "sent": { "call": "POST /pay/7", "body": r#"{"card":7}"#,
+            "idempotency_key": key("do") } },
+        { "verb": "undo", "call": "DELETE /pay",
+          "sent": { "call": "DELETE /pay", "idempotency_key": key("undo") } },
     ]);
     assert_eq!(shown["branches"][1]["calls"], calls, "{shown}");
     assert!(!shown.to_string().contains("a-secret"), "{shown}");
