@@ -33,6 +33,8 @@ pub struct Services {
 pub struct Filled {
     /// The number of open transactions.
     pub open: usize,
+    /// The number of committed ones.
+    pub finished: usize,
     /// The oldest run of `refund`, as it is shown.
     pub old: Value,
 }
@@ -87,7 +89,8 @@ pub async fn all(port: u16, services: &Services, args: &Args) -> Result<Filled> 
     })
     .await?;
     let old = Connection::open(port).await?.get("/v1/transactions/old-0").await?;
-    Ok(Filled { open: args.console_open, old: serde_json::from_slice(&old)? })
+    let (open, finished) = (args.console_open, 1 + RARE + finished);
+    Ok(Filled { open, finished, old: serde_json::from_slice(&old)? })
 }
 
 /// Locks, keys and streams, all named `name-<number>`.

@@ -49,13 +49,14 @@ fn lists(open: usize) -> Vec<Check> {
     ]
 }
 
-fn others(Filled { open, old }: &Filled) -> Vec<Check> {
+fn others(Filled { open, finished, old }: &Filled) -> Vec<Check> {
     let search = |what, text: Option<&str>, gid: &str| {
         check(what, &format!("search?q={}", text.unwrap_or_default()), "/found/0/name", gid)
     };
     let body = "/branches/0/calls/0/sent/body";
     vec![
-        check("overview", "overview", "/counts/running", *open),
+        // The running ones are retried during the count, which may count some twice or not at all.
+        check("overview", "overview", "/counts/committed", *finished),
         check("counts of a saga, open", "sagas/wait/runs", "/versions/0/open", *open),
         check("counts of a saga, finished", "sagas/order/runs", "/versions/0/open", 0),
         check("one transaction", "transactions/old-0", body, r#"{"item":"sofa"}"#),
