@@ -49,6 +49,11 @@ const MARKS_PAGE: u64 = 16_384;
 const STREAMS: &str = "SELECT reltuples::bigint FROM pg_catalog.pg_class \
     WHERE oid = '{s}.stream'::regclass";
 
+/// The names or the marks in a page of [`MARKS`].
+fn column(page: &[Row], at: usize) -> Vec<&[u8]> {
+    page.first().and_then(|row| row.get::<_, Option<Vec<&[u8]>>>(at)).unwrap_or_default()
+}
+
 pub(super) struct Lists {
     reader: Reader,
     kind: i16,
@@ -65,6 +70,24 @@ impl Lists {
     fn is_too_long(&self) -> Result<bool, LogError> {
         let rows = self.reader.read(STREAMS, &[])?;
         Ok(rows.first().is_none_or(|row| row.get::<_, i64>(0) > capped(SCAN_MAX)))
+    }
+
+    /// Gives pages of names and marks to `take` while it wants more. Returns whether it got all.
+    fn read_marks(&self, take: impl Fn(Vec<Row>) -> bool) -> Result<bool, LogError> {
+        let (mut from, most) = (Vec::new(), capped(MARKS_PAGE));
+        for _ in 0..=SCAN_MAX / MARKS_PAGE {
+            let args = [arg(&self.kind), arg(&from), arg(&most)];
+            let page = self.reader.read_settled(MARKS, &args)?;
+            let names = column(&page, 0);
+            let last = names.iter().max().filter(|_| names.len() as u64 == MARKS_PAGE);
+            // The first name after it.
+            let next = last.map(|last| [last, &[0][..]].concat());
+            match (take(page), next) {
+                (true, Some(next)) => from = next,
+                (is_taken, _) => return Ok(is_taken),
+            }
+        }
+        Ok(false)
     }
 
     fn line(&self, row: &Row) -> Result<Line, LogError> {
@@ -142,20 +165,19 @@ impl LogReader for Lists {
         if self.is_too_long()? {
             return Ok(false);
         }
-        let (mut from, most, text) = (Vec::new(), capped(MARKS_PAGE), String::from_utf8_lossy);
-        for _ in 0..=SCAN_MAX / MARKS_PAGE {
-            let args = [arg(&self.kind), arg(&from), arg(&most)];
-            let rows = self.reader.read_settled(MARKS, &args)?;
-            let column = |at| rows.first().and_then(|row| row.get::<_, Option<Vec<&[u8]>>>(at));
-            let [names, marks] = [0, 1].map(|at: usize| column(at).unwrap_or_default());
-            let mut marked = names.iter().zip(marks).filter(|(_, mark)| !mark.is_empty());
-            let is_found = marked.any(|(name, mark)| visit(&text(name), &text(mark)).is_break());
-            let goes_on = !is_found && names.len() as u64 == MARKS_PAGE;
-            let Some(last) = names.iter().max().filter(|_| goes_on) else { return Ok(true) };
-            // The first name after it.
-            from = [last, &[0][..]].concat();
-        }
-        Ok(false)
+        // The server reads the next page while this one is visited.
+        std::thread::scope(|scope| {
+            let (to_visit, pages) = std::sync::mpsc::sync_channel(1);
+            let reading = scope.spawn(move || self.read_marks(|page| to_visit.send(page).is_ok()));
+            let is_found = pages.into_iter().any(|page| {
+                let text = String::from_utf8_lossy;
+                let all = column(&page, 0).into_iter().zip(column(&page, 1));
+                let mut marked = all.filter(|(_, mark)| !mark.is_empty());
+                marked.any(|(name, mark)| visit(&text(name), &text(mark)).is_break())
+            });
+            let is_whole = reading.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+            if is_found { Ok(true) } else { is_whole }
+        })
     }
 
     fn count_open(&self, starts: &str) -> Result<BTreeMap<String, u64>, LogError> {
