@@ -15,6 +15,8 @@
 //! | is a confirm after a cancel, or the reverse | [`Settled::Contradicted`] |
 //! | fails, or is rolled back | nothing is recorded; the next attempt starts again |
 //!
+//! A service that answers 202 and replies later begins with [`accept`].
+//!
 //! For two-phase messages, [`mark`] writes such a row in the local transaction that belongs to the
 //! message. [`ask`] answers Handfast's question whether that transaction has committed.
 //!
@@ -51,6 +53,7 @@ pub(crate) mod axum;
 #[cfg(feature = "barrier-rusqlite")]
 pub mod blocking;
 pub(crate) mod call;
+mod later;
 mod record;
 mod schema;
 #[allow(dead_code, reason = "each driver uses some of them")]
@@ -69,6 +72,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use self::record::Meeting;
 pub use self::{
     call::{BadCall, Call, CallKind, LOCAL},
+    later::{Accepted, accept},
     record::Row,
     schema::{Dialect, schema},
 };
@@ -336,7 +340,7 @@ pub async fn ask<T: Transaction>(call: &Call, tx: &mut T) -> Result<Settled, Err
 ///
 /// After that, a late call counts as the first one: a do runs, and an undo finds nothing to undo.
 /// So `older_than` must be longer than any call can be on its way, and longer than a transaction
-/// may be stuck.
+/// may wait and then be stuck. A run can wait for 366 days before it undoes a step.
 ///
 /// # Errors
 /// The database reported an error. Nothing is deleted then.

@@ -19,6 +19,8 @@ pub(crate) const TRANSACTION_TIMEOUT_MS: u64 = 5_000;
 const LOCK_WAIT_MS: u64 = 5_000;
 /// The default time limit for all attempts of a step.
 const STEP_WITHIN_MS: u64 = 30_000;
+/// The node answers at once if a run waits for longer than this.
+const SHORT_WAIT_MS: u64 = 5_000;
 
 /// A client of a node. It is cheap to clone; clones share their connections.
 #[derive(Clone)]
@@ -160,6 +162,7 @@ impl Handfast {
             ("saga", filter.saga.as_deref()),
             ("prefix", filter.prefix.as_deref()),
             ("error", filter.error.as_deref()),
+            ("waiting", filter.waiting.map(|waiting| if waiting { "true" } else { "false" })),
             ("limit", limit.as_deref()),
             ("after", filter.after.as_deref()),
         ]);
@@ -262,8 +265,13 @@ fn until_decided(begin: &BeginTransaction) -> Duration {
     locks + begin.deadline_ms.map_or(all, |most| all.min(Duration::from_millis(most)))
 }
 
-/// The maximum time until the branch is done or given up; zero if it is not a step.
+/// The maximum time for which the node holds back its answer because of this branch; zero if it is
+/// not a step.
 pub(crate) fn step_time(branch: &wire::Branch) -> Duration {
-    let most = branch.retry.and_then(|retry| retry.within_ms).unwrap_or(STEP_WITHIN_MS);
+    let calls = branch.retry.and_then(|retry| retry.within_ms).unwrap_or(STEP_WITHIN_MS);
+    let most = match branch.wait {
+        true => SHORT_WAIT_MS,
+        false => calls.saturating_add(branch.reply_within_ms.unwrap_or(0)),
+    };
     Duration::from_millis(if branch.kind == Some(wire::BranchKind::Step) { most } else { 0 })
 }

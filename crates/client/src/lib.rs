@@ -70,6 +70,7 @@ pub mod testing;
 mod transaction;
 #[cfg(any(feature = "idempotency-redis", feature = "locks-etcd", feature = "locks-redis"))]
 mod undo;
+mod waiting;
 
 pub use backup::Backup;
 pub use block::Ran;

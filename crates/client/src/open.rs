@@ -80,10 +80,16 @@ impl Open {
         &self.gid
     }
 
-    /// Does a step at a service now. Await it to get its output. Before that, set how it is undone
+    /// Does a step now. Await it to get its output. Before that, set how it is undone
     /// with [`undo`](Adding::undo).
     pub fn step(&self, branch: &str, resource: &str, act: impl Into<Call>) -> Adding<'_> {
         self.add(Branch::step(branch, resource, act))
+    }
+
+    /// Waits now, at most until the transaction's deadline. Say what for with
+    /// [`delay`](Adding::delay), [`until`](Adding::until) or [`signal`](Adding::signal).
+    pub fn wait(&self, branch: &str) -> Adding<'_> {
+        self.add(Branch::wait(branch))
     }
 
     /// Adds a reservation at a service. It is made when you call [`commit`](Self::commit).
@@ -190,7 +196,8 @@ impl Adding<'_> {
     async fn done(self) -> Result<Value, NotDone> {
         let Self { open: Open { handfast, gid, .. }, branch } = self;
         let within = crate::client::step_time(&branch);
-        let mut backoff = Backoff::polling().within(within.saturating_add(handfast.link.timeout));
+        let patience = within.saturating_add(handfast.link.timeout);
+        let mut backoff = Backoff::polling().within(patience);
         let path = format!("/v1/transactions/{}/branches", escape(gid));
         let body = Some(json(&branch));
         let call = handfast.link.call_within(Method::POST, path, body, within).await;
@@ -203,7 +210,13 @@ impl Adding<'_> {
                 break;
             }
             match handfast.outcome(gid).await {
-                Ok(outcome) => seen = outcome,
+                Ok(outcome) => {
+                    // The transaction's deadline ends a wait, so only a silent node ends this one.
+                    if outcome.transaction().is_some_and(|t| !t.waiting.is_empty()) {
+                        backoff = backoff.within(patience);
+                    }
+                    seen = outcome;
+                }
                 // The node may have received the branch before it became unreachable.
                 Err(Error::Unreachable { .. } | Error::NoAnswer { .. } | Error::Busy(_)) => {}
                 Err(_) => break,
@@ -241,6 +254,7 @@ fn output(transaction: &wire::Transaction, branch: &Branch) -> Option<Value> {
     let view = named(&branch.name)?;
     let prepares = |name: &String| named(name).is_some_and(|v| v.kind == BranchKind::Prepare);
     let is_now = branch.kind == Some(BranchKind::Step) && !view.after.iter().any(prepares);
-    let done = matches!(view.state, BranchState::Done | BranchState::Resolved);
+    let done =
+        matches!(view.state, BranchState::Done | BranchState::Resolved) || view.skipped.is_some();
     (done || !is_now).then(|| put_out(view))
 }

@@ -55,6 +55,16 @@ impl Unknown {
     pub fn is_held(&self) -> bool {
         self.transaction.as_ref().is_some_and(|t| t.state == State::Held)
     }
+
+    /// True if the node has answered, and goes on with the transaction.
+    pub fn is_running(&self) -> bool {
+        self.transaction.is_some()
+    }
+
+    /// The signals, times and replies for which the transaction waited when the node answered.
+    pub fn waiting(&self) -> &[wire::Waiting] {
+        self.transaction.as_ref().map_or(&[], |transaction| &transaction.waiting)
+    }
 }
 
 impl Outcome {
@@ -146,7 +156,7 @@ pub(crate) fn put_out(branch: &BranchView) -> serde_json::Value {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The address, token or CA file given to the client cannot be used. Nothing was sent.
+    /// The address, token, CA file or a value given to the client cannot be used. Nothing was sent.
     #[error("failed to set up the client: {0}")]
     Setup(String),
     /// The request is wrong, or is not possible in the current state. Nothing has happened.
@@ -213,6 +223,11 @@ impl Error {
             | Self::NotHandfast { .. }
             | Self::SystemRefused { .. } => None,
         }
+    }
+
+    /// Whether a run no longer waits for this signal or reply, or a delivery may have left.
+    pub fn is_too_late(&self) -> bool {
+        self.problem().is_some_and(|problem| problem.code == "too_late")
     }
 
     pub(crate) fn of(problem: Problem, status: u16) -> Self {

@@ -7,7 +7,7 @@ use hyper::Method;
 use crate::{
     Error, Handfast, Outcome,
     link::{escape, json},
-    wire::{RunSaga, Saga, SagaDefinition, SagaLine, SagaRuns},
+    wire::{RunSaga, Saga, SagaDefinition, SagaLine, SagaRuns, Wait},
 };
 
 /// The sagas that a node keeps.
@@ -82,5 +82,13 @@ impl Sagas {
         let link = &self.handfast.link;
         let call = link.call_within(Method::POST, path, Some(json(&run)), patience).await;
         self.handfast.outcome_of(&gid, call)
+    }
+
+    /// Starts a saga without waiting for it, as [`Transaction::start`](crate::Transaction::start).
+    ///
+    /// # Errors
+    /// The transaction did not start, so nothing of it can happen.
+    pub async fn start(&self, name: &str, run: &RunSaga) -> Result<Outcome, Error> {
+        self.run(name, &RunSaga { wait: Some(Wait::None), ..run.clone() }, Duration::ZERO).await
     }
 }

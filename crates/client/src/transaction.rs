@@ -61,10 +61,16 @@ impl Transaction {
         self
     }
 
-    /// Adds a step at a service. It is done before the decision, and undone if the transaction
-    /// aborts. Set how it is undone with [`undo`](Self::undo).
+    /// Adds a step: a call to a service, or [`Call::sql`] at a database. It is done before the
+    /// decision, and undone if the transaction aborts. Set how with [`undo`](Self::undo).
     pub fn step(self, branch: &str, resource: &str, act: impl Into<Call>) -> Self {
         self.with(Branch::step(branch, resource, act))
+    }
+
+    /// Adds a wait. Say what for with [`delay`](Self::delay), [`until`](Self::until) or
+    /// [`signal`](Self::signal).
+    pub fn wait(self, branch: &str) -> Self {
+        self.with(Branch::wait(branch))
     }
 
     /// Adds a reservation at a service. It is tried before the decision, then confirmed or
@@ -173,6 +179,15 @@ impl Transaction {
     /// The transaction did not start, so nothing of it can happen.
     pub async fn run(self) -> Result<Outcome, Error> {
         self.handfast.begin(&self.begin).await
+    }
+
+    /// As [`run`](Self::run), but returns as soon as the node has the transaction. The outcome is
+    /// then unknown and [running](crate::Unknown::is_running); [`Handfast::wait`] gives it later.
+    ///
+    /// # Errors
+    /// The transaction did not start, so nothing of it can happen.
+    pub async fn start(self) -> Result<Outcome, Error> {
+        self.no_wait().run().await
     }
 
     /// Opens the transaction. Its steps are done now. More branches can be added until

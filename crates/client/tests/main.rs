@@ -21,3 +21,4 @@ mod signature;
 mod sql_pages;
 mod template;
 mod testing;
+mod waiting;

@@ -6,7 +6,7 @@ use axum_core::{
 };
 use hyper::http::request::Parts;
 
-use super::{BadCall, Call, Settled};
+use super::{Accepted, BadCall, Call, Settled};
 use crate::wire::axum::{problem, response};
 
 impl<S: Sync> FromRequestParts<S> for Call {
@@ -39,5 +39,15 @@ impl IntoResponse for Settled {
             ),
         };
         problem(status, code, title, detail, "")
+    }
+}
+
+/// The status is [`Accepted::status`].
+impl IntoResponse for Accepted {
+    fn into_response(self) -> Response {
+        match self {
+            Self::Later => response(202, "application/json", Vec::new()),
+            Self::Settled(settled) => settled.into_response(),
+        }
     }
 }

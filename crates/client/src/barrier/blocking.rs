@@ -13,7 +13,9 @@ use std::{
 
 use rusqlite::params;
 
-use super::{Call, Connection, Error, PRUNE_MAX, Row, Settled, Transaction, Verdict, sql::SQLITE};
+use super::{
+    Accepted, Call, Connection, Error, PRUNE_MAX, Row, Settled, Transaction, Verdict, sql::SQLITE,
+};
 
 /// [`barrier::run`](super::run) as a blocking function.
 ///
@@ -26,6 +28,18 @@ pub fn run<E: From<Error>>(
     work: impl FnOnce(&rusqlite::Connection) -> Result<Verdict, E>,
 ) -> Result<Settled, E> {
     ready(super::run(call, tx, async |db: &rusqlite::Connection| work(db)))
+}
+
+/// [`barrier::accept`](super::accept) as a blocking function.
+///
+/// # Errors
+/// As [`run`].
+pub fn accept<E: From<Error>>(
+    call: &Call,
+    tx: &mut rusqlite::Transaction<'_>,
+    store: impl FnOnce(&rusqlite::Connection) -> Result<(), E>,
+) -> Result<Accepted, E> {
+    ready(super::accept(call, tx, async |db: &rusqlite::Connection| store(db)))
 }
 
 /// [`barrier::mark`](super::mark) as a blocking function.

@@ -4,6 +4,7 @@ pub use handfast_wire::header::BadCall;
 pub(crate) use handfast_wire::header::one;
 use handfast_wire::header::unquoted;
 use hyper::HeaderMap;
+use serde::{Deserialize, Serialize};
 
 /// The maximum length of a gid or branch, in bytes.
 const NAME_BYTES_MAX: usize = 64;
@@ -18,8 +19,9 @@ pub(crate) const CALL: &str = "handfast-call";
 pub(crate) const ATTEMPT: &str = "handfast-attempt";
 const KEY: &str = "idempotency-key";
 
-/// One call of a branch. With the feature `barrier-axum`, it is an extractor.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// One call of a branch. With the feature `barrier-axum`, it is an extractor. Serialize it to
+/// store it with a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Call {
     gid: String,
     branch: String,
@@ -29,7 +31,8 @@ pub struct Call {
 }
 
 /// The kind of a call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum CallKind {
     /// A step.
     Do,

@@ -108,7 +108,8 @@ impl fmt::Display for Dirt {
 /// `call` sends a call to its service, as [`Services::call`](super::Services::call) does. It can
 /// also be a function of the test itself. `snapshot` returns the state that the saga changes;
 /// nothing else may change it during the test. Databases and deliveries are not called. A step
-/// without an undo is reported, unless it is the last.
+/// without an undo is reported, unless it is the last. Waits and conditions are left out, and the
+/// test ends at the point of no return.
 ///
 /// If a branch has `absent_is_undone`, a 404 to its undo counts as a node counts it: as success if
 /// the do was answered. Without that answer the do may still arrive, so a node would repeat the
@@ -122,7 +123,7 @@ where
     S: AsyncFn() -> T,
     T: PartialEq + fmt::Debug,
 {
-    let branches = in_order(saga)?;
+    let mut branches = in_order(saga)?;
     let mut report = Report::default();
     // Nothing can fail after a last step, so it needs no undo. Branches that prepare come after all
     // steps, and `after` may let others run beside it.
@@ -131,10 +132,9 @@ where
         let all_before = others.clone().all(|other| other.after.is_none() && !prepares(other));
         named(branch, kinds(branch)[1]).is_none() && all_before && branch.after.is_none()
     };
-    let (branches, last) = match branches.split_last() {
-        Some((last, before)) if is_last(last) => (before, Some(*last)),
-        _ => (&branches[..], None),
-    };
+    let last = branches.pop_if(|last| last.no_return || is_last(last)).filter(is_at_service);
+    branches.retain(is_at_service);
+    let branches = &branches[..];
     if let Some(last) = last {
         let (run, failure) = (Run::new(&call, &saga.input), "nothing failed".into());
         let mut unwinding = Unwinding { run, snapshot: &snapshot, failure, found: Vec::new() };
@@ -280,7 +280,7 @@ where
 fn in_order(saga: &BeginTransaction) -> Result<Vec<&Branch>, Unfit> {
     let is_called = |branch: &&Branch| is_step(branch) || branch.attempt.is_some();
     let called: Vec<&Branch> = saga.branches.iter().filter(is_called).collect();
-    if let Some(why) = called.iter().find_map(|branch| unfit(branch)) {
+    if let Some(why) = called.iter().copied().filter(is_at_service).find_map(unfit) {
         return Err(Unfit(why));
     }
     let mut names = called.iter().flat_map(|branch| branch.after.iter().flatten());
@@ -296,10 +296,17 @@ fn in_order(saga: &BeginTransaction) -> Result<Vec<&Branch>, Unfit> {
         let next = next.ok_or_else(|| Unfit("its steps wait for each other".into()))?;
         order.push(called[waiting.remove(next)]);
     }
-    match order.is_empty() {
-        true => Err(Unfit("it has no step and no reservation".into())),
-        false => Ok(order),
+    if let Some(at) = order.iter().position(|branch| branch.no_return) {
+        order.truncate(at + 1);
     }
+    match order.iter().any(is_at_service) {
+        true => Ok(order),
+        false => Err(Unfit("it has no step and no reservation".into())),
+    }
+}
+
+fn is_at_service(branch: &&Branch) -> bool {
+    !branch.wait && branch.statements().next().is_none()
 }
 
 fn comes_after(called: &[&Branch], at: usize, other: usize) -> bool {
