@@ -260,7 +260,8 @@ pub(crate) enum Claim {
 
 /// Locks the row of a call, and decides whether its work runs.
 pub(crate) async fn claim<T: Transaction>(call: &Call, tx: &mut T) -> Result<Claim, Error> {
-    let mut row = tx.claim(call, now_ms()).await?;
+    // The row ages only from the end of the run's waits, because an undo may need it then.
+    let mut row = tx.claim(call, now_ms().saturating_add(call.keep_ms)).await?;
     match row.meet(call.kind())? {
         Meeting::Known(settled) => Ok(Claim::Settled(settled)),
         Meeting::New(settled) => {
@@ -340,7 +341,8 @@ pub async fn ask<T: Transaction>(call: &Call, tx: &mut T) -> Result<Settled, Err
 ///
 /// After that, a late call counts as the first one: a do runs, and an undo finds nothing to undo.
 /// So `older_than` must be longer than any call can be on its way, and longer than a transaction
-/// may wait and then be stuck. A run can wait for 366 days before it undoes a step.
+/// may be stuck. The time that a run may wait does not count: Handfast sends it with the call, and
+/// the row is kept that much longer.
 ///
 /// # Errors
 /// The database reported an error. Nothing is deleted then.

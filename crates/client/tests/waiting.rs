@@ -63,9 +63,13 @@ impl Service {
         accepted.unwrap()
     }
 
-    /// Whether the work ran.
     fn work(&mut self, kind: CallKind) -> bool {
-        let stored = serde_json::to_string(&call(kind)).unwrap();
+        self.work_on(&call(kind))
+    }
+
+    /// Whether the work ran.
+    fn work_on(&mut self, call: &Call) -> bool {
+        let stored = serde_json::to_string(call).unwrap();
         let (mut tx, mut ran) = (self.0.transaction().unwrap(), false);
         blocking::run(&serde_json::from_str(&stored).unwrap(), &mut tx, |_| {
             ran = true;
@@ -92,14 +96,24 @@ fn accepted_work_runs_once_and_not_after_its_undo() {
 }
 
 #[test]
-fn an_undo_a_year_later_works_only_if_its_row_is_kept() {
-    for (kept_days, is_undone) in [(400, true), (30, false)] {
+fn the_row_of_a_run_that_waits_for_a_year_is_not_pruned_before_its_undo() {
+    for (keep_days, is_undone) in [(365, true), (300, false)] {
+        let keep = (keep_days * DAY).as_millis().to_string();
+        let headers = [
+            ("handfast-transaction", "g"),
+            ("handfast-branch", "b"),
+            ("handfast-call", "do"),
+            ("handfast-attempt", "1"),
+            ("idempotency-key", "k"),
+            ("handfast-keep-ms", &keep),
+        ];
+        let headers = headers.map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
         let mut service = Service::new();
-        assert!(service.work(CallKind::Do));
+        assert!(service.work_on(&Call::from_headers(&headers.into_iter().collect()).unwrap()));
         let age = "UPDATE handfast_barrier SET seen_ms = seen_ms - 366 * 86400000";
         let mut tx = service.0.transaction().unwrap();
         tx.execute_batch(age).unwrap();
-        blocking::prune(&mut tx, kept_days * DAY).unwrap();
+        blocking::prune(&mut tx, 30 * DAY).unwrap();
         tx.commit().unwrap();
         assert_eq!(service.work(CallKind::Undo), is_undone);
     }

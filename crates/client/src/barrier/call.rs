@@ -17,6 +17,9 @@ pub(crate) const TRANSACTION: &str = "handfast-transaction";
 pub(crate) const BRANCH: &str = "handfast-branch";
 pub(crate) const CALL: &str = "handfast-call";
 pub(crate) const ATTEMPT: &str = "handfast-attempt";
+const KEEP: &str = "handfast-keep-ms";
+/// A hundred years. No run waits for longer.
+const KEEP_MS_MAX: u64 = 36_600 * 86_400_000;
 const KEY: &str = "idempotency-key";
 
 /// One call of a branch. With the feature `barrier-axum`, it is an extractor. Serialize it to
@@ -28,6 +31,9 @@ pub struct Call {
     kind: CallKind,
     attempt: u32,
     key: String,
+    /// How long the run may wait before the branch gets its next call.
+    #[serde(default)]
+    pub(super) keep_ms: i64,
 }
 
 /// The kind of a call.
@@ -58,7 +64,7 @@ impl Call {
         let branch = kind.concerns(branch);
         let key = format!("{gid}/{branch}/{}", kind.name());
         let (gid, branch) = (name(TRANSACTION, gid)?, name(BRANCH, branch)?);
-        Ok(Self { gid, branch, kind, attempt: 1, key })
+        Ok(Self { gid, branch, kind, attempt: 1, key, keep_ms: 0 })
     }
 
     /// A call that stands for a request with an idempotency key. No call of Handfast has a `/` in
@@ -67,7 +73,7 @@ impl Call {
     pub(crate) fn of_request(key: &str, digest: String) -> Result<Self, BadCall> {
         let key = fitting(Some(key.into()))?;
         let gid = format!("/{key}").chars().take(NAME_BYTES_MAX).collect();
-        Ok(Self { gid, branch: digest, kind: CallKind::Do, attempt: 1, key })
+        Ok(Self { gid, branch: digest, kind: CallKind::Do, attempt: 1, key, keep_ms: 0 })
     }
 
     /// Reads the call from the headers of a request by Handfast.
@@ -83,7 +89,7 @@ impl Call {
         let must = "a number from 1 to 4294967295";
         let attempt = attempt.ok_or(BadCall::Invalid { name: ATTEMPT, must })?;
         let key = idempotency_key(headers)?;
-        Ok(Self { gid, branch, kind, attempt, key })
+        Ok(Self { gid, branch, kind, attempt, key, keep_ms: keep_ms(headers)? })
     }
 
     /// The gid of the transaction.
@@ -148,6 +154,15 @@ pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<String, BadCall> {
         "." | ".." => Err(BadCall::Invalid { name: KEY, must: "something other than . and .." }),
         _ => Ok(key),
     }
+}
+
+fn keep_ms(headers: &HeaderMap) -> Result<i64, BadCall> {
+    if !headers.contains_key(KEEP) {
+        return Ok(0);
+    }
+    let ms = one(headers, KEEP)?.parse::<u64>().ok();
+    let ms = ms.and_then(|ms| ms.min(KEEP_MS_MAX).try_into().ok());
+    ms.ok_or(BadCall::Invalid { name: KEEP, must: "a number of milliseconds" })
 }
 
 fn name(header: &'static str, text: &str) -> Result<String, BadCall> {
