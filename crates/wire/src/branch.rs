@@ -1,6 +1,8 @@
 //! Methods that describe one branch. They are the same for a branch on its own, and in the client
 //! for the last branch of a transaction and for a branch that is added to an open one.
 
+pub(crate) mod fields;
+
 use serde_json::Value;
 
 use crate::{Branch, BranchKind, Call, Message, NewEvent, RawJson, Statement};
@@ -55,6 +57,28 @@ impl Branch {
     /// transaction commits.
     pub fn events(name: &str, events: Vec<NewEvent>) -> Self {
         Self { events: Some(events), ..Self::new(name, EVENTS, BranchKind::Prepare) }
+    }
+
+    /// A wait before the decision. Say what for with [`delay`](Self::delay),
+    /// [`until`](Self::until) or [`signal`](Self::signal). With only [`require`](Self::require), it
+    /// is a check.
+    pub fn wait(name: &str) -> Self {
+        Self { wait: true, ..Self::new(name, "", BranchKind::Step) }
+    }
+
+    /// The statements of the branch: those that it prepares, and those of `do` and `undo`, each
+    /// with its field.
+    pub fn statements(&self) -> impl Iterator<Item = (&'static str, &Statement)> {
+        let [act, undo] = [&self.act, &self.undo].map(|call| call.as_ref()?.sql.as_ref());
+        [("sql", self.sql.as_ref()), ("do", act), ("undo", undo)]
+            .into_iter()
+            .flat_map(|(field, sql)| sql.into_iter().flatten().map(move |one| (field, one)))
+    }
+
+    /// The last statement that the branch prepares or does.
+    #[doc(hidden)]
+    pub fn last_statement(&mut self) -> Option<&mut Statement> {
+        self.sql.as_mut().or(self.act.as_mut().and_then(|call| call.sql.as_mut()))?.last_mut()
     }
 
     fn last_branch(&mut self) -> Option<&mut Self> {
@@ -132,9 +156,9 @@ macro_rules! branch_methods {
             }
 
             /// The number of rows that the last statement must affect or return. Otherwise the
-            /// transaction aborts.
+            /// transaction aborts. In a step, this is the last statement of `do`.
             pub fn expect_rows(mut self, rows: u64) -> Self {
-                let last = self.last_branch().and_then(|branch| branch.sql.as_mut()?.last_mut());
+                let last = self.last_branch().and_then($crate::Branch::last_statement);
                 if let Some(statement) = last {
                     statement.2.rows = Some(rows);
                 }
@@ -180,6 +204,82 @@ macro_rules! branch_methods {
             pub fn isolation(mut self, isolation: $crate::Isolation) -> Self {
                 if let Some(branch) = self.last_branch() {
                     branch.isolation = Some(isolation);
+                }
+                self
+            }
+
+            /// Skips the branch if this expression in CEL is false when its turn comes.
+            pub fn only_if(mut self, expression: &str) -> Self {
+                if let Some(branch) = self.last_branch() {
+                    branch.only_if = Some(expression.into());
+                }
+                self
+            }
+
+            /// Aborts the transaction (`require_failed`) unless this is true when the branch's turn
+            /// comes: an expression in CEL, or a pair of an expression and the reason.
+            pub fn require(mut self, require: impl Into<$crate::Require>) -> Self {
+                if let Some(branch) = self.last_branch() {
+                    branch.require = Some(require.into());
+                }
+                self
+            }
+
+            /// How long the wait lasts, or the delivery is delayed.
+            pub fn delay(mut self, delay: ::std::time::Duration) -> Self {
+                if let Some(branch) = self.last_branch() {
+                    branch.delay_ms = Some($crate::whole_ms(delay));
+                }
+                self
+            }
+
+            /// When the wait ends or the delivery leaves: a time in RFC 3339 with its zone, or a
+            /// template. With a signal, it is the timeout.
+            pub fn until(mut self, time: &str) -> Self {
+                if let Some(branch) = self.last_branch() {
+                    branch.until = Some(time.into());
+                }
+                self
+            }
+
+            /// The signal that ends the wait. Its data is the output of the branch.
+            pub fn signal(mut self, name: &str) -> Self {
+                if let Some(branch) = self.last_branch() {
+                    branch.signal = Some(name.into());
+                }
+                self
+            }
+
+            /// How long the wait waits for its signal. Then the transaction aborts
+            /// (`wait_timeout`).
+            pub fn within(mut self, timeout: ::std::time::Duration) -> Self {
+                if let Some(branch) = self.last_branch() {
+                    branch.within_ms = Some($crate::whole_ms(timeout));
+                }
+                self
+            }
+
+            /// Goes on with the output null if the signal does not come in time.
+            pub fn continue_on_timeout(mut self) -> Self {
+                if let Some(branch) = self.last_branch() {
+                    branch.on_timeout = Some($crate::OnTimeout::Continue);
+                }
+                self
+            }
+
+            /// Lets the step's service answer 202, and reply within this time.
+            pub fn reply_within(mut self, timeout: ::std::time::Duration) -> Self {
+                if let Some(branch) = self.last_branch() {
+                    branch.reply_within_ms = Some($crate::whole_ms(timeout));
+                }
+                self
+            }
+
+            /// Makes the step the point of no return. Once it may have been done, nothing aborts
+            /// the transaction.
+            pub fn no_return(mut self) -> Self {
+                if let Some(branch) = self.last_branch() {
+                    branch.no_return = true;
                 }
                 self
             }

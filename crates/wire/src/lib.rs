@@ -39,9 +39,11 @@ mod snapshot;
 mod subject;
 pub mod template;
 mod transaction;
+mod wait;
 mod work;
 
 pub use backup::*;
+pub use branch::fields::Branch;
 pub use cluster::*;
 pub use dry_run::*;
 pub use event::*;
@@ -64,6 +66,7 @@ pub use session::*;
 pub use snapshot::*;
 pub use subject::*;
 pub use transaction::*;
+pub use wait::*;
 pub use work::*;
 
 /// A transaction to run.
@@ -182,89 +185,6 @@ pub enum Wait {
     Outcome,
     /// Do not wait: the answer is 202, with the address to ask.
     None,
-}
-
-/// The part of a transaction that one resource carries out.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema))]
-#[serde(deny_unknown_fields)]
-pub struct Branch {
-    /// The name of the branch, unique in the transaction.
-    pub name: String,
-    /// The name of the configured resource.
-    pub resource: String,
-    /// What the branch does before and after the decision; `prepare` if absent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub kind: Option<BranchKind>,
-    /// The branches that run before this one. If absent, a step runs after the step before it in
-    /// the list, a branch that prepares after all steps, and a delivery after none.
-    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
-    pub after: Option<Vec<String>>,
-    /// The statements, for a database.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub sql: Option<Vec<Statement>>,
-    /// The operations on keys, for a shard.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub keys: Option<Vec<KeyOp>>,
-    /// The events to append, for the event store: at most 1000. They can be for several streams. A
-    /// string in their data that is nothing but `{{branch.field}}` or `{{input.field}}` becomes the
-    /// value itself.
-    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
-    pub events: Option<Vec<NewEvent>>,
-    /// How the stream of the events must be, if they are all for one. For several streams, use
-    /// `checks`.
-    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
-    pub expect: Option<Expect>,
-    /// What must be true of the event store until the transaction is decided, also of streams that
-    /// get no event: at most 1000 checks.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub checks: Vec<EventCheck>,
-    /// Refuses the branch (`fenced_off`) if its resource has seen a newer token of this lock.
-    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
-    pub fence: Option<Fence>,
-    /// The isolation level, for a database.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub isolation: Option<Isolation>,
-    /// The time limit of each statement; the resource's setting if absent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub statement_timeout_ms: Option<u64>,
-    /// The time limit for each lock; the resource's setting if absent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub lock_timeout_ms: Option<u64>,
-    /// The call of a step or delivery.
-    #[serde(default, rename = "do", skip_serializing_if = "Option::is_none")]
-    pub act: Option<Call>,
-    /// The call that undoes the step if the transaction aborts.
-    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
-    pub undo: Option<Call>,
-    /// The call that makes a reservation (kind `prepare`).
-    #[serde(default, rename = "try", skip_serializing_if = "Option::is_none")]
-    pub attempt: Option<Call>,
-    /// The call that makes the reservation final.
-    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
-    pub confirm: Option<Call>,
-    /// The call that gives the reservation back.
-    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
-    pub cancel: Option<Call>,
-    /// The CloudEvent that a delivery sends, instead of `do`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub message: Option<Message>,
-    /// Retries of the step, reservation or delivery.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub retry: Option<Retry>,
-    /// Retries of `undo`, `confirm` and `cancel`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub undo_retry: Option<Retry>,
-    /// Whether 404 or 410 as the answer to `undo` or `cancel` means that there is nothing to undo.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub absent_is_undone: bool,
-    /// Deliveries with the same key to the same resource arrive in the order of their decisions.
-    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
-    pub order_key: Option<String>,
-    /// How hard the branch is to undo: a hint for `handfast saga lint`. It changes nothing in a
-    /// run.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub compensation: Option<Compensation>,
 }
 
 /// What a branch does before and after the decision.

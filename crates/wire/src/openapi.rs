@@ -8,7 +8,8 @@ use utoipa::{
 };
 
 use super::{
-    Call, Expect, LockMode, Permits, RawJson, Statement, StatementOptions, service::Whole,
+    Branch, Call, Expect, LockMode, Permits, RawJson, Require, Statement, StatementOptions,
+    branch::fields::Read, service::Whole, wait::WithReason,
 };
 
 fn text(description: &str) -> Object {
@@ -50,7 +51,8 @@ impl ToSchema for Statement {}
 impl PartialSchema for Call {
     fn schema() -> RefOr<Schema> {
         let description = "An HTTP request at the branch's resource: `\"POST /bookings\"`, or an \
-                           object with headers and body.\n\nPath, headers and body may hold \
+                           object with headers and body. At a database, `do` and `undo` are \
+                           an object with `sql` instead.\n\nPath, headers and body may hold \
                            `{{branch.field}}`, from what a branch before it has put out, and \
                            `{{input.field}}`. In a path a value is percent-encoded; a string of \
                            the body that is nothing but one of these becomes the value itself.";
@@ -63,6 +65,29 @@ impl PartialSchema for Call {
 }
 
 impl ToSchema for Call {}
+
+impl PartialSchema for Branch {
+    fn schema() -> RefOr<Schema> {
+        Read::schema()
+    }
+}
+
+impl ToSchema for Branch {
+    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
+        Read::schemas(schemas);
+    }
+}
+
+impl PartialSchema for Require {
+    fn schema() -> RefOr<Schema> {
+        let description = "What must be true when a branch's turn comes: an expression, or an \
+                           object with the expression and a reason.";
+        let either = OneOfBuilder::new().description(Some(description));
+        either.item(text("The expression, in CEL.")).item(WithReason::schema()).into()
+    }
+}
+
+impl ToSchema for Require {}
 
 impl PartialSchema for LockMode {
     fn schema() -> RefOr<Schema> {

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 #[cfg(feature = "openapi")]
 use utoipa::ToSchema;
 
-use super::{Outcome, State, not_null};
+use super::{Outcome, State, Waiting, not_null};
 
 /// A transaction in a list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,6 +22,9 @@ pub struct TransactionLine {
     /// read.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stuck_at: Vec<StuckAt>,
+    /// The branches that wait for a signal, a time or a reply now.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub waiting: Vec<Waiting>,
     /// The resources of its branches.
     pub resources: Vec<String>,
     /// The saga that this is a run of, with its version: `order@3`.
@@ -81,6 +84,9 @@ pub struct ListFilter {
     /// `resource`, at that resource. Ids and numbers in it are ignored, except for an HTTP status.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// If true, only transactions that wait for a signal, a time or a reply; if false, only others.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub waiting: Option<bool>,
     /// The maximum number of transactions on a page, 1 to 500; default 50.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(minimum = 1), param(minimum = 1))]

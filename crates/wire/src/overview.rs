@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 #[cfg(feature = "openapi")]
 use utoipa::ToSchema;
 
-use super::{ListFilter, Resource};
+use super::{ListFilter, Resource, wait::is_zero};
 
 /// Selects how much of the last hour an overview contains.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,6 +82,10 @@ pub struct StateCounts {
     pub stuck: u64,
     /// A call of theirs has failed three times or more, and is tried again.
     pub retrying: u64,
+    /// They only wait for signals, times or replies, and are not counted under their state. It is
+    /// absent if none does.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub waiting: u64,
     /// Committed everywhere in the last hour, of those that began after `started_at_ms`.
     pub committed: u64,
     /// Aborted everywhere in the last hour, of those that began after `started_at_ms`.

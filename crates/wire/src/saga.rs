@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 #[cfg(feature = "openapi")]
 use utoipa::ToSchema;
 
-use super::{AckWhen, Branch, FindingLevel, Wait, not_null};
+use super::{AckWhen, Branch, FindingLevel, Wait, not_null, wait::is_zero};
 
 /// The definition of a saga. A version never changes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -162,6 +162,9 @@ pub struct VersionRuns {
     pub open: u64,
     /// The number of open runs that need an operator.
     pub stuck: u64,
+    /// The number of open runs that wait for a signal, a time or a reply; absent if none does.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub waiting: u64,
     /// The number of runs in the window that are decided to commit.
     pub committed: u64,
     /// The number of runs in the window that are decided to abort.
@@ -187,6 +190,10 @@ pub struct BranchRuns {
     pub undoing: SomeRuns,
     /// Runs that need an operator here. They do not count as doing or undoing.
     pub stuck: SomeRuns,
+    /// Runs that wait here for a signal, a time or a reply; absent if none does. They do not count
+    /// as doing or undoing.
+    #[serde(default, skip_serializing_if = "SomeRuns::is_empty")]
+    pub waiting: SomeRuns,
 }
 
 /// A number of runs, and some of them.
@@ -198,6 +205,13 @@ pub struct SomeRuns {
     /// The gids of at most 5 of them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gids: Vec<String>,
+}
+
+impl SomeRuns {
+    /// Whether there is no run.
+    pub fn is_empty(&self) -> bool {
+        self.count == 0
+    }
 }
 
 /// Runs that were aborted at the same branch with the same code.

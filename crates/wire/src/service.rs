@@ -4,21 +4,24 @@ use std::collections::BTreeMap;
 
 use serde::{
     Deserialize, Deserializer, Serialize,
-    de::{MapAccess, Visitor, value::MapAccessDeserializer},
+    de::{Error, MapAccess, Visitor, value::MapAccessDeserializer},
 };
 
 #[cfg(feature = "openapi")]
 use utoipa::ToSchema;
 
+use super::{Statement, not_null};
+
 /// An HTTP request to the branch's resource: `"POST /bookings"`, or an object with headers and
-/// body.
+/// body. At a database, `do` and `undo` are statements instead: `{"sql": […]}`.
 ///
 /// Path, headers and body can contain `{{branch.field}}`, from the output of an earlier branch, and
 /// `{{input.field}}`. In a path, a value is percent-encoded. If a string of the body is only one
 /// such name, it becomes the value itself.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Call {
-    /// The method and path, such as `POST /bookings`.
+    /// The method and path, such as `POST /bookings`; empty with `sql`.
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub call: String,
     /// Headers, in addition to those of the resource and of Handfast.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -26,6 +29,9 @@ pub struct Call {
     /// The body, sent as JSON; absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub body: Option<serde_json::Value>,
+    /// The statements, for a database. They commit together, in a local transaction.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sql: Option<Vec<Statement>>,
 }
 
 impl Call {
@@ -54,6 +60,26 @@ impl Call {
         Self::new("DELETE", path)
     }
 
+    /// A statement at a database, for the `do` or `undo` of a step, or for a delivery.
+    pub fn sql(text: &str, params: Vec<serde_json::Value>) -> Self {
+        Self::default().and_sql(text, params)
+    }
+
+    /// Adds a statement to the same local transaction.
+    pub fn and_sql(mut self, text: &str, params: Vec<serde_json::Value>) -> Self {
+        self.sql.get_or_insert_default().push(Statement(text.into(), params, Default::default()));
+        self
+    }
+
+    /// The number of rows that the last statement must affect or return. Otherwise the call is
+    /// refused.
+    pub fn expect_rows(mut self, rows: u64) -> Self {
+        if let Some(statement) = self.sql.as_mut().and_then(|sql| sql.last_mut()) {
+            statement.2.rows = Some(rows);
+        }
+        self
+    }
+
     /// Adds a header.
     pub fn header(mut self, name: &str, value: &str) -> Self {
         self.headers.insert(name.into(), value.into());
@@ -78,14 +104,20 @@ impl From<&str> for Call {
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct Whole {
-    /// The method and path, such as `POST /bookings`.
-    call: String,
+    /// The method and path, such as `POST /bookings`. Either this or `sql` is needed.
+    #[serde(default, deserialize_with = "not_null")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    call: Option<String>,
     /// Headers, in addition to those of the resource and of Handfast.
     #[serde(default)]
     headers: BTreeMap<String, String>,
     /// The body, sent as JSON; absent if there is none.
     #[serde(default)]
     body: Option<serde_json::Value>,
+    /// The statements of a `do` or `undo` at a database. They commit together, in a local
+    /// transaction.
+    #[serde(default, deserialize_with = "not_null")]
+    sql: Option<Vec<Statement>>,
 }
 
 impl<'de> Deserialize<'de> for Call {
@@ -103,9 +135,11 @@ impl<'de> Deserialize<'de> for Call {
             }
 
             fn visit_map<M: MapAccess<'de>>(self, map: M) -> Result<Call, M::Error> {
-                let Whole { call, headers, body } =
+                let Whole { call, headers, body, sql } =
                     Whole::deserialize(MapAccessDeserializer::new(map))?;
-                Ok(Call { call, headers, body })
+                let call = call.or_else(|| sql.is_some().then(String::new));
+                let call = call.ok_or_else(|| M::Error::missing_field("call"))?;
+                Ok(Call { call, headers, body, sql })
             }
         }
         from.deserialize_any(LineOrWhole)

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 #[cfg(feature = "openapi")]
 use utoipa::ToSchema;
 
-use super::{BranchKind, Decide, Outcome, State};
+use super::{BranchKind, Decide, Outcome, Skipped, State, Waiting};
 
 /// The current state of a transaction.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -28,6 +28,12 @@ pub struct Transaction {
     /// Whether the transaction needs an operator. The branch, or `asking`, says why.
     #[serde(default)]
     pub stuck: bool,
+    /// The branches that wait for a signal, a time or a reply now.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub waiting: Vec<Waiting>,
+    /// Whether its point of no return may have been done, so that nothing aborts it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub past_no_return: bool,
     /// Why the transaction was aborted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<AbortReason>,
@@ -116,6 +122,21 @@ pub struct BranchView {
     /// Whether the application prepares the branch in its own connection. `kind` is `prepare` then.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub session: bool,
+    /// Whether the branch is a wait. `kind` is `step` then, and `resource` is empty.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub wait: bool,
+    /// Whether the step is the point of no return.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_return: bool,
+    /// The name of the signal that ends the wait, also before its turn.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signal: Option<String>,
+    /// The expression of its `if`.
+    #[serde(default, rename = "if", skip_serializing_if = "Option::is_none")]
+    pub only_if: Option<String>,
+    /// The expression of its `require`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub require: Option<String>,
     /// The branches that run before this one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub after: Vec<String>,
@@ -123,6 +144,12 @@ pub struct BranchView {
     pub id: String,
     /// The state of the branch.
     pub state: BranchState,
+    /// The signal, time or reply that the branch waits for now. `state` is `waiting` then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting: Option<Waiting>,
+    /// Why `state` is `skipped`; absent if the transaction aborted before the branch's turn.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub skipped: Option<Skipped>,
     /// The number of attempts of the current call, since the node started. If one transaction is
     /// shown and the branch has ended, the number of attempts that the log has for its last call.
     #[serde(default)]
@@ -157,8 +184,11 @@ pub struct BranchView {
 pub struct CallView {
     /// `do`, `undo`, `deliver`, `try`, `confirm` or `cancel`.
     pub verb: String,
-    /// Method and path: `POST /bookings`.
+    /// Method and path: `POST /bookings`. It is `SQL` for statements.
     pub call: String,
+    /// The texts of the statements, at a database.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sql: Vec<String>,
     /// The names of its headers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub headers: Vec<String>,
@@ -184,6 +214,9 @@ pub struct SentCall {
     /// The exact text of the body, so that no digit of a number is lost; absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub body: Option<String>,
+    /// The parameters of each statement, at a database.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub params: Vec<Vec<serde_json::Value>>,
     /// The value of the header `Idempotency-Key`.
     pub idempotency_key: String,
 }
@@ -193,7 +226,7 @@ pub struct SentCall {
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum BranchState {
-    /// Its turn has not come.
+    /// Its turn has not come, or it waits for what `waiting` says.
     Waiting,
     /// There is no vote or answer yet.
     Working,

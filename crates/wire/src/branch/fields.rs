@@ -1,0 +1,223 @@
+//! The fields of a branch, and how they are written.
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
+
+use crate::{
+    BranchKind, Call, Compensation, EventCheck, Expect, Fence, Isolation, KeyOp, Message, NewEvent,
+    OnTimeout, Require, Retry, Statement, not_null,
+};
+
+/// What a branch does before and after the decision, as requests and definitions write it.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum WrittenKind {
+    /// Prepares and votes; then commits or aborts as decided.
+    Prepare,
+    /// Is done before the decision, and undone if the transaction aborts.
+    Step,
+    /// Is done after the decision to commit, and repeated until it succeeds.
+    Deliver,
+    /// Waits for a time or a signal before the decision. It has no resource.
+    Wait,
+}
+
+impl WrittenKind {
+    fn of(branch: &Branch) -> Option<Self> {
+        match branch.kind {
+            _ if branch.wait => Some(Self::Wait),
+            Some(BranchKind::Prepare) => Some(Self::Prepare),
+            Some(BranchKind::Step) => Some(Self::Step),
+            Some(BranchKind::Deliver) => Some(Self::Deliver),
+            None => None,
+        }
+    }
+
+    fn kind(self) -> BranchKind {
+        match self {
+            Self::Prepare => BranchKind::Prepare,
+            Self::Step | Self::Wait => BranchKind::Step,
+            Self::Deliver => BranchKind::Deliver,
+        }
+    }
+}
+
+fn is_false(flag: &bool) -> bool {
+    !flag
+}
+
+/// Defines [`Branch`], and the forms in which it is read and written, from one list of fields.
+///
+/// Programs match on all variants of [`BranchKind`], so it cannot have one for waits. `kind: wait`
+/// therefore stands for two fields, which no attribute of serde can express.
+macro_rules! branch {
+    ($($(#[doc = $doc:literal])* $(#[serde($($how:tt)*)])* pub $field:ident: $type:ty,)*) => {
+        /// The part of a transaction that one resource carries out, or a wait.
+        #[derive(Clone, Debug, Default, PartialEq)]
+        pub struct Branch {
+            /// The name of the branch, unique in the transaction.
+            pub name: String,
+            /// The name of the configured resource; empty for a wait.
+            pub resource: String,
+            /// What the branch does before and after the decision; `prepare` if absent. A wait is a
+            /// step.
+            pub kind: Option<BranchKind>,
+            /// Whether the step is a wait, which is written as `kind: wait`. See [`Branch::wait`].
+            pub wait: bool,
+            $($(#[doc = $doc])* pub $field: $type,)*
+        }
+
+        /// The part of a transaction that one resource carries out, or a wait.
+        #[derive(Deserialize)]
+        #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+        #[serde(deny_unknown_fields, expecting = "struct Branch")]
+        pub(crate) struct Read {
+            /// The name of the branch, unique in the transaction.
+            name: String,
+            /// The name of the configured resource. Every branch but a wait needs one.
+            #[serde(default, deserialize_with = "text")]
+            #[cfg_attr(feature = "openapi", schema(nullable = false))]
+            resource: Option<String>,
+            /// What the branch does before and after the decision; `prepare` if absent.
+            #[serde(default)]
+            kind: Option<WrittenKind>,
+            $($(#[doc = $doc])* $(#[serde($($how)*)])* $field: $type,)*
+        }
+
+        #[derive(Serialize)]
+        struct Written<'a> {
+            name: &'a str,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            resource: Option<&'a str>,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            kind: Option<WrittenKind>,
+            $($(#[serde($($how)*)])* $field: &'a $type,)*
+        }
+
+        impl<'de> Deserialize<'de> for Branch {
+            fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+                let Read { name, resource, kind, $($field,)* } = Read::deserialize(from)?;
+                let wait = kind == Some(WrittenKind::Wait);
+                let resource = resource.or_else(|| wait.then(String::new));
+                let resource = resource.ok_or_else(|| D::Error::missing_field("resource"))?;
+                Ok(Self { name, resource, kind: kind.map(WrittenKind::kind), wait, $($field,)* })
+            }
+        }
+
+        impl Serialize for Branch {
+            fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+                let Self { name, resource, wait, $($field,)* .. } = self;
+                let resource = (!wait || !resource.is_empty()).then_some(resource.as_str());
+                Written { name, resource, kind: WrittenKind::of(self), $($field,)* }.serialize(to)
+            }
+        }
+    };
+}
+
+fn text<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
+    String::deserialize(from).map(Some)
+}
+
+// The fingerprint of a request is made from these fields, in this order.
+branch! {
+    /// The branches that run before this one. If absent, a step runs after the step before it in
+    /// the list, a branch that prepares after all steps, and a delivery after none.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub after: Option<Vec<String>>,
+    /// The statements, for a database.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sql: Option<Vec<Statement>>,
+    /// The operations on keys, for a shard.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys: Option<Vec<KeyOp>>,
+    /// The events to append, for the event store: at most 1000. They can be for several streams. A
+    /// string in their data that is nothing but `{{branch.field}}` or `{{input.field}}` becomes the
+    /// value itself.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub events: Option<Vec<NewEvent>>,
+    /// How the stream of the events must be, if they are all for one. For several streams, use
+    /// `checks`.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub expect: Option<Expect>,
+    /// What must be true of the event store until the transaction is decided, also of streams that
+    /// get no event: at most 1000 checks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub checks: Vec<EventCheck>,
+    /// Refuses the branch (`fenced_off`) if its resource has seen a newer token of this lock.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub fence: Option<Fence>,
+    /// The isolation level, for a database.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub isolation: Option<Isolation>,
+    /// The time limit of each statement; the resource's setting if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub statement_timeout_ms: Option<u64>,
+    /// The time limit for each lock; the resource's setting if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lock_timeout_ms: Option<u64>,
+    /// The call or the statements of a step or delivery.
+    #[serde(default, rename = "do", skip_serializing_if = "Option::is_none")]
+    pub act: Option<Call>,
+    /// The call or the statements that undo the step if the transaction aborts.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub undo: Option<Call>,
+    /// The call that makes a reservation (kind `prepare`).
+    #[serde(default, rename = "try", skip_serializing_if = "Option::is_none")]
+    pub attempt: Option<Call>,
+    /// The call that makes the reservation final.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub confirm: Option<Call>,
+    /// The call that gives the reservation back.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub cancel: Option<Call>,
+    /// The CloudEvent that a delivery sends, instead of `do`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<Message>,
+    /// Retries of the step, reservation or delivery.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry: Option<Retry>,
+    /// Retries of `undo`, `confirm` and `cancel`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undo_retry: Option<Retry>,
+    /// Whether 404 or 410 as the answer to `undo` or `cancel` means that there is nothing to undo.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub absent_is_undone: bool,
+    /// Deliveries with the same key to the same resource arrive in the order of their decisions.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub order_key: Option<String>,
+    /// How hard the branch is to undo: a hint for `handfast saga lint`. It changes nothing in a
+    /// run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compensation: Option<Compensation>,
+    /// An expression in CEL. If it is false when the branch's turn comes, the branch is skipped.
+    #[serde(default, rename = "if", deserialize_with = "not_null")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub only_if: Option<String>,
+    /// What must be true when the branch's turn comes, unless it is skipped. Otherwise the
+    /// transaction aborts (`require_failed`).
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub require: Option<Require>,
+    /// How long a wait lasts, or a delivery is delayed, from its turn on.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub delay_ms: Option<u64>,
+    /// When a wait ends, or a delivery leaves: a time in RFC 3339 with its zone, or a template.
+    /// With `signal`, it is the timeout.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub until: Option<String>,
+    /// The name of the signal that ends a wait. Its data is the output of the branch.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub signal: Option<String>,
+    /// How long a wait waits for its signal, from its turn on.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub within_ms: Option<u64>,
+    /// What happens if the signal does not come in time; `abort` if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_timeout: Option<OnTimeout>,
+    /// Lets the service of a step answer 202, and report its result by `:reply` within this time.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub reply_within_ms: Option<u64>,
+    /// Makes this step the point of no return. Once it may have been done, nothing aborts the
+    /// transaction: this step and later ones are retried until they succeed.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub no_return: bool,
+}
