@@ -6,7 +6,7 @@ use handfast_wire::{
 };
 use serde_json::{Map, Value, json};
 
-use crate::{Schema, finding, template::of_input_mut};
+use crate::{Schema, finding, foresee, template::of_input_mut};
 
 /// The transaction that runs a definition with an input. It contains the whole definition, so a
 /// version that is applied later changes nothing in it.
@@ -50,7 +50,9 @@ pub fn begin(
 fn run(branch: &Branch, input: &Value) -> Result<Branch, SagaFinding> {
     // The hint is only for lint.
     let mut branch = Branch { compensation: None, ..branch.clone() };
-    for param in branch.sql.iter_mut().flatten().flat_map(|statement| &mut statement.1) {
+    let in_calls = [&mut branch.act, &mut branch.undo].into_iter().flatten();
+    let statements = in_calls.filter_map(|call| call.sql.as_mut()).chain(&mut branch.sql).flatten();
+    for param in statements.flat_map(|statement| &mut statement.1) {
         if let Some(name) = param.as_str().and_then(whole) {
             *param = json!({ "output": name.to_string() });
         }
@@ -64,6 +66,7 @@ fn run(branch: &Branch, input: &Value) -> Result<Branch, SagaFinding> {
     }
     match missing {
         None => Ok(branch),
+        Some(_) if foresee(&branch, &input.to_string()) == Ok(false) => Ok(branch),
         Some((field, name)) => {
             let why = format!("`{field}` uses {{{{{name}}}}}, and the input has no such field");
             Err(finding(FindingLevel::Error, "bad_input", Some(&branch.name), why))
@@ -72,7 +75,7 @@ fn run(branch: &Branch, input: &Value) -> Result<Branch, SagaFinding> {
 }
 
 /// Replaces names in a text by values of the input. The error is the name that has no value.
-fn filled(text: &str, input: &Value) -> Result<String, String> {
+pub(crate) fn filled(text: &str, input: &Value) -> Result<String, String> {
     // An earlier version had no templates here, and accepted definitions with any text. So a text
     // that is not a valid template is used unchanged.
     let Ok(pieces) = pieces(text) else { return Ok(text.into()) };

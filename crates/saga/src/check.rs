@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 
 use handfast_wire::{
-    Branch, BranchKind, Call, FindingLevel, SagaDefinition, SagaFinding,
+    Branch, BranchKind, Call, FindingLevel, SagaDefinition, SagaFinding, Statement,
     template::{Name, Piece, pieces},
 };
 
 use crate::{
+    conditions,
+    fields::{check_among, check_branch},
     finding,
     order::{Misplaced, Order, kind},
     schema::Schema,
@@ -21,8 +23,15 @@ const METHODS: [&str; 5] = ["GET", "POST", "PUT", "PATCH", "DELETE"];
 /// resources are configured, and which branches they accept.
 pub fn validate(definition: &SagaDefinition) -> Vec<SagaFinding> {
     let mut errors = head(definition);
+    let schema = definition.input.as_ref();
     errors.extend(definition.branches.iter().filter_map(name_of_branch));
     errors.extend(definition.branches.iter().filter_map(|branch| {
+        if let Err(fault) = check_branch(branch) {
+            return Some(fault.into());
+        }
+        if let Some(Err(fault)) = schema.map(|schema| conditions::check_schema(branch, schema)) {
+            return Some(fault.into());
+        }
         let why = shape(branch).err()?;
         Some(error("bad_branch", Some(branch), why))
     }));
@@ -91,7 +100,7 @@ fn is_known_at_begin(piece: &Piece<'_>) -> bool {
     !matches!(piece, Piece::Name(name) if name.root != Name::INPUT)
 }
 
-fn is_name(name: &str, beside: &str) -> bool {
+pub(crate) fn is_name(name: &str, beside: &str) -> bool {
     let good = |c: char| c.is_ascii_alphanumeric() || beside.contains(c);
     (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(good)
 }
@@ -118,6 +127,9 @@ pub fn without_kind(branch: &Branch) -> Option<&'static str> {
 
 /// Checks that a branch has what its kind needs, and nothing that its kind does not have.
 fn shape(branch: &Branch) -> Result<(), String> {
+    if branch.wait {
+        return Ok(());
+    }
     if let Some(field) = without_kind(branch) {
         return Err(format!(
             "it has `{field}` and no `kind`: say `kind: step` if that is done before the decision, \
@@ -151,6 +163,7 @@ fn shape(branch: &Branch) -> Result<(), String> {
         }
         (kind, work) => {
             let needs = match kind {
+                BranchKind::Step if branch.sql.is_some() => "a step needs `do: {sql: […]}`",
                 BranchKind::Step => "a step needs `do`",
                 BranchKind::Deliver => "a delivery needs `do` or `message`",
                 BranchKind::Prepare => {
@@ -164,7 +177,7 @@ fn shape(branch: &Branch) -> Result<(), String> {
         return Err(format!("{}; it has {ends:?}", allowed.1));
     }
     let calls = [&branch.act, &branch.undo, &branch.attempt, &branch.confirm, &branch.cancel];
-    calls.into_iter().flatten().try_for_each(request_line)
+    calls.into_iter().flatten().filter(|call| call.sql.is_none()).try_for_each(request_line)
 }
 
 fn request_line(call: &Call) -> Result<(), String> {
@@ -179,6 +192,11 @@ fn request_line(call: &Call) -> Result<(), String> {
 fn names(definition: &SagaDefinition, order: &Order) -> Vec<SagaFinding> {
     let mut errors = Vec::new();
     for (index, branch) in definition.branches.iter().enumerate() {
+        // What is wrong with the branch alone has been reported.
+        if check_branch(branch).is_err() {
+            continue;
+        }
+        errors.extend(check_among(&definition.branches, order, index).err().map(Into::into));
         let uses = match template::uses_in_definition(branch) {
             Ok(uses) => uses,
             Err((field, why)) => {
@@ -190,7 +208,8 @@ fn names(definition: &SagaDefinition, order: &Order) -> Vec<SagaFinding> {
             errors.push(error("bad_template", Some(branch), format!("`{field}`: {why}")));
         }
         let mut told = BTreeSet::new();
-        for used in uses.iter().filter(|used| used.name.root != Name::INPUT) {
+        for used in uses.iter().filter(|used| used.name.root != Name::INPUT && !used.is_condition())
+        {
             if let Err((code, why)) = known(&definition.branches, order, index, used)
                 && told.insert((used.field, used.name.root))
             {
@@ -217,10 +236,12 @@ pub fn known(
         return Err(("unknown_name", format!("no branch is called {root:?}")));
     };
     let named = &branches[at];
-    if kind(named) == BranchKind::Deliver || named.act.is_none() && named.attempt.is_none() {
-        return Err(("no_output", format!("{root} puts nothing out: no step, no reservation")));
+    if let Some(why) = without_output(named) {
+        return Err(("no_output", format!("{root} puts nothing out: {why}")));
     }
-    let late = || ("used_too_early", format!("{root} does not come before: put it into `after`"));
+    // Programs know this code for a use of statements that prepare later.
+    let code = if named.sql.is_some() { "no_output" } else { "used_too_early" };
+    let late = || (code, format!("{root} does not come before: put it into `after`"));
     match (at == index, kind(&branches[index])) {
         (true, _) if used.comes_later() => Ok(()),
         (true, _) => Err(("used_too_early", "that is its own output".into())),
@@ -228,4 +249,25 @@ pub fn known(
         (false, _) if order.is_before(at, index) => Ok(()),
         (false, _) => Err(late()),
     }
+}
+
+/// Why a branch never has an output; `None` if it may have one.
+fn without_output(branch: &Branch) -> Option<&'static str> {
+    let statements = branch.act.as_ref().and_then(|call| call.sql.as_ref()).or(branch.sql.as_ref());
+    match statements {
+        _ if kind(branch) == BranchKind::Deliver => Some("no step, no reservation"),
+        _ if branch.wait => branch.signal.is_none().then_some("it waits for no signal"),
+        Some(statements) if !statements.iter().any(may_return_rows) => {
+            Some("none of its statements returns rows; add `RETURNING`, or a `SELECT`")
+        }
+        Some(_) => None,
+        None if branch.act.is_some() || branch.attempt.is_some() => None,
+        None => Some("no step, no reservation"),
+    }
+}
+
+fn may_return_rows(statement: &Statement) -> bool {
+    let text = statement.0.trim_start().to_ascii_lowercase();
+    let writes = ["insert", "update", "delete"].iter().any(|verb| text.starts_with(verb));
+    !writes || text.contains("returning")
 }

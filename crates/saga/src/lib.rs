@@ -5,15 +5,22 @@
 
 mod begin;
 mod check;
+mod conditions;
+mod expression;
+mod fields;
 mod graph;
 mod lint;
 mod order;
 mod parse;
 mod schema;
 pub mod template;
+mod time;
 
 pub use begin::begin;
 pub use check::{known, validate, without_kind};
+pub use conditions::foresee;
+pub use expression::{EXPRESSION_BYTES_MAX, Expression, Read};
+pub use fields::{Fault, check_branch, check_together, is_plain};
 pub use graph::{graph, graph_of};
 pub use lint::lint;
 pub use order::{BRANCHES_MAX, Misplaced, Order, kind_word};
@@ -21,8 +28,14 @@ pub use parse::{
     Format, Unreadable, is_kept, json, parse, parse_as, request, text, texts_by_schema, why_not,
 };
 pub use schema::{Schema, parts};
+pub use time::{WAIT_MS_MAX, check_until, span, time_ms};
 
 use handfast_wire::{FindingLevel, SagaFinding};
+
+/// The beginning of a text that a message repeats.
+fn quoted(text: &str) -> String {
+    handfast_schema::shortened(text.into(), 100)
+}
 
 fn finding(
     level: FindingLevel,

@@ -11,7 +11,8 @@ const _: () = assert!(BRANCHES_MAX <= Set::BITS as usize);
 
 /// The order of a transaction's branches, as `after` defines it. Without `after`, a step comes
 /// after the step before it in the list, a branch that prepares comes after all steps except those
-/// that come after itself, and a delivery comes after no branch.
+/// that come after itself, and a delivery comes after no branch. A wait is ordered as a step. The
+/// point of no return comes after all steps except those that come after itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Order {
     /// The branches right before each branch, as defined.
@@ -108,9 +109,10 @@ impl Order {
         }
         let steps = members_of(branches, BranchKind::Step);
         for (index, branch) in branches.iter().enumerate() {
-            if kind(branch) == BranchKind::Prepare && branch.after.is_none() {
-                let free = members(steps).filter(|step| before[*step] >> index & 1 == 0);
-                direct[index] = free.fold(0, |set, step| set | 1 << step);
+            if kind(branch) == BranchKind::Prepare && branch.after.is_none() || branch.no_return {
+                let others = members(steps & !(1 << index));
+                let free = others.filter(|step| before[*step] >> index & 1 == 0);
+                direct[index] |= free.fold(0, |set, step| set | 1 << step);
                 // `before` is updated after each branch, so that two of these defaults never make a
                 // cycle.
                 before = closed(&direct);

@@ -8,6 +8,8 @@ use handfast_wire::{
 };
 use serde_json::Value;
 
+use crate::conditions::{self, Condition};
+
 /// A name that a branch uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Use<'a> {
@@ -23,11 +25,18 @@ impl Use<'_> {
     pub fn comes_later(&self) -> bool {
         matches!(self.field, "undo" | "confirm" | "cancel")
     }
+
+    /// Whether a condition uses it. The value may be absent then, since a condition can ask whether
+    /// it is there.
+    pub fn is_condition(&self) -> bool {
+        matches!(self.field, "if" | "require")
+    }
 }
 
 /// The names that a branch of a request uses. Its texts for databases and shards, its order key,
 /// and the names of streams and tags are not templates, because they may come from users. In the
-/// data of events, only a string that is nothing but a name is one.
+/// data of events, only a string that is nothing but a name is one. Of conditions, these are
+/// the outputs that they read, without the input.
 ///
 /// # Errors
 /// The field, and a description of the error.
@@ -40,16 +49,36 @@ pub fn uses(branch: &Branch) -> Result<Vec<Use<'_>>, (&'static str, String)> {
             }
         }
     }
-    for parameter in branch.sql.iter().flatten().flat_map(|statement| &statement.1) {
+    for (field, parameter) in parameters(branch) {
         if let Some(output) = parameter.get("output") {
             let name = output.as_str().and_then(Name::parse);
-            let odd = || ("sql", format!("the output {output} is not a name"));
-            uses.push(Use { field: "sql", name: name.ok_or_else(odd)? });
+            let odd = || (field, format!("the output {output} is not a name"));
+            uses.push(Use { field, name: name.ok_or_else(odd)? });
         }
     }
     let names = data_of_events(branch).flat_map(names_in);
     uses.extend(names.map(|(_, name)| Use { field: "events", name }));
+    if branch.only_if.is_some() || branch.require.is_some() {
+        conditions::of(branch).flatten().for_each(|condition| read_by(&condition, &mut uses));
+    }
     Ok(uses)
+}
+
+/// The parameters of all statements of a branch, with their fields.
+fn parameters(branch: &Branch) -> impl Iterator<Item = (&'static str, &Value)> {
+    let statements = branch.statements();
+    statements.flat_map(|(field, statement)| statement.1.iter().map(move |param| (field, param)))
+}
+
+/// Collects the outputs that a condition reads. A name borrows from the branch, so its path ends
+/// before a part that is written with escapes.
+fn read_by<'a>(condition: &Condition<'a>, uses: &mut Vec<Use<'a>>) {
+    let Condition { field, text, expression } = condition;
+    let written = |part: &String| text.find(part).map(|at| &text[at..at + part.len()]);
+    for read in expression.reads().iter().filter(|read| read.root != Name::INPUT) {
+        let path = read.path.iter().map_while(written).collect();
+        uses.extend(written(&read.root).map(|root| Use { field, name: Name { root, path } }));
+    }
 }
 
 /// The data and metadata of the branch's events, as JSON.
@@ -101,9 +130,8 @@ fn end_of_string(text: &str) -> usize {
 /// As for [`uses`].
 pub fn uses_in_definition(branch: &Branch) -> Result<Vec<Use<'_>>, (&'static str, String)> {
     let mut uses = uses(branch)?;
-    let params = branch.sql.iter().flatten().flat_map(|statement| &statement.1);
-    let names = params.filter_map(|param| whole(param.as_str()?));
-    uses.extend(names.map(|name| Use { field: "sql", name }));
+    let named = |(field, param)| Some(Use { field, name: whole(Value::as_str(param)?)? });
+    uses.extend(parameters(branch).filter_map(named));
     for (field, text) in of_input(branch) {
         for piece in pieces(text).map_err(|why| (field, why))? {
             match piece {
@@ -172,15 +200,15 @@ pub fn stray(branch: &Branch, branches: &[Branch]) -> Option<(&'static str, Stri
         pieces.iter().any(|piece| matches!(piece, Piece::Name(name) if is_known(name.root)))
     };
     let mut texts = Vec::new();
-    for statement in branch.sql.iter().flatten() {
-        texts.push(statement.0.as_str());
+    for (field, statement) in branch.statements() {
+        texts.push((field, statement.0.as_str()));
         let params = statement.1.iter().filter_map(Value::as_str);
-        texts.extend(params.filter(|text| whole(text).is_none()));
+        texts.extend(params.filter(|text| whole(text).is_none()).map(|text| (field, text)));
     }
-    if let Some(text) = texts.into_iter().find(names) {
+    if let Some((field, text)) = texts.into_iter().find(|(_, text)| names(text)) {
         let why = "a value takes the place of a whole parameter, and of nothing else in SQL: \
                    give it as `{\"output\": \"input.name\"}`, and join texts in the statement";
-        return Some(("sql", format!("{text:?} would be used as it stands; {why}")));
+        return Some((field, format!("{text:?} would be used as it stands; {why}")));
     }
     let in_events = data_of_events(branch).flat_map(|json| {
         let strings = strings_in(json).map(|place| &json[place]);
@@ -209,11 +237,12 @@ fn texts(branch: &Branch) -> Vec<(&'static str, &str)> {
         ("cancel", &branch.cancel),
     ];
     for (field, call) in calls {
-        let Some(Call { call, headers, body }) = call else { continue };
+        let Some(Call { call, headers, body, .. }) = call else { continue };
         texts.push((field, call.as_str()));
         texts.extend(headers.values().map(|header| (field, header.as_str())));
         strings(field, body.as_ref(), &mut texts);
     }
+    texts.extend(branch.until.as_deref().map(|until| ("until", until)));
     if let Some(message) = &branch.message {
         let lines = [Some(&message.kind), message.subject.as_ref(), message.path.as_ref()];
         let lines = lines.into_iter().flatten();

@@ -1,0 +1,139 @@
+//! Conditions: expressions in CEL over the input and the outputs of earlier branches.
+//!
+//! The crate `cel` parses them. They are evaluated here, because its interpreter has no limit on
+//! cost, and calculates in floating point, where `0.1 + 0.2` is more than `0.3`.
+
+mod evaluate;
+mod functions;
+mod number;
+mod pattern;
+mod syntax;
+mod tree;
+mod value;
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, LazyLock},
+};
+
+use handfast_wire::template::Name;
+use parking_lot::Mutex;
+
+use self::{evaluate::Run, tree::Node, value::Value};
+
+/// The maximum length of an expression, in bytes.
+pub const EXPRESSION_BYTES_MAX: usize = 2048;
+/// The maximum number of steps of an evaluation.
+const STEPS_MAX: usize = 500_000;
+/// The steps that are spent on foreseeing a result. A request can have 128 expressions.
+const FORESEEING_STEPS_MAX: usize = 10_000;
+/// Roughly the most memory that compiled expressions are kept in.
+const KEPT_BYTES_MAX: usize = 16 << 20;
+
+/// Parsing takes far longer than evaluating, and every run of a saga has the same expressions.
+static KEPT: LazyLock<Mutex<Kept>> = LazyLock::new(Mutex::default);
+
+#[derive(Default)]
+struct Kept {
+    by_text: HashMap<String, Arc<Expression>>,
+    bytes: usize,
+}
+
+/// A compiled expression.
+#[derive(Debug)]
+pub struct Expression {
+    root: Node,
+    reads: Vec<Read>,
+    /// An estimate of its memory.
+    bytes: usize,
+}
+
+/// A value that an expression reads.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Read {
+    /// `input`, or the name of a branch.
+    pub root: String,
+    /// The fields and positions after it, as far as they are written out.
+    pub path: Vec<String>,
+    /// Whether it only asks if the value is there: with `has`, or by comparing it with null.
+    pub is_test: bool,
+    /// Where it is in the expression, such as `column 7`.
+    pub place: String,
+}
+
+/// Why an evaluation has no result.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Stop {
+    /// A field or position is not there.
+    Missing(String),
+    /// The values do not fit the operations.
+    Failed(String),
+    /// It needs the output of this branch, which was not given.
+    NotGiven(String),
+    /// It takes too many steps.
+    TooCostly,
+}
+
+impl Expression {
+    /// Compiles an expression, or finds it among those that were compiled lately.
+    ///
+    /// # Errors
+    /// What is wrong, where, and what may be meant.
+    pub fn compile(text: &str) -> Result<Arc<Self>, String> {
+        if let Some(known) = KEPT.lock().by_text.get(text) {
+            return Ok(Arc::clone(known));
+        }
+        let expression = Arc::new(syntax::compile(text)?);
+        let mut kept = KEPT.lock();
+        if kept.bytes + expression.bytes > KEPT_BYTES_MAX {
+            *kept = Kept::default();
+        }
+        kept.bytes += expression.bytes;
+        kept.by_text.insert(text.into(), Arc::clone(&expression));
+        Ok(expression)
+    }
+
+    /// The values that it reads, in the order of the text.
+    pub fn reads(&self) -> &[Read] {
+        &self.reads
+    }
+
+    /// Evaluates it. `input` and the `outputs`, by name of their branch, are JSON. An empty text
+    /// stands for null, and for an input without fields.
+    ///
+    /// # Errors
+    /// Why it is neither true nor false. The text has no values in it, since they may be secrets.
+    pub fn evaluate(&self, input: &str, outputs: &[(&str, &str)]) -> Result<bool, String> {
+        self.run(input, outputs, STEPS_MAX).map_err(|stop| match stop {
+            Stop::Missing(why) | Stop::Failed(why) => why,
+            Stop::NotGiven(name) => format!("the output of {name} is not known"),
+            Stop::TooCostly => format!("it takes more than {STEPS_MAX} steps"),
+        })
+    }
+
+    /// The result that the input alone decides, whatever the outputs will be.
+    pub(crate) fn foresee(&self, input: &str) -> Result<bool, Stop> {
+        self.run(input, &[], FORESEEING_STEPS_MAX)
+    }
+
+    fn run(&self, input: &str, outputs: &[(&str, &str)], steps: usize) -> Result<bool, Stop> {
+        let input = (Name::INPUT, if input.is_empty() { "{}" } else { input });
+        let is_read = |name: &str| self.reads.iter().any(|read| read.root == name);
+        let given = [&input].into_iter().chain(outputs).filter(|(name, _)| is_read(name));
+        let roots = given.map(|(name, json)| (*name, Value::of_json(json))).collect();
+        match Run::new(roots, steps).value(&self.root)? {
+            Value::Bool(result) => Ok(result),
+            other => Err(Stop::Failed(format!("it gives {}, not true or false", other.kind()))),
+        }
+    }
+}
+
+/// The candidate that was probably meant by a mistyped word.
+pub(crate) fn nearest<'a>(
+    word: &str,
+    candidates: impl IntoIterator<Item = &'a str>,
+) -> Option<&'a str> {
+    let far = (word.chars().count() / 3).max(2);
+    let distances = candidates.into_iter().map(|it| (strsim::damerau_levenshtein(word, it), it));
+    distances.filter(|(distance, _)| *distance <= far).min().map(|(_, candidate)| candidate)
+}

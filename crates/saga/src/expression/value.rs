@@ -1,0 +1,116 @@
+//! The values of expressions.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use chrono::{DateTime, FixedOffset, TimeDelta};
+use serde_json::value::RawValue;
+
+use super::{
+    Stop,
+    number::{Number, TOO_LONG},
+};
+
+/// The most levels of JSON that an expression can look into.
+const DEPTH_MAX: usize = 32;
+/// The field that marks an object or list of which the node has kept only a part.
+const OMITTED: &str = "handfast.omitted";
+/// Why such a value cannot be used as a whole.
+pub(super) const NOT_KEPT: &str = "it needs a part of an answer that was too long to be kept";
+
+pub(super) type Fields = BTreeMap<String, Value>;
+
+/// A value. Copies share their content.
+#[derive(Clone, Debug)]
+pub(super) enum Value {
+    Null,
+    Bool(bool),
+    Number(Arc<Number>),
+    Text(Arc<str>),
+    List(Arc<[Value]>),
+    Object(Arc<Fields>),
+    /// Some fields of an object, or some items of a list under their positions.
+    Part(Arc<Fields>),
+    Time(DateTime<FixedOffset>),
+    Duration(TimeDelta),
+    /// JSON that cannot be used, and why. It fails only the expressions that need it.
+    Unusable(&'static str),
+}
+
+impl Value {
+    /// Reads JSON with all digits of its numbers. An empty text is null.
+    pub(super) fn of_json(json: &str) -> Self {
+        Self::read(json.trim(), DEPTH_MAX).unwrap_or(Self::Unusable("a value is not JSON"))
+    }
+
+    fn read(json: &str, levels: usize) -> Option<Self> {
+        let inner = |raw: &RawValue| {
+            Self::read(raw.get(), levels - 1).unwrap_or(Self::Unusable("a text is not Unicode"))
+        };
+        Some(match json.bytes().next() {
+            None => Self::Null,
+            Some(b'[' | b'{') if levels == 0 => Self::Unusable("a value is nested too deeply"),
+            Some(b'[') => {
+                let items: Vec<&RawValue> = serde_json::from_str(json).ok()?;
+                Self::List(items.into_iter().map(inner).collect())
+            }
+            Some(b'{') => {
+                let mut raw: BTreeMap<String, &RawValue> = serde_json::from_str(json).ok()?;
+                let is_part = raw.remove(OMITTED).is_some();
+                let fields = Arc::new(raw.into_iter().map(|(key, it)| (key, inner(it))).collect());
+                if is_part { Self::Part(fields) } else { Self::Object(fields) }
+            }
+            Some(b'"') => serde_json::from_str::<String>(json).ok()?.as_str().into(),
+            Some(b'-' | b'0'..=b'9') => {
+                Number::parse(json).map_or(Self::Unusable(TOO_LONG), Self::from)
+            }
+            Some(_) => {
+                serde_json::from_str::<Option<bool>>(json).ok()?.map_or(Self::Null, Self::Bool)
+            }
+        })
+    }
+
+    /// The value, unless it cannot be used.
+    pub(super) fn usable(&self) -> Result<Self, Stop> {
+        match self {
+            Self::Unusable(why) => Err(Stop::Failed((*why).into())),
+            value => Ok(value.clone()),
+        }
+    }
+
+    /// Its type, for messages.
+    pub(super) fn kind(&self) -> &'static str {
+        match self {
+            Self::Null => "null",
+            Self::Bool(_) => "a boolean",
+            Self::Number(_) => "a number",
+            Self::Text(_) => "a text",
+            Self::List(_) => "a list",
+            Self::Object(_) => "an object",
+            Self::Part(_) => "a part of an answer that was too long to be kept",
+            Self::Time(_) => "a timestamp",
+            Self::Duration(_) => "a duration",
+            Self::Unusable(_) => "a value that cannot be read",
+        }
+    }
+
+    /// The steps that one operation on it costs, without those on its items.
+    pub(super) fn cost(&self) -> usize {
+        match self {
+            Self::Number(number) => number.cost(),
+            Self::Text(text) => text.len() / 16,
+            _ => 0,
+        }
+    }
+}
+
+impl From<Number> for Value {
+    fn from(number: Number) -> Self {
+        Self::Number(number.into())
+    }
+}
+
+impl From<&str> for Value {
+    fn from(text: &str) -> Self {
+        Self::Text(text.into())
+    }
+}
