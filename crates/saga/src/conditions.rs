@@ -63,6 +63,12 @@ pub(crate) fn check_names(branches: &[Branch], order: &Order, index: usize) -> R
     Ok(())
 }
 
+/// How an expression names the output of a branch.
+pub(crate) fn variable(name: &str) -> String {
+    let is_odd = name.contains(['-', '.', ':']) || name.starts_with(|c: char| c.is_ascii_digit());
+    if is_odd { format!("outputs[\"{name}\"]") } else { name.into() }
+}
+
 /// What may be meant by a name that is no branch.
 fn meant(branches: &[Branch], text: &str, root: &str) -> String {
     let names = || branches.iter().map(|branch| branch.name.as_str());
@@ -75,8 +81,7 @@ fn meant(branches: &[Branch], text: &str, root: &str) -> String {
         _ => None,
     };
     match split.or(word).or_else(|| nearest(root, names().chain([Name::INPUT]))) {
-        Some(name) if name.contains(['-', '.', ':']) => format!("Write `outputs[\"{name}\"]`."),
-        Some(name) => format!("Did you mean `{name}`?"),
+        Some(name) => format!("Did you mean `{}`?", variable(name)),
         None => format!("A field of the input is `input.{root}`, and a text is `\"{root}\"`."),
     }
 }

@@ -134,6 +134,11 @@ pub(crate) fn nearest<'a>(
     candidates: impl IntoIterator<Item = &'a str>,
 ) -> Option<&'a str> {
     let far = (word.chars().count() / 3).max(2);
-    let distances = candidates.into_iter().map(|it| (strsim::damerau_levenshtein(word, it), it));
+    // The distance takes time and memory by the product of both lengths.
+    let is_near = |it: &&str| word.len() <= 256 && it.len() <= 256;
+    let distances = candidates
+        .into_iter()
+        .filter(is_near)
+        .map(|it| (strsim::damerau_levenshtein(word, it), it));
     distances.filter(|(distance, _)| *distance <= far).min().map(|(_, candidate)| candidate)
 }

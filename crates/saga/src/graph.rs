@@ -5,14 +5,15 @@ mod layout;
 mod svg;
 
 use handfast_wire::{
-    Branch, BranchKind, BranchState, BranchView, Call, Outcome, SagaDefinition, SagaFinding, State,
-    TimelineEntry, Transaction,
+    Branch, BranchKind, BranchState, BranchView, Call, Outcome, SagaDefinition, SagaFinding,
+    Skipped, State, TimelineEntry, Transaction, WaitingFor,
 };
 
 use self::{layout::Link, svg::Look};
 use crate::{
     check::misplaced,
     order::{Order, kind, kind_word},
+    words::{kind_of, line_of, notes_of, one_line, wait_of},
 };
 
 /// A node of the graph: a branch, or the decision.
@@ -20,6 +21,10 @@ struct Node {
     title: String,
     /// Two lines under the title.
     lines: [String; 2],
+    /// A line above the node: its condition or delay, or that it is the point of no return.
+    note: String,
+    /// Whether it is a wait, which has a shape of its own.
+    is_wait: bool,
     /// The text of the tooltip.
     more: String,
     look: Look,
@@ -73,8 +78,8 @@ pub fn graph_of(transaction: &Transaction) -> String {
 }
 
 fn node_of(branch: &Branch) -> Node {
-    let line = |call: &Option<Call>| call.as_ref().map(|call| call.call.clone());
-    let act = line(&branch.act).or_else(|| line(&branch.attempt));
+    let line = |call: &Option<Call>| call.as_ref().map(line_of);
+    let act = line(&branch.act).or_else(|| line(&branch.attempt)).or_else(|| wait_of(branch));
     let message = branch.message.as_ref().map(|message| message.kind.clone());
     let sql = branch.sql.as_ref().map(|sql| format!("{} SQL", sql.len()));
     let keys = branch.keys.as_ref().map(|keys| format!("{} keys", keys.len()));
@@ -83,18 +88,40 @@ fn node_of(branch: &Branch) -> Node {
     let ends = [("undo", &branch.undo), ("confirm", &branch.confirm), ("cancel", &branch.cancel)];
     let ends =
         ends.into_iter().filter_map(|(name, call)| Some(format!("\n{name}: {}", line(call)?)));
+    let notes = notes_of(branch);
+    let more = ends.chain(notes.iter().map(|note| format!("\n{note}"))).collect::<String>();
     Node {
         title: branch.name.clone(),
-        more: format!("{}\n{work}{}", branch.resource, ends.collect::<String>()),
-        lines: [format!("{} · {}", kind_word(kind(branch)), branch.resource), work],
+        more: format!("{}\n{work}{more}", branch.resource).trim_start().into(),
+        lines: [kind_at(kind_of(branch), &branch.resource), work],
+        note: notes.join(" · "),
+        is_wait: branch.wait,
         look: Look::Plain,
         kind: Some(kind(branch)),
         undone: branch.undo.is_some(),
     }
 }
 
+fn kind_at(kind: &str, resource: &str) -> String {
+    if resource.is_empty() { kind.into() } else { format!("{kind} · {resource}") }
+}
+
 fn node_of_view(view: &BranchView, aborts: bool, timeline: &[TimelineEntry]) -> Node {
-    let (look, word) = look_of(view.state);
+    let (look, word) = match (view.waiting.as_ref().map(|waiting| waiting.what), view.skipped) {
+        (Some(WaitingFor::Signal), _) => (Look::Busy, "waits for its signal"),
+        (Some(WaitingFor::Time), _) => (Look::Busy, "waits for its time"),
+        (Some(WaitingFor::Reply), _) => (Look::Busy, "waits for a reply"),
+        (None, Some(Skipped::Cancelled)) => (Look::Idle, "cancelled"),
+        (None, _) => look_of(view.state),
+    };
+    let notes = [
+        view.no_return.then(|| "point of no return".into()),
+        view.only_if.as_ref().map(|test| format!("if {}", one_line(test))),
+        view.require.as_ref().map(|test| format!("require {}", one_line(test))),
+    ];
+    let notes: Vec<String> = notes.into_iter().flatten().collect();
+    let noted: String = notes.iter().flat_map(|note| ["\n", note]).collect();
+    let kind = if view.wait { "wait" } else { kind_word(view.kind) };
     // The attempts of the current call, or else of the last call that ended.
     let (mut tries, mut ended) = (None, String::new());
     for line in timeline.iter().filter(|line| line.branch.as_ref() == Some(&view.name)) {
@@ -112,11 +139,16 @@ fn node_of_view(view: &BranchView, aborts: bool, timeline: &[TimelineEntry]) -> 
     );
     Node {
         title: view.name.clone(),
-        lines: [format!("{} · {}", kind_word(view.kind), view.resource), format!("{word}{tries}")],
-        more: format!("{}\n{}{ended}{answer}", view.resource, view.id),
+        lines: [
+            kind_at(kind, view.signal.as_ref().unwrap_or(&view.resource)),
+            format!("{word}{tries}"),
+        ],
+        note: notes.join(" · "),
+        is_wait: view.wait,
+        more: format!("{}\n{}{ended}{answer}{noted}", view.resource, view.id),
         look,
         kind: Some(view.kind),
-        undone: aborts && view.kind == BranchKind::Step && was_done,
+        undone: aborts && view.kind == BranchKind::Step && !view.wait && was_done,
     }
 }
 
@@ -147,6 +179,8 @@ fn draw(title: &str, about: &str, mut nodes: Vec<Node>, word: &str, order: &Orde
     nodes.push(Node {
         title: word.into(),
         lines: Default::default(),
+        note: String::new(),
+        is_wait: false,
         more: String::new(),
         look: Look::Plain,
         kind: None,

@@ -15,6 +15,7 @@ mod parse;
 mod schema;
 pub mod template;
 mod time;
+pub mod words;
 
 pub use begin::begin;
 pub use check::{known, validate, without_kind};

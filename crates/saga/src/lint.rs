@@ -1,15 +1,18 @@
 //! Warnings about definitions that can run, but should be improved.
 
+mod waits;
+
 use std::collections::BTreeSet;
 
 use handfast_wire::{
-    Branch, BranchKind, Compensation, FindingLevel, SagaDefinition, SagaFinding, template::Name,
+    Branch, BranchKind, Compensation, FindingLevel, OnTimeout, SagaDefinition, SagaFinding,
+    template::Name,
 };
 use serde_json::Value;
 
 use crate::{
     check::validate,
-    finding,
+    conditions, finding,
     order::{Order, kind},
     template::{self, Use},
 };
@@ -21,12 +24,13 @@ pub fn lint(definition: &SagaDefinition) -> Vec<SagaFinding> {
     if !errors.is_empty() {
         return errors;
     }
-    let mut warnings = times(definition);
+    let mut warnings = times(definition, &order);
     warnings.extend(risks(&definition.branches, &order));
     warnings.extend(definition.branches.iter().filter_map(needs_output));
     warnings.extend(held(&definition.branches, &order));
     warnings.extend(deliveries(&definition.branches));
     warnings.extend(input(definition));
+    warnings.extend(waits::warnings(definition, &order));
     warnings
 }
 
@@ -40,13 +44,21 @@ fn warning(
     SagaFinding { better: better.into(), ..finding(FindingLevel::Warning, code, branch, message) }
 }
 
-fn times(definition: &SagaDefinition) -> Vec<SagaFinding> {
+fn times(definition: &SagaDefinition, order: &Order) -> Vec<SagaFinding> {
     let has = |wanted| definition.branches.iter().any(|branch| kind(branch) == wanted);
     let mut warnings = Vec::new();
     if has(BranchKind::Step) && definition.deadline_ms.is_none() {
         let message =
             "no `deadline_ms`: a step that is stuck keeps a run open until a person comes";
-        let better = "say how long a run may take, such as `deadline_ms: 60000`";
+        let waited = waits::waited_ms(&definition.branches, order).into_iter().max();
+        let deadline_ms = (waited.unwrap_or(0) + 60_000).min(crate::WAIT_MS_MAX);
+        let is_open = |branch: &Branch| {
+            branch.wait && waits::waits(branch) && branch.delay_ms.or(branch.within_ms).is_none()
+        };
+        let better = match definition.branches.iter().any(is_open) {
+            true => "say how long a run may take, with all of its waits".into(),
+            false => format!("say how long a run may take, such as `deadline_ms: {deadline_ms}`"),
+        };
         warnings.push(warning("no_deadline", None, message, better));
     }
     if has(BranchKind::Prepare) && definition.timeout_ms.is_none() {
@@ -60,13 +72,21 @@ fn times(definition: &SagaDefinition) -> Vec<SagaFinding> {
 /// How bad it is if this branch is done and another one fails after it: from 0 to 2.
 fn burden(branch: &Branch) -> u8 {
     match (kind(branch), branch.compensation) {
+        // After the point of no return, nothing aborts.
+        _ if branch.wait || branch.no_return => 0,
         (BranchKind::Step, Some(Compensation::None)) => 2,
         (BranchKind::Step, Some(Compensation::Hard)) => 1,
-        (BranchKind::Step, None) if branch.undo.is_none() => 2,
+        (BranchKind::Step, None) if branch.undo.is_none() && !only_reads(branch) => 2,
         // A branch that prepares has not changed anything yet. Deliveries leave when nothing can
         // fail any more.
         _ => 0,
     }
+}
+
+fn only_reads(branch: &Branch) -> bool {
+    let reads = |text: &str| text.trim_start().to_ascii_lowercase().starts_with("select");
+    let statements = branch.act.as_ref().and_then(|call| call.sql.as_ref());
+    statements.is_some_and(|statements| statements.iter().all(|statement| reads(&statement.0)))
 }
 
 /// Advice for a step that no order helps.
@@ -79,10 +99,13 @@ const HARD: &str = "what needs it comes after it: let a reservation (`try`, `con
 /// them.
 fn risks(branches: &[Branch], order: &Order) -> Vec<SagaFinding> {
     let better = better(branches, order);
+    let point = branches.iter().find(|branch| branch.no_return && branch.only_if.is_none());
+    let is_final = |at: usize| point.is_some() && waits::behind(branches, order, at).is_some();
     let mut warnings = Vec::new();
     for (index, branch) in branches.iter().enumerate() {
         let risky = |other: &usize| {
             let can_fail = match kind(&branches[*other]) {
+                _ if is_final(*other) || !may_refuse(&branches[*other]) => false,
                 // If the other step is as hard to undo or harder, it does not help to place this
                 // one after it.
                 BranchKind::Step => burden(branch) == 2 || burden(&branches[*other]) == 0,
@@ -100,13 +123,10 @@ fn risks(branches: &[Branch], order: &Order) -> Vec<SagaFinding> {
         let names: Vec<_> = after.iter().map(|at| branches[*at].name.as_str()).collect();
         let place = better.iter().position(|at| *at == index).expect("it holds every branch");
         let left: Vec<_> = better[place..].iter().filter(|at| after.contains(at)).collect();
-        let otherwise = match burden(branch) {
-            2 => NO_UNDO,
-            _ => HARD,
-        };
+        let otherwise = otherwise(branch, branches, point);
         let advice = match left[..] {
             [] => improved(branches, &better, place),
-            _ if left.len() == after.len() => otherwise.into(),
+            _ if left.len() == after.len() => otherwise,
             _ => {
                 let left: Vec<_> = left.iter().map(|at| branches[**at].name.as_str()).collect();
                 let order = improved(branches, &better, place);
@@ -121,6 +141,27 @@ fn risks(branches: &[Branch], order: &Order) -> Vec<SagaFinding> {
         warnings.push(warning(code, Some(branch), message, advice));
     }
     warnings
+}
+
+/// Whether a branch can cause an abort. A wait for a time cannot.
+fn may_refuse(branch: &Branch) -> bool {
+    let goes_on = waits::times_out(branch) == Some(OnTimeout::Continue);
+    !branch.wait || branch.require.is_some() || branch.signal.is_some() && !goes_on
+}
+
+fn otherwise(branch: &Branch, branches: &[Branch], point: Option<&Branch>) -> String {
+    let bars = |other: &Branch| other.no_return || kind(other) == BranchKind::Prepare;
+    match (burden(branch), point) {
+        (2, Some(point)) => format!(
+            "give it an `undo`; or let it come after {}, the point of no return",
+            point.name
+        ),
+        (2, None) if !branches.iter().any(bars) && branch.undo.is_none() => {
+            format!("{NO_UNDO}; or give it `no_return: true`, so that nothing aborts after it")
+        }
+        (2, None) => NO_UNDO.into(),
+        _ => HARD.into(),
+    }
 }
 
 /// The better order, and the `after` that the branch at `place` needs for it, if it has an `after`.
@@ -177,7 +218,10 @@ fn needed(branches: &[Branch], order: &Order, index: usize) -> BTreeSet<usize> {
         (Some(after), _) => after.contains(&branches[*at].name),
         (None, kind) => kind != BranchKind::Step,
     };
-    let wanted = |at: &usize| said(at) || named.contains(branches[*at].name.as_str());
+    // Moving a step across a wait or the point of no return would change what the saga means.
+    let is_fixed = |branch: &Branch| branch.wait || branch.no_return;
+    let stays = |at: &usize| is_fixed(branch) || is_fixed(&branches[*at]);
+    let wanted = |at: &usize| stays(at) || said(at) || named.contains(branches[*at].name.as_str());
     order.before(index).filter(wanted).collect()
 }
 
@@ -203,6 +247,8 @@ fn needs_output(branch: &Branch) -> Option<SagaFinding> {
 fn held(branches: &[Branch], order: &Order) -> Vec<SagaFinding> {
     let is = |index: &usize, wanted| kind(&branches[*index]) == wanted;
     let steps = (0..branches.len()).filter(|index| is(index, BranchKind::Step));
+    // What waits has a warning of its own.
+    let steps = steps.filter(|step| !branches[*step].wait && !waits::waits(&branches[*step]));
     let waits = steps.filter_map(|step| {
         let lock = order.before(step).find(|at| is(at, BranchKind::Prepare))?;
         let name = &branches[lock].name;
@@ -216,7 +262,7 @@ fn held(branches: &[Branch], order: &Order) -> Vec<SagaFinding> {
 fn deliveries(branches: &[Branch]) -> Vec<SagaFinding> {
     let delivers = |branch: &&Branch| kind(branch) == BranchKind::Deliver;
     let mut warnings = Vec::new();
-    if branches.iter().all(|branch| delivers(&branch)) {
+    if branches.iter().all(|branch| delivers(&branch)) && !branches.iter().any(waits::waits) {
         let message = "there are deliveries only: nothing is decided, so nothing can be refused";
         let better = "let them depend on a step or on a branch that prepares";
         warnings.push(warning("only_deliveries", None, message, better));
@@ -237,19 +283,31 @@ fn input(definition: &SagaDefinition) -> Vec<SagaFinding> {
     let mut told = BTreeSet::new();
     for branch in &definition.branches {
         let uses = template::uses_in_definition(branch).unwrap_or_default();
-        for used in uses.iter().filter(|used| used.name.root == Name::INPUT) {
-            let Some(field) = used.name.path.first() else { continue };
-            if !told.insert(field.to_string()) {
-                continue;
-            }
-            let Some((code, message)) = promised(definition.input.as_ref(), field) else {
+        for (used_in, field) in fields_of_input(branch, &uses) {
+            let Some((code, message)) = promised(definition.input.as_ref(), &field) else {
                 continue;
             };
+            let is_asked_for = waits::is_asked_for(branch, used_in, Name::INPUT, &[&field]);
+            if code == "input_optional" && is_asked_for || !told.insert(field.clone()) {
+                continue;
+            }
             let better = format!("put {field:?} into `properties` and `required` of `input`");
             warnings.push(warning(code, Some(branch), message, better));
         }
     }
     warnings
+}
+
+/// The fields of the input that a branch uses, each after the field in which it does so.
+fn fields_of_input(branch: &Branch, uses: &[Use<'_>]) -> Vec<(&'static str, String)> {
+    let mut fields = Vec::new();
+    for condition in conditions::of(branch).flatten() {
+        let reads = condition.expression.reads().iter().filter(|read| read.root == Name::INPUT);
+        fields.extend(reads.filter_map(|read| Some((condition.field, read.path.first()?.clone()))));
+    }
+    let uses = uses.iter().filter(|used| used.name.root == Name::INPUT);
+    fields.extend(uses.filter_map(|used| Some((used.field, used.name.path.first()?.to_string()))));
+    fields
 }
 
 /// Why a field may be missing in the input. `None` if the schema guarantees it, or if the schema

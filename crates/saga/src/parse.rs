@@ -121,16 +121,18 @@ pub fn parse_as<T: DeserializeOwned>(text: &str, meant: Format) -> Result<T, Unr
         Err(not_json) if not_json.is_malformed && meant == Format::Yaml => {}
         read => return read,
     }
-    let read = yaml(text)?;
-    match scan::misread_in_braces(text) {
-        None => Ok(read),
-        Some((at, why)) => Err(Unreadable {
+    let misread = |(at, why)| {
+        Err(Unreadable {
             read_as: Format::Yaml,
             is_malformed: true,
             at: Some(place(text, at)),
             why: shortened(why, SHOWN_MAX),
-        }),
-    }
+        })
+    };
+    scan::dropped_not(text).map_or(Ok(()), misread)?;
+    let read = yaml(text)?;
+    scan::misread_in_braces(text).map_or(Ok(()), misread)?;
+    Ok(read)
 }
 
 /// Reads JSON that people write. It refuses what JSON parsers accept silently: a key that is there
@@ -213,11 +215,16 @@ fn yaml<T: DeserializeOwned>(text: &str) -> Result<T, Unreadable> {
         let at = error.location().filter(|at| *at != Location::UNKNOWN);
         let at = at.map(|at| (at.line() as usize, at.column() as usize));
         let mut lines = text.lines().skip(at.map_or(0, |(line, _)| line.saturating_sub(1)));
+        let is_condition = at.and(lines.clone().next()).is_some_and(scan::has_condition);
         let is_bare = match at {
             Some(_) => lines.next().is_some_and(has_bare_braces),
             None => lines.any(has_bare_braces),
         };
-        let hint = if is_bare { "; a text with `{{` needs quotes here" } else { "" };
+        let hint = match (is_condition && value.is_err(), is_bare) {
+            (_, true) => "; a text with `{{` needs quotes here".into(),
+            (true, false) => format!("; {}", scan::QUOTE_IT),
+            (false, false) => String::new(),
+        };
         let why = match error.budget_breach() {
             Some(_) => {
                 format!("it has more than {YAML_VALUES_MAX} values or {YAML_DEPTH_MAX} levels")
@@ -229,7 +236,7 @@ fn yaml<T: DeserializeOwned>(text: &str) -> Result<T, Unreadable> {
                 error => without_place(&error.to_string()),
             }),
         };
-        let why = shortened(why, SHOWN_MAX) + hint;
+        let why = shortened(why, SHOWN_MAX) + &hint;
         Err(Unreadable { read_as: Format::Yaml, is_malformed: value.is_err(), at, why })
     })
 }

@@ -4,12 +4,16 @@
 mod begin;
 mod check;
 mod example;
+mod expression;
+mod fields;
 mod graph;
 mod lint;
 mod order;
 mod parse;
 mod schema;
 mod template;
+mod time;
+mod waits;
 
 use handfast_wire::{FindingLevel, SagaDefinition, SagaFinding};
 
@@ -33,4 +37,18 @@ fn saga(branches: &[&str]) -> SagaDefinition {
 fn codes(findings: &[SagaFinding], level: FindingLevel) -> Vec<(&str, &str)> {
     assert!(findings.iter().all(|finding| finding.level == level), "{findings:?}");
     findings.iter().map(|f| (f.code.as_str(), f.branch.as_deref().unwrap_or(""))).collect()
+}
+
+/// Numbers that look random, and are the same in every run.
+struct Random(u64);
+
+impl Random {
+    fn below(&mut self, limit: u64) -> u64 {
+        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (self.0 >> 24) % limit
+    }
+
+    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.below(choices.len() as u64) as usize]
+    }
 }

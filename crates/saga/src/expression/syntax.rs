@@ -31,7 +31,7 @@ const FOREIGN: [(&str, &str); 13] = [
 
 pub(super) fn compile(text: &str) -> Result<Expression, String> {
     if text.trim().is_empty() {
-        return Err("it is empty; in YAML, an expression that begins with `!` needs quotes".into());
+        return Err("it is empty".into());
     }
     if text.len() > EXPRESSION_BYTES_MAX {
         return Err(format!("it has {} bytes; the limit is {EXPRESSION_BYTES_MAX}", text.len()));

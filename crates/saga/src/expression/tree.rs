@@ -88,7 +88,11 @@ pub(super) fn build(parsed: &IdedExpr, source: &SourceInfo) -> Result<Expression
         Builder { source, items: Vec::new(), reads: Vec::new(), patterns: Vec::new() };
     let root = builder.node(parsed)?;
     if !root.may_be_bool() {
-        return Err("it is never true or false: compare it with something".into());
+        let cure = match root {
+            Node::Call(Function::Subtract, _) => "a name with `-` is written `outputs[\"a-b\"]`",
+            _ => "compare it with something",
+        };
+        return Err(format!("it is never true or false: {cure}"));
     }
     let bytes = source.source.len() * BYTES_PER_BYTE + builder.patterns.iter().sum::<usize>();
     Ok(Expression { root, reads: builder.reads, bytes })

@@ -16,6 +16,9 @@ const FOOT: i32 = 34;
 const APART: i32 = 7;
 const TITLE_CHARS: usize = 20;
 const LINE_CHARS: usize = 24;
+const NOTE_CHARS: usize = 30;
+/// How far the sides of a wait are drawn in.
+const WAIST: i32 = 8;
 /// The maximum width of a character of the heading.
 const HEAD_CHAR: i32 = 8;
 
@@ -143,12 +146,21 @@ fn draw_node(svg: &mut String, node: &Node, (x, y): (i32, i32)) {
             return write(svg, x, y + 5, "name mid", &cut(&node.title, TITLE_CHARS));
         }
     };
-    let _ = writeln!(
-        svg,
-        "<g><title>{}</title><rect class=\"{class}\" x=\"{left}\" y=\"{top}\" \
-         width=\"{NODE_WIDTH}\" height=\"{NODE_HEIGHT}\" rx=\"{corner}\"/>",
-        text(&format!("{}\n{}", node.title, node.more)),
-    );
+    let shape = match node.is_wait {
+        // An hourglass.
+        true => format!(
+            "<path class=\"{class}\" d=\"M{left} {top}h{NODE_WIDTH}l-{WAIST} {half}l{WAIST} {half}\
+             h-{NODE_WIDTH}l{WAIST} -{half}Z\"/>",
+            half = NODE_HEIGHT / 2
+        ),
+        false => format!(
+            "<rect class=\"{class}\" x=\"{left}\" y=\"{top}\" width=\"{NODE_WIDTH}\" \
+             height=\"{NODE_HEIGHT}\" rx=\"{corner}\"/>"
+        ),
+    };
+    let tooltip = text(&format!("{}\n{}", node.title, node.more));
+    let _ = writeln!(svg, "<g><title>{tooltip}</title>{shape}");
+    write(svg, x, top - 6, "mid", &cut(&node.note, NOTE_CHARS));
     write(svg, x, top + 22, "name mid", &cut(&node.title, TITLE_CHARS));
     for (line, down) in node.lines.iter().zip([40, 57]) {
         write(svg, x, top + down, "mid", &cut(line, LINE_CHARS));

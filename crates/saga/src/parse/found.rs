@@ -13,9 +13,13 @@ use serde::{
 use serde_json::{Value, value::Index};
 
 use super::shortened;
+use crate::expression::nearest;
 
 /// The maximum length of a value that is repeated in a message, in characters.
 const FOUND_MAX: usize = 100;
+
+/// The most fields whose names fit into a message.
+const LISTED_MAX: usize = 24;
 
 const SESSION_IS_ADDED: &str = "For a session branch, begin a transaction with `open`, and add \
     the branch with POST /v1/transactions/{gid}/branches";
@@ -109,10 +113,17 @@ impl Error for Wrong {
     }
 
     /// Here the position is the field itself.
-    fn unknown_field(_: &str, known: &'static [&'static str]) -> Self {
+    fn unknown_field(found: &str, known: &'static [&'static str]) -> Self {
         match known {
             [] => Self(" is unknown, and so would be all else here".into()),
-            known => Self(format!(" is unknown; there may be {}", list(known, "and"))),
+            // A call has two forms.
+            [call @ .., "sql"] if call.contains(&"call") => {
+                Self(format!(" is unknown; there may be {}, or only `sql`", list(call, "and")))
+            }
+            known => match meant(found, known).filter(|_| known.len() > LISTED_MAX) {
+                Some(meant) => Self(format!(" is unknown; did you mean `{meant}`?")),
+                None => Self(format!(" is unknown; there may be {}", list(known, "and"))),
+            },
         }
     }
 
@@ -123,6 +134,18 @@ impl Error for Wrong {
     fn duplicate_field(field: &'static str) -> Self {
         Self(format!(" has `{field}` twice"))
     }
+}
+
+/// The field that was probably meant by an unknown one.
+fn meant(found: &str, known: &[&'static str]) -> Option<&'static str> {
+    let other_word = match found {
+        "timeout" | "timeout_ms" => "within_ms",
+        "when" | "condition" => "if",
+        _ => "",
+    };
+    let is_it = |field: &&str| *field == other_word || field.strip_suffix("_ms") == Some(found);
+    let known = || known.iter().copied();
+    known().find(is_it).or_else(|| nearest(found, known()))
 }
 
 /// Names of types for people who do not know Rust.

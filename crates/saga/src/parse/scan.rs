@@ -161,6 +161,34 @@ pub fn misread_in_braces(text: &str) -> Option<(usize, String)> {
     None
 }
 
+/// The keys whose values are expressions.
+const CONDITIONS: [&str; 3] = ["if", "require", "that"];
+
+/// What to do about an expression that YAML misreads.
+pub const QUOTE_IT: &str =
+    "an expression that begins with `!`, `[` or a quote, or has `: ` in it, needs quotes here";
+
+/// Finds an expression that begins with `!`. YAML takes that for a tag and drops it, so that the
+/// expression would mean its opposite. Returns the position in bytes, and a description.
+pub fn dropped_not(text: &str) -> Option<(usize, String)> {
+    if !text.contains('!') {
+        return None;
+    }
+    Parser::new_from_str(text).map_while(Result::ok).find_map(|(event, place)| {
+        event.scalar().filter(|(key, _)| CONDITIONS.contains(key))?;
+        let value = text.get(place.end.byte_offset()?..)?.trim_start().strip_prefix(':')?;
+        let value = value.trim_start();
+        let is_not = value.starts_with('!') && !value.starts_with("!!str");
+        is_not.then(|| (text.len() - value.len(), QUOTE_IT.into()))
+    })
+}
+
+/// Whether a line begins with the key of an expression.
+pub fn has_condition(line: &str) -> bool {
+    let key = line.trim_start_matches([' ', '-']).split_once(':');
+    key.is_some_and(|(key, _)| CONDITIONS.contains(&key))
+}
+
 /// Whether a number stays the same when it is read: it is a whole number of 64 bits, or a
 /// floating-point number that is written with the same digits again.
 fn is_kept(number: &str) -> bool {

@@ -5,7 +5,10 @@ use std::fmt::Write as _;
 use handfast_client::wire::{
     Branch, Call, FindingLevel, Saga, SagaDefinition, SagaFinding, SagaLine,
 };
-use handfast_saga::{Order, kind_word};
+use handfast_saga::{
+    Order,
+    words::{kind_of, line_of, notes_of, wait_of},
+};
 
 use crate::output::{clean, relative, table, utc};
 
@@ -46,6 +49,7 @@ pub fn saga(saga: &Saga) -> String {
     let _ = writeln!(text, "  Its runs: handfast tx ls --saga {name}");
     text.push('\n');
     text.push_str(&branch_table(branches));
+    text.push_str(&notes(branches));
     if !saga.findings.is_empty() {
         text.push('\n');
         text.push_str(&findings(&saga.findings));
@@ -55,18 +59,19 @@ pub fn saga(saga: &Saga) -> String {
 
 fn branch_table(branches: &[Branch]) -> String {
     let order = Order::of(branches).ok();
-    let call = |call: &Option<Call>| call.as_ref().map(|call| call.call.clone());
+    let call = |call: &Option<Call>| call.as_ref().map(line_of);
     let row = |(index, branch): (usize, &Branch)| {
         let near = order.iter().flat_map(|order| order.right_before(index));
         let after: Vec<_> = near.map(|at| branches[at].name.as_str()).collect();
         let work = call(&branch.act)
             .or_else(|| call(&branch.attempt))
+            .or_else(|| wait_of(branch))
             .or_else(|| Some(branch.message.as_ref()?.kind.clone()))
             .or_else(|| Some(branch.sql.as_ref()?.first()?.0.clone()))
             .unwrap_or_default();
         vec![
             branch.name.clone(),
-            kind_word(branch.kind.unwrap_or_default()).into(),
+            kind_of(branch).into(),
             branch.resource.clone(),
             after.join(", "),
             work,
@@ -75,6 +80,17 @@ fn branch_table(branches: &[Branch]) -> String {
     };
     let head = ["BRANCH", "KIND", "RESOURCE", "AFTER", "WORK", "UNDO"];
     table(&head, &branches.iter().enumerate().map(row).collect::<Vec<_>>())
+}
+
+/// Conditions and delays, which are too long for the table.
+fn notes(branches: &[Branch]) -> String {
+    let mut text = String::new();
+    for branch in branches {
+        for note in notes_of(branch) {
+            let _ = writeln!(text, "  {}: {}", branch.name, clean(&note));
+        }
+    }
+    if text.is_empty() { text } else { format!("\n{text}") }
 }
 
 /// The findings of lint about a file.

@@ -1,0 +1,178 @@
+//! Warnings about waits, skipped branches and the point of no return.
+
+use handfast_wire::{Branch, BranchKind, OnTimeout, SagaDefinition, SagaFinding};
+
+use super::warning;
+use crate::{
+    conditions,
+    order::{Order, kind},
+    span, template,
+};
+
+pub(super) fn warnings(definition: &SagaDefinition, order: &Order) -> Vec<SagaFinding> {
+    let branches = &definition.branches;
+    let mut warnings = Vec::new();
+    warnings.extend(beyond_deadline(definition, order));
+    for (index, branch) in branches.iter().enumerate() {
+        warnings.extend(holds(branches, order, index));
+        warnings.extend(holds_locks(definition, branch));
+        warnings.extend(endless(definition, order, index));
+        warnings.extend(past_no_return(branches, order, index));
+        warnings.extend(may_be_null(branches, branch));
+    }
+    warnings
+}
+
+/// Whether a branch waits for a time, a signal or a reply.
+pub(super) fn waits(branch: &Branch) -> bool {
+    let Branch { delay_ms, until, signal, reply_within_ms, .. } = branch;
+    delay_ms.is_some() || until.is_some() || signal.is_some() || reply_within_ms.is_some()
+}
+
+/// The point of no return, if a branch comes after it.
+pub(super) fn behind<'a>(branches: &'a [Branch], order: &Order, at: usize) -> Option<&'a Branch> {
+    order.before(at).map(|before| &branches[before]).find(|before| before.no_return)
+}
+
+/// For each branch, how long a run may have waited when it ends. It is 0 for those that the
+/// deadline does not limit. Waits without a duration count as nothing.
+pub(super) fn waited_ms(branches: &[Branch], order: &Order) -> Vec<u64> {
+    let mut waited = vec![0; branches.len()];
+    for index in order.sequence() {
+        let branch = &branches[index];
+        let is_final = branch.no_return || behind(branches, order, index).is_some();
+        if kind(branch) != BranchKind::Deliver && !is_final {
+            let own = branch.delay_ms.or(branch.within_ms).or(branch.reply_within_ms);
+            let before = order.before(index).map(|before| waited[before]).max();
+            waited[index] = before.unwrap_or(0) + own.unwrap_or(0);
+        }
+    }
+    waited
+}
+
+fn beyond_deadline(definition: &SagaDefinition, order: &Order) -> Option<SagaFinding> {
+    let deadline_ms = definition.deadline_ms?;
+    let waited = waited_ms(&definition.branches, order);
+    let first = order.sequence().into_iter().find(|at| waited[*at] >= deadline_ms.max(1))?;
+    let message = format!(
+        "waits can take {} until it ends, but `deadline_ms` aborts a run after {}",
+        span(waited[first]),
+        span(deadline_ms)
+    );
+    let all = waited.iter().max()?;
+    let better = format!("let `deadline_ms` be more than {all}, with time for the steps");
+    Some(warning("wait_beyond_deadline", Some(&definition.branches[first]), message, better))
+}
+
+/// Warns of a branch that is prepared before a wait has ended.
+fn holds(branches: &[Branch], order: &Order, index: usize) -> Option<SagaFinding> {
+    let branch = &branches[index];
+    let is_during = |(at, other): &(usize, &Branch)| {
+        kind(other) == BranchKind::Step && waits(other) && !order.is_before(*at, index)
+    };
+    let (_, wait) = branches.iter().enumerate().find(is_during)?;
+    let name = &wait.name;
+    let (code, message, better) = match (kind(branch), &branch.attempt) {
+        (BranchKind::Step | BranchKind::Deliver, _) => return None,
+        (BranchKind::Prepare, None) => (
+            "wait_holds_rows",
+            format!("it stays prepared, and keeps its locks, while {name} waits"),
+            format!("let it come after {name}; or make it a step, with `do` and `undo` in SQL"),
+        ),
+        (BranchKind::Prepare, Some(_)) => (
+            "wait_holds_reservation",
+            format!("its service must keep the reservation for as long as {name} waits"),
+            format!("let it come after {name}, unless the service keeps reservations that long"),
+        ),
+    };
+    Some(warning(code, Some(branch), message, better))
+}
+
+fn holds_locks(definition: &SagaDefinition, branch: &Branch) -> Option<SagaFinding> {
+    (waits(branch) && !definition.locks.is_empty()).then(|| {
+        let message =
+            "a run holds its `locks` while this waits, and others that need them wait too";
+        let better = "mark the thing as taken in a step, and free it in the `undo`";
+        warning("wait_holds_locks", Some(branch), message, better)
+    })
+}
+
+fn endless(definition: &SagaDefinition, order: &Order, index: usize) -> Option<SagaFinding> {
+    let branch = &definition.branches[index];
+    let signal = branch.signal.as_ref()?;
+    let is_final = behind(&definition.branches, order, index).is_some();
+    let ends = definition.deadline_ms.is_some() && !is_final;
+    (branch.within_ms.is_none() && branch.until.is_none() && !ends).then(|| {
+        let message = format!("if the signal {signal:?} never comes, the run waits for ever");
+        warning("endless_wait", Some(branch), message, "give it `within_ms` or `until`")
+    })
+}
+
+/// Warns of what would abort a run, or be done at an abort, where there is none any more.
+fn past_no_return(branches: &[Branch], order: &Order, index: usize) -> Option<SagaFinding> {
+    let branch = &branches[index];
+    let point = behind(branches, order, index)?;
+    let name = &point.name;
+    let before = format!("let it come before {name}");
+    let (what, better) = match branch {
+        Branch { require: Some(_), .. } => ("its `require`", before),
+        _ if times_out(branch) == Some(OnTimeout::Abort) => {
+            ("its timeout", format!("{before}, or say `on_timeout: continue`"))
+        }
+        // If the point of no return is skipped, a run can still abort.
+        Branch { undo: Some(_), .. } if point.only_if.is_none() => {
+            let message = format!(
+                "it has an `undo`, but comes after {name}, the point of no return: if it is \
+                 refused, the run is stuck and nothing is undone"
+            );
+            let better = format!("{before}; or leave `undo` out, if it cannot be refused");
+            return Some(warning("undo_after_no_return", Some(branch), message, better));
+        }
+        _ => return None,
+    };
+    let message =
+        format!("{what} cannot abort a run after {name}, the point of no return: it is stuck then");
+    Some(warning("abort_after_no_return", Some(branch), message, better))
+}
+
+/// What happens at the timeout of a signal, if there is one.
+pub(super) fn times_out(branch: &Branch) -> Option<OnTimeout> {
+    let has_timeout = branch.within_ms.is_some() || branch.until.is_some();
+    (branch.signal.is_some() && has_timeout).then(|| branch.on_timeout.unwrap_or_default())
+}
+
+/// Warns if a branch needs a field of an output that may be null, and does not ask.
+fn may_be_null(branches: &[Branch], branch: &Branch) -> Option<SagaFinding> {
+    let uses = template::uses_in_definition(branch).unwrap_or_default();
+    let mut needs =
+        uses.iter().filter(|it| !it.name.path.is_empty() && it.name.root != branch.name);
+    let (used, why) = needs.find_map(|used| {
+        let other = branches.iter().find(|other| other.name == used.name.root)?;
+        let repeats = |its: &str| branch.only_if.as_ref().is_some_and(|own| own.contains(its));
+        let why = match &other.only_if {
+            _ if is_asked_for(branch, used.field, &other.name, &[]) => return None,
+            _ if times_out(other) == Some(OnTimeout::Continue) => "times out",
+            Some(its) if !repeats(its) => "is skipped",
+            _ => return None,
+        };
+        Some((used, why))
+    })?;
+    let (field, name, root) = (used.field, &used.name, used.name.root);
+    let message = format!("`{field}` needs {name}, and there is none if {root} {why}");
+    let test = format!("{} != null", conditions::variable(root));
+    let better = match branch.only_if {
+        None => format!("give it `if: {test}`"),
+        Some(_) => format!("begin its `if` with `{test} &&`"),
+    };
+    Some(warning("output_may_be_null", Some(branch), message, better))
+}
+
+/// Whether a branch asks if a value is there before `field` uses it.
+pub(super) fn is_asked_for(branch: &Branch, field: &str, root: &str, path: &[&str]) -> bool {
+    let mut before =
+        conditions::of(branch).flatten().filter(|it| field != "if" || it.field == "if");
+    before.any(|condition| {
+        let mut tests = condition.expression.reads().iter().filter(|read| read.is_test);
+        tests.any(|read| read.root == root && read.path.iter().take(path.len()).eq(path))
+    })
+}

@@ -1,0 +1,54 @@
+//! What a branch does, in a few words, for tables and pictures.
+
+use handfast_wire::{Branch, Call};
+
+use crate::{
+    order::{kind, kind_word},
+    span,
+};
+
+/// The kind of a branch, as its definition writes it.
+pub fn kind_of(branch: &Branch) -> &'static str {
+    if branch.wait { "wait" } else { kind_word(kind(branch)) }
+}
+
+/// The method and path of a call, or its first statement.
+pub fn line_of(call: &Call) -> String {
+    match call.sql.as_deref() {
+        Some([only]) => one_line(&only.0),
+        Some([first, rest @ ..]) => format!("{} (and {} more)", one_line(&first.0), rest.len()),
+        _ => call.call.clone(),
+    }
+}
+
+/// What a wait waits for; `None` for other branches.
+pub fn wait_of(branch: &Branch) -> Option<String> {
+    let time = branch.delay_ms.map(|ms| format!("for {}", span(ms)));
+    let time = time.or_else(|| branch.until.as_ref().map(|until| format!("until {until}")));
+    branch.wait.then(|| match (&branch.signal, branch.within_ms, time) {
+        (Some(signal), Some(ms), _) => format!("{signal} within {}", span(ms)),
+        (Some(signal), None, Some(until)) => format!("{signal} {until}"),
+        (Some(signal), None, None) => format!("signal {signal}"),
+        (None, _, time) => time.unwrap_or_else(|| "check".into()),
+    })
+}
+
+/// The conditions of a branch, its delay, and what else sets it apart, the most important first.
+pub fn notes_of(branch: &Branch) -> Vec<String> {
+    let is_delayed = !branch.wait;
+    let goes_on = branch.on_timeout == Some(handfast_wire::OnTimeout::Continue);
+    let notes = [
+        branch.no_return.then(|| "point of no return".into()),
+        branch.only_if.as_ref().map(|test| format!("if {}", one_line(test))),
+        branch.require.as_ref().map(|require| format!("require {}", one_line(&require.that))),
+        branch.delay_ms.filter(|_| is_delayed).map(|ms| format!("after {}", span(ms))),
+        branch.until.as_ref().filter(|_| is_delayed).map(|until| format!("at {until}")),
+        branch.reply_within_ms.map(|ms| format!("reply within {}", span(ms))),
+        goes_on.then(|| "goes on at timeout".into()),
+    ];
+    notes.into_iter().flatten().collect()
+}
+
+pub(crate) fn one_line(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
