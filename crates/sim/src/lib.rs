@@ -3,8 +3,8 @@
 //! [`mod@walk`] takes random schedules of large worlds, [`check`] takes every schedule of a small
 //! one, and the [`lab`] measures commit protocols and locks in virtual time. All of them drive the
 //! same simulated nodes, see [`world`]. Locks, idempotency keys and consumer groups have models of
-//! their own, see [`single`], and so have [`sessions`] and nodes that share a store, see
-//! [`cluster`].
+//! their own, see [`single`], and so have [`sessions`], runs with [`waits`], and nodes that
+//! share a store, see [`cluster`].
 #![forbid(unsafe_code)]
 
 pub mod check;
@@ -24,5 +24,6 @@ pub mod sessions;
 pub mod single;
 pub mod trace;
 pub mod virtual_time;
+pub mod waits;
 pub mod walk;
 pub mod world;

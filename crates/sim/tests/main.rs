@@ -17,5 +17,6 @@ mod refinement;
 mod sessions;
 mod single;
 mod steps;
+mod waits;
 mod walk;
 mod worlds;

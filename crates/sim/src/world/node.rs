@@ -271,6 +271,7 @@ impl Node {
             }
             // Calls have left already, and these databases lose nothing.
             Effect::Alarm { .. } | Effect::Recall { .. } | Effect::Rerun { .. } => return,
+            Effect::Check { .. } => unreachable!("branches with rules have their own model"),
         };
         out.push(Out::Send(Arc::new(message)));
     }
@@ -309,7 +310,7 @@ impl Node {
                             || is_voting(run)
                     }
                     transaction::Timer::Deadline(run) => is_voting(run),
-                    transaction::Timer::Lead(_) => true,
+                    transaction::Timer::Lead(_) | transaction::Timer::Due(..) => true,
                 }
             }
             Timer::Shard(timer) => shard.is_none_or(|live| match timer {

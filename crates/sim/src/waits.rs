@@ -1,0 +1,246 @@
+//! Runs that wait and choose: one transaction, its services, a clock, and those who send signals.
+//!
+//! The production machine runs over a log that loses what was not synced. Signals, replies,
+//! cancellations and aborts come at any moment and any number of times. The invariants judge by
+//! what the machine calls and answers, and by what the services have done.
+
+mod driver;
+mod invariants;
+mod node;
+mod part;
+mod service;
+mod walk;
+
+use std::{cell::RefCell, collections::BTreeSet};
+
+use handfast_core::transaction::{Fate, Index, Timer, Transaction};
+
+pub use self::{
+    invariants::NAMES,
+    part::{Does, Part, Timeout},
+    walk::walk,
+};
+use self::{
+    invariants::Seen,
+    node::Nodes,
+    service::{Op, Said, Service},
+};
+use crate::{
+    explore::{Model, Violation},
+    mutants::Functions,
+    world::Budget,
+};
+
+/// The length of every wait, and of a step of the clock, in ms.
+pub const TICK_MS: u64 = 60_000;
+
+/// A transaction, and what may go wrong.
+#[derive(Clone)]
+pub struct Case {
+    /// Its branches.
+    pub branches: Vec<Part>,
+    /// Whether it has a deadline, one step of the clock after its beginning.
+    pub deadline: bool,
+    /// `crashes` of the node, `drops` of calls or their answers, and retries that an operator asks
+    /// for (`meddles`).
+    pub budget: Budget,
+    /// The functions of the machine.
+    pub machine: &'static Functions<Transaction>,
+}
+
+/// A case, as a model.
+pub struct Check {
+    case: Case,
+    nodes: RefCell<Nodes>,
+    reached: RefCell<BTreeSet<&'static str>>,
+}
+
+/// Everything that decides what can happen next.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub struct State {
+    /// The number of the node's state.
+    node: usize,
+    /// The armed timers, each with the time from which on it may fire.
+    timers: BTreeSet<(Timer, u64)>,
+    /// The branches whose verdict the machine waits for.
+    checks: BTreeSet<Index>,
+    services: Vec<Service>,
+    seen: Vec<Seen>,
+    now_ms: u64,
+    left: Budget,
+    /// What was wrong about the last action.
+    broken: Option<Violation>,
+}
+
+/// What the condition of a branch gives. It is the same each time, as its outputs are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Truth {
+    /// The branch runs.
+    Holds,
+    /// Its `if` is false.
+    Skips,
+    /// Its `require` is false, or an expression fails.
+    Fails,
+}
+
+/// One thing that can happen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// The clock takes a step.
+    Tick,
+    /// A timer fires, at this time or later.
+    Fire(Timer, u64),
+    /// The node writes the records that wait for a sync.
+    Flush,
+    /// The node dies and starts again.
+    Crash,
+    /// The driver gives its verdict on a branch.
+    Judge(Index, Truth),
+    /// A call arrives. If it is the first, the service agrees or refuses.
+    Arrive(Index, Op, bool),
+    /// A call arrives whose answer nobody waits for any more.
+    Stray(Index, Op),
+    /// The answer to a call arrives.
+    Hear(Index, Op, Said),
+    /// The driver stops waiting for a call, which has this answer so far.
+    GiveUp(Index, Op, Option<Said>),
+    /// A call cannot leave.
+    Unsent(Index, Op),
+    /// A signal with this data.
+    Signal(Index, u8),
+    /// A service reports the result of a call that it has accepted.
+    Reply(Index, Op),
+    /// Somebody cancels a delivery.
+    Cancel(Index),
+    /// Somebody wants the transaction aborted.
+    Abort,
+    /// An operator has a stuck branch retried.
+    Retry(Index),
+    /// An operator does by hand what a stuck branch was to do, and declares that.
+    Resolve(Index),
+}
+
+impl Check {
+    /// The model of a case.
+    pub fn new(case: Case) -> Self {
+        let nodes = RefCell::new(Nodes::new(case.machine));
+        Self { case, nodes, reached: RefCell::default() }
+    }
+
+    /// The situations that were reached.
+    pub fn reached(&self) -> BTreeSet<&'static str> {
+        self.reached.borrow().clone()
+    }
+
+    fn reach(&self, situation: &'static str) {
+        self.reached.borrow_mut().insert(situation);
+    }
+
+    fn part(&self, branch: Index) -> &Part {
+        &self.case.branches[usize::from(branch)]
+    }
+
+    /// What can happen to a branch from outside: to its calls, and by people.
+    fn actions_of(&self, state: &State, at: Index, actions: &mut Vec<Action>) {
+        let (part, service) = (self.part(at), &state.services[usize::from(at)]);
+        for (op, said) in &service.calls {
+            match said {
+                Some(said) => actions.push(Action::Hear(at, *op, *said)),
+                None => actions.push(Action::Arrive(at, *op, true)),
+            }
+            if said.is_none() && *op == Op::Do && service.may_refuse(part) {
+                actions.push(Action::Arrive(at, *op, false));
+            }
+            if state.left.drops > 0 {
+                actions.push(Action::GiveUp(at, *op, *said));
+                actions.extend(said.is_none().then_some(Action::Unsent(at, *op)));
+            }
+        }
+        actions.extend(service.strays.iter().map(|op| Action::Stray(at, *op)));
+        actions.extend(service.accepted.keys().map(|op| Action::Reply(at, *op)));
+        match part.does {
+            Does::Signal(_) => actions.extend([1, 2].map(|data| Action::Signal(at, data))),
+            Does::Delayed => actions.push(Action::Cancel(at)),
+            _ => {}
+        }
+        if state.checks.contains(&at) {
+            let truths = match state.seen[usize::from(at)].truth {
+                Some(truth) => vec![truth],
+                None if part.has_condition => vec![Truth::Holds, Truth::Skips, Truth::Fails],
+                None => vec![Truth::Holds],
+            };
+            actions.extend(truths.into_iter().map(|truth| Action::Judge(at, truth)));
+        }
+    }
+}
+
+impl Model for Check {
+    type State = State;
+    type Action = Action;
+
+    fn init(&self) -> Vec<State> {
+        let count = self.case.branches.len();
+        let mut state = State {
+            node: 0,
+            timers: BTreeSet::new(),
+            checks: BTreeSet::new(),
+            services: vec![Service::default(); count],
+            seen: vec![Seen::default(); count],
+            now_ms: 0,
+            left: self.case.budget,
+            broken: None,
+        };
+        self.begin(&mut state);
+        vec![state]
+    }
+
+    fn actions(&self, state: &State) -> Vec<Action> {
+        let node = self.nodes.borrow().get(state.node);
+        let due = state.timers.iter().filter(|(_, at_ms)| *at_ms <= state.now_ms);
+        let mut actions: Vec<_> = due.map(|(timer, at_ms)| Action::Fire(*timer, *at_ms)).collect();
+        // Time matters only to timers, which may also fire late.
+        actions.extend((actions.len() < state.timers.len()).then_some(Action::Tick));
+        actions.extend((node.saved != node.durable).then_some(Action::Flush));
+        actions.extend((state.left.crashes > 0).then_some(Action::Crash));
+        actions.push(Action::Abort);
+        for (at, branch) in (0..).zip(node.saved.known.iter().flat_map(|known| &known.branches)) {
+            self.actions_of(state, at, &mut actions);
+            let is_called = !state.services[usize::from(at)].calls.is_empty();
+            if matches!(branch.fate, Fate::Stuck(_)) && !is_called {
+                actions.push(Action::Resolve(at));
+                actions.extend((state.left.meddles > 0).then_some(Action::Retry(at)));
+            }
+        }
+        actions
+    }
+
+    fn next(&self, state: &State, action: &Action) -> State {
+        let mut state = state.clone();
+        self.act(&mut state, *action);
+        state
+    }
+
+    fn check_state(&self, state: &State) -> Result<(), Violation> {
+        state.broken.clone().map_or_else(|| self.holds(state), Err)
+    }
+
+    fn is_settled(&self, state: &State) -> bool {
+        self.nodes.borrow().get(state.node).is_finished()
+    }
+
+    /// A run must end without anybody's help, unless it waits without a limit: for a signal that
+    /// has no timeout, or for an operator.
+    fn is_fault(&self, action: &Action) -> bool {
+        match action {
+            Action::Signal(at, _) => self.part(*at).does != Does::Signal(Timeout::Never),
+            Action::Tick
+            | Action::Fire(..)
+            | Action::Flush
+            | Action::Judge(..)
+            | Action::Arrive(..)
+            | Action::Hear(..)
+            | Action::Resolve(_) => false,
+            _ => true,
+        }
+    }
+}

@@ -1,0 +1,256 @@
+//! What each action does: the inputs that it gives to the machine, and where the effects go.
+
+use handfast_core::{
+    id::RequestId,
+    plan::{Kind, Verb},
+    rules::Verdict,
+    transaction::{Answer, Command, Effect, Index, Input, Timer},
+    vote::{Ack, Cause, Proof, Refusal, Reply, Vote},
+};
+
+use super::{
+    Action, Check, Does, Op, Said, State, TICK_MS, Truth,
+    node::Event,
+    part::{CALLER, RUN},
+};
+
+const COMMAND: RequestId = RequestId(1);
+/// The output of every step.
+pub(super) const OUTPUT: u8 = 7;
+
+pub(super) fn data(number: u8) -> Proof {
+    Proof(number.to_string())
+}
+
+fn refusal(code: &str) -> Refusal {
+    Refusal { code: code.into(), message: String::new(), cause: Cause::Business }
+}
+
+/// How a call ends for the driver.
+#[derive(Clone, Copy)]
+enum End {
+    Said(Said),
+    Unknown,
+    Unsent,
+}
+
+impl Check {
+    pub(super) fn begin(&self, state: &mut State) {
+        self.input(state, Input::Begin(self.case.request()));
+    }
+
+    pub(super) fn act(&self, state: &mut State, action: Action) {
+        match action {
+            Action::Tick => state.now_ms += TICK_MS,
+            Action::Fire(timer, at_ms) => {
+                state.timers.remove(&(timer, at_ms));
+                self.input(state, Input::Fired(timer));
+            }
+            Action::Flush => self.turn(state, Event::Flush),
+            Action::Crash => self.crash(state),
+            Action::Judge(branch, truth) => self.judge(state, branch, truth),
+            Action::Arrive(at, op, agrees) => {
+                let service = &mut state.services[usize::from(at)];
+                service.take(op, None);
+                let said = service.arrive(self.part(at), op, agrees);
+                service.put(op, Some(said));
+            }
+            Action::Stray(at, op) => {
+                let service = &mut state.services[usize::from(at)];
+                service.strays.remove(&op);
+                service.arrive(self.part(at), op, true);
+            }
+            Action::Hear(at, op, said) => {
+                state.services[usize::from(at)].take(op, Some(said));
+                self.end(state, at, op, End::Said(said));
+            }
+            Action::GiveUp(at, op, said) => {
+                state.left.drops -= 1;
+                state.services[usize::from(at)].give_up(op, said);
+                self.end(state, at, op, End::Unknown);
+            }
+            Action::Unsent(at, op) => {
+                state.left.drops -= 1;
+                state.services[usize::from(at)].take(op, None);
+                self.end(state, at, op, End::Unsent);
+            }
+            _ => self.person(state, action),
+        }
+    }
+
+    /// A request from outside.
+    fn person(&self, state: &mut State, action: Action) {
+        let was_aborted = self.nodes.borrow().get(state.node).aborted().is_some();
+        let now_ms = state.now_ms;
+        let command = match action {
+            Action::Signal(at, number) => {
+                Command::Signal { name: at.to_string(), data: data(number), now_ms }
+            }
+            Action::Reply(at, op) => {
+                let is_done = op == Op::Undo || state.services[usize::from(at)].did == Some(true);
+                let result = if is_done { Ok(data(OUTPUT)) } else { Err(String::new()) };
+                Command::Reply { branch: at.to_string(), undo: op == Op::Undo, result, now_ms }
+            }
+            Action::Cancel(at) => Command::Cancel { branch: at.to_string() },
+            Action::Retry(at) => {
+                state.left.meddles -= 1;
+                state.seen[usize::from(at)].accepted.values_mut().for_each(|due_ms| *due_ms = 0);
+                Command::Retry { branch: Some(at.to_string()), fresh_key: false }
+            }
+            Action::Resolve(at) => {
+                let service = &mut state.services[usize::from(at)];
+                match (was_aborted, self.part(at).kind()) {
+                    (true, _) => service.is_undone = true,
+                    (false, Kind::Prepare) => service.is_committed = true,
+                    (false, _) => service.did = Some(true),
+                }
+                state.seen[usize::from(at)].is_by_hand |= !was_aborted;
+                Command::Resolve { branch: at.to_string(), committed: !was_aborted, anyway: false }
+            }
+            _ => Command::Abort,
+        };
+        let input = Input::Command { request: COMMAND, command, reason: String::new() };
+        let effects = self.step(state, Event::Input(input.into()));
+        let answer = effects.iter().find_map(|effect| match effect {
+            Effect::Reply { request: COMMAND, answer } => Some(answer),
+            _ => None,
+        });
+        // What a request sets off is judged by what its sender is told.
+        self.received(state, action, answer, was_aborted);
+        self.release(state, &effects);
+    }
+
+    fn crash(&self, state: &mut State) {
+        state.left.crashes -= 1;
+        state.timers.clear();
+        state.checks.clear();
+        for service in &mut state.services {
+            service.calls.clone().into_iter().for_each(|(op, said)| service.give_up(op, said));
+        }
+        self.turn(state, Event::Crash);
+        if state.timers.iter().any(|(timer, _)| matches!(timer, Timer::Due(..))) {
+            self.reach("a timer outlives a crash");
+        }
+    }
+
+    fn judge(&self, state: &mut State, branch: Index, truth: Truth) {
+        state.checks.remove(&branch);
+        let until_ms = (self.part(branch).does == Does::Until).then_some(TICK_MS);
+        let verdict = match truth {
+            Truth::Holds => Verdict::Go { now_ms: state.now_ms, until_ms },
+            Truth::Skips => Verdict::Skip,
+            Truth::Fails => Verdict::Refuse(refusal("condition_failed")),
+        };
+        let seen = &mut state.seen[usize::from(branch)];
+        seen.truth = Some(truth);
+        if truth == Truth::Holds && self.part(branch).is_timed() && !seen.is_armed {
+            seen.due_ms = Some(until_ms.unwrap_or(state.now_ms + TICK_MS));
+        }
+        self.input(state, Input::Checked { run: RUN, branch, verdict });
+    }
+
+    /// Tells the machine how a call has ended.
+    fn end(&self, state: &mut State, branch: Index, op: Op, end: End) {
+        let (run, took_ms, kind) = (RUN, 0, self.part(branch).kind());
+        let input = match (end, op, kind) {
+            (End::Said(Said::Accepted), ..) => {
+                let (undo, now_ms) = (op == Op::Undo, state.now_ms);
+                state.seen[usize::from(branch)].accepted.insert(op, now_ms + TICK_MS);
+                Input::Accepted { run, branch, undo, now_ms }
+            }
+            (_, Op::Do, Kind::Prepare) => {
+                let vote = match end {
+                    End::Said(Said::Done) => {
+                        self.input(state, Input::Returned { run, branch, output: data(OUTPUT) });
+                        Vote::Yes(Proof::default())
+                    }
+                    End::Unknown => Vote::Lost(refusal("lost")),
+                    End::Said(_) | End::Unsent => Vote::No(refusal("refused")),
+                };
+                Input::Voted { run, branch, vote, tried: None }
+            }
+            (_, Op::Do, Kind::Step) => {
+                let reply = match end {
+                    End::Said(Said::Done) => Reply::Done(data(OUTPUT)),
+                    End::Said(_) => Reply::Refused(refusal("refused")),
+                    End::Unknown => Reply::Unknown(String::new()),
+                    End::Unsent => Reply::Unsent(String::new()),
+                };
+                Input::Answered { run, branch, reply, took_ms }
+            }
+            (End::Said(_), ..) => Input::Acked { run, branch, ack: Ack::Finished, took_ms },
+            (End::Unknown, ..) => {
+                Input::Acked { run, branch, ack: Ack::Unknown(String::new()), took_ms }
+            }
+            (End::Unsent, ..) => {
+                Input::Acked { run, branch, ack: Ack::Unsent(String::new()), took_ms }
+            }
+        };
+        self.input(state, input);
+    }
+
+    fn input(&self, state: &mut State, input: Input) {
+        self.turn(state, Event::Input(input.into()));
+    }
+
+    fn turn(&self, state: &mut State, event: Event) {
+        let effects = self.step(state, event);
+        self.release(state, &effects);
+    }
+
+    fn step(&self, state: &mut State, event: Event) -> std::rc::Rc<[Effect]> {
+        let before = self.nodes.borrow().get(state.node);
+        let effects;
+        (state.node, effects) = self.nodes.borrow_mut().turn(state.node, event);
+        let after = self.nodes.borrow().get(state.node);
+        if let (None, Some(reason)) = (before.aborted(), after.aborted()) {
+            self.aborts(state, reason);
+        }
+        effects
+    }
+
+    fn release(&self, state: &mut State, effects: &[Effect]) {
+        for effect in effects {
+            let (branch, op, context) = match effect {
+                Effect::Call { branch, verb: Verb::Undo, .. } | Effect::Abort { branch, .. } => {
+                    (*branch, Op::Undo, None)
+                }
+                Effect::Call { branch, context, .. } => (*branch, Op::Do, Some(context)),
+                Effect::Prepare { branch, context, .. } => (*branch, Op::Do, context.as_ref()),
+                Effect::Commit { branch, .. } => (*branch, Op::Commit, None),
+                other => {
+                    self.keep(state, other);
+                    continue;
+                }
+            };
+            self.called(state, branch, op, context);
+            state.services[usize::from(branch)].put(op, None);
+        }
+        // These would change nothing any more.
+        let node = self.nodes.borrow().get(state.node);
+        state.timers.retain(|(timer, _)| match timer {
+            Timer::Votes(_) | Timer::Deadline(_) => node.decision().is_none(),
+            _ => !node.is_finished(),
+        });
+    }
+
+    /// An effect that calls nobody.
+    fn keep(&self, state: &mut State, effect: &Effect) {
+        match effect {
+            Effect::Arm { timer, .. } => _ = state.timers.insert((*timer, 0)),
+            Effect::ArmAt { timer, at_ms } => {
+                if let Timer::Due(_, branch, _) = timer {
+                    self.armed(state, *branch, *at_ms);
+                }
+                state.timers.insert((*timer, *at_ms));
+            }
+            Effect::Check { branch, context, .. } => {
+                self.begins(state, *branch, context);
+                state.checks.insert(*branch);
+            }
+            Effect::Reply { answer: answer @ Answer::Aborted(_), .. }
+            | Effect::Reply { request: CALLER, answer } => self.told(state, answer),
+            _ => {}
+        }
+    }
+}

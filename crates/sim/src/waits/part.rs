@@ -1,0 +1,159 @@
+//! The branches of a case, and the request that the machine gets for them.
+
+use handfast_core::{
+    id::{RequestId, RunId},
+    plan::{Call, Calls, Kind, Patience, Planned, Terms},
+    rules::{Rules, Time},
+    transaction::{AckWhen, Begin, Branch, Index},
+    work::{Sql, Statement, Work},
+};
+
+use super::{Case, TICK_MS};
+use crate::world::STEP_TRIES_MAX;
+
+pub(super) const RUN: RunId = RunId { epoch: 1, number: 1 };
+/// The request that begins the run.
+pub(super) const CALLER: RequestId = RequestId(0);
+
+/// A branch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Part {
+    /// What it does.
+    pub does: Does,
+    /// Whether it has a condition, which may hold, skip it, or fail.
+    pub has_condition: bool,
+    /// Whether it is the point of no return.
+    pub no_return: bool,
+    /// Whether it runs beside the branch before it, and not after it.
+    pub is_beside: bool,
+}
+
+/// What a branch does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Does {
+    /// A step that is answered at once.
+    Step,
+    /// A step whose service accepts its calls, and replies later.
+    Later,
+    /// SQL that prepares, and has an output.
+    Prepare,
+    /// Waits for a step of the clock.
+    Sleep,
+    /// Waits until a fixed time, which may have passed when its turn comes.
+    Until,
+    /// Waits for a signal.
+    Signal(Timeout),
+    /// A delivery.
+    Deliver,
+    /// A delivery that leaves after a step of the clock.
+    Delayed,
+}
+
+/// What happens if a signal does not come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Timeout {
+    /// The run waits for ever.
+    Never,
+    /// It aborts.
+    Aborts,
+    /// It goes on.
+    Continues,
+}
+
+impl Part {
+    /// A branch without a condition, after all before it.
+    pub const fn of(does: Does) -> Self {
+        Self { does, has_condition: false, no_return: false, is_beside: false }
+    }
+
+    pub(super) fn kind(&self) -> Kind {
+        match self.does {
+            Does::Prepare => Kind::Prepare,
+            Does::Deliver | Does::Delayed => Kind::Deliver,
+            _ => Kind::Step,
+        }
+    }
+
+    pub(super) fn is_wait(&self) -> bool {
+        matches!(self.does, Does::Sleep | Does::Until | Does::Signal(_))
+    }
+
+    pub(super) fn is_timed(&self) -> bool {
+        self.does == Does::Delayed || self.is_wait() && self.does != Does::Signal(Timeout::Never)
+    }
+
+    fn rules(&self, at: Index) -> Rules {
+        let time = match self.does {
+            Does::Until => Some(Time::Until(String::new())),
+            _ => self.is_timed().then_some(Time::AfterMs(TICK_MS)),
+        };
+        Rules {
+            only_if: self.has_condition.then(String::new),
+            wait: self.is_wait(),
+            signal: matches!(self.does, Does::Signal(_)).then(|| at.to_string()),
+            time,
+            continues: self.does == Does::Signal(Timeout::Continues),
+            reply_within_ms: (self.does == Does::Later).then_some(TICK_MS),
+            no_return: self.no_return,
+            ..Rules::default()
+        }
+    }
+
+    fn work(&self) -> Work {
+        if self.does == Does::Prepare {
+            return Work::Sql(Sql { statements: vec![Statement::default()], ..Sql::default() });
+        }
+        let has_undo = self.kind() == Kind::Step && !self.is_wait() && !self.no_return;
+        Work::Calls(Calls { undo: has_undo.then(Call::default), ..Calls::default() }.into())
+    }
+}
+
+impl Case {
+    /// The branches that must be over before one begins. Deliveries come last in a case.
+    pub(super) fn before(&self, at: Index) -> impl Iterator<Item = Index> {
+        let first = (0..=at).rev().find(|at| !self.branches[usize::from(*at)].is_beside);
+        let is_delivery = self.branches[usize::from(at)].kind() == Kind::Deliver;
+        let is_voter = |at: Index| self.branches[usize::from(at)].kind() != Kind::Deliver;
+        (0..at).filter(move |other| Some(*other) < first || is_delivery && is_voter(*other))
+    }
+
+    /// Each branch uses the outputs of all before it, so that its calls show them.
+    fn branch(&self, at: Index, part: &Part) -> Branch {
+        let is_delivery = |at: &Index| self.branches[usize::from(*at)].kind() == Kind::Deliver;
+        let few = |all| Patience { attempts: Some(STEP_TRIES_MAX), within_ms: None, ..all };
+        let planned = Planned {
+            kind: part.kind(),
+            after: self.before(at).filter(|other| is_delivery(other) == is_delivery(&at)).collect(),
+            uses: self.before(at).filter(|other| !is_delivery(other)).collect(),
+            patience: few(Patience::STEP),
+            persistence: few(Patience::UNTIL_DONE),
+            work: part.work(),
+        };
+        let resource = if part.is_wait() { String::new() } else { at.to_string() };
+        Branch { name: at.to_string(), resource, planned }
+    }
+
+    pub(super) fn request(&self) -> Begin {
+        let parts = || (0..).zip(&self.branches);
+        let rules = parts().map(|(at, part)| (at, part.rules(at)));
+        let terms = Terms {
+            timeout_ms: 1,
+            deadline_ms: self.deadline.then_some(TICK_MS),
+            rules: rules.filter(|(_, rules)| *rules != Rules::default()).collect(),
+            ..Terms::default()
+        };
+        Begin {
+            request: CALLER,
+            run: RUN,
+            fingerprint: String::new(),
+            branches: parts().map(|(at, part)| self.branch(at, part)).collect(),
+            one_phase: false,
+            timeout_ms: terms.timeout_ms,
+            ack: AckWhen::Decided,
+            hold: false,
+            in_order: false,
+            protocol: None,
+            terms: Some(terms),
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! Known mistakes of a machine that waits and chooses, each with the case that must find it.
+
+use handfast_core::{
+    machine::{Machine, Output},
+    rules::Verdict,
+    transaction::{
+        Answer, Command, Effect, Input, Late, Live, Receipt, Record, Saved, Timer, Transaction,
+    },
+};
+use handfast_sim::{
+    mutants::{Functions, Step},
+    waits::TICK_MS,
+};
+
+/// What came of a turn of the production machine, to be changed.
+struct Own {
+    records: Vec<Record>,
+    effects: Vec<Effect>,
+    is_forced: bool,
+}
+
+impl Own {
+    fn of(turn: impl FnOnce(&mut Output<Transaction>)) -> Self {
+        let mut own = Output::new();
+        turn(&mut own);
+        let (records, effects, is_forced) = own.into_parts();
+        Self { records, effects, is_forced }
+    }
+
+    fn put(self, out: &mut Output<Transaction>) {
+        for record in self.records {
+            if self.is_forced { out.force(record) } else { out.note(record) }
+        }
+        self.effects.into_iter().for_each(|effect| out.effect(effect));
+    }
+}
+
+const fn step(step: Step<Transaction>) -> Functions<Transaction> {
+    Functions { step, ..Functions::RIGHT }
+}
+
+/// A step whose output is changed.
+macro_rules! changed {
+    (|$own:ident| $change:expr) => {
+        step(|saved, live, input, out| {
+            let mut $own = Own::of(|out| Transaction::step(saved, live, input, out));
+            $change;
+            $own.put(out);
+        })
+    };
+}
+
+/// A step that does not wait for the sync of such a record.
+macro_rules! unsynced {
+    ($record:pat) => {
+        changed!(|own| own.is_forced &= !own.records.iter().any(|it| matches!(it, $record)))
+    };
+}
+
+/// A step in which some effects are changed.
+macro_rules! effects {
+    ($effect:pat => $change:expr) => {
+        changed!(|own| for effect in &mut own.effects {
+            if let $effect = effect {
+                $change;
+            }
+        })
+    };
+}
+
+/// A step that takes some inputs for others.
+macro_rules! misheard {
+    ($input:pat => $other:expr) => {
+        step(|saved, live, input, out| {
+            let input = match input {
+                $input => $other,
+                input => input,
+            };
+            Transaction::step(saved, live, input, out);
+        })
+    };
+}
+
+/// A restart whose timers are changed.
+fn restart(saved: &Saved, live: &mut Live, out: &mut Output<Transaction>, by: Option<u64>) {
+    let mut own = Own::of(|out| Transaction::restart(saved, live, out));
+    own.effects.retain_mut(|effect| match effect {
+        Effect::ArmAt { timer: Timer::Due(..), at_ms } => by.map(|by| *at_ms += by).is_some(),
+        _ => true,
+    });
+    own.put(out);
+}
+
+fn taken() -> Answer {
+    Answer::Receipt { branch: String::new(), status: Receipt::Taken }
+}
+
+fn command(command: Command) -> Input {
+    Input::Command { request: handfast_core::id::RequestId(2), command, reason: String::new() }
+}
+
+const SIGNAL: &str = "a signal between two steps";
+const TIMES: &str = "two times, one beside a step";
+const REPLY: &str = "a step that replies";
+const CONDITIONS: &str = "conditions on a step, a signal and a delivery";
+const DELAYED: &str = "a delayed delivery";
+const POINT: &str = "a point of no return between two steps";
+
+pub static ALL: &[(&str, &str, Functions<Transaction>)] = &[
+    ("A signal is answered before its sync.", SIGNAL, unsynced!(Record::Signalled { .. })),
+    (
+        "An early signal is answered, and not kept.",
+        SIGNAL,
+        changed!(|own| if matches!(own.records[..], [Record::Signalled { .. }]) {
+            own.records.clear();
+        }),
+    ),
+    (
+        "A late signal is told that it is taken.",
+        SIGNAL,
+        effects!(Effect::Reply { answer: answer @ Answer::TooLate(_), .. } => *answer = taken()),
+    ),
+    (
+        "A signal that is kept is told that it is too late.",
+        SIGNAL,
+        effects!(Effect::Reply {
+            answer: answer @ Answer::Receipt { status: Receipt::Kept, .. }, ..
+        } => *answer = Answer::TooLate(Late::TimedOut)),
+    ),
+    (
+        "A timer is armed too early.",
+        TIMES,
+        effects!(Effect::ArmAt { timer: Timer::Due(..), at_ms } => *at_ms -= TICK_MS),
+    ),
+    ("A wait begins before its sync.", SIGNAL, unsynced!(Record::Waiting { .. })),
+    (
+        "A restart arms no timer for a wait.",
+        SIGNAL,
+        Functions {
+            restart: |saved, live, out| restart(saved, live, out, None),
+            ..Functions::RIGHT
+        },
+    ),
+    (
+        "A restart begins a wait anew.",
+        TIMES,
+        Functions {
+            restart: |saved, live, out| restart(saved, live, out, Some(TICK_MS)),
+            ..Functions::RIGHT
+        },
+    ),
+    (
+        "What wakes has forgotten that it runs.",
+        SIGNAL,
+        Functions { restore: |_, _| Live::default(), ..Functions::RIGHT },
+    ),
+    ("A 202 is not synced.", REPLY, unsynced!(Record::Waiting { .. })),
+    ("A reply is answered before its sync.", REPLY, unsynced!(Record::Replied { .. })),
+    (
+        "A missing reply is taken for a refusal.",
+        REPLY,
+        misheard!(Input::Fired(Timer::Due(_, at, _)) => {
+            let (branch, result) = (at.to_string(), Err(String::new()));
+            command(Command::Reply { branch, undo: false, result, now_ms: 0 })
+        }),
+    ),
+    (
+        "A call lacks the outputs that it uses.",
+        REPLY,
+        effects!(Effect::Call { context, .. } => context.outputs.clear()),
+    ),
+    (
+        "A branch runs though its `if` is false.",
+        CONDITIONS,
+        misheard!(Input::Checked { run, branch, verdict: Verdict::Skip } => {
+            Input::Checked { run, branch, verdict: Verdict::Go { now_ms: 0, until_ms: None } }
+        }),
+    ),
+    (
+        "A condition that fails counts as false.",
+        CONDITIONS,
+        misheard!(Input::Checked { run, branch, verdict: Verdict::Refuse(_) } => {
+            Input::Checked { run, branch, verdict: Verdict::Skip }
+        }),
+    ),
+    ("A cancellation is answered before its sync.", DELAYED, unsynced!(Record::Skipped { .. })),
+    (
+        "A delivery is cancelled though it has left.",
+        DELAYED,
+        effects!(Effect::Reply {
+            answer: answer @ Answer::TooLate(Late::Left), ..
+        } => *answer = taken()),
+    ),
+    ("A delivery leaves before it is durably due.", DELAYED, unsynced!(Record::Reached { .. })),
+    ("An abort is told before its sync.", POINT, unsynced!(Record::Decided { .. })),
+    (
+        "The point of no return is a step like any other.",
+        POINT,
+        misheard!(Input::Begin(mut begin) => {
+            let rules = begin.terms.iter_mut().flat_map(|terms| &mut terms.rules);
+            rules.for_each(|(_, rules)| rules.no_return = false);
+            Input::Begin(begin)
+        }),
+    ),
+];
