@@ -25,6 +25,7 @@ pub mod id;
 pub mod limits;
 pub mod plan;
 pub mod retry;
+pub mod rules;
 mod tagged;
 pub mod time;
 pub mod vote;

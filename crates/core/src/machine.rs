@@ -153,6 +153,11 @@ impl<M: Machine + ?Sized> Output<M> {
         self.effects.push(effect);
     }
 
+    /// The records so far.
+    pub(crate) fn records(&self) -> &[M::Record] {
+        &self.records
+    }
+
     /// Returns the records, the effects, and whether the records must be durable before the effects
     /// leave. The caller takes on the write-ahead contract.
     pub fn into_parts(self) -> (Vec<M::Record>, Vec<M::Effect>, bool) {

@@ -11,9 +11,14 @@
 //! durable before the first call leaves.
 
 use alloc::{boxed::Box, string::String, vec::Vec};
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize, Serializer, ser::SerializeStruct};
 
-use crate::{transaction::Index, vote::Proof, work::Work};
+use crate::{
+    rules::Rules,
+    transaction::Index,
+    vote::Proof,
+    work::{Sql, Work},
+};
 
 /// What a branch does before and after the decision.
 #[derive(
@@ -31,17 +36,33 @@ pub enum Kind {
 }
 
 /// The plan of a transaction. It is durable before any effect of the transaction leaves.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 pub struct Plan {
     /// The settings of the whole transaction.
+    #[serde(alias = "terms_with_rules")]
     pub terms: Terms,
     /// The plan of each branch.
     pub branches: Vec<Planned>,
     /// Whether each step is called only after the results of the steps before it are durable. Every
     /// new plan says so. Older nodes called some steps during that sync, and their plans lack this
     /// field: after a crash, such a step may be done although no record says that its turn came.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default)]
     pub calls_after_sync: bool,
+}
+
+/// A plan with rules lacks the field `terms`, which older programs require. They must not read it
+/// from any storage: they would ignore the rules, and call what is to be skipped or to wait.
+impl Serialize for Plan {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let mut plan = to.serialize_struct("Plan", 2 + usize::from(self.calls_after_sync))?;
+        let terms = if self.has_rules() { "terms_with_rules" } else { "terms" };
+        plan.serialize_field(terms, &self.terms)?;
+        plan.serialize_field("branches", &self.branches)?;
+        if self.calls_after_sync {
+            plan.serialize_field("calls_after_sync", &true)?;
+        }
+        plan.end()
+    }
 }
 
 /// The settings of a plan that concern the whole transaction.
@@ -75,6 +96,9 @@ pub struct Terms {
     /// The W3C `tracestate` that belongs to `trace`; empty for none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub trace_state: String,
+    /// The branches that have rules, in ascending order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rules: Vec<(Index, Rules)>,
 }
 
 impl Terms {
@@ -223,7 +247,7 @@ impl Default for Patience {
     }
 }
 
-/// The calls of a branch at its service.
+/// The calls of a branch at its service, or the local transactions of a branch at its database.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Calls {
     /// A step's do, a reservation's try, or the delivery.
@@ -268,23 +292,53 @@ impl Calls {
     }
 }
 
-/// One HTTP request. Path, headers and body may refer to outputs, `{{branch.field}}`, and to the
-/// transaction's input, `{{input.field}}`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+/// One HTTP request, or one local transaction. Path, headers and body may refer to outputs,
+/// `{{branch.field}}`, and to the transaction's input, `{{input.field}}`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 pub struct Call {
     /// The HTTP method, such as `POST`.
+    #[serde(default)]
     pub method: String,
     /// Added to the resource's address; starts with `/`.
+    #[serde(default)]
     pub path: String,
     /// Sent in addition to the resource's own headers.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     pub headers: Vec<(String, String)>,
     /// JSON; empty for no body.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[serde(default)]
     pub body: String,
     /// How often an operator changed its idempotency key.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default)]
     pub key: u32,
+    /// Statements that commit locally, instead of a request. Method and path are empty then.
+    #[serde(default)]
+    pub sql: Option<Box<Sql>>,
+}
+
+/// A call with statements lacks the fields `method` and `path`, which older programs require. So
+/// they cannot take it for a request.
+impl Serialize for Call {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        #[derive(Serialize)]
+        struct Written<'a> {
+            #[serde(skip_serializing_if = "Option::is_none")]
+            method: Option<&'a str>,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            path: Option<&'a str>,
+            #[serde(skip_serializing_if = "<[_]>::is_empty")]
+            headers: &'a [(String, String)],
+            #[serde(skip_serializing_if = "str::is_empty")]
+            body: &'a str,
+            #[serde(skip_serializing_if = "is_zero")]
+            key: u32,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            sql: Option<&'a Sql>,
+        }
+        let Self { method, path, headers, body, key, sql } = self;
+        let [method, path] = [method, path].map(|text| sql.is_none().then_some(text.as_str()));
+        Written { method, path, headers, body, key: *key, sql: sql.as_deref() }.serialize(to)
+    }
 }
 
 impl Call {

@@ -28,6 +28,9 @@
 //!             └─ refused, no tries left, deadline, caller ─▶ Decided(abort) ─▶ undo, last first
 //! ```
 //!
+//! A branch with [rules](crate::rules) may be skipped or wait (`turns`, `signals`), get its result
+//! later (`replies`), or bar the way back (`no_return`).
+//!
 //! Rules, with their sources (Mohan, Lindsay, Obermarck 1986, "R*"; Gray and Lamport 2006):
 //!
 //! * Nothing is recorded before the branches prepare. A crash then means abort, by presumption (R*,
@@ -56,33 +59,44 @@ use alloc::{format, string::String, vec::Vec};
 mod again;
 mod branch;
 mod command;
+mod course;
+mod deadline;
 mod decide;
 mod effects;
 mod evicted;
 mod live;
 mod lost;
 mod messages;
+mod no_return;
 mod operate;
 mod paxos;
 mod peers;
+mod records;
+mod replies;
 mod session;
+mod signals;
 mod state;
 mod steps;
+mod summary;
 mod tell;
 mod three_phase;
 mod trace;
+mod turns;
 
 pub use again::Again;
 pub use branch::{BranchState, NotDone};
 pub use command::Command;
+pub use course::{Course, Skip, Wait, WaitsFor};
 pub use effects::{Answer, Effect};
 pub use evicted::Evicted;
 pub use live::{Activity, Lead, Live, Progress, Voter, Voting};
 pub use messages::{
-    AckWhen, Begin, Branch, Case, CaseBranch, Decision, Index, Input, Reason, Record, Timer, Tried,
-    Voted,
+    AckWhen, Begin, Branch, Case, CaseBranch, Decision, Index, Input, Reason, Timer, Tried, Voted,
 };
+pub use records::Record;
+pub use signals::{Late, Receipt};
 pub use state::{Fate, Known, KnownBranch, Saved};
+pub use turns::WAITS_BRIEFLY_MS;
 
 use crate::{
     id::{RequestId, RunId},
@@ -109,6 +123,7 @@ impl Machine for Transaction {
     type Effect = Effect;
 
     fn step(saved: &Saved, live: &mut Live, input: Input, out: &mut Output<Self>) {
+        let before = out.records().len();
         let mut step = Step { known: saved.known.as_ref(), live, out };
         match input {
             Input::Begin(begin) => step.begin(begin),
@@ -128,10 +143,22 @@ impl Machine for Transaction {
             Input::Received { message } => step.received(&message),
             Input::Inquired { request, run } => step.inquired(request, run),
             Input::Command { request, command, reason } => step.command(request, command, reason),
-            Input::Add { request, branch } => step.add(request, branch),
+            Input::Add { request, branch } => step.add(request, branch, None),
+            Input::AddWith { request, branch, rules } => step.add(request, branch, Some(*rules)),
+            Input::Checked { run, branch, verdict } => step.checked(run, branch, verdict),
+            Input::Accepted { run, branch, undo, now_ms } => {
+                step.accepted(run, branch, undo, now_ms);
+            }
+            Input::Returned { run, branch, output } => step.returned(run, branch, output),
+            Input::Fired(Timer::Due(run, branch, round)) => step.due(run, branch, round),
             Input::Seen { run, branch, committed, detail } => {
                 step.seen(run, branch, committed, detail);
             }
+        }
+        let has_callers = !step.live.waiters.is_empty() || !step.live.adders.is_empty();
+        if let Some(known) = step.ruled().filter(|_| has_callers) {
+            let after = known.after(&step.out.records()[before..]);
+            step.release_callers(&after);
         }
     }
 
@@ -360,6 +387,9 @@ impl Step<'_> {
 
     /// Aborts an undecided run: at once, unless others may have committed it already.
     fn give_up(&mut self, reason: Reason) {
+        if self.past_no_return().is_some() {
+            return;
+        }
         if self.live.voting.as_ref().is_some_and(Voting::is_paxos) {
             self.lead_to_abort(reason);
         } else {
@@ -388,6 +418,9 @@ impl Step<'_> {
     }
 
     fn abort_asked(&mut self, request: RequestId, reason: String) {
+        if self.past_no_return().is_some() {
+            return self.reply(request, Answer::WrongState(no_return::PAST));
+        }
         if self.live.voting.is_some() {
             let reason = Reason::own(None, "caller_abort", reason, Cause::Business);
             self.give_up(reason.clone());

@@ -12,3 +12,4 @@ mod protocol;
 mod records;
 mod shard;
 mod transaction;
+mod waits;

@@ -94,7 +94,7 @@ fn reason(inputs: impl Iterator<Item = Input>) -> String {
 
 /// Reads an input: the words of `transaction::trace`, shortened where only one thing can be meant.
 /// `A` and `B` are the branches `#0` and `#1` of the run `1.1`.
-fn input(line: &str) -> Input {
+pub fn input(line: &str) -> Input {
     let words: Vec<_> = line.split(' ').collect();
     match words.as_slice() {
         ["begin", who, rest @ ..] => begin(request(who), rest),
@@ -179,7 +179,7 @@ fn operated(words: &[&str]) -> Option<Input> {
     })
 }
 
-fn command(who: &str, command: Command, reason: &str) -> Input {
+pub fn command(who: &str, command: Command, reason: &str) -> Input {
     Input::Command { request: request(who), command, reason: reason.into() }
 }
 
@@ -291,12 +291,12 @@ fn request(word: &str) -> RequestId {
     RequestId(word.strip_prefix('r').unwrap().parse().unwrap())
 }
 
-fn run(word: &str) -> RunId {
+pub fn run(word: &str) -> RunId {
     let (epoch, number) = word.split_once('.').unwrap();
     RunId { epoch: epoch.parse().unwrap(), number: number.parse().unwrap() }
 }
 
-fn index(branch: &str) -> u8 {
+pub fn index(branch: &str) -> u8 {
     match branch {
         "A" => 0,
         "B" => 1,

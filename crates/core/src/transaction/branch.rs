@@ -8,7 +8,7 @@ use crate::{plan::Kind, vote::Vote};
 /// State of a branch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BranchState {
-    /// Its turn has not come.
+    /// Its turn has not come, or it [waits](Known::waits).
     Waiting,
     /// It was asked to prepare, to do or to try, and has given no final answer. Also a session
     /// branch until its vote is checked.
@@ -46,7 +46,7 @@ pub enum NotDone {
     NotCalled,
     /// No call of it arrived.
     NotReached,
-    /// Its turn never came.
+    /// Its turn never came, or it is [skipped](Known::skipped).
     NotBegun,
 }
 
@@ -61,7 +61,8 @@ impl NotDone {
         match own.map(|reason| reason.refusal.code.as_str()) {
             Some("service_refused") => Self::Refused,
             Some("declared_undone") => Self::Declared,
-            Some("step_timeout" | "vote_timeout") => Self::NotReached,
+            Some("step_timeout" | "vote_timeout" | "wait_timeout") => Self::NotReached,
+            Some("require_failed" | "condition_failed") => Self::NotCalled,
             Some(code) if NEVER_THERE.contains(&code) => Self::NotReached,
             Some(code) if is_called || code == "missing_output" => Self::NotCalled,
             Some(_) => Self::Refused,
@@ -93,6 +94,9 @@ impl Known {
         match (fate, &live.voting) {
             (Fate::Heuristic(_), _) => BranchState::Heuristic,
             (Fate::Resolved { .. }, _) => BranchState::Resolved,
+            _ if self.skipped(at).is_some() => BranchState::NotDone(NotDone::NotBegun),
+            _ if self.waits(at).is_some() => BranchState::Waiting,
+            (Fate::Stuck(_), _) if self.period(at).is_some() => BranchState::Stuck,
             (_, Some(voting)) => voting.branch_state(live, at, is_stuck),
             (_, None) => self.decided_state(live, at, is_stuck),
         }

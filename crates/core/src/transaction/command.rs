@@ -3,7 +3,7 @@
 use alloc::{string::String, vec::Vec};
 
 use super::{Answer, Index, Step, operate::Declared};
-use crate::{id::RequestId, work::Work};
+use crate::{id::RequestId, vote::Proof, work::Work};
 
 /// A command to a transaction. It names the branch, so that one visit to the machine is enough.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -42,6 +42,31 @@ pub enum Command {
         /// The branch; all lost branches if absent.
         branch: Option<String>,
     },
+    /// End the wait for a signal, now or when its turn comes.
+    Signal {
+        /// The signal's name.
+        name: String,
+        /// Its data as JSON, which become the wait's output; empty for none.
+        data: Proof,
+        /// The time now, in ms since 1970. A timeout that is over by then comes first.
+        now_ms: u64,
+    },
+    /// Tell the result of a step whose service may reply later.
+    Reply {
+        /// The step.
+        branch: String,
+        /// Whether it is the result of the undo.
+        undo: bool,
+        /// The output as JSON, or the reason of a refusal.
+        result: Result<Proof, String>,
+        /// The time now, in ms since 1970. A timeout that is over by then comes first.
+        now_ms: u64,
+    },
+    /// Cancel a delayed delivery that is not due.
+    Cancel {
+        /// The delivery.
+        branch: String,
+    },
 }
 
 impl Command {
@@ -54,15 +79,21 @@ impl Command {
             Self::Edit { .. } => "edit",
             Self::Resolve { .. } => "resolve",
             Self::Rerun { .. } => "rerun",
+            Self::Signal { .. } => "signal",
+            Self::Reply { .. } => "reply",
+            Self::Cancel { .. } => "cancel",
         }
     }
 
     /// The branch that it names, if any.
     pub fn branch(&self) -> Option<&str> {
         match self {
-            Self::Commit | Self::Abort => None,
+            Self::Commit | Self::Abort | Self::Signal { .. } => None,
             Self::Retry { branch, .. } | Self::Rerun { branch } => branch.as_deref(),
-            Self::Edit { branch, .. } | Self::Resolve { branch, .. } => Some(branch),
+            Self::Edit { branch, .. }
+            | Self::Resolve { branch, .. }
+            | Self::Reply { branch, .. }
+            | Self::Cancel { branch } => Some(branch),
         }
     }
 }
@@ -87,6 +118,11 @@ impl Step<'_> {
                 self.resolved(request, named, Declared { committed, anyway, reason });
             }
             Command::Rerun { .. } => self.rerun(request, branch, reason),
+            Command::Signal { name, data, now_ms } => self.signal(request, &name, data, now_ms),
+            Command::Reply { undo, result, now_ms, .. } => {
+                self.replied(request, (named, undo), result, now_ms);
+            }
+            Command::Cancel { .. } => self.cancel(request, named, reason),
         }
     }
 

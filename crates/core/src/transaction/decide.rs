@@ -1,6 +1,6 @@
 //! Takes the decision: records it, answers the callers, and sends it to the branches.
 
-use super::{Decision, Known, Record, Saved, Step};
+use super::{Decision, Known, Record, Saved, Step, indices};
 
 impl Step<'_> {
     /// Records the decision of a run that waits for votes or has begun, answers its callers, and
@@ -13,6 +13,9 @@ impl Step<'_> {
 
     pub(super) fn decided(&mut self, decision: Decision) -> Record {
         self.live.lead = None;
+        if let Some(known) = self.ruled() {
+            indices(known).for_each(|branch| self.stop_awaiting(known, branch));
+        }
         let voting = self.live.voting.take();
         let case = voting.and_then(|voting| voting.case_of(&decision, &self.live.progress));
         Record::Decided { decision, case }

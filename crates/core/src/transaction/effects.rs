@@ -1,8 +1,8 @@
 //! Effects of the transaction machine, and its answers to callers.
 
-use alloc::{string::String, sync::Arc};
+use alloc::{string::String, sync::Arc, vec::Vec};
 
-use super::messages::{Index, Reason, Timer};
+use super::{Index, Late, Reason, Receipt, Timer};
 use crate::{
     id::{RequestId, RunId},
     plan::{CallContext, Verb},
@@ -162,12 +162,23 @@ pub enum Effect {
         /// The message.
         message: Message,
     },
+    /// The turn of a branch with conditions or a time has come: evaluate its
+    /// [rules](crate::plan::Plan::rules), and answer with `Checked`.
+    Check {
+        /// The run.
+        run: RunId,
+        /// The branch.
+        branch: Index,
+        /// The data that its rules may use.
+        context: CallContext,
+    },
 }
 
 /// An answer to a caller.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Answer {
-    /// The decision is commit. With `AckWhen::Applied`, every branch has applied it.
+    /// The decision is commit. With `AckWhen::Applied`, every branch has applied it, except
+    /// deliveries that are not due for long.
     Committed,
     /// The decision is abort.
     Aborted(Reason),
@@ -204,4 +215,18 @@ pub enum Answer {
     InquiryAbort,
     /// To a participant: not decided, ask again.
     InquiryPending,
+    /// Nothing is decided, and the run waits for nothing but signals, and times that are longer
+    /// than [`WAITS_BRIEFLY_MS`](super::WAITS_BRIEFLY_MS).
+    Waiting,
+    /// A signal, a reply or a cancel is durable.
+    Receipt {
+        /// The name of the branch that it is for.
+        branch: String,
+        /// What became of it.
+        status: Receipt,
+    },
+    /// A signal, a reply or a cancel does not count, and never will.
+    TooLate(Late),
+    /// No wait has that signal. These are the signals that there are.
+    UnknownSignal(Vec<String>),
 }

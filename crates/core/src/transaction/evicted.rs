@@ -1,5 +1,5 @@
 //! The state of an evicted transaction. A hundred thousand transactions may wait for their
-//! services, each of them for minutes between two calls.
+//! services, each of them for minutes between two calls, and a million for a signal or a time.
 
 use alloc::{boxed::Box, string::String, vec::Vec};
 
@@ -15,10 +15,17 @@ use crate::id::RequestId;
 pub struct Evicted {
     /// Absent after the decision.
     said: Option<Said>,
+    /// The number of branches, with those that [`Busy::progress`] omits.
+    branches: Index,
+    /// Absent if the records say everything.
+    busy: Option<Box<Busy>>,
+}
+
+/// Tries and callers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Busy {
     /// Trailing defaults are omitted.
     progress: Box<[Progress]>,
-    /// The number of branches, with those that `progress` omits.
-    branches: Index,
     waiters: Box<[(RequestId, AckWhen)]>,
     rare: Option<Box<Rare>>,
 }
@@ -45,7 +52,7 @@ impl Evicted {
     pub(super) fn of(saved: &Saved, live: &Live) -> Option<Self> {
         let Live { voting, lead, waiters, adders, progress, asks, ask_answer } = live;
         let known = saved.known.as_ref().filter(|_| lead.is_none())?;
-        if progress.iter().any(|branch| branch.activity.is_called()) {
+        if progress.iter().any(|branch| branch.activity.is_called() || branch.is_checked) {
             return None;
         }
         let begun = progress.iter().rposition(|branch| *branch != Progress::default());
@@ -61,24 +68,25 @@ impl Evicted {
         };
         let (asks, ask_answer) = (*asks, ask_answer.clone());
         let rare = Rare { adders: adders.as_slice().into(), asks, ask_answer };
-        Some(Self {
-            said,
+        let busy = Busy {
             progress: progress[..begun].into(),
-            branches: progress.len().try_into().ok()?,
             waiters: waiters.as_slice().into(),
             rare: (rare != Rare::default()).then(|| Box::new(rare)),
-        })
+        };
+        let busy = (busy != Busy::default()).then(|| Box::new(busy));
+        Some(Self { said, branches: progress.len().try_into().ok()?, busy })
     }
 
     pub(super) fn restore(self, saved: &Saved) -> Live {
         let known = saved.known.as_ref();
-        let rare = self.rare.map(|rare| *rare).unwrap_or_default();
-        let mut progress = Vec::from(self.progress);
+        let busy = self.busy.map(|busy| *busy).unwrap_or_default();
+        let rare = busy.rare.map(|rare| *rare).unwrap_or_default();
+        let mut progress = Vec::from(busy.progress);
         progress.resize(self.branches.into(), Progress::default());
         Live {
             voting: self.said.and_then(|said| said.voting(known?)),
             lead: None,
-            waiters: self.waiters.into(),
+            waiters: busy.waiters.into(),
             adders: rare.adders.into(),
             progress,
             asks: rare.asks,

@@ -138,6 +138,7 @@ impl Voting {
         let vote = |branch: Index, vote: Voted, proof: &Proof| match (plan.kind(branch), vote) {
             (Kind::Deliver, _) => Some(Vote::ReadOnly),
             (Kind::Step, Voted::Yes) => Some(Vote::Yes(proof.clone())),
+            _ if known.skipped(branch).is_some() => Some(Vote::ReadOnly),
             _ => None,
         };
         let branches = (0..).zip(&known.branches).map(|(at, branch)| {
@@ -147,7 +148,7 @@ impl Voting {
         Self {
             run: known.run,
             fingerprint: known.fingerprint.clone(),
-            hold: plan.terms.hold,
+            hold: plan.terms.hold && !(known.sealed && plan.has_rules()),
             one_phase: false,
             again: None,
             protocol: None,
@@ -273,11 +274,20 @@ impl Voting {
     }
 
     /// The data that a branch's call may use now.
-    pub(super) fn context(&self, plan: &Arc<Plan>, branch: Index, attempt: u32) -> CallContext {
+    pub(super) fn context(
+        &self,
+        known: Option<&Known>,
+        plan: &Arc<Plan>,
+        branch: Index,
+        attempt: u32,
+    ) -> CallContext {
         let uses = &plan.branches[usize::from(branch)].uses;
-        let output = |used: &Index| match self.vote(*used) {
-            Some(Vote::Yes(output)) => Some((*used, output.clone())),
-            _ => None,
+        let output = |used: &Index| {
+            let proof = match self.vote(*used) {
+                Some(Vote::Yes(proof)) => Some(proof),
+                _ => None,
+            };
+            Some((*used, known?.output_or(*used, proof)?.clone()))
         };
         let outputs = uses.iter().filter_map(output).collect();
         CallContext {
@@ -361,6 +371,8 @@ pub struct Progress {
     /// Whether the service answered that it works on the do or try, and has given no final answer
     /// since.
     pub is_worked_on: bool,
+    /// Whether the driver was asked to check its rules, and has not answered.
+    pub is_checked: bool,
     /// Failed calls that may have arrived, since the node started.
     pub tries: u32,
     /// Failed calls that do not count as tries, since then: they did not arrive, or the service did

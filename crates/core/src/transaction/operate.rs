@@ -4,12 +4,13 @@ use alloc::{boxed::Box, string::String, vec, vec::Vec};
 
 use super::{
     Activity, Answer, Branch, Decision, Fate, Index, Known, Reason, Record, Step, Voter,
-    WAITERS_MAX,
+    WAITERS_MAX, course::null, no_return::PAST,
 };
 use crate::{
     id::RequestId,
     limits::BRANCHES_MAX,
-    plan::{Calls, Kind},
+    plan::{Calls, Kind, Plan},
+    rules::Rules,
     vote::{Cause, Proof, Refusal, Vote},
     work::Work,
 };
@@ -27,7 +28,8 @@ pub(super) struct Declared {
 
 impl Step<'_> {
     /// Adds a branch to an open run. A repeated request returns the result of the first one.
-    pub(super) fn add(&mut self, request: RequestId, branch: Branch) {
+    pub(super) fn add(&mut self, request: RequestId, branch: Branch, rules: Option<Rules>) {
+        let rules = rules.filter(|rules| *rules != Rules::default());
         let Some(voting) = &self.live.voting else {
             return match self.known {
                 None => self.reply(request, Answer::NoSuchTransaction),
@@ -43,10 +45,21 @@ impl Step<'_> {
         let is_same = |at: usize| {
             let plan = voting.plan.as_ref();
             let there = plan.and_then(|plan| plan.branches.get(at));
-            voting.branches[at].resource == branch.resource && there == Some(&branch.planned)
+            voting.branches[at].resource == branch.resource
+                && there == Some(&branch.planned)
+                && plan.and_then(|plan| plan.rules(super::index(at))) == rules.as_ref()
         };
         if let Some(why) = voting.refuses_sessions().filter(|_| branch.planned.work.is_session()) {
             return self.reply(request, Answer::WrongState(why));
+        }
+        if rules.as_ref().is_some_and(|rules| rules.no_return || branch.planned.work.is_session()) {
+            let why = "an added branch is no point of no return, and a session has no conditions";
+            return self.reply(request, Answer::WrongState(why));
+        }
+        let signal = rules.as_ref().and_then(|rules| rules.signal.as_deref());
+        let has_it = |plan: &Plan| plan.signals().any(|(_, taken)| Some(taken) == signal);
+        if at.is_none() && voting.plan.as_deref().is_some_and(has_it) {
+            return self.reply(request, Answer::WrongState("another wait has that signal"));
         }
         match at {
             Some(at) if is_same(at) => self.attend_added(request, super::index(at)),
@@ -56,13 +69,17 @@ impl Step<'_> {
                 self.reply(request, Answer::WrongState("it is full of branches"));
             }
             None if self.live.adders.len() >= WAITERS_MAX => self.reply(request, Answer::Busy),
-            None => self.added(request, branch),
+            None => self.added(request, branch, rules),
         }
     }
 
-    fn added(&mut self, request: RequestId, branch: Branch) {
+    fn added(&mut self, request: RequestId, branch: Branch, rules: Option<Rules>) {
         let voter = Voter::of(&branch);
-        self.promise(Record::Added(branch), |step| {
+        let record = match rules {
+            Some(rules) => Record::AddedWith { branch, rules: Box::new(rules) },
+            None => Record::Added(branch),
+        };
+        self.promise(record, |step| {
             let Some(voting) = &mut step.live.voting else { return };
             voting.plan = step.known.and_then(|known| known.plan.clone());
             voting.branches.push(voter);
@@ -77,6 +94,7 @@ impl Step<'_> {
         let answer = match (voting.kind(branch), voting.vote(branch)) {
             (Kind::Prepare | Kind::Deliver, _) => Answer::Added,
             (Kind::Step, Some(Vote::Yes(output))) => Answer::Done(output.clone()),
+            (Kind::Step, Some(Vote::ReadOnly)) => Answer::Done(null()),
             (Kind::Step, _) if voting.waits_for_word(branch) => Answer::Added,
             (Kind::Step, _) if self.live.adders.len() >= WAITERS_MAX => Answer::Busy,
             (Kind::Step, _) => return self.live.adders.push((request, branch)),
@@ -154,7 +172,7 @@ impl Step<'_> {
         &mut self,
         request: RequestId,
         branch: Index,
-        (calls, uses): (Calls, Vec<Index>),
+        (calls, mut uses): (Calls, Vec<Index>),
         reason: String,
     ) {
         let Some(known) = self.known else { return };
@@ -163,15 +181,30 @@ impl Step<'_> {
             Some(voting) => is_step && voting.vote(branch).is_none(),
             None => !known.finished && known.is_pending(branch),
         };
-        if !can_be || !known.keeps_undo(branch, &calls) {
+        if !can_be || known.is_wait(branch) || !known.keeps_undo(branch, &calls) {
             return self.reply(request, Answer::WrongState(NOT_EDITABLE));
         }
         if !uses.iter().all(|used| known.may_use(branch, *used)) {
             let state = "its calls would use what does not come before it";
             return self.reply(request, Answer::WrongState(state));
         }
+        if known.waits(branch).is_some() && is_step {
+            return self.reply(request, Answer::WrongState("its service works on it, and replies"));
+        }
+        if known.rules(branch).is_some_and(Rules::is_checked) {
+            // Its rules stay, and need what they used.
+            uses.extend(known.uses(branch).into_iter().flatten());
+            uses.sort_unstable();
+            uses.dedup();
+        }
         let is_voting = self.live.voting.is_some();
+        let is_awaited = is_step && known.period(branch).is_some();
+        self.stop_awaiting(known, branch);
         let progress = self.progress(known, branch);
+        if is_awaited {
+            // It is stuck, and the edit ends the wait for its reply.
+            progress.activity = Activity::Waiting;
+        }
         if progress.activity.is_called() {
             return self.reply(request, Answer::CallUnderWay);
         }
@@ -265,13 +298,17 @@ impl Step<'_> {
         if progress.activity.is_called() {
             return self.reply(request, Answer::CallUnderWay);
         }
-        if !progress.is_begun {
+        if !progress.is_begun && known.period(branch).is_none() {
             return self.reply(request, Answer::WrongState("the step's turn has not come"));
         }
         let Declared { committed: is_done, reason, .. } = declared;
+        if !is_done && !known.can_abort_for(branch) {
+            return self.reply(request, Answer::WrongState(PAST));
+        }
         self.reply(request, Answer::Taken);
         if is_done {
-            return self.done(known.run, branch, Proof::default(), Some(reason));
+            let output = if known.is_wait(branch) { null() } else { Proof::default() };
+            return self.done(known.run, branch, output, Some(reason));
         }
         let refusal =
             Refusal { code: "declared_undone".into(), message: reason, cause: Cause::Business };

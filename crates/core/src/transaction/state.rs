@@ -1,16 +1,16 @@
 //! The saved state of a transaction.
 
-use alloc::{format, string::String, sync::Arc, vec::Vec};
+use alloc::{boxed::Box, format, string::String, sync::Arc, vec::Vec};
 
-use super::messages::{Branch, Case, CaseBranch, Decision, Index, Record, Voted};
+use super::{Branch, Case, CaseBranch, Course, Decision, Index, Record, Voted};
 use crate::{
     id::RunId,
-    machine::Summary,
     plan::{Calls, Kind, Plan},
     protocol::{
         Protocol,
         paxos::{Acceptor, Ballot, Change},
     },
+    rules::Rules,
     vote::Proof,
     work::{Sql, Work},
 };
@@ -72,6 +72,8 @@ pub struct KnownBranch {
     pub is_tried: bool,
     /// How it ended, as far as is known.
     pub fate: Fate,
+    /// What is recorded because of its rules, and its output if that is not its proof.
+    pub course: Option<Box<Course>>,
 }
 
 /// How a branch ended, as far as the log shows.
@@ -102,8 +104,8 @@ pub enum Fate {
 
 impl KnownBranch {
     fn new(name: String, resource: String, vote: Voted, proof: Proof) -> Self {
-        let (sql, fate) = (None, Fate::Open);
-        Self { name, resource, vote, proof, sql, is_against: false, is_tried: false, fate }
+        let (sql, fate, course) = (None, Fate::Open, None);
+        Self { name, resource, vote, proof, sql, is_against: false, is_tried: false, fate, course }
     }
 }
 
@@ -177,7 +179,9 @@ impl Known {
                 let has_undo = self.plan.as_ref().is_some_and(|plan| plan.has_undo(branch));
                 aborts && has_undo && told.vote.is_in_doubt()
             }
-            Kind::Deliver => self.decision == Some(Decision::Commit),
+            Kind::Deliver => {
+                self.decision == Some(Decision::Commit) && self.skipped(branch).is_none()
+            }
         }
     }
 
@@ -313,38 +317,20 @@ impl Saved {
             (None, _) => {}
         }
     }
-
-    /// The words that lists filter by: `!` and the run, the resources, and `!saga=` and the saga.
-    /// If it waits for an operator, also `!stuck`, and `!stuck@` and each resource that needs one.
-    /// No resource's name starts with `!`.
-    pub fn summary(&self) -> Summary {
-        let Some(known) = &self.known else { return Summary::default() };
-        let mut label = Known::mark(known.run);
-        let mut add = |mark: &str, name: &str| {
-            let there = |word: &str| word.strip_prefix(mark) == Some(name);
-            if !label.split(' ').any(there) {
-                label.push(' ');
-                label.push_str(mark);
-                label.push_str(name);
-            }
-        };
-        for (at, branch) in known.branches.iter().enumerate() {
-            let is_same = |before: &KnownBranch| before.resource == branch.resource;
-            if !known.branches[..at].iter().any(is_same) {
-                add("", &branch.resource);
-            }
-        }
-        known.saga().into_iter().for_each(|saga| add("!saga=", saga));
-        for resource in known.stuck_at() {
-            add("!stuck", "");
-            add("!stuck@", resource);
-        }
-        Summary { state: known.state(), label }
-    }
 }
 
 impl Known {
+    /// The state after these records.
+    pub(super) fn after(&self, records: &[Record]) -> Self {
+        let mut after = self.clone();
+        records.iter().for_each(|record| after.apply(record));
+        after
+    }
+
     pub(super) fn apply(&mut self, record: &Record) {
+        if self.has_rules() {
+            self.end_periods(record);
+        }
         match record {
             Record::Decided { decision, case } if self.decision.is_none() => {
                 self.decision = Some(decision.clone());
@@ -353,7 +339,8 @@ impl Known {
                     self.take_votes(case);
                 }
             }
-            Record::Added(branch) => self.add(branch),
+            Record::Added(branch) => self.add(branch, None),
+            Record::AddedWith { branch, rules } => self.add(branch, Some(rules)),
             Record::Sealed => self.sealed = true,
             Record::Done { branch, output, .. } => {
                 if let Some(told) = self.branches.get_mut(usize::from(*branch)) {
@@ -382,6 +369,13 @@ impl Known {
             Record::Claimed { ballot } => self.claimed = self.claimed.max(*ballot),
             Record::Promised { ballot } => self.acceptor.apply(Change::Promised(*ballot)),
             Record::Accepted { proposal } => self.acceptor.apply(Change::Accepted(*proposal)),
+            Record::Reached { .. }
+            | Record::Skipped { .. }
+            | Record::Waiting { .. }
+            | Record::TimedOut { .. }
+            | Record::Signalled { .. }
+            | Record::Replied { .. }
+            | Record::Returned { .. } => self.apply_to_course(record),
             Record::Begun { .. }
             | Record::PreCommitted { .. }
             | Record::Decided { .. }
@@ -405,10 +399,13 @@ impl Known {
         }
     }
 
-    fn add(&mut self, branch: &Branch) {
+    fn add(&mut self, branch: &Branch, rules: Option<&Rules>) {
         let Some(plan) = &mut self.plan else { return };
         let Branch { name, resource, planned } = branch.clone();
-        Arc::make_mut(plan).branches.push(planned);
+        let plan = Arc::make_mut(plan);
+        let at = Index::try_from(plan.branches.len()).ok();
+        plan.terms.rules.extend(at.zip(rules.cloned()));
+        plan.branches.push(planned);
         self.branches.push(KnownBranch::new(name, resource, Voted::Unknown, Proof::default()));
     }
 

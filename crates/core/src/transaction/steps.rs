@@ -30,8 +30,8 @@ use super::{
 use crate::{
     id::{RequestId, RunId},
     machine::Machine,
-    plan::{CallContext, Kind, Patience, Plan, Verb},
-    vote::{Cause, Proof, Refusal, Reply, RetryAfter, Vote},
+    plan::{CallContext, Kind, Plan, Verb},
+    vote::{Cause, Proof, Refusal, Reply, Vote},
 };
 
 impl Step<'_> {
@@ -55,12 +55,16 @@ impl Step<'_> {
             progress.may_be_late = known.decision.is_some() && told.vote == Voted::Unknown;
         }
         if known.decision.is_some() {
-            return;
+            return self.arm_periods(known);
         }
         let voting = Voting::resumed(known, plan);
         let mut prepares = false;
         for (branch, planned) in (0..).zip(&plan.branches) {
-            if voting.may_have_begun(branch, planned) {
+            let is_held_back = |at: &Index| known.is_held_back(*at) && voting.vote(*at).is_none();
+            let rests = plan.has_rules()
+                && (known.period(branch).is_some()
+                    || planned.after.iter().chain([&branch]).any(is_held_back));
+            if !rests && voting.may_have_begun(branch, planned) {
                 self.live.progress[usize::from(branch)].may_arrive();
                 prepares |= planned.kind == Kind::Prepare;
             }
@@ -72,12 +76,13 @@ impl Step<'_> {
             return self.decide(Decision::Abort(reason));
         }
         self.arm_deadline();
+        self.arm_periods(known);
         self.go_on();
     }
 
     fn arm_deadline(&mut self) {
         let Some((run, plan)) = self.plan() else { return };
-        if let Some(at_ms) = plan.terms.deadline_ms {
+        if let Some(at_ms) = plan.terms.deadline_ms.filter(|_| self.past_no_return().is_none()) {
             self.out.effect(Effect::ArmAt { timer: Timer::Deadline(run), at_ms });
         }
     }
@@ -96,6 +101,9 @@ impl Step<'_> {
             let is_begun = self.live.progress[usize::from(branch)].is_begun;
             let voting = self.live.voting.as_ref().expect("nothing here decides");
             if is_begun || !voting.is_turn_of(branch, planned) {
+                continue;
+            }
+            if self.ruled().is_some_and(|known| self.holds_back(known, branch)) {
                 continue;
             }
             let kind = planned.kind;
@@ -121,13 +129,17 @@ impl Step<'_> {
     fn ask_to_do(&mut self, branch: Index) {
         let Some(voting) = &self.live.voting else { return };
         let Some(plan) = voting.plan.clone() else { return self.prepare_next() };
+        let insists = self.past_no_return().is_some();
         let progress = &mut self.live.progress[usize::from(branch)];
         (progress.is_begun, progress.activity) = (true, Activity::Doing);
         // A service that answered "in progress" explicitly will do so again, so this call does not
         // count as repeated.
         let is_repeated = progress.may_be_late && !progress.is_worked_on;
-        let context = voting.context(&plan, branch, progress.calls().saturating_add(1));
-        let within_ms = plan.patience(branch).call_within_ms(progress.spent_ms);
+        let context = voting.context(self.known, &plan, branch, progress.calls().saturating_add(1));
+        let within_ms = match insists {
+            true => plan.branches[usize::from(branch)].persistence.call_ms,
+            false => plan.patience(branch).call_within_ms(progress.spent_ms),
+        };
         self.out.effect(Effect::Call {
             run: voting.run,
             branch,
@@ -150,7 +162,7 @@ impl Step<'_> {
             one_phase: false,
             within_ms: plan.terms.timeout_ms,
             protocol: None,
-            context: Some(voting.context(plan, branch, 1)),
+            context: Some(voting.context(self.known, plan, branch, 1)),
         });
     }
 
@@ -163,6 +175,17 @@ impl Step<'_> {
             progress.tried = tried;
         }
         self.voted(run, branch, vote);
+    }
+
+    /// Records the output of a branch that prepares. It is forced, because a step may use it, and
+    /// then that step's undo after a crash.
+    pub(super) fn returned(&mut self, run: RunId, branch: Index, output: Proof) {
+        let voting = self.live.voting.as_ref().filter(|voting| voting.run == run);
+        let is_asked = |voting: &Voting| voting.late(&self.live.progress).any(|at| at == branch);
+        let known = self.known.filter(|known| known.plan.is_some() && !known.is_called(branch));
+        if voting.is_some_and(is_asked) && known.is_some_and(|it| it.output(branch).is_none()) {
+            self.out.force(Record::Returned { branch, output });
+        }
     }
 
     /// A service answered the do of a step, or the try of a reservation.
@@ -192,6 +215,9 @@ impl Step<'_> {
     }
 
     fn do_answered(&mut self, run: RunId, branch: Index, reply: Reply) {
+        if let Some(known) = self.past_no_return() {
+            return self.answered_past(known, branch, reply);
+        }
         let reserves = self.plan().is_some_and(|(_, plan)| plan.reserves(branch));
         match reply {
             Reply::Done(output) if reserves => self.voted(run, branch, Vote::Yes(output)),
@@ -232,16 +258,25 @@ impl Step<'_> {
         let called = self.live.progress.get(usize::from(branch)).filter(|_| declared.is_none());
         let tried = called.and_then(|progress| progress.tried);
         let record = Record::Done { branch, output: output.clone(), declared, tried };
+        if let Some(known) = self.ruled() {
+            // Nothing reads it any more, and the run may wait for a year.
+            *self.progress(known, branch) = Progress::default();
+        }
         self.promise(record, |step| {
-            let adders = core::mem::take(&mut step.live.adders);
-            let (mine, others): (Vec<_>, Vec<_>) =
-                adders.into_iter().partition(|(_, added)| *added == branch);
-            step.live.adders = others;
-            for (request, _) in mine {
-                step.reply(request, Answer::Done(output.clone()));
-            }
+            step.answer_adders(branch, &output);
             step.voted(run, branch, Vote::Yes(output));
         });
+    }
+
+    /// Answers the callers that added a step.
+    pub(super) fn answer_adders(&mut self, branch: Index, output: &Proof) {
+        let adders = core::mem::take(&mut self.live.adders);
+        let (mine, others): (Vec<_>, Vec<_>) =
+            adders.into_iter().partition(|(_, added)| *added == branch);
+        self.live.adders = others;
+        for (request, _) in mine {
+            self.reply(request, Answer::Done(output.clone()));
+        }
     }
 
     fn do_again(&mut self, run: RunId, branch: Index, failed: Failed) {
@@ -346,7 +381,7 @@ impl Step<'_> {
         }
         for progress in &mut self.live.progress {
             progress.reset_tries();
-            progress.last_answer = None;
+            (progress.last_answer, progress.is_checked) = (None, false);
             progress.end_wait();
             progress.tried = progress.tried.filter(|_| progress.activity == Activity::Doing);
         }
@@ -367,7 +402,7 @@ impl Step<'_> {
         };
         let is_open = voting.vote(branch).is_none();
         let waits = is_open && self.live.activity(branch) == Activity::Waiting;
-        if waits {
+        if waits && !self.ruled().is_some_and(|known| self.holds_back(known, branch)) {
             self.ask_to_do(branch);
         }
         waits
@@ -379,88 +414,13 @@ impl Step<'_> {
         let prepares =
             |plan: &Arc<Plan>| plan.branches.iter().any(|planned| planned.kind == Kind::Prepare);
         let was_open = core::mem::take(&mut voting.open);
-        if was_open && voting.plan.as_ref().is_some_and(prepares) {
+        let prepares = was_open && voting.plan.as_ref().is_some_and(prepares);
+        // The caller of a run that waits is answered before the decision, and does not ask again.
+        if prepares || self.ruled().is_some_and(|known| !known.sealed) {
             self.promise(Record::Sealed, |step| step.go_on());
         } else {
             self.go_on();
         }
-    }
-
-    pub(super) fn deadline_over(&mut self, run: RunId) {
-        let Some(voting) = self.live.voting.as_ref().filter(|voting| voting.run == run) else {
-            return;
-        };
-        let Some(plan) = voting.plan.clone() else { return };
-        if plan.terms.ask.is_some() && !voting.open {
-            // Its caller has committed, so the rest is retried until it succeeds.
-            return;
-        }
-        let Some(ask) = &plan.terms.ask else {
-            let late: Vec<_> = voting.late(&self.live.progress).collect();
-            let waited = match late.is_empty() {
-                true => String::from("it waited for its caller's word"),
-                false => voting.waited_for(&late, &self.live.progress),
-            };
-            let message = format!("it was not decided in time; {waited}");
-            // The same request would meet the same problem, until an operator has resolved it.
-            let cause = match self.known.is_some_and(Known::has_stuck_branch) {
-                true => Cause::Request,
-                false => Cause::Passing,
-            };
-            let reason = Reason::own(None, "deadline", message, cause);
-            return self.give_up(reason);
-        };
-        self.live.asks = self.live.asks.saturating_add(1);
-        let (resource, attempt) = (ask.resource.clone(), self.live.asks);
-        let within_ms = Patience::UNTIL_DONE.call_ms;
-        let (outputs, is_repeated) = (Vec::new(), attempt > 1);
-        let context = CallContext { plan, outputs, attempt, is_early: false, is_repeated };
-        self.out.effect(Effect::Ask { run, resource, within_ms, context });
-    }
-
-    /// An operator wants the question to be asked now.
-    pub(super) fn ask_now(&mut self, run: RunId) {
-        if self.live.asks > 0 {
-            self.live.asks = 0;
-            self.deadline_over(run);
-        }
-    }
-
-    /// Handles the answer to the question whether the caller's local transaction committed.
-    pub(super) fn asked_back(&mut self, run: RunId, reply: Reply) {
-        let is_open = |voting: &&Voting| voting.run == run && voting.open;
-        if self.live.voting.as_ref().filter(is_open).is_none() {
-            return;
-        }
-        if let Reply::Broken(detail) = &reply
-            && self.known.is_some_and(|known| known.ask_stuck.is_none())
-        {
-            self.out.note(Record::AskStuck { detail: detail.clone() });
-        }
-        let wait_ms = match reply {
-            Reply::Done(_) => {
-                if let Some(voting) = &mut self.live.voting {
-                    voting.hold = false;
-                }
-                self.out.note(Record::AskedBack);
-                return self.seal();
-            }
-            Reply::Refused(refusal) => {
-                let message = refusal.message;
-                let reason = Reason::own(None, "not_submitted", message, Cause::Business);
-                return self.give_up(reason);
-            }
-            Reply::InProgress(after_ms) => after_ms,
-            Reply::RetryAfter(RetryAfter { detail, after_ms, .. }) => {
-                self.live.ask_answer = Some(detail);
-                Patience::UNTIL_DONE.wait_ms(self.live.asks).max(after_ms)
-            }
-            Reply::Unsent(detail) | Reply::Unknown(detail) | Reply::Broken(detail) => {
-                self.live.ask_answer = Some(detail);
-                Patience::UNTIL_DONE.wait_ms(self.live.asks)
-            }
-        };
-        self.arm(Timer::Deadline(run), wait_ms);
     }
 
     /// Forces a record, and continues with the state after it.

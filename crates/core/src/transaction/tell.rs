@@ -35,6 +35,10 @@ impl<'a> Step<'a> {
         if !is_turn || progress.activity != Activity::Idle {
             return;
         }
+        if known.has_rules() && self.holds_back(known, branch) {
+            return;
+        }
+        let progress = self.progress(known, branch);
         progress.activity = Activity::Applying;
         let attempt = progress.calls().saturating_add(1);
         let told = &known.branches[usize::from(branch)];
@@ -63,7 +67,7 @@ impl<'a> Step<'a> {
 
     /// A step is undone after all steps that came after it, and not before their dos have been
     /// answered. A delivery leaves after the deliveries before it.
-    fn is_turn_to_tell(&self, known: &Known, branch: Index) -> bool {
+    pub(super) fn is_turn_to_tell(&self, known: &Known, branch: Index) -> bool {
         let Some(plan) = &known.plan else { return true };
         let activity = |other| self.live.activity(other);
         let is_over = |other| activity(other) == Activity::Finished || !known.is_pending(other);
@@ -129,7 +133,10 @@ impl<'a> Step<'a> {
     pub(super) fn applied(&mut self, known: &Known, branch: Index, tried: Option<Tried>) {
         self.progress(known, branch).activity = Activity::Finished;
         let is_rerun = matches!(known.branches[usize::from(branch)].fate, Fate::Rerun(_));
-        if known.plan.is_some() || is_rerun {
+        if known.is_aborted() && known.has_rules() {
+            // The next undo may be answered by a reply, which counts only in its turn.
+            self.out.force(Record::Applied { branch, tried });
+        } else if known.plan.is_some() || is_rerun {
             self.out.note(Record::Applied { branch, tried });
         }
         if self.is_all_told(known) {
@@ -161,7 +168,8 @@ impl<'a> Step<'a> {
         self.announce(&after);
     }
 
-    fn try_later(&mut self, known: &Known, branch: Index, failed: Failed) {
+    /// Retries a call that must succeed. When its tries are used up, the branch is stuck.
+    pub(super) fn try_later(&mut self, known: &Known, branch: Index, failed: Failed) {
         let persistence = known.plan.as_ref().and_then(|plan| {
             plan.branches.get(usize::from(branch)).map(|planned| &planned.persistence)
         });
@@ -333,10 +341,7 @@ fn verb(known: &Known, branch: Index) -> Option<Verb> {
 
 /// The data that a branch's call may use after the decision.
 pub(super) fn context(known: &Known, plan: &Arc<Plan>, branch: Index, attempt: u32) -> CallContext {
-    let output = |used: &Index| {
-        let told = known.branches.get(usize::from(*used))?;
-        (!told.proof.0.is_empty()).then(|| (*used, told.proof.clone()))
-    };
+    let output = |used: &Index| Some((*used, known.output(*used)?.clone()));
     let outputs = plan.branches[usize::from(branch)].uses.iter().filter_map(output).collect();
     CallContext { plan: Arc::clone(plan), outputs, attempt, is_early: false, is_repeated: false }
 }

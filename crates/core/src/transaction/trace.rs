@@ -3,11 +3,13 @@
 use core::fmt::{self, Display, Formatter};
 
 use super::{
-    Answer, Branch, Case, Command, Decision, Effect, Input, Reason, Record, Timer, Tried, Voted,
+    Answer, Branch, Case, Command, Decision, Effect, Input, Late, Reason, Receipt, Record, Timer,
+    Tried, Voted,
 };
 use crate::{
     id::RunId,
     plan::{CallContext, Kind, Plan, Planned, Verb},
+    rules::{Rules, Time, Verdict},
     vote::{Ack, Reply, RetryAfter, Vote},
 };
 
@@ -24,6 +26,7 @@ impl Display for Timer {
             Self::Retry(run, branch) => write!(f, "retry {run} #{branch}"),
             Self::Lead(run) => write!(f, "lead {run}"),
             Self::Deadline(run) => write!(f, "deadline {run}"),
+            Self::Due(run, branch, round) => write!(f, "due {run} #{branch} round {round}"),
         }
     }
 }
@@ -110,6 +113,18 @@ impl Display for Input {
                 write!(f, "seen {run} #{branch} {} {detail}", end(*committed))
             }
             Self::Received { message } => write!(f, "received {message}"),
+            Self::AddWith { request, branch, rules } => {
+                write!(f, "add r{} {branch}{rules}", request.0)
+            }
+            Self::Checked { run, branch, verdict } => {
+                write!(f, "checked {run} #{branch} {verdict}")
+            }
+            Self::Accepted { run, branch, undo, now_ms } => {
+                write!(f, "accepted {run} #{branch}{} at {now_ms}", word(*undo, " undo"))
+            }
+            Self::Returned { run, branch, output } => {
+                write!(f, "returned {run} #{branch} {}", output.0)
+            }
         }
     }
 }
@@ -125,8 +140,66 @@ impl Display for Command {
                 let anyway = if *anyway { " anyway" } else { "" };
                 write!(f, " {}{anyway}", end(*committed))
             }
+            Self::Signal { name, data, .. } => write!(f, " {name} {}", data.0),
+            Self::Reply { undo, result, .. } => match result {
+                Ok(output) => write!(f, "{} done {}", word(*undo, " undo"), output.0),
+                Err(reason) => write!(f, "{} refused {reason}", word(*undo, " undo")),
+            },
             _ => Ok(()),
         }
+    }
+}
+
+fn word(is_so: bool, word: &str) -> &str {
+    if is_so { word } else { "" }
+}
+
+/// Each rule after a space: ` wait signal paid in 500`.
+impl Display for Rules {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.write_str(word(self.wait, " wait"))?;
+        self.only_if.iter().try_for_each(|that| write!(f, " if {that}"))?;
+        self.require.iter().try_for_each(|require| write!(f, " require {}", require.that))?;
+        self.signal.iter().try_for_each(|signal| write!(f, " signal {signal}"))?;
+        self.time.iter().try_for_each(|time| match time {
+            Time::AfterMs(after_ms) => write!(f, " in {after_ms}"),
+            Time::Until(until) => write!(f, " until {until}"),
+        })?;
+        self.reply_within_ms.iter().try_for_each(|within| write!(f, " replies in {within}"))?;
+        write!(f, "{}{}", word(self.continues, " continues"), word(self.no_return, " no-return"))
+    }
+}
+
+impl Display for Verdict {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Go { now_ms, until_ms: None } => write!(f, "go at {now_ms}"),
+            Self::Go { now_ms, until_ms: Some(until) } => write!(f, "go at {now_ms} until {until}"),
+            Self::Skip => f.write_str("skip"),
+            Self::Refuse(refusal) => write!(f, "refuse {}", refusal.code),
+        }
+    }
+}
+
+impl Display for Receipt {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Taken => f.write_str("taken"),
+            Self::Kept => f.write_str("kept"),
+            Self::Repeated { differs } => write!(f, "repeated{}", word(*differs, ", differs")),
+        }
+    }
+}
+
+impl Display for Late {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::TimedOut => "the branch has timed out",
+            Self::Aborted => "the transaction is aborted",
+            Self::Skipped => "the branch is skipped",
+            Self::Left => "the delivery was due, and has left or is leaving",
+            Self::Over => "the branch has ended otherwise",
+        })
     }
 }
 
@@ -168,9 +241,10 @@ impl Display for Plan {
         if self.terms.open {
             f.write_str("open; ")?;
         }
-        for (at, planned) in self.branches.iter().enumerate() {
+        for (at, planned) in (0..).zip(&self.branches) {
             let comma = if at == 0 { "" } else { ", " };
             write!(f, "{comma}{planned}")?;
+            self.rules(at).iter().try_for_each(|rules| write!(f, "{rules}"))?;
         }
         f.write_str(")")
     }
@@ -267,7 +341,32 @@ impl Display for Record {
             Self::Promised { ballot } => write!(f, "Promised {ballot}"),
             Self::Accepted { proposal } => write!(f, "Accepted {proposal}"),
             Self::Finished => f.write_str("Finished"),
+            of_rules => write_course(of_rules, f),
         }
+    }
+}
+
+/// The records of branches with rules or outputs.
+fn write_course(record: &Record, f: &mut Formatter<'_>) -> fmt::Result {
+    match record {
+        Record::AddedWith { branch, rules } => write!(f, "Added {branch}{rules}"),
+        Record::Reached { branch } => write!(f, "Reached #{branch}"),
+        Record::Skipped { branch, cancelled } => {
+            write!(f, "Skipped #{branch}")?;
+            cancelled.iter().try_for_each(|reason| write!(f, " cancelled: {reason}"))
+        }
+        Record::Waiting { branch, undo, since_ms, until_ms } => {
+            write!(f, "Waiting #{branch}{} since {since_ms}", word(*undo, " undo"))?;
+            until_ms.iter().try_for_each(|until_ms| write!(f, " until {until_ms}"))
+        }
+        Record::TimedOut { branch } => write!(f, "TimedOut #{branch}"),
+        Record::Signalled { branch, data } => write!(f, "Signalled #{branch} {}", data.0),
+        Record::Replied { branch, undo, refused, late } => {
+            write!(f, "Replied #{branch}{}{}", word(*undo, " undo"), word(*late, " late"))?;
+            refused.iter().try_for_each(|reason| write!(f, " refused: {reason}"))
+        }
+        Record::Returned { branch, output } => write!(f, "Returned #{branch} {}", output.0),
+        other => write!(f, "{other:?}"),
     }
 }
 
@@ -310,6 +409,10 @@ impl Display for Effect {
             Self::Close { run } => write!(f, "close {run}"),
             Self::Alarm { branch, detail, .. } => write!(f, "alarm #{branch} {detail}"),
             Self::Send { to, message } => write!(f, "send {to}: {message}"),
+            Self::Check { run, branch, context } => {
+                write!(f, "check {run} #{branch}")?;
+                context.outputs.iter().try_for_each(|(of, output)| write!(f, " #{of}={}", output.0))
+            }
         }
     }
 }
@@ -335,6 +438,10 @@ impl Display for Answer {
             Self::InquiryCommit => f.write_str("inquiry: commit"),
             Self::InquiryAbort => f.write_str("inquiry: abort"),
             Self::InquiryPending => f.write_str("inquiry: pending"),
+            Self::Waiting => f.write_str("waiting"),
+            Self::Receipt { branch, status } => write!(f, "{branch} {status}"),
+            Self::TooLate(why) => write!(f, "too late: {why}"),
+            Self::UnknownSignal(names) => write!(f, "unknown signal; there are {names:?}"),
         }
     }
 }

@@ -73,6 +73,9 @@ pub const MIGRATIONS: &[&str] = &[
     "
     -- A branch in a plan may be a session, which its application prepares.
 ",
+    "
+    -- A branch in a plan may wait, have conditions, or call statements.
+",
 ];
 
 /// Migrates the database at `file` through `migrations`, all of them or none; returns whether it

@@ -1,0 +1,151 @@
+//! Signals and cancels: what others tell a run that waits.
+//!
+//! Each is answered from records that are forced, so its answer holds after a crash.
+
+use alloc::string::String;
+
+use super::{Answer, Decision, Fate, Index, Known, Record, Skip, Step, course::null};
+use crate::{id::RequestId, plan::Kind, vote::Proof};
+
+/// What became of a signal, a reply or a cancel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Receipt {
+    /// It counts.
+    Taken,
+    /// A signal came before its wait. It counts when that wait's turn comes.
+    Kept,
+    /// An earlier one counts.
+    Repeated {
+        /// Whether this one has other data, which are dropped.
+        differs: bool,
+    },
+}
+
+/// Why a signal, a reply or a cancel came too late.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Late {
+    /// The branch's time was over.
+    TimedOut,
+    /// The transaction was aborted for another reason.
+    Aborted,
+    /// The branch is skipped.
+    Skipped,
+    /// The delivery was due, so its call may have left.
+    Left,
+    /// The branch has ended otherwise, such as by an operator's declaration.
+    Over,
+}
+
+impl Known {
+    /// Why a branch that waits no more is over.
+    pub(super) fn why_late(&self, branch: Index) -> Late {
+        let name = &self.branches[usize::from(branch)].name;
+        match &self.decision {
+            _ if self.skipped(branch).is_some() => Late::Skipped,
+            Some(Decision::Abort(reason)) => {
+                let is_timeout = matches!(&*reason.refusal.code, "wait_timeout" | "reply_timeout");
+                match is_timeout && reason.branch.as_ref() == Some(name) {
+                    true => Late::TimedOut,
+                    false => Late::Aborted,
+                }
+            }
+            _ if self.course(branch).is_some_and(|course| course.timeouts > 0) => Late::TimedOut,
+            _ => Late::Over,
+        }
+    }
+
+    pub(super) fn receipt(&self, branch: Index, status: Receipt) -> Answer {
+        Answer::Receipt { branch: self.branches[usize::from(branch)].name.clone(), status }
+    }
+}
+
+impl Step<'_> {
+    pub(super) fn signal(&mut self, request: RequestId, name: &str, data: Proof, now_ms: u64) {
+        if self.known.is_none() && self.live.voting.is_none() {
+            return self.reply(request, Answer::NoSuchTransaction);
+        }
+        let signals = || self.known.and_then(|known| known.plan.as_ref()).map(|it| it.signals());
+        let found = signals().into_iter().flatten().find(|(_, signal)| *signal == name);
+        let Some((branch, _)) = found else {
+            let names = signals().into_iter().flatten().map(|(_, name)| name.into()).collect();
+            return self.reply(request, Answer::UnknownSignal(names));
+        };
+        let data = if data.0.is_empty() { null() } else { data };
+        self.after_timeout(branch, now_ms, |step, known| {
+            step.signalled(known, request, branch, data);
+        });
+    }
+
+    fn signalled(&mut self, known: &Known, request: RequestId, branch: Index, data: Proof) {
+        let told = &known.branches[usize::from(branch)];
+        let first = known.course(branch).and_then(|course| course.signal.as_ref());
+        let repeated = |first: &Proof| Receipt::Repeated { differs: *first != data };
+        if known.decision.is_some() || !told.is_to_vote() {
+            // A signal that was kept for a wait that never came has not counted.
+            let answer = match first.filter(|first| **first == told.proof) {
+                Some(first) => known.receipt(branch, repeated(first)),
+                None => Answer::TooLate(known.why_late(branch)),
+            };
+            return self.reply(request, answer);
+        }
+        let waits = known.period(branch).is_some();
+        if let Some(first) = first {
+            self.reply(request, known.receipt(branch, repeated(first)));
+            if waits {
+                self.done(known.run, branch, first.clone(), None);
+            }
+            return;
+        }
+        let status = if waits { Receipt::Taken } else { Receipt::Kept };
+        self.promise(Record::Signalled { branch, data: data.clone() }, |step| {
+            step.reply(request, known.receipt(branch, status));
+            if waits {
+                step.done(known.run, branch, data, None);
+            }
+        });
+    }
+
+    /// Ends a period whose time is over, and continues with the state after that. So it does not
+    /// matter how late a timer fires, as it does after the node was down.
+    pub(super) fn after_timeout(
+        &mut self,
+        branch: Index,
+        now_ms: u64,
+        then: impl FnOnce(&mut Step<'_>, &Known),
+    ) {
+        let Some(known) = self.known else { return };
+        let until_ms = known.period(branch).and_then(|period| period.until_ms);
+        let is_over = until_ms.is_some_and(|until_ms| until_ms <= now_ms);
+        let Some(course) = known.course(branch).filter(|_| is_over) else {
+            return then(self, known);
+        };
+        let before = self.out.records().len();
+        self.due(known.run, branch, course.round);
+        let after = known.after(&self.out.records()[before..]);
+        then(&mut Step { known: Some(&after), live: self.live, out: self.out }, &after);
+    }
+
+    /// Cancels a delivery. Only the record `Reached` says whether its call may have left.
+    pub(super) fn cancel(&mut self, request: RequestId, branch: Index, reason: String) {
+        let Some(known) = self.known else { return };
+        let fate = &known.branches[usize::from(branch)].fate;
+        let is_delayed = known.rules(branch).is_some_and(|rules| rules.time.is_some());
+        // Its condition cannot be evaluated, and cannot be edited.
+        let is_stuck = matches!(fate, Fate::Stuck(_)) && known.is_held_back(branch);
+        let answer = match known.skipped(branch) {
+            Some(Skip::Cancelled) => known.receipt(branch, Receipt::Repeated { differs: false }),
+            _ if known.kind(branch) != Kind::Deliver || !(is_delayed || is_stuck) => {
+                Answer::WrongState("only a delivery with `delay_ms` or `until` can be cancelled")
+            }
+            Some(Skip::If) => Answer::TooLate(Late::Skipped),
+            None if known.is_aborted() => Answer::TooLate(Late::Aborted),
+            None if known.is_reached(branch) => Answer::TooLate(Late::Left),
+            None if matches!(fate, Fate::Resolved { .. }) => Answer::TooLate(Late::Over),
+            None => {
+                self.reply(request, known.receipt(branch, Receipt::Taken));
+                return self.skip(branch, Some(reason));
+            }
+        };
+        self.reply(request, answer);
+    }
+}
