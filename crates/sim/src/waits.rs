@@ -118,6 +118,8 @@ pub enum Action {
     Retry(Index),
     /// An operator does by hand what a stuck branch was to do, and declares that.
     Resolve(Index),
+    /// An operator declares, truly, that a stuck step is not done.
+    Deny(Index),
 }
 
 impl Check {
@@ -208,6 +210,8 @@ impl Model for Check {
             let is_called = !state.services[usize::from(at)].calls.is_empty();
             if matches!(branch.fate, Fate::Stuck(_)) && !is_called {
                 actions.push(Action::Resolve(at));
+                let is_done = state.services[usize::from(at)].may_be_done();
+                actions.extend((node.decision().is_none() && !is_done).then_some(Action::Deny(at)));
                 actions.extend((state.left.meddles > 0).then_some(Action::Retry(at)));
             }
         }

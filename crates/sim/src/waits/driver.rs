@@ -107,6 +107,9 @@ impl Check {
                 state.seen[usize::from(at)].is_by_hand |= !was_aborted;
                 Command::Resolve { branch: at.to_string(), committed: !was_aborted, anyway: false }
             }
+            Action::Deny(at) => {
+                Command::Resolve { branch: at.to_string(), committed: false, anyway: false }
+            }
             _ => Command::Abort,
         };
         let input = Input::Command { request: COMMAND, command, reason: String::new() };

@@ -25,9 +25,10 @@ const NO_RETURN: &str = "no abort while the point of no return may be done";
 const DURABLE: &str = "what is undone, delivered or told rests on a durable decision";
 const ALL_OR_NONE: &str = "in the end all is done, or all is undone";
 const WAKES: &str = "what wakes is what slept";
+const SLEEPS: &str = "a run that sleeps has nothing to do until its time";
 
 /// The names of all invariants.
-pub const NAMES: [&str; 13] = [
+pub const NAMES: [&str; 14] = [
     COUNTS,
     LATE,
     EARLY,
@@ -40,6 +41,7 @@ pub const NAMES: [&str; 13] = [
     DURABLE,
     ALL_OR_NONE,
     WAKES,
+    SLEEPS,
     Violation::SETTLES,
 ];
 
@@ -288,7 +290,11 @@ impl Check {
     /// What must hold in every state.
     pub(super) fn holds(&self, state: &State) -> Result<(), Violation> {
         let node = self.nodes.borrow().get(state.node);
-        if !self.nodes.borrow().wakes_the_same(state.node) {
+        let kept = self.nodes.borrow().kept(state.node);
+        if !kept.sleep {
+            return Err(Violation::new(SLEEPS, "a restart has something to do"));
+        }
+        if !kept.eviction {
             return Err(Violation::new(WAKES, "the machine differs after an eviction"));
         }
         let mut judged = state.clone();

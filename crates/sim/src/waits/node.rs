@@ -5,7 +5,7 @@ use std::{collections::HashMap, rc::Rc};
 use foldhash::fast::FixedState;
 use handfast_core::{
     machine::{Machine, Output},
-    transaction::{Decision, Effect, Input, Live, Reason, Saved, Transaction},
+    transaction::{Decision, Effect, Input, Known, Live, Reason, Saved, Transaction},
 };
 use indexmap::IndexMap;
 
@@ -32,17 +32,25 @@ pub(super) enum Event {
 /// The number of the state after a turn, and what has left.
 type Turned = (usize, Rc<[Effect]>);
 
+/// Which promises to the runtime a state keeps.
+#[derive(Clone, Copy)]
+pub(super) struct Kept {
+    /// The machine is the same after an eviction.
+    pub eviction: bool,
+    /// If it says that it sleeps, a start need not load it before that time.
+    pub sleep: bool,
+}
+
 pub(super) struct Nodes {
     machine: &'static Functions<Transaction>,
-    /// Each state, and whether the machine is the same after an eviction.
-    all: IndexMap<Rc<Node>, bool, FixedState>,
+    all: IndexMap<Rc<Node>, Kept, FixedState>,
     turns: HashMap<(usize, Event), Turned, FixedState>,
 }
 
 impl Nodes {
     /// The node without a transaction has the number 0.
     pub fn new(machine: &'static Functions<Transaction>) -> Self {
-        let all = [(Rc::default(), true)].into_iter().collect();
+        let all = [(Rc::default(), Kept { eviction: true, sleep: true })].into_iter().collect();
         Self { machine, all, turns: HashMap::default() }
     }
 
@@ -50,7 +58,7 @@ impl Nodes {
         Rc::clone(self.all.get_index(number).expect("it has this number").0)
     }
 
-    pub fn wakes_the_same(&self, number: usize) -> bool {
+    pub fn kept(&self, number: usize) -> Kept {
         self.all[number]
     }
 
@@ -65,9 +73,10 @@ impl Nodes {
         let is_same = node.saved != node.durable
             || evicted.is_none_or(|it| (self.machine.restore)(&node.saved, it) == node.live);
         node.simplify();
+        let sleep = node.may_sleep(self.machine);
         let entry = self.all.entry(Rc::new(node));
         let turned = (entry.index(), effects.into());
-        *entry.or_insert(true) &= is_same;
+        entry.or_insert(Kept { eviction: true, sleep }).eviction &= is_same;
         self.turns.entry(key).or_insert(turned).clone()
     }
 }
@@ -88,6 +97,19 @@ impl Node {
 
     pub fn is_finished(&self) -> bool {
         self.saved.known.as_ref().is_some_and(|known| known.finished)
+    }
+
+    /// Whether a restart only arms timers, and none before the time until which the run sleeps.
+    fn may_sleep(&self, machine: &Functions<Transaction>) -> bool {
+        let Some(until_ms) = self.durable.known.as_ref().and_then(Known::asleep_until) else {
+            return true;
+        };
+        let mut out = Output::new();
+        (machine.restart)(&self.durable, &mut Live::default(), &mut out);
+        let (records, effects, _) = out.into_parts();
+        let is_later =
+            |it: &Effect| matches!(it, Effect::ArmAt { at_ms, .. } if *at_ms >= until_ms);
+        records.is_empty() && effects.iter().all(is_later)
     }
 
     fn turn(&mut self, machine: &Functions<Transaction>, event: Event) -> Vec<Effect> {

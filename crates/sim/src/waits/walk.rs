@@ -80,7 +80,7 @@ fn branches(random: &mut Random) -> Vec<Part> {
 /// before its second branch.
 fn rarity(action: Action) -> usize {
     match action {
-        Action::Abort => 100,
+        Action::Abort | Action::Deny(_) => 100,
         Action::Fire(Timer::Deadline(_) | Timer::Votes(_), _) | Action::Cancel(_) => 30,
         Action::Crash | Action::Signal(..) | Action::Judge(_, Truth::Fails) => 15,
         Action::GiveUp(..) | Action::Unsent(..) | Action::Arrive(_, _, false) => 8,

@@ -82,10 +82,17 @@ macro_rules! misheard {
 }
 
 /// A restart whose timers are changed.
-fn restart(saved: &Saved, live: &mut Live, out: &mut Output<Transaction>, by: Option<u64>) {
+fn restart(
+    saved: &Saved,
+    live: &mut Live,
+    out: &mut Output<Transaction>,
+    to: fn(u64) -> Option<u64>,
+) {
     let mut own = Own::of(|out| Transaction::restart(saved, live, out));
     own.effects.retain_mut(|effect| match effect {
-        Effect::ArmAt { timer: Timer::Due(..), at_ms } => by.map(|by| *at_ms += by).is_some(),
+        Effect::ArmAt { timer: Timer::Due(..), at_ms } => {
+            to(*at_ms).map(|to| *at_ms = to).is_some()
+        }
         _ => true,
     });
     own.put(out);
@@ -137,7 +144,7 @@ pub static ALL: &[(&str, &str, Functions<Transaction>)] = &[
         "A restart arms no timer for a wait.",
         SIGNAL,
         Functions {
-            restart: |saved, live, out| restart(saved, live, out, None),
+            restart: |saved, live, out| restart(saved, live, out, |_| None),
             ..Functions::RIGHT
         },
     ),
@@ -145,7 +152,15 @@ pub static ALL: &[(&str, &str, Functions<Transaction>)] = &[
         "A restart begins a wait anew.",
         TIMES,
         Functions {
-            restart: |saved, live, out| restart(saved, live, out, Some(TICK_MS)),
+            restart: |saved, live, out| restart(saved, live, out, |at| Some(at + TICK_MS)),
+            ..Functions::RIGHT
+        },
+    ),
+    (
+        "A restart ends a wait at once.",
+        SIGNAL,
+        Functions {
+            restart: |saved, live, out| restart(saved, live, out, |_| Some(0)),
             ..Functions::RIGHT
         },
     ),
