@@ -35,6 +35,8 @@ pub(crate) struct Branches<S>(Mutex<State<S>>);
 
 struct State<S> {
     active: HashMap<BranchId, Active<S>>,
+    /// One entry for each try of a step that is running. Its marks keep it from being done twice.
+    steps: Vec<BranchId>,
     seen: HashSet<BranchId>,
     oldest_first: VecDeque<BranchId>,
 }
@@ -60,10 +62,16 @@ pub(crate) struct Committing<'a, S> {
     branch: &'a BranchId,
 }
 
+/// A try of a step that is running, until this is dropped.
+pub(crate) struct RunningStep<'a, S> {
+    branches: &'a Branches<S>,
+    branch: &'a BranchId,
+}
+
 impl<S> Default for Branches<S> {
     fn default() -> Self {
         let (active, seen, oldest_first) = (HashMap::new(), HashSet::new(), VecDeque::new());
-        Self(Mutex::new(State { active, seen, oldest_first }))
+        Self(Mutex::new(State { active, steps: Vec::new(), seen, oldest_first }))
     }
 }
 
@@ -85,6 +93,12 @@ impl<S> Branches<S> {
         let (tell, stop) = watch::channel(false);
         state.active.insert(branch.clone(), Active::Working(tell));
         Ok((sql, Working { branches: self, branch, stop }))
+    }
+
+    /// Counts a step among the [active](Self::active) branches.
+    pub(crate) fn run_step<'a>(&'a self, branch: &'a BranchId) -> RunningStep<'a, S> {
+        self.0.lock().steps.push(branch.clone());
+        RunningStep { branches: self, branch }
     }
 
     /// Forbids any later work on a branch, and waits until work that is running has stopped.
@@ -153,7 +167,8 @@ impl<S> Branches<S> {
 
     /// Those that this process works on or holds.
     pub(crate) fn active(&self) -> Vec<BranchId> {
-        self.0.lock().active.keys().cloned().collect()
+        let state = self.0.lock();
+        state.active.keys().chain(&state.steps).cloned().collect()
     }
 }
 
@@ -207,6 +222,15 @@ impl<S> Drop for Working<'_, S> {
 impl<S> Drop for Committing<'_, S> {
     fn drop(&mut self) {
         self.branches.0.lock().active.remove(self.branch);
+    }
+}
+
+impl<S> Drop for RunningStep<'_, S> {
+    fn drop(&mut self) {
+        let steps = &mut self.branches.0.lock().steps;
+        if let Some(place) = steps.iter().position(|step| step == self.branch) {
+            steps.swap_remove(place);
+        }
     }
 }
 

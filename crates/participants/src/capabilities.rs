@@ -23,6 +23,8 @@ pub struct Capabilities {
     pub may_have_peers: bool,
     /// An application can prepare a [session branch](crate::Participant::session) there.
     pub takes_sessions: bool,
+    /// It runs [steps and deliveries](crate::Participant::run_step) that are statements.
+    pub takes_sql_steps: bool,
 }
 
 impl Capabilities {
@@ -34,11 +36,13 @@ impl Capabilities {
         converts_texts: false,
         may_have_peers: false,
         takes_sessions: false,
+        takes_sql_steps: false,
     };
 
     const CLAIMED: Self = Self { keeps_claims: true, ..Self::NONE };
     pub(crate) const HTTP: Self = Self { may_have_peers: true, ..Self::CLAIMED };
-    pub(crate) const MYSQL: Self = Self { runs_sql: true, takes_sessions: true, ..Self::CLAIMED };
+    pub(crate) const MYSQL: Self =
+        Self { runs_sql: true, takes_sessions: true, takes_sql_steps: true, ..Self::CLAIMED };
     pub(crate) const POSTGRES: Self = Self { converts_texts: true, ..Self::MYSQL };
     pub(crate) const SERVICE: Self = Self { takes_calls: true, ..Self::NONE };
 

@@ -9,15 +9,18 @@ mod branches;
 mod capabilities;
 mod epochs;
 mod fence;
+mod finding;
 pub mod http;
 mod marks;
 mod mysql;
+mod output;
 mod postgres;
 mod refusal;
 mod secret;
 pub mod service;
 mod session;
 mod sql;
+mod step;
 pub mod table;
 pub mod tls;
 mod trial;
@@ -34,14 +37,16 @@ use tokio::time::timeout;
 
 pub use capabilities::Capabilities;
 pub use epochs::{Epoch, EpochClaim};
+pub use finding::{Finding, Level};
 pub use http::claim::Claimant;
 pub use marks::Start;
 pub use postgres::postgres_address;
 use refusal::WRONG_WORK;
 pub use refusal::refusal;
 pub use secret::Secret;
-pub use service::{Absent, ServiceCall, ServiceSettings};
+pub use service::{Absent, LaterReply, ServiceCall, ServiceSettings};
 pub use session::{Preparer, SessionSql};
+pub use step::{IsOpen, SqlStep};
 pub use trial::try_branch;
 
 /// A future that an adapter returns; boxed, so that adapters of all kinds fit one map.
@@ -78,6 +83,17 @@ pub trait Participant: Send + Sync {
 
     /// Does the work and prepares it durably.
     fn prepare(&self, branch: Branch, work: Work, within: Duration) -> Pending<'_, Prepared>;
+
+    /// As [`Participant::prepare`], and also gives the branch's output: the rows that its
+    /// statements return, as JSON. It is empty unless the vote is yes or read-only.
+    fn prepare_with_output(
+        &self,
+        branch: Branch,
+        work: Work,
+        within: Duration,
+    ) -> Pending<'_, (Prepared, String)> {
+        Box::pin(async move { (self.prepare(branch, work, within).await, String::new()) })
+    }
 
     /// As [`Participant::prepare`], for a participant that told a [name](InDoubt::peer): from its
     /// yes on, it may also learn the decision from those whom the commit protocol names.
@@ -151,6 +167,27 @@ pub trait Participant: Send + Sync {
     fn call(&self, call: ServiceCall) -> Pending<'_, Reply> {
         let _ = call;
         Box::pin(async { Reply::Broken("it is not a service".into()) })
+    }
+
+    /// As [`Participant::call`], for a service that may answer 202 and report its result later.
+    /// `None` if it has accepted the call so.
+    fn call_or_accept(&self, call: ServiceCall, later: LaterReply) -> Pending<'_, Option<Reply>> {
+        let _ = later;
+        Box::pin(async { Some(self.call(call).await) })
+    }
+
+    /// Runs statements and commits them, at most once however often it is asked. A repeated do
+    /// gives the first output. An undo that comes first bars the do, and runs nothing.
+    fn run_step(&self, step: SqlStep) -> Pending<'_, Reply> {
+        let _ = step;
+        Box::pin(async { Reply::Broken("it is not a database".into()) })
+    }
+
+    /// Goes once through the marks of [steps](Participant::run_step), and removes those whose run
+    /// was already found finished a day ago. The caller must know all runs that are open.
+    fn prune_steps(&self, is_open: IsOpen) -> Asked<'_, ()> {
+        let _ = is_open;
+        Box::pin(async { Ok(()) })
     }
 
     /// What is prepared there now; of a service, which prepares nothing, whether it is there.
@@ -365,41 +402,6 @@ async fn within<T>(
 ) -> Result<T, Unreachable> {
     let answer = timeout(limit, answer).await;
     answer.unwrap_or_else(|_| Err(format!("no answer within {limit:?}"))).map_err(Unreachable)
-}
-
-/// One thing that [`Participant::check`] found.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finding {
-    /// How bad it is.
-    pub level: Level,
-    /// A stable code, such as `prepared_transactions_off`.
-    pub code: &'static str,
-    /// The fact.
-    pub message: String,
-    /// The command or change that corrects it; empty if there is nothing to do.
-    pub cure: String,
-}
-
-impl Finding {
-    fn new(
-        level: Level,
-        code: &'static str,
-        message: impl Into<String>,
-        cure: impl Into<String>,
-    ) -> Self {
-        Self { level, code, message: message.into(), cure: cure.into() }
-    }
-}
-
-/// How bad a finding is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Level {
-    /// As it should be.
-    Ok,
-    /// It can take part, with a caveat.
-    Warning,
-    /// It cannot take part.
-    Error,
 }
 
 /// How to reach a participant, and how much of it to use.

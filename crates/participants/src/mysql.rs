@@ -1,7 +1,8 @@
 //! MariaDB and MySQL as participants: `XA PREPARE`, `XA COMMIT`, `XA ROLLBACK`.
 //!
 //! `xa` explains how the end of a branch is proved; `work` is the first phase, `finish` the
-//! second on any session, `sessions` the bounded connections, `application` session branches.
+//! second on any session, `sessions` the bounded connections, `application` session branches,
+//! `step` statements that commit at once.
 //!
 //! Both servers are one adapter. They differ in what a session can do after it prepared, see
 //! `connect::Server::detaches`: where it is bound to its branch, it is kept, and the decision
@@ -14,13 +15,16 @@ mod connect;
 mod engines;
 mod epochs;
 mod errors;
+mod fetch;
 mod finish;
 mod lists;
 mod marker;
 mod numbers;
 mod proof;
+mod search;
 mod sessions;
 mod statements;
+mod step;
 pub(crate) mod table;
 mod tokens;
 mod tunnel;
@@ -30,14 +34,14 @@ mod warnings;
 mod work;
 mod xa;
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use handfast_core::{
     id::BranchId,
     vote::{
         Ack,
         Cause::{Passing, Request},
-        Proof, Refusal, Vote,
+        Proof, Refusal, Reply, Vote,
     },
     work::{Rows, Work},
 };
@@ -49,17 +53,21 @@ use self::{
     epochs::Owners,
     finish::End,
     marker::Marker,
-    proof::{LastMark, Origin},
+    proof::LastMark,
     sessions::{Session, Sessions, Stopped},
     work::{Fault, STAYS, Task},
 };
 use crate::{
-    Asked, Branch, Capabilities, Capacity, Claim, Epoch, EpochClaim, Finding, InDoubt, Mark,
-    Participant, Pending, Prepared, Preparer, SessionSql, Settings, Unreachable, Wait,
+    Asked, Branch, Capabilities, Capacity, Claim, Epoch, EpochClaim, Finding, InDoubt, IsOpen,
+    Mark, Participant, Pending, Prepared, Preparer, SessionSql, Settings, SqlStep, Unreachable,
+    Wait,
     background::{CLOSE_STEP, CLOSED},
     branches::{Branches, reused},
-    marks::{PRUNE_TIMEOUT, Pruning},
+    marks::Pruning,
+    output::Output,
     refusal::{self, refusal},
+    sql::{Way, with_output},
+    step::Steps,
     within,
 };
 
@@ -75,6 +83,7 @@ pub(crate) fn open(settings: Settings) -> Result<Arc<dyn Participant>, String> {
         sessions,
         engines: Arc::default(),
         witness: LastMark::default(),
+        steps: Steps::new(&settings),
         pruning: Pruning::new(finish_timeout),
         branches: Branches::default(),
         working: application::Working::default(),
@@ -93,6 +102,7 @@ struct Mysql {
     engines: Arc<Engines>,
     /// The mark that was committed last.
     witness: LastMark,
+    steps: Steps,
     pruning: Pruning,
     branches: Branches<Session>,
     working: application::Working,
@@ -121,11 +131,38 @@ impl Participant for Mysql {
     }
 
     fn prepare(&self, branch: Branch, work: Work, within: Duration) -> Pending<'_, Prepared> {
-        Box::pin(async move { Prepared::of(self.first_phase(&branch, work, within, false).await) })
+        Box::pin(async move {
+            Prepared::of(self.first_phase(&branch, work, within, Way::PREPARE).await)
+        })
+    }
+
+    fn prepare_with_output(
+        &self,
+        branch: Branch,
+        work: Work,
+        within: Duration,
+    ) -> Pending<'_, (Prepared, String)> {
+        Box::pin(async move {
+            let output = Output::default();
+            let way = Way { output: Some(&output), ..Way::PREPARE };
+            with_output(self.first_phase(&branch, work, within, way).await, &output)
+        })
+    }
+
+    fn run_step(&self, step: SqlStep) -> Pending<'_, Reply> {
+        Box::pin(crate::step::run(self, step))
+    }
+
+    fn prune_steps(&self, is_open: IsOpen) -> Asked<'_, ()> {
+        Box::pin(async {
+            crate::step::prune(self, is_open).await.map_err(|why| Unreachable(why.message))
+        })
     }
 
     fn hold(&self, branch: Branch, work: Work, within: Duration) -> Pending<'_, Prepared> {
-        Box::pin(async move { Prepared::of(self.first_phase(&branch, work, within, true).await) })
+        Box::pin(
+            async move { Prepared::of(self.first_phase(&branch, work, within, Way::HOLD).await) },
+        )
     }
 
     fn session(
@@ -249,19 +286,17 @@ impl Mysql {
         within(self.finish_timeout, answer).await
     }
 
-    /// Prepares a branch or, if `held`, keeps it open. The error is a vote that came early.
+    /// Prepares a branch or keeps it open. The error is a vote that came early.
     async fn first_phase(
         &self,
         branch: &Branch,
         work: Work,
         within: Duration,
-        held: bool,
+        way: Way<'_>,
     ) -> Result<Prepared, Prepared> {
         let deadline = Instant::now() + within;
         let (sql, mut working) = self.branches.start(&branch.id, work)?;
-        let timeout = sql.statement_timeout_ms.map(Duration::from_millis);
-        let statement_timeout = timeout.unwrap_or(self.statement_timeout).min(within);
-        let task = Task { db: self, branch, sql: &sql, statement_timeout, held };
+        let task = Task::new(self, branch, &sql, within, way);
         // Until the branch is ended or prepared, closing its session is enough to undo everything.
         let worked = working.run(timeout_at(deadline, self.work(&task))).await;
         let worked = worked.map_err(Prepared::no)?.map_err(|_| {
@@ -272,7 +307,7 @@ impl Mysql {
         });
         let (mut session, rows, proof) = worked??;
         // Of a held branch nothing stays if its session ends; a prepared one may arrive late.
-        let in_between = if held { Prepared::no } else { Prepared::lost };
+        let in_between = if way.is_held() { Prepared::no } else { Prepared::lost };
         let ended = working.run(timeout_at(deadline, task.end_work(&mut session))).await;
         let late = |_| in_between(refusal(refusal::TIMEOUT, Passing, "no answer to the prepare"));
         match ended.map_err(in_between)?.map_err(late)? {
@@ -341,7 +376,7 @@ impl Mysql {
     async fn not_ended(&self, task: &Task<'_>, session: Session, stopped: Stopped) -> Prepared {
         let why = errors::refused(&stopped.error);
         let why = match (stopped.done, errors::number(&stopped.error)) {
-            (_, 0) if !task.held => return Prepared::lost(why),
+            (_, 0) if task.way.prepares() => return Prepared::lost(why),
             (1, errors::DUPLICATE) => return Prepared::lost(reused()),
             (1, errors::NULL) => {
                 let message = "a statement released locks that the branch holds";
@@ -428,58 +463,5 @@ impl Mysql {
             }
         };
         within(self.finish_timeout, run).await.unwrap_or_else(|why| Ack::Unknown(why.0))
-    }
-
-    /// What is prepared.
-    async fn list(&self, session: &mut Session) -> Result<InDoubt, Stopped> {
-        let prepared = xa::prepared(session).await?;
-        let later = self.marker.later_start(session).await?;
-        let server = Some(session.identity.to_string());
-        let read_only = !session.takes_writes().await?;
-        let mut found = InDoubt { server, later, read_only, ..InDoubt::default() };
-        for branch in prepared {
-            found.add(&self.marker.cluster, branch, None);
-        }
-        Ok(found)
-    }
-
-    /// Looks for the marks of committed branches. What is only prepared counts neither as there nor
-    /// as missing.
-    async fn marks_there(
-        &self,
-        session: &mut Session,
-        branches: &[(BranchId, Proof)],
-    ) -> Result<Vec<Mark>, Stopped> {
-        // In this order, a branch that is committed in between is found.
-        let prepared: HashSet<_> = xa::prepared(session).await?.into_iter().flatten().collect();
-        let found = self.marker.present(session, branches.iter().map(|(id, _)| id)).await?;
-        let Some((present, others)) = found else {
-            return Ok(vec![Mark::Unknown; branches.len()]);
-        };
-        let mark = |(id, proof): &(BranchId, Proof)| match Origin::parse(proof) {
-            _ if present.contains(id) => Mark::Present,
-            Some(origin)
-                if !origin.is_expired(others.now_s)
-                    && !origin.may_be_outside(&self.marker.table, others.born_s)
-                    && !prepared.contains(id) =>
-            {
-                Mark::Missing
-            }
-            _ => Mark::Unknown,
-        };
-        Ok(branches.iter().map(mark).collect())
-    }
-
-    /// Removes old marks in the background, and looks for new tables that do not roll back.
-    fn prune(&self) {
-        let (sessions, marker) = (self.sessions.clone(), self.marker.clone());
-        let engines = self.engines.clone();
-        self.sessions.background.spawn(timeout(self.finish_timeout + PRUNE_TIMEOUT, async move {
-            let Ok(mut session) = sessions.alive().await else { return };
-            if engines.read(&mut session).await.is_ok() && marker.prune(&mut session).await.is_ok()
-            {
-                session.give_back();
-            }
-        }));
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! `work` and `session` are the first phase on one connection, `finish` is the second and the proof
 //! of what became of a branch, `pool` the bounded connections, `marker` the marker table.
-//! `application` is for session branches.
+//! `application` is for session branches, `step` for statements that commit at once.
 
 mod application;
 mod check;
@@ -18,6 +18,7 @@ mod pool;
 mod role;
 mod session;
 mod statements;
+mod step;
 pub(crate) mod table;
 mod text;
 mod values;
@@ -34,7 +35,7 @@ use handfast_core::{
     vote::{
         Ack,
         Cause::{Passing, Request},
-        Proof, Refusal, Vote,
+        Proof, Refusal, Reply, Vote,
     },
     work::{Isolation, Rows, Sql, Work},
 };
@@ -50,12 +51,16 @@ use self::{
     work::{Worked, Wrote},
 };
 use crate::{
-    Asked, Branch, Capabilities, Capacity, Claim, Epoch, EpochClaim, Finding, InDoubt, Mark,
-    Participant, Pending, Prepared, Preparer, SessionSql, Settings, Unreachable, Wait,
+    Asked, Branch, Capabilities, Capacity, Claim, Epoch, EpochClaim, Finding, InDoubt, IsOpen,
+    Mark, Participant, Pending, Prepared, Preparer, SessionSql, Settings, SqlStep, Unreachable,
+    Wait,
     background::{CLOSE_STEP, CLOSED},
     branches::Branches,
     marks::{PRUNE_TIMEOUT, Pruning},
+    output::Output,
     refusal::{self, refusal},
+    sql::{Way, with_output},
+    step::Steps,
     within,
 };
 
@@ -66,6 +71,7 @@ pub(crate) fn open(settings: Settings) -> Result<Arc<dyn Participant>, String> {
         pool: Pool::new(&settings)?,
         branches: Branches::default(),
         claimer: Claimer::new(&settings.cluster, &settings.name),
+        steps: Steps::new(&settings),
         pruning: Pruning::new(finish_timeout),
         connections_max: settings.connections_max,
         finish_timeout,
@@ -76,6 +82,7 @@ struct Postgres {
     pool: Arc<Pool>,
     branches: Branches<Lease>,
     claimer: Claimer,
+    steps: Steps,
     pruning: Pruning,
     connections_max: usize,
     /// Most time of one command of the second phase, with the connection it may need.
@@ -102,11 +109,38 @@ impl Participant for Postgres {
     }
 
     fn prepare(&self, branch: Branch, work: Work, within: Duration) -> Pending<'_, Prepared> {
-        Box::pin(async move { Prepared::of(self.first_phase(&branch, work, within, false).await) })
+        Box::pin(async move {
+            Prepared::of(self.first_phase(&branch, work, within, Way::PREPARE).await)
+        })
+    }
+
+    fn prepare_with_output(
+        &self,
+        branch: Branch,
+        work: Work,
+        within: Duration,
+    ) -> Pending<'_, (Prepared, String)> {
+        Box::pin(async move {
+            let output = Output::default();
+            let way = Way { output: Some(&output), ..Way::PREPARE };
+            with_output(self.first_phase(&branch, work, within, way).await, &output)
+        })
+    }
+
+    fn run_step(&self, step: SqlStep) -> Pending<'_, Reply> {
+        Box::pin(crate::step::run(self, step))
+    }
+
+    fn prune_steps(&self, is_open: IsOpen) -> Asked<'_, ()> {
+        Box::pin(async {
+            crate::step::prune(self, is_open).await.map_err(|why| Unreachable(why.message))
+        })
     }
 
     fn hold(&self, branch: Branch, work: Work, within: Duration) -> Pending<'_, Prepared> {
-        Box::pin(async move { Prepared::of(self.first_phase(&branch, work, within, true).await) })
+        Box::pin(
+            async move { Prepared::of(self.first_phase(&branch, work, within, Way::HOLD).await) },
+        )
     }
 
     fn session(
@@ -243,17 +277,17 @@ impl Postgres {
         self.ask(run).await.unwrap_or_else(|why| Ack::Unknown(why.0))
     }
 
-    /// Prepares a branch or, if `held`, keeps it open. The error is a vote that came early.
+    /// Prepares a branch or keeps it open. The error is a vote that came early.
     async fn first_phase(
         &self,
         branch: &Branch,
         work: Work,
         within: Duration,
-        held: bool,
+        way: Way<'_>,
     ) -> Result<Prepared, Prepared> {
         let deadline = Instant::now() + within;
         let (sql, mut working) = self.branches.start(&branch.id, work)?;
-        let worked = working.run(self.work(branch, &sql, within, held)).await;
+        let worked = working.run(self.work(branch, &sql, within, way)).await;
         let (lease, Worked { rows, wrote }) = worked.map_err(Prepared::lost)??;
         let late =
             |what| refusal(refusal::TIMEOUT, Passing, format!("no answer to the {what} in time"));
@@ -289,7 +323,7 @@ impl Postgres {
         branch: &Branch,
         sql: &Sql,
         within: Duration,
-        held: bool,
+        way: Way<'_>,
     ) -> Result<(Lease, Worked), Prepared> {
         let deadline = Instant::now() + within;
         let late = |what| refusal(refusal::TIMEOUT, Passing, format!("{what} within {within:?}"));
@@ -297,12 +331,15 @@ impl Postgres {
             let leased = timeout_at(deadline, self.pool.work()).await;
             let leased = leased.map_err(|_| Prepared::no(late("no connection was free")))?;
             let mut lease = leased.map_err(|fault| Prepared::no(fault.refusal()))?;
-            let worked = timeout_at(deadline, lease.session.work(branch, sql, held)).await;
+            let worked = timeout_at(deadline, lease.session.work(branch, sql, way)).await;
             let may_be_prepared = lease.session.prepare_sent;
             let fault = match worked {
                 Ok(Ok(worked)) => return Ok((lease, worked)),
                 Err(_) => {
-                    self.evict_later(&branch.id);
+                    // In the background, it could hit the next try of a step.
+                    if !way.is_step() {
+                        self.evict_later(&branch.id);
+                    }
                     let why = late("the statements did not end");
                     return Err(match may_be_prepared {
                         true => Prepared::lost(why),

@@ -49,6 +49,8 @@ pub(crate) const PERMISSION: &str = "permission";
 pub(crate) const WRONG_WORK: &str = "wrong_work";
 /// This branch was prepared, held or aborted before; it cannot be worked on again.
 pub(crate) const BRANCH_REUSED: &str = "branch_reused";
+/// The step's undo came first, or has run.
+pub(crate) const STEP_BARRED: &str = "step_barred";
 /// The application has not prepared its session branch.
 pub(crate) const NOT_PREPARED: &str = "not_prepared";
 /// The branch was told to abort while it worked.

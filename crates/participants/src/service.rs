@@ -7,7 +7,7 @@ mod answer;
 mod probe;
 mod request;
 mod signature;
-mod valid_json;
+pub(crate) mod valid_json;
 
 pub use request::{check_call, idempotency_key};
 
@@ -20,7 +20,7 @@ use handfast_core::{
     vote::{Ack, Cause, Proof, Reply},
     work::Work,
 };
-use hyper::HeaderMap;
+use hyper::{HeaderMap, StatusCode};
 
 use self::{
     answer::Question,
@@ -67,6 +67,15 @@ pub struct ServiceCall {
     pub absent: Absent,
     /// An earlier try of the same call may have arrived, and was not answered for good.
     pub is_repeated: bool,
+}
+
+/// What a service that may answer later must know to do so.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LaterReply {
+    /// The name of the branch, which its reply must give.
+    pub branch: String,
+    /// How long the reply is waited for, in ms.
+    pub within_ms: u64,
 }
 
 /// The meaning of 404 and 410 as answers to undo and cancel.
@@ -158,7 +167,14 @@ impl Participant for Service {
     }
 
     fn call(&self, call: ServiceCall) -> Pending<'_, Reply> {
-        Box::pin(self.answer_to(call))
+        Box::pin(async { self.answer_to(call, None).await.0 })
+    }
+
+    fn call_or_accept(&self, call: ServiceCall, later: LaterReply) -> Pending<'_, Option<Reply>> {
+        Box::pin(async {
+            let (reply, status) = self.answer_to(call, Some(later)).await;
+            (status != Some(StatusCode::ACCEPTED)).then_some(reply)
+        })
     }
 
     fn in_doubt(&self) -> Asked<'_, InDoubt> {
@@ -178,12 +194,17 @@ impl Participant for Service {
 }
 
 impl Service {
-    async fn answer_to(&self, call: ServiceCall) -> Reply {
+    /// What the answer means, and its status if there is one.
+    async fn answer_to(
+        &self,
+        call: ServiceCall,
+        later: Option<LaterReply>,
+    ) -> (Reply, Option<StatusCode>) {
         let ServiceCall { verb, within, absent, is_repeated, .. } = call;
         let question = Question { verb, absent, is_repeated };
-        let request = match self.request(call) {
+        let request = match self.request(call, later.as_ref()) {
             Ok(request) => request,
-            Err(why) => return unsendable(verb, why),
+            Err(why) => return (unsendable(verb, why), None),
         };
         let bytes_max = if answer::has_output(verb) { ANSWER_BYTES_MAX } else { OUTPUT_BYTES_MAX };
         match self.caller.send(request, bytes_max, within).await {
@@ -192,12 +213,12 @@ impl Service {
                     answer.body.truncate(OUTPUT_BYTES_MAX);
                     answer.is_whole = false;
                 }
-                answer::reply(question, &answer)
+                (answer::reply(question, &answer), Some(answer.status))
             }
             Err(error @ (CallError::NotSent(_) | CallError::Busy)) => {
-                Reply::Unsent(bounded(error.to_string()))
+                (Reply::Unsent(bounded(error.to_string())), None)
             }
-            Err(error) => Reply::Unknown(bounded(error.to_string())),
+            Err(error) => (Reply::Unknown(bounded(error.to_string())), None),
         }
     }
 }

@@ -10,4 +10,5 @@ mod postgres;
 mod relay;
 mod service;
 mod sessions;
+mod steps;
 mod waits;

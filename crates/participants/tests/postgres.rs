@@ -6,7 +6,7 @@ mod disasters;
 mod marks;
 mod migrations;
 mod reach;
-mod server;
+pub mod server;
 mod switch;
 mod tls;
 mod traps;

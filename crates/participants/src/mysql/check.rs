@@ -11,7 +11,7 @@ use super::{
     errors,
     marker::{Form, Marker},
     sessions::{Session, Sessions, Stopped},
-    waits, xa,
+    step, waits, xa,
 };
 use crate::{
     Finding,
@@ -110,6 +110,7 @@ async fn findings(
     if session.takes_writes().await? {
         found.extend(rights(session, marker, &user).await?);
     }
+    found.extend(step::find(session, marker).await?.as_ref().map(crate::step::finding));
     engines.read(session).await?;
     found.extend(lasting(engines, marker));
     if found.iter().all(|one| one.level != Error) {
@@ -309,7 +310,7 @@ fn server_said(stopped: &Stopped) -> Result<(), Stopped> {
 }
 
 /// `user@host` as it is written in a GRANT.
-fn quoted(user: &str) -> String {
+pub(super) fn quoted(user: &str) -> String {
     match user.rsplit_once('@') {
         Some((name, host)) => format!("'{name}'@'{host}'"),
         None => format!("'{user}'"),

@@ -4,9 +4,15 @@ use handfast_core::{
     vote::{Cause::Request, Refusal},
     work::{Param, Real},
 };
-use mysql_async::{Column, Params, Row, Value, consts::ColumnType};
+use mysql_async::{
+    Column, Params, Row, Value,
+    consts::{ColumnFlags, ColumnType},
+};
 
-use crate::refusal::{self, refusal};
+use crate::{
+    output::{Cell, Meant, cell},
+    refusal::{self, refusal},
+};
 
 /// The character set of bytes that are not text.
 const BINARY: u16 = 63;
@@ -54,6 +60,27 @@ pub(super) fn returned(row: Row) -> Result<(Vec<Param>, usize), Refusal> {
         params.push(param);
     }
     Ok((params, size))
+}
+
+/// A row for an output. A text that is not UTF-8 is left out.
+pub(super) fn cells(row: &Row) -> Vec<Cell> {
+    let of = |(at, column): (usize, &Column)| {
+        let meant = match column.column_type() {
+            ColumnType::MYSQL_TYPE_JSON => Meant::Json,
+            kind if kind.is_numeric_type() => Meant::Number,
+            _ => Meant::Text,
+        };
+        cell(param(column, row.as_ref(at)?.clone()).ok()?, meant)
+    };
+    row.columns_ref().iter().enumerate().map(of).collect()
+}
+
+/// Whether it is a table's column of the kind that MariaDB makes for JSON: a long text with a
+/// binary collation.
+pub(super) fn may_be_json(column: &Column) -> bool {
+    column.flags().contains(ColumnFlags::BLOB_FLAG | ColumnFlags::BINARY_FLAG)
+        && column.character_set() != BINARY
+        && !column.org_table_ref().is_empty()
 }
 
 fn param(column: &Column, value: Value) -> Result<Param, Refusal> {

@@ -7,29 +7,29 @@ use std::time::Duration;
 
 use handfast_core::{
     vote::{
-        Cause::{Business, Passing, Request},
+        Cause::{Passing, Request},
         Proof, Refusal,
     },
-    work::{Isolation, Param, Rows, Sql, Statement},
+    work::{Isolation, Rows, Sql, Statement},
 };
-use mysql_async::{Conn, Error, Params, Row, prelude::Queryable};
+use mysql_async::{Error, Row};
 use tokio::time::timeout;
 
 use super::{
     Mysql,
     connect::{IS_READ_ONLY, Server, WARNINGS_KEPT, Warnings},
-    errors, lists,
+    errors, fetch,
     marker::Form,
     numbers,
     proof::Origin,
     sessions::{Session, Stopped},
-    statements, values, warnings, xa,
+    statements, xa,
 };
 use crate::{
     Branch, Prepared,
     branches::reused,
-    refusal::{self, bounded, refusal},
-    sql::{RESULT_BYTES_MAX, excerpt, level},
+    refusal::{self, refusal},
+    sql::{Ending, RESULT_BYTES_MAX, Way, excerpt, level},
 };
 
 /// How much later than the server we give up a statement: MySQL itself limits only reads.
@@ -53,8 +53,7 @@ pub(super) struct Task<'a> {
     pub(super) sql: &'a Sql,
     /// Most time of one statement.
     pub(super) statement_timeout: Duration,
-    /// Whether it is kept open for a one-phase commit, not prepared.
-    pub(super) held: bool,
+    pub(super) way: Way<'a>,
 }
 
 /// Why a session did not get as far as it should.
@@ -141,7 +140,19 @@ impl Mysql {
     }
 }
 
-impl Task<'_> {
+impl<'a> Task<'a> {
+    pub(super) fn new(
+        db: &'a Mysql,
+        branch: &'a Branch,
+        sql: &'a Sql,
+        within: Duration,
+        way: Way<'a>,
+    ) -> Self {
+        let timeout = sql.statement_timeout_ms.map(Duration::from_millis);
+        let statement_timeout = timeout.unwrap_or(db.statement_timeout).min(within);
+        Self { db, branch, sql, statement_timeout, way }
+    }
+
     /// Starts the branch. Nothing can be prepared by this, whatever happens. If it is held, a mark
     /// that was committed before it goes with its proof; where none is known, it is made.
     pub(super) async fn begin(&self, session: &mut Session) -> Result<Begun, Fault> {
@@ -155,22 +166,22 @@ impl Task<'_> {
             None => session.server.serializable,
         };
         let statements = &self.sql.statements;
-        let reads_only =
-            !locks && !self.branch.is_trial() && statements.iter().all(statements::only_reads);
+        let is_marked = self.branch.is_trial() || self.way.is_step();
+        let reads_only = !locks && !is_marked && statements.iter().all(statements::only_reads);
         session.has_temporary_tables = statements.iter().any(statements::makes_temporary_table);
         session.is_tainted |= !statements.iter().all(statements::is_tidy);
-        let known = self.db.witness.get(&session.identity).filter(|_| self.held);
-        let made = self.held && known.is_none() && !reads_only;
+        let known = self.db.witness.get(&session.identity).filter(|_| self.way.is_held());
+        let made = self.way.is_held() && known.is_none() && !reads_only;
         let made = made.then(|| format!("{}w", self.branch.id));
         let sets = match session
             .batch(&self.start_text(session.server, reads_only, made.as_deref()))
             .await
         {
-            Ok(sets) if !xa::got_lock(&sets) => return Err(Fault::Reused),
+            Ok(sets) if !xa::got_lock(&sets) => return Err(self.taken()),
             Ok(sets) => sets,
             Err(stopped) => {
                 return Err(match errors::number(&stopped.error) {
-                    xa::DUPID => Fault::Reused,
+                    xa::DUPID => self.taken(),
                     // Nothing but the witness needs a table here.
                     errors::NO_SUCH_TABLE => {
                         Fault::Refused(self.db.marker.is_changed(&stopped.error))
@@ -193,14 +204,27 @@ impl Task<'_> {
         Ok(Begun { done: reads_only.then(|| done(&sets)), proof: origin.proof(), read_only })
     }
 
+    /// Another session has the branch. Tries of a step take turns, and this one has waited in vain.
+    fn taken(&self) -> Fault {
+        let why = "another session works on this step";
+        match self.way.is_step() {
+            true => Fault::Refused(refusal(refusal::LOCK_TIMEOUT, Passing, why)),
+            false => Fault::Reused,
+        }
+    }
+
     /// Runs the statements. Answers their rows.
     pub(super) async fn run(&self, session: &mut Session) -> Result<Vec<Rows>, Fault> {
         let mut rows = Vec::new();
         let mut room = RESULT_BYTES_MAX;
+        if let Ending::Step(mark) = self.way.ending {
+            session.batch(mark).await?;
+        }
         for statement in &self.sql.statements {
             statements::check(statement).map_err(Fault::Refused)?;
             self.check_tables(session, statement).await?;
-            let ran = timeout(self.statement_timeout + GRACE, run(session, statement, &mut room));
+            let ran = fetch::run(session, statement, &mut room, self.way.output);
+            let ran = timeout(self.statement_timeout + GRACE, ran);
             let late = |_| {
                 let start = excerpt(&statement.text);
                 let message = format!("no answer within {:?} to: {start}", self.statement_timeout);
@@ -259,7 +283,7 @@ impl Task<'_> {
     /// Whether the session has locks of its own for the branch, and so must be kept until the end.
     pub(super) fn keeps_session(&self, server: Server) -> bool {
         let named = || self.sql.statements.iter().any(statements::takes_named_lock);
-        self.held || !server.detaches || named()
+        self.way.is_held() || !server.detaches || named()
     }
 
     /// Leaves the mark and prepares the branch, or ends it for a later one-phase commit.
@@ -268,7 +292,7 @@ impl Task<'_> {
         // A caller may have set the session's time, and the mark bears it.
         let text = format!("{}, timestamp = DEFAULT", no_limit(session.server));
         let mut text = format!("{text}; {insert}; XA END {xid}");
-        if !self.held {
+        if self.way.prepares() {
             text += &format!("; XA PREPARE {xid}");
             if !self.keeps_session(session.server) {
                 text += &format!("; {}", xa::UNLOCK);
@@ -297,7 +321,12 @@ impl Task<'_> {
     /// Rolls back, and adds to the reason if something stays.
     pub(super) async fn refuse(&self, session: Session, why: Refusal) -> Refusal {
         match self.undo(session).await {
-            true => refusal(&why.code, why.cause, format!("{STAYS}; {}", why.message)),
+            true => {
+                // Another try of a step would write there again.
+                let cause =
+                    if self.way.is_step() && why.cause == Passing { Request } else { why.cause };
+                refusal(&why.code, cause, format!("{STAYS}; {}", why.message))
+            }
             false => why,
         }
     }
@@ -316,7 +345,7 @@ impl Task<'_> {
         let mut text = format!(
             "{}, UNIX_TIMESTAMP(), {IS_READ_ONLY}{}; SET innodb_lock_wait_timeout = {lock_s}, \
              lock_wait_timeout = {lock_s}, {limit}, {}; ",
-            xa::lock(&self.branch.id, 0),
+            xa::lock(&self.branch.id, if self.way.is_step() { lock_s as u32 } else { 0 }),
             self.db.owners.lock(),
             self.exactness(server),
         );
@@ -351,7 +380,7 @@ impl Task<'_> {
     /// The level of the branch. Below the highest, MariaDB gives up shared locks at the prepare.
     fn isolation(&self, server: Server) -> Option<Isolation> {
         let shares = || self.sql.statements.iter().any(statements::locks_shared);
-        match server.mariadb && !self.held && shares() {
+        match server.mariadb && self.way.prepares() && shares() {
             true => Some(Isolation::Serializable),
             false => self.sql.isolation,
         }
@@ -359,99 +388,8 @@ impl Task<'_> {
 }
 
 /// Removes the time limit of statements: what follows must not be interrupted.
-fn no_limit(server: Server) -> &'static str {
+pub(super) fn no_limit(server: Server) -> &'static str {
     if server.mariadb { "SET max_statement_time = 0" } else { "SET max_execution_time = 0" }
-}
-
-/// Runs one statement; as a prepared one, so that it cannot be several.
-async fn run(
-    session: &mut Session,
-    statement: &Statement,
-    room: &mut usize,
-) -> Result<Option<Rows>, Fault> {
-    let expanded = lists::expand(statement, session.server.backslash).map_err(Fault::Refused)?;
-    let text = numbers::with_exact_decimals(&expanded, session.server.backslash)
-        .map_err(Fault::Refused)?;
-    let params = values::bound(&expanded.params).map_err(Fault::Refused)?;
-    let ran = fetch(session.ask(), &text, params, statement.returns.then_some(room)).await;
-    if !matches!(&ran, Err(Fault::Dead(_))) {
-        session.answered();
-    }
-    if matches!(&ran, Err(Fault::Refused(why)) if errors::says_read_only(why)) {
-        session.leave_server();
-    }
-    let Fetched { count, rows, warned } = ran.map_err(|fault| with_cure(fault, statement))?;
-    if warned {
-        warnings::check(session, statement).await?;
-    }
-    match statement.rows {
-        Some(wanted) if wanted != count => {
-            let start = excerpt(&statement.text);
-            let message = format!("expected {wanted} rows, got {count}, from: {start}");
-            Err(Fault::Refused(refusal(refusal::ROWS_MISMATCH, Business, message)))
-        }
-        _ => Ok(rows),
-    }
-}
-
-/// Adds how parameters are written, if the statement has them as for PostgreSQL.
-fn with_cure(mut fault: Fault, statement: &Statement) -> Fault {
-    if let Fault::Refused(why) = &mut fault
-        && [refusal::SQL_PARAMETER, refusal::SQL_SYNTAX].contains(&why.code.as_str())
-        && let Some(cure) = statements::foreign_parameters(&statement.text)
-    {
-        why.message = bounded(format!("{cure}; {}", why.message));
-    }
-    fault
-}
-
-struct Fetched {
-    /// Rows returned, or affected where none can be returned.
-    count: u64,
-    rows: Option<Rows>,
-    warned: bool,
-}
-
-/// Runs a statement and reads what it returns; keeps that if there is room for it. Rows that cannot
-/// be handed back end the session: it would have to read the rest of them, however long that takes.
-async fn fetch(
-    conn: &mut Conn,
-    text: &str,
-    params: Params,
-    mut room: Option<&mut usize>,
-) -> Result<Fetched, Fault> {
-    let mut result = conn.exec_iter(text, params).await?;
-    let mut count = result.affected_rows();
-    let mut first: Option<Rows> = None;
-    while !result.is_empty() {
-        let columns = result.columns().filter(|columns| !columns.is_empty());
-        // A procedure may return several results; the first one is what the caller gets.
-        let is_first = columns.is_some() && first.is_none();
-        if let (true, Some(columns)) = (is_first, columns) {
-            count = 0;
-            let columns = columns.iter().map(|column| column.name_str().into_owned()).collect();
-            first = Some(Rows { columns, rows: Vec::new() });
-        }
-        while let Some(row) = result.next().await? {
-            count += u64::from(is_first);
-            if let (true, Some(rows), Some(room)) = (is_first, &mut first, &mut room) {
-                rows.rows.push(taken(row, room).map_err(Fault::Dead)?);
-            }
-        }
-    }
-    // The driver returns the error of a later result only when more is asked for.
-    result.drop_result().await?;
-    let rows = first.filter(|_| room.is_some());
-    Ok(Fetched { count, rows, warned: conn.get_warnings() > 0 })
-}
-
-fn taken(row: Row, room: &mut usize) -> Result<Vec<Param>, Refusal> {
-    let (values, size) = values::returned(row)?;
-    *room = room.checked_sub(size).ok_or_else(|| {
-        let message = format!("the rows take more than {RESULT_BYTES_MAX} bytes");
-        refusal(refusal::RESULT_TOO_LARGE, Request, message)
-    })?;
-    Ok(values)
 }
 
 impl Session {

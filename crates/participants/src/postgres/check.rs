@@ -10,6 +10,7 @@ use super::{
     marker::Marks,
     pool::Pool,
     role::{READ_ONLY, Role},
+    step,
     waits::SESSIONS,
 };
 use crate::{
@@ -23,6 +24,8 @@ const VERSION_MIN: i32 = 130_000;
 /// From this age on, prepared transactions of others are worth a word, in seconds.
 const FOREIGN_AGE_S: i64 = 300;
 
+const PREPARED_OFF: &str = "prepared_transactions_off";
+
 /// Connects and looks.
 pub(super) async fn check(pool: &Pool, connections_max: usize) -> Vec<Finding> {
     let connection = match pool.connector.connect().await {
@@ -35,9 +38,12 @@ pub(super) async fn check(pool: &Pool, connections_max: usize) -> Vec<Finding> {
             "set pool_mode = session for this database and user, or give the server's address";
         return vec![Finding::new(Error, "session_shared", fault.message(), cure)];
     }
+    // Who may not look for the table of steps does not use it.
+    let steps = step::find(client, &pool.shared.marks).await.ok().flatten();
+    let has_steps = matches!(steps, Some(Ok(_)));
     let mut findings = Vec::new();
     for looked in [
-        server(client, connections_max).await,
+        server(client, connections_max, has_steps).await,
         rights(client).await,
         marks(client, &pool.shared.marks).await,
         foreign(client, &pool.shared.marks.cluster).await,
@@ -45,7 +51,8 @@ pub(super) async fn check(pool: &Pool, connections_max: usize) -> Vec<Finding> {
     ] {
         findings.extend(looked.unwrap_or_else(|fault| vec![failed(fault)]));
     }
-    if findings.iter().all(|one| one.level != Error) {
+    findings.extend(steps.as_ref().map(crate::step::finding));
+    if findings.iter().all(|one| one.level != Error && one.code != PREPARED_OFF) {
         let looked = application::check(client, &pool.shared, &mut findings).await;
         findings.extend(looked.err().map(failed));
     }
@@ -74,7 +81,11 @@ fn unreachable(fault: Fault) -> Finding {
     Finding::new(Error, code, fault.message(), cure)
 }
 
-async fn server(client: &Client, connections_max: usize) -> Result<Vec<Finding>, Fault> {
+async fn server(
+    client: &Client,
+    connections_max: usize,
+    has_steps: bool,
+) -> Result<Vec<Finding>, Fault> {
     const LOOK: &str = "SELECT current_setting('server_version'), \
         current_setting('server_version_num')::int, pg_is_in_recovery(), \
         current_setting('max_prepared_transactions')::int, \
@@ -102,8 +113,10 @@ async fn server(client: &Client, connections_max: usize) -> Result<Vec<Finding>,
         connections_max.max(100)
     );
     if slots == 0 {
-        let message = "prepared transactions are off (max_prepared_transactions = 0)";
-        add(Error, "prepared_transactions_off", message, &set);
+        let message = "prepared transactions are off (max_prepared_transactions = 0): SQL steps \
+                       and deliveries need none, but no branch can prepare";
+        // Where steps have run, this may be all that the database is meant for.
+        add(if has_steps { Warning } else { Error }, PREPARED_OFF, message, &set);
     } else if usize::try_from(slots).is_ok_and(|slots| slots < connections_max) {
         let message = format!(
             "max_prepared_transactions = {slots} is lower than connections_max = {connections_max}"

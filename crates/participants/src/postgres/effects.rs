@@ -32,7 +32,7 @@ impl Session {
             AND relation IN (SELECT ftrelid FROM pg_foreign_table)), false) \
             FROM pg_locks WHERE pid = pg_backend_pid() AND locktype IN ('relation', 'advisory')";
         let acts = texts(sql).any(|one| !text::only_reads(one) || self.statements.has_effects(one));
-        // A held branch is the only one of its transaction: its locks guard nothing.
+        // A held branch or a step commits without waiting for others: its locks guard nothing.
         let matters = if held { probed.foreign } else { probed.xid.is_none() };
         if !acts || !matters {
             return Ok(false);

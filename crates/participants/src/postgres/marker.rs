@@ -80,7 +80,7 @@ impl Marks {
     }
 
     /// The name, quoted part by part.
-    fn quoted(&self) -> String {
+    pub(super) fn quoted(&self) -> String {
         format!("\"{}\"", self.table.replace('.', "\".\""))
     }
 

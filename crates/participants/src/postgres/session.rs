@@ -334,8 +334,14 @@ impl Session {
 
     /// Commits the open block; the same trap, the same guard.
     pub(super) async fn commit(&self) -> Result<Cleaning, Fault> {
-        let cleaning = self.end(&format!("{}; COMMIT", self.synchronously())).await?.1;
-        self.confirm_warned().await?;
+        self.commit_after("").await
+    }
+
+    /// The same behind commands of ours, each with its semicolon.
+    pub(super) async fn commit_after(&self, last: &str) -> Result<Cleaning, Fault> {
+        let cleaning = self.end(&format!("{last}{}; COMMIT", self.synchronously())).await?.1;
+        // It is committed, so no error from here on is a refusal.
+        self.confirm_warned().await.map_err(|fault| Fault::Broken(fault.message()))?;
         Ok(cleaning)
     }
 
@@ -347,7 +353,7 @@ impl Session {
     /// What goes before a mark: another role may not be allowed to write one, nor could we finish a
     /// branch that is prepared under that role. Before November 2024 the first RESET lost the role
     /// that `ALTER ROLE … SET role` gives a new session, and which finishes the branch.
-    fn reset(&self) -> String {
+    pub(super) fn reset(&self) -> String {
         let roles = "RESET SESSION AUTHORIZATION; RESET ROLE";
         match self.touched {
             true => format!("{}; {roles}; ", self.synchronously()),

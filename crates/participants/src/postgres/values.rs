@@ -6,7 +6,12 @@
 use std::error::Error;
 
 use handfast_core::work::{Param, Real};
-use tokio_postgres::types::{FromSql, Kind, Type};
+use tokio_postgres::{
+    Row,
+    types::{FromSql, Kind, Type},
+};
+
+use crate::output::{Cell, Meant, cell};
 
 pub(super) type Failure = Box<dyn Error + Sync + Send>;
 
@@ -25,6 +30,40 @@ impl<'a> FromSql<'a> for Returned {
     fn accepts(ty: &Type) -> bool {
         is_returned(ty)
     }
+}
+
+/// A value of an output, as JSON.
+struct Json(Cell);
+
+impl<'a> FromSql<'a> for Json {
+    fn from_sql(ty: &Type, raw: &'a [u8]) -> Result<Self, Failure> {
+        let ty = base(ty);
+        if let Kind::Array(_) = ty.kind() {
+            let items = Vec::<Self>::from_sql(ty, raw)?.into_iter().map(|item| item.0);
+            let items: Option<Vec<_>> = items.collect();
+            return Ok(Self(items.map(|items| format!("[{}]", items.join(",")))));
+        }
+        let meant = match *ty {
+            Type::NUMERIC => Meant::Number,
+            Type::JSON | Type::JSONB => Meant::Json,
+            _ => Meant::Text,
+        };
+        Ok(Self(is_returned(ty).then(|| cell(decode(ty, raw)?, meant)).flatten()))
+    }
+
+    fn from_sql_null(_: &Type) -> Result<Self, Failure> {
+        Ok(Self(cell(Param::Null, Meant::Text)))
+    }
+
+    fn accepts(_: &Type) -> bool {
+        true
+    }
+}
+
+/// A row for an output. Values of other types than those that are handed back, and than arrays of
+/// them with one dimension, are left out.
+pub(super) fn cells(row: &Row) -> Vec<Cell> {
+    (0..row.len()).map(|at| row.try_get::<_, Json>(at).ok()?.0).collect()
 }
 
 /// Whether values of this type can be handed back.

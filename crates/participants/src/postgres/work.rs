@@ -30,11 +30,13 @@ use super::{
     session::{Cleaning, Session},
     statements::{Cached, Statements},
     text,
-    values::Returned,
+    values::{self, Returned},
 };
 use crate::{
-    Branch, refusal,
-    sql::{RESULT_BYTES_MAX, excerpt},
+    Branch,
+    output::{Output, Returns},
+    refusal,
+    sql::{Ending, RESULT_BYTES_MAX, Way, excerpt},
 };
 
 /// How many statements travel together. Bounds what is in flight; the driver's `join_all` keeps
@@ -76,6 +78,8 @@ enum Behind {
     Hold,
     /// The same for a branch that says it only reads: the server would refuse its mark.
     HoldReads,
+    /// For a step, which has its mark already: the constraints and the probe.
+    Step,
     Probe,
     Prepare,
 }
@@ -102,23 +106,28 @@ pub(super) struct Probed {
     pub(super) foreign: bool,
 }
 
-/// How many bytes of rows may still be returned.
-struct Room {
+/// Where rows go.
+struct Room<'a> {
+    /// How many bytes of rows may still be returned.
     bytes: AtomicUsize,
     /// Notified when they are exceeded.
     exceeded: Notify,
+    output: Option<&'a Output>,
 }
+
+/// The count of a statement's rows, the rows if they are asked for, and its part of the output.
+type Fetched = (u64, Option<Rows>, Option<Returns>);
 
 impl Session {
     /// Does a branch's work in a new block. That stays open, unless the PREPARE could be sent
-    /// along. `held` keeps it open, and also checks what else would be checked at the commit.
+    /// along. A block that is not to be prepared is also checked as it would be at the commit.
     ///
     /// After an error nothing is prepared, unless `prepare_sent` says that this is not known.
     pub(super) async fn work(
         &mut self,
         branch: &Branch,
         sql: &Sql,
-        held: bool,
+        way: Way<'_>,
     ) -> Result<Worked, Fault> {
         if sql.statements.is_empty() {
             return Err(Fault::ours(refusal::WRONG_WORK, Request, "there are no statements"));
@@ -129,10 +138,10 @@ impl Session {
             self.note_start().await?;
         }
         // A prepared branch outlives a crash by itself, and a plain read leaves nothing to prove.
-        if held && !texts(sql).all(text::is_bare_read) {
+        if way.is_held() && !texts(sql).all(text::is_bare_read) {
             self.refresh_witness().await?;
         }
-        let (role, worked) = join(self.ask_role(), self.attempts(branch, sql, held)).await;
+        let (role, worked) = join(self.ask_role(), self.attempts(branch, sql, way)).await;
         let refusal = match role.map(|role| self.note_role(role)) {
             Ok(true) => return worked,
             Ok(false) => match &worked {
@@ -152,22 +161,30 @@ impl Session {
     }
 
     /// Does the work, and does it again if it may have failed because of how it was sent.
-    async fn attempts(&mut self, branch: &Branch, sql: &Sql, held: bool) -> Result<Worked, Fault> {
+    async fn attempts(
+        &mut self,
+        branch: &Branch,
+        sql: &Sql,
+        way: Way<'_>,
+    ) -> Result<Worked, Fault> {
         let timeout_ms = self.shared.statement_timeout_ms;
-        let begin = text::begin(&branch.id, sql, timeout_ms, self.is_read_only);
+        let mut begin = text::begin(&branch.id, sql, timeout_ms, self.is_read_only);
+        if let Ending::Step(mark) = way.ending {
+            begin = format!("{begin}; {mark}");
+        }
         let again = format!("ROLLBACK; {begin}");
         let reused = texts(sql).any(|one| self.statements.knows(one));
-        let mut worked = self.attempt(branch, sql, &begin, held, TOGETHER_MAX).await;
+        let mut worked = self.attempt(branch, sql, &begin, way, TOGETHER_MAX).await;
         // The schema may have changed since a statement was prepared here.
         if reused && !self.prepare_sent && worked.as_ref().is_err_and(Fault::may_be_outdated) {
             self.statements = Statements::default();
             self.client().clear_type_cache();
-            worked = self.attempt(branch, sql, &again, held, TOGETHER_MAX).await;
+            worked = self.attempt(branch, sql, &again, way, TOGETHER_MAX).await;
         }
         match worked {
             // A statement may need what an earlier one makes: try again, one after the other.
             Err(fault) if fault.is(refusal::SQL_SYNTAX) && sql.statements.len() > 1 => {
-                self.attempt(branch, sql, &again, held, 1).await
+                self.attempt(branch, sql, &again, way, 1).await
             }
             other => other,
         }
@@ -180,10 +197,11 @@ impl Session {
         branch: &Branch,
         sql: &Sql,
         begin: &str,
-        held: bool,
+        way: Way<'_>,
         together: usize,
     ) -> Result<Worked, Fault> {
-        let room = Room { bytes: RESULT_BYTES_MAX.into(), exceeded: Notify::new() };
+        let output = way.output.inspect(|output| output.clear());
+        let room = Room { bytes: RESULT_BYTES_MAX.into(), exceeded: Notify::new(), output };
         let mut begin = Some(begin);
         let (mut rows, mut changed, mut probed, mut marked) = (Vec::new(), false, None, None);
         let chunks = sql.statements.chunks(together);
@@ -197,7 +215,7 @@ impl Session {
             self.touched =
                 texts(sql).any(|one| !text::is_plain(one) || self.statements.has_effects(one));
             self.has_prepared &= !self.touched;
-            let behind = if number == last { self.behind_last(sql, held) } else { Behind::Nothing };
+            let behind = if number == last { self.behind_last(sql, way) } else { Behind::Nothing };
             let begin = begin.take();
             let ran = self.run_chunk(branch, begin, chunk, &known, behind, &room).await?;
             rows.extend(ran.rows);
@@ -215,7 +233,8 @@ impl Session {
         if probed.name != branch.id.to_string() {
             return Err(Fault::renamed());
         }
-        let locked = self.find_locks(sql, &probed, held).await?;
+        let held = way.is_held();
+        let locked = self.find_locks(sql, &probed, !way.prepares()).await?;
         let wrote = match probed.xid {
             Some(xid) if held => Wrote::Marked(marked.unwrap_or_else(|| self.proof(&xid))),
             Some(_) => Wrote::Something,
@@ -228,15 +247,16 @@ impl Session {
     /// Plain statements that change rows need no probe, and most branches are of that kind. They
     /// are prepared at once, unless one of them lately did not do what was expected: to take back a
     /// prepared branch costs two syncs more than to roll back an open one.
-    fn behind_last(&self, sql: &Sql, held: bool) -> Behind {
+    fn behind_last(&self, sql: &Sql, way: Way<'_>) -> Behind {
         let is_trusted = || texts(sql).all(|one| self.statements.is_trusted(one));
-        match held {
+        match way.ending {
             _ if self.is_read_only => Behind::Probe,
-            true if texts(sql).any(sets_read_only) => Behind::HoldReads,
-            true => Behind::Hold,
-            false if !texts(sql).all(text::is_plain) => Behind::Probe,
-            false if is_trusted() && texts(sql).any(text::changes_rows) => Behind::Prepare,
-            false => Behind::Nothing,
+            Ending::Step(_) => Behind::Step,
+            Ending::Hold if texts(sql).any(sets_read_only) => Behind::HoldReads,
+            Ending::Hold => Behind::Hold,
+            _ if !texts(sql).all(text::is_plain) => Behind::Probe,
+            _ if is_trusted() && texts(sql).any(text::changes_rows) => Behind::Prepare,
+            Ending::Prepare => Behind::Nothing,
         }
     }
 
@@ -249,7 +269,7 @@ impl Session {
         chunk: &[Asked],
         known: &[Cached],
         behind: Behind,
-        room: &Room,
+        room: &Room<'_>,
     ) -> Result<Ran, Fault> {
         self.prepare_sent = behind == Behind::Prepare;
         let all = join3(
@@ -267,7 +287,10 @@ impl Session {
         let mut failed = begun.err();
         for (ask, answer) in chunk.iter().zip(answers) {
             match answer {
-                Ok((count, returned)) => {
+                Ok((count, returned, returns)) => {
+                    if let Some((output, returns)) = room.output.zip(returns) {
+                        output.add(returns);
+                    }
                     self.statements.note_run(&ask.text, false);
                     if let Ok(ran) = &mut ran {
                         ran.changed |= count > 0 && text::changes_rows(&ask.text);
@@ -310,6 +333,12 @@ impl Session {
                     ran.marked = self.mark_held(branch).await?;
                 }
                 ran.probed = Some(probed);
+            }
+            Behind::Step => {
+                let check = self.batch(Some("SET CONSTRAINTS ALL IMMEDIATE"));
+                let (checked, probed) = join(check, self.probe()).await;
+                checked?;
+                ran.probed = Some(probed?);
             }
             Behind::Probe => ran.probed = Some(self.probe().await?),
             Behind::Prepare => ran.prepared = Some(self.prepare(branch).await),
@@ -375,12 +404,7 @@ impl Session {
 
     /// As [`Session::fetch`]. If the types of its parameters are in doubt, the statement is parsed
     /// again in the same round trip, and fails if they have changed.
-    async fn run(
-        &self,
-        ask: &Asked,
-        known: &Cached,
-        room: &Room,
-    ) -> Result<(u64, Option<Rows>), Fault> {
+    async fn run(&self, ask: &Asked, known: &Cached, room: &Room<'_>) -> Result<Fetched, Fault> {
         let fetch = self.fetch(ask, &known.parsed, room);
         if !known.is_doubtful {
             return fetch.await;
@@ -390,20 +414,23 @@ impl Session {
         fetched
     }
 
-    /// Runs one statement; answers the count of its rows, and the rows if they are asked for.
+    /// Runs one statement.
     async fn fetch(
         &self,
         ask: &Asked,
         known: &Statement,
-        room: &Room,
-    ) -> Result<(u64, Option<Rows>), Fault> {
-        let mut rows = ask.returns.then(|| Rows {
-            columns: known.columns().iter().map(|column| column.name().into()).collect(),
-            rows: Vec::new(),
-        });
+        room: &Room<'_>,
+    ) -> Result<Fetched, Fault> {
+        let columns = || known.columns().iter().map(|column| column.name().into()).collect();
+        let mut rows = ask.returns.then(|| Rows { columns: columns(), rows: Vec::new() });
+        let is_output = room.output.is_some() && !known.columns().is_empty();
+        let mut returns = is_output.then(|| Returns::new(columns()));
         let params = ask.params.iter().map(Bound);
         let mut stream = pin!(self.client().query_raw(known, params).await?);
         while let Some(row) = stream.try_next().await? {
+            if let Some(returns) = &mut returns {
+                returns.push(|| values::cells(&row));
+            }
             let Some(rows) = &mut rows else { continue };
             let take = |left: usize| left.checked_sub(row.raw_size_bytes());
             if room.bytes.fetch_update(Relaxed, Relaxed, take).is_err() {
@@ -420,7 +447,7 @@ impl Session {
                 Business,
                 format!("expected {wanted} rows, got {count}, from: {}", excerpt(&ask.text)),
             )),
-            _ => Ok((count, rows)),
+            _ => Ok((count, rows, returns)),
         }
     }
 

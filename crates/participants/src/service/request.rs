@@ -11,14 +11,19 @@ use hyper::{
 };
 use percent_encoding::percent_decode;
 
-use super::{Service, ServiceCall, signature::digest};
+use super::{LaterReply, Service, ServiceCall, signature::digest};
 
 pub(super) const TRANSACTION: HeaderName = HeaderName::from_static("handfast-transaction");
 pub(super) const BRANCH: HeaderName = HeaderName::from_static("handfast-branch");
 pub(super) const CALL: HeaderName = HeaderName::from_static("handfast-call");
 pub(super) const ATTEMPT: HeaderName = HeaderName::from_static("handfast-attempt");
+/// These two tell a service that it may answer 202 and reply later: for which branch, and how soon.
+const REPLY_BRANCH: HeaderName = HeaderName::from_static("handfast-reply-branch");
+const REPLY_WITHIN: HeaderName = HeaderName::from_static("handfast-reply-within-ms");
 /// The lock under which a call is made. A call may have it, as the only header of ours.
 const FENCE: &str = "handfast-fence";
+/// How long a service must remember the call. The node adds it; [`check_call`] refuses it.
+const KEEP: &str = "handfast-keep-ms";
 const KEY: HeaderName = HeaderName::from_static("idempotency-key");
 const TRACE: HeaderName = HeaderName::from_static("traceparent");
 const TRACE_STATE: HeaderName = HeaderName::from_static("tracestate");
@@ -37,7 +42,13 @@ const HEADER_BYTES_MAX: usize = 8 * 1024;
 
 impl Service {
     /// The request that a call becomes. The error says why it cannot be sent.
-    pub(super) fn request(&self, call: ServiceCall) -> Result<Request<Full<Bytes>>, String> {
+    pub(super) fn request(
+        &self,
+        mut call: ServiceCall,
+        later: Option<&LaterReply>,
+    ) -> Result<Request<Full<Bytes>>, String> {
+        let keep = call.call.headers.iter().position(|(name, _)| name == KEEP);
+        let keep = keep.map(|place| call.call.headers.remove(place).1);
         let (method, mut headers) = checked(&call.call, &call.call.path)?;
         headers.reserve(self.headers.len() + OUR_HEADERS);
         // Configured headers win over those of the transaction's caller.
@@ -49,6 +60,13 @@ impl Service {
         headers.insert(BRANCH, value(branch)?);
         headers.insert(CALL, HeaderValue::from_static(verb));
         headers.insert(ATTEMPT, HeaderValue::from(call.attempt));
+        if let Some(keep_ms) = keep {
+            headers.insert(KEEP, value(keep_ms)?);
+        }
+        if let Some(later) = later {
+            headers.insert(REPLY_BRANCH, value(later.branch.clone())?);
+            headers.insert(REPLY_WITHIN, HeaderValue::from(later.within_ms));
+        }
         if !call.trace.is_empty() {
             headers.insert(TRACE, value(call.trace)?);
             if !call.trace_state.is_empty() {

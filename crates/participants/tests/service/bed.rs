@@ -169,7 +169,7 @@ pub fn call(verb: Verb) -> ServiceCall {
             path: "/bookings?room=7".into(),
             headers: Vec::new(),
             body: r#"{"room":7}"#.into(),
-            key: 0,
+            ..Call::default()
         },
         trace: String::new(),
         trace_state: String::new(),

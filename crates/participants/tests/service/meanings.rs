@@ -7,7 +7,7 @@ use handfast_core::{
     plan::Verb,
     vote::{Cause, Proof, Reply, RetryAfter},
 };
-use handfast_participants::Absent;
+use handfast_participants::{Absent, LaterReply, service::check_call};
 use tokio::net::TcpListener;
 
 use super::bed::{Bed, Said, adapter, call, word};
@@ -53,6 +53,26 @@ async fn every_answer_has_one_meaning() {
             }
         }
     }
+}
+
+#[tokio::test]
+async fn only_202_accepts_a_call_that_may_be_answered_later() {
+    let bed = Bed::start(|number, _| Said::This([202, 425, 200, 409, 202][number - 1], "")).await;
+    let service = adapter(&bed.url(""));
+    let later = LaterReply { branch: "ship".into(), within_ms: 60_000 };
+    let mut call = call(Verb::Do);
+    call.call.headers.push(("handfast-keep-ms".into(), "7".into()));
+    assert!(check_call(&call.call).is_err(), "only the node sets it");
+    for meant in [None, Some("in progress"), Some("done"), Some("refused")] {
+        let reply = service.call_or_accept(call.clone(), later.clone()).await;
+        assert_eq!(reply.as_ref().map(word), meant);
+    }
+    assert_eq!(word(&service.call(call).await), "in progress");
+    let requests = bed.requests();
+    for header in ["reply-branch: ship", "reply-within-ms: 60000", "keep-ms: 7"] {
+        assert!(requests[0].contains(&format!("\r\nhandfast-{header}\r\n")), "{}", requests[0]);
+    }
+    assert!(!requests[4].contains("handfast-reply"), "{}", requests[4]);
 }
 
 #[tokio::test]
