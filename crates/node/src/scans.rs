@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use handfast_log::{Line, ListQuery, LogError, LogReader, Page, Position, scan};
+use handfast_log::{Line, ListQuery, LogError, LogReader, Page, Position};
 use handfast_runtime::now_ms;
 use parking_lot::Mutex;
 
@@ -15,14 +15,6 @@ const KEPT_MAX: usize = 16;
 const WALKS_MAX: usize = 4;
 /// How long no scan is tried after one that the storage did not answer.
 const PAUSE_MS: u64 = 60_000;
-
-/// As [`scan::full_page`], but gives the short page if the storage does not answer the scan.
-pub(crate) fn full_page(reader: &dyn LogReader, query: &ListQuery) -> Result<Page, LogError> {
-    match scan::full_page(reader, query) {
-        Err(LogError::Unavailable { .. }) => reader.list(query),
-        page => page,
-    }
-}
 
 /// What the last scans of one log found.
 #[derive(Default)]
@@ -42,7 +34,7 @@ struct Seen {
 }
 
 impl Scans {
-    /// As [`full_page`], for queries that are repeated.
+    /// A page that is short only if it is the last one, or if the storage does not answer the scan.
     pub(crate) fn page(&self, reader: &dyn LogReader, query: &ListQuery) -> Result<Page, LogError> {
         let mut page = reader.list(query)?;
         let Some(top) = rest(query, &page).and(page.next) else { return Ok(page) };

@@ -1,6 +1,6 @@
 //! Finds transactions by the ids that other systems write into their logs.
 
-use std::{iter, ops::ControlFlow};
+use std::{iter, ops::ControlFlow, sync::Arc};
 
 use handfast_core::{
     id::{BranchId, RunId, check_name},
@@ -10,7 +10,6 @@ use handfast_core::{
 use handfast_log::ListQuery;
 
 use super::{Coordinator, Rejected, trace_id::is_made_for};
-use crate::scans::full_page;
 
 /// The transactions of a trace.
 pub(crate) struct Traced {
@@ -65,7 +64,8 @@ impl Coordinator {
     pub(crate) async fn traced(&self, id: u128, limit: usize) -> Result<Traced, Rejected> {
         let label = Some(format!("{}{id:032x}", Summary::ALIAS));
         let query = ListQuery { label, limit, ..ListQuery::default() };
-        let sent = self.read(move |reader| full_page(reader, &query));
+        let inner = Arc::clone(&self.inner);
+        let sent = self.read(move |reader| inner.scans.page(reader, &query));
         let cluster = self.inner.cluster.as_str().to_owned();
         let made = self.read(move |reader| {
             let mut found = None;

@@ -247,10 +247,9 @@ impl Keys {
             limit: checks::limit(limit)?,
             ..ListQuery::default()
         };
-        let reader = Arc::clone(&self.0.reader);
-        let page =
-            self.0.context.tasks.blocking(move || crate::scans::full_page(&*reader, &query)).await;
-        let page = page.ok_or(KeyError::Stopped)??;
+        let keys = Arc::clone(&self.0);
+        let page = self.0.context.tasks.blocking(move || keys.scans.page(&*keys.reader, &query));
+        let page = page.await.ok_or(KeyError::Stopped)??;
         let mut keys: Vec<_> = page.lines.into_iter().map(view::line).collect();
         keys.retain(|key| key.scope.starts_with(&scope));
         Ok(KeyPage { keys, next: page.next })

@@ -32,6 +32,7 @@ pub(super) struct Shared {
     is_standalone: bool,
     pub machines: Machines<Key, Answer>,
     pub reader: Arc<dyn LogReader>,
+    pub scans: crate::scans::Scans,
     pub secret: Secret,
     hold: Hold,
     /// How long the answer to a request is kept at most, and by default.
@@ -94,6 +95,7 @@ impl Keys {
             reused: Counter::default(),
             leases_over: Counter::default(),
             last_unknown: Mutex::default(),
+            scans: crate::scans::Scans::default(),
         }));
         let (for_effects, mut armed) = (keys.clone(), HashMap::new());
         let on_effects = move |_: &mut _, effects| for_effects.dispatch(&mut armed, effects);

@@ -105,5 +105,4 @@ fn a_scan_without_an_answer_gives_the_short_page_and_is_not_repeated() {
         assert_eq!(scans.page(&log, &query).unwrap(), log.walk(&query, 10));
     }
     assert_eq!(log.scans.load(Relaxed), 1);
-    assert_eq!(full_page(&log, &query).unwrap(), log.walk(&query, 10));
 }
