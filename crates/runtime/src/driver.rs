@@ -19,10 +19,12 @@ use futures_channel::oneshot;
 use handfast_core::machine::Machine;
 use handfast_log::{Log, LogError};
 
-pub use crate::inbox::Armed;
+pub use crate::timers::{Armed, CROWD, CROWDED_EVERY, TIMERS_PER_TURN};
 use crate::{
+    clock::Clock,
     inbox::{Inbox, Job},
     partition::{Addressed, Effects, Partition, Refused, Staged},
+    timers::Kind,
     worker::Worker,
 };
 
@@ -59,7 +61,12 @@ impl<M: Machine, L: Log + Send + 'static> Driver<M, L> {
     /// A driver without a thread, so that the callbacks can hold it. Its inputs, jobs and timers
     /// wait for [`Starter::start`].
     pub fn new() -> (Self, Starter<M, L>) {
-        let inbox = Arc::new(Inbox::default());
+        Self::with_clock(Clock::default())
+    }
+
+    /// As [`Driver::new`]. The clock dates the records, and runs the timers.
+    pub fn with_clock(clock: Clock) -> (Self, Starter<M, L>) {
+        let inbox = Arc::new(Inbox::new(clock));
         (Self(Arc::clone(&inbox)), Starter(inbox))
     }
 
@@ -124,12 +131,43 @@ impl<M: Machine, L: Log + Send + 'static> Driver<M, L> {
     /// Adds the input of `timer` after `after_ms`, unless the timer is disarmed or the driver stops
     /// first.
     pub fn arm(&self, after_ms: u64, stream: Arc<str>, timer: M::Timer) -> Armed {
-        self.0.arm(after_ms, stream, timer)
+        self.0.arm(Kind::Timeout, after_ms, stream, timer)
+    }
+
+    /// As [`Driver::arm`], for a pause between two tries. Skipped time counts, and at most
+    /// [`TIMERS_PER_TURN`] pauses end in one turn.
+    pub fn arm_pause(&self, after_ms: u64, stream: Arc<str>, timer: M::Timer) -> Armed {
+        self.0.arm(Kind::Pause, after_ms, stream, timer)
+    }
+
+    /// Adds the input of `timer` when the clock shows `at_ms`, in ms since 1970, and never before,
+    /// however the clock is set meanwhile. A jump forward is noticed within half a second. Timers
+    /// that are due fire in the order of their times, [`TIMERS_PER_TURN`] in a turn; see also
+    /// [`CROWD`].
+    pub fn arm_at(&self, at_ms: u64, stream: Arc<str>, timer: M::Timer) -> Armed {
+        self.0.arm(Kind::At, at_ms, stream, timer)
+    }
+
+    /// The partition's clock.
+    pub fn clock(&self) -> &Clock {
+        &self.0.clock
+    }
+
+    /// Moves the clock forward, for tests. Timers of [`Driver::arm`] are not affected.
+    pub fn skip(&self, ms: u64) {
+        self.0.clock.skip(ms);
+        self.0.tell(self.0.lock());
+    }
+
+    /// Whether a timer of [`Driver::arm_at`] or [`Driver::arm_pause`] is due and has not fired. If
+    /// a job finds none, the effects of all that were due have left.
+    pub fn has_due(&self) -> bool {
+        self.0.lock().timers.has_due(&self.0.clock)
     }
 
     /// Disarms a timer, if it has not fired yet.
     pub fn disarm(&self, armed: Armed) {
-        self.0.disarm(armed);
+        self.0.lock().timers.remove(armed);
     }
 
     /// Runs `job` on the partition's thread between two turns, and returns its result. After
@@ -241,7 +279,7 @@ impl<M: Machine, L> Drop for Starter<M, L> {
     }
 }
 
-/// Milliseconds since 1970. A wrong clock affects only timelines.
+/// Milliseconds since 1970, by the system's clock. Machines follow [`Driver::clock`].
 pub fn now_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)

@@ -1,10 +1,10 @@
 //! The queues for the next turn: answers, requests, jobs and timers.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::VecDeque,
     sync::Arc,
     thread::{JoinHandle, ThreadId},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use futures_channel::oneshot;
@@ -12,31 +12,20 @@ use handfast_core::machine::Machine;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::{
+    clock::Clock,
     driver::{NotTaken, REQUESTS_MAX, TURN_MAX},
     partition::{Addressed, Partition},
+    timers::{Armed, Kind, Moment, Timers},
 };
-
-/// Used for a timer that is too long for the clock. No process lives that long.
-const NEVER: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 
 /// Runs on the partition's thread between two turns.
 pub(crate) type Job<M, L> = Box<dyn FnOnce(&mut Partition<M, L>) + Send>;
-
-/// A timer that was armed.
-#[derive(Clone, Copy, Debug)]
-pub struct Armed((Instant, u64));
-
-impl Armed {
-    /// The time until it fires; zero if it has fired.
-    pub fn left(self) -> Duration {
-        self.0.0.saturating_duration_since(Instant::now())
-    }
-}
 
 /// Shared by the partition's thread and all that send to it.
 pub(crate) struct Inbox<M: Machine, L> {
     queues: Mutex<Queues<M, L>>,
     changed: Condvar,
+    pub clock: Clock,
     /// Held while the thread is joined, so that nobody else returns before it is over.
     pub thread: Mutex<Option<JoinHandle<()>>>,
 }
@@ -46,9 +35,7 @@ pub(crate) struct Queues<M: Machine, L> {
     pub answers: VecDeque<Addressed<M>>,
     pub requests: VecDeque<Addressed<M>>,
     pub jobs: VecDeque<Job<M, L>>,
-    /// By deadline. The number distinguishes and orders timers with the same deadline.
-    timers: BTreeMap<(Instant, u64), (Arc<str>, M::Timer)>,
-    timers_armed: u64,
+    pub timers: Timers<M::Timer>,
     pub stopping: bool,
     /// `None` until the thread is started.
     pub thread_id: Option<ThreadId>,
@@ -67,6 +54,10 @@ pub(crate) enum Next<M: Machine, L> {
 }
 
 impl<M: Machine, L> Inbox<M, L> {
+    pub fn new(clock: Clock) -> Self {
+        Self { queues: Mutex::default(), changed: Condvar::new(), clock, thread: Mutex::default() }
+    }
+
     pub fn lock(&self) -> MutexGuard<'_, Queues<M, L>> {
         self.queues.lock()
     }
@@ -80,25 +71,15 @@ impl<M: Machine, L> Inbox<M, L> {
         }
     }
 
-    pub fn arm(&self, after_ms: u64, stream: Arc<str>, timer: M::Timer) -> Armed {
-        let now = Instant::now();
-        let deadline = now.checked_add(Duration::from_millis(after_ms)).unwrap_or(now + NEVER);
+    /// `ms` is the time of day, or else the time from now.
+    pub fn arm(&self, kind: Kind, ms: u64, stream: Arc<str>, timer: M::Timer) -> Armed {
+        let due_us = kind.due_us(ms, &self.clock);
         let mut queues = self.lock();
-        queues.timers_armed += 1;
-        let key = (deadline, queues.timers_armed);
-        if queues.has_ended() {
-            return Armed(key);
-        }
-        let is_first = queues.timers.first_key_value().is_none_or(|(first, _)| key < *first);
-        queues.timers.insert(key, (stream, timer));
-        if is_first {
+        let armed = queues.timers.handle(kind, due_us);
+        if !queues.has_ended() && queues.timers.insert(armed, stream, timer) {
             self.tell(queues);
         }
-        Armed(key)
-    }
-
-    pub fn disarm(&self, armed: Armed) {
-        self.lock().timers.remove(&armed.0);
+        armed
     }
 
     /// Takes nothing from now on. Callers that wait for a job see their channel close, and then
@@ -114,19 +95,26 @@ impl<M: Machine, L> Inbox<M, L> {
         drop(stops);
     }
 
-    /// Waits for something to do.
-    pub fn next(&self, flush_at: Option<Instant>, check_at: Instant) -> Next<M, L> {
+    /// Waits for something to do, at most until `check_at`. The time of day is read after each
+    /// wait, so a jump of it is noticed by then, and costs no wake-up of its own.
+    pub fn next(
+        &self,
+        flush_at: Option<Instant>,
+        check_at: Instant,
+        is_crowded: bool,
+    ) -> Next<M, L> {
         let mut queues = self.lock();
         loop {
             let now = Instant::now();
-            queues.fire(now);
+            let moment = Moment { now, clock: &self.clock, is_crowded };
             // Before the turn, so that an endless series of turns without a forced record cannot
             // delay it.
             if flush_at.is_some_and(|at| at <= now) {
                 return Next::Flush;
             }
-            if queues.has_work() {
-                return queues.take_turn();
+            let due = queues.fire(moment);
+            if !due.is_empty() || queues.has_work() {
+                return queues.take_turn(due);
             }
             if queues.stopping {
                 return Next::Stop;
@@ -134,7 +122,7 @@ impl<M: Machine, L> Inbox<M, L> {
             if check_at <= now {
                 return Next::Check;
             }
-            let timer = queues.timers.first_key_value().map(|((deadline, _), _)| *deadline);
+            let timer = queues.timers.next(moment).and_then(|wait| now.checked_add(wait));
             let until = [timer, flush_at].into_iter().flatten().fold(check_at, Instant::min);
             queues.is_idle = true;
             self.changed.wait_until(&mut queues, until);
@@ -164,27 +152,32 @@ impl<M: Machine, L> Queues<M, L> {
         !(self.answers.is_empty() && self.requests.is_empty() && self.jobs.is_empty())
     }
 
-    fn fire(&mut self, now: Instant) {
-        while let Some(timer) = self.timers.first_entry() {
-            if timer.key().0 > now {
-                return;
+    /// Adds the timeouts that are over to the answers, and returns a turn's share of the other
+    /// timers that are due. A stop does not wait for those.
+    fn fire(&mut self, moment: Moment) -> Vec<Addressed<M>> {
+        let input =
+            |stream, timer: M::Timer| Addressed { stream, input: timer.into(), fresh: false };
+        let (Self { timers, answers, stopping, .. }, mut due) = (self, Vec::new());
+        timers.fire(Kind::Timeout, moment, |stream, timer| answers.push_back(input(stream, timer)));
+        if !*stopping {
+            for kind in [Kind::Pause, Kind::At] {
+                timers.fire(kind, moment, |stream, timer| due.push(input(stream, timer)));
             }
-            let (stream, timer) = timer.remove();
-            self.answers.push_back(Addressed { stream, input: timer.into(), fresh: false });
         }
+        due
     }
 
-    fn take_turn(&mut self) -> Next<M, L> {
-        let answers = self.answers.len().min(TURN_MAX);
-        let requests = self.requests.len().min(TURN_MAX - answers);
-        let inputs = self.answers.drain(..answers).chain(self.requests.drain(..requests));
-        Next::Turn(inputs.collect(), std::mem::take(&mut self.jobs))
-    }
-}
-
-impl<M: Machine, L> Default for Inbox<M, L> {
-    fn default() -> Self {
-        Self { queues: Mutex::default(), changed: Condvar::new(), thread: Mutex::default() }
+    fn take_turn(&mut self, due: Vec<Addressed<M>>) -> Next<M, L> {
+        // Timers cause effects, and so answers. These must not keep requests out for as long as
+        // timers are due.
+        let reserved = self.requests.len().min(due.len() / 2);
+        let answers = self.answers.len().min(TURN_MAX - due.len() - reserved);
+        let requests = self.requests.len().min(TURN_MAX - due.len() - answers);
+        let mut inputs = Vec::with_capacity(answers + due.len() + requests);
+        inputs.extend(self.answers.drain(..answers));
+        inputs.extend(due);
+        inputs.extend(self.requests.drain(..requests));
+        Next::Turn(inputs, std::mem::take(&mut self.jobs))
     }
 }
 
@@ -194,8 +187,7 @@ impl<M: Machine, L> Default for Queues<M, L> {
             answers: VecDeque::new(),
             requests: VecDeque::new(),
             jobs: VecDeque::new(),
-            timers: BTreeMap::new(),
-            timers_armed: 0,
+            timers: Timers::default(),
             stopping: false,
             thread_id: None,
             stops: Some(Vec::new()),

@@ -11,12 +11,15 @@
 #![forbid(unsafe_code)]
 
 pub mod callers;
+mod clock;
 pub mod driver;
 mod inbox;
 pub mod partition;
 pub mod stop_point;
+mod timers;
 mod worker;
 
 pub use callers::{Callers, Waiting};
+pub use clock::Clock;
 pub use driver::{Armed, Driver, NotTaken, Starter, TURN_MAX, now_ms};
-pub use partition::{Addressed, Effects, OnChange, Partition, Refused, Staged};
+pub use partition::{Addressed, Effects, OnChange, OnEvict, OnWake, Partition, Refused, Staged};

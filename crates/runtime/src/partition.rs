@@ -11,7 +11,8 @@
 //!
 //! A machine that only waits for a timer may be **evicted**. The log holds its saved state, and the
 //! small part of its live state that is needed stays here. The next input restores the machine
-//! exactly.
+//! exactly. The owner of the partition may also let it **sleep**: nothing of it stays here, and the
+//! next input restarts it as after a crash.
 //!
 //! If the log fails, it is not known what it holds, and memory is ahead of it. Then the partition
 //! is broken: every later call fails, and no effect leaves. Only a restart shows what the log
@@ -26,6 +27,7 @@ pub use self::length::SNAPSHOT_FACTOR;
 use self::slot::Slot;
 
 mod length;
+mod opening;
 mod slot;
 mod stall;
 
@@ -38,8 +40,6 @@ pub const AWAKE_MAX: usize = 512;
 const PAGE: usize = 1_000;
 /// Most records of each stream when many are read at once. Few streams are longer.
 const FIRST_PAGE: usize = 64;
-/// How many streams an opening reads at once.
-const OPEN_AT_ONCE: usize = 256;
 
 /// Machines of one kind, and their log. One thread owns a partition. A clone has its own copy of
 /// the log, so only a partition over [`handfast_log::Memory`] can be cloned.
@@ -62,11 +62,21 @@ pub struct Partition<M: Machine, L> {
     broken: bool,
     on_stall: Option<stall::OnStall<M>>,
     on_change: Vec<OnChange<M>>,
+    on_evict: Option<OnEvict<M>>,
+    on_wake: Option<OnWake<M>>,
 }
 
 /// Gets the stream of a machine, its saved and live state, and whether it is evicted now.
 pub type OnChange<M> =
     Arc<dyn Fn(&Arc<str>, &<M as Machine>::Saved, &<M as Machine>::Live, bool) + Send + Sync>;
+
+/// Gets a machine that is evicted, and returns whether it sleeps instead.
+pub type OnEvict<M> =
+    Arc<dyn Fn(&Arc<str>, &<M as Machine>::Saved, &<M as Machine>::Live) -> bool + Send + Sync>;
+
+/// Gets a machine that is back in memory, before its next step.
+pub type OnWake<M> =
+    Arc<dyn Fn(&Arc<str>, &<M as Machine>::Saved, &<M as Machine>::Live) + Send + Sync>;
 
 /// The machines that were read because they were not in memory, and the damaged ones among them.
 struct Absent<M: Machine> {
@@ -132,49 +142,6 @@ impl<M: Machine> Staged<M> {
 }
 
 impl<M: Machine, L: Log> Partition<M, L> {
-    /// Loads the open machines: replays their streams and restarts each of them. The first commit
-    /// releases the effects that they request.
-    ///
-    /// # Errors
-    /// A stream could not be read, or is damaged; nothing was changed.
-    pub fn open(log: L) -> Result<(Self, Staged<M>), LogError> {
-        let (partition, staged, mut damaged) = Self::open_undamaged(log)?;
-        damaged.pop().map_or(Ok((partition, staged)), Err)
-    }
-
-    /// Like [`Partition::open`], but a damaged stream affects only its own machine. Returns the
-    /// errors of the damaged streams. Inputs for their machines are refused, see
-    /// [`Partition::stage`].
-    ///
-    /// # Errors
-    /// The log could not be read; nothing was changed.
-    pub fn open_undamaged(log: L) -> Result<(Self, Staged<M>, Vec<LogError>), LogError> {
-        let mut partition = Self {
-            log,
-            machines: BTreeMap::new(),
-            evicted: BTreeMap::new(),
-            unwritten: Vec::new(),
-            unwritten_records: 0,
-            forced: false,
-            touched: Vec::new(),
-            broken: false,
-            on_stall: None,
-            on_change: Vec::new(),
-        };
-        let (mut staged, mut damaged) = (Staged::default(), Vec::new());
-        for streams in partition.log.open_streams()?.chunks(OPEN_AT_ONCE) {
-            for (stream, page) in streams.iter().zip(partition.first_pages(streams)?) {
-                match page.and_then(|page| partition.replay(stream, page, FIRST_PAGE)) {
-                    Ok(Some(slot)) => partition.restart(Arc::clone(stream), slot, &mut staged)?,
-                    Ok(None) => {}
-                    Err(error @ LogError::DamagedStream { .. }) => damaged.push(error),
-                    Err(error) => return Err(error),
-                }
-            }
-        }
-        Ok((partition, staged, damaged))
-    }
-
     /// Steps the machines. Afterwards nothing is durable, and no effect has left.
     ///
     /// A machine that is not in memory is first read from the log, unless the input is fresh. If it
@@ -193,12 +160,22 @@ impl<M: Machine, L: Log> Partition<M, L> {
         // Everything that can fail because of the log comes before the first step.
         let Absent { found, damaged } = self.read_absent(&inputs)?;
         for (stream, mut slot) in found {
-            match self.evicted.remove_entry(&stream) {
+            let (stream, mut out) = match self.evicted.remove_entry(&stream) {
                 Some((stream, evicted)) => {
                     slot.live = M::restore(&slot.saved, evicted);
-                    self.machines.insert(stream, slot);
+                    (stream, None)
                 }
-                None => self.restart(stream, slot, &mut staged)?,
+                None => (stream, Some(Output::new())),
+            };
+            if let Some(out) = &mut out {
+                M::restart(&slot.saved, &mut slot.live, out);
+            }
+            if let Some(on_wake) = self.on_wake.as_ref().filter(|_| M::is_open(&slot.saved)) {
+                on_wake(&stream, &slot.saved, &slot.live);
+            }
+            self.machines.insert(Arc::clone(&stream), slot);
+            if let Some(out) = out {
+                self.take(stream, out, &mut staged)?;
             }
         }
         for input in inputs {
@@ -277,8 +254,10 @@ impl<M: Machine, L: Log> Partition<M, L> {
                 on_change(name, saved, live, evicted.is_some());
             }
             if let Some(evicted) = evicted {
-                // The map's own copy of the name, which is shared. The input may have another.
-                self.evicted.insert(Arc::clone(name), evicted);
+                if !self.on_evict.as_ref().is_some_and(|sleeps| sleeps(name, saved, live)) {
+                    // The map's own copy of the name, which is shared. The input may have another.
+                    self.evicted.insert(Arc::clone(name), evicted);
+                }
             } else if !may_leave || is_open || !M::is_idle(live) {
                 continue;
             }
@@ -293,8 +272,19 @@ impl<M: Machine, L: Log> Partition<M, L> {
         self.on_change.push(on_change);
     }
 
-    /// A machine's saved state, and its live state if it is in memory or evicted; `None` if it
-    /// never existed.
+    /// Lets `on_evict` choose the machines that sleep. It must see to it that each gets an input
+    /// when it has work again, such as its earliest timer.
+    pub fn on_evict(&mut self, on_evict: OnEvict<M>) {
+        self.on_evict = Some(on_evict);
+    }
+
+    /// Shows each machine to `on_wake` that was evicted or asleep, and gets an input.
+    pub fn on_wake(&mut self, on_wake: OnWake<M>) {
+        self.on_wake = Some(on_wake);
+    }
+
+    /// A machine's saved state, and its live state if it is in memory or open; `None` if it never
+    /// existed.
     ///
     /// # Errors
     /// Its stream could not be read; nothing was changed.
@@ -304,14 +294,20 @@ impl<M: Machine, L: Log> Partition<M, L> {
             Some(slot) => Ok(Some((slot.saved.clone(), slot.live.clone()))),
             None => Ok(self.read(stream)?.map(|slot| {
                 let Slot { saved, .. } = *slot;
-                let evicted = self.evicted.get(stream).cloned();
-                let live = evicted.map(|evicted| M::restore(&saved, evicted)).unwrap_or_default();
+                let mut live = M::Live::default();
+                match self.evicted.get(stream) {
+                    Some(evicted) => live = M::restore(&saved, evicted.clone()),
+                    // It sleeps, and this is how it will wake.
+                    None if M::is_open(&saved) => M::restart(&saved, &mut live, &mut Output::new()),
+                    None => {}
+                }
                 (saved, live)
             })),
         }
     }
 
-    /// The machines in memory, by stream: all open ones that are not evicted, and some others.
+    /// The machines in memory, by stream: all open ones that are neither evicted nor asleep, and
+    /// some others.
     pub fn machines(&self) -> impl ExactSizeIterator<Item = (&Arc<str>, &M::Saved, &M::Live)> {
         self.machines.iter().map(|(stream, slot)| (stream, &slot.saved, &slot.live))
     }
@@ -415,19 +411,6 @@ impl<M: Machine, L: Log> Partition<M, L> {
             }
             (page, limit) = (self.log.page(stream, page.last(), PAGE)?, PAGE);
         }
-    }
-
-    /// Restarts a machine after its replay.
-    fn restart(
-        &mut self,
-        stream: Arc<str>,
-        slot: Box<Slot<M>>,
-        staged: &mut Staged<M>,
-    ) -> Result<(), LogError> {
-        let slot = self.machines.entry(Arc::clone(&stream)).or_insert(slot);
-        let mut out = Output::new();
-        M::restart(&slot.saved, &mut slot.live, &mut out);
-        self.take(stream, out, staged)
     }
 
     /// Applies the records of a step, so that the next step sees them, and adds its effects to

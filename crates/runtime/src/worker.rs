@@ -10,10 +10,10 @@ use handfast_core::machine::Machine;
 use handfast_log::{Log, LogError};
 
 use crate::{
-    driver::now_ms,
     inbox::{Inbox, Next},
     partition::{Addressed, Effects, Partition, Refused, Staged},
     stop_point,
+    timers::CROWD,
 };
 
 /// Longest wait of a lazy record for a sync that happens anyway.
@@ -75,7 +75,7 @@ where
 
     /// Writes the waiting records, closes the log, and drops the callbacks.
     pub fn close(self) -> Result<(), LogError> {
-        self.partition.close(now_ms())
+        self.partition.close(self.inbox.clock.now_ms())
     }
 
     /// Returns when it is asked to stop, and nothing waits.
@@ -83,7 +83,8 @@ where
         self.commit(recovered, false)?;
         loop {
             let flush_at = self.notes_since.map(|since| since + NOTES_WAIT);
-            let next = self.inbox.next(flush_at, self.checked + CHECK_EVERY);
+            let is_crowded = self.partition.machines().len() > CROWD;
+            let next = self.inbox.next(flush_at, self.checked + CHECK_EVERY, is_crowded);
             let since = Instant::now();
             match next {
                 Next::Turn(inputs, jobs) => {
@@ -101,7 +102,7 @@ where
                 }
                 Next::Flush => {
                     stop_point::reach("before_flush");
-                    self.partition.flush(now_ms())?;
+                    self.partition.flush(self.inbox.clock.now_ms())?;
                     self.partition.retire();
                     stop_point::reach("after_flush");
                     self.notes_since = None;
@@ -133,7 +134,7 @@ where
         if forced {
             stop_point::reach("before_sync");
         }
-        let effects = self.partition.commit_turn(staged, now_ms(), has_jobs)?;
+        let effects = self.partition.commit_turn(staged, self.inbox.clock.now_ms(), has_jobs)?;
         if forced {
             stop_point::reach("after_sync");
         }

@@ -8,3 +8,4 @@ mod driver;
 mod ending;
 mod kill;
 mod partition;
+mod timers;
