@@ -9,7 +9,7 @@ use handfast_core::id::Cluster;
 use crate::{
     log::{Batch, Entry, FirstPages, Log, LogError, Position},
     scan::VisitMark,
-    sqlite::{AcceptedLoss, ListQuery, Page},
+    sqlite::{AcceptedLoss, Line, ListQuery, Page},
     transfer::{Export, LogItem},
 };
 
@@ -56,6 +56,17 @@ pub trait NodeLog: Log + Send {
     /// # Errors
     /// As for [`Log::append`].
     fn release(&mut self, stream: &str) -> Result<(), LogError>;
+
+    /// Visits each of the [`Log::open_streams`] with its line of a list, in any order. An engine
+    /// should not hold them all in memory: there may be millions.
+    ///
+    /// # Errors
+    /// They could not be read.
+    fn visit_open(&mut self, visit: &mut dyn FnMut(Line)) -> Result<(), LogError> {
+        let query = ListQuery { open_only: true, limit: usize::MAX, ..ListQuery::default() };
+        self.reader().list(&query)?.lines.into_iter().for_each(visit);
+        Ok(())
+    }
 
     /// The read side, for other threads.
     fn reader(&self) -> Arc<dyn LogReader>;

@@ -170,3 +170,19 @@ fn a_removed_record_is_erased_from_the_database_of_an_idle_log() {
     });
     assert!(is_erased);
 }
+
+#[test]
+fn an_old_open_stream_holds_up_no_pruning_and_goes_when_it_is_closed() {
+    let scratch = Scratch::new();
+    let mut log = scratch.open().unwrap();
+    log.append(&batch("waits", &["{}"], true), 1).unwrap();
+    log.append(&batch("short", &["{}"], false), 1).unwrap();
+    assert_eq!(log.prune(2, 10).unwrap(), 1);
+    log.close().unwrap();
+    let (mut log, mut open) = (scratch.open().unwrap(), Vec::new());
+    handfast_log::NodeLog::visit_open(&mut log, &mut |line| open.push(line.name)).unwrap();
+    assert_eq!(open, ["waits"]);
+    log.append(&batch("waits", &["{}"], false), 1).unwrap();
+    assert_eq!((log.prune(2, 10).unwrap(), log.prune(3, 10).unwrap()), (0, 1));
+    assert_eq!(log.read("waits").unwrap(), []);
+}

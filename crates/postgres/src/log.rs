@@ -9,7 +9,7 @@ use std::{
 
 use handfast_core::id::Cluster;
 use handfast_log::{
-    Batch, Entry, Log, LogError, LogReader, NodeLog, Position, log::FirstPages,
+    Batch, Entry, Line, Log, LogError, LogReader, NodeLog, Position, log::FirstPages,
     sqlite::AcceptedLoss, transfer::LogHead,
 };
 use handfast_storage::{LogName, Part};
@@ -33,6 +33,9 @@ pub(crate) use import::import;
 
 /// About so many notes of age cover the time for which streams are kept.
 const NOTES: u64 = 1_000;
+
+/// How many open streams are read in one round trip.
+const OPEN_PAGE: usize = 16_384;
 
 /// Opens a log. Open each only once in a tenure.
 pub(crate) fn open(tenure: &Tenure, name: LogName) -> Result<Box<dyn NodeLog>, LogError> {
@@ -217,6 +220,22 @@ impl NodeLog for StoreLog {
         self.write(self.writer.reached(), "release_stream", &[arg(&kind), arg(&name)])?;
         self.held.remove(stream);
         Ok(())
+    }
+
+    fn visit_open(&mut self, visit: &mut dyn FnMut(Line)) -> Result<(), LogError> {
+        let sql = "SELECT * FROM {s}.list($1, $2, $3, 0, true, '{}', ' ', ' ', '')";
+        let (kind, most, mut before) = (self.kind, capped(OPEN_PAGE), i64::MAX);
+        loop {
+            let rows = self.ask(sql, &[arg(&kind), arg(&before), arg(&most)])?;
+            for row in &rows {
+                let line = lists::line(&self.rows, row)?;
+                before = capped(line.last_position);
+                visit(line);
+            }
+            if rows.len() < OPEN_PAGE {
+                return Ok(());
+            }
+        }
     }
 
     fn reader(&self) -> Arc<dyn LogReader> {

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use handfast_core::id::Cluster;
 
-use super::{AcceptedLoss, Readers, Sqlite};
+use super::{AcceptedLoss, Line, Readers, Sqlite, fault::fault, from_sql};
 use crate::{
     log::{Log, LogError, Position},
     node_log::{LogReader, NodeLog},
@@ -51,6 +51,28 @@ impl NodeLog for Sqlite {
 
     fn release(&mut self, stream: &str) -> Result<(), LogError> {
         Self::release(self, stream)
+    }
+
+    fn visit_open(&mut self, visit: &mut dyn FnMut(Line)) -> Result<(), LogError> {
+        self.follower.index().complete()?;
+        let mut read = || {
+            let sql = "SELECT name, state, label, changed_at_ms, last_position FROM stream
+                       WHERE open = 1";
+            let mut statement = self.reads.prepare(sql)?;
+            let mut rows = statement.query([])?;
+            while let Some(row) = rows.next()? {
+                visit(Line {
+                    name: row.get(0)?,
+                    state: row.get(1)?,
+                    label: row.get(2)?,
+                    open: true,
+                    changed_at_ms: from_sql(row.get(3)?),
+                    last_position: from_sql(row.get(4)?),
+                });
+            }
+            Ok(())
+        };
+        read().map_err(fault("read", &self.file))
     }
 
     fn reader(&self) -> Arc<dyn LogReader> {

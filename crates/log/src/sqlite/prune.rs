@@ -19,6 +19,10 @@ pub(super) fn prune(tables: &mut Tables, last: Position, limit: usize) -> rusqli
         set_meta(&prune, "last_position", to_sql(tables.position))?;
         set_meta(&prune, "prunings", to_sql(prunings))?;
     }
+    if looked_to != tables.pruned {
+        // Else each start would walk the records of all old streams that are still open.
+        set_meta(&prune, "pruned_to", to_sql(looked_to))?;
+    }
     prune.commit()?;
     (tables.prunings, tables.pruned) = (prunings, looked_to);
     Ok(old.len())

@@ -54,7 +54,8 @@ impl Tables {
         let position = last_position(&connection)?;
         let (at, prunings) = (number("journal_from")?, number("prunings")?);
         let journal = meta(&connection, "journal")?.map_or(0, i64::cast_unsigned);
-        Ok(Self { journal, at, position, prunings, ..Self::new(connection, file) })
+        let pruned = number("pruned_to")?;
+        Ok(Self { journal, at, position, prunings, pruned, ..Self::new(connection, file) })
     }
 
     /// Follows a new journal, which has batches after those that are here.

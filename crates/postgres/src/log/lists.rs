@@ -89,18 +89,18 @@ impl Lists {
         }
         Ok(false)
     }
+}
 
-    fn line(&self, row: &Row) -> Result<Line, LogError> {
-        let text = |column| self.rows.text(row, column).map(String::from);
-        Ok(Line {
-            name: text(0)?,
-            state: text(1)?,
-            label: text(2)?,
-            open: row.get(3),
-            changed_at_ms: number(row, 4),
-            last_position: number(row, 5),
-        })
-    }
+pub(super) fn line(rows: &Rows, row: &Row) -> Result<Line, LogError> {
+    let text = |column| rows.text(row, column).map(String::from);
+    Ok(Line {
+        name: text(0)?,
+        state: text(1)?,
+        label: text(2)?,
+        open: row.get(3),
+        changed_at_ms: number(row, 4),
+        last_position: number(row, 5),
+    })
 }
 
 impl LogReader for Lists {
@@ -127,7 +127,7 @@ impl LogReader for Lists {
         let sql = "SELECT * FROM {s}.list($1, $2, $3, $4, $5, $6, $7, $8, $9)";
         let rows = self.reader.read_settled(sql, &args)?;
         let named = rows.iter().filter(|row| row.get::<_, Option<&[u8]>>(0).is_some());
-        let lines = named.map(|row| self.line(row)).collect::<Result<Vec<_>, _>>()?;
+        let lines = named.map(|row| line(&self.rows, row)).collect::<Result<Vec<_>, _>>()?;
         let goes_on = lines.len() == query.limit || lines.len() < rows.len();
         Ok(Page { lines, next: rows.last().filter(|_| goes_on).map(|row| number(row, 5)) })
     }
@@ -155,7 +155,7 @@ impl LogReader for Lists {
         let is_no_word =
             query.label.as_deref() == Some("") || [word, start].concat().contains(&b' ');
         let rows = if is_no_word { Vec::new() } else { self.reader.read_settled(SCAN, &args)? };
-        let lines = rows.iter().map(|row| self.line(row)).collect::<Result<Vec<_>, _>>()?;
+        let lines = rows.iter().map(|row| line(&self.rows, row)).collect::<Result<Vec<_>, _>>()?;
         let last = lines.last().filter(|_| lines.len() == query.limit);
         Ok(Some(Page { next: last.map(|line| line.last_position), lines }))
     }

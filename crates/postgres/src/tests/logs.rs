@@ -178,3 +178,15 @@ fn each_mark_is_visited_once_across_pages() {
     assert_eq!(seen.len(), 16_999);
     assert_eq!(seen.iter().collect::<std::collections::BTreeSet<_>>().len(), 16_999);
 }
+
+#[test]
+fn more_open_streams_than_a_page_are_each_visited_once() {
+    let bed = Bed::new();
+    let mut log = open(&bed.take());
+    let one = |number| Change { open: number != 7, ..change(&format!("n{number}")) };
+    log.append(&batch((0..17_000).map(one)), 1).unwrap();
+    let mut names = Vec::new();
+    log.visit_open(&mut |line| names.push(line.name.into())).unwrap();
+    names.sort();
+    assert!(names.len() == 16_999 && log.open_streams().unwrap() == names);
+}
