@@ -140,6 +140,7 @@ pub struct Index {
     manifest: Mutex<Manifest>,
     merger: Mutex<Option<JoinHandle<()>>>,
     is_closing: AtomicBool,
+    is_imported: AtomicBool,
     is_damaged: AtomicBool,
     panic: OnceLock<Arc<LogError>>,
 }
@@ -196,6 +197,7 @@ impl Index {
             manifest: Mutex::new(manifest),
             merger: Mutex::default(),
             is_closing: AtomicBool::new(false),
+            is_imported: AtomicBool::new(false),
             is_damaged: AtomicBool::new(false),
             panic: OnceLock::new(),
         };
@@ -291,6 +293,10 @@ impl Index {
     /// Whether long work in other threads should end.
     pub fn is_closing(&self) -> bool {
         self.is_closing.load(Ordering::Relaxed)
+    }
+
+    fn is_imported(&self) -> bool {
+        self.is_imported.load(Ordering::Relaxed)
     }
 
     fn lists(&self) -> RwLockReadGuard<'_, Lists> {

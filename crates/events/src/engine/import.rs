@@ -61,7 +61,7 @@ impl Engine {
         Ok(Box::new(Importer {
             dir: dir.into(),
             journal,
-            flusher: Some(flusher),
+            flusher: Some(flusher.for_import()),
             state,
             order: Order::default(),
             group: Group::default(),

@@ -19,12 +19,21 @@ const RECENT_BYTES: usize = 16 << 20;
 pub struct Flusher {
     index: Arc<Index>,
     running: Option<JoinHandle<Result<(), LogError>>>,
+    /// In an import: the entries that were sealed last, whose memory is used again.
+    spare: Option<Arc<(Recent, Checkpoint)>>,
 }
 
 impl Flusher {
     /// For the only thread that adds.
     pub fn new(index: Arc<Index>) -> Self {
-        Self { index, running: None }
+        Self { index, running: None, spare: None }
+    }
+
+    /// Says that entries come without a pause, and that nobody looks any up. Memory for them is
+    /// then allocated once, and no filter stays in it, however many runs wait for a long merge.
+    pub fn for_import(self) -> Self {
+        self.index.is_imported.store(true, Ordering::Relaxed);
+        self
     }
 
     /// The index.
@@ -91,9 +100,11 @@ impl Flusher {
     fn start(&mut self, checkpoint: Checkpoint) {
         {
             let mut lists = self.index.lists.write();
-            let next = Recent::like(&lists.recent);
+            let spare = self.spare.take().and_then(Arc::into_inner);
+            let next = spare.map_or_else(|| Recent::like(&lists.recent), |(it, _)| it.emptied());
             let recent = std::mem::replace(&mut lists.recent, next);
             let sealed = Some(Arc::new((recent, checkpoint)));
+            self.spare = sealed.clone().filter(|_| self.index.is_imported());
             lists.old = Arc::new(Old { sealed, runs: lists.old.runs.clone() });
         }
         let index = Arc::clone(&self.index);
@@ -131,7 +142,8 @@ impl Index {
         written?;
         let synced = File::open(&self.dir).and_then(|dir| dir.sync_all());
         synced.map_err(fault("sync", &self.dir))?;
-        Ok((number, Arc::new(Run::open(path)?)))
+        let run = if self.is_imported() { Run::open_keeping(path, 0) } else { Run::open(path) };
+        Ok((number, Arc::new(run?)))
     }
 
     /// Puts a run in the place of others, which follow each other. With a checkpoint it is made of

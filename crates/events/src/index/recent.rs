@@ -5,6 +5,7 @@ use std::hash::BuildHasher;
 use foldhash::fast::RandomState;
 use handfast_log::LogError;
 use hashbrown::HashTable;
+use parking_lot::Mutex;
 
 use super::{Entry, Listing};
 
@@ -19,6 +20,8 @@ pub struct Recent {
     /// The terms, one after the other.
     bytes: Vec<u8>,
     entries: Vec<Linked>,
+    /// Room to sort the terms in, each with its first bytes.
+    sorted: Mutex<Vec<(u64, Term)>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -52,14 +55,25 @@ impl Term {
 }
 
 impl Recent {
-    /// An empty one, with room for as much as is in another one.
+    /// An empty one, with room for a little more than is in another one: a block that grows is
+    /// copied, and is there twice for a while.
     pub fn like(other: &Self) -> Self {
+        let room = |length: usize| length + length / 8;
         Self {
             terms: HashTable::with_capacity(other.terms.len()),
             hasher: RandomState::default(),
-            bytes: Vec::with_capacity(other.bytes.len()),
-            entries: Vec::with_capacity(other.entries.len()),
+            bytes: Vec::with_capacity(room(other.bytes.len())),
+            entries: Vec::with_capacity(room(other.entries.len())),
+            sorted: Mutex::default(),
         }
+    }
+
+    /// Without its entries, but with its memory.
+    pub fn emptied(mut self) -> Self {
+        self.terms.clear();
+        self.bytes.clear();
+        self.entries.clear();
+        self
     }
 
     /// About how much memory it takes.
@@ -76,7 +90,7 @@ impl Recent {
 
     /// Adds an entry to the end of a list.
     pub fn add(&mut self, term: &[u8], entry: Entry) {
-        let Self { terms, hasher, bytes, entries } = self;
+        let Self { terms, hasher, bytes, entries, .. } = self;
         let last = entries.len() as u32;
         let hash = hasher.hash_one(term);
         let before = match terms.find_mut(hash, |there| there.of(bytes) == term) {
@@ -154,15 +168,17 @@ impl Recent {
             start[..shown].copy_from_slice(&term[..shown]);
             u64::from_be_bytes(start)
         };
-        let terms = self.terms.iter().map(|there| (there.of(&self.bytes), there.last));
-        let mut terms = terms.map(|(term, last)| (start(term), term, last)).collect::<Vec<_>>();
-        terms.sort_unstable();
+        let (text, mut terms) = (|there: &Term| there.of(&self.bytes), self.sorted.lock());
+        terms.clear();
+        terms.reserve_exact(self.terms.capacity());
+        terms.extend(self.terms.iter().map(|there| (start(text(there)), *there)));
+        terms.sort_unstable_by(|a, b| a.0.cmp(&b.0).then_with(|| text(&a.1).cmp(text(&b.1))));
         let mut list = Vec::new();
-        for (_, term, last) in terms {
+        for (_, there) in terms.iter() {
             list.clear();
-            list.extend(self.newest_first(last));
+            list.extend(self.newest_first(there.last));
             list.reverse();
-            write(term, &list)?;
+            write(text(there), &list)?;
         }
         Ok(())
     }

@@ -70,7 +70,8 @@ impl Run {
         Self::open_keeping(path, KEPT_BYTES_MAX)
     }
 
-    fn open_keeping(path: PathBuf, kept_bytes_max: u64) -> Result<Self, LogError> {
+    /// As [`Run::open`]. Directories and filters stay in memory if the run has at most this size.
+    pub(super) fn open_keeping(path: PathBuf, kept_bytes_max: u64) -> Result<Self, LogError> {
         let file = File::open(&path).map_err(fault("open", &path))?;
         let length = file.metadata().map_err(fault("read", &path))?.len();
         let source = Source { path, file };
