@@ -11,7 +11,8 @@ use crate::{Fault, begin::filled};
 pub const WAIT_MS_MAX: u64 = 366 * DAY_MS;
 pub(crate) const DAY_MS: u64 = 24 * 3_600_000;
 
-pub(crate) const TIME_CURE: &str = "Write a time in RFC 3339, with its zone: `2030-01-31T09:00:00Z` or `2030-01-31T10:00:00+01:00`.";
+pub(crate) const TIME_CURE: &str =
+    "Write a time in RFC 3339, with its zone, such as `2030-01-31T10:00:00+01:00`.";
 
 /// Reads a time in RFC 3339. The error continues a sentence about it.
 pub(crate) fn parse(text: &str) -> Result<DateTime<FixedOffset>, &'static str> {

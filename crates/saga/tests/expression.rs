@@ -49,7 +49,8 @@ fn expressions_mean_what_people_expect() {
         "input.name.startsWith('Z') && input.name.endsWith('ë') && input.name.contains('o')",
         "input.name.matches('^Z..$') && ' A '.trim().lowerAscii() + 'b'.upperAscii() == 'aB'",
         "timestamp(input.at) + duration('1h30m') == timestamp('2030-02-01T02:00:00+01:00')",
-        "timestamp(input.at) - timestamp(0) > duration('24h') && duration('2h').getMinutes() == 120",
+        "timestamp(input.at) - timestamp(0) > duration('24h')",
+        "duration('2h').getMinutes() == 120",
         "timestamp(input.at).getHours() == 23 && timestamp(input.at).getDate('Europe/Paris') == 1",
         "long.id == 1 && has(long.id) && long.l[0] == 5 && long != null",
     ] {
