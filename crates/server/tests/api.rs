@@ -369,6 +369,8 @@ async fn every_answer_carries_a_request_id() {
 
 fn transaction(outcome: wire::Outcome, code: Option<&str>) -> wire::Transaction {
     wire::Transaction {
+        waiting: Vec::new(),
+        past_no_return: false,
         gid: "order-42".into(),
         outcome,
         state: wire::State::Aborting,
