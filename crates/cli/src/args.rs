@@ -41,7 +41,7 @@ pub use self::{
     service::{CheckCommand, CheckKey, CheckService, Checks},
     stream::{Append, Change, Retain, Stream, StreamCommand, Which},
     subject::{Subject, SubjectCommand},
-    tx::{Edit, Told, Tx, TxCommand, Wait, Whom},
+    tx::{Edit, Reply, Told, Tx, TxCommand, Wait, Whom},
 };
 #[cfg(feature = "demos")]
 pub use self::{
@@ -152,6 +152,9 @@ pub struct Serve {
     /// A database, service or shard that takes part; repeatable.
     #[arg(long, value_name = "NAME=URL")]
     pub resource: Vec<Pair>,
+    /// Lets callers move the clock of transactions forward. For tests only.
+    #[arg(long)]
+    pub test_clock: bool,
     /// Any setting, such as transaction.timeout_ms=3000; repeatable.
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<Pair>,

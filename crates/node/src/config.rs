@@ -50,6 +50,11 @@ pub struct Config {
     pub recovery_interval_ms: u64,
     /// The maximum number of open transactions.
     pub open_max: usize,
+    /// The maximum number of open transactions that wait or have waited. They do not count
+    /// against `open_max`.
+    pub waiting_max: usize,
+    /// Whether callers may move the clock of transactions forward.
+    pub test_clock: bool,
     /// How long a finished transaction is kept.
     pub retention_ms: u64,
     /// How long the answer to a request with an idempotency key is kept, at most and by default.
@@ -218,6 +223,8 @@ impl Config {
             cluster: from.parsed("cluster", |text| Cluster::new(text).map(Some)),
             recovery_interval_ms: from.number("recovery_interval_ms"),
             open_max: count(from, "open_max"),
+            waiting_max: count(from, "waiting_max"),
+            test_clock: from.switch("test_clock"),
             retention_ms: from.number("retention_ms"),
             keys_retention_ms: from.number("keys.retention_ms"),
             stop_grace_ms: from.number("stop_grace_ms"),

@@ -6,9 +6,11 @@ mod machines;
 mod problems;
 mod pruning;
 
+use std::sync::Arc;
+
 use handfast_core::machine::Machine;
-use handfast_log::{LogError, NodeLog};
-use handfast_runtime::{Callers, Effects, NotTaken, Refused, Staged, Starter};
+use handfast_log::{Log as _, LogError, NodeLog};
+use handfast_runtime::{Callers, Clock, Effects, NotTaken, Refused, Staged, Starter};
 
 pub use self::{
     machines::{Answered, Machines, NotAsked},
@@ -40,9 +42,20 @@ impl<M: Machine> Recovered<M> {
     ///
     /// # Errors
     /// The log could not be read; nothing has happened.
-    pub fn open(log: Box<dyn NodeLog>, tasks: &Tasks) -> Result<Self, LogError> {
-        let (partition, staged, damaged) = Partition::open_undamaged(log)?;
-        let (driver, starter) = Driver::new();
+    pub fn open(mut log: Box<dyn NodeLog>, tasks: &Tasks) -> Result<Self, LogError> {
+        let open = log.open_streams()?;
+        Self::open_only(log, &open, Clock::default(), tasks)
+    }
+
+    /// Loads these of the machines with work left. The others sleep.
+    pub(crate) fn open_only(
+        log: Box<dyn NodeLog>,
+        open: &[Arc<str>],
+        clock: Clock,
+        tasks: &Tasks,
+    ) -> Result<Self, LogError> {
+        let (partition, staged, damaged) = Partition::open_only(log, open)?;
+        let (driver, starter) = Driver::with_clock(clock);
         Ok(Self { partition, damaged, staged, driver, starter, tasks: tasks.clone() })
     }
 

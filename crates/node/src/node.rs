@@ -1,5 +1,7 @@
 //! The life cycle of a node: open, fail, close.
 
+mod test_clock;
+
 use std::{sync::Arc, time::Duration};
 
 use handfast_log::LogError;
@@ -50,6 +52,7 @@ struct Features {
     projections: Projections,
     losses: Losses,
     overview: Overview,
+    has_test_clock: bool,
 }
 
 #[derive(Default)]
@@ -354,6 +357,12 @@ impl Opened {
         let losses = Losses::open(context, coordinator.clone(), held, restored);
         let watched = (keys.clone(), groups.clone(), projections.clone(), losses.clone());
         let overview = Overview::open(context, coordinator.clone(), watched);
+        if config.test_clock {
+            tracing::warn!(
+                "`test_clock` is on: every caller who may write can end all waits and deadlines. \
+                 Never use it in production"
+            );
+        }
         let context = context.clone();
         Ok(Features {
             context,
@@ -367,6 +376,7 @@ impl Opened {
             projections,
             losses,
             overview,
+            has_test_clock: config.test_clock,
         })
     }
 

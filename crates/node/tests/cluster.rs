@@ -3,6 +3,7 @@
 
 mod databases;
 mod outages;
+mod sleepers;
 mod store;
 mod take_overs;
 

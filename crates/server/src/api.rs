@@ -5,6 +5,7 @@
 //! The node checks the request, and whether it may act.
 
 pub(crate) mod backup;
+mod clock;
 pub(crate) mod cluster;
 mod events;
 mod groups;
@@ -77,6 +78,7 @@ const ALL: &[Feature] = &features![
     snapshots,
     projections,
     overview,
+    clock,
     resources,
     search,
     loss,

@@ -14,6 +14,9 @@ use crate::{
 
 pub async fn run(args: Serve) -> Result<Exit, Failure> {
     let mut flags = Vec::new();
+    if args.test_clock {
+        flags.push(("test_clock".into(), "true".into()));
+    }
     if let Some(directory) = args.data_dir {
         flags.push(("data_dir".into(), directory.to_string_lossy().into_owned()));
     }

@@ -84,6 +84,10 @@ const fn choice(
     Setting { key, kind: Kind::Choice(of), default, secret: false, doc }
 }
 
+const fn switch(key: &'static str, doc: &'static str) -> Setting {
+    Setting { key, kind: Kind::Switch, default: "false", secret: false, doc }
+}
+
 const fn number(
     key: &'static str,
     (min, max, unit): (u64, u64, &'static str),
@@ -108,14 +112,11 @@ pub const SETTINGS: &[Setting] = &[
         "127.0.0.1:7400",
         "Where the API listens. Port 0 takes a free one.",
     ),
-    Setting {
-        key: "allow_remote_without_auth",
-        kind: Kind::Switch,
-        default: "false",
-        secret: false,
-        doc: "Without tokens the node listens on loopback only; `true` lifts that: then everybody \
-              who reaches the port can run statements on every resource.",
-    },
+    switch(
+        "allow_remote_without_auth",
+        "Without tokens the node listens on loopback only; `true` lifts that: then everybody \
+         who reaches the port can run statements on every resource.",
+    ),
     text(
         "cluster",
         "1 to 16 of `a-z 0-9 -`",
@@ -150,6 +151,14 @@ pub const SETTINGS: &[Setting] = &[
         "16384",
         "Most transactions that are open at once. Above it, new ones get 503 at once.",
     ),
+    number(
+        "waiting_max",
+        (1, 100_000_000, "transactions"),
+        "2000000",
+        "Most open transactions that have waited for a signal, a time or a reply. They do not \
+         count against `open_max`. Above it, new ones that can wait get 503 at once.",
+    ),
+    switch("test_clock", "Lets callers move the clock of transactions forward. For tests only."),
     number(
         "retention_ms",
         (0, 3650 * DAY_MS, "ms"),

@@ -53,6 +53,8 @@ fn ends_with_node(saved: &Saved, live: &Live) -> bool {
         let Some(plan) = voting.plan.as_ref().filter(|_| saved.known.is_some()) else {
             return true;
         };
+        // Nothing is prepared while it only waits, which may take days.
         plan.branches.iter().any(|planned| planned.kind == Kind::Prepare)
+            && saved.known.as_ref().is_none_or(|known| !known.only_waits())
     })
 }

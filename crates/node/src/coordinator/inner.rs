@@ -20,9 +20,21 @@ use super::{
 };
 use crate::host::Partition;
 
+impl super::Coordinator {
+    /// The time for all that a transaction sees, in ms since 1970. It follows the test clock.
+    pub fn now_ms(&self) -> u64 {
+        self.inner.now_ms()
+    }
+}
+
 impl Inner {
     pub(super) fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::Acquire)
+    }
+
+    /// The time for all that a transaction sees, in ms since 1970. It follows the test clock.
+    pub(super) fn now_ms(&self) -> u64 {
+        self.driver.clock().now_ms()
     }
 
     /// Lets effects leave.

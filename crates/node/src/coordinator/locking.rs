@@ -1,9 +1,8 @@
 //! Locks that a transaction holds from before its first branch until it has ended everywhere.
 
-use std::{collections::HashSet, sync::Arc};
+use std::{cell::LazyCell, collections::HashSet, sync::Arc};
 
 use handfast_core::{id::RunId, transaction::Transaction};
-use handfast_log::{Log, LogError};
 use handfast_runtime::Addressed;
 
 use super::{Coordinator, Rejected, WantedLocks, loss::Loss};
@@ -46,12 +45,13 @@ impl Coordinator {
 
 /// After a start: releases the locks of transactions that are not open. Of one that had not been
 /// recorded, nothing can have happened. But if the log has lost its end, its records may be gone.
-pub(super) fn release_ended(
+pub(super) fn release_ended<'a>(
     locks: &Locks,
-    log: &mut impl Log,
+    open: impl Iterator<Item = &'a Arc<str>>,
     loss: &Loss,
-) -> Result<(), LogError> {
-    let open: HashSet<Arc<str>> = log.open_streams()?.into_iter().collect();
+) {
+    // Only if a transaction has a lock: millions may be open.
+    let open = LazyCell::new(|| open.map(|gid| &**gid).collect::<HashSet<&str>>());
     locks.release_unneeded(|gid, epoch| {
         let is_unclear = !open.contains(gid) && loss.is_before(RunId { epoch, number: 0 });
         if is_unclear {
@@ -65,5 +65,4 @@ pub(super) fn release_ended(
         }
         is_unclear || open.contains(gid)
     });
-    Ok(())
 }

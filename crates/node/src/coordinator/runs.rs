@@ -1,12 +1,15 @@
 //! The open runs: their gids, and what this process knows of each.
 //!
-//! There may be hundreds of thousands, so each entry is small.
+//! There may be hundreds of thousands, so each entry is small. Those that sleep may be millions,
+//! and have a table of their own, which nothing walks.
+
+mod asleep;
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -16,31 +19,59 @@ use handfast_core::{
     id::RunId,
     transaction::{Index, Timer},
 };
-use handfast_runtime::{Armed, now_ms};
+use handfast_runtime::{Armed, Clock};
 use parking_lot::{Mutex, MutexGuard};
 
+use self::asleep::Sleeper;
 use super::{
     attempts::{Attempt, Attempts},
     metrics::{Call, Outcome},
     resource::Place,
 };
 
-/// Open runs. Bounded: with `open_max` of them, a new one is refused.
+/// Open runs. Bounded: with `open_max` of them that never waited, a new one is refused.
 pub(super) struct Runs {
     /// The epoch of this start of the node.
     pub(super) epoch: u32,
     last: AtomicU64,
     open_max: usize,
-    open: Mutex<HashMap<RunId, Open, RandomState>>,
+    waiting_max: usize,
+    pub(super) clock: Clock,
+    /// Whether all that slept at the start have their timers.
+    pub(super) are_loaded: AtomicBool,
+    table: Mutex<Table>,
+}
+
+/// No run is in both maps.
+#[derive(Default)]
+struct Table {
+    awake: HashMap<RunId, Open, RandomState>,
+    /// How many of `awake` have waited.
+    waited: usize,
+    asleep: BTreeMap<RunId, Sleeper>,
+    /// How many of `asleep` were not read since the start.
+    unread: usize,
+}
+
+impl Table {
+    fn remove(&mut self, run: RunId) -> Option<Open> {
+        let open = self.awake.remove(&run)?;
+        self.waited -= usize::from(open.has_waited);
+        Some(open)
+    }
 }
 
 /// What this process knows of a run.
 pub(super) struct Open {
     gid: Arc<str>,
+    /// Its begin, or the end of its last wait: waiting is neither slow nor in doubt.
     since: Instant,
     /// The run was created by this process. If the request repeats a known gid, it never begins.
     is_ours: bool,
     has_begun: bool,
+    has_waited: bool,
+    /// It does nothing but wait.
+    rests: bool,
     /// False if it only calls services, and so never has a ticket in the queue of admission.
     may_queue: bool,
     decided: Option<Outcome>,
@@ -64,6 +95,7 @@ enum What {
     Retry(Index),
     Lead,
     Deadline,
+    Due(Index),
 }
 
 impl From<Timer> for What {
@@ -73,17 +105,18 @@ impl From<Timer> for What {
             Timer::Retry(_, branch) => Self::Retry(branch),
             Timer::Lead(_) => Self::Lead,
             Timer::Deadline(_) => Self::Deadline,
+            Timer::Due(_, branch, _) => Self::Due(branch),
         }
     }
 }
 
 impl What {
-    fn of(self, run: RunId) -> Timer {
+    /// The timer, if it is one that can end in a call of a resource.
+    fn of(self, run: RunId) -> Option<Timer> {
         match self {
-            Self::Votes => Timer::Votes(run),
-            Self::Retry(branch) => Timer::Retry(run, branch),
-            Self::Lead => Timer::Lead(run),
-            Self::Deadline => Timer::Deadline(run),
+            Self::Retry(branch) => Some(Timer::Retry(run, branch)),
+            Self::Deadline => Some(Timer::Deadline(run)),
+            Self::Votes | Self::Lead | Self::Due(_) => None,
         }
     }
 }
@@ -95,6 +128,8 @@ impl Open {
             since: Instant::now(),
             is_ours,
             has_begun: false,
+            has_waited: false,
+            rests: false,
             may_queue: true,
             decided: None,
             timers: Box::default(),
@@ -117,7 +152,14 @@ impl Open {
     }
 
     pub(super) fn took(&self) -> Duration {
-        self.since.elapsed()
+        if self.rests { Duration::ZERO } else { self.since.elapsed() }
+    }
+
+    fn works(&mut self) {
+        self.has_begun = true;
+        if std::mem::take(&mut self.rests) {
+            self.since = Instant::now();
+        }
     }
 
     /// The timers that were not disarmed.
@@ -138,25 +180,26 @@ impl Open {
 }
 
 impl Runs {
-    pub(super) fn new(epoch: u32, open_max: usize) -> Self {
-        Self { epoch, last: AtomicU64::new(0), open_max, open: Mutex::default() }
+    pub(super) fn new(epoch: u32, open_max: usize, waiting_max: usize, clock: Clock) -> Self {
+        let (last, are_loaded, table) = Default::default();
+        Self { epoch, last, open_max, waiting_max, clock, are_loaded, table }
     }
 
     /// Creates a run; `None` if too many are open.
     pub(super) fn begin(&self, gid: &Arc<str>, may_queue: bool) -> Option<RunId> {
         let count = self.last.fetch_add(1, Ordering::Relaxed) + 1;
         let run = RunId { epoch: self.epoch, number: count * RunId::RESERVED };
-        let mut open = self.lock();
-        if open.len() >= self.open_max {
+        let mut table = self.lock();
+        if table.awake.len() - table.waited >= self.open_max {
             return None;
         }
-        open.insert(run, Open { may_queue, ..Open::new(Arc::clone(gid), true) });
+        table.awake.insert(run, Open { may_queue, ..Open::new(Arc::clone(gid), true) });
         Some(run)
     }
 
     /// Moves the entry of a run to `next`, under which its transaction continues.
     pub(super) fn again(&self, run: RunId, next: RunId) {
-        let mut all = self.lock();
+        let all = &mut self.lock().awake;
         if let Some(open) = all.remove(&run) {
             all.insert(next, open);
         }
@@ -165,7 +208,7 @@ impl Runs {
     /// When an open transaction began. If it is older than this process: when it was decided, or
     /// else when this process started.
     pub(super) fn since(&self, run: RunId) -> Option<Instant> {
-        self.lock().get(&run).map(|open| open.since)
+        self.lock().awake.get(&run).map(|open| open.since)
     }
 
     /// The highest run id that this start of the node can have used until now.
@@ -176,20 +219,21 @@ impl Runs {
 
     /// Adds a run that began before this process.
     pub(super) fn insert(&self, run: RunId, gid: Arc<str>) {
-        self.lock().insert(run, Open::new(gid, false));
+        self.wake(run);
+        self.lock().awake.entry(run).or_insert_with(|| Open::new(gid, false));
     }
 
     /// Sets when a run from before this process was decided, in ms since 1970.
     pub(super) fn began(&self, run: RunId, at_ms: u64) {
-        let age = Duration::from_millis(now_ms().saturating_sub(at_ms));
-        if let Some(open) = self.lock().get_mut(&run) {
+        let age = Duration::from_millis(self.clock.now_ms().saturating_sub(at_ms));
+        if let Some(open) = self.lock().awake.get_mut(&run) {
             open.since = open.since.checked_sub(age).unwrap_or(open.since);
         }
     }
 
     /// The age of the oldest decided run that waits to call a resource again, in ms.
     pub(super) fn oldest_told_ms(&self, resource: Place) -> Option<u64> {
-        let open = self.lock();
+        let open = &self.lock().awake;
         let told = open.values().filter(|open| {
             open.decided.is_some() && open.timers.iter().any(|kept| kept.awaited == Some(resource))
         });
@@ -198,11 +242,13 @@ impl Runs {
 
     /// Reopens a finished run, because a branch of it has ended otherwise.
     pub(super) fn open_again(&self, run: RunId, gid: &Arc<str>) {
-        self.lock().entry(run).or_insert_with(|| Open::new(Arc::clone(gid), false));
+        self.lock().awake.entry(run).or_insert_with(|| Open::new(Arc::clone(gid), false));
     }
 
     pub(super) fn gid(&self, run: RunId) -> Option<Arc<str>> {
-        self.lock().get(&run).map(|open| Arc::clone(&open.gid))
+        let table = self.lock();
+        let awake = table.awake.get(&run).map(|open| &open.gid);
+        awake.or_else(|| Some(&table.asleep.get(&run)?.gid)).cloned()
     }
 
     /// Keeps a run's timer, to disarm it when the run ends. Returns a timer that must be disarmed
@@ -214,9 +260,9 @@ impl Runs {
         armed: Armed,
         awaited: Option<Place>,
     ) -> Option<Armed> {
-        match self.lock().get_mut(&run) {
+        match self.lock().awake.get_mut(&run) {
             Some(open) => {
-                open.has_begun = true;
+                open.works();
                 open.keep_timer(Kept { what: timer.into(), armed, awaited })
             }
             None => Some(armed),
@@ -225,11 +271,13 @@ impl Runs {
 
     /// Everything that waits for a resource: the gids, and the timers that end the waits.
     pub(super) fn waiting_for(&self, resource: Place) -> Vec<(Arc<str>, Timer)> {
-        let is_for = |kept: &&Kept| kept.awaited == Some(resource) && !kept.armed.left().is_zero();
-        let open = self.lock();
+        let is_for = |kept: &&Kept| {
+            kept.awaited == Some(resource) && !kept.armed.left_on(&self.clock).is_zero()
+        };
+        let open = &self.lock().awake;
         let waiting = open.iter().flat_map(|(run, open)| {
             let timers = open.timers.iter().filter(is_for);
-            timers.map(|kept| (Arc::clone(&open.gid), kept.what.of(*run)))
+            timers.filter_map(|kept| Some((Arc::clone(&open.gid), kept.what.of(*run)?)))
         });
         waiting.collect()
     }
@@ -237,7 +285,7 @@ impl Runs {
     /// Notes that the decision leaves. Returns how long it took, but only the first time, and only
     /// for a run that began in this process; and whether the run may have a ticket.
     pub(super) fn decided(&self, run: RunId, outcome: Outcome) -> (Option<Duration>, bool) {
-        let mut open = self.lock();
+        let open = &mut self.lock().awake;
         let Some(open) = open.get_mut(&run) else { return (None, true) };
         let is_first = open.decided.replace(outcome).is_none();
         ((is_first && open.is_measured()).then(|| open.took()), open.may_queue)
@@ -245,15 +293,17 @@ impl Runs {
 
     /// Whether the run is over, or its decision has left.
     pub(super) fn is_decided(&self, run: RunId) -> bool {
-        self.lock().get(&run).is_none_or(|open| open.decided.is_some())
+        let table = self.lock();
+        let awake = table.awake.get(&run).map(|open| open.decided);
+        awake.or_else(|| Some(table.asleep.get(&run)?.decided)).is_none_or(|it| it.is_some())
     }
 
     /// Notes a call to a branch.
     pub(super) fn asked(&self, run: RunId, branch: Index, call: Call) {
-        let mut all = self.lock();
+        let all = &mut self.lock().awake;
         let count = all.len();
         if let Some(open) = all.get_mut(&run) {
-            open.has_begun = true;
+            open.works();
             open.attempts.asked(branch, call, count);
         }
     }
@@ -268,7 +318,7 @@ impl Runs {
         took: Duration,
         fault: Option<&str>,
     ) {
-        if let Some(open) = self.lock().get_mut(&run) {
+        if let Some(open) = self.lock().awake.get_mut(&run) {
             if fault.is_none() {
                 // The branch does not wait for its resource any more.
                 let of_branch = |kept: &&mut Kept| kept.what == What::Retry(branch);
@@ -280,34 +330,36 @@ impl Runs {
 
     /// The latest calls, oldest first; empty if the run is not open.
     pub(super) fn attempts(&self, run: RunId) -> Vec<Attempt> {
-        self.lock().get(&run).map(|open| open.attempts.all()).unwrap_or_default()
+        self.lock().awake.get(&run).map(|open| open.attempts.all()).unwrap_or_default()
     }
 
     /// [`Runs::since`] in ms since 1970.
     pub(super) fn since_ms(&self, run: RunId) -> Option<u64> {
-        let took_ms = self.lock().get(&run)?.took().as_millis();
-        Some(now_ms().saturating_sub(u64::try_from(took_ms).ok()?))
+        let took_ms = self.lock().awake.get(&run)?.took().as_millis();
+        Some(self.clock.now_ms().saturating_sub(u64::try_from(took_ms).ok()?))
     }
 
     /// When a timer of a run expires, in ms since 1970; `None` if it does not run.
     pub(super) fn due_ms(&self, run: RunId, wanted: Timer) -> Option<u64> {
-        let open = self.lock();
+        let open = &self.lock().awake;
         let kept = open.get(&run)?.timers.iter().find(|kept| kept.what == wanted.into())?;
-        let left_ms = u64::try_from(kept.armed.left().as_millis()).ok()?;
-        (left_ms > 0).then(|| now_ms() + left_ms)
+        let left_ms = u64::try_from(kept.armed.left_on(&self.clock).as_millis()).ok()?;
+        (left_ms > 0).then(|| self.clock.now_ms() + left_ms)
     }
 
     /// Forgets a run.
     pub(super) fn remove(&self, run: RunId) -> Option<Open> {
-        self.lock().remove(&run)
+        self.lock().remove(run)
     }
 
+    /// The open runs, but for those that are not read yet: they would be taken for running ones.
     pub(super) fn len(&self) -> usize {
-        self.lock().len()
+        let table = self.lock();
+        table.awake.len() + table.asleep.len() - table.unread
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<RunId, Open, RandomState>> {
-        self.open.lock()
+    fn lock(&self) -> MutexGuard<'_, Table> {
+        self.table.lock()
     }
 }
 
@@ -319,5 +371,6 @@ mod tests {
     fn an_open_run_takes_little_memory() {
         let sizes = (size_of::<Open>(), size_of::<Kept>());
         assert!(sizes.0 <= 72 && sizes.1 <= 32, "{sizes:?}");
+        assert!(size_of::<Sleeper>() <= 40, "{}", size_of::<Sleeper>());
     }
 }

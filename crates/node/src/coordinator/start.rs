@@ -1,5 +1,7 @@
 //! Starts a node.
 
+mod sleep;
+
 use std::{
     collections::BTreeMap,
     io,
@@ -13,7 +15,7 @@ use handfast_core::{
 };
 use handfast_log::{LogError, NodeLog, Sqlite};
 use handfast_participants::{Claimant, Participant, Settings, Start};
-use handfast_runtime::Callers;
+use handfast_runtime::{Callers, Clock};
 use handfast_storage::{Collection, LogName, OpenError, Part, Restored};
 
 use super::{
@@ -35,6 +37,8 @@ use crate::{
 /// For a service whose participant the caller made: how many calls run at once, and how long each
 /// may take. The same as the defaults of a configured one.
 const GIVEN_CALLS: (usize, Duration) = (32, Duration::from_secs(10));
+/// The default of `waiting_max`, for settings that do not have it.
+const WAITING_MAX: usize = 2_000_000;
 
 /// What a coordinator needs besides its [`Context`].
 pub struct CoordinatorSettings<'a> {
@@ -135,6 +139,7 @@ struct Parts {
     paxos_acceptors: Vec<String>,
     recovery_interval: Duration,
     open_max: usize,
+    waiting_max: usize,
     retention: Duration,
     tasks: Tasks,
     owns_tasks: bool,
@@ -166,6 +171,7 @@ impl Coordinator {
             paxos_acceptors: config.paxos_acceptors.clone(),
             recovery_interval: Duration::from_millis(config.recovery_interval_ms),
             open_max: config.open_max,
+            waiting_max: config.waiting_max,
             retention,
             tasks: context.tasks.clone(),
             owns_tasks: false,
@@ -190,6 +196,7 @@ impl Coordinator {
             paxos_acceptors: settings.paxos_acceptors,
             recovery_interval: settings.recovery_interval,
             open_max: settings.open_max,
+            waiting_max: WAITING_MAX,
             retention: settings.retention,
             tasks: Tasks::new(settings.on_broken),
             owns_tasks: true,
@@ -198,21 +205,20 @@ impl Coordinator {
     }
 
     fn from_parts(parts: Parts) -> Result<Self, StartError> {
-        let Parts { log, locks, configured, open_max, tasks, ownership, .. } = parts;
+        let Parts { log, locks, configured, tasks, ownership, .. } = parts;
         let (cluster, reader, metrics) = (log.cluster().clone(), log.reader(), Metrics::new());
         let loss = Loss::new(log.accepted_loss(), log.held()?, parts.hold);
-        let runs = Runs::new(log.epoch(), open_max);
+        let runs = Runs::new(log.epoch(), parts.open_max, parts.waiting_max, Clock::default());
         let mut protocols = Protocols::new(parts.paxos_acceptors);
         for one in &configured {
             protocols.add(one, &tasks).map_err(StartError::Resource)?;
         }
         let store = EventStore::new(parts.events, cluster.clone());
         let resources = open_resources(store, configured, parts.given, &metrics, &ownership)?;
-        let mut recovered = recover(log, &tasks, &runs, &metrics)?;
-        locking::release_ended(&locks, recovered.partition.log(), &loss)?;
+        let (mut recovered, found) = recover(log, (&runs, &locks, &loss), &tasks, &metrics)?;
         let decided_at = ordered::decided_at(&mut recovered.partition)?;
         let troubles = Troubles::watch(&mut recovered.partition);
-        health::date((&runs, &troubles), &*reader, open_max)?;
+        found.date(&runs, &troubles);
         let inner = Arc::new(Inner {
             driver: recovered.driver(),
             cluster,
@@ -230,7 +236,6 @@ impl Coordinator {
             health: health::Health::default(),
             strangers: lost::Strangers::default(),
             strays: strays::Strays::default(),
-            positions: super::positions::Positions::watch(&mut recovered.partition),
             troubles,
             locks,
             metrics,
@@ -242,6 +247,7 @@ impl Coordinator {
             stopping: AtomicBool::new(false),
             ready: AtomicBool::new(false),
         });
+        sleep::watch(&inner, &mut recovered.partition);
         let (for_refused, for_pruned) = (Arc::clone(&inner), Arc::clone(&inner));
         let on_effects = dispatch::dispatcher(Arc::clone(&inner), decided_at);
         let on_refused = move |refused| callers::refuse(&for_refused, refused);
@@ -249,6 +255,7 @@ impl Coordinator {
         let on_pruned = move |old| for_pruned.loss.kept_after(old);
         host::keep_pruned(&inner.tasks, inner.driver.clone(), parts.retention, on_pruned);
         inner.tasks.spawn(recovery::run(Arc::clone(&inner), parts.recovery_interval));
+        inner.tasks.spawn(sleep::load(Arc::clone(&inner), found.later));
         Ok(Self { inner })
     }
 }
@@ -259,15 +266,18 @@ fn start_of(log: &dyn NodeLog) -> Start {
     Start { number: log.epoch(), log: log.id(), after_loss }
 }
 
-/// Loads the open transactions, and adds their runs. One with damaged records is reported and does
-/// not continue.
+/// Loads the open transactions that do not sleep, adds all runs, and releases the locks of others.
+/// One with damaged records is reported and does not continue.
 fn recover(
-    log: Box<dyn NodeLog>,
+    mut log: Box<dyn NodeLog>,
+    (runs, locks, loss): (&Runs, &Locks, &Loss),
     tasks: &Tasks,
-    runs: &Runs,
     metrics: &Metrics,
-) -> Result<Recovered<Transaction>, LogError> {
-    let recovered = Recovered::<Transaction>::open(log, tasks)?;
+) -> Result<(Recovered<Transaction>, sleep::Found), LogError> {
+    let mut found = sleep::Found::read(&mut *log, runs, loss)?;
+    let first = found.take_first();
+    let recovered = Recovered::<Transaction>::open_only(log, &first, runs.clock.clone(), tasks)?;
+    locking::release_ended(locks, first.iter().chain(&found.later), loss);
     for error in &recovered.damaged {
         tracing::error!(%error, "a transaction does not go on, since its records are damaged");
         metrics.damaged();
@@ -277,7 +287,7 @@ fn recover(
             runs.insert(known.run, Arc::clone(gid));
         }
     }
-    Ok(recovered)
+    Ok((recovered, found))
 }
 
 /// Opens the configured resources, and adds the event store and the caller's participants.
