@@ -1,7 +1,6 @@
 //! Bulk commands. They go to all transactions that a filter selects, one page at a time.
 
 use futures_util::{StreamExt, stream};
-use handfast_runtime::now_ms;
 use handfast_wire as wire;
 
 use super::{Command, Transactions, checks, commands::check_outcome, transactions::bad_query};
@@ -134,7 +133,12 @@ impl Bulk {
             Self::Edit(edit) => {
                 let present = coordinator.present(gid).await?;
                 let edit = wire::Edit::clone(edit);
-                Ok(vec![transactions.rules().edit(&present, edit, now_ms())?.0])
+                Ok(vec![
+                    transactions
+                        .rules()
+                        .edit(&present, edit, transactions.coordinator().now_ms())?
+                        .0,
+                ])
             }
             Self::Rerun { at, error } => {
                 let lost = coordinator.lost(gid, at.as_deref()).await?;
@@ -161,7 +165,8 @@ async fn run(
     let Page { filter, reason, dry_run } = page;
     transactions.check_limit(filter.limit)?;
     let wire::ListFilter { state, resource, saga, prefix, error, .. } = &filter;
-    if [state, resource, saga, prefix, error].into_iter().flatten().all(String::is_empty) {
+    let texts = [state, resource, saga, prefix, error];
+    if texts.into_iter().flatten().all(String::is_empty) && filter.waiting != Some(true) {
         return Err(Problem::new(&codes::NO_FILTER, "the filter is empty, and means all of them"));
     }
     let page = transactions.coordinator().list(filter).await.map_err(bad_query)?;

@@ -1,6 +1,6 @@
 //! Metrics for Prometheus.
 
-use std::{fmt::Write as _, time::Duration};
+use std::{fmt::Write as _, sync::OnceLock, time::Duration};
 
 use handfast_core::{plan::Verb, transaction::Answer, vote::Reply};
 use handfast_wire as wire;
@@ -78,6 +78,8 @@ pub(super) enum Call {
 impl Call {
     /// Calls to databases and shards.
     const PREPARING: [Self; 4] = [Self::Prepare, Self::Hold, Self::Commit, Self::Abort];
+    /// Calls to databases that run SQL steps.
+    const SQL_STEPS: [Self; 3] = [Self::Do, Self::Undo, Self::Deliver];
     /// Calls to services.
     const CALLED: [Self; 7] =
         [Self::Do, Self::Undo, Self::Deliver, Self::Try, Self::Confirm, Self::Cancel, Self::Ask];
@@ -116,14 +118,21 @@ impl From<Verb> for Call {
 
 /// Durations of calls to one resource, and counts of a service's answers.
 pub(super) struct Times {
-    calls: Vec<(Call, Histogram)>,
+    resource: String,
+    family: Family<Called, Histogram, fn() -> Histogram>,
+    /// Those of SQL steps begin with their first call, since most databases get none.
+    calls: Vec<(Call, OnceLock<Histogram>)>,
     replies: Vec<(&'static str, Counter)>,
 }
 
 impl Times {
     /// The histogram of a kind of call; `None` if this resource gets no such calls.
     pub(super) fn of(&self, call: Call) -> Option<&Histogram> {
-        self.calls.iter().find(|(kind, _)| *kind == call).map(|(_, took)| took)
+        let (_, took) = self.calls.iter().find(|(kind, _)| *kind == call)?;
+        Some(took.get_or_init(|| {
+            let called = Called { resource: self.resource.clone(), call: call.name() };
+            self.family.get_or_create_owned(&called)
+        }))
     }
 
     /// Counts an answer of a service.
@@ -240,14 +249,21 @@ impl Metrics {
         let replies: &[&'static str] = if is_service { &REPLIES } else { &[] };
         let took = |call: &Call| {
             let called = Called { resource: resource.into(), call: call.name() };
-            (*call, self.calls.get_or_create_owned(&called))
+            (*call, self.calls.get_or_create_owned(&called).into())
         };
         let replied = |reply: &&'static str| {
             let replied = Replied { resource: resource.into(), reply };
             (*reply, self.replies.get_or_create_owned(&replied))
         };
+        let steps = Call::SQL_STEPS.into_iter().filter(|_| !is_service);
         Times {
-            calls: calls.iter().map(took).collect(),
+            resource: resource.into(),
+            family: self.calls.clone(),
+            calls: calls
+                .iter()
+                .map(took)
+                .chain(steps.map(|call| (call, OnceLock::new())))
+                .collect(),
             replies: replies.iter().map(replied).collect(),
         }
     }
@@ -284,14 +300,18 @@ impl Metrics {
     pub(super) fn text(
         &self,
         others: &Registry,
-        open: usize,
+        (open, waiting): (u64, [(&str, u64); 3]),
         messages: (u64, u64),
         resources: &[wire::Resource],
     ) -> String {
         let mut text = self.own_text();
         let _ = encode_registry(&mut text, others);
-        gauge(&mut text, "transactions_open", "Transactions that are not finished");
+        gauge(&mut text, "transactions_open", "Unfinished transactions that do more than wait");
         let _ = writeln!(text, "handfast_transactions_open {open}");
+        gauge(&mut text, "transactions_waiting", "Transactions that only wait, and for what");
+        for (kind, count) in waiting {
+            let _ = writeln!(text, "handfast_transactions_waiting{{for=\"{kind}\"}} {count}");
+        }
         let gauges: [Gauge; 6] = [
             ("resource_up", "Whether it answered last time", |one| {
                 Some(u64::from(one.health == wire::Health::Up))

@@ -1,5 +1,6 @@
 //! Where the open runs of sagas are. Machines in memory are looked at when somebody asks. An
-//! evicted one cannot be, so its position is noted before it leaves.
+//! evicted one cannot be, so its position is noted before it leaves. Runs that only wait are
+//! counted elsewhere, at less cost.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -32,28 +33,32 @@ pub(crate) struct Position {
     pub at_work: u64,
     /// The branches that need an operator.
     pub stuck: u64,
+    /// The branches that wait for a signal, a time or a reply.
+    pub waiting: u64,
 }
 
 impl Position {
-    /// `None` unless it is an open run of a saga.
+    /// `None` unless it is an open run of a saga, and does more than wait.
     fn of(known: &Known, live: &Live, names: &mut HashSet<Arc<str>, RandomState>) -> Option<Self> {
-        let saga = known.saga().filter(|_| !known.finished)?;
+        let saga = known.saga().filter(|_| !known.finished && !known.only_waits())?;
         let saga = names.get(saga).cloned().unwrap_or_else(|| {
             let new: Arc<str> = saga.into();
             names.insert(Arc::clone(&new));
             new
         });
-        let (mut at_work, mut stuck) = (0, 0);
+        let (mut at_work, mut stuck, mut waiting) = (0, 0, 0);
         for at in (0..).take(known.branches.len()) {
             let is_called = !matches!(live.activity(at), Activity::Idle | Activity::Finished);
             if known.needs_operator(live, at).is_some() {
                 stuck |= 1 << at;
+            } else if known.waits(at).is_some() {
+                waiting |= 1 << at;
             } else if is_called || known.branch_state(live, at) == BranchState::Working {
                 at_work |= 1 << at;
             }
         }
         let undoes = matches!(known.decision, Some(Decision::Abort(_)));
-        Some(Self { saga, undoes, at_work, stuck })
+        Some(Self { saga, undoes, at_work, stuck, waiting })
     }
 }
 
@@ -69,21 +74,12 @@ struct Table {
 }
 
 impl Positions {
-    /// Follows the machines of a partition from now on.
-    pub(super) fn watch(partition: &mut Partition<Transaction>) -> Arc<Self> {
-        let positions = Arc::new(Self::default());
-        let noted = Arc::clone(&positions);
-        partition.on_change(Arc::new(move |gid, saved, live, is_evicted| {
-            let run = saved.known.as_ref().filter(|known| known.saga().is_some());
-            if let Some(known) = run.filter(|known| is_evicted || known.finished) {
-                noted.note(gid, known, live);
-            }
-        }));
-        positions
-    }
-
-    /// An entry stays while its run is back in memory, so that a count cannot miss it in both.
-    fn note(&self, gid: &Arc<str>, known: &Known, live: &Live) {
+    /// Notes a run that may have changed; `leaves` if it is evicted, or only waits. An entry stays
+    /// while its run is back in memory, so that a count cannot miss it in both.
+    pub(super) fn note(&self, gid: &Arc<str>, known: &Known, live: &Live, leaves: bool) {
+        if !(leaves || known.finished) || known.saga().is_none() {
+            return;
+        }
         let Table { runs, names } = &mut *self.0.lock();
         match Position::of(known, live, names) {
             Some(position) => drop(runs.insert(Arc::clone(gid), position)),
@@ -97,7 +93,8 @@ impl Positions {
 type Runs = Vec<(Arc<str>, Position)>;
 
 impl Coordinator {
-    /// All open runs of sagas, each once. Turns go on meanwhile, so this is not one moment.
+    /// The open runs of sagas that do more than wait, each once. Turns go on meanwhile, so this is
+    /// not one moment.
     pub(crate) async fn positions(&self) -> Result<Runs, Rejected> {
         let (mut all, mut next) = (Runs::new(), Some(Arc::<str>::from("")));
         while let Some(first) = next {
@@ -106,7 +103,7 @@ impl Coordinator {
             all.extend(slice);
         }
         // Copied, so that the partition's thread does not wait for more than that.
-        let noted: Runs = self.inner.positions.0.lock().runs.clone().into_iter().collect();
+        let noted: Runs = self.inner.troubles.positions.0.lock().runs.clone().into_iter().collect();
         let seen: HashSet<_, RandomState> = all.iter().map(|(gid, _)| Arc::clone(gid)).collect();
         all.extend(noted.into_iter().filter(|(gid, _)| !seen.contains(gid)));
         Ok(all)

@@ -3,11 +3,12 @@
 //! The last answers of branches are only in memory, and an evicted machine cannot be looked at
 //! without reading the log. So the partition's thread notes both here after each turn. Transactions
 //! with the same troubles share one [`Shape`]. One that goes well has no entry, and takes no lock
-//! while the table is empty.
+//! while the table is empty. Neither has one that only waits: see [`Waiting`].
 
 mod list;
 mod pattern;
 mod summary;
+mod waiting;
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -27,11 +28,13 @@ use handfast_runtime::now_ms;
 use handfast_wire::{self as wire, ConcernKind};
 use parking_lot::{Mutex, MutexGuard};
 
-use super::view;
+use super::{positions::Positions, view};
 use crate::host::Partition;
 
 pub(super) use list::is_selected_here;
 use pattern::pattern;
+pub(crate) use waiting::Group as WaitingRuns;
+use waiting::Waiting;
 
 /// A branch is retrying after this many failed calls. Fewer are the usual noise of a network.
 const FAILED_CALLS_MIN: u32 = 3;
@@ -44,6 +47,8 @@ const AT_ONCE: usize = 1_024;
 pub(super) struct Troubles {
     has_entries: AtomicBool,
     table: Mutex<Table>,
+    pub(super) waiting: Waiting,
+    pub(super) positions: Positions,
 }
 
 #[derive(Default)]
@@ -104,7 +109,12 @@ impl Troubles {
 
     /// Notes a machine that may have changed.
     fn note(&self, gid: &Arc<str>, saved: &Saved, live: &Live, is_evicted: bool) {
-        let known = saved.known.as_ref().filter(|known| !known.finished);
+        let only_waits = saved.known.as_ref().is_some_and(|known| {
+            let only_waits = self.waiting.note(gid, known);
+            self.positions.note(gid, known, live, is_evicted || only_waits);
+            only_waits
+        });
+        let known = saved.known.as_ref().filter(|known| !known.finished && !only_waits);
         let Some(known) = known.filter(|known| is_evicted || found(known, live).next().is_some())
         else {
             if self.has_entries.load(Ordering::Relaxed) {
@@ -208,7 +218,8 @@ fn of_branch<'a>(known: &'a Known, live: &'a Live, at: Index) -> Option<Found<'a
         Fate::Open | Fate::Applied | Fate::Resolved { .. } | Fate::Rerun(_) => {
             let progress = live.progress.get(usize::from(at))?;
             let goes_on = progress.activity == Activity::Waiting || progress.activity.is_called();
-            let fails = goes_on && progress.calls() >= FAILED_CALLS_MIN;
+            let fails =
+                goes_on && progress.calls() >= FAILED_CALLS_MIN && known.waits(at).is_none();
             (ConcernKind::Retrying, progress.last_answer.as_deref().filter(|_| fails)?)
         }
     };
@@ -227,6 +238,11 @@ fn of_question<'a>(known: &'a Known, live: &'a Live) -> Option<Found<'a>> {
 }
 
 impl Trouble {
+    /// A wait has none.
+    fn resource(&self) -> Option<String> {
+        Some(self.resource.clone()).filter(|resource| !resource.is_empty())
+    }
+
     /// The filter that selects the transactions with this trouble.
     fn filter(&self) -> wire::ListFilter {
         let state = match self.kind {
@@ -236,7 +252,7 @@ impl Trouble {
         };
         wire::ListFilter {
             state: Some(state.into()),
-            resource: Some(self.resource.clone()),
+            resource: self.resource(),
             error: Some(self.error.clone()),
             ..wire::ListFilter::default()
         }

@@ -3,6 +3,7 @@
 mod branch;
 mod later;
 mod list;
+pub(super) mod rules;
 pub(super) mod stuck;
 mod timeline;
 mod values;
@@ -66,6 +67,8 @@ fn bare(gid: &str, outcome: wire::Outcome, state: wire::State) -> wire::Transact
         branches: Vec::new(),
         results: Default::default(),
         timeline: Vec::new(),
+        waiting: Vec::new(),
+        past_no_return: false,
     }
 }
 
@@ -104,7 +107,11 @@ pub(super) fn answered(
         Answer::EndsByItself => Err(Rejected::EndsByItself),
         Answer::CallUnderWay => Err(Rejected::CallUnderWay),
         Answer::Stuck => Ok(wire::Transaction { stuck: true, ..unknown(gid) }),
+        Answer::TooLate(why) => Err(Rejected::WrongState(format!("too late: {why}"))),
+        Answer::UnknownSignal(_) => Err(Rejected::NoSuchBranch),
         Answer::Added
+        | Answer::Receipt { .. }
+        | Answer::Waiting
         | Answer::Done(_)
         | Answer::Taken
         | Answer::InquiryCommit
@@ -191,6 +198,10 @@ pub(super) fn transaction(
                 .map(|at| branch::known(known, live, at, id(known.run, usize::from(at))))
                 .collect();
             view.stuck = is_stuck(known, &view.branches);
+            if known.has_rules() {
+                view.waiting = rules::waiting(known);
+                view.past_no_return = known.is_past_no_return();
+            }
             Some(view)
         }
         (None, Some(voting)) => {
@@ -243,9 +254,12 @@ fn outcome(known: &Known) -> wire::Outcome {
     }
 }
 
-/// The API's state for a name from [`Known::state`].
+/// The end of a state's name in the log, if the run only waits.
+const WAITING: &str = "-waiting";
+
+/// The API's state for a name from [`Known::state`], or from the log.
 pub(super) fn state(name: &str) -> wire::State {
-    match name {
+    match name.strip_suffix(WAITING).unwrap_or(name) {
         "deciding" => wire::State::Deciding,
         "committing" => wire::State::Committing,
         "aborting" => wire::State::Aborting,

@@ -12,7 +12,7 @@ use handfast_wire as wire;
 use parking_lot::Mutex;
 
 use super::window::{How, Window};
-use crate::coordinator::{Coordinator, Position, Rejected};
+use crate::coordinator::{Coordinator, Position, Rejected, WaitingRuns};
 
 /// How long a count is used.
 const FRESH: Duration = Duration::from_secs(1);
@@ -61,7 +61,9 @@ impl Counts {
         name: &str,
         versions: &[&wire::SagaDefinition],
     ) -> Result<wire::SagaRuns, Rejected> {
-        let open = self.open.get(|_| async { Ok(Open::of(coordinator.positions().await?)) });
+        let open = self.open.get(|_| async {
+            Ok(Open::of(coordinator.positions().await?, coordinator.waiting_runs()))
+        });
         let shared = Arc::clone(self.windows.lock().entry(name.into()).or_default());
         let window = shared.get(|before| {
             let name = name.to_owned();
@@ -81,31 +83,49 @@ impl Counts {
 }
 
 impl Open {
-    fn of(positions: Vec<(Arc<str>, Position)>) -> Self {
+    fn of(positions: Vec<(Arc<str>, Position)>, waiting: Vec<WaitingRuns>) -> Self {
         let mut versions: HashMap<_, wire::VersionRuns> = HashMap::new();
-        for (gid, Position { saga, undoes, at_work, stuck }) in positions {
+        for (gid, Position { saga, undoes, at_work, stuck, waiting }) in positions {
             let runs = versions.entry(saga).or_default();
             runs.open += 1;
             runs.stuck += u64::from(stuck != 0);
-            let branches = (u64::BITS - (at_work | stuck).leading_zeros()) as usize;
-            runs.branches.resize_with(branches.max(runs.branches.len()), Default::default);
-            for (at, branch) in runs.branches.iter_mut().enumerate() {
-                let runs = match ((stuck >> at) & 1, (at_work >> at) & 1) {
+            for (at, branch) in branches(runs, at_work | stuck | waiting) {
+                let runs = match ((stuck >> at) & 1, (waiting >> at) & 1) {
                     (1, _) => &mut branch.stuck,
-                    (_, 1) if undoes => &mut branch.undoing,
-                    (_, 1) => &mut branch.doing,
-                    _ => continue,
+                    (_, 1) => &mut branch.waiting,
+                    _ if undoes => &mut branch.undoing,
+                    _ => &mut branch.doing,
                 };
-                add_sorted(runs, &gid);
+                runs.count += 1;
+                add_example(runs, &gid);
+            }
+        }
+        for WaitingRuns { place, count, gids } in waiting {
+            let Some(saga) = place.saga else { continue };
+            let runs = versions.entry(saga.into()).or_default();
+            runs.open += count;
+            runs.waiting += count;
+            for (_, branch) in branches(runs, place.branches) {
+                branch.waiting.count += count;
+                gids.iter().for_each(|gid| add_example(&mut branch.waiting, gid));
             }
         }
         Self { at_ms: now_ms(), versions }
     }
 }
 
+/// The counts of the branches that have a bit in `set`, each with its index.
+fn branches(
+    runs: &mut wire::VersionRuns,
+    set: u64,
+) -> impl Iterator<Item = (usize, &mut wire::BranchRuns)> {
+    let needed = (u64::BITS - set.leading_zeros()) as usize;
+    runs.branches.resize_with(needed.max(runs.branches.len()), Default::default);
+    runs.branches.iter_mut().enumerate().filter(move |(at, _)| (set >> at) & 1 == 1)
+}
+
 /// Names the lowest gids, so that they stay the same from one count to the next.
-fn add_sorted(runs: &mut wire::SomeRuns, gid: &str) {
-    runs.count += 1;
+fn add_example(runs: &mut wire::SomeRuns, gid: &str) {
     let at = runs.gids.partition_point(|there| there.as_str() < gid);
     if at < GIDS_MAX {
         runs.gids.insert(at, gid.into());

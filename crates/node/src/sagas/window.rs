@@ -13,7 +13,15 @@ const RUNS_MAX: usize = 500;
 /// Most pages of one look. A page walks over at most 20,000 records.
 const PAGES_MAX: usize = 5;
 /// The states of runs that are decided.
-const DECIDED: [&str; 5] = ["committing", "committed", "aborting", "aborted", "mixed"];
+const DECIDED: [&str; 7] = [
+    "committing",
+    "committing-waiting",
+    "committed",
+    "aborting",
+    "aborting-waiting",
+    "aborted",
+    "mixed",
+];
 
 /// The decided runs of one saga that changed last, without a gap.
 #[derive(Clone, Default)]
@@ -61,7 +69,7 @@ impl Window {
             let Some(version) = version_in(&line.label, saga) else { continue };
             let mark = line.label.split(' ').next().unwrap_or_default().to_owned();
             let how = match (line.state.as_str(), before.get(&*mark)) {
-                ("committing" | "committed", _) => How::Committed,
+                ("committing" | "committing-waiting" | "committed", _) => How::Committed,
                 ("mixed", _) => How::Mixed,
                 (_, Some(known @ How::Aborted(_))) => (*known).clone(),
                 _ => How::Aborted(cause(reader, &line.name)?),

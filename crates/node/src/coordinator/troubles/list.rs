@@ -64,7 +64,9 @@ impl Wanted {
                 && resource.as_ref().is_none_or(|resource| *resource == trouble.resource)
                 && error.as_ref().is_none_or(|error| *error == trouble.error)
         };
-        (saga.is_none() || *saga == shape.saga) && shape.troubles.iter().any(fits)
+        self.filter.waiting != Some(true)
+            && (saga.is_none() || *saga == shape.saga)
+            && shape.troubles.iter().any(fits)
     }
 }
 
@@ -140,7 +142,7 @@ fn line(reader: &dyn LogReader, gid: &str) -> Result<Option<wire::TransactionLin
     let line = |known: Known| {
         let mut resources = Vec::new();
         for branch in &known.branches {
-            if !resources.contains(&branch.resource) {
+            if !branch.resource.is_empty() && !resources.contains(&branch.resource) {
                 resources.push(branch.resource.clone());
             }
         }
@@ -149,6 +151,7 @@ fn line(reader: &dyn LogReader, gid: &str) -> Result<Option<wire::TransactionLin
             state: view::state(known.state()),
             stuck: known.is_stuck(),
             stuck_at: view::stuck::stuck_at(&known, &Live::default()),
+            waiting: view::rules::waiting(&known),
             resources,
             saga: known.saga().map(String::from),
             changed_at_ms: entries.last().map_or(0, |entry| entry.at_ms),

@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use handfast_core::transaction::Transaction;
+use handfast_core::transaction::{Known, Transaction};
 use handfast_wire::{self as wire, ConcernKind};
 
-use super::{AT_ONCE, Entry, Shape, Trouble, Troubles, state};
+use super::{AT_ONCE, Entry, Shape, Trouble, Troubles, WaitingRuns, state};
 use crate::{
     coordinator::{Coordinator, Rejected},
     host::Partition,
@@ -62,7 +62,7 @@ impl Troubles {
         let concern =
             |(trouble, Group { count, oldest, source }): (&Trouble, Group)| wire::Concern {
                 kind: trouble.kind,
-                resource: Some(trouble.resource.clone()),
+                resource: trouble.resource(),
                 group: None,
                 error: self.answer(source).unwrap_or_else(|| trouble.error.clone()),
                 count,
@@ -90,7 +90,8 @@ impl Troubles {
         for (gid, saved, live) in machines.by_ref().take(AT_ONCE) {
             let known = saved.known.as_ref();
             let is_open = known.map_or(live.voting.is_some(), |known| !known.finished);
-            if is_open && !table.entries.contains_key(gid) {
+            if is_open && !known.is_some_and(Known::only_waits) && !table.entries.contains_key(gid)
+            {
                 add(counts, state(known, live), 1);
             }
         }
@@ -118,13 +119,21 @@ impl Coordinator {
             };
             (next, counts) = self.ask(count).await?;
         }
+        counts.waiting = self.inner.troubles.waiting.count();
         Ok((counts, concerns))
     }
 
-    /// How many transactions are open, and how many of them wait for an operator.
+    /// How many transactions are open and do more than wait, and how many wait for an operator.
     pub(crate) fn open_and_stuck(&self) -> (u64, u64) {
-        let (open, table) = (self.inner.runs.len() as u64, self.inner.troubles.table.lock());
+        let troubles = &self.inner.troubles;
+        let open = (self.inner.runs.len() as u64).saturating_sub(troubles.waiting.count());
+        let table = troubles.table.lock();
         (open, counts(table.shapes.iter().map(|(shape, them)| (&**shape, them.count))).stuck)
+    }
+
+    /// The runs that only wait, by where they do.
+    pub(crate) fn waiting_runs(&self) -> Vec<WaitingRuns> {
+        self.inner.troubles.waiting.groups()
     }
 
     /// All resources. Unlike [`Coordinator::resources`], this does not read the log.

@@ -25,7 +25,11 @@ pub(super) fn known(known: &Known, live: &Live, at: Index, id: String) -> Branch
             _ => None,
         };
         place(&mut view, known, plan, at);
-        if let Some(text) = output(plan, at, voted.unwrap_or(&branch.proof)) {
+        if let Some(rules) = plan.rules(at) {
+            super::rules::add(&mut view, known, at, rules);
+        }
+        let proof = voted.unwrap_or(&branch.proof);
+        if let Some(text) = output(known, at, proof).filter(|_| view.skipped.is_none()) {
             view.output = serde_json::from_str(text).ok();
             let is_kept = view.output.is_some() && handfast_saga::is_kept(text);
             view.output_json = (!is_kept).then(|| text.into());
@@ -65,11 +69,14 @@ fn place(view: &mut BranchView, known: &Known, plan: &Plan, at: Index) {
     view.after = planned.after.iter().filter_map(name).collect();
 }
 
-/// The output of a step or reservation. What a database returns with its vote is not an output.
-fn output<'p>(plan: &Plan, at: Index, proof: &'p Proof) -> Option<&'p str> {
-    let planned = plan.branches.get(usize::from(at))?;
-    let is_called = matches!(planned.work, Work::Calls(_));
-    Some(&*proof.0).filter(|text| is_called && !text.is_empty())
+/// The output of a branch. The proof of a database's vote is not one: its rows are recorded apart.
+pub(super) fn output<'k>(known: &'k Known, at: Index, proof: &'k Proof) -> Option<&'k str> {
+    let output = match known.plan.as_ref()?.branches.get(usize::from(at))?.work {
+        Work::Calls(_) => proof,
+        Work::Sql(_) => known.output(at)?,
+        Work::Keys(_) | Work::Events(_) => return None,
+    };
+    Some(&*output.0).filter(|text| !text.is_empty())
 }
 
 pub(super) fn bare(name: &str, resource: &str, id: String, state: BranchState) -> BranchView {
@@ -88,12 +95,19 @@ pub(super) fn bare(name: &str, resource: &str, id: String, state: BranchState) -
         next_attempt_at_ms: None,
         waits_for: None,
         calls: Vec::new(),
+        wait: false,
+        no_return: false,
+        signal: None,
+        only_if: None,
+        require: None,
+        waiting: None,
+        skipped: None,
     }
 }
 
-/// Adds the calls that each branch makes to its service.
+/// Adds the calls that each branch makes to its service or database.
 pub(in crate::coordinator) fn add_calls(view: &mut Transaction, plan: &Plan) {
-    for (at, branch) in view.branches.iter_mut().enumerate() {
+    for (at, branch) in view.branches.iter_mut().enumerate().filter(|(_, branch)| !branch.wait) {
         branch.calls = calls(plan, at);
     }
 }
@@ -102,14 +116,20 @@ pub(in crate::coordinator) fn add_calls(view: &mut Transaction, plan: &Plan) {
 fn calls(plan: &Plan, at: usize) -> Vec<CallView> {
     let Some(planned) = plan.branches.get(at) else { return Vec::new() };
     let Work::Calls(calls) = &planned.work else { return Vec::new() };
-    let view = |(verb, Call { method, path, headers, body, .. }): (Verb, &Call)| CallView {
+    let view = |(verb, call): (Verb, &Call)| CallView {
         verb: verb_word(verb).into(),
-        call: format!("{method} {path}"),
-        headers: headers.iter().map(|(name, _)| name.clone()).collect(),
-        body: serde_json::from_str(body).ok(),
+        call: line(call),
+        headers: call.headers.iter().map(|(name, _)| name.clone()).collect(),
+        body: serde_json::from_str(&call.body).ok(),
+        sql: call.sql.iter().flat_map(|sql| &sql.statements).map(|it| it.text.clone()).collect(),
         ..CallView::default()
     };
     each_call(planned.kind, calls).map(view).collect()
+}
+
+/// Method and path; for statements, the word `SQL`.
+pub(super) fn line(call: &Call) -> String {
+    if call.sql.is_some() { "SQL".into() } else { format!("{} {}", call.method, call.path) }
 }
 
 /// The calls that a branch has, each with its purpose.

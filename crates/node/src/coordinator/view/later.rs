@@ -52,8 +52,9 @@ fn delivered(b: &BranchView) -> Option<DryStep> {
 /// The undo of a step that is done, or may be done. If it has no undo, says that it stays.
 fn undone(b: &BranchView) -> Option<DryStep> {
     use BranchState::{Done, InDoubt, Stuck, Working};
-    let is_done = matches!(b.state, Done | InDoubt | Stuck | Working);
-    let undo = (b.kind == BranchKind::Step && is_done).then(|| step("undo", b))?;
+    let is_accepted = b.waiting.is_some();
+    let is_done = is_accepted || matches!(b.state, Done | InDoubt | Stuck | Working);
+    let undo = (b.kind == BranchKind::Step && !b.wait && is_done).then(|| step("undo", b))?;
     let detail = match (&undo.call, b.state) {
         (Some(_), _) => return Some(undo),
         (None, Done) => "stays as it is: it has no undo",

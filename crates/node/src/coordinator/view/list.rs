@@ -7,13 +7,13 @@ use std::{cmp::Reverse, sync::Arc};
 
 use handfast_core::{
     id::RunId,
-    transaction::{Transaction, Voting},
+    transaction::{Live, Transaction, Voting},
 };
 use handfast_log::{ListQuery, LogError, LogReader, Position};
 use handfast_runtime::now_ms;
 use handfast_wire as wire;
 
-use super::{Rejected, state, stuck, voting_state};
+use super::{Rejected, WAITING, rules, state, stuck, voting_state};
 use crate::{coordinator::runs::Runs, host::Partition, scans::Scans};
 
 /// Most lines on a page, and the default.
@@ -71,6 +71,7 @@ impl List {
     /// Whether the page may contain lines that only memory knows.
     pub(in crate::coordinator) fn begins_in_memory(&self) -> bool {
         matches!(self.filter.state.as_deref(), None | Some("preparing" | "held" | "open"))
+            && self.filter.waiting != Some(true)
             && !matches!(self.after, Some(After::Position(_)))
     }
 
@@ -155,12 +156,14 @@ impl List {
 
     /// Whether memory may know more about a line than the log.
     pub(in crate::coordinator) fn is_more_in_memory(line: &wire::TransactionLine) -> bool {
-        line.stuck || line.state == wire::State::Running
+        use wire::State::{Aborting, Committing, Running};
+        line.stuck || matches!(line.state, Running | Committing | Aborting)
     }
 
     /// Adds what memory knows. The log knows that a transaction with a plan runs, but only memory
-    /// knows that it is held. For stuck transactions, memory knows newer answers. Evicted machines
-    /// are left out: they are never held, and their answers are not worth loading them.
+    /// knows that it is held. For stuck transactions, memory knows newer answers. It also knows the
+    /// waits of a transaction that is busy with other branches. Evicted machines are left out: they
+    /// are never held, and the rest is not worth loading them.
     pub(in crate::coordinator) fn tell_live(
         &self,
         partition: &Partition<Transaction>,
@@ -172,6 +175,7 @@ impl List {
             if line.state == wire::State::Running && is_held {
                 line.state = wire::State::Held;
             }
+            line.waiting = saved.known.as_ref().map(rules::waiting).unwrap_or_default();
             let stuck_at = saved.known.as_ref().map(|known| stuck::stuck_at(known, live));
             if let Some(stuck_at) = stuck_at.filter(|at| line.stuck && !at.is_empty()) {
                 line.stuck_at = stuck_at;
@@ -209,6 +213,7 @@ fn in_log(filter: &wire::ListFilter) -> Result<Option<ListQuery>, Rejected> {
             | "mixed"),
         ) => {
             query.states = vec![name.into()];
+            query.states.extend(MAY_WAIT.contains(&name).then(|| format!("{name}{WAITING}")));
             query.open_only = !matches!(name, "committed" | "aborted" | "mixed");
         }
         Some(other) => {
@@ -218,8 +223,20 @@ fn in_log(filter: &wire::ListFilter) -> Result<Option<ListQuery>, Rejected> {
             )));
         }
     }
-    Ok(Some(query))
+    let Some(is_wanted) = filter.waiting else { return Ok(Some(query)) };
+    if query.states.is_empty() {
+        let others = ["deciding", "committed", "aborted", "mixed"];
+        query.states.extend(MAY_WAIT.into_iter().chain(others).map(String::from));
+        query.states.extend(MAY_WAIT.map(|name| format!("{name}{WAITING}")));
+    }
+    query.states.retain(|name| name.ends_with(WAITING) == is_wanted);
+    query.open_only |= is_wanted;
+    // A query without states would find all.
+    Ok(Some(query).filter(|query| !query.states.is_empty()))
 }
+
+/// The states in which a run can do nothing but wait.
+const MAY_WAIT: [&str; 3] = ["running", "committing", "aborting"];
 
 /// The beginning of the saga's part of a label.
 const SAGA: &str = "!saga=";
@@ -238,6 +255,7 @@ fn voting_line(gid: &str, voting: &Voting, since_ms: Option<u64>) -> wire::Trans
         state: voting_state(voting),
         stuck: false,
         stuck_at: Vec::new(),
+        waiting: Vec::new(),
         resources,
         saga: saga_of(voting).cloned(),
         changed_at_ms: since_ms.unwrap_or_else(now_ms),
@@ -248,9 +266,12 @@ fn recorded_line(reader: &dyn LogReader, line: handfast_log::Line) -> wire::Tran
     let words: Vec<&str> = line.label.split(' ').collect();
     let resources = words.iter().filter(|word| !word.starts_with('!'));
     let is_stuck = words.contains(&"!stuck");
+    let has_more = is_stuck || line.state.ends_with(WAITING);
+    let known = has_more.then(|| stuck::recorded(reader, &line.name)).flatten();
     wire::TransactionLine {
         stuck: is_stuck,
-        stuck_at: if is_stuck { stuck::recorded(reader, &line.name) } else { Vec::new() },
+        stuck_at: known.iter().flat_map(|it| stuck::stuck_at(it, &Live::default())).collect(),
+        waiting: known.as_ref().map(rules::waiting).unwrap_or_default(),
         gid: line.name,
         state: state(&line.state),
         resources: resources.map(|word| (*word).into()).collect(),

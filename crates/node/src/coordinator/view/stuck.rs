@@ -9,12 +9,10 @@ use super::shortened;
 /// Longest answer in a list, which may have hundreds of lines on a page.
 const ANSWER_BYTES_MAX: usize = 256;
 
-/// The stuck branches by the log. Empty if the records cannot be read: the list then still shows
-/// the other transactions.
-pub(super) fn recorded(reader: &dyn LogReader, gid: &str) -> Vec<StuckAt> {
-    let entries = reader.stream(gid).unwrap_or_default();
-    let known = saved(&entries).known;
-    known.map(|known| stuck_at(&known, &Live::default())).unwrap_or_default()
+/// A transaction by the log. `None` if its records cannot be read: the list then still shows the
+/// other transactions.
+pub(super) fn recorded(reader: &dyn LogReader, gid: &str) -> Option<Known> {
+    saved(&reader.stream(gid).ok()?).known
 }
 
 fn saved(entries: &[Entry]) -> Saved {

@@ -1,5 +1,7 @@
 //! The timeline of a transaction: its records, and the calls that this process made.
 
+mod waits;
+
 use handfast_core::{
     plan::{Kind, Plan, Planned},
     transaction::{
@@ -120,17 +122,7 @@ fn told(view: &wire::Transaction, record: Record) -> Line {
     let name = |at: Index| view.branches.get(usize::from(at)).map(|branch| branch.name.clone());
     match record {
         Record::Delegated(case) => Line::all("delegated", view, &case),
-        Record::Decided { decision, case } => {
-            let all = case.as_ref().map(|case| fates(view, case, because(&decision)));
-            let all = all.unwrap_or_default();
-            match &decision {
-                Decision::Commit => Line::of("decided to commit", None, all),
-                Decision::Abort(reason) => {
-                    let detail = format!("{}; {all}", message(reason));
-                    Line::of("decided to abort", None, detail.trim_end_matches("; "))
-                }
-            }
-        }
+        Record::Decided { decision, case } => decided(view, &decision, case.as_ref()),
         Record::Heuristic { branch, detail } => Line::of(AGAINST, name(branch), detail),
         Record::Stuck { branch, detail } => Line::of("stuck", name(branch), detail),
         Record::Resolved { branch, committed, open, reason } => {
@@ -146,10 +138,7 @@ fn told(view: &wire::Transaction, record: Record) -> Line {
             let detail = protocol.or(plan.map(|plan| planned(view, &plan)));
             Line::of("begun", None, detail.unwrap_or_default())
         }
-        Record::Added(Branch { name, resource, planned }) => {
-            let place = place(view, &planned, "");
-            Line::of("added", Some(name), format!("{place} at {resource}"))
-        }
+        Record::Added(branch) | Record::AddedWith { branch, .. } => added(view, branch),
         Record::Sealed => Line::of("sealed", None, "no branch is added any more"),
         Record::Done { branch, declared: Some(reason), .. } => {
             Line::of("declared done", name(branch), reason)
@@ -172,6 +161,49 @@ fn told(view: &wire::Transaction, record: Record) -> Line {
         Record::Promised { ballot } => Line::of("promised", None, ballot.to_string()),
         Record::Accepted { proposal } => Line::of("accepted", None, proposal.to_string()),
         Record::Finished => Line::of("finished", None, ""),
+        Record::Reached { branch } => about(view, branch, waits::reached),
+        Record::Skipped { branch, cancelled } => {
+            about(view, branch, |it| waits::skipped(it, cancelled))
+        }
+        Record::Waiting { branch, undo, until_ms, .. } => {
+            about(view, branch, |it| waits::waiting(it, undo, until_ms))
+        }
+        Record::TimedOut { branch } => Line::of("timed out", name(branch), ""),
+        Record::Signalled { branch, data } => Line::of("signal", name(branch), bounded(data.0)),
+        Record::Replied { branch, undo, refused, late } => {
+            about(view, branch, |_| waits::replied(undo, refused.map(bounded), late))
+        }
+        Record::Returned { branch, output } => {
+            Line::of("returned", name(branch), bounded(output.0))
+        }
+    }
+}
+
+/// The line of a branch, whose rules say what a record means.
+fn about(
+    view: &wire::Transaction,
+    at: Index,
+    say: impl FnOnce(&wire::BranchView) -> waits::Said,
+) -> Line {
+    let branch = view.branches.get(usize::from(at));
+    let (what, detail) = branch.map(say).unwrap_or_default();
+    Line::of(what, branch.map(|branch| branch.name.clone()), detail)
+}
+
+fn added(view: &wire::Transaction, Branch { name, resource, planned }: Branch) -> Line {
+    let place = place(view, &planned, "", resource.is_empty());
+    let at = if resource.is_empty() { resource } else { format!(" at {resource}") };
+    Line::of("added", Some(name), place + &at)
+}
+
+fn decided(view: &wire::Transaction, decision: &Decision, case: Option<&Case>) -> Line {
+    let all = case.map(|case| fates(view, case, because(decision))).unwrap_or_default();
+    match decision {
+        Decision::Commit => Line::of("decided to commit", None, all),
+        Decision::Abort(reason) => {
+            let detail = format!("{}; {all}", message(reason));
+            Line::of("decided to abort", None, detail.trim_end_matches("; "))
+        }
     }
 }
 
@@ -221,6 +253,8 @@ fn fate(
     let is_step = branch.kind == BranchKind::Step;
     Some(match (told.vote, not_done(branch, told, reason)) {
         _ if branch.kind == BranchKind::Deliver => return None,
+        _ if branch.skipped.is_some() => "skipped",
+        (Voted::No | Voted::Unknown, _) if branch.wait => "not done",
         (_, Some(NotDone::Refused)) if !is_step => "voted no",
         (_, Some(NotDone::Refused | NotDone::Declared)) => "not done",
         (_, Some(NotDone::NotCalled)) => "not called",
@@ -342,12 +376,13 @@ fn resolved(
 fn planned(view: &wire::Transaction, plan: &Plan) -> String {
     let open = plan.terms.open.then(|| String::from("open"));
     let parts = plan.branches.iter().zip(&view.branches);
-    let parts = parts.map(|(planned, branch)| place(view, planned, &branch.name));
+    let parts = parts.map(|(planned, branch)| place(view, planned, &branch.name, branch.wait));
     open.into_iter().chain(parts).collect::<Vec<_>>().join("; ")
 }
 
-fn place(view: &wire::Transaction, planned: &Planned, name: &str) -> String {
+fn place(view: &wire::Transaction, planned: &Planned, name: &str, is_wait: bool) -> String {
     let kind = match planned.kind {
+        Kind::Step if is_wait => "wait",
         Kind::Prepare if planned.work.is_session() => "session",
         Kind::Prepare => "prepare",
         Kind::Step => "step",

@@ -4,12 +4,12 @@ use handfast_core::{
     plan::{Call, Plan, Verb},
     transaction::{Index, Known, Live},
     vote::{Proof, Vote},
-    work::Work,
+    work::{Statement, Work},
 };
 use handfast_participants::service::idempotency_key;
 use handfast_wire::{BranchState, BranchView, SentCall, Transaction};
 
-use super::branch::{each_call, verb_word};
+use super::branch::{each_call, line, output, verb_word};
 use crate::template;
 
 /// No more calls are filled in once their bodies have this many bytes together.
@@ -22,6 +22,9 @@ pub(in crate::coordinator) fn add_values(view: &mut Transaction, known: &Known, 
     let mut bytes = 0;
     for (at, planned) in plan.branches.iter().enumerate() {
         let Work::Calls(calls) = &planned.work else { continue };
+        if view.branches.get(at).is_some_and(|branch| branch.wait) {
+            continue;
+        }
         let outputs = outputs(known, live, &planned.uses);
         for (verb, call) in each_call(planned.kind, calls) {
             let sent = match bytes < BODIES_BYTES_MAX {
@@ -29,7 +32,7 @@ pub(in crate::coordinator) fn add_values(view: &mut Transaction, known: &Known, 
                 false => Err("the calls before it are as much as is shown: 4 MiB".into()),
             };
             let sent = sent.map_err(|why| explained(why, &view.branches));
-            bytes += sent.as_ref().map_or(0, |call| call.body.len());
+            bytes += sent.as_ref().map_or(0, |call| call.body.len() + params_bytes(call));
             let Some(BranchView { id, calls, .. }) = view.branches.get_mut(at) else { return };
             if let Some(shown) = calls.iter_mut().find(|shown| shown.verb == verb_word(verb)) {
                 match sent {
@@ -43,15 +46,16 @@ pub(in crate::coordinator) fn add_values(view: &mut Transaction, known: &Known, 
 
 /// The outputs that exist of these branches, by their names.
 fn outputs(known: &Known, live: &Live, uses: &[Index]) -> Vec<(String, Proof)> {
-    let output = |used: &Index| {
+    let of = |used: &Index| {
         let branch = known.branches.get(usize::from(*used))?;
         let proof = match live.voting.as_ref().and_then(|voting| voting.vote(*used)) {
             Some(Vote::Yes(proof)) => proof,
             _ => &branch.proof,
         };
-        (!proof.0.is_empty()).then(|| (branch.name.clone(), proof.clone()))
+        let text = known.skipped(*used).map(|_| "null").or(output(known, *used, proof))?;
+        Some((branch.name.clone(), Proof(text.into())))
     };
-    uses.iter().filter_map(output).collect()
+    uses.iter().filter_map(of).collect()
 }
 
 fn filled(plan: &Plan, call: &Call, outputs: &[(String, Proof)]) -> Result<Call, String> {
@@ -81,9 +85,18 @@ fn explained(why: String, branches: &[BranchView]) -> String {
     }
 }
 
+/// About the size of the parameters of a call's statements.
+fn params_bytes(call: &Call) -> usize {
+    let params = call.sql.iter().flat_map(|sql| &sql.statements).flat_map(|one| &one.params);
+    params.map(|param| super::value(param.clone()).to_string().len()).sum()
+}
+
 fn sent_call(branch_id: &str, verb: Verb, call: Call) -> SentCall {
+    let statements = call.sql.iter().flat_map(|sql| &sql.statements);
+    let values = |one: &Statement| one.params.iter().cloned().map(super::value).collect();
     SentCall {
-        call: format!("{} {}", call.method, call.path),
+        call: line(&call),
+        params: statements.map(values).collect(),
         idempotency_key: idempotency_key(branch_id, verb, call.key),
         body: Some(call.body).filter(|body| !body.is_empty()),
     }
