@@ -76,8 +76,14 @@ impl Failure {
 }
 
 /// Codes that are neither a wrong request nor a bug: the answer is no.
-const NO: [&str; 5] =
-    ["events_conflict", "fenced_off", "schema_changed", "schema_incompatible", "subject_key_lost"];
+const NO: [&str; 6] = [
+    "events_conflict",
+    "fenced_off",
+    "schema_changed",
+    "schema_incompatible",
+    "subject_key_lost",
+    "too_late",
+];
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {

@@ -14,20 +14,28 @@ pub struct Node {
     child: Child,
     pub url: String,
     pub directory: TempDir,
+    flags: Vec<String>,
 }
 
 impl Node {
     pub fn start() -> Self {
+        Self::with(&[])
+    }
+
+    /// With more flags of `serve`.
+    pub fn with(flags: &[&str]) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let (child, url) = serve(&directory, "127.0.0.1:0");
-        Self { child, url, directory }
+        let flags: Vec<_> = flags.iter().map(ToString::to_string).collect();
+        let (child, url) = serve(&directory, "127.0.0.1:0", &flags);
+        Self { child, url, directory, flags }
     }
 
     /// Kills it, and starts it again at the same address.
     pub fn restart(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
-        self.child = serve(&self.directory, self.url.strip_prefix("http://").unwrap()).0;
+        let listen = self.url.strip_prefix("http://").unwrap();
+        self.child = serve(&self.directory, listen, &self.flags).0;
     }
 
     /// Writes a file beside its data, and returns its path.
@@ -51,10 +59,10 @@ impl Drop for Node {
 }
 
 /// Starts a node, and waits until it listens. Returns its address, too.
-fn serve(directory: &TempDir, listen: &str) -> (Child, String) {
+fn serve(directory: &TempDir, listen: &str, flags: &[String]) -> (Child, String) {
     let data = directory.path().join("data");
     let args = ["serve", "--data-dir", data.to_str().unwrap(), "--listen", listen];
-    let mut child = handfast(&args).stderr(Stdio::piped()).spawn().unwrap();
+    let mut child = handfast(&args).args(flags).stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
     let listens = lines.find(|line| line.contains("listening")).unwrap();
     std::thread::spawn(move || lines.for_each(drop));

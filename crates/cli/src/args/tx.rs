@@ -54,6 +54,25 @@ pub enum TxCommand {
         /// The branch, as YAML or JSON; `-` for stdin.
         file: PathBuf,
     },
+    /// Send a signal that a transaction waits for, or will wait for. A repeat counts once.
+    Signal {
+        /// The transaction's name.
+        gid: String,
+        /// The signal's name.
+        name: String,
+        /// Its data, which become the output of the wait.
+        #[arg(long, value_name = "JSON|@FILE", allow_hyphen_values = true)]
+        data: Option<String>,
+    },
+    /// Report the result of a step whose service answers later. A repeat counts once.
+    Reply(Reply),
+    /// Cancel a delayed delivery that has not left.
+    Cancel {
+        /// The transaction's name.
+        gid: String,
+        /// The delivery's name.
+        branch: String,
+    },
     /// Commit a transaction that is held or open; or all that match a filter.
     Commit(Told),
     /// Abort a transaction that is not decided; or all that match a filter.
@@ -112,6 +131,27 @@ pub enum TxCommand {
     },
 }
 
+#[derive(Args)]
+pub struct Reply {
+    /// The transaction's name.
+    pub gid: String,
+    /// The step's name.
+    pub branch: String,
+    /// The reply is for the step's undo, and not for its do.
+    #[arg(long)]
+    pub undo: bool,
+    /// The service has done nothing, and will do nothing.
+    #[arg(long)]
+    pub refused: bool,
+    /// The output of the step.
+    #[arg(long, value_name = "JSON|@FILE", allow_hyphen_values = true)]
+    #[arg(conflicts_with_all = ["undo", "refused"])]
+    pub output: Option<String>,
+    /// Why the service refuses.
+    #[arg(long, requires = "refused")]
+    pub reason: Option<String>,
+}
+
 /// Selects transactions.
 #[derive(Args)]
 pub struct Filter {
@@ -131,16 +171,20 @@ pub struct Filter {
     /// shows it. Ids and numbers in it are ignored.
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     pub error: Option<String>,
+    /// Only transactions that do nothing but wait for signals, times or replies.
+    #[arg(long)]
+    pub waiting: bool,
 }
 
 impl From<Filter> for ListFilter {
-    fn from(Filter { state, resource, saga, prefix, error }: Filter) -> Self {
-        Self { state, resource, saga, prefix, error, ..Self::default() }
+    fn from(Filter { state, resource, saga, prefix, error, waiting }: Filter) -> Self {
+        let waiting = waiting.then_some(true);
+        Self { state, resource, saga, prefix, error, waiting, ..Self::default() }
     }
 }
 
 /// The filters. With any of them, a command is a bulk command.
-const MANY: [&str; 5] = ["state", "resource", "saga", "prefix", "error"];
+const MANY: [&str; 6] = ["state", "resource", "saga", "prefix", "error", "waiting"];
 
 /// A command needs a gid or a filter.
 fn one_or_many() -> ArgGroup {
@@ -152,7 +196,7 @@ fn one_or_many() -> ArgGroup {
 #[command(group = one_or_many())]
 pub struct Whom {
     /// The transaction's name. For many transactions, give filters instead: --state, --resource,
-    /// --saga, --prefix, --error.
+    /// --saga, --prefix, --error, --waiting.
     #[arg(conflicts_with_all = MANY, conflicts_with = "yes")]
     pub gid: Option<String>,
     #[command(flatten)]

@@ -2,6 +2,7 @@
 
 use std::{io::Read as _, path::Path};
 
+use handfast_client::wire::RawJson;
 use handfast_saga::{Format, Unreadable};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -61,6 +62,20 @@ pub fn given_object(flag: &str, value: &str) -> Result<(Value, Option<String>), 
     let object = object.map_err(|error| unreadable(file, &error))?;
     let is_yaml = serde_json::from_str::<Value>(&text).is_err();
     Ok((Value::Object(object), is_yaml.then_some(text)))
+}
+
+/// As [`given`], but JSON stays as it is written, so that its numbers keep their digits.
+pub fn given_exactly(flag: &str, value: &str) -> Result<RawJson, Failure> {
+    let file = value.strip_prefix('@').map(Path::new);
+    let text = file.map_or_else(|| Ok(value.into()), read)?;
+    RawJson::try_from(text.clone()).or_else(|_| {
+        let parsed: Value = match file {
+            Some(file) => handfast_saga::parse_as(&text, format(file, &text))
+                .map_err(|error| unreadable(file, &error))?,
+            None => given(flag, value)?,
+        };
+        RawJson::of(&parsed).map_err(|error| Failure::new(Exit::Usage, format!("{flag}: {error}")))
+    })
 }
 
 /// The value of a flag: JSON, or `@` and a file of JSON or YAML.

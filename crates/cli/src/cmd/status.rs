@@ -54,7 +54,7 @@ fn page(overview: &Overview) -> String {
 }
 
 fn title(concern: &Concern) -> String {
-    let at = concern.resource.as_ref().or(concern.group.as_ref()).map_or("", String::as_str);
+    let at = concern.resource.as_ref().or(concern.group.as_ref()).map_or("a wait", String::as_str);
     let count = format!("{}{}", concern.count, if concern.at_least { " or more" } else { "" });
     match concern.kind {
         ConcernKind::Mixed => format!("MIXED at {at}: {count}"),
@@ -74,8 +74,13 @@ fn command(concern: &Concern) -> String {
     let word = |word: &Option<String>| quoted(word.as_deref().unwrap_or_default());
     match (&concern.filter, concern.kind) {
         (Some(ListFilter { state, resource, error, .. }), _) => {
-            let (state, resource, error) = (word(state), word(resource), word(error));
-            format!("tx ls --state {state} --resource {resource} --error {error}")
+            let at = resource.as_ref().map(|at| format!(" --resource {}", quoted(at)));
+            format!(
+                "tx ls --state {}{} --error {}",
+                word(state),
+                at.unwrap_or_default(),
+                word(error)
+            )
         }
         (_, ConcernKind::Loss) => "loss status".into(),
         (_, ConcernKind::UnknownKeys) => "key ls --state unknown".into(),
@@ -95,12 +100,17 @@ fn quoted(text: &str) -> String {
 fn counts(overview: &Overview) -> String {
     let StateCounts { preparing, running, held, deciding, committing, aborting, mixed, .. } =
         overview.counts;
-    let StateCounts { committed, aborted, .. } = overview.counts;
+    let StateCounts { committed, aborted, waiting, .. } = overview.counts;
     let time = span(overview.at_ms.saturating_sub(overview.started_at_ms).min(3_600_000));
+    let waiting = match waiting {
+        0 => String::new(),
+        _ => format!("waiting               {waiting} for a signal, a time or a reply\n"),
+    };
     format!(
         "not decided           {preparing} voting, {running} running steps, {deciding} deciding\n\
          voted yes, held       {held}\n\
          decided, not applied  {committing} committing, {aborting} aborting, {mixed} mixed\n\
+         {waiting}\
          applied               {committed} committed, {aborted} aborted in the last {time}\n"
     )
 }

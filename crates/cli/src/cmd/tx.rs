@@ -3,6 +3,7 @@
 mod dry_run;
 mod many;
 mod show;
+mod waits;
 mod word;
 
 use std::path::Path;
@@ -38,6 +39,13 @@ pub async fn run(args: Tx, output: &Output) -> Result<Exit, Failure> {
         }
         TxCommand::Begin { file, gid, wait } => return begin(&hf, &file, gid, wait, output).await,
         TxCommand::Add { gid, file } => return add(&hf, &gid, file::parsed(&file)?, output).await,
+        TxCommand::Signal { gid, name, data } => {
+            return waits::signal(&hf, (&gid, &name), data.as_deref(), output).await;
+        }
+        TxCommand::Reply(reply) => return waits::reply(&hf, reply, output).await,
+        TxCommand::Cancel { gid, branch } => {
+            return waits::cancel(&hf, (&gid, &branch), output).await;
+        }
         TxCommand::Commit(Told { whom, reason }) => (Word::Commit, whom, reason),
         TxCommand::Abort(Told { whom, reason }) => (Word::Abort, whom, reason),
         TxCommand::Retry { told: Told { whom, reason }, branch, fresh_key } => {
@@ -140,6 +148,9 @@ async fn pages(
 
 fn lines(transactions: &[TransactionLine]) -> String {
     let now = now_ms();
+    // The last columns are shown only if something waits, or is stuck.
+    let any_waits = transactions.iter().any(|line| !line.waiting.is_empty());
+    let any_stuck = transactions.iter().any(|line| !line.stuck_at.is_empty());
     let row = |line: &TransactionLine| {
         let state = show::state_word(line.state);
         let row = vec![
@@ -149,13 +160,22 @@ fn lines(transactions: &[TransactionLine]) -> String {
             line.resources.join(", "),
             line.saga.clone().unwrap_or_default(),
         ];
-        row.into_iter().chain(stuck(&line.stuck_at)).collect()
+        let waits = any_waits.then(|| waits_for(&line.waiting, now));
+        row.into_iter().chain(waits).chain(stuck(&line.stuck_at)).collect()
     };
     let rows: Vec<_> = transactions.iter().map(row).collect();
-    let head = ["GID", "STATE", "CHANGED", "RESOURCES", "SAGA", "STUCK AT", "LAST ANSWER"];
-    // The last two columns are shown only if something is stuck.
-    let columns = if transactions.iter().all(|line| line.stuck_at.is_empty()) { 5 } else { 7 };
-    table(&head[..columns], &rows)
+    let mut head = vec!["GID", "STATE", "CHANGED", "RESOURCES", "SAGA"];
+    head.extend(any_waits.then_some("WAITS FOR"));
+    head.extend(["STUCK AT", "LAST ANSWER"].into_iter().filter(|_| any_stuck));
+    table(&head, &rows)
+}
+
+/// What the first waiting branch waits for, with the number of others.
+fn waits_for(waiting: &[wire::Waiting], now_ms: u64) -> String {
+    let Some((first, others)) = waiting.split_first() else { return String::new() };
+    let branch = first.branch.as_deref().unwrap_or_default();
+    let text = format!("{branch}: {}", show::awaited(first, now_ms));
+    if others.is_empty() { text } else { format!("{text}; and {} more", others.len()) }
 }
 
 /// The first stuck branch, with the number of others, and its last answer.
@@ -196,7 +216,12 @@ pub(super) async fn tell(
         Outcome::Committed(_) => committed,
         Outcome::Aborted(_) => aborted,
         Outcome::Unknown(unknown) => {
-            output.talk(&format!("the outcome is not known: {}", unknown.why));
+            output.talk(&match unknown.transaction.as_ref().filter(|t| !t.waiting.is_empty()) {
+                Some(t) => {
+                    format!("not decided yet; it waits at {}", waits_for(&t.waiting, now_ms()))
+                }
+                None => format!("the outcome is not known: {}", unknown.why),
+            });
             output.talk(&format!("  ask again: handfast tx show {}", unknown.gid));
             Exit::Unknown
         }

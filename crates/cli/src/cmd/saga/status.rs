@@ -14,7 +14,11 @@ pub fn text(runs: &SagaRuns) -> String {
         if age > 0 && open + committed + aborted + mixed == 0 {
             continue;
         }
-        let _ = writeln!(text, "{} {number}: {open} open, {stuck} of them stuck", runs.name);
+        let _ = write!(text, "{} {number}: {open} open, {stuck} of them stuck", runs.name);
+        let _ = match version.waiting {
+            0 => writeln!(text),
+            waiting => writeln!(text, ", {waiting} waiting"),
+        };
         let _ = writeln!(text, "Decided: {committed} commit, {aborted} abort, {mixed} mixed\n");
         let _ = writeln!(text, "{}", branches(&version.branches));
         if !version.failures.is_empty() {
@@ -29,12 +33,16 @@ pub fn text(runs: &SagaRuns) -> String {
 }
 
 fn branches(branches: &[BranchRuns]) -> String {
-    let row = |BranchRuns { name, doing, undoing, stuck }: &BranchRuns| {
-        let example = [stuck, undoing, doing].into_iter().find_map(|runs| runs.gids.first());
-        let counts = [doing, undoing, stuck].map(|runs| runs.count.to_string());
-        [&[name.clone()][..], &counts, &[example.cloned().unwrap_or_default()]].concat()
+    // The last count is shown only if a run waits.
+    let shown = if branches.iter().all(|branch| branch.waiting.is_empty()) { 3 } else { 4 };
+    let row = |BranchRuns { name, doing, undoing, stuck, waiting }: &BranchRuns| {
+        let examples = [stuck, undoing, doing, waiting];
+        let example = examples.into_iter().find_map(|runs| runs.gids.first());
+        let counts = [doing, undoing, stuck, waiting].map(|runs| runs.count.to_string());
+        [&[name.clone()][..], &counts[..shown], &[example.cloned().unwrap_or_default()]].concat()
     };
-    let head = ["BRANCH", "DOING", "UNDOING", "STUCK", "FOR EXAMPLE"];
+    let counts = ["DOING", "UNDOING", "STUCK", "WAITING"];
+    let head = [&["BRANCH"], &counts[..shown], &["FOR EXAMPLE"]].concat();
     table(&head, &branches.iter().map(row).collect::<Vec<_>>())
 }
 

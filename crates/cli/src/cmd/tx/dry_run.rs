@@ -55,13 +55,14 @@ fn calls(branch: &Branch) -> Vec<CallView> {
         ("cancel", &branch.cancel),
     ];
     let view = |(verb, call): (&str, &Option<Call>)| {
-        let Call { call, headers, body } = call.as_ref()?;
+        let Call { call, headers, body, sql } = call.as_ref()?;
         let (headers, body) = (headers.keys().cloned().collect(), body.clone());
         Some(CallView {
             verb: verb.into(),
             call: call.clone(),
             headers,
             body,
+            sql: sql.iter().flatten().map(|statement| statement.0.clone()).collect(),
             ..CallView::default()
         })
     };

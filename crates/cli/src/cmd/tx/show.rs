@@ -3,23 +3,31 @@
 
 mod next;
 mod values;
+mod waits;
 
 use std::fmt::Write as _;
 
 use handfast_client::wire::{
-    BranchKind, BranchState, BranchView, CallView, Decide, State, TimelineEntry, Transaction,
+    BranchKind, BranchState, BranchView, CallView, Decide, Skipped, State, TimelineEntry,
+    Transaction,
 };
 use handfast_saga::kind_word;
 
 use crate::output::{clean, relative, span, table, utc};
 
+pub use waits::awaited;
+
 /// The longest output, or answer in a list, that is shown in full; `--json` shows more.
 const SHOWN_CHARS_MAX: usize = 60;
 
 pub fn page(t: &Transaction, now_ms: u64) -> String {
-    let stuck = if t.stuck { ", STUCK" } else { "" };
+    let waits = if waits::only_waits(t) { ", waiting" } else { "" };
+    let stuck = if t.stuck { ", STUCK" } else { waits };
     let mut text = format!("{}  {}{stuck}\n\n", t.gid, state_word(t.state));
     let _ = writeln!(text, "  {}", meaning(t, now_ms));
+    if t.past_no_return && t.state == State::Running {
+        text.push_str("  It is past its point of no return: nothing aborts it.\n");
+    }
     if let Some(saga) = &t.saga {
         let _ = writeln!(text, "  A run of the saga {saga}.");
     }
@@ -52,6 +60,7 @@ pub fn page(t: &Transaction, now_ms: u64) -> String {
         let _ = write!(text, "\n{}", branches(&t.branches, now_ms));
         let _ = write!(text, "\n{}", there(&t.branches));
     }
+    text.push_str(&waits::terms(t));
     text.push_str(&values::lines(t));
     if !t.timeline.is_empty() {
         let _ = write!(text, "\n{}", timeline(&t.timeline, now_ms));
@@ -78,6 +87,7 @@ fn meaning(t: &Transaction, now_ms: u64) -> String {
     let decided = decided.unwrap_or_default();
     match t.state {
         State::Preparing => "Not decided: it waits for votes.".into(),
+        State::Running if waits::only_waits(t) => "Not decided: it waits, as planned.".into(),
         State::Running => "Not decided: its steps are being done.".into(),
         State::Held if t.branches.iter().any(|b| b.session) => {
             "Not decided: its application prepares its sessions, and then asks to commit.".into()
@@ -93,6 +103,11 @@ fn meaning(t: &Transaction, now_ms: u64) -> String {
         }
         State::Deciding => {
             "Its only branch decides by committing; the node waits for the answer.".into()
+        }
+        State::Committing if waits::only_waits(t) => {
+            format!(
+                "It will happen: commit was decided{decided}. Only delayed deliveries are left."
+            )
         }
         State::Committing => {
             format!("It will happen: commit was decided{decided}. Not yet applied everywhere.")
@@ -164,7 +179,7 @@ fn resolved_as(t: &Transaction, b: &BranchView) -> Option<bool> {
 
 /// The branches that have not started.
 fn waiting(t: &Transaction) -> impl Iterator<Item = &BranchView> {
-    t.branches.iter().filter(|b| b.state == BranchState::Waiting)
+    t.branches.iter().filter(|b| b.state == BranchState::Waiting && b.waiting.is_none())
 }
 
 /// A branch that was finished against the decision, and that no operator has resolved.
@@ -174,7 +189,9 @@ fn against(t: &Transaction) -> Option<&BranchView> {
 
 /// After an abort: whether this is a step that is or may be done, and has no undo.
 fn stays(b: &BranchView) -> bool {
-    b.kind == BranchKind::Step && matches!(b.state, BranchState::Done | BranchState::InDoubt)
+    b.kind == BranchKind::Step
+        && !b.wait
+        && matches!(b.state, BranchState::Done | BranchState::InDoubt)
 }
 
 /// For an abort: which steps were undone, and which were not.
@@ -183,7 +200,7 @@ fn undone(t: &Transaction) -> String {
     if !is_over && t.state != State::Aborting {
         return String::new();
     }
-    let steps = t.branches.iter().filter(|b| b.kind == BranchKind::Step);
+    let steps = t.branches.iter().filter(|b| b.kind == BranchKind::Step && !b.wait);
     let of = |state| {
         let names = steps.clone().filter(|b| b.state == state).map(|b| b.name.as_str());
         names.collect::<Vec<_>>().join(", ")
@@ -202,10 +219,19 @@ fn branches(branches: &[BranchView], now_ms: u64) -> String {
     let row = |b: &BranchView| {
         vec![
             b.name.clone(),
-            if b.session { "session" } else { kind_word(b.kind) }.into(),
+            match b {
+                BranchView { session: true, .. } => "session",
+                BranchView { wait: true, .. } => "wait",
+                _ => kind_word(b.kind),
+            }
+            .into(),
             right_before(b, branches).join(", "),
             b.resource.clone(),
-            branch_word(b.state).into(),
+            match (&b.waiting, b.skipped) {
+                (Some(waiting), _) => format!("waits for {}", awaited(waiting, now_ms)),
+                (None, Some(Skipped::Cancelled)) => "cancelled".into(),
+                (None, _) => branch_word(b.state).into(),
+            },
             if b.attempts == 0 { "-".into() } else { b.attempts.to_string() },
             b.next_attempt_at_ms.map_or("-".into(), |at| soon(at, now_ms)),
             b.last_answer.clone().unwrap_or_default(),
@@ -234,8 +260,9 @@ fn soon(at_ms: u64, now_ms: u64) -> String {
 /// The id of each branch at its participant, and its output.
 fn there(branches: &[BranchView]) -> String {
     let row = |b: &BranchView| {
-        let output = b.output.as_ref().map(|output| shortened(output.to_string()));
-        vec![b.name.clone(), b.id.clone(), output.unwrap_or_default()]
+        let output = b.output_json.clone().or(b.output.as_ref().map(ToString::to_string));
+        let id = if b.wait { "-" } else { &b.id };
+        vec![b.name.clone(), id.into(), output.map(shortened).unwrap_or_default()]
     };
     table(&["BRANCH", "ID THERE", "OUTPUT"], &branches.iter().map(row).collect::<Vec<_>>())
 }
@@ -333,7 +360,10 @@ fn detail(entry: &TimelineEntry) -> String {
 
 /// The calls of a branch, one on each line.
 pub fn call_lines(calls: &[CallView]) -> impl Iterator<Item = String> + '_ {
-    calls.iter().map(|CallView { verb, call, headers, body, .. }| {
+    calls.iter().map(|CallView { verb, call, headers, body, sql, .. }| {
+        if !sql.is_empty() {
+            return format!("{verb} {}", sql.join("; "));
+        }
         let headers = match headers.is_empty() {
             true => String::new(),
             false => format!(" with {}", headers.join(", ")),

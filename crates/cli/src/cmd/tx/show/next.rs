@@ -6,7 +6,7 @@ use handfast_client::wire::{
     BranchKind, BranchState, BranchView, CallView, Decide, State, Transaction,
 };
 
-use super::{against, call_lines, clean, is_rerun, soon, waiting, was};
+use super::{against, call_lines, clean, is_rerun, soon, waiting, waits, was};
 use crate::output::relative;
 
 pub fn lines(t: &Transaction, now_ms: u64) -> String {
@@ -70,7 +70,7 @@ fn in_time(t: &Transaction, now_ms: u64) -> Option<String> {
             again.unwrap_or_default()
         ));
     }
-    let over = t.deadline_at_ms.map(|at| soon(at, now_ms));
+    let over = t.deadline_at_ms.filter(|_| !t.past_no_return).map(|at| soon(at, now_ms));
     match (t.state, over) {
         (State::Held, None) => Some("without a commit or an abort, it ends at its timeout.".into()),
         (_, Some(over)) => Some(format!("it times out {over} if it is not decided before.")),
@@ -81,6 +81,9 @@ fn in_time(t: &Transaction, now_ms: u64) -> Option<String> {
 /// What a branch does next by itself.
 fn by_itself(t: &Transaction, b: &BranchView, now_ms: u64) -> Option<String> {
     let BranchView { name, resource, .. } = b;
+    if b.wait || b.waiting.is_some() {
+        return waits::next(&t.gid, b, now_ms);
+    }
     if b.session && t.state == State::Held {
         let waits = b.waits_for.as_ref().map(|it| format!(", after {}", clean(it)));
         let waits = waits.unwrap_or_default();
@@ -200,7 +203,6 @@ fn new_calls(is_decided: bool) -> (&'static str, &'static str) {
 /// A stuck branch, and the commands that apply, ready to copy.
 fn stuck_branch(t: &Transaction, b: &BranchView, now_ms: u64) -> String {
     let (gid, BranchView { name, resource, id, .. }) = (&t.gid, b);
-    let mut text = why_stuck(b, now_ms);
     let is_decided = !matches!(t.state, State::Running | State::Preparing | State::Held);
     let resolve = |seen: &str| format!("resolve {gid} {name} {seen} --reason '…'");
     let whole = format!("edit {gid} --branch-file FILE --reason '…'");
@@ -208,19 +210,25 @@ fn stuck_branch(t: &Transaction, b: &BranchView, now_ms: u64) -> String {
     let mut word = |when: &str, what: String| words.push((when.to_owned(), what));
     // The shards and acceptors that decide have forgotten it, so no retry gets another answer.
     let is_forgotten = t.state == State::Deciding && t.decide != Decide::Log;
-    if not_called(b).is_none() && !is_forgotten {
+    if not_called(b).is_none() && !is_forgotten && !b.wait {
         word(&format!("{resource} works again"), format!("retry {gid} {name}"));
     }
     match b.kind {
+        BranchKind::Step if b.wait => word("go on without it", resolve("--done")),
         BranchKind::Step => {
             let (when, calls) = new_calls(is_decided);
-            word(when, format!("edit {gid} {name} {calls} --reason '…'"));
+            match b.calls.iter().all(|call| call.sql.is_empty()) {
+                true => word(when, format!("edit {gid} {name} {calls} --reason '…'")),
+                false => word("run other statements", whole),
+            }
             let (undone, done) = match is_decided {
                 true if is_known_done(t, b) => ("it is undone there", "it should stay done"),
                 true => ("it is not done there", "it is done there, and should stay done"),
                 false => ("it is not done there", "it is done there"),
             };
-            word(undone, resolve("--undone"));
+            if b.no_return || !t.past_no_return {
+                word(undone, resolve("--undone"));
+            }
             word(done, resolve("--done"));
         }
         BranchKind::Deliver => {
@@ -244,12 +252,14 @@ fn stuck_branch(t: &Transaction, b: &BranchView, now_ms: u64) -> String {
             }
         }
     }
-    if !is_decided {
+    if !is_decided && !t.past_no_return {
         word("abort the whole transaction", format!("abort {gid} --reason '…'"));
     }
+    why_stuck(b, now_ms) + &aligned(&words)
+}
+
+/// Each command behind the case that it is for.
+fn aligned(words: &[(String, String)]) -> String {
     let width = words.iter().map(|(when, _)| when.chars().count()).max().unwrap_or(0);
-    for (when, what) in words {
-        let _ = writeln!(text, "    {when:width$}  handfast tx {what}");
-    }
-    text
+    words.iter().map(|(when, what)| format!("    {when:width$}  handfast tx {what}\n")).collect()
 }

@@ -24,8 +24,13 @@ pub fn lines(t: &Transaction) -> String {
 }
 
 fn filled(view: &CallView) -> Option<String> {
-    let Some(SentCall { call, body, .. }) = &view.sent else {
-        return Some(format!("{} ({})", view.call, view.missing.as_ref()?));
+    let statements = view.sql.join("; ");
+    let Some(SentCall { call, body, params, .. }) = &view.sent else {
+        let stored = if view.sql.is_empty() { &view.call } else { &statements };
+        return Some(format!("{stored} ({})", view.missing.as_ref()?));
     };
+    if !view.sql.is_empty() {
+        return Some(format!("{statements} with {}", serde_json::json!(params)));
+    }
     Some(body.as_ref().map_or(call.clone(), |body| format!("{call} {body}")))
 }
