@@ -65,6 +65,11 @@ impl Settings {
         self
     }
 
+    /// Lets a test skip time with [`Handfast::advance_clock`](crate::Handfast::advance_clock).
+    pub fn test_clock(self) -> Self {
+        self.set("test_clock", true)
+    }
+
     /// Sets any setting of `docs/settings.md`, such as `transaction.timeout_ms`. It overrides the
     /// file, the variables, and an earlier value.
     pub fn set(mut self, key: impl Into<String>, value: impl ToString) -> Self {
