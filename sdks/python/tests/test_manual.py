@@ -27,3 +27,12 @@ def test_transactions_outbox_and_locks(hf, postgres, recorder, capsys):
     eventually(lambda: sorted(postgres.run("TABLE account")) == [("ann", 10), ("bob", 0)])
     eventually(lambda: len(recorder.requests) == 5)
     assert capsys.readouterr().out.startswith("ann ")
+
+
+def test_runs_that_wait(hf, postgres, recorder):
+    postgres.run("CREATE TABLE account (id text PRIMARY KEY, balance int)")
+    postgres.run("INSERT INTO account VALUES ('ann', 10)")
+    section = PAGE.read_text().split("\n## Runs that wait\n")[1]
+    exec(re.search(r"```python\n(.*?)```", section, re.DOTALL)[1], {"hf": hf})
+    assert hf.wait("order-43").outputs["review"] == {"ok": True}
+    assert (postgres.run("TABLE account"), recorder.requests) == ([("ann", 5)], [])

@@ -1,7 +1,7 @@
 """Handfast: transactions over databases and services, locks, and events."""
 
-from .barrier import Call, Refused
-from .branches import Branches
+from .barrier import LATER, Call, Refused
+from .branches import Branches, sql
 from .client import AsyncHandfast, Handfast
 from .errors import (
     Aborted,
@@ -16,17 +16,19 @@ from .errors import (
     NotFound,
     NotHandfast,
     ProblemError,
+    TooLate,
     Unknown,
     Unreachable,
 )
 from .events import Event, NewEvent
 from .fence import Fence, FencedOff
 from .lock import AsyncLock, Lock
-from .outcome import Committed
+from .outcome import Committed, Started
 from .read_model import AsyncReadModel, ReadModel
 from .transaction import AsyncOutbox, AsyncTransaction, Outbox, Transaction
 
 __all__ = [
+    "LATER",
     "Aborted",
     "AlreadyCommitted",
     "AsyncHandfast",
@@ -56,7 +58,10 @@ __all__ = [
     "ProblemError",
     "ReadModel",
     "Refused",
+    "Started",
+    "TooLate",
     "Transaction",
     "Unknown",
     "Unreachable",
+    "sql",
 ]

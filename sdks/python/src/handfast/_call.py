@@ -16,6 +16,7 @@ LOCAL = "local"
 """The branch that stands for the local transaction of an outbox."""
 
 _TOKEN_MAX = 2**53 - 1
+_KEEP_MS_MAX = 36_600 * 86_400_000
 _NAME = re.compile(r"[A-Za-z0-9._:-]{1,64}")
 _STRING = r'"((?:[^"\\]|\\["\\])*)"'
 _QUOTED_KEY = re.compile(_STRING + r"\s*(?:;.*)?")
@@ -73,6 +74,14 @@ def idempotency_key(headers: list[tuple[str, str]], name: str = "idempotency-key
     return key
 
 
+def _keep_ms(headers: list[tuple[str, str]]) -> int:
+    if all(name != "handfast-keep-ms" for name, _ in headers):
+        return 0
+    if not re.fullmatch(r"[0-9]{1,19}", text := one(headers, "handfast-keep-ms")):
+        raise BadCall("`handfast-keep-ms` must be a number of milliseconds")
+    return min(int(text), _KEEP_MS_MAX)
+
+
 class Fence(NamedTuple):
     """The name of a lock, and the fencing token of a grant."""
 
@@ -115,6 +124,8 @@ class Call:
     """The same in all attempts. Pass it on to services that take idempotency keys."""
     fence: Fence | None = None
     body: bytes = field(default=b"", repr=False)
+    keep_ms: int = 0
+    """How long the run may wait before the branch gets its next call."""
 
     def __post_init__(self) -> None:
         if self.kind not in get_args(Kind):
@@ -148,4 +159,16 @@ class Call:
             idempotency_key(found),
             Fence.from_header(one(found, "handfast-fence")) if has_fence else None,
             body,
+            _keep_ms(found),
         )
+
+    def dumps(self) -> str:
+        """The call as JSON text, to store it with a job."""
+        return json.dumps({**vars(self), "body": self.body.decode()})
+
+    @classmethod
+    def loads(cls, text: str | bytes) -> Call:
+        """The call that `dumps` has written."""
+        fields = json.loads(text)
+        fence = fields["fence"] and Fence(*fields["fence"])
+        return cls(**{**fields, "fence": fence, "body": fields["body"].encode()})

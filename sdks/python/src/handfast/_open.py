@@ -104,6 +104,9 @@ class Open:
                 raise unknown(link, self.gid, f"`{name}` was not done in time", seen)
             with contextlib.suppress(HandfastError):
                 seen = await link.json("GET", self._path, patience=0)
+                # The transaction's deadline ends a wait, so only a silent node ends this one.
+                if seen.get("waiting"):
+                    backoff.extend(own + link.timeout - backoff.left())
             self._note(seen)
         self._doubtful.discard(name)
         return output_of(view)
@@ -232,7 +235,7 @@ def _ready(seen: wire.Transaction, name: str) -> wire.BranchView | None:
     """The branch, once it is as far as it gets before `:commit`."""
     views = {view["name"]: view for view in seen.get("branches", [])}
     view = views.get(name)
-    if view is None or view["state"] in ("done", "resolved"):
+    if view is None or view["state"] in ("done", "resolved", "skipped"):
         return view
     # A step behind a branch that prepares has its turn after `:commit`.
     before, todo = set[str](), [name]

@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from . import barrier
 from ._call import BadCall, Call
 from ._db import resolved, transaction, transaction_async
 from ._http import Request, Response, problem
+from ._waiting import reply_of
+from .errors import TooLate
 from .signature import BadSignature, Secrets, Verifier
+
+if TYPE_CHECKING:
+    from .client import AsyncHandfast, Handfast
 
 Work = Callable[[Call, Any], Any]
 
@@ -43,18 +49,42 @@ class BaseSteps:
         call = self._read(request, work)
         if isinstance(call, Response):
             return call
-        with transaction(self._database) as db:
-            settled = barrier.run(call, db, lambda: work and work(call, db))
-        return _response(settled)
+        return _response(self._run(call, work))
 
     async def respond_async(self, request: Request, work: Work | None) -> Response:
         """As `respond`, for asyncio."""
         call = self._read(request, work)
         if isinstance(call, Response):
             return call
+        return _response(await self._run_async(call, work))
+
+    def finish(self, hf: Handfast, call: Call, work: Work) -> barrier.Settled:
+        """Runs `work(call, db)` for a call whose handler returned `LATER`, commits, and replies.
+
+        The work runs once, and not after its undo. Repeat this until it returns. If the reply is
+        too late, the step's undo follows.
+        """
+        settled = self._run(call, work)
+        if reply := reply_of(call, settled):
+            with contextlib.suppress(TooLate):
+                hf.reply(**reply)
+        return settled
+
+    async def finish_async(self, hf: AsyncHandfast, call: Call, work: Work) -> barrier.Settled:
+        """As `finish`, for asyncio."""
+        settled = await self._run_async(call, work)
+        if reply := reply_of(call, settled):
+            with contextlib.suppress(TooLate):
+                await hf.reply(**reply)
+        return settled
+
+    def _run(self, call: Call, work: Work | None) -> barrier.Settled:
+        with transaction(self._database) as db:
+            return barrier.run(call, db, lambda: work and work(call, db))
+
+    async def _run_async(self, call: Call, work: Work | None) -> barrier.Settled:
         async with transaction_async(self._database) as db:
-            settled = await barrier.run_async(call, db, lambda: resolved(work and work(call, db)))
-        return _response(settled)
+            return await barrier.run_async(call, db, lambda: resolved(work and work(call, db)))
 
     def _read(self, request: Request, work: Work | None) -> Call | Response:
         try:

@@ -9,6 +9,7 @@ within a transaction. The caller commits it.
 
 from __future__ import annotations
 
+import enum
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import astuple, dataclass
@@ -23,6 +24,7 @@ from .fence import FencedOff
 
 __all__ = [
     "ANSWER_BYTES_MAX",
+    "LATER",
     "PRUNE_MAX",
     "BadCall",
     "BarrierError",
@@ -46,8 +48,16 @@ __all__ = [
 ANSWER_BYTES_MAX = 64 * 1024
 PRUNE_MAX = 1000
 
-State = Literal["done", "refused", "empty", "late", "missing", "contradicted"]
-_STATUS = {"done": 200, "empty": 200, "refused": 409, "late": 409}
+State = Literal["done", "refused", "empty", "late", "missing", "contradicted", "accepted"]
+_STATUS = {"done": 200, "empty": 200, "refused": 409, "late": 409, "accepted": 202}
+
+
+class _Later(enum.Enum):
+    LATER = enum.auto()
+
+
+LATER = _Later.LATER
+"""Return it from a work that has only stored a job. The call gets 202, and counts as not done."""
 
 
 class Refused(Exception):
@@ -85,7 +95,7 @@ class Settled:
 
     @property
     def status(self) -> int:
-        """The HTTP status for Handfast: 200, 409 (refused) or 412 (stuck)."""
+        """The HTTP status for Handfast: 200, 202 (accepted), 409 (refused) or 412 (stuck)."""
         return _STATUS.get(self.state, 412)
 
 
@@ -122,7 +132,7 @@ class _Row:
 
     def record(self, kind: Kind, settled: Settled) -> None:
         # What follows the decision must succeed in the end, so its refusal is not final.
-        if kind in ("do", "try"):
+        if kind in ("do", "try") and settled.state != "accepted":
             self.begun, self.begun_answer = settled.state, settled.body
         elif settled.state == "done":
             self.ended, self.ended_answer = _end_of(kind), settled.body
@@ -145,8 +155,8 @@ async def install_async(db: Any) -> None:
 def run(call: Call, db: Any, work: Callable[[], object]) -> Settled:
     """Runs the work of a call, unless it was done before or must not be done.
 
-    The work returns its response (a JSON value, bytes of JSON, or `None`), or raises `Refused`.
-    It must not commit or roll back. After any other error, roll back and respond with 5xx.
+    The work returns its response (a JSON value, bytes of JSON, or `None`) or `LATER`, or raises
+    `Refused`. It must not commit or roll back. After any other error, roll back and send 5xx.
     """
     return finish(_run(call, adapt_blocking(db), blocking(work)))
 
@@ -186,6 +196,7 @@ def prune(db: Any, older_than: timedelta) -> int:
     """Deletes up to `PRUNE_MAX` rows that have had no call for so long, and returns how many.
 
     After that a late do runs again, so keep rows longer than any transaction may be stuck.
+    The time that a run may wait does not count: its rows are kept that much longer.
     """
     return finish(_prune(adapt_blocking(db), older_than))
 
@@ -206,7 +217,9 @@ async def _run(call: Call, db: Db, work: Callable[[], object]) -> Settled:
     if settled is None:
         try:
             async with db.savepoint():
-                settled = Settled("done", _encoded(await resolved(work())))
+                answer = await resolved(work())
+                is_later = answer is LATER
+                settled = Settled("accepted") if is_later else Settled("done", _encoded(answer))
         except Refused as refused:
             settled = Settled("refused", _encoded(refused.body))
         except FencedOff as old:
@@ -234,7 +247,8 @@ async def _prune(db: Db, older_than: timedelta) -> int:
 
 
 async def _claim(call: Call, db: Db) -> _Row:
-    sql, now = BARRIER[db.dialect], _now_ms()
+    # The row ages only from the end of the run's waits, because an undo may need it then.
+    sql, now = BARRIER[db.dialect], _now_ms() + call.keep_ms
     if db.dialect == "mysql":
         result = await db.run(sql["claim"], call.gid, call.branch, now, now)
         await db.require_transaction()

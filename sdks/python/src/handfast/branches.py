@@ -3,20 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from datetime import datetime, timedelta
 from decimal import Decimal
 from typing import Any, Generic, TypeVar, cast
 
 from . import wire
-from ._link import present
+from ._link import millis, present
 
 R = TypeVar("R")
+
+Time = float | timedelta
+"""Seconds, or a `timedelta`."""
 
 
 class Adds(Generic[R]):
     """Methods that add a branch.
 
     A call is `"POST /path"`, or a dict with `call`, `body` and `headers`. Further keywords are
-    the API's fields of a branch, such as `after`, `retry` and `order_key`.
+    the API's fields of a branch, such as `after`, `retry`, `require` and `no_return`. `only_if`
+    stands for `if`. `delay`, `within` and `reply_within` take a `Time`, and `until` a `datetime`.
     """
 
     _deliveries = 0
@@ -35,7 +40,7 @@ class Adds(Generic[R]):
         undo: wire.Call | None = None,
         **fields: Any,
     ) -> R:
-        """A call to a service, which `undo` takes back if the transaction aborts."""
+        """A call to a service, or `sql(…)` at a database. An abort takes it back with `undo`."""
         return self._add(name, resource, kind="step", do=_with(do, body), undo=undo, **fields)
 
     def reserve(
@@ -65,10 +70,26 @@ class Adds(Generic[R]):
         **fields: Any,
     ) -> R:
         """A statement that the node runs. It must change or return `rows` rows, if given."""
-        if not isinstance(params, (list, tuple)):
-            raise TypeError("`params` is a list or tuple, with one item for each placeholder")
-        statement = [text, list(params), present(rows=rows, returns=returns)]
+        statement = _statement(text, params, rows=rows, returns=returns)
         return self._add(name, resource, sql=[statement], **fields)
+
+    def wait(
+        self,
+        name: str,
+        *,
+        signal: str | None = None,
+        within: Time | None = None,
+        delay: Time | None = None,
+        until: datetime | str | None = None,
+        **fields: Any,
+    ) -> R:
+        """Waits for a `delay`, `until` a time, or for a `signal`, whose data is the output.
+
+        If the signal does not come `within` that time, or `until` then, the transaction aborts,
+        unless `on_timeout="continue"`.
+        """
+        times = {"within": within, "delay": delay, "until": until}
+        return self._add(name, None, kind="wait", signal=signal, **times, **fields)
 
     def keys(self, name: str, resource: str, keys: Iterable[wire.KeyOp], **fields: Any) -> R:
         """Operations on the keys of a shard."""
@@ -105,7 +126,17 @@ class Adds(Generic[R]):
             name = f"delivery-{self._deliveries}"
         return self._add(name, resource, kind="deliver", **fields)
 
-    def _add(self, name: str, resource: str, **fields: Any) -> R:
+    def _add(self, name: str, resource: str | None, **fields: Any) -> R:
+        for field in ("delay", "within", "reply_within"):
+            if (time := fields.pop(field, None)) is not None:
+                seconds = time.total_seconds() if isinstance(time, timedelta) else time
+                fields[f"{field}_ms"] = millis(seconds)
+        if isinstance(until := fields.get("until"), datetime):
+            if until.utcoffset() is None:
+                raise ValueError(f"`{name}.until` has no time zone: give it a `tzinfo`")
+            fields["until"] = until.isoformat()
+        if "only_if" in fields:
+            fields["if"] = fields.pop("only_if")
         return self.add(cast(wire.Branch, present(name=name, resource=resource, **fields)))
 
 
@@ -123,6 +154,20 @@ class Branches(Adds["Branches"]):
         return iter(self._all)
 
 
+def sql(text: str, params: Sequence[Any] = (), *, rows: int | None = None) -> wire.Call:
+    """A statement as the `do` or `undo` of a step, or as a delivery. It commits by itself, once.
+
+    It must change or return `rows` rows, if given. For several, write `{"sql": […]}`.
+    """
+    return {"sql": [_statement(text, params, rows=rows)]}
+
+
+def _statement(text: str, params: Sequence[Any], **options: Any) -> wire.Statement:
+    if not isinstance(params, (list, tuple)):
+        raise TypeError("`params` is a list or tuple, with one item for each placeholder")
+    return [text, list(params), present(**options)]
+
+
 def _with(call: wire.Call, body: Any) -> wire.Call:
     if body is None:
         return call
@@ -135,6 +180,8 @@ def exact(branch: wire.Branch) -> wire.Branch:
     for field, value in branch.items():
         if field == "sql":
             sent[field] = _long_numbers_as_text(value)
+        elif field in ("do", "undo") and isinstance(value, Mapping) and "sql" in value:
+            sent[field] = {**value, "sql": _long_numbers_as_text(value["sql"])}
         elif field != "events":
             refuse_rounded(value, f"{branch.get('name')}.{field}")
     return cast(wire.Branch, sent)

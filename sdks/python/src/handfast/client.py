@@ -7,13 +7,13 @@ from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 
-from . import outcome, wire
+from . import _waiting, outcome, wire
 from ._io import AsyncIo, BlockingIo, block
 from ._link import Link, addresses, millis, present, tls
 from ._open import Open
 from ._outbox import OpenOutbox
 from .lock import AsyncLock, Lock
-from .outcome import Committed
+from .outcome import Committed, Started
 from .transaction import AsyncOutbox, AsyncTransaction, Outbox, Transaction
 
 if TYPE_CHECKING:
@@ -114,7 +114,7 @@ class Handfast:
         Further keywords are fields of the request, such as `ack`, `locks` and `deadline_ms`.
         """
         flow = outcome.submit(self._link, branches, traceparent, gid=gid, input=input, **fields)
-        return block(flow)
+        return outcome.committed(self._link, block(flow))
 
     def apply_saga(self, definition: wire.SagaDefinition) -> wire.Saga:
         """Stores a saga's definition. Applying the same one again changes nothing."""
@@ -132,7 +132,60 @@ class Handfast:
     ) -> Committed:
         """Runs a stored saga, which may take `within` seconds. Otherwise as `submit`."""
         fields = {"gid": gid, "input": input, **fields}
-        return block(outcome.run_saga(self._link, name, within, traceparent, **fields))
+        flow = outcome.run_saga(self._link, name, within, traceparent, **fields)
+        return outcome.committed(self._link, block(flow))
+
+    def start(
+        self,
+        branches: Iterable[wire.Branch],
+        gid: str | None = None,
+        *,
+        input: Any = None,
+        traceparent: str | None = None,
+        **fields: Any,
+    ) -> Started:
+        """As `submit`, but returns as soon as the node has the run."""
+        fields = {"gid": gid, "input": input, **fields, "wait": "none"}
+        return outcome.started(block(outcome.submit(self._link, branches, traceparent, **fields)))
+
+    def start_saga(
+        self,
+        name: str,
+        input: Any = None,
+        gid: str | None = None,
+        *,
+        traceparent: str | None = None,
+        **fields: Any,
+    ) -> Started:
+        """As `run_saga`, but returns as soon as the node has the run."""
+        fields = {"gid": gid, "input": input, **fields, "wait": "none"}
+        return outcome.started(block(outcome.run_saga(self._link, name, 0, traceparent, **fields)))
+
+    def signal(self, gid: str, name: str, data: Any = None) -> wire.Receipt:
+        """Sends a signal, whose `data` becomes the output of its wait. Raises `TooLate`.
+
+        A signal that comes early is kept, and a repeated one counts once.
+        """
+        return block(_waiting.tell(self._link, gid, "signal", name=name, data=data))
+
+    def reply(
+        self,
+        gid: str,
+        branch: str,
+        output: Any = None,
+        *,
+        refused: str | None = None,
+        op: _waiting.Op = "do",
+    ) -> wire.Receipt:
+        """Reports the result of a step that has answered 202. Raises `TooLate`.
+
+        `branch` is its name or id. `refused` is the reason, if it is not done and never will be.
+        """
+        return block(_waiting.reply(self._link, gid, branch, output, refused, op))
+
+    def cancel(self, gid: str, branch: str) -> wire.Receipt:
+        """Cancels a delayed delivery. Raises `TooLate` if it may have left."""
+        return block(_waiting.tell(self._link, gid, "cancel", branch=branch))
 
     def get(self, gid: str) -> wire.Transaction:
         """The state of a transaction, with its branches and timeline."""
@@ -239,7 +292,7 @@ class AsyncHandfast:
     ) -> Committed:
         """As `Handfast.submit`."""
         flow = outcome.submit(self._link, branches, traceparent, gid=gid, input=input, **fields)
-        return await flow
+        return outcome.committed(self._link, await flow)
 
     async def apply_saga(self, definition: wire.SagaDefinition) -> wire.Saga:
         """As `Handfast.apply_saga`."""
@@ -257,7 +310,54 @@ class AsyncHandfast:
     ) -> Committed:
         """As `Handfast.run_saga`."""
         fields = {"gid": gid, "input": input, **fields}
-        return await outcome.run_saga(self._link, name, within, traceparent, **fields)
+        flow = outcome.run_saga(self._link, name, within, traceparent, **fields)
+        return outcome.committed(self._link, await flow)
+
+    async def start(
+        self,
+        branches: Iterable[wire.Branch],
+        gid: str | None = None,
+        *,
+        input: Any = None,
+        traceparent: str | None = None,
+        **fields: Any,
+    ) -> Started:
+        """As `Handfast.start`."""
+        fields = {"gid": gid, "input": input, **fields, "wait": "none"}
+        return outcome.started(await outcome.submit(self._link, branches, traceparent, **fields))
+
+    async def start_saga(
+        self,
+        name: str,
+        input: Any = None,
+        gid: str | None = None,
+        *,
+        traceparent: str | None = None,
+        **fields: Any,
+    ) -> Started:
+        """As `Handfast.start_saga`."""
+        fields = {"gid": gid, "input": input, **fields, "wait": "none"}
+        return outcome.started(await outcome.run_saga(self._link, name, 0, traceparent, **fields))
+
+    async def signal(self, gid: str, name: str, data: Any = None) -> wire.Receipt:
+        """As `Handfast.signal`."""
+        return await _waiting.tell(self._link, gid, "signal", name=name, data=data)
+
+    async def reply(
+        self,
+        gid: str,
+        branch: str,
+        output: Any = None,
+        *,
+        refused: str | None = None,
+        op: _waiting.Op = "do",
+    ) -> wire.Receipt:
+        """As `Handfast.reply`."""
+        return await _waiting.reply(self._link, gid, branch, output, refused, op)
+
+    async def cancel(self, gid: str, branch: str) -> wire.Receipt:
+        """As `Handfast.cancel`."""
+        return await _waiting.tell(self._link, gid, "cancel", branch=branch)
 
     async def get(self, gid: str) -> wire.Transaction:
         """As `Handfast.get`."""

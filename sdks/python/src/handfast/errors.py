@@ -112,6 +112,10 @@ class LockHeld(BadRequest):
     """Others held the lock for the whole wait."""
 
 
+class TooLate(BadRequest):
+    """The run no longer waits for this signal or reply, or the delivery may have left."""
+
+
 class Forbidden(ProblemError):
     """The token is missing or unknown, or its role does not allow the request."""
 
@@ -130,7 +134,7 @@ class Broken(ProblemError):
 
 def error_of(problem: Problem, status: int) -> ProblemError:
     """The error for a node's answer."""
-    if problem["code"] == "lock_held":
-        return LockHeld(problem, status)
+    if kind := {"lock_held": LockHeld, "too_late": TooLate}.get(problem["code"]):
+        return kind(problem, status)
     kinds = {401: Forbidden, 403: Forbidden, 404: NotFound, 429: Busy, 503: Busy}
     return kinds.get(status, Broken if status >= 500 else BadRequest)(problem, status)

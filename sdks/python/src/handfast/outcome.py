@@ -20,6 +20,8 @@ from .errors import Aborted, Busy, NotHandfast, Unknown, Unreachable
 VOTES_MS = 5_000
 LOCK_WAIT_MS = 5_000
 STEP_MS = 30_000
+# The node answers at once if a run waits for longer than this.
+SHORT_WAIT_MS = 5_000
 
 _TRACEPARENT = re.compile(r"[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}")
 
@@ -44,6 +46,17 @@ class Committed:
     def results(self) -> dict[str, list[wire.ResultSet]]:
         """The rows of statements with `returns`, by the name of their branch."""
         return self.transaction.get("results", {})
+
+
+@dataclass(frozen=True)
+class Started:
+    """A run that the node has. `wait` of the client gives its outcome, also in another process."""
+
+    transaction: wire.Transaction
+
+    @property
+    def gid(self) -> str:
+        return self.transaction["gid"]
 
 
 def output_of(view: wire.BranchView) -> Any:
@@ -99,7 +112,17 @@ def committed(link: Link, seen: wire.Transaction) -> Committed:
         return Committed(seen)
     if seen["outcome"] == "aborted":
         raise Aborted(seen)
-    raise unknown(link, seen["gid"], "it was not decided when the node last answered", seen)
+    why = "it was not decided when the node last answered"
+    if waiting := seen.get("waiting"):
+        why = f"it waits at `{waiting[0]['branch']}`: use `start` or `start_saga`, and `wait` later"
+    raise unknown(link, seen["gid"], why, seen)
+
+
+def started(seen: wire.Transaction) -> Started:
+    """Raises `Aborted` if the transaction has aborted already."""
+    if seen["outcome"] == "aborted":
+        raise Aborted(seen)
+    return Started(seen)
 
 
 async def wait(
@@ -118,9 +141,12 @@ async def wait(
 
 
 def step_time(branch: wire.Branch) -> float:
-    """The most seconds until a step is done or given up; 0 for any other branch."""
+    """The most seconds for which the node holds back its answer because of this branch."""
+    if branch.get("kind") == "wait":
+        return SHORT_WAIT_MS / 1000
+    calls_ms = branch.get("retry", {}).get("within_ms", STEP_MS)
     is_step = branch.get("kind") == "step"
-    return branch.get("retry", {}).get("within_ms", STEP_MS) / 1000 if is_step else 0
+    return (calls_ms + branch.get("reply_within_ms", 0)) / 1000 if is_step else 0
 
 
 def lock_time(fields: Mapping[str, Any]) -> float:
@@ -129,25 +155,27 @@ def lock_time(fields: Mapping[str, Any]) -> float:
 
 async def submit(
     link: Link, branches: Iterable[wire.Branch], traceparent: str | None, **fields: Any
-) -> Committed:
+) -> wire.Transaction:
     fields = present(**fields)
     refuse_rounded(fields.get("input"), "input")
     gid, sent = gid_or_new(fields.get("gid")), [exact(branch) for branch in branches]
     work = fields.get("timeout_ms", VOTES_MS) / 1000 + sum(map(step_time, sent))
+    if fields.get("wait") == "none":
+        work = 0
     own = lock_time(fields) + min(work, fields.get("deadline_ms", float("inf")) / 1000)
     body = {**fields, "gid": gid, "branches": sent}
     call = await link.call("POST", "/v1/transactions", body, headers=trace(traceparent), own=own)
-    return committed(link, seen_in(link, gid, call))
+    return seen_in(link, gid, call)
 
 
 async def run_saga(
     link: Link, name: str, within: float, traceparent: str | None, **fields: Any
-) -> Committed:
+) -> wire.Transaction:
     refuse_rounded(fields["input"], "input")
     gid = gid_or_new(fields["gid"])
     body, path = {**present(**fields), "gid": gid}, f"/v1/sagas/{escape(name)}:run"
     call = await link.call("POST", path, body, headers=trace(traceparent), own=within)
-    return committed(link, seen_in(link, gid, call))
+    return seen_in(link, gid, call)
 
 
 async def apply_saga(link: Link, definition: wire.SagaDefinition) -> wire.Saga:

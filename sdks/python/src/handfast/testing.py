@@ -10,9 +10,14 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Mapping
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 
 import httpx
+
+from ._io import block
+from ._link import millis
+from .client import Handfast
 
 __all__ = ["Node", "binary"]
 
@@ -29,6 +34,7 @@ class Node:
     """A node on a free loopback port with a temporary directory. It is ready when this returns.
 
     `resources` maps names to addresses; `settings` are those of `handfast serve --set`.
+    Its clock runs as usual, and `advance` moves it ahead.
     """
 
     def __init__(
@@ -38,7 +44,7 @@ class Node:
         *,
         timeout: float = 60,
     ) -> None:
-        self._command = [binary(), "serve", "--json"]
+        self._command = [binary(), "serve", "--json", "--test-clock"]
         for name, address in (resources or {}).items():
             self._command += ["--resource", f"{name}={address}"]
         for key, value in (settings or {}).items():
@@ -83,6 +89,13 @@ class Node:
                 except httpx.HTTPError:
                     return False
         return False
+
+    def advance(self, by: float | timedelta, *, token: str | None = None) -> datetime:
+        """Skips `by` seconds, and returns the node's time once the due timers have been taken."""
+        body = {"by_ms": millis(by.total_seconds() if isinstance(by, timedelta) else by)}
+        with Handfast(self.url, token=token, timeout=self._timeout) as hf:
+            clock = block(hf._link.json("POST", "/v1/clock:advance", body, once=True))
+        return datetime.fromtimestamp(clock["now_ms"] / 1000, timezone.utc)
 
     def log(self) -> str:
         """What the node has logged since its last start."""

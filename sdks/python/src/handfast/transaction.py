@@ -40,7 +40,7 @@ class Outbox(_Block, Adds[Any]):
     """A local transaction, with deliveries that leave only if it commits."""
 
     def add(self, branch: wire.Branch) -> Any:
-        """Adds a branch. A step runs now and returns its output; all others wait for the end."""
+        """Adds a branch. A step or wait runs now and returns its output; all others at the end."""
         return block(self._run.add(branch))
 
     def __enter__(self: B) -> B:

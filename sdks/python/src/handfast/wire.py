@@ -6,15 +6,14 @@ A class with an underscore holds the fields that are always there.
 from typing import Any, Literal, TypedDict
 
 AckWhen = Literal["decided", "applied"]
+Statement = list[Any]
 
 
-class _CallObject(TypedDict):
-    call: str
-
-
-class CallObject(_CallObject, total=False):
+class CallObject(TypedDict, total=False):
     body: Any
+    call: str
     headers: dict[str, str]
+    sql: list[Statement]
 
 
 Call = str | CallObject
@@ -93,13 +92,14 @@ class Retry(TypedDict, total=False):
     within_ms: int
 
 
-Statement = list[Any]
-_BranchKeywords = TypedDict("_BranchKeywords", {"try": Call}, total=False)
+WrittenKind = Literal["prepare", "step", "deliver", "wait"]
+OnTimeout = Literal["abort", "continue"]
+Require = str | dict[str, Any]
+_BranchKeywords = TypedDict("_BranchKeywords", {"if": str, "try": Call}, total=False)
 
 
 class _Branch(TypedDict):
     name: str
-    resource: str
 
 
 class Branch(_Branch, _BranchKeywords, total=False):
@@ -109,21 +109,30 @@ class Branch(_Branch, _BranchKeywords, total=False):
     checks: list[EventCheck]
     compensation: Compensation
     confirm: Call
+    delay_ms: int
     do: Call
     events: list[NewEvent]
     expect: Expect
     fence: Fence
     isolation: Isolation
     keys: list[KeyOp]
-    kind: BranchKind
+    kind: WrittenKind
     lock_timeout_ms: int
     message: Message
+    no_return: bool
+    on_timeout: OnTimeout
     order_key: str
+    reply_within_ms: int
+    require: Require
+    resource: str
     retry: Retry
+    signal: str
     sql: list[Statement]
     statement_timeout_ms: int
     undo: Call
     undo_retry: Retry
+    until: str
+    within_ms: int
 
 
 Decide = Literal["log", "three_phase", "paxos"]
@@ -182,6 +191,7 @@ class _SentCall(TypedDict):
 
 class SentCall(_SentCall, total=False):
     body: str
+    params: list[list[Any]]
 
 
 class _CallView(TypedDict):
@@ -194,6 +204,7 @@ class CallView(_CallView, total=False):
     headers: list[str]
     missing: str
     sent: SentCall
+    sql: list[str]
 
 
 BranchState = Literal[
@@ -212,6 +223,18 @@ BranchState = Literal[
     "heuristic",
     "resolved",
 ]
+WaitingFor = Literal["signal", "time", "reply"]
+_Waiting = TypedDict("_Waiting", {"for": WaitingFor, "since_ms": int})
+
+
+class Waiting(_Waiting, total=False):
+    branch: str
+    signal: str
+    until_ms: int
+
+
+Skipped = Literal["if", "cancelled"]
+_BranchViewKeywords = TypedDict("_BranchViewKeywords", {"if": str}, total=False)
 
 
 class _BranchView(TypedDict):
@@ -221,16 +244,22 @@ class _BranchView(TypedDict):
     state: BranchState
 
 
-class BranchView(_BranchView, total=False):
+class BranchView(_BranchView, _BranchViewKeywords, total=False):
     after: list[str]
     attempts: int
     calls: list[CallView]
     kind: BranchKind
     last_answer: str
     next_attempt_at_ms: int
+    no_return: bool
     output: Any
     output_json: str
+    require: str
     session: bool
+    signal: str
+    skipped: Skipped
+    wait: bool
+    waiting: Waiting
     waits_for: str
 
 
@@ -295,12 +324,27 @@ class Transaction(_Transaction, total=False):
     decided_at_ms: int
     input: Any
     locks: list[str]
+    past_no_return: bool
     reason: AbortReason
     results: dict[str, list[ResultSet]]
     saga: str
     stuck: bool
     timeline: list[TimelineEntry]
     trace_id: str
+    waiting: list[Waiting]
+
+
+ReceiptStatus = Literal["taken", "kept", "repeated"]
+
+
+class _Receipt(TypedDict):
+    branch: str
+    gid: str
+    status: ReceiptStatus
+
+
+class Receipt(_Receipt, total=False):
+    differs: bool
 
 
 class _StreamState(TypedDict):
