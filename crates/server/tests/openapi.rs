@@ -111,6 +111,10 @@ fn schema_of(example: &Json) -> &'static str {
         _ if has("types") => "GroupSettings",
         _ if has("lease") => "Lease",
         _ if has("owner") => "AcquireLock",
+        _ if has("name") && has("data") => "SendSignal",
+        _ if has("branch") && has("status") => "Receipt",
+        _ if has("branch") => "SendReply",
+        _ if has("by_ms") => "AdvanceClock",
         _ => panic!("which schema has {example}?"),
     }
 }
