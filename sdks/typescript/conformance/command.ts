@@ -36,6 +36,7 @@ export interface Command {
   fail_once?: boolean;
   until: number;
   secret: string;
+  branch: string;
 }
 
 const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]();

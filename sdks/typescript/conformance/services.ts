@@ -4,7 +4,15 @@ import { once } from "node:events";
 import type { AddressInfo } from "node:net";
 
 import express from "express";
-import { type Handfast, Refusal, barrier, localTransaction } from "handfast";
+import {
+  type Connection,
+  type Handfast,
+  LATER,
+  Refusal,
+  type ServiceCall,
+  barrier,
+  localTransaction,
+} from "handfast";
 import { idempotency, steps } from "handfast/express";
 
 import { type Command, poolOf, runAll, stop } from "./command.js";
@@ -61,18 +69,34 @@ export async function project(hf: Handfast, command: Command): Promise<object> {
   return { done: true };
 }
 
+interface Body {
+  sql: string[];
+  refuse?: boolean;
+  output: unknown;
+}
+
+async function work(db: Connection, body: Body): Promise<unknown> {
+  await runAll(db, body.sql);
+  if (body.refuse) throw new Refusal({ refused: true });
+  return body.output;
+}
+
 export async function serve(hf: Handfast, { database, secret }: Command): Promise<object> {
   const pool = poolOf(database);
   await barrier.createTable(pool);
-  const { handler, ask } = steps({ pool, secret });
-  const step = handler<{ sql: string[]; refuse?: boolean; output: unknown }>(
-    async ({ db, body }) => {
-      await runAll(db, body.sql);
-      if (body.refuse) throw new Refusal({ refused: true });
-      return body.output;
-    },
-  );
-  const app = express().post(["/do", "/undo"], step).get("/ask", ask);
+  const all = steps({ pool, secret });
+  const step = all.handler<Body>(({ db, body }) => work(db, body));
+  const app = express().post(["/do", "/undo"], step).get("/ask", all.ask);
+  const jobs = new Map<string, { call: ServiceCall; body: Body }>();
+  const accept = all.handler<Body>(({ call, body }) => {
+    jobs.set(call.gid, { call, body });
+    return LATER;
+  });
+  app.post("/later", accept).post("/jobs/:gid", async (request, response) => {
+    const job = jobs.get(request.params.gid);
+    if (job) await all.finish(hf, job.call, (db) => work(db, job.body));
+    response.status(job ? 200 : 404).end();
+  });
   const keyed = idempotency(hf, { service: "conformance" });
   app.post("/keyed", keyed, express.json(), async (request, response) => {
     await localTransaction(pool, (db) => runAll(db, request.body.sql));

@@ -51,6 +51,22 @@ export function saga(hf: Handfast, { name, gid, input }: Command): Promise<objec
   return outcomeOf(hf, hf.saga(name, { gid, input }));
 }
 
+export async function start(hf: Handfast, { gid, branches }: Command): Promise<object> {
+  return { started: (await hf.start({ gid, branches })).gid };
+}
+
+export function wait(hf: Handfast, { gid = "", wait_ms }: Command): Promise<object> {
+  return outcomeOf(hf, hf.wait(gid, { timeoutMs: wait_ms }));
+}
+
+export function signal(hf: Handfast, { gid = "", name, data }: Command): Promise<object> {
+  return hf.signal(gid, name, data);
+}
+
+export function cancel(hf: Handfast, { gid = "", branch }: Command): Promise<object> {
+  return hf.cancel(gid, branch);
+}
+
 export async function session(hf: Handfast, command: Command): Promise<object> {
   let gid: string | undefined;
   const running = hf.transaction(

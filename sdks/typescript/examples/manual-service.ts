@@ -1,7 +1,7 @@
 // The manual's code for services and events, so that tsc checks it. A test compares the texts.
 
 import express from "express";
-import { guard, type Handfast, localTransaction } from "handfast";
+import { guard, type Handfast, LATER, localTransaction, type ServiceCall } from "handfast";
 import { idempotency, keepBody, Refusal, runOf, steps } from "handfast/express";
 import type pg from "pg";
 
@@ -9,6 +9,7 @@ declare const hf: Handfast;
 declare const pool: pg.Pool;
 declare const app: express.Express;
 declare const signal: AbortSignal;
+declare const job: ServiceCall;
 declare const position: number;
 declare function chargeCard(order: unknown, key: string): Promise<string>;
 declare function sendInvoice(order: unknown, signal: AbortSignal): Promise<void>;
@@ -23,6 +24,14 @@ export async function stepsExample(): Promise<void> {
   });
   app.post("/charges", charge);
   app.post("/handfast/ask", step.ask);
+  const accept = step.handler(async ({ db, call }) => {
+    await db.query("INSERT INTO job VALUES ($1)", [JSON.stringify(call)]);
+    return LATER;
+  });
+  app.post("/parcels", accept);
+
+  // In a worker, which deletes the job afterwards:
+  await step.finish(hf, job, () => ({ parcel: 7 }));
 }
 
 export async function fenceExample(): Promise<void> {

@@ -78,3 +78,37 @@ export async function readme(): Promise<void> {
     await tx.deliver("tell", "mailer", { message: { type: "OrderPaid", data: { order: 42 } } });
   });
 }
+
+export async function waiting(): Promise<void> {
+  const take = "UPDATE item SET free = free - 1 WHERE id = $1 AND free > 0 RETURNING price";
+  const give = "UPDATE item SET free = free + 1 WHERE id = $1";
+  const { gid } = await hf.start({
+    gid: "order-45",
+    branches: [
+      {
+        name: "hold",
+        resource: "ledger",
+        kind: "step",
+        do: { sql: [[take, [7], { rows: 1 }]] },
+        undo: { sql: [[give, [7]]] },
+      },
+      {
+        name: "review",
+        kind: "wait",
+        if: "hold.price > 1000",
+        signal: "approved",
+        within_ms: 60_000,
+      },
+      {
+        name: "survey",
+        resource: "mailer",
+        kind: "deliver",
+        do: "POST /ask",
+        delay_ms: 86_400_000,
+      },
+    ],
+  });
+  await hf.signal(gid, "approved", { by: "ann" });
+  await hf.wait(gid, { timeoutMs: 60_000 });
+  await hf.cancel(gid, "survey");
+}

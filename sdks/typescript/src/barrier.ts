@@ -25,7 +25,7 @@ export const PRUNE_MAX = 1000;
 const NOTHING = new Uint8Array();
 
 /** What the barrier needs to know of a call. */
-export type BarrierCall = Pick<ServiceCall, "gid" | "branch" | "kind">;
+export type BarrierCall = Pick<ServiceCall, "gid" | "branch" | "kind" | "keepMs">;
 
 /** The result of the work. What a refused work has changed is rolled back. */
 export interface Verdict {
@@ -34,9 +34,15 @@ export interface Verdict {
   readonly answer: Uint8Array;
 }
 
+/** The work has only stored a job. The call gets 202, and counts as not done. */
+export interface Accepted {
+  readonly result: "accepted";
+}
+
 /** The result of a call. Commit the transaction in every case, then answer. */
 export type Settled =
   | (Verdict & { readonly repeated: boolean })
+  | Accepted
   /** An undo or cancel of a branch that was never done. */
   | { readonly result: "empty" }
   /** A do or try after its undo or cancel. */
@@ -78,7 +84,7 @@ export function createTable(pool: Pool): Promise<void> {
 export async function run(
   db: Connection,
   call: BarrierCall,
-  work: () => Promise<Verdict>,
+  work: () => Promise<Verdict | Accepted>,
 ): Promise<Settled> {
   const row = await claim(db, call);
   const known = meet(row, call.kind);
@@ -89,7 +95,9 @@ export async function run(
   await db.query(BARRIER[dialectOf(db)].mark[0]);
   const takeBack = (): Promise<unknown> => db.query(BARRIER[dialectOf(db)].take_back[0]);
   try {
-    const { result, answer } = await work();
+    const verdict = await work();
+    const { result } = verdict;
+    const answer = "answer" in verdict ? verdict.answer : NOTHING;
     if (answer.length > ANSWER_BYTES_MAX) {
       const message = `the answer has ${String(answer.length)} bytes, more than 65536`;
       throw new BarrierError("answer_too_long", message);
@@ -97,6 +105,7 @@ export async function run(
     // After a deadlock that the work has swallowed, MySQL would write outside a transaction.
     if (result === "refused") await takeBack();
     else if (dialectOf(db) === "mysql") await requireTransaction(db, "the barrier");
+    if (result === "accepted") return { result };
     if (call.kind === "do" || call.kind === "try") {
       await write(db, call, { ...row, begun: result, begunAnswer: answer });
     } else if (result === "done") {
@@ -141,7 +150,8 @@ export async function committed(pool: Pool, gid: string): Promise<boolean> {
 
 /**
  * Deletes up to {@link PRUNE_MAX} branches that have had no call for `olderThanMs`, and returns how
- * many. A later call counts as the first, so choose longer than a transaction may be stuck.
+ * many. A later call counts as the first, so choose longer than a transaction may be stuck. The
+ * time that a run may wait does not count: its rows are kept that much longer.
  */
 export async function prune(db: Connection, olderThanMs: number): Promise<number> {
   if (!(olderThanMs >= 0)) throw new RangeError("`olderThanMs` must be 0 or more");
@@ -186,8 +196,10 @@ function meet(row: Row, kind: CallKind): { settled: Settled; changed?: Row } | u
 }
 
 /** Inserts or locks the row of a branch, and returns its newest state. */
-async function claim(db: Connection, { gid, branch }: BarrierCall): Promise<Row> {
-  const [key, now] = [[checkName("gid", gid), checkName("branch", branch)], Date.now()];
+async function claim(db: Connection, { gid, branch, keepMs = 0 }: BarrierCall): Promise<Row> {
+  const key = [checkName("gid", gid), checkName("branch", branch)];
+  // The row ages only from the end of the run's waits, because an undo may need it then.
+  const now = Date.now() + keepMs;
   await requireTransaction(db, "the barrier");
   let columns: unknown[] | undefined;
   if (dialectOf(db) === "postgres") {

@@ -2,6 +2,9 @@
 
 const KINDS = ["do", "undo", "try", "confirm", "cancel", "ask"] as const;
 
+/** A hundred years. No run waits for longer. */
+const KEEP_MS_MAX = 36_600 * 86_400_000;
+
 /** The kind of a call. */
 export type CallKind = (typeof KINDS)[number];
 
@@ -17,6 +20,8 @@ export interface ServiceCall {
   readonly attempt: number;
   /** The same in all attempts. Pass it on to services that take an idempotency key. */
   readonly key: string;
+  /** How long the run may wait before the branch gets its next call, if that is long. */
+  readonly keepMs?: number;
 }
 
 /** A header is missing or wrong, so the request is not a call of Handfast. */
@@ -69,5 +74,9 @@ export function readCall(headers: Headers): ServiceCall {
   if (!/^\d+$/.test(digits) || attempt < 1 || attempt >= 2 ** 32) {
     throw new BadCall("`handfast-attempt` must be a number from 1 to 4294967295");
   }
-  return { gid, branch, kind, attempt, key: readKey(headers) };
+  const call = { gid, branch, kind, attempt, key: readKey(headers) };
+  const keep = headers.get("handfast-keep-ms");
+  if (keep === null) return call;
+  if (!/^\d+$/.test(keep)) throw new BadCall("`handfast-keep-ms` must be a number of milliseconds");
+  return { ...call, keepMs: Math.min(Number(keep), KEEP_MS_MAX) };
 }

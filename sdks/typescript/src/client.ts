@@ -8,6 +8,7 @@ import { type Committed, type Finished, type Outcome, orThrow, pathOf, poll } fr
 import { type RunOptions, decisionMs, exactBranch, exactRequest, submit } from "./request.js";
 import { type Transaction, type TransactionOptions, runBlock } from "./transaction.js";
 import { type ClientOptions, Transport, escape } from "./transport.js";
+import { type Started, started } from "./waiting.js";
 import type * as wire from "./wire.js";
 
 /** The settings of a saga's run. */
@@ -85,6 +86,46 @@ export class Handfast {
     const all = { ...options, ownMs: options.waitMs ?? 30_000 };
     const path = `/v1/sagas/${escape(name)}:run`;
     return orThrow(await submit(this.transport, path, exactRequest(run), all));
+  }
+
+  /** As {@link run}, but returns as soon as the node has the run. {@link wait} gives its outcome. */
+  async start(request: wire.BeginTransaction, options: RunOptions = {}): Promise<Started> {
+    return started(await this.submit({ ...request, wait: "none" }, options));
+  }
+
+  /** As {@link start}, for a stored saga. */
+  async startSaga(
+    name: string,
+    run: wire.RunSaga = {},
+    options: RunOptions = {},
+  ): Promise<Started> {
+    const body = exactRequest({ ...run, wait: "none" as const });
+    const path = `/v1/sagas/${escape(name)}:run`;
+    return started(await submit(this.transport, path, body, { ...options, ownMs: 0 }));
+  }
+
+  /**
+   * Sends a signal, whose `data` becomes the output of its wait. A signal that comes early is kept,
+   * and a repeated one counts once.
+   *
+   * @throws TooLateError if the run no longer waits for it.
+   */
+  async signal(gid: string, name: string, data?: unknown): Promise<wire.Receipt> {
+    return this.transport.request("POST", `${pathOf(gid)}:signal`, { body: { name, data } });
+  }
+
+  /** Reports the result of a step that has answered 202. Repeats and errors are as for a signal. */
+  async reply(gid: string, reply: wire.SendReply): Promise<wire.Receipt> {
+    return this.transport.request("POST", `${pathOf(gid)}:reply`, { body: reply });
+  }
+
+  /**
+   * Cancels a delayed delivery. It is safe to repeat.
+   *
+   * @throws TooLateError if the delivery may have left.
+   */
+  async cancel(gid: string, branch: string): Promise<wire.Receipt> {
+    return this.transport.request("POST", `${pathOf(gid)}:cancel`, { body: { branch } });
   }
 
   /** The state of a transaction, with its branches and timeline. */

@@ -27,6 +27,11 @@ export class ProblemError extends HandfastError {
   }
 }
 
+/** The run no longer waits for this signal or reply, or the delivery may have left. */
+export class TooLateError extends ProblemError {
+  override name = "TooLateError";
+}
+
 /** The transaction has aborted: nothing of it happens. */
 export class AbortedError extends HandfastError {
   override name = "AbortedError";

@@ -11,7 +11,7 @@ import { makeSteps, type StepOptions, type Steps } from "./steps.js";
 
 export { runOf } from "./keys/keys.js";
 export { keepBody } from "./node/request.js";
-export { Refusal } from "./steps.js";
+export { LATER, Refusal } from "./steps.js";
 
 /** A request of Express. */
 export type Request = IncomingMessage & { params?: Record<string, string | string[]> };

@@ -5,6 +5,7 @@ export {
   AbortedError,
   HandfastError,
   ProblemError,
+  TooLateError,
   UnknownError,
   UnreachableError,
 } from "./errors.js";
@@ -16,4 +17,5 @@ export type { RunOptions } from "./request.js";
 export * from "./service.js";
 export type { Transaction, TransactionOptions } from "./transaction.js";
 export type { CallOptions, ClientOptions, Trace, Transport } from "./transport.js";
+export type { Started } from "./waiting.js";
 export type * as wire from "./wire.js";

@@ -30,8 +30,8 @@ function reached(seen: Outcome, { name, kind }: wire.Branch): wire.BranchView | 
   const view = named(name);
   // The turn of a step behind a branch that prepares comes after the commit request.
   const isLater = view?.after?.some((other) => (named(other)?.kind ?? "prepare") === "prepare");
-  const isDone = view?.state === "done" || view?.state === "resolved";
-  return kind !== "step" || isLater || isDone ? view : undefined;
+  const isDone = view?.state === "done" || view?.state === "resolved" || !!view?.skipped;
+  return (kind !== "step" && kind !== "wait") || isLater || isDone ? view : undefined;
 }
 
 /** An open transaction that only this run works on. */
@@ -58,13 +58,17 @@ export class Open {
     return Object.assign(orThrow(seen), { ran: false as const, value: undefined });
   }
 
-  /** Adds a branch. For a step, waits until it is done, and returns its output. */
+  /** Adds a branch. For a step or wait, waits until it is done, and returns its output. */
   async add(branch: wire.Branch): Promise<unknown> {
     const ownMs = stepMs(branch);
     const call = await this.#post(`${pathOf(this.gid)}/branches`, exactBranch(branch), ownMs);
     let seen = outcomeOf(this.transport, this.gid, call);
     const isEnough = (one: Outcome) => one.outcome !== "unknown" || !!reached(one, branch);
     if (!isEnough(seen) && seen.transaction) seen = await this.poll(ownMs, isEnough);
+    // The transaction's deadline ends a wait, so only a silent node ends this one.
+    while (!isEnough(seen) && seen.transaction?.waiting?.length) {
+      seen = await this.poll(ownMs, isEnough);
+    }
     const view = seen.outcome === "unknown" && reached(seen, branch);
     if (view) return outputOf(view);
     throw this.#notOpen(seen);

@@ -68,7 +68,9 @@ function outcomeIn(transport: Transport, transaction: wire.Transaction): Outcome
   const { gid, outcome, state } = transaction;
   if (outcome === "committed") return new Committed(gid, transaction);
   if (outcome === "aborted") return new AbortedError(transaction);
-  return unknown(transport, gid, `it is not decided yet, but ${state}`, { transaction });
+  const at = transaction.waiting?.[0]?.branch;
+  const why = at ? `it waits at \`${at}\`` : `it is not decided yet, but ${state}`;
+  return unknown(transport, gid, why, { transaction });
 }
 
 /**

@@ -9,6 +9,8 @@ import type * as wire from "./wire.js";
 export const VOTES_MS = 5000;
 const LOCK_WAIT_MS = 5000;
 const STEP_MS = 30_000;
+/** The node answers at once if a run waits for longer than this. */
+const SHORT_WAIT_MS = 5000;
 
 /** The settings of a call that runs a transaction. */
 export interface RunOptions extends Trace {
@@ -16,9 +18,11 @@ export interface RunOptions extends Trace {
   timeoutMs?: number;
 }
 
-/** The longest time until the branch is done or given up; zero if it is not a step. */
+/** The longest time for which the node holds back its answer because of this branch. */
 export function stepMs(branch: wire.Branch): number {
-  return branch.kind === "step" ? (branch.retry?.within_ms ?? STEP_MS) : 0;
+  if (branch.kind === "wait") return SHORT_WAIT_MS;
+  if (branch.kind !== "step") return 0;
+  return (branch.retry?.within_ms ?? STEP_MS) + (branch.reply_within_ms ?? 0);
 }
 
 /** The longest time until the decision: the locks, all steps in turn, then the votes. */
@@ -27,6 +31,7 @@ export function decisionMs(request: wire.BeginTransaction): number {
   const votes = open ? 0 : (timeout_ms ?? VOTES_MS);
   const all = branches.reduce((sum, branch) => sum + stepMs(branch), votes);
   const locking = locks.length > 0 ? (lock_wait_ms ?? LOCK_WAIT_MS) : 0;
+  if (request.wait === "none") return locking;
   return locking + Math.min(all, deadline_ms ?? Infinity);
 }
 
@@ -53,13 +58,22 @@ function parameter(value: unknown): unknown {
   return value instanceof Decimal || isRounded(value) ? value.toString() : value;
 }
 
-/** The branch as it is sent. Long numbers become text in SQL parameters; events keep them. */
-export function exactBranch(branch: wire.Branch): wire.Branch {
-  const sql = branch.sql?.map((statement) =>
+function exactSql(sql: wire.Branch["sql"]): wire.Branch["sql"] {
+  return sql?.map((statement) =>
     statement.map((part, at) => (at === 1 ? parameter(part) : part)),
   ) as wire.Branch["sql"];
-  refuseRounding({ ...branch, sql, events: undefined }, branch.name);
-  return { ...branch, sql };
+}
+
+function exactCall<C extends wire.Branch["do"]>(call: C): C {
+  return typeof call === "object" && call?.sql ? { ...call, sql: exactSql(call.sql) } : call;
+}
+
+/** The branch as it is sent. Long numbers become text in SQL parameters; events keep them. */
+export function exactBranch(branch: wire.Branch): wire.Branch {
+  const calls = { do: exactCall(branch.do), undo: exactCall(branch.undo) };
+  const sent = { ...branch, ...calls, sql: exactSql(branch.sql) };
+  refuseRounding({ ...sent, events: undefined }, branch.name);
+  return sent;
 }
 
 /** The request as it is sent. It has its gid before the first attempt. */

@@ -11,4 +11,4 @@ export type { KeyOptions } from "./keys/keys.js";
 export type { KeyRule } from "./keys/rule.js";
 export type { KeyRun } from "./keys/run.js";
 export { BadSignature, type Secrets, type SignedRequest, verifySignature } from "./signature.js";
-export { Refusal, type Step, type StepOptions, type Steps } from "./steps.js";
+export { LATER, Refusal, type Step, type StepOptions, type Steps } from "./steps.js";

@@ -2,11 +2,14 @@
 
 import * as barrier from "./barrier.js";
 import { BadCall, readCall, type ServiceCall } from "./call.js";
+import type { Handfast } from "./client.js";
 import { confine, type ConnectionOf, type Pool, transaction } from "./database.js";
+import { TooLateError } from "./errors.js";
 import { FencedOff, guard, readFence } from "./fence.js";
 import { BadBody, type Incoming, problem } from "./incoming.js";
 import { parseJson, stringifyJson } from "./json.js";
 import { BadSignature, listSecrets, type Secrets, verifySignature } from "./signature.js";
+import { replyOf } from "./waiting.js";
 
 /** The settings of a service's handlers. */
 export interface StepOptions<P extends Pool> {
@@ -42,9 +45,22 @@ export interface Steps<P extends Pool, R, H> {
     work: (step: Step<P, Body, R>) => unknown,
     options?: { fenced?: boolean },
   ): H;
+  /**
+   * Runs the work of a call whose handler returned {@link LATER}, commits, and replies. The work
+   * runs once, and not after its undo. Repeat this until it returns. If the reply is too late, the
+   * step's undo follows.
+   */
+  finish(
+    hf: Handfast,
+    call: barrier.BarrierCall,
+    work: (db: ConnectionOf<P>) => unknown,
+  ): Promise<barrier.Settled>;
   /** The handler for the `ask` of an outbox. */
   readonly ask: H;
 }
+
+/** Return it from a work that has only stored a job. The call gets 202, and counts as not done. */
+export const LATER = Symbol.for("handfast.later");
 
 /** Refuses a call for business reasons, with `answer` as JSON. Its changes are rolled back. */
 export class Refusal extends Error {
@@ -81,6 +97,18 @@ export function makeSteps<P extends Pool, R extends object, H>(
           return respond(settled);
         }),
       ),
+    async finish(hf, call, work) {
+      const settled = await transaction(options.pool, (db) =>
+        barrier.run(db, call, () => verdict(async () => confine(db, work))),
+      );
+      const reply = replyOf(call, settled);
+      try {
+        if (reply) await hf.reply(call.gid, reply);
+      } catch (error) {
+        if (!(error instanceof TooLateError)) throw error;
+      }
+      return settled;
+    },
     ask: adapt(
       accepting(options, async ({ kind, gid }) => {
         if (kind !== "ask") throw new BadCall(`the call is \`${kind}\` and not \`ask\``);
@@ -137,11 +165,12 @@ function decode(body: Uint8Array): unknown {
   }
 }
 
-async function verdict(work: () => Promise<unknown>): Promise<barrier.Verdict> {
+async function verdict(work: () => Promise<unknown>): Promise<barrier.Verdict | barrier.Accepted> {
   const encode = (value: unknown): Uint8Array =>
     Buffer.from(value === undefined ? "" : stringifyJson(value));
   try {
-    return { result: "done", answer: encode(await work()) };
+    const value = await work();
+    return value === LATER ? { result: "accepted" } : { result: "done", answer: encode(value) };
   } catch (error) {
     if (error instanceof Refusal) return { result: "refused", answer: encode(error.answer) };
     if (!(error instanceof FencedOff)) throw error;
@@ -160,6 +189,8 @@ function respond(settled: barrier.Settled): Response {
       const headers = { "content-type": "application/json" };
       return new Response(Buffer.from(settled.answer), { status, headers });
     }
+    case "accepted":
+      return new Response(null, { status: 202 });
     case "empty":
       return new Response(null);
     case "late":

@@ -9,6 +9,7 @@ import { createInterface } from "node:readline";
 
 import { Handfast } from "./client.js";
 import { Transport } from "./transport.js";
+import type * as wire from "./wire.js";
 
 const LOG_LINES_MAX = 200;
 
@@ -56,6 +57,13 @@ export class TestNode implements AsyncDisposable {
     return this.#child?.pid;
   }
 
+  /** Skips time, and returns the node's time once the timers that are due have been taken. */
+  async advance(ms: number): Promise<Date> {
+    const [{ transport }, call] = [this.client, { body: { by_ms: ms }, once: true }];
+    const time = await transport.request<wire.ClockTime>("POST", "/v1/clock:advance", call);
+    return new Date(time.now_ms);
+  }
+
   /** Kills the node as a crash would. Its data stays. */
   async kill(): Promise<void> {
     this.#child?.kill("SIGKILL");
@@ -98,7 +106,7 @@ export class TestNode implements AsyncDisposable {
     const { resources = {}, settings = {}, env } = this.options;
     const binary = this.options.binary ?? (process.env.HANDFAST_BINARY || "handfast");
     const args = [
-      ...["serve", "--json", "--listen", this.url.slice("http://".length)],
+      ...["serve", "--json", "--test-clock", "--listen", this.url.slice("http://".length)],
       ...["--data-dir", join(this.directory, "data")],
       ...Object.entries(resources).flatMap(([name, url]) => ["--resource", `${name}=${url}`]),
       ...Object.entries(settings).flatMap(([key, value]) => ["--set", `${key}=${value}`]),

@@ -30,8 +30,12 @@ export interface TransactionOptions extends RunOptions {
 
 type Fields<Required extends keyof wire.Branch, Optional extends keyof wire.Branch> = {
   [Field in Required]-?: wire.Branch[Field];
-} & Pick<wire.Branch, Optional | "after">;
-type Calls = "retry" | "undo_retry" | "absent_is_undone" | "fence";
+} & Pick<wire.Branch, Optional | "after" | "if">;
+type Calls = "retry" | "undo_retry" | "absent_is_undone" | "fence" | "require";
+type Local = "isolation" | "statement_timeout_ms" | "lock_timeout_ms";
+type Step = Fields<"do", "undo" | "reply_within_ms" | "no_return" | Calls | Local>;
+type Wait = Fields<never, "signal" | "within_ms" | "on_timeout" | "delay_ms" | "until" | "require">;
+type Delivery = "retry" | "order_key" | "delay_ms" | "until";
 
 /**
  * What a block adds branches with. Their fields are those of the HTTP API. If one of these calls
@@ -44,8 +48,13 @@ export interface Transaction {
    * it, directly or through an ORM, commits with the transaction. `name` is that of the branch.
    */
   join<P extends Pool>(resource: string, pool: P, name?: string): Promise<ConnectionOf<P>>;
-  /** Does a step now, and returns its output, whose type is not checked. An abort undoes it. */
-  step<T = unknown>(name: string, resource: string, step: Fields<"do", "undo" | Calls>): Promise<T>;
+  /**
+   * Does a step now, and returns its output, whose type is not checked. An abort undoes it. At a
+   * database, `do` and `undo` are `{ sql: […] }`.
+   */
+  step<T = unknown>(name: string, resource: string, step: Step): Promise<T>;
+  /** Waits now, at most until the deadline. Returns the data of its signal. */
+  wait<T = unknown>(name: string, wait: Wait): Promise<T>;
   /** Adds statements that the node runs after the block. */
   sql(name: string, resource: string, ...statements: wire.Statement[]): Promise<void>;
   /** Adds a reservation at a service, which is made after the block. */
@@ -58,7 +67,7 @@ export interface Transaction {
   deliver(
     name: string,
     resource: string,
-    delivery: Fields<"do", "retry" | "order_key"> | Fields<"message", "retry" | "order_key">,
+    delivery: Fields<"do", Delivery | Local> | Fields<"message", Delivery>,
   ): Promise<void>;
   /** Adds events that are appended to the node's event store with the commit. */
   events(name: string, append: Fields<"events", "expect" | "checks" | "fence">): Promise<void>;
@@ -84,6 +93,7 @@ class Run {
         this.#track(() => this.#join(name, resource, pool)) as Promise<ConnectionOf<P>>,
       step: <T>(name: string, resource: string, step: object) =>
         add({ ...step, name, resource, kind: "step" }) as Promise<T>,
+      wait: <T>(name: string, wait: Wait) => add({ ...wait, name, kind: "wait" }) as Promise<T>,
       sql: (name, resource, ...sql) => put({ name, resource, sql }),
       reserve: (name, resource, calls) => put({ ...calls, name, resource }),
       deliver: (name, resource, delivery) => put({ ...delivery, name, resource, kind: "deliver" }),

@@ -8,6 +8,7 @@ import { Backoff, TIMER_MS_MAX } from "./backoff.js";
 import {
   HandfastError,
   ProblemError,
+  TooLateError,
   UnknownError,
   UnreachableError,
   messageOf,
@@ -172,7 +173,7 @@ export class Transport {
       throw new UnknownError(why);
     }
     if (answer?.problem && answer.problem.code !== "unknown") {
-      throw new ProblemError(answer.problem);
+      throw new (answer.problem.code === "too_late" ? TooLateError : ProblemError)(answer.problem);
     }
     if (!answer || mayHaveArrived) throw new UnreachableError(`failed to reach ${why}`);
     throw new HandfastError(`the response is not that of a Handfast node: ${why}`);

@@ -7,7 +7,7 @@ import { type KeyOptions, Keys } from "./keys/keys.js";
 import { makeSteps, type StepOptions, type Steps } from "./steps.js";
 
 export { runOf } from "./keys/keys.js";
-export { Refusal } from "./steps.js";
+export { LATER, Refusal } from "./steps.js";
 
 /** A handler of requests. */
 export type Handler = (request: Request) => Promise<Response>;

@@ -59,6 +59,12 @@ export type AcquireLock = {
 /** For a session branch, its statements; for any other, the state of the transaction. */
 export type AddedBranch = Transaction | Session;
 
+/** Moves the clock of a node that runs with `--test-clock`. */
+export type AdvanceClock = {
+  /** The time to skip, in milliseconds. */
+  by_ms: number;
+};
+
 /** What happens to an event whose handler has failed. */
 export type AfterFailure = {
   /** When, in milliseconds from now. */
@@ -228,7 +234,7 @@ export type BeginTransaction = {
 /** The answer to `:begin`. */
 export type BegunKey = RunningKey | DoneKey;
 
-/** The part of a transaction that one resource carries out. */
+/** The part of a transaction that one resource carries out, or a wait. */
 export type Branch = {
   /** Whether 404 or 410 as the answer to `undo` or `cancel` means that there is nothing to undo. */
   absent_is_undone?: boolean;
@@ -251,7 +257,9 @@ export type Branch = {
   compensation?: Compensation;
   /** The call that makes the reservation final. */
   confirm?: Call;
-  /** The call of a step or delivery. */
+  /** How long a wait lasts, or a delivery is delayed, from its turn on. */
+  delay_ms?: number;
+  /** The call or the statements of a step or delivery. */
   do?: Call;
   /**
    * The events to append, for the event store: at most 1000. They can be for several streams. A
@@ -266,34 +274,59 @@ export type Branch = {
   expect?: Expect;
   /** Refuses the branch (`fenced_off`) if its resource has seen a newer token of this lock. */
   fence?: Fence;
+  /** An expression in CEL. If it is false when the branch's turn comes, the branch is skipped. */
+  if?: string;
   /** The isolation level, for a database. */
   isolation?: Isolation;
   /** The operations on keys, for a shard. */
   keys?: Array<KeyOp>;
   /** What the branch does before and after the decision; `prepare` if absent. */
-  kind?: BranchKind;
+  kind?: WrittenKind;
   /** The time limit for each lock; the resource's setting if absent. */
   lock_timeout_ms?: number;
   /** The CloudEvent that a delivery sends, instead of `do`. */
   message?: Message;
   /** The name of the branch, unique in the transaction. */
   name: string;
+  /**
+   * Makes this step the point of no return. Once it may have been done, nothing aborts the
+   * transaction: this step and later ones are retried until they succeed.
+   */
+  no_return?: boolean;
+  /** What happens if the signal does not come in time; `abort` if absent. */
+  on_timeout?: OnTimeout;
   /** Deliveries with the same key to the same resource arrive in the order of their decisions. */
   order_key?: string;
-  /** The name of the configured resource. */
-  resource: string;
+  /** Lets the service of a step answer 202, and report its result by `:reply` within this time. */
+  reply_within_ms?: number;
+  /**
+   * What must be true when the branch's turn comes, unless it is skipped. Otherwise the
+   * transaction aborts (`require_failed`).
+   */
+  require?: Require;
+  /** The name of the configured resource. Every branch but a wait needs one. */
+  resource?: string;
   /** Retries of the step, reservation or delivery. */
   retry?: Retry;
+  /** The name of the signal that ends a wait. Its data is the output of the branch. */
+  signal?: string;
   /** The statements, for a database. */
   sql?: Array<Statement>;
   /** The time limit of each statement; the resource's setting if absent. */
   statement_timeout_ms?: number;
   /** The call that makes a reservation (kind `prepare`). */
   try?: Call;
-  /** The call that undoes the step if the transaction aborts. */
+  /** The call or the statements that undo the step if the transaction aborts. */
   undo?: Call;
   /** Retries of `undo`, `confirm` and `cancel`. */
   undo_retry?: Retry;
+  /**
+   * When a wait ends, or a delivery leaves: a time in RFC 3339 with its zone, or a template.
+   * With `signal`, it is the timeout.
+   */
+  until?: string;
+  /** How long a wait waits for its signal, from its turn on. */
+  within_ms?: number;
 };
 
 /** What a branch does before and after the decision. */
@@ -309,6 +342,11 @@ export type BranchRuns = {
   stuck: SomeRuns;
   /** Runs that undo it or roll it back, or wait to try that again. */
   undoing: SomeRuns;
+  /**
+   * Runs that wait here for a signal, a time or a reply; absent if none does. They do not count
+   * as doing or undoing.
+   */
+  waiting?: SomeRuns;
 };
 
 /** The state of a branch. */
@@ -330,6 +368,8 @@ export type BranchView = {
   calls?: Array<CallView>;
   /** The id of the branch at its participant. */
   id: string;
+  /** The expression of its `if`. */
+  if?: string;
   /** What the branch does before and after the decision. */
   kind?: BranchKind;
   /** The last answer of the participant that was not a success. */
@@ -338,6 +378,8 @@ export type BranchView = {
   name: string;
   /** When the next attempt is made, in milliseconds since 1970; absent while a call is running. */
   next_attempt_at_ms?: number;
+  /** Whether the step is the point of no return. */
+  no_return?: boolean;
   /**
    * The output of a step or reservation. Of a committed branch of the event store: the position
    * and versions of its events, as after an append.
@@ -348,12 +390,22 @@ export type BranchView = {
    * number with more than 15 digits that is no 64-bit integer, or a key that comes twice.
    */
   output_json?: string;
+  /** The expression of its `require`. */
+  require?: string;
   /** The resource of the branch. */
   resource: string;
   /** Whether the application prepares the branch in its own connection. `kind` is `prepare` then. */
   session?: boolean;
+  /** The name of the signal that ends the wait, also before its turn. */
+  signal?: string;
+  /** Why `state` is `skipped`; absent if the transaction aborted before the branch's turn. */
+  skipped?: Skipped;
   /** The state of the branch. */
   state: BranchState;
+  /** Whether the branch is a wait. `kind` is `step` then, and `resource` is empty. */
+  wait?: boolean;
+  /** The signal, time or reply that the branch waits for now. `state` is `waiting` then. */
+  waiting?: Waiting;
   /** What the branch waits for, if it is not one of the branches in `after`. */
   waits_for?: string;
 };
@@ -420,7 +472,7 @@ export type BulkResolve = {
 };
 
 /**
- * An HTTP request at the branch's resource: `"POST /bookings"`, or an object with headers and body.
+ * An HTTP request at the branch's resource: `"POST /bookings"`, or an object with headers and body. At a database, `do` and `undo` are an object with `sql` instead.
  *
  * Path, headers and body may hold `{{branch.field}}`, from what a branch before it has put out, and `{{input.field}}`. In a path a value is percent-encoded; a string of the body that is nothing but one of these becomes the value itself.
  */
@@ -430,10 +482,15 @@ export type Call = string | CallObject;
 export type CallObject = {
   /** The body, sent as JSON; absent if there is none. */
   body?: unknown;
-  /** The method and path, such as `POST /bookings`. */
-  call: string;
+  /** The method and path, such as `POST /bookings`. Either this or `sql` is needed. */
+  call?: string;
   /** Headers, in addition to those of the resource and of Handfast. */
   headers?: Record<string, string>;
+  /**
+   * The statements of a `do` or `undo` at a database. They commit together, in a local
+   * transaction.
+   */
+  sql?: Array<Statement>;
 };
 
 /**
@@ -443,7 +500,7 @@ export type CallObject = {
 export type CallView = {
   /** The body, sent as JSON; absent if there is none. */
   body?: unknown;
-  /** Method and path: `POST /bookings`. */
+  /** Method and path: `POST /bookings`. It is `SQL` for statements. */
   call: string;
   /** The names of its headers. */
   headers?: Array<string>;
@@ -457,8 +514,16 @@ export type CallView = {
    * Only to the role `operate`.
    */
   sent?: SentCall;
+  /** The texts of the statements, at a database. */
+  sql?: Array<string>;
   /** `do`, `undo`, `deliver`, `try`, `confirm` or `cancel`. */
   verb: string;
+};
+
+/** Cancels a delayed delivery that cannot have left yet. */
+export type CancelDelivery = {
+  /** The name of the delivery. */
+  branch: string;
 };
 
 /** Closes a stream, or deletes all its events. */
@@ -483,6 +548,12 @@ export type ClockReset = {
   at_ms: number;
   /** How far it was ahead; 0 if nothing had to be done. */
   was_ahead_ms: number;
+};
+
+/** The time of a node. */
+export type ClockTime = {
+  /** Milliseconds since 1970. */
+  now_ms: number;
 };
 
 /** A node of a cluster. */
@@ -1164,6 +1235,8 @@ export type ListFilter = {
    * finished), `stuck`, or `retrying` (a call has failed three times or more, and is repeated).
    */
   state?: string;
+  /** If true, only transactions that wait for a signal, a time or a reply; if false, only others. */
+  waiting?: boolean;
 };
 
 /** The current state of a lock. */
@@ -1380,6 +1453,9 @@ export type NewEvent = {
 /** What a node does in its cluster. */
 export type NodeRole = "owner" | "standby" | "dead";
 
+/** What happens if a signal does not come in time. */
+export type OnTimeout = "abort" | "continue";
+
 /** The outcome of a transaction, as far as it is known. */
 export type Outcome = "committed" | "aborted" | "unknown";
 
@@ -1502,6 +1578,21 @@ export type QueryCheck = {
 /** Any JSON, which is kept as it was written. */
 export type RawJson = unknown;
 
+/** The answer to a signal, a reply or a cancellation. What it reports is on disk. */
+export type Receipt = {
+  /** The branch that it concerns. */
+  branch: string;
+  /** Whether a repeat has other data than the first. The first counts. */
+  differs?: boolean;
+  /** The gid of the transaction. */
+  gid: string;
+  /** What became of it. */
+  status: ReceiptStatus;
+};
+
+/** What became of a signal, a reply or a cancellation. */
+export type ReceiptStatus = "taken" | "kept" | "repeated";
+
 /** Selects a page of the transactions that ended at a resource, to compare them with its data. */
 export type Reconcile = {
   /** The `next` of the previous page. */
@@ -1599,6 +1690,20 @@ export type RenewedLeases = {
   lost?: Record<string, string>;
   /** How long each renewed lease lasts, counted from when the request was sent. */
   renewed: Record<string, number>;
+};
+
+/** The call that a reply answers. */
+export type ReplyOp = "do" | "undo";
+
+/** How a call ended that a service had accepted. */
+export type ReplyResult = "done" | "refused";
+
+/** What must be true when a branch's turn comes: an expression, or an object with the expression and a reason. */
+export type Require = string | {
+  /** The message of the abort, for people. */
+  reason?: string;
+  /** The expression, in CEL. */
+  that: string;
 };
 
 /** Repeats the work of branches that their databases have lost. */
@@ -1931,6 +2036,28 @@ export type Searched = {
   incomplete?: Array<string>;
 };
 
+/** Reports the result of a call that a service has accepted with 202. */
+export type SendReply = {
+  /** The name of the step. */
+  branch: string;
+  /** The call that this answers; `do` if absent. */
+  op?: ReplyOp;
+  /** The output of the step. */
+  output?: RawJson;
+  /** Why the service refuses, for people. */
+  reason?: string;
+  /** How the call ended; `done` if absent. */
+  result?: ReplyResult;
+};
+
+/** Sends a signal to a transaction. */
+export type SendSignal = {
+  /** The output of the wait. */
+  data?: RawJson;
+  /** The name of the signal, as a wait of the transaction has it in `signal`. */
+  name: string;
+};
+
 /** A call with its templates filled in. The values of headers are left out: they may be secrets. */
 export type SentCall = {
   /** The exact text of the body, so that no digit of a number is lost; absent if there is none. */
@@ -1939,6 +2066,8 @@ export type SentCall = {
   call: string;
   /** The value of the header `Idempotency-Key`. */
   idempotency_key: string;
+  /** The parameters of each statement, at a database. */
+  params?: Array<Array<unknown>>;
 };
 
 /** The statements that the application sends for a session branch: each by itself, in order. */
@@ -1985,6 +2114,9 @@ export type SkipEvent = {
   /** Why; kept with the group. */
   reason: string;
 };
+
+/** Why a branch was skipped, other than by an abort. */
+export type Skipped = "if" | "cancelled";
 
 /** An event that was skipped. */
 export type SkippedEvent = {
@@ -2057,6 +2189,11 @@ export type StateCounts = {
   running: number;
   /** They wait for an operator, because they are stuck or mixed. */
   stuck: number;
+  /**
+   * They only wait for signals, times or replies, and are not counted under their state. It is
+   * absent if none does.
+   */
+  waiting?: number;
 };
 
 /**
@@ -2326,6 +2463,8 @@ export type Transaction = {
   locks?: Array<string>;
   /** The outcome, as far as it is known. */
   outcome: Outcome;
+  /** Whether its point of no return may have been done, so that nothing aborts it. */
+  past_no_return?: boolean;
   /** Why the transaction was aborted. */
   reason?: AbortReason;
   /** The returned rows, by branch; only in the answer to the request that ran the transaction. */
@@ -2343,6 +2482,8 @@ export type Transaction = {
    * transaction is shown.
    */
   trace_id?: string;
+  /** The branches that wait for a signal, a time or a reply now. */
+  waiting?: Array<Waiting>;
 };
 
 /** A transaction in a list. */
@@ -2364,6 +2505,8 @@ export type TransactionLine = {
    * read.
    */
   stuck_at?: Array<StuckAt>;
+  /** The branches that wait for a signal, a time or a reply now. */
+  waiting?: Array<Waiting>;
 };
 
 /** One page of a list, the newest first. */
@@ -2398,7 +2541,29 @@ export type VersionRuns = {
   stuck: number;
   /** The version. */
   version: number;
+  /** The number of open runs that wait for a signal, a time or a reply; absent if none does. */
+  waiting?: number;
 };
 
 /** Whether a request waits for the outcome. */
 export type Wait = "outcome" | "none";
+
+/** What a branch waits for now. */
+export type Waiting = {
+  /** The name of the branch; absent where this is a part of the branch. */
+  branch?: string;
+  /** What it waits for. */
+  for: WaitingFor;
+  /** The name of the signal. */
+  signal?: string;
+  /** When it began to wait, in milliseconds since 1970. */
+  since_ms: number;
+  /** When it stops waiting at the latest, in milliseconds since 1970; absent without a timeout. */
+  until_ms?: number;
+};
+
+/** What can be waited for. */
+export type WaitingFor = "signal" | "time" | "reply";
+
+/** What a branch does before and after the decision, as requests and definitions write it. */
+export type WrittenKind = "prepare" | "step" | "deliver" | "wait";
