@@ -119,6 +119,22 @@ async def saga(hf: Any, command: Json) -> Json:
     return outcome_of(await done(hf.run_saga(command["name"], **options)))
 
 
+async def start(hf: Any, command: Json) -> Json:
+    return {"started": (await done(hf.start(command["branches"], command["gid"]))).gid}
+
+
+async def wait(hf: Any, command: Json) -> Json:
+    return outcome_of(await done(hf.wait(command["gid"], command["wait_ms"] / 1000)))
+
+
+async def signal(hf: Any, command: Json) -> Json:
+    return dict(await done(hf.signal(command["gid"], command["name"], command.get("data"))))
+
+
+async def cancel(hf: Any, command: Json) -> Json:
+    return dict(await done(hf.cancel(command["gid"], command["branch"])))
+
+
 async def run_block(block: Any, command: Json, work: Callable[[], Any]) -> Json:
     ran = False
     try:
@@ -243,6 +259,11 @@ async def step(call: handfast.Call, db: Any) -> Any:
     return body.get("output")
 
 
+async def accept(call: handfast.Call, db: Any) -> Any:
+    JOBS[call.gid] = call.dumps()
+    return handfast.LATER
+
+
 async def keyed(source: Any, body: bytes) -> Json:
     async with entered(source.begin()) as db:
         await execute(db, json.loads(body)["sql"])
@@ -260,6 +281,12 @@ def serve_flask(hf: Any, source: Any, secret: bytes) -> int:
     for name in ("do", "undo"):
         app.post(f"/{name}", endpoint=name)(steps.handler(callback(step)))
     app.get("/ask")(steps.ask)
+    app.post("/later", endpoint="later")(steps.handler(callback(accept)))
+
+    @app.post("/jobs/<gid>")
+    def _(gid: str) -> str:
+        return steps.finish(hf, handfast.Call.loads(JOBS[gid]), callback(step)).state
+
     app.post("/keyed")(lambda: (run_blocking(keyed(source, flask.request.get_data())), 201))
     server = make_server("127.0.0.1", 0, WsgiMiddleware(app, hf, "conformance"), threaded=True)
     threading.Thread(target=server.serve_forever, daemon=True).start()
@@ -277,6 +304,11 @@ def serve_fastapi(hf: Any, source: Any, secret: bytes) -> int:
     for name in ("do", "undo"):
         app.post(f"/{name}")(steps.handler(step))
     app.get("/ask")(steps.ask)
+    app.post("/later")(steps.handler(accept))
+
+    @app.post("/jobs/{gid}")
+    async def job(gid: str) -> str:
+        return (await steps.finish_async(hf, handfast.Call.loads(JOBS[gid]), step)).state
 
     @app.post("/keyed", status_code=201)
     async def _(request: fastapi.Request) -> Json:
@@ -290,12 +322,14 @@ def serve_fastapi(hf: Any, source: Any, secret: bytes) -> int:
 
 async def serve(hf: Any, command: Json) -> Json:
     await install(barrier, command["database"])
-    start = serve_fastapi if IS_ASYNC else serve_flask
-    return {"port": start(hf, sessions(command["database"]), command["secret"].encode())}
+    listen = serve_fastapi if IS_ASYNC else serve_flask
+    return {"port": listen(hf, sessions(command["database"]), command["secret"].encode())}
 
 
+JOBS: dict[str, str] = {}
 SERVERS: list[asyncio.Task[None]] = []
 OPS = [submit, saga, session, outbox, lock, append, follow, consume, project, serve]
+OPS += [start, wait, signal, cancel]
 
 
 async def main() -> None:

@@ -41,6 +41,7 @@ pub struct Command {
     pub fail_once: bool,
     pub until: u64,
     pub secret: String,
+    pub branch: String,
 }
 
 #[derive(Deserialize)]

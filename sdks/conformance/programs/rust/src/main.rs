@@ -39,6 +39,7 @@ async fn run(mut hf: Handfast, pools: &Pools, line: &str) -> Result<String> {
     match command.op.as_str() {
         "submit" => transactions::submit(&hf, &command).await,
         "saga" => transactions::saga(&hf, &command).await,
+        "start" | "wait" | "signal" | "cancel" => transactions::waiting(&hf, &command).await,
         "session" => transactions::session(&hf, pools, &command).await,
         "outbox" => transactions::outbox(&hf, pools, &command).await,
         "follow" => events::follow(&hf, &command).await,

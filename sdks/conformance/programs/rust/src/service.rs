@@ -1,18 +1,23 @@
 //! A service with signatures, the barrier and idempotency keys.
 
+use std::{collections::HashMap, sync::Arc};
+
 use axum::{
     Extension, Json, Router,
+    body::Bytes,
+    extract::Path,
     http::StatusCode,
     response::{IntoResponse, Response},
     routing::{get, post},
 };
 use handfast_client::{
     Handfast,
-    barrier::{self, Call, Settled, Verdict},
+    barrier::{self, Accepted, Call, Settled, Verdict},
     idempotency::{Idempotency, Node},
     signature::{Signed, Verifier},
     wire::RawJson,
 };
+use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -31,14 +36,20 @@ struct Body {
     output: RawJson,
 }
 
+/// The accepted calls with their bodies, by gid.
+type Jobs = Arc<Mutex<HashMap<String, (Call, Bytes)>>>;
+
 pub async fn serve(hf: Handfast, pools: &Pools, command: &Command) -> Result<Value> {
     let pool = pools.with(&command.database, barrier::schema).await?;
     let routes = Router::new()
         .route("/do", post(step))
         .route("/undo", post(step))
         .route("/ask", get(ask))
+        .route("/later", post(accept))
+        .route("/jobs/{gid}", post(job).layer(Extension(hf.clone())))
         .route("/keyed", post(keyed).layer(Idempotency::new(Node::new(hf, "conformance"))))
         .layer(Extension(pool))
+        .layer(Extension(Jobs::default()))
         .with_state(Verifier::new(command.secret.as_str()));
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let port = listener.local_addr()?.port();
@@ -64,6 +75,39 @@ async fn step(
         tx.commit().await?;
         Ok(settled)
     })
+}
+
+async fn accept(
+    Extension(pool): Extension<Pool>,
+    Extension(jobs): Extension<Jobs>,
+    call: Call,
+    Signed(body): Signed,
+) -> Result<Accepted, Failed> {
+    let job = (call.clone(), body);
+    either!(pool, pool => {
+        let mut tx = pool.begin().await?;
+        let accepted = barrier::accept(&call, &mut tx, async |_| -> Result<(), Failed> {
+            jobs.lock().insert(job.0.gid().into(), job);
+            Ok(())
+        });
+        let accepted = accepted.await?;
+        tx.commit().await?;
+        Ok(accepted)
+    })
+}
+
+async fn job(
+    pool: Extension<Pool>,
+    Extension(jobs): Extension<Jobs>,
+    Extension(hf): Extension<Handfast>,
+    Path(gid): Path<String>,
+) -> Result<StatusCode, Failed> {
+    let Some((call, body)) = jobs.lock().get(&gid).cloned() else {
+        return Ok(StatusCode::NOT_FOUND);
+    };
+    let settled = step(pool, call.clone(), Signed(body)).await?;
+    hf.reply_to(&call, &settled).await?;
+    Ok(StatusCode::OK)
 }
 
 async fn ask(Extension(pool): Extension<Pool>, call: Call, _: Signed) -> Result<Settled, Failed> {

@@ -36,6 +36,24 @@ pub async fn saga(hf: &Handfast, command: &Command) -> Result<String> {
     told(&hf.sagas().run(&command.name, &run, SAGA).await?, None)
 }
 
+pub async fn waiting(hf: &Handfast, command: &Command) -> Result<String> {
+    let gid = command.gid.as_deref().ok_or("`gid` is missing")?;
+    match command.op.as_str() {
+        "start" => {
+            let run = command.branches.iter().cloned().fold(hf.transaction(gid), Transaction::with);
+            match run.start().await? {
+                Outcome::Unknown(run) if run.is_running() => {
+                    Ok(json!({ "started": gid }).to_string())
+                }
+                other => told(&other, None),
+            }
+        }
+        "wait" => told(&hf.wait(gid, Duration::from_millis(command.wait_ms)).await?, None),
+        "signal" => Ok(json!(hf.signal(gid, &command.name, &command.data).await?).to_string()),
+        _ => Ok(json!(hf.cancel(gid, &command.branch).await?).to_string()),
+    }
+}
+
 pub async fn session(hf: &Handfast, pools: &Pools, command: &Command) -> Result<String> {
     let block = async |open: &Open| -> Result<()> {
         command.stop("opened").await?;
