@@ -22,7 +22,8 @@ pub struct Options {
     /// `saga-systems` is the first part of saga alone, and `in-flight` the last. The parts of
     /// contention are `contention/postgres`, `/mariadb`, `/shards`, `/locks`, `/functions`,
     /// `/sagas` and `/overload`; those of cluster are `cluster/idle`, `/kill`, `/kill-sagas`,
-    /// `/handover` and `/sagas`. `console` and `console/postgres` run only if they are named.
+    /// `/handover` and `/sagas`. `console`, `console/postgres` and `waiting` run only if they are
+    /// named.
     only: Vec<String>,
     /// Rounds of each measurement; the median counts.
     #[arg(long, default_value_t = 3)]
@@ -33,6 +34,15 @@ pub struct Options {
     /// How long `cluster/idle` watches, in seconds.
     #[arg(long)]
     idle_seconds: Option<u64>,
+    /// The numbers of sagas that wait in `waiting`, with commas between them.
+    #[arg(long)]
+    waiting: Option<String>,
+    /// The timers that are due together in `waiting`.
+    #[arg(long)]
+    waiting_timers: Option<usize>,
+    /// A `handfast` to measure instead of the one that is built.
+    #[arg(long, conflicts_with = "record")]
+    binary: Option<std::path::PathBuf>,
     /// Write the report to docs/internals/benchmarks.md and the chart beside it. If only `saga`
     /// runs, it has a section and a chart of its own.
     #[arg(long)]
@@ -47,7 +57,8 @@ pub fn run(options: &Options) -> Result<()> {
     let interrupt = Interrupt::listen()?;
     let mut build = repo::cargo();
     build.args(["build", "--profile", &options.profile]);
-    build.args(["-p", "handfast-cli", "-p", "handfast-bench"]);
+    build.args(["-p", "handfast-bench"]);
+    build.args(options.binary.is_none().then_some("--package=handfast-cli"));
     let built = follow(&mut build, &interrupt, BUILD_WITHIN, |_, line| eprintln!("{line}"))?;
     if !built.success() {
         return Err("the benchmarks do not build".into());
@@ -64,7 +75,10 @@ pub fn run(options: &Options) -> Result<()> {
     bench.args(["--rounds", &options.rounds.to_string()]);
     bench.args(["--seconds", &options.seconds.to_string()]);
     bench.args(options.idle_seconds.map(|seconds| format!("--idle-seconds={seconds}")));
-    bench.arg("--binary").arg(programs.join("handfast")).args(yardsticks.flags());
+    bench.args(options.waiting.as_ref().map(|sagas| format!("--waiting={sagas}")));
+    bench.args(options.waiting_timers.map(|timers| format!("--waiting-timers={timers}")));
+    let binary = options.binary.clone().unwrap_or_else(|| programs.join("handfast"));
+    bench.arg("--binary").arg(binary).args(yardsticks.flags());
     let place = if options.only == ["saga"] { &SAGAS } else { &ALL };
     if options.record {
         bench.arg("--svg").arg(repo::root().join(place.chart));

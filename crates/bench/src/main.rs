@@ -19,6 +19,7 @@ mod node;
 mod recovery;
 mod saga;
 mod shards;
+mod waiting;
 
 use std::path::PathBuf;
 
@@ -41,7 +42,8 @@ struct Args {
     /// `saga-systems` is the first part of saga alone, and `in-flight` the last. The parts of
     /// contention are `contention/postgres`, `/mariadb`, `/shards`, `/locks`, `/functions`,
     /// `/sagas` and `/overload`; those of cluster are `cluster/idle`, `/kill`, `/kill-sagas`,
-    /// `/handover` and `/sagas`. `console` and `console/postgres` run only if they are named.
+    /// `/handover` and `/sagas`. `console`, `console/postgres` and `waiting` run only if they are
+    /// named.
     only: Vec<String>,
     /// The binary to measure.
     #[arg(long)]
@@ -80,6 +82,12 @@ struct Args {
     /// The open transactions of `console`.
     #[arg(long, default_value_t = 50_000)]
     console_open: usize,
+    /// The numbers of sagas that wait in `waiting`.
+    #[arg(long, value_delimiter = ',', default_value = "100000,1000000")]
+    waiting: Vec<usize>,
+    /// The timers that are due together in `waiting`.
+    #[arg(long, default_value_t = 100_000)]
+    waiting_timers: usize,
     /// How long `cluster/idle` watches, in seconds. Two thirds of it should hold two removals of
     /// old heartbeats, which come every 16 s.
     #[arg(long, default_value_t = 54)]
@@ -192,14 +200,18 @@ fn measure(args: &Args) -> Result<Vec<Line>> {
     Ok(lines)
 }
 
-/// Runs the benchmark of sagas, or the parts of it that are named.
+/// Runs the benchmarks of sagas, or the parts that are named.
 fn measure_sagas(args: &Args, runtime: &Runtime, one_thread: &Runtime) -> Result<Vec<Line>> {
     let named = |name: &str| args.only.iter().any(|only| only == name);
+    let mut lines = Vec::new();
+    if named("waiting") {
+        lines.extend(one_thread.block_on(waiting::run(args))?);
+    }
     if args.only.is_empty() || named("saga") {
         eprintln!("saga: two steps over a service, against dtmrs, Restate and DBOS …");
-        return one_thread.block_on(saga::run(args));
+        lines.extend(one_thread.block_on(saga::run(args))?);
+        return Ok(lines);
     }
-    let mut lines = Vec::new();
     if named("saga-systems") {
         lines.extend(one_thread.block_on(saga::compare_systems(args))?);
     }
