@@ -36,12 +36,14 @@ mod resource;
 mod runs;
 mod search;
 mod sessions;
+mod signals;
 mod start;
 mod strays;
 mod stuck_log;
 mod trace_id;
 mod transactions;
 mod troubles;
+mod verdicts;
 mod view;
 
 use std::{
@@ -86,6 +88,7 @@ pub use requests::{Begin, Present, Rejected, WantedLocks};
 pub use sessions::AddedSession;
 pub use start::{CoordinatorSettings, MakeResources, NodeSettings, StartError};
 pub use transactions::{OperatorCommand, Transactions};
+pub(crate) use troubles::WaitingRuns;
 pub(crate) use view::reason_in_brief;
 
 /// A running coordinator, which takes checked requests in the types of the core. [`Transactions`]
@@ -112,7 +115,6 @@ struct Inner {
     health: health::Health,
     strangers: lost::Strangers,
     strays: strays::Strays,
-    positions: Arc<positions::Positions>,
     troubles: Arc<troubles::Troubles>,
     locks: Locks,
     metrics: Metrics,
@@ -167,7 +169,7 @@ impl Coordinator {
             request: waiting.request,
             run,
             fingerprint: begin.fingerprint.clone(),
-            one_phase: inner.commits_in_one_phase(&branches),
+            one_phase: has_rows && inner.commits_in_one_phase(&branches),
             in_order: inner.goes_in_order(&branches),
             branches,
             timeout_ms: begin.timeout_ms,
@@ -218,7 +220,9 @@ impl Coordinator {
         &self,
         branches: impl IntoIterator<Item = &'b Branch>,
     ) -> Result<(), Rejected> {
-        let is_unknown = |branch: &&Branch| !self.inner.resources.contains_key(&branch.resource);
+        let is_unknown = |branch: &&Branch| {
+            !self.inner.resources.contains_key(&branch.resource) && !is_wait(branch)
+        };
         match branches.into_iter().find(is_unknown) {
             Some(branch) => Err(Rejected::NoSuchResource(branch.resource.clone())),
             None => Ok(()),
@@ -250,7 +254,11 @@ impl Coordinator {
         let told = told.filter(|told| !matches!(told, Ok(Told { answer: Answer::Stuck, .. })));
         if let Some(told) = told {
             let Told { answer, known } = told?;
-            let branches = known.map(|known| known.view.branches).unwrap_or_default();
+            let branches = match known.map(|known| known.view) {
+                // The answer alone would not say what it waits for.
+                Some(view) if !view.waiting.is_empty() && view.reason.is_none() => return Ok(view),
+                view => view.map(|view| view.branches).unwrap_or_default(),
+            };
             return Ok(wire::Transaction { branches, ..view::answered(gid, answer, ack)? });
         }
         let mut view = match self.known(gid, fingerprint).await {
@@ -383,8 +391,9 @@ impl Coordinator {
     /// Prometheus text, with the metrics of other features.
     pub async fn metrics(&self, others: &Registry) -> String {
         let resources = self.resources().await;
-        let Inner { metrics, runs, protocols, .. } = &*self.inner;
-        metrics.text(others, runs.len(), protocols.counts(), &resources)
+        let Inner { metrics, troubles, protocols, .. } = &*self.inner;
+        let open = (self.open_and_stuck().0, troubles.waiting.by_kind());
+        metrics.text(others, open, protocols.counts(), &resources)
     }
 
     /// The counters and histograms of transactions and calls, as Prometheus text.
@@ -453,6 +462,10 @@ impl Coordinator {
         ownership.check_available().map_err(|_| Rejected::Busy)?;
         ownership.unless_down(self.inner.read(question)).await.ok_or(Rejected::Busy)?
     }
+}
+
+fn is_wait(branch: &Branch) -> bool {
+    branch.resource.is_empty() && matches!(branch.planned.work, Work::Calls(_))
 }
 
 /// Whether a branch gets its output when it is committed.

@@ -44,6 +44,12 @@ impl Problem {
         self
     }
 
+    /// Says in which field of a branch the problem is.
+    pub(crate) fn in_field(mut self, field: &str) -> Self {
+        self.0.detail = shortened(format!("`{field}`: {}", self.0.detail));
+        self
+    }
+
     /// Replaces the cure from the table by a more specific one.
     pub fn cure(mut self, cure: impl Into<String>) -> Self {
         self.0.cure = cure.into();

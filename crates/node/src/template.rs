@@ -5,6 +5,7 @@
 //! Numbers that came through the API have already lost the digits that a 64-bit float does not
 //! hold.
 
+mod conditions;
 mod events;
 mod fields;
 mod put;
@@ -25,10 +26,10 @@ use handfast_saga::template::{is_key, strings_in};
 use handfast_wire::template::{Name, Piece, pieces};
 use serde_json::value::RawValue;
 
-pub(crate) use self::{events::fill_events, shorten::shorten};
+pub(crate) use self::{conditions::evaluate, events::fill_events, shorten::shorten};
 use self::{
     fields::Fields,
-    put::{as_param, as_text, in_header, in_path, in_text},
+    put::{as_bytes, as_param, as_text, in_header, in_path, in_text},
 };
 
 /// Longest path or header. Servers refuse longer ones.
@@ -76,6 +77,20 @@ pub(crate) fn fill(
     outputs: &[(String, Proof)],
     as_texts: bool,
 ) -> Result<(), String> {
+    fill_from_rows(sql, (input, outputs), as_texts, |_| false)
+}
+
+/// As [`fill`]. `has_rows` tells the branches whose outputs are rows: their binary columns become
+/// bytes again.
+///
+/// # Errors
+/// Says what is missing. The statements must not be run then.
+pub(crate) fn fill_from_rows(
+    sql: &mut Sql,
+    (input, outputs): (&str, &[(String, Proof)]),
+    as_texts: bool,
+    has_rows: impl Fn(&str) -> bool,
+) -> Result<(), String> {
     let values = Values::of(input, outputs);
     for param in sql.statements.iter_mut().flat_map(|statement| &mut statement.params) {
         let Param::Output(text) = param else { continue };
@@ -85,10 +100,24 @@ pub(crate) fn fill(
             Param::Bool(_) | Param::Int(_) | Param::Real(_) if as_texts => {
                 Param::Text(value.get().into())
             }
+            param @ Param::Text(_) if value.get().starts_with('{') && has_rows(name.root) => {
+                as_bytes(value).map_or(param, Param::Bytes)
+            }
             param => param,
         };
     }
     Ok(())
+}
+
+/// Fills in the templates of a short text, such as a time.
+///
+/// # Errors
+/// Says what is missing.
+pub(crate) fn text(text: &str, input: &str, outputs: &[(String, Proof)]) -> Result<String, String> {
+    Values::of(input, outputs).line(text, |value, text| {
+        text.push_str(&as_text(value));
+        Ok(())
+    })
 }
 
 fn has_template(text: &str) -> bool {
@@ -286,201 +315,4 @@ fn too_long() -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use handfast_core::work::Statement;
-
-    use super::*;
-
-    const INPUT: &str = r#"{"who": "Ann & Bob", "n": 7}"#;
-
-    fn outputs() -> Vec<(String, Proof)> {
-        let book = r#"{"id": "b/1", "at": 12345678901234567890123, "price": 10.50, "none": null,
-            "list": [{"x": 1}, [true]], "text": "{{input.n}} \"\\\n", "empty": "", "dots": ".."}"#;
-        [("book", book), ("plain", "\"yes\""), ("quiet", ""), ("odd", "{\"a\": ")]
-            .map(|(branch, output)| (branch.into(), Proof(output.into())))
-            .into()
-    }
-
-    fn path(text: &str) -> Result<String, String> {
-        let call = Call { path: text.into(), ..Call::default() };
-        render(&call, INPUT, &outputs()).map(|call| call.path)
-    }
-
-    fn header(text: &str) -> Result<String, String> {
-        let call = Call { headers: vec![("x".into(), text.into())], ..Call::default() };
-        render(&call, INPUT, &outputs()).map(|call| call.headers[0].1.clone())
-    }
-
-    fn body(text: &str) -> Result<String, String> {
-        let call = Call { body: text.into(), ..Call::default() };
-        render(&call, INPUT, &outputs()).map(|call| call.body)
-    }
-
-    fn params(names: &[&str]) -> Result<Vec<Param>, String> {
-        let params = names.iter().map(|name| Param::Output((*name).into())).collect();
-        let statements = vec![Statement { params, ..Statement::default() }];
-        let mut sql = Sql { statements, ..Sql::default() };
-        fill(&mut sql, INPUT, &outputs(), false).map(|()| sql.statements.remove(0).params)
-    }
-
-    #[test]
-    fn what_has_no_template_stays_as_it_is() {
-        let call = Call {
-            method: "POST".into(),
-            path: "/a b/{c}".into(),
-            headers: vec![("x".into(), "}} {".into())],
-            // Invalid JSON: a body without templates is not parsed.
-            body: "{\"a\": \"".into(),
-            key: 0,
-        };
-        assert_eq!(render(&call, "", &[]), Ok(call));
-    }
-
-    #[test]
-    fn a_value_in_a_path_is_encoded_and_never_empty() {
-        assert_eq!(path("/x/{{book.id}}/y").as_deref(), Ok("/x/b%2F1/y"));
-        assert_eq!(
-            path("/{{plain}}?who={{ input.who }}&n={{input.n}}").as_deref(),
-            Ok("/yes?who=Ann%20%26%20Bob&n=7")
-        );
-        assert_eq!(path("/{{book.at}}").as_deref(), Ok("/12345678901234567890123"));
-        assert_eq!(path("/{{book.list.0.x}}{{book.list.1.0}}").as_deref(), Ok("/1true"));
-        for (text, why) in [
-            ("/{{book.empty}}", "empty"),
-            ("/{{book.none}}", "null"),
-            ("/{{book.list}}", "list"),
-            ("/{{book}}", "object"),
-        ] {
-            let said = path(text).unwrap_err();
-            assert!(said.contains(why) && said.contains("path"), "{said}");
-        }
-        // A value cannot leave its segment of the path; the participant that sends the call refuses
-        // `..`.
-        assert_eq!(path("/{{book.dots}}").as_deref(), Ok("/.."));
-    }
-
-    #[test]
-    fn a_header_holds_visible_text_only() {
-        assert_eq!(header("for {{input.who}}").as_deref(), Ok("for Ann & Bob"));
-        assert_eq!(header("{{book.list}}").as_deref(), Ok("[{\"x\": 1}, [true]]"));
-        assert!(header("{{book.text}}").unwrap_err().contains("header"), "a line break");
-    }
-
-    #[test]
-    fn a_body_gets_the_values_themselves() {
-        for (text, becomes) in [
-            (r#"{"id": "{{book.id}}"}"#, r#"{"id": "b/1"}"#),
-            // No digit is lost, neither of values nor of the body.
-            (
-                r#"["{{book.at}}", 1.10, "{{book.price}}"]"#,
-                "[12345678901234567890123, 1.10, 10.50]",
-            ),
-            (
-                r#"{"z": "{{book.none}}", "a": "{{book.list}}"}"#,
-                r#"{"z": null, "a": [{"x": 1}, [true]]}"#,
-            ),
-            (r#""{{plain}}""#, r#""yes""#),
-            // In the middle of a text a value is text.
-            (r#""room {{book.id}} for {{input.n}}""#, r#""room b/1 for 7""#),
-            (r#"" {{book.at}}""#, r#"" 12345678901234567890123""#),
-            // Filled in once.
-            (r#""{{book.text}}""#, r#""{{input.n}} \"\\\n""#),
-            (r#""-{{book.text}}""#, r#""-{{input.n}} \"\\\n""#),
-            // Keys and escaped quotes.
-            (r#"{"{{book.id}}" : "a\"{{input.n}}\\"}"#, r#"{"{{book.id}}" : "a\"7\\"}"#),
-        ] {
-            assert_eq!(body(text).as_deref(), Ok(becomes), "{text}");
-        }
-    }
-
-    #[test]
-    fn what_is_missing_is_named() {
-        for name in [
-            "book.nothing",
-            "book.id.more",
-            "book.list.2",
-            "book.list.x",
-            "nobody",
-            "nobody.id",
-            "quiet",
-            "quiet.id",
-            "odd",
-            "input.nothing",
-        ] {
-            let why = format!("`{{{{{name}}}}}` is missing");
-            let missing = Err(why.clone());
-            assert_eq!(path(&format!("/{{{{{name}}}}}")), missing);
-            assert_eq!(header(&format!("{{{{{name}}}}}")), missing);
-            assert_eq!(body(&format!("\"{{{{{name}}}}}\"")), missing);
-            assert_eq!(params(&[name]).unwrap_err(), why);
-        }
-        let call = Call { path: "/{{input}}".into(), ..Call::default() };
-        assert_eq!(render(&call, "", &[]), Err("`{{input}}` is missing".into()));
-    }
-
-    #[test]
-    fn what_is_no_template_is_an_error_and_no_panic() {
-        for text in ["{{", "{{}}", "{{a", "{{a..b}}", "\"{{", "{{a}}\"", "\"\\", "\"{{\\", "{{é\"é"]
-        {
-            assert!(path(text).is_err() || !text.contains("{{"), "{text}");
-            assert!(header(text).is_err() || !text.contains("{{"), "{text}");
-            let _ = body(text);
-        }
-    }
-
-    #[test]
-    fn what_is_filled_in_is_bounded() {
-        let long = [("a".to_owned(), Proof(format!("\"{}\"", "x".repeat(60_000))))];
-        let call = |path: &str, body: String| Call { path: path.into(), body, ..Call::default() };
-        let list = |each: &str| format!("[{}]", vec![each; 1_000].join(","));
-        for (call, why) in [
-            (call("/{{a}}", String::new()), "8192"),
-            (call("/", list("\"{{a}}\"")), "1048576"),
-            (call("/", list("\"-{{a}}\"")), "1048576"),
-            (call("/", format!("\"{}\"", "{{a}}".repeat(1_000))), "1048576"),
-        ] {
-            let said = render(&call, "", &long).unwrap_err();
-            assert!(said.contains(why), "{said}");
-        }
-    }
-
-    #[test]
-    fn a_large_input_is_read_once_however_often_it_is_named() {
-        let keys: Vec<_> = (0..7_000).map(|i| format!("\"{i}\":1")).collect();
-        let input = format!("{{\"a\":2,{}}}", keys.join(","));
-        let body = format!("[{}]", vec!["\"{{input.a}}\""; 15_000].join(","));
-        let call = Call { body, ..Call::default() };
-        let start = std::time::Instant::now();
-        assert!(render(&call, &input, &[]).unwrap().body.starts_with("[2,2,"));
-        // It takes a minute if the input is parsed for each name.
-        assert!(start.elapsed().as_secs() < 5, "{:?}", start.elapsed());
-    }
-
-    #[test]
-    fn a_parameter_has_the_type_of_its_value() {
-        let names = ["plain", "input.n", "book.none", "book.list.1.0", "book.at", "book.list.0"];
-        let text = |text: &str| Param::Text(text.into());
-        assert_eq!(
-            params(&names).unwrap(),
-            [
-                text("yes"),
-                Param::Int(7),
-                Param::Null,
-                Param::Bool(true),
-                text("12345678901234567890123"),
-                text("{\"x\": 1}"),
-            ]
-        );
-        // A zero at the end of a price may mean something.
-        assert_eq!(params(&["book.price"]).unwrap(), [text("10.50")]);
-        let half = [("half".to_owned(), Proof("-0.5".into()))];
-        let params = vec![Param::Output("half".into()), Param::Int(1)];
-        let statements = vec![Statement { params, ..Statement::default() }];
-        let mut sql = Sql { statements, ..Sql::default() };
-        let as_text = &mut sql.clone();
-        fill(&mut sql, "", &half, false).unwrap();
-        assert_eq!(sql.statements[0].params, [Param::Real((-0.5).into()), Param::Int(1)]);
-        fill(as_text, "", &half, true).unwrap();
-        assert_eq!(as_text.statements[0].params, [text("-0.5"), Param::Int(1)]);
-    }
-}
+mod tests;

@@ -27,6 +27,7 @@ pub struct Heard {
     pub attempt: String,
     pub trace: String,
     pub fence: String,
+    pub keep_ms: String,
     pub content_type: String,
     pub body: Json,
     /// The body as it came.
@@ -103,6 +104,7 @@ async fn hear(State(service): State<Service>, request: Request) -> Response {
         attempt: header("handfast-attempt"),
         trace: header("traceparent"),
         fence: header("handfast-fence"),
+        keep_ms: header("handfast-keep-ms"),
         content_type: header("content-type"),
         body: serde_json::from_slice(&bytes).unwrap_or_default(),
         text: String::from_utf8(bytes.into()).unwrap(),

@@ -38,7 +38,6 @@ use handfast_core::{
     work::Work,
 };
 use handfast_participants::{Party, Wait};
-use handfast_runtime::now_ms;
 use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::registry::Registry;
 use tokio::{sync::watch, time::timeout_at};
@@ -121,7 +120,7 @@ impl Coordinator {
         let Some(needs) = self.needs_now(begin)? else { return Ok(no_entry) };
         let since = Instant::now();
         let deadline_ms = begin.terms.as_ref().and_then(|terms| terms.deadline_ms);
-        let left_ms = deadline_ms.map_or(u64::MAX, |at_ms| at_ms.saturating_sub(now_ms()));
+        let left_ms = deadline_ms.map_or(u64::MAX, |at_ms| at_ms.saturating_sub(self.now_ms()));
         let deadline = since + patience(begin.timeout_ms.min(left_ms));
         let answer_at = since + Duration::from_millis(begin.wait_ms);
         let (entry, turn) = admission.enter(gid, needs, deadline, begin);

@@ -109,6 +109,9 @@ impl Call {
         let prepare = match (protocol, one_phase) {
             _ if work.is_session() => resource.participant.session_vote(branch, within),
             (Some(protocol), _) => resource.participant.prepare_in(protocol, branch, work, within),
+            (None, false) if self.filling.as_ref().is_some_and(|it| it.is_used(self.branch)) => {
+                Box::pin(self.prepare_with_output(resource, branch, work, within))
+            }
             (None, false) => resource.participant.prepare(branch, work, within),
             (None, true) => resource.participant.hold(branch, work, within),
         };
@@ -119,6 +122,23 @@ impl Call {
             Vote::No(refusal) | Vote::Lost(refusal) => Some(refusal.message.as_str()),
         };
         asked.answered(fault);
+        prepared
+    }
+
+    /// Prepares a branch whose rows others use. The machine gets them before the vote.
+    async fn prepare_with_output(
+        &self,
+        resource: &Resource,
+        branch: Branch,
+        work: Work,
+        within: Duration,
+    ) -> Prepared {
+        let (prepared, rows) = resource.participant.prepare_with_output(branch, work, within).await;
+        if let (Vote::Yes(_) | Vote::ReadOnly, Some(filling)) = (&prepared.vote, &self.filling) {
+            let (run, branch) = (self.run, self.branch);
+            let output = filling.output(branch, Proof(rows));
+            self.inner.send(&self.gid, Input::Returned { run, branch, output });
+        }
         prepared
     }
 

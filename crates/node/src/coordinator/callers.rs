@@ -20,6 +20,8 @@ use super::{Inner, Rejected, attempts::Attempt, view};
 /// What a caller needs besides the machine's answer.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wants {
+    /// Nothing.
+    Answer,
     /// The state of the branches, if the transaction has a plan. The answer implies all else.
     Outcome,
     /// The current state of the transaction, with its timeline.
@@ -113,11 +115,15 @@ pub(super) fn refuse(inner: &Inner, refused: Vec<Refused<Transaction>>) {
             }
             Input::Command { request, .. }
             | Input::Add { request, .. }
+            | Input::AddWith { request, .. }
             | Input::Inquired { request, .. } => request,
             Input::Voted { .. }
             | Input::Acked { .. }
             | Input::Answered { .. }
             | Input::AskedBack { .. }
+            | Input::Checked { .. }
+            | Input::Accepted { .. }
+            | Input::Returned { .. }
             | Input::Seen { .. }
             | Input::Fired(_)
             | Input::Received { .. } => continue,

@@ -1,4 +1,5 @@
-//! Calls to services: steps, undos, reservations, deliveries, and asking back.
+//! Calls to services, and local transactions at databases: steps, undos, reservations, deliveries,
+//! and asking back.
 //!
 //! The machine gets exactly one answer for each call, even if its task panics or is stopped.
 
@@ -10,10 +11,11 @@ use std::{
 use handfast_core::{
     id::RunId,
     limits::REASON_BYTES_MAX,
-    plan::Verb,
+    plan::{self, Verb},
     transaction::{Index, Input},
     vote::{Ack, Cause, Refusal, Reply},
 };
+use handfast_participants::Branch;
 use handfast_runtime::stop_point;
 
 use super::{Inner, filling::Filling, line::Line, metrics::Call, ordered, resource::Resource};
@@ -78,8 +80,10 @@ impl Waiting {
     pub(super) async fn run(self, inner: &Arc<Inner>, resource: &Arc<Resource>) {
         let Self { request, since } = self;
         let mut asked = Asked { inner, resource: Some(resource), request, since, answered: false };
-        let reply = asked.call(resource).await;
-        asked.answer(reply);
+        match asked.call(resource).await {
+            Some(reply) => asked.answer(reply),
+            None => asked.accepted(),
+        }
     }
 }
 
@@ -93,37 +97,57 @@ struct Asked<'a> {
 }
 
 impl Asked<'_> {
-    async fn call(&self, resource: &Arc<Resource>) -> Reply {
-        let Request { gid, run, branch, verb, within, filling } = &self.request;
+    /// `None` if the service has accepted the call, and replies later.
+    async fn call(&self, resource: &Arc<Resource>) -> Option<Reply> {
+        let Request { run, branch, verb, within, filling, .. } = &self.request;
         if let Some(fault) = resource.down() {
-            return Reply::Unsent(fault);
+            return Some(Reply::Unsent(fault));
         }
         let is_act = matches!(verb, Verb::Do | Verb::Try);
         if is_act && self.inner.runs.is_decided(*run) {
-            return Reply::Unsent("it was decided while the call waited".into());
+            return Some(Reply::Unsent("it was decided while the call waited".into()));
         }
         let within = resource.call_within.min(*within);
         let Some(left) = within.checked_sub(self.since.elapsed()).filter(|left| !left.is_zero())
         else {
-            return Reply::Unsent("all calls that may run there at once were busy".into());
+            return Some(Reply::Unsent("all calls that may run there at once were busy".into()));
         };
-        let call = match filling.call(*verb, *branch) {
+        let call = match filling.call(*verb, *branch, resource.reads_texts()) {
             Ok(call) => call,
-            Err(missing) => return unfilled(*verb, missing),
+            Err(missing) => return Some(unfilled(*verb, missing)),
         };
         let kind = Call::from(*verb);
         self.inner.runs.asked(*run, *branch, kind);
         let calling = resource.calling(kind);
         stop_point::reach(format_args!("before_{}.{branch}", kind.name()));
-        let id = self.inner.branch_id(*run, *branch);
-        let terms = (left, self.inner.runs.epoch);
-        let reply = resource.participant.call(filling.service_call(gid, id, *verb, call, terms));
-        let reply = reply.await;
+        let reply = self.send(resource, call, left).await;
         stop_point::reach(format_args!("after_{}.{branch}", kind.name()));
-        let fault = fault(&reply);
+        let fault = reply.as_ref().and_then(fault);
         self.inner.runs.answered(*run, *branch, kind, calling.took(), fault.as_deref());
-        resource.replied(self.inner, &reply);
+        resource.replied(self.inner, reply.as_ref().unwrap_or(&Reply::InProgress(0)));
         reply
+    }
+
+    async fn send(&self, resource: &Resource, call: plan::Call, within: Duration) -> Option<Reply> {
+        let Request { gid, run, branch, verb, filling, .. } = &self.request;
+        let (id, terms) = (self.inner.branch_id(*run, *branch), (within, self.inner.runs.epoch));
+        if let Some(sql) = call.sql {
+            let step = filling.sql_step(Branch { id, gid: Arc::clone(gid) }, *verb, *sql, terms);
+            return Some(resource.participant.run_step(step).await);
+        }
+        let mut call = filling.service_call(gid, id, *verb, call, terms);
+        call.call.headers.extend(filling.keep_header(*verb, || self.inner.now_ms()));
+        match filling.later_reply(*verb, *branch) {
+            None => Some(resource.participant.call(call).await),
+            Some(later) => resource.participant.call_or_accept(call, later).await,
+        }
+    }
+
+    fn accepted(&mut self) {
+        self.answered = true;
+        let Request { ref gid, run, branch, verb, .. } = self.request;
+        let (undo, now_ms) = (verb == Verb::Undo, self.inner.now_ms());
+        self.inner.send(gid, Input::Accepted { run, branch, undo, now_ms });
     }
 
     fn answer(&mut self, reply: Reply) {

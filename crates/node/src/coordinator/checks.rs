@@ -5,13 +5,15 @@ mod commands;
 mod fence;
 mod plan;
 mod retry;
+mod rules;
+mod sql_steps;
 mod trace;
 
 use std::{borrow::Cow, collections::BTreeMap, time::Duration};
 
 use handfast_core::{
     id::{Cluster, check_name},
-    plan::Terms,
+    plan::{Planned, Terms},
     transaction::Branch,
     work::Work,
 };
@@ -28,6 +30,7 @@ use crate::{
 };
 
 pub use commands::{resolve, seen};
+pub use rules::{check_times, rules_of};
 pub use trace::Trace;
 
 /// How much longer than the transaction itself a request waits, so that a vote timeout is answered
@@ -72,7 +75,8 @@ impl Rules {
     }
 
     /// Converts the request to the types of the core, and checks everything that can be checked
-    /// without running it. `now_ms` is the time in its messages.
+    /// without running it, except for [its times](check_times). `now_ms` is the time in its
+    /// messages.
     ///
     /// # Errors
     /// The first error. Nothing has happened.
@@ -194,8 +198,9 @@ impl Rules {
             let checked = || {
                 let work = self.work(gid, branch, now_ms)?;
                 let (Some(order), Some(terms)) = (&order, terms) else { return Ok(work.into()) };
-                let planned = plan::planned(wanted, at, work, order, &terms.input)?;
-                plan::check_calls(branch, &planned.work, &terms.input, &[])?;
+                let input = rules::input_for(branch, &terms.input)?;
+                let planned = plan::planned(wanted, at, work, order, input)?;
+                plan::check_calls(branch, &planned.work, input, &[])?;
                 Ok(planned)
             };
             let (name, resource) = (branch.name.clone(), branch.resource.clone());
@@ -206,12 +211,19 @@ impl Rules {
     }
 
     fn work(&self, gid: &str, branch: &wire::Branch, now_ms: u64) -> Result<Work, Problem> {
+        handfast_saga::check_branch(branch).map_err(rules::problem)?;
+        if branch.wait {
+            return Ok(Planned::wait().work);
+        }
         let Some(&speaks) = self.resources.get(&branch.resource) else {
             return Err(self.unknown_resource(&branch.resource));
         };
         let token = branch.fence.as_ref().map(fence::token).transpose()?;
         let work = match speaks {
             Speaks::Service => Work::Calls(self.calls(gid, branch, now_ms)?.into()),
+            Speaks::Sql(_) if sql_steps::is_one(branch) => {
+                Work::Calls(self.sql_calls(branch)?.into())
+            }
             Speaks::Sql(_) | Speaks::Keys | Speaks::Events => self.prepared_work(branch, speaks)?,
         };
         match (&branch.fence, token) {
@@ -222,7 +234,7 @@ impl Rules {
 
     /// The work of a branch at a database, a shard or the event store.
     fn prepared_work(&self, branch: &wire::Branch, speaks: Speaks) -> Result<Work, Problem> {
-        calls::check_none(branch)?;
+        calls::check_none(branch, speaks)?;
         let statement_timeout_ms =
             self.timeout("statement_timeout_ms", branch.statement_timeout_ms)?;
         let lock_timeout_ms = self.timeout("lock_timeout_ms", branch.lock_timeout_ms)?;
@@ -244,12 +256,13 @@ impl Rules {
             return wrong("`isolation` and timeouts go with `sql` only".into());
         }
         match (branch.sql.clone(), branch.keys.clone(), &given[..]) {
-            (Some(statements), ..) => convert::sql(
+            (Some(statements), ..) => convert::statements(
                 statements,
                 branch.isolation,
                 (statement_timeout_ms, lock_timeout_ms),
                 &self.limits,
-            ),
+            )
+            .map(Work::Sql),
             (_, Some(keys), _) => convert::keys(keys, &self.limits),
             (None, None, []) => {
                 wrong(format!("`{name}` is {what}, and the branch has no `{field}`"))

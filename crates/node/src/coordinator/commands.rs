@@ -4,12 +4,13 @@ use std::{sync::Arc, time::Duration};
 
 use handfast_core::{
     id::{RequestId, RunId},
+    rules::Rules,
     transaction::{
         AckWhen, Activity, Answer, Branch, Command, Fate, Index, Input, Known, KnownBranch,
     },
 };
 use handfast_log::Entry;
-use handfast_runtime::{Addressed, Waiting, now_ms};
+use handfast_runtime::{Addressed, Waiting};
 use handfast_wire as wire;
 
 use super::{
@@ -31,11 +32,7 @@ impl Coordinator {
         (reason, by): (&str, &str),
         wait_ms: u64,
     ) -> Result<wire::Transaction, Rejected> {
-        // "No such transaction" would be wrong: it may still commit.
-        if self.inner.admission.is_before_begin(gid) && self.look(gid).await?.is_none() {
-            let why = "the transaction waits for its turn, and takes commands once it has begun";
-            return Err(Rejected::Overloaded(why.into()));
-        }
+        self.check_begun(gid).await?;
         if matches!(command, Command::Retry { .. } | Command::Edit { .. }) {
             self.inner.release(gid, command.branch()).await?;
         }
@@ -62,6 +59,16 @@ impl Coordinator {
         Ok(shown)
     }
 
+    /// Refuses a command to a transaction that waits for its turn. "No such transaction" would be
+    /// wrong: it may still commit.
+    pub(super) async fn check_begun(&self, gid: &str) -> Result<(), Rejected> {
+        if self.inner.admission.is_before_begin(gid) && self.look(gid).await?.is_none() {
+            let why = "the transaction waits for its turn, and takes commands once it has begun";
+            return Err(Rejected::Overloaded(why.into()));
+        }
+        Ok(())
+    }
+
     /// The current state of a transaction with a plan.
     ///
     /// # Errors
@@ -71,9 +78,13 @@ impl Coordinator {
         let no_plan =
             || Rejected::WrongState("its branches are all plain ones that prepare".into());
         let known = saved.known.ok_or_else(no_plan)?;
-        let plan = known.plan.ok_or_else(no_plan)?;
-        let is_decided = known.decision.is_some();
-        Ok(Present { gid: gid.into(), branches: known.branches, plan, is_decided })
+        let plan = known.plan.clone().ok_or_else(no_plan)?;
+        let branches = (0..).zip(&known.branches).map(|(at, branch)| KnownBranch {
+            proof: known.output(at).cloned().unwrap_or_default(),
+            ..branch.clone()
+        });
+        let (branches, is_decided) = (branches.collect(), known.decision.is_some());
+        Ok(Present { gid: gid.into(), branches, plan, is_decided })
     }
 
     /// The names of the stuck branches: only the one called `named`, and only those at the resource
@@ -150,10 +161,28 @@ impl Coordinator {
         branch: Branch,
         wait_ms: u64,
     ) -> Result<(bool, wire::Transaction), Rejected> {
+        self.add_with(gid, branch, None, wait_ms).await
+    }
+
+    /// As [`Coordinator::add`], for a branch that may have rules.
+    ///
+    /// # Errors
+    /// Nothing has happened.
+    pub async fn add_with(
+        &self,
+        gid: &str,
+        branch: Branch,
+        rules: Option<Rules>,
+        wait_ms: u64,
+    ) -> Result<(bool, wire::Transaction), Rejected> {
         let name = branch.name.clone();
         self.check_resources([&branch])?;
         let waiting = self.inner.callers.wait(Wants::Outcome);
-        let input = Input::Add { request: waiting.request, branch };
+        let request = waiting.request;
+        let input = match rules {
+            None => Input::Add { request, branch },
+            Some(rules) => Input::AddWith { request, branch, rules: rules.into() },
+        };
         match self.ask_machine(gid, input, waiting, wait_ms).await? {
             None => {
                 let known = self.known_view(gid).await;
@@ -182,7 +211,7 @@ impl Coordinator {
         let Some(decided) = entries.iter().find(is_decision) else { return };
         aborted.decided_at_ms = Some(decided.at_ms);
         if let Some(reason) = &mut aborted.reason {
-            let ago_s = now_ms().saturating_sub(decided.at_ms) / 1000;
+            let ago_s = self.now_ms().saturating_sub(decided.at_ms) / 1000;
             reason.cure = Some(format!(
                 "This was decided {ago_s} s ago, and the gid keeps this answer. When its cause is \
                  mended, send the same under a new gid."
@@ -192,7 +221,7 @@ impl Coordinator {
 
     /// The machine's answer. `None` if the wait ended first, or the partition did: it is then not
     /// known whether the machine took the input.
-    async fn ask_machine(
+    pub(super) async fn ask_machine(
         &self,
         gid: &str,
         input: Input,

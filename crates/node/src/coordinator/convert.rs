@@ -20,12 +20,12 @@ use crate::{
 ///
 /// # Errors
 /// The first error in them.
-pub fn sql(
+pub fn statements(
     statements: Vec<wire::Statement>,
     isolation: Option<wire::Isolation>,
     (statement_timeout_ms, lock_timeout_ms): (Option<u64>, Option<u64>),
     limits: &Limits,
-) -> Result<Work, Problem> {
+) -> Result<Sql, Problem> {
     check_count(statements.len(), limits)?;
     let statements = statements
         .into_iter()
@@ -37,7 +37,7 @@ pub fn sql(
         wire::Isolation::RepeatableRead => Isolation::RepeatableRead,
         wire::Isolation::Serializable => Isolation::Serializable,
     });
-    Ok(Work::Sql(Sql { statements, isolation, statement_timeout_ms, lock_timeout_ms }))
+    Ok(Sql { statements, isolation, statement_timeout_ms, lock_timeout_ms })
 }
 
 /// Converts operations on keys of a shard.

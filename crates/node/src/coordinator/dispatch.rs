@@ -2,14 +2,15 @@
 //!
 //! This happens on the partition's thread, but every call to a participant is a task of its own.
 
+mod timers;
+
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use handfast_core::{
     id::{RequestId, RunId},
     machine::Machine as _,
     plan::{CallContext, Verb},
-    retry,
-    transaction::{Answer, Decision, Effect, Index, Input, Timer, Transaction},
+    transaction::{Answer, Decision, Effect, Index, Input, Transaction},
     vote::Ack,
 };
 use handfast_log::Position;
@@ -26,8 +27,8 @@ use super::{
     loss,
     metrics::Outcome,
     ordered,
-    resource::Place,
     stuck_log::StuckLog,
+    verdicts::{Check, Checks},
 };
 use crate::host::Partition;
 
@@ -38,26 +39,30 @@ type Prepares = Arc<Mutex<HashMap<(RunId, Index), Preparing>>>;
 /// effects may leave, and never again: every call is a task of its own.
 ///
 /// `decided_at` sorts the ordered deliveries of the first turn, which recovery started, into the
-/// order of their decisions.
+/// order in which they entered their queues.
 pub(super) fn dispatcher(
     inner: Arc<Inner>,
-    decided_at: HashMap<Arc<str>, Position>,
+    decided_at: HashMap<(Arc<str>, Index), Position>,
 ) -> impl FnMut(&mut Partition<Transaction>, Effects<Transaction>) + Send + 'static {
     let (runtime, prepares, mut stuck_log) =
         (Handle::current(), Prepares::default(), StuckLog::default());
-    let mut recovered = Some(decided_at);
+    let (mut recovered, checks) = (Some(decided_at), Checks::new());
     move |partition, mut effects| {
         inner.effects_allowed.wait();
         let (inner, _entered) = (&inner, runtime.enter());
         if let Some(decided_at) = recovered.take() {
             effects.sort_by_key(|(gid, effect)| match effect {
-                Effect::Call { verb: Verb::Deliver, .. } => decided_at.get(gid).copied(),
+                Effect::Call { verb: Verb::Deliver, branch, .. } | Effect::Check { branch, .. }
+                    if !decided_at.is_empty() =>
+                {
+                    decided_at.get(&(Arc::clone(gid), *branch)).copied()
+                }
                 _ => None,
             });
         }
-        let (prepares, stuck_log) = (&prepares, &mut stuck_log);
+        let (prepares, checks, stuck_log) = (&prepares, &checks, &mut stuck_log);
         let (told, commands) = (None, Vec::new());
-        let mut turn = Turn { inner, prepares, partition, stuck_log, told, commands };
+        let mut turn = Turn { inner, prepares, checks, partition, stuck_log, told, commands };
         for (gid, effect) in effects {
             turn.dispatch(gid, effect);
         }
@@ -69,6 +74,7 @@ pub(super) fn dispatcher(
 struct Turn<'a> {
     inner: &'a Arc<Inner>,
     prepares: &'a Prepares,
+    checks: &'a Checks,
     partition: &'a mut Partition<Transaction>,
     stuck_log: &'a mut StuckLog,
     /// The last outcome that a caller got.
@@ -82,16 +88,8 @@ impl Turn<'_> {
     fn dispatch(&mut self, gid: Arc<str>, effect: Effect) {
         match effect {
             Effect::Reply { request, answer } => self.reply(gid, request, answer),
-            Effect::Arm { timer, after_ms } => {
-                self.warn_if_stuck(&gid, timer);
-                let awaited = self.awaited(&gid, timer);
-                self.arm(gid, timer, after_ms, awaited);
-            }
-            Effect::ArmAt { timer, at_ms } => {
-                // After a restart, this is the first sign of an open transaction.
-                self.inner.watch_sessions(self.partition, &gid);
-                self.arm(gid, timer, at_ms.saturating_sub(now_ms()), None);
-            }
+            Effect::Arm { timer, after_ms } => self.arm_after(gid, timer, after_ms),
+            Effect::ArmAt { timer, at_ms } => self.arm_at(gid, timer, at_ms),
             Effect::Again { run, next } => {
                 let machine = self.partition.machine(&gid);
                 let voting = machine.and_then(|(_, live)| live.voting.as_ref());
@@ -121,6 +119,7 @@ impl Turn<'_> {
             Effect::Ask { run, resource, within_ms, context } => {
                 self.call((gid, run, 0), &resource, Verb::Ask, within_ms, context);
             }
+            Effect::Check { run, branch, context } => self.check(gid, run, branch, context),
             Effect::Send { to, message } => self.inner.tell(to, message),
         }
     }
@@ -130,17 +129,18 @@ impl Turn<'_> {
         match &answer {
             Answer::Committed => self.told = Some((Arc::clone(&gid), Outcome::Committed)),
             Answer::Aborted(_) => self.told = Some((Arc::clone(&gid), Outcome::Aborted)),
-            Answer::Taken => self.settle_queues(&gid),
+            Answer::Taken | Answer::Receipt { .. } => self.settle_queues(&gid),
             Answer::Added => self.inner.watch_sessions(self.partition, &gid),
             _ => {}
         }
         if tells_outcome(&answer) && self.is_held(&gid) {
             return self.inner.callers.leave(request);
         }
-        if self.inner.callers.wants(request) == Some(Wants::Everything) {
-            return self.commands.push((gid, request, answer));
-        }
-        let known = self.with_plan(&gid);
+        let known = match self.inner.callers.wants(request) {
+            Some(Wants::Everything) => return self.commands.push((gid, request, answer)),
+            Some(Wants::Outcome) => self.with_plan(&gid),
+            Some(Wants::Answer) | None => None,
+        };
         self.inner.reply(request, answer, known);
     }
 
@@ -264,7 +264,11 @@ impl Turn<'_> {
             Verb::Deliver | Verb::Confirm => self.decided(run, Outcome::Committed),
             Verb::Do | Verb::Ask | Verb::Try => {}
         }
-        let filling = Filling::new(self.partition, &gid, context);
+        let mut filling = Filling::new(self.partition, &gid, context);
+        if verb == Verb::Undo {
+            let known = self.partition.machine(&gid).and_then(|(saved, _)| saved.known.as_ref());
+            filling = filling.undoing(branch, known);
+        }
         let within = Duration::from_millis(within_ms);
         let request = Request { gid, run, branch, verb, within, filling };
         match self.inner.resources.get(resource) {
@@ -279,68 +283,20 @@ impl Turn<'_> {
         }
     }
 
-    fn arm(&self, gid: Arc<str>, timer: Timer, after_ms: u64, awaited: Option<Place>) {
-        if self.is_put_off(&gid, timer, after_ms) {
-            return;
-        }
-        let after_ms = jittered(timer, after_ms, || self.cap_ms(&gid, timer, after_ms));
-        let armed = self.inner.driver.arm(after_ms, gid, timer);
-        if let Some(useless) = self.inner.runs.keep_timer(run_of(timer), timer, armed, awaited) {
-            self.inner.driver.disarm(useless);
-        }
-    }
-
-    /// Whether a timer would abort a transaction that waits for an operator, and so is not armed.
-    fn is_put_off(&self, gid: &str, timer: Timer, after_ms: u64) -> bool {
-        let (Timer::Votes(run) | Timer::Deadline(run)) = timer else { return false };
-        // With a question, the deadline only asks the caller.
-        self.inner.loss.is_before(run)
-            && self.awaited(gid, timer).is_none()
-            && self.inner.loss.puts_off(gid, run, timer, now_ms().saturating_add(after_ms))
-    }
-
-    fn warn_if_stuck(&mut self, gid: &str, timer: Timer) {
-        let known = self.partition.machine(gid).and_then(|(saved, _)| saved.known.as_ref());
-        let Some(known) = known else { return };
-        match timer {
-            Timer::Retry(_, branch) => self.stuck_log.tried_again(gid, known, branch),
-            // If the members have forgotten a run, all its branches are stuck.
-            Timer::Lead(_) => {
-                for branch in (0..).take(known.branches.len()) {
-                    self.stuck_log.tried_again(gid, known, branch);
-                }
-            }
-            Timer::Votes(_) | Timer::Deadline(_) => {}
-        }
-    }
-
-    /// The resource that is called again when a timer expires.
-    fn awaited(&self, gid: &str, timer: Timer) -> Option<Place> {
-        let known = self.partition.machine(gid)?.0.known.as_ref()?;
-        let name = match timer {
-            Timer::Retry(_, branch) => &known.branches.get(usize::from(branch))?.resource,
-            Timer::Deadline(_) => &known.plan.as_ref()?.terms.ask.as_ref()?.resource,
-            Timer::Votes(_) | Timer::Lead(_) => return None,
-        };
-        self.inner.place_of(name)
-    }
-
-    /// The longest wait before a retry of a branch. A tenth of a reservation's time is left for its
-    /// last try; the jitter of the waits before must not use that up.
-    fn cap_ms(&self, gid: &str, timer: Timer, after_ms: u64) -> u64 {
-        let Timer::Retry(_, branch) = timer else { return retry::CAP_MS };
-        let machine = self.partition.machine(gid);
-        let plan = machine.and_then(|(saved, _)| saved.known.as_ref()?.plan.as_ref());
-        let planned = plan.and_then(|plan| Some((plan, plan.branches.get(usize::from(branch))?)));
-        let is_voting = machine.is_some_and(|(_, live)| live.voting.is_some());
-        match planned {
-            None => retry::CAP_MS,
-            Some((plan, planned)) if is_voting && plan.reserves(branch) => {
-                planned.patience.cap_ms.min(after_ms + plan.terms.timeout_ms / 100)
-            }
-            Some((_, planned)) if is_voting => planned.patience.cap_ms,
-            Some((_, planned)) => planned.persistence.cap_ms,
-        }
+    /// Checks the conditions and the time of a branch. An ordered delivery that is not delayed
+    /// takes its place now, so that none of a later decision overtakes it meanwhile.
+    fn check(&self, gid: Arc<str>, run: RunId, branch: Index, context: CallContext) {
+        let filling = Filling::new(self.partition, &gid, context);
+        let is_delayed = filling.rules(branch).is_some_and(|rules| rules.time.is_some());
+        let key = filling.calls(branch).and_then(ordered::key).filter(|_| !is_delayed);
+        let queued_at = key.and_then(|key| {
+            let known = self.partition.machine(&gid)?.0.known.as_ref()?;
+            let name = &known.branches.get(usize::from(branch))?.resource;
+            let resource = self.inner.resources.get(name)?;
+            resource.ordered.reserve(key, &gid, (run, branch));
+            Some(Arc::clone(resource))
+        });
+        self.checks.start(self.inner, Check { gid, run, branch, filling, queued_at });
     }
 
     /// Releases the locks of a transaction that has ended. A run may also be closed because it was
@@ -422,6 +378,9 @@ fn tells_outcome(answer: &Answer) -> bool {
     !matches!(
         answer,
         Answer::Taken
+            | Answer::Receipt { .. }
+            | Answer::TooLate(_)
+            | Answer::UnknownSignal(_)
             | Answer::OtherContent
             | Answer::Busy
             | Answer::NoSuchTransaction
@@ -430,47 +389,4 @@ fn tells_outcome(answer: &Answer) -> bool {
             | Answer::EndsByItself
             | Answer::CallUnderWay
     )
-}
-
-fn run_of(timer: Timer) -> RunId {
-    match timer {
-        Timer::Votes(run) | Timer::Lead(run) | Timer::Deadline(run) | Timer::Retry(run, _) => run,
-    }
-}
-
-/// Adds up to a quarter to the wait before a retry, different for each branch, but not beyond the
-/// longest wait. A longer wait that a service asked for stays as it is, and so do deadlines.
-fn jittered(timer: Timer, after_ms: u64, cap_ms: impl FnOnce() -> u64) -> u64 {
-    match timer {
-        Timer::Votes(_) | Timer::Lead(_) | Timer::Deadline(_) => after_ms,
-        Timer::Retry(run, branch) => {
-            let mixed = (run.number.wrapping_mul(31) + u64::from(branch)).wrapping_mul(0x9e37_79b9);
-            let more = (mixed >> 7) % (after_ms / 4 + 1);
-            (after_ms + more).min(cap_ms().max(after_ms))
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_wait_is_spread_but_not_beyond_the_longest() {
-        let waits = |after_ms: u64| -> Vec<u64> {
-            let retry = |number| Timer::Retry(RunId { epoch: 1, number }, 0);
-            (0..100).map(|number| jittered(retry(number), after_ms, || 1_100)).collect()
-        };
-        let range = |waits: Vec<u64>| (waits.iter().min().copied(), waits.iter().max().copied());
-        let (least, most) = range(waits(800));
-        assert!(
-            least >= Some(800) && most > Some(900) && most <= Some(1_000),
-            "{least:?} {most:?}"
-        );
-        assert_eq!(range(waits(1_000)).1, Some(1_100));
-        assert_eq!(range(waits(1_100)), (Some(1_100), Some(1_100)));
-        assert_eq!(range(waits(5_000)), (Some(5_000), Some(5_000)), "a service asked for it");
-        let run = RunId { epoch: 1, number: 7 };
-        assert_eq!(jittered(Timer::Deadline(run), 700, || 1_100), 700);
-    }
 }

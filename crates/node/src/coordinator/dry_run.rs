@@ -20,7 +20,10 @@ use self::leaving::Leaving;
 use super::{
     Command, Coordinator, Inner, Rejected,
     commands::{check_outcome, input},
-    ordered, view,
+    filling::Filling,
+    ordered,
+    verdicts::verdict,
+    view,
 };
 
 /// A request id that no caller has.
@@ -33,7 +36,8 @@ impl Coordinator {
     /// What a command would do now. Nothing is changed.
     ///
     /// The answers of services are not known, so the dry run ends with the calls that would leave.
-    /// It continues only after calls that cannot be made because they use a missing value.
+    /// It continues only after conditions, and after calls that cannot be made because they use a
+    /// missing value.
     ///
     /// # Errors
     /// The command would be refused.
@@ -62,6 +66,12 @@ impl Coordinator {
                 foreseen.records.push(record);
             }
             for effect in effects {
+                if let Effect::Check { run, branch, context } = effect {
+                    let filling = Filling::of(saved.known.as_ref(), context);
+                    let verdict = verdict(&filling, branch, self.now_ms());
+                    inputs.push_back(Input::Checked { run, branch, verdict });
+                    continue;
+                }
                 let leaving = Leaving::of(&self.inner, saved.known.as_ref(), effect);
                 inputs.extend(leaving.and_then(|leaving| foreseen.add(leaving)));
             }

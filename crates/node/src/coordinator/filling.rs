@@ -5,16 +5,21 @@ use std::{sync::Arc, time::Duration};
 use handfast_core::{
     id::BranchId,
     limits::OUTPUT_BYTES_MAX,
-    plan::{self, Ask, CallContext, Calls, Plan, Verb},
-    transaction::{Index, Known, Transaction},
+    plan::{self, Ask, CallContext, Calls, Kind, Plan, Verb},
+    rules::{Rules, Time},
+    transaction::{Index, Known, Transaction, Voted},
     vote::{Proof, Refusal},
     work::{Sql, Work},
 };
-use handfast_participants::{Absent, ServiceCall};
+use handfast_participants::{Absent, Branch, LaterReply, ServiceCall, SqlStep};
+use handfast_saga::WAIT_MS_MAX;
 use handfast_wire::AppendEvents;
 
 use super::{calls::missing, trace_id::traceparent};
 use crate::{host::Partition, template};
+
+/// The least time for which a service is asked to remember a step. It does so that long anyway.
+const KEEP_MS_MIN: u64 = 3_600_000;
 
 /// The values that the calls of a branch may use now.
 #[derive(Default)]
@@ -22,8 +27,10 @@ pub(super) struct Filling {
     plan: Arc<Plan>,
     /// Outputs, by the names of their branches.
     outputs: Vec<(String, Proof)>,
-    /// The names of all branches, if one of them uses an output.
+    /// The names of all branches, if one of them uses an output or has rules.
     names: Vec<String>,
+    /// The call undoes a SQL step that is recorded as done.
+    is_known_done: bool,
     attempt: u32,
     is_early: bool,
     is_repeated: bool,
@@ -32,7 +39,8 @@ pub(super) struct Filling {
 impl Filling {
     /// Reads the names of the branches from the transaction's recorded state in the partition.
     pub(super) fn new(partition: &Partition<Transaction>, gid: &str, context: CallContext) -> Self {
-        let known = match context.plan.branches.iter().all(|branch| branch.uses.is_empty()) {
+        let uses_none = context.plan.branches.iter().all(|branch| branch.uses.is_empty());
+        let known = match uses_none && !context.plan.has_rules() {
             true => None,
             false => partition.machine(gid).and_then(|(saved, _)| saved.known.as_ref()),
         };
@@ -49,10 +57,69 @@ impl Filling {
         let outputs = outputs.into_iter().filter_map(named).collect();
         let names = known.iter().flat_map(|known| &known.branches);
         let names = names.map(|branch| branch.name.clone()).collect();
-        Self { plan, outputs, names, attempt, is_early, is_repeated }
+        Self { plan, outputs, names, is_known_done: false, attempt, is_early, is_repeated }
     }
 
-    /// The calls of a branch, if it runs at a service.
+    /// Notes whether the SQL step that is undone is done, also if an operator declared that. An
+    /// undo that finds no mark must not pass for done then.
+    pub(super) fn undoing(mut self, branch: Index, known: Option<&Known>) -> Self {
+        let step = known.and_then(|known| known.branches.get(usize::from(branch)));
+        self.is_known_done = step.is_some_and(|step| step.vote == Voted::Yes);
+        self
+    }
+
+    pub(super) fn rules(&self, branch: Index) -> Option<&Rules> {
+        self.plan.rules(branch)
+    }
+
+    /// Whether another branch uses the output of this one.
+    pub(super) fn is_used(&self, branch: Index) -> bool {
+        self.plan.branches.iter().any(|planned| planned.uses.contains(&branch))
+    }
+
+    /// The value of a condition.
+    pub(super) fn evaluate(&self, expression: &str) -> Result<bool, String> {
+        template::evaluate(expression, &self.plan.terms.input, &self.outputs)
+    }
+
+    /// A short text, with its templates filled in.
+    pub(super) fn text(&self, text: &str) -> Result<String, Refusal> {
+        template::text(text, &self.plan.terms.input, &self.outputs).map_err(missing)
+    }
+
+    /// The header that says how much later an undo may come, because the run waits. A barrier that
+    /// had forgotten the step by then would undo nothing.
+    pub(super) fn keep_header(
+        &self,
+        verb: Verb,
+        now_ms: impl FnOnce() -> u64,
+    ) -> Option<(String, String)> {
+        let terms = &self.plan.terms;
+        let may_wait = self.plan.has_rules() || terms.open || terms.hold;
+        if !may_wait || !matches!(verb, Verb::Do | Verb::Try) {
+            return None;
+        }
+        let longest_ms = |(at, rules): &(Index, Rules)| match &rules.time {
+            _ if self.plan.kind(*at) == Kind::Deliver => 0,
+            Some(Time::AfterMs(ms)) => *ms,
+            Some(Time::Until(_)) => WAIT_MS_MAX,
+            None if rules.signal.is_some() => WAIT_MS_MAX,
+            // Both its do and its undo may take so long.
+            None => 2 * rules.reply_within_ms.unwrap_or(0),
+        };
+        let for_caller = terms.deadline_ms.filter(|_| terms.open || terms.hold);
+        let for_caller_ms = for_caller.map_or(0, |at_ms| at_ms.saturating_sub(now_ms()));
+        let keep_ms = for_caller_ms + terms.rules.iter().map(longest_ms).sum::<u64>();
+        (keep_ms >= KEEP_MS_MIN).then(|| ("handfast-keep-ms".into(), keep_ms.to_string()))
+    }
+
+    /// What the service must know if it may accept this call and reply later.
+    pub(super) fn later_reply(&self, verb: Verb, branch: Index) -> Option<LaterReply> {
+        let within_ms = self.plan.reply_within_ms(branch).filter(|_| verb != Verb::Ask)?;
+        Some(LaterReply { branch: self.names.get(usize::from(branch))?.clone(), within_ms })
+    }
+
+    /// The calls of a branch, if it has any.
     pub(super) fn calls(&self, branch: Index) -> Option<&Calls> {
         match &self.plan.branches.get(usize::from(branch))?.work {
             Work::Calls(calls) => Some(calls),
@@ -70,9 +137,18 @@ impl Filling {
     }
 
     /// The call, with its templates filled in.
-    pub(super) fn call(&self, verb: Verb, branch: Index) -> Result<plan::Call, Refusal> {
+    pub(super) fn call(
+        &self,
+        verb: Verb,
+        branch: Index,
+        as_texts: bool,
+    ) -> Result<plan::Call, Refusal> {
         let call = self.template(verb, branch);
         let call = call.ok_or_else(|| missing("the plan has no such call".into()))?;
+        if let Some(sql) = call.sql.clone() {
+            let sql = Some(self.sql(*sql, as_texts)?.into());
+            return Ok(plan::Call { sql, ..plan::Call::default() });
+        }
         template::render(call, &self.plan.terms.input, &self.outputs).map_err(missing)
     }
 
@@ -118,9 +194,38 @@ impl Filling {
 
     /// The statements, with the outputs of other branches as parameters.
     pub(super) fn sql(&self, mut sql: Sql, as_texts: bool) -> Result<Sql, Refusal> {
-        let input = &self.plan.terms.input;
-        template::fill(&mut sql, input, &self.outputs, as_texts).map_err(missing)?;
+        let has_rows = |name: &str| {
+            let mut branches = self.names.iter().zip(&self.plan.branches);
+            branches.find(|(other, _)| *other == name).is_some_and(|(_, planned)| {
+                match &planned.work {
+                    Work::Calls(calls) => calls.act.sql.is_some(),
+                    work => matches!(work, Work::Sql(_)),
+                }
+            })
+        };
+        let values = (&*self.plan.terms.input, &*self.outputs);
+        template::fill_from_rows(&mut sql, values, as_texts, has_rows).map_err(missing)?;
         Ok(sql)
+    }
+
+    /// One try of a SQL step or delivery. `epoch` is that of this start of the node.
+    pub(super) fn sql_step(
+        &self,
+        branch: Branch,
+        verb: Verb,
+        sql: Sql,
+        (within, epoch): (Duration, u32),
+    ) -> SqlStep {
+        let BranchId { run, index, .. } = branch.id;
+        // From the point of no return on, a step that is refused in a repeat is tried again.
+        let point = self.plan.no_return();
+        let is_last_word =
+            point.is_none_or(|at| at != index && self.plan.followers(at).all(|it| it != index));
+        let is_repeated = self.is_repeated || run.epoch < epoch;
+        let mut step = SqlStep::new(branch, verb, sql, within);
+        step.refusal_is_final = verb == Verb::Do && is_repeated && is_last_word;
+        step.is_known_done = self.is_known_done;
+        step
     }
 
     pub(super) fn service_call(

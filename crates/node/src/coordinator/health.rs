@@ -4,22 +4,21 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use handfast_core::id::{BranchId, RunId};
-use handfast_log::{Line, ListQuery, LogError, LogReader};
 use handfast_participants::{Capabilities, Finding, InDoubt, Level, try_branch};
 use handfast_runtime::now_ms;
 use handfast_wire as wire;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::{
-    Coordinator, Inner, Rejected, lost, reconcile, resource::Resource, runs::Runs,
-    troubles::Troubles, view,
-};
+use super::{Coordinator, Inner, Rejected, lost, reconcile, resource::Resource, view};
 use crate::events::EVENTS;
 
 /// Most time for one check of a resource. A caller waits for it.
 const CHECK_WITHIN: Duration = Duration::from_secs(5);
 /// Time between two checks of a resource that cannot take part.
 const CHECK_EVERY_MS: u64 = 30_000;
+
+/// Time from the first search to the first pruning of the marks of SQL steps, and between two.
+const PRUNE_AFTER_MS: (u64, u64) = (300_000, 3_600_000);
 
 /// Results of the last searches and checks, by resource.
 #[derive(Default)]
@@ -37,6 +36,8 @@ struct Found {
     read_only: bool,
     /// What keeps it from taking part.
     unfit: Option<String>,
+    /// When the marks of SQL steps are pruned next.
+    prune_at_ms: Option<u64>,
 }
 
 impl Health {
@@ -63,6 +64,18 @@ impl Health {
         is_due
     }
 
+    /// True once for each time at which the marks of SQL steps are due to be pruned.
+    fn is_pruning_due(&self, resource: &str) -> bool {
+        let (now_ms, (first_ms, every_ms)) = (now_ms(), PRUNE_AFTER_MS);
+        let mut all = self.lock();
+        let Some(found) = all.get_mut(resource) else { return false };
+        let is_due = *found.prune_at_ms.get_or_insert(now_ms + first_ms) <= now_ms;
+        if is_due {
+            found.prune_at_ms = Some(now_ms + every_ms);
+        }
+        is_due
+    }
+
     fn checked(&self, resource: &str, findings: &[Finding]) {
         let bad = findings.iter().find(|finding| finding.level == Level::Error);
         self.lock().entry(resource.into()).or_default().unfit = bad.map(|bad| bad.message.clone());
@@ -83,28 +96,24 @@ pub(super) fn searched(inner: &Arc<Inner>, resource: &Arc<Resource>, found: &InD
         let (tasks, inner, resource) = (&inner.tasks, Arc::clone(inner), Arc::clone(resource));
         tasks.spawn(async move { drop(check(&inner, &resource).await) });
     }
+    if resource.can.takes_sql_steps && inner.health.is_pruning_due(&resource.name) {
+        inner.tasks.spawn(prune_steps(Arc::clone(inner), Arc::clone(resource)));
+    }
 }
 
-/// Restores since when transactions of an earlier process wait, and are in doubt.
-pub(super) fn date(
-    (runs, troubles): (&Runs, &Troubles),
-    reader: &dyn LogReader,
-    open_max: usize,
-) -> Result<(), LogError> {
-    let query = ListQuery { open_only: true, limit: open_max, ..ListQuery::default() };
-    for Line { name, state, label, changed_at_ms, .. } in reader.list(&query)?.lines {
-        troubles.date(&name, changed_at_ms);
-        if !matches!(&*state, "deciding" | "committing" | "aborting") {
-            continue;
-        }
-        let run = label.split(' ').next().and_then(|mark| mark.strip_prefix('!'));
-        if let Some((epoch, number)) = run.and_then(|run| run.split_once('.'))
-            && let (Ok(epoch), Ok(number)) = (epoch.parse(), number.parse())
-        {
-            runs.began(RunId { epoch, number }, changed_at_ms);
-        }
+/// Removes the marks of SQL steps whose runs have ended.
+async fn prune_steps(inner: Arc<Inner>, resource: Arc<Resource>) {
+    // A damaged transaction is not among the open runs, and its marks show what it has done.
+    if inner.metrics.damaged_count() > 0 || inner.ownership.confirm().await.is_err() {
+        return;
     }
-    Ok(())
+    // The log cannot say that a run has ended if it is a successor's, or from before a recent loss.
+    let is_open = Arc::new(move |run: RunId| {
+        run.epoch > inner.runs.epoch || inner.loss.may_lack(run) || inner.runs.gid(run).is_some()
+    });
+    if let Err(fault) = resource.participant.prune_steps(is_open).await {
+        tracing::warn!(resource = resource.name, %fault, "the marks of SQL steps were not pruned");
+    }
 }
 
 async fn check(inner: &Inner, resource: &Resource) -> Vec<Finding> {
@@ -170,6 +179,10 @@ impl Inner {
 impl Coordinator {
     /// All resources.
     pub async fn resources(&self) -> Vec<wire::Resource> {
+        // The count below walks over all open transactions, of which millions may be waiting.
+        if self.inner.troubles.waiting.count() > 0 {
+            return self.resources_now();
+        }
         let stuck = self.read(|reader| reader.count_open("!stuck@")).await.ok();
         self.resources_with(stuck.as_ref())
     }
@@ -199,7 +212,11 @@ impl Coordinator {
         let found = self.inner.resources.get(resource);
         let found = found.ok_or_else(|| Rejected::NoSuchResource(resource.into()))?;
         let mut findings = check(&self.inner, found).await;
-        if found.can.runs_sql && findings.iter().all(|finding| finding.level != Level::Error) {
+        // A database that is used for SQL steps alone need not prepare.
+        let bars_trial = |finding: &Finding| {
+            finding.level == Level::Error || finding.code == "prepared_transactions_off"
+        };
+        if found.can.runs_sql && !findings.iter().any(bars_trial) {
             // A task of its own, so that it is rolled back even if the caller goes away.
             let tried = self.inner.in_task(trial(Arc::clone(&self.inner), Arc::clone(found))).await;
             findings.push(tried.unwrap_or_else(|| Finding::trial_failed("the node is stopping")));

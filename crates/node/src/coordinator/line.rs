@@ -41,6 +41,11 @@ impl Line {
         });
     }
 
+    /// How many calls run.
+    pub(super) fn running(&self) -> usize {
+        self.lock().running
+    }
+
     fn enter(&self, request: Waiting) -> Option<Waiting> {
         let mut line = self.lock();
         if line.running >= self.running_max {

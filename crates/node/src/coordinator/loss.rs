@@ -18,10 +18,10 @@ use std::{
 use futures_util::future::join_all;
 use handfast_core::{
     id::{BranchId, RunId},
-    transaction::{Branch, Decision, Known, Timer, Transaction},
+    transaction::{Branch, Decision, Known, Timer, Transaction, WaitsFor},
+    work::Work,
 };
 use handfast_log::{Position, sqlite::AcceptedLoss};
-use handfast_runtime::now_ms;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::{Begin, Coordinator, Inner, Rejected, lost::LISTED_MAX, resource::Resource};
@@ -79,10 +79,20 @@ impl Loss {
         self.accepted.is_some_and(|accepted| run.epoch < accepted.epoch)
     }
 
+    /// Whether the log may lack a run that an operator could still ask about.
+    pub(super) fn may_lack(&self, run: RunId) -> bool {
+        self.is_before(run) && self.is_recent.load(Ordering::Relaxed)
+    }
+
     /// Whether a run waits for an operator because of the loss. A transaction that had ended before
     /// the loss does not wait. Neither does a later run that uses a forgotten gid again.
     pub(super) fn holds(&self, gid: &str, run: RunId) -> bool {
         self.is_before(run) && self.lock().contains_key(gid)
+    }
+
+    /// Whether a transaction of this name waits for an operator because of the loss.
+    pub(super) fn holds_gid(&self, gid: &str) -> bool {
+        self.lock().contains_key(gid)
     }
 
     /// Keeps a timer that would abort a held run until the run may continue. Returns whether it
@@ -146,6 +156,23 @@ impl Loss {
     }
 }
 
+/// Refuses to let a run continue whose wait for a signal or reply would time out by `at_ms`. That
+/// may have come in the lost part, with later steps after it, and nobody sends it again by itself.
+fn check_timeouts(known: &Known, at_ms: u64) -> Result<(), Rejected> {
+    let deadline_ms = known.plan.as_ref().and_then(|plan| plan.terms.deadline_ms);
+    let mut waits = known.waiting().filter(|_| known.decision.is_none());
+    let over = waits.find(|(_, wait)| {
+        let mut ends = wait.until_ms.into_iter().chain(deadline_ms);
+        wait.what != WaitsFor::Time && ends.any(|end_ms| end_ms <= at_ms)
+    });
+    let Some((branch, wait)) = over else { return Ok(()) };
+    let (name, what) = (&known.branches[usize::from(branch)].name, wait.what.name());
+    Err(Rejected::WrongState(format!(
+        "`{name}` would time out, but its {what} may be in the lost part of the log: send it \
+         again first; or, if it never came, `:abort` the transaction or `:resolve` the branch"
+    )))
+}
+
 impl Coordinator {
     pub(crate) fn hold(&self) -> Option<&Hold> {
         self.inner.loss.hold.as_ref()
@@ -169,7 +196,9 @@ impl Coordinator {
             return Ok(());
         }
         let leaves_mark = |branch: &Branch| {
-            inner.resources.get(&branch.resource).is_none_or(|resource| resource.can.runs_sql)
+            let resource = inner.resources.get(&branch.resource);
+            !matches!(branch.planned.work, Work::Calls(_))
+                && resource.is_none_or(|resource| resource.can.runs_sql)
         };
         let is_marked = !begin.branches.is_empty() && begin.branches.iter().all(leaves_mark);
         if self.hold().is_some_and(Hold::is_on) && !begin.is_new && !is_marked {
@@ -188,15 +217,18 @@ impl Inner {
         if self.loss.accepted.is_none() {
             return Ok(());
         }
-        let run = self.ask({
+        let known = self.ask({
             let (gid, branch) = (gid.to_owned(), branch.map(str::to_owned));
             move |partition| {
                 let known = partition.look(&gid).ok().flatten()?.0.known?;
                 let is_there = |name| known.branches.iter().any(|branch| branch.name == name);
-                branch.is_none_or(is_there).then_some(known.run)
+                branch.is_none_or(is_there).then_some(known)
             }
         });
-        let Some(run) = run.await?.filter(|run| self.loss.holds(gid, *run)) else { return Ok(()) };
+        let Some(known) = known.await?.filter(|known| self.loss.holds(gid, known.run)) else {
+            return Ok(());
+        };
+        check_timeouts(&known, self.now_ms().saturating_add(RESPITE_MS))?;
         let name = gid.to_owned();
         let released = self.ask(move |partition| partition.log().release(&name)).await?;
         released.map_err(|error| {
@@ -205,9 +237,9 @@ impl Inner {
         })?;
         let put_off = self.loss.lock().remove(gid);
         for (timer, at_ms) in put_off.into_iter().flatten() {
-            let after_ms = at_ms.saturating_sub(now_ms()).max(RESPITE_MS);
-            let armed = self.driver.arm(after_ms, gid.into(), timer);
-            if let Some(useless) = self.runs.keep_timer(run, timer, armed, None) {
+            let at_ms = at_ms.max(self.now_ms().saturating_add(RESPITE_MS));
+            let armed = self.driver.arm_at(at_ms, gid.into(), timer);
+            if let Some(useless) = self.runs.keep_timer(known.run, timer, armed, None) {
                 self.driver.disarm(useless);
             }
         }

@@ -2,7 +2,8 @@
 //!
 //! Each key has a queue, which exists from its first delivery until its last. Deliveries enter a
 //! queue in the order in which they leave the partition, which is the order of their decisions. A
-//! delivery that waits for other branches of its own transaction enters when its turn has come. The
+//! delivery that waits for other branches of its own transaction enters when its turn has come, and
+//! a delayed one when it is due. The
 //! first of a queue is called until it is finished or an operator has dealt with it; only then the
 //! second is called. So a stuck delivery blocks its queue, and nothing else.
 //!
@@ -15,7 +16,7 @@ use std::{
 
 use handfast_core::{
     id::RunId,
-    plan::{Calls, Kind},
+    plan::{Calls, Kind, Planned},
     transaction::{Decision, Index, Known, Record, Transaction},
     work::Work,
 };
@@ -40,7 +41,7 @@ struct State {
 }
 
 /// Gid and queued request. The request is `None` for the first delivery, which is being called or
-/// waits for a retry.
+/// waits for a retry, and for one whose condition is being evaluated.
 type Lane = BTreeMap<u64, (Arc<str>, Option<Request>)>;
 
 /// The place of a delivery in its queue.
@@ -57,23 +58,18 @@ impl OrderedQueues {
     /// turn.
     pub(super) fn enter(&self, key: &str, request: Request) -> Option<Request> {
         let mut state = self.lock();
-        if let Some(number) = state.number(key, &request) {
-            return state.is_first(key, number).then_some(request);
+        let number = state.reserve(key, &request.gid, (request.run, request.branch));
+        if state.is_first(key, number) {
+            return Some(request);
         }
-        state.last += 1;
-        let number = state.last;
-        let key =
-            state.ordered.get_key_value(key).map_or_else(|| key.into(), |(key, _)| key.clone());
-        let (gid, run, branch) = (Arc::clone(&request.gid), request.run, request.branch);
-        let place = Place { run, branch, key: Arc::clone(&key), number };
-        state.places.entry(Arc::clone(&gid)).or_default().push(place);
-        let lane = state.ordered.entry(key).or_default();
-        let (waits, leaves) = match lane.is_empty() {
-            true => (None, Some(request)),
-            false => (Some(request), None),
-        };
-        lane.insert(number, (gid, waits));
-        leaves
+        state.ordered.get_mut(key)?.get_mut(&number)?.1 = Some(request);
+        None
+    }
+
+    /// Keeps a place for a delivery that [enters](Self::enter) later, or is
+    /// [taken out](Self::settle).
+    pub(super) fn reserve(&self, key: &str, gid: &Arc<str>, delivery: (RunId, Index)) {
+        self.lock().reserve(key, gid, delivery);
     }
 
     /// The gid that a delivery waits for: that of the first in its queue. `None` if it is the
@@ -135,6 +131,21 @@ impl OrderedQueues {
 }
 
 impl State {
+    /// The number of a delivery's place, which is the last of its queue if it had none.
+    fn reserve(&mut self, key: &str, gid: &Arc<str>, (run, branch): (RunId, Index)) -> u64 {
+        if let Some(number) = self.place(gid, (run, branch), key) {
+            return number;
+        }
+        self.last += 1;
+        let number = self.last;
+        let key =
+            self.ordered.get_key_value(key).map_or_else(|| key.into(), |(key, _)| key.clone());
+        let place = Place { run, branch, key: Arc::clone(&key), number };
+        self.places.entry(Arc::clone(gid)).or_default().push(place);
+        self.ordered.entry(key).or_default().insert(number, (Arc::clone(gid), None));
+        number
+    }
+
     fn number(&self, key: &str, request: &Request) -> Option<u64> {
         self.place(&request.gid, (request.run, request.branch), key)
     }
@@ -193,44 +204,61 @@ pub(super) fn waits(known: &Known, branch: Index, under: &str) -> bool {
     is_there && known.is_pending(branch)
 }
 
-/// The log positions at which transactions were decided that have ordered deliveries left. They are
-/// needed because at a start the machines are loaded in the order in which they began.
+/// The log positions at which the ordered deliveries that are left entered their queues: that of
+/// the decision, or for a delayed one that at which it became due. They are needed because at a
+/// start the machines are loaded in the order in which they began.
 pub(super) fn decided_at(
     partition: &mut Partition<Transaction>,
-) -> Result<HashMap<Arc<str>, Position>, LogError> {
+) -> Result<HashMap<(Arc<str>, Index), Position>, LogError> {
     /// How many streams are read in one round trip, and how many records of each.
     const READ_AT_ONCE: usize = 256;
     const FIRST_PAGE: usize = 64;
-    let left = |known: &Known| {
-        let Some(plan) = known.plan.as_ref().filter(|_| known.decision.is_some()) else {
-            return false;
-        };
-        (0..).zip(&plan.branches).any(|(branch, planned)| match &planned.work {
-            Work::Calls(calls) if planned.kind == Kind::Deliver => {
-                key(calls).is_some() && known.is_pending(branch)
+    let open = partition.machines().filter_map(|(gid, saved, _)| {
+        let left = queued(saved.known.as_ref()?);
+        (!left.is_empty()).then(|| (Arc::clone(gid), left))
+    });
+    let (gids, left): (Vec<_>, Vec<_>) = open.unzip();
+    let mut entered = HashMap::with_capacity(gids.len());
+    for (gids, left) in gids.chunks(READ_AT_ONCE).zip(left.chunks(READ_AT_ONCE)) {
+        let pages = partition.log().first_pages(gids, FIRST_PAGE)?;
+        for ((gid, left), page) in gids.iter().zip(left).zip(pages) {
+            let mut page = page?;
+            if page.len() == FIRST_PAGE {
+                page = partition.log().read(gid)?;
             }
-            _ => false,
-        })
-    };
-    let open = partition.machines().filter(|(_, saved, _)| saved.known.as_ref().is_some_and(left));
-    let open: Vec<_> = open.map(|(gid, ..)| Arc::clone(gid)).collect();
-    let mut decided = HashMap::with_capacity(open.len());
-    let is_decision = |body: &str| {
-        let record = serde_json::from_str(body);
-        matches!(record, Ok(Record::Decided { decision: Decision::Commit, .. }))
-    };
-    let find = |page: &[Entry]| Some(page.iter().find(|one| is_decision(&one.body))?.position);
-    for some in open.chunks(READ_AT_ONCE) {
-        for (gid, page) in some.iter().zip(partition.log().first_pages(some, FIRST_PAGE)?) {
-            let page = page?;
-            let position = match find(&page) {
-                None if page.len() == FIRST_PAGE => find(&partition.log().read(gid)?),
-                position => position,
-            };
-            decided.extend(position.map(|position| (Arc::clone(gid), position)));
+            for (branch, is_delayed) in left {
+                let position = entry_of(&page, is_delayed.then_some(*branch));
+                entered.extend(position.map(|position| ((Arc::clone(gid), *branch), position)));
+            }
         }
     }
-    Ok(decided)
+    Ok(entered)
+}
+
+/// The ordered deliveries that are left and wait for no time, and whether each was delayed.
+fn queued(known: &Known) -> Vec<(Index, bool)> {
+    let Some(plan) = known.plan.as_ref().filter(|_| known.decision.is_some()) else {
+        return Vec::new();
+    };
+    let is_queued = |(branch, planned): &(Index, &Planned)| match &planned.work {
+        Work::Calls(calls) if planned.kind == Kind::Deliver && key(calls).is_some() => {
+            known.is_pending(*branch) && known.waits(*branch).is_none()
+        }
+        _ => false,
+    };
+    let is_delayed = |branch| plan.rules(branch).is_some_and(|rules| rules.time.is_some());
+    let queued = (0..).zip(&plan.branches).filter(is_queued);
+    queued.map(|(branch, _)| (branch, is_delayed(branch))).collect()
+}
+
+/// The position at which a delayed delivery became due, or else that of the decision to commit.
+fn entry_of(entries: &[Entry], delayed: Option<Index>) -> Option<Position> {
+    let is_it = |entry: &&Entry| match serde_json::from_str(&entry.body) {
+        Ok(Record::Decided { decision: Decision::Commit, .. }) => delayed.is_none(),
+        Ok(Record::Reached { branch }) => delayed == Some(branch),
+        _ => false,
+    };
+    Some(entries.iter().find(is_it)?.position)
 }
 
 #[cfg(test)]
@@ -275,6 +303,18 @@ mod tests {
         assert_eq!(gid(ordered.finished("k", &delivery(1, 0))).as_deref(), Some("t2"));
         assert_eq!(gid(ordered.finished("k", &delivery(2, 0))), None);
         assert!(is_empty(&ordered));
+    }
+
+    #[test]
+    fn a_reserved_place_is_not_overtaken() {
+        let ordered = OrderedQueues::default();
+        for Request { gid, run, branch, .. } in [delivery(0, 0), delivery(1, 0)] {
+            ordered.reserve("k", &gid, (run, branch));
+        }
+        assert_eq!(gid(ordered.enter("k", delivery(2, 0))), None);
+        assert_eq!(gid(ordered.enter("k", delivery(1, 0))), None);
+        assert_eq!(gid(ordered.settle("t0", |_, _, _| false).pop()).as_deref(), Some("t1"));
+        assert_eq!(gid(ordered.finished("k", &delivery(1, 0))).as_deref(), Some("t2"));
     }
 
     #[test]

@@ -23,6 +23,9 @@ use super::{Coordinator, Inner, Rejected, resource::Resource};
 
 /// Most transactions on a page.
 const PAGE: usize = 500;
+/// A comparison ends after so many pages in a row without a branch that has prepared. A database
+/// that only takes SQL steps would otherwise have the whole log read at each start.
+const EMPTY_PAGES_MAX: usize = 100;
 /// Most time for a database to look up the marks of a page.
 const WITHIN: Duration = Duration::from_secs(30);
 /// How long a change of the server may go unnoticed. What was committed in that time is at the new
@@ -116,7 +119,7 @@ async fn newest(
     seen_at_ms: u64,
 ) -> Result<(usize, u64), Rejected> {
     let (mut query, mut certain_ms) = (Query::default(), None);
-    let (mut found, mut asked) = (0, 0);
+    let (mut found, mut asked, mut empty_pages) = (0, 0, 0);
     loop {
         let page = compare(inner, resource, &query).await?;
         found += page.found.len();
@@ -126,7 +129,9 @@ async fn newest(
         let before = page.changed_ms.iter().find(|at_ms| **at_ms <= seen_at_ms);
         certain_ms = certain_ms.or(before.map(|at_ms| at_ms.saturating_sub(UNNOTICED_MS)));
         let is_certain = page.changed_ms.last().is_some_and(|at_ms| Some(*at_ms) < certain_ms);
-        let is_whole = page.asked > 0 && page.found.is_empty() && is_certain;
+        empty_pages = if page.asked == 0 { empty_pages + 1 } else { 0 };
+        let is_telling = page.asked > 0 || empty_pages >= EMPTY_PAGES_MAX;
+        let is_whole = is_telling && page.found.is_empty() && is_certain;
         query.before = page.next;
         if query.before.is_none() || is_whole {
             return Ok((found, asked));
@@ -266,6 +271,8 @@ fn page(
     let page = reader.list(&wanted)?;
     let is_last = page.lines.last().is_some_and(|line| line.changed_at_ms < query.since_ms);
     let lines = page.lines.into_iter().filter(|line| line.changed_at_ms >= query.since_ms);
+    // No branch has ended before the decision, and a million runs may wait for theirs.
+    let lines = lines.filter(|line| line.state != "running-waiting");
     let line = |line: handfast_log::Line| {
         // A damaged transaction is left out; the others are compared all the same.
         let read = || {

@@ -53,7 +53,7 @@ pub struct WantedLocks {
 pub struct Present {
     /// Its name.
     pub gid: String,
-    /// Its branches.
+    /// Its branches. Each has its output in `proof`.
     pub branches: Vec<KnownBranch>,
     /// What they do, in the same order.
     pub plan: Arc<Plan>,

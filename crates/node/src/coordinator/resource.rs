@@ -58,7 +58,7 @@ pub(super) struct Resource {
     times: Times,
     /// Most time for one call to a service.
     pub(super) call_within: Duration,
-    /// Limits how many calls to a service run at once.
+    /// Limits how many calls or SQL steps run at once.
     pub(super) line: Line,
     /// Its ordered deliveries.
     pub(super) ordered: OrderedQueues,
@@ -146,6 +146,8 @@ impl Inner {
 
 impl Resource {
     /// The numbers limit the calls to a service: how many run at once, and how long each may take.
+    /// SQL steps get half of a database's connections, so that branches that prepare never wait for
+    /// steps that in turn wait for their locks.
     pub(super) fn new(
         name: String,
         participant: Arc<dyn Participant>,
@@ -154,6 +156,13 @@ impl Resource {
         ownership: Ownership,
     ) -> Self {
         let can = participant.capabilities();
+        let (calls_max, call_within) = match participant.capacity() {
+            // Its statements have timeouts of their own.
+            Some(capacity) if can.takes_sql_steps => {
+                ((capacity.branches / 2).max(1), Duration::MAX)
+            }
+            _ => (calls_max, call_within),
+        };
         let times = metrics.times(&name, can.takes_calls);
         Self {
             name,
@@ -178,9 +187,9 @@ impl Resource {
         Calling { calls: &self.calls, times: self.times.of(call), since: Instant::now() }
     }
 
-    /// Whether a branch is being prepared or finished there.
+    /// Whether a branch is being prepared or finished there. SQL steps do not count.
     pub(super) fn is_working(&self) -> bool {
-        !self.can.takes_calls && self.calls.load(Ordering::Relaxed) > 0
+        !self.can.takes_calls && self.calls.load(Ordering::Relaxed) > self.line.running() as u64
     }
 
     /// Counts an answer of a service. An error such as 500 does not prove that the service is down,
@@ -391,7 +400,7 @@ impl Resource {
     async fn retry_waiting(&self, inner: &Inner) {
         // Answers from the time when it was down may still be queued. The partition must take them
         // first, because only then their branches wait. There may be as many as open runs.
-        for _ in 0..=inner.runs.len() / TURN_MAX {
+        for _ in 0..=inner.runs.awake() / TURN_MAX {
             let _ = inner.ask(|_| ()).await;
         }
         let Some(place) = inner.place_of(&self.name) else { return };

@@ -9,7 +9,6 @@ use handfast_core::{
     vote::{Ack, Cause, Proof, Refusal},
 };
 use handfast_participants::{self as participants, Pending, SessionSql};
-use handfast_runtime::now_ms;
 use handfast_wire as wire;
 use parking_lot::Mutex;
 use tokio::{task::AbortHandle, time::timeout};
@@ -54,7 +53,8 @@ impl Coordinator {
         let Some(id) = added.and_then(|added| BranchId::parse(&added.id)) else {
             return Ok(AddedSession::NotTaken(Box::new(known)));
         };
-        let left_ms = present.plan.terms.deadline_ms.unwrap_or_default().saturating_sub(now_ms());
+        let left_ms =
+            present.plan.terms.deadline_ms.unwrap_or_default().saturating_sub(self.now_ms());
         let branch = participants::Branch { id: id.clone(), gid: present.gid.as_str().into() };
         // To a database, a time limit of 0 means none.
         let made = resource.participant.session(branch, Duration::from_millis(left_ms.max(1)));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use handfast_core::id::check_name;
 use handfast_participants::Capabilities;
-use handfast_runtime::{now_ms, stop_point};
+use handfast_runtime::stop_point;
 use handfast_wire::{self as wire, fence::Dialect};
 
 use super::{
@@ -84,13 +84,37 @@ impl Transactions {
         self.run(begin).await
     }
 
-    /// Runs a transaction that is checked, unless the node is on hold.
+    /// Runs a transaction that is checked, unless its times have passed or the node is on hold.
     pub(crate) async fn run(&self, begin: super::Begin) -> Result<wire::Transaction, Problem> {
+        if begin.terms.as_ref().is_some_and(|terms| !terms.rules.is_empty()) {
+            Box::pin(self.check_waits(&begin)).await?;
+        }
         if self.coordinator.is_on_hold() {
             // Boxed, because every request holds this future, and few come here.
             Box::pin(self.coordinator.check_hold(&begin)).await?;
         }
         Ok(self.coordinator.begin(begin).await?)
+    }
+
+    /// Refuses a new transaction whose times have passed, or that finds no room to wait. A repeated
+    /// request gets the answer of its transaction.
+    async fn check_waits(&self, begin: &super::Begin) -> Result<(), Problem> {
+        let mut rules = begin.terms.iter().flat_map(|terms| &terms.rules).map(|(_, rules)| rules);
+        let checked = checks::check_times(begin, self.coordinator.now_ms());
+        let checked = checked.and_then(|()| rules.try_for_each(|rules| self.check_room(rules)));
+        let Err(refusal) = checked else { return Ok(()) };
+        let is_known = !begin.is_new && self.coordinator.look(&begin.gid).await?.is_some();
+        if is_known { Ok(()) } else { Err(refusal) }
+    }
+
+    /// Refuses a branch that may wait while too many transactions do.
+    fn check_room(&self, rules: &handfast_core::rules::Rules) -> Result<(), Problem> {
+        let may_wait =
+            rules.signal.is_some() || rules.time.is_some() || rules.reply_within_ms.is_some();
+        if !may_wait || self.coordinator.inner.runs.has_room_to_wait() {
+            return Ok(());
+        }
+        Err(Problem::new(&codes::BUSY, "as many transactions wait as `waiting_max` allows"))
     }
 
     /// Checks a request to begin a transaction, and prepares it for its wait.
@@ -100,7 +124,7 @@ impl Transactions {
         trace: &Trace,
         permit: &dyn Permit,
     ) -> Result<super::Begin, Problem> {
-        let begin = self.rules.begin(wanted, trace, now_ms())?;
+        let begin = self.rules.begin(wanted, trace, self.coordinator.now_ms())?;
         if !begin.locks.names.is_empty() {
             // Those who hold the locks need the place to release them.
             permit.wait()?;
@@ -151,8 +175,12 @@ impl Transactions {
         branch: wire::Branch,
     ) -> Result<(bool, wire::Transaction), Problem> {
         self.check_about(gid).await?;
-        let branch = self.rules.add(&self.coordinator.present(gid).await?, branch, now_ms())?;
-        Ok(self.coordinator.add(gid, branch, self.rules.limits.wait_ms_max).await?)
+        let (present, rules) = (self.coordinator.present(gid).await?, checks::rules_of(&branch));
+        let branch = self.rules.add(&present, branch, self.coordinator.now_ms())?;
+        if present.branches.iter().all(|there| there.name != branch.name) {
+            rules.iter().try_for_each(|rules| self.check_room(rules))?;
+        }
+        Ok(self.coordinator.add_with(gid, branch, rules, self.rules.limits.wait_ms_max).await?)
     }
 
     /// Adds a branch that the application prepares in its own connection, and returns the
@@ -231,7 +259,8 @@ impl Transactions {
                 (Command::Retry { branch, fresh_key }, operator::reason(reason)?)
             }
             OperatorCommand::Edit(edit) => {
-                self.rules.edit(&self.coordinator.present(gid).await?, *edit, now_ms())?
+                let present = self.coordinator.present(gid).await?;
+                self.rules.edit(&present, *edit, self.coordinator.now_ms())?
             }
             OperatorCommand::Resolve { wanted, anyway } => checks::resolve(wanted, anyway)?,
             OperatorCommand::Rerun(wire::Rerun { branch, reason }) => {
@@ -309,7 +338,7 @@ impl Transactions {
     }
 
     /// The checks of each request about one transaction.
-    async fn check_about(&self, gid: &str) -> Result<(), Problem> {
+    pub(super) async fn check_about(&self, gid: &str) -> Result<(), Problem> {
         self.coordinator.ownership().check_for_open_work().await?;
         check_gid(gid)
     }

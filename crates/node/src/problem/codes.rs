@@ -13,6 +13,7 @@ mod page;
 mod passing;
 mod sessions;
 mod store;
+mod waits;
 
 pub use code::Code;
 pub use events::*;
@@ -23,6 +24,7 @@ pub use loss::*;
 pub use page::markdown;
 pub use sessions::*;
 pub use store::*;
+pub use waits::*;
 
 /// Defines codes, and a list of them.
 macro_rules! codes {
@@ -42,7 +44,8 @@ use codes;
 
 /// All codes, in the order of the page.
 pub fn all() -> impl Iterator<Item = &'static Code> {
-    let features = [OF_SESSIONS, OF_LOSS, OF_KEYS, OF_EVENTS, OF_GROUPS, OF_FORWARDING, OF_STORE];
+    let features =
+        [OF_WAITS, OF_SESSIONS, OF_LOSS, OF_KEYS, OF_EVENTS, OF_GROUPS, OF_FORWARDING, OF_STORE];
     GENERAL.iter().chain(features.into_iter().flatten())
 }
 
@@ -163,7 +166,7 @@ codes! {
     TOO_MUCH_DATA "too_much_data" 422 "A branch writes or reads too much"
         "What a branch sends to a shard, and what it reads there, may each take 1,015,808 bytes as \
          the JSON that node and shard exchange. A byte of a value takes up to four: 240 KiB of \
-         values always fit."
+         values always fit. The `data` of a signal may take 65,536 bytes."
         "Give each branch fewer or shorter values; a transaction may have several branches at one \
          shard.";
     UNKNOWN_RESOURCE "unknown_resource" 422 "The branch names no resource"
@@ -173,7 +176,7 @@ codes! {
         "A branch has `sql` for a database, `keys` for a shard, `events` or `checks` for the event \
          store, or for a service the calls that go with its kind: `do` and `undo` for a step, `do` \
          or `message` for a delivery, `try`, `confirm` and `cancel` for one that prepares. \
-         `isolation` and timeouts go with `sql`."
+         At a database, `do` and `undo` have `sql`. `isolation` and timeouts go with `sql`."
         "Give what the kinds of the resource and of the branch need.";
     BAD_CALL "bad_call" 422 "A call cannot be made"
         "A call is `METHOD /path`, with POST, PUT, PATCH, DELETE or GET; the path has no spaces \
@@ -201,7 +204,7 @@ codes! {
         "`{{name.field}}` begins with the name of a branch, or with `input`."
         "Use the name of one of the transaction's branches.";
     NO_OUTPUT "no_output" 422 "A template names a branch that puts nothing out"
-        "Only steps and reservations of services put something out that others may use."
+        "Only steps, reservations, statements and signals put something out that others may use."
         "Use the output of a step, or put the value into the transaction's `input`.";
     USED_TOO_EARLY "used_too_early" 422 "An output is used before it is there"
         "A branch may use the outputs of those that come before it; `undo`, `confirm` and `cancel` \
@@ -223,8 +226,8 @@ codes! {
          day; `cap_ms` is not less than `first_ms`."
         "Use a number within the range.";
     NOT_EDITABLE "not_editable" 422 "An edit cannot change that"
-        "An edit gives a branch of a service other calls. Its resource, kind, place and retries \
-         stay as they are, and a step that can be undone stays so."
+        "An edit gives a step, reservation or delivery other calls. Its resource, kind, place, \
+         retries, times and conditions stay as they are, and a step that can be undone stays so."
         "Change calls alone; or resolve the branch, or abort the transaction.";
     BAD_SAGA "bad_saga" 422 "The definition cannot run"
         "The message says what is wrong, each with a code that docs/sagas.md explains."
@@ -252,7 +255,7 @@ codes! {
          of at most 65,536 bytes; null only where a key is expected to be absent."
         "Use another key or value.";
     TIMEOUT_OUT_OF_RANGE "timeout_out_of_range" 422 "A timeout is out of range"
-        "A timeout is 0 or more than `transaction.timeout_ms_max`; `deadline_ms` at most 30 days."
+        "A timeout is 0 or more than `transaction.timeout_ms_max`; `deadline_ms` at most 366 days."
         "Use one within the range, or raise the setting.";
     BAD_REASON "bad_reason" 422 "The reason cannot be kept"
         "`:resolve`, `:edit` and `:rerun` need a reason; reasons have at most 1,024 bytes."
@@ -358,9 +361,11 @@ codes! {
         "A statement affected or returned another number of rows than its `rows` requires: \
          often too little balance, or no such row."
         "Handle it as a no of the business.";
-    CONDITION_FAILED "condition_failed" 409 "A condition on a key does not hold"
-        "`expect` found another value, or `add` would leave its bounds."
-        "Read again and decide anew.";
+    CONDITION_FAILED "condition_failed" 409 "A condition has failed"
+        "At a shard, `expect` found another value, or `add` would leave its bounds. Or an `if` or \
+         `require` used a missing field, cost too much, or gave no boolean."
+        "For a key, read again and decide anew. For `if` or `require`, correct the expression: \
+         `has(a.field)` tests a field, and `a != null` a branch that may be skipped.";
     CONSTRAINT "constraint" 409 "A constraint of the database says no"
         "A unique, foreign key, check or not-null constraint is violated."
         "Handle it as a no of the business.";
@@ -435,7 +440,7 @@ codes! {
         "Send it again under a new gid.";
     PREPARED_SLOTS "prepared_slots" 409 "The database has no free place for a prepared transaction"
         "`max_prepared_transactions` of PostgreSQL is used up, or 0."
-        "Raise it; see /v1/resources for who is prepared there.";
+        "Raise it; see /v1/resources for who is prepared there. Or use SQL steps, which need none.";
 
     NOT_WRITTEN "not_written" 500 "It is not known whether this was written"
         "The node was stopped before it could answer, or a file in the data directory could not be \

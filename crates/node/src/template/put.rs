@@ -1,7 +1,8 @@
 //! Writes values into paths, headers, bodies and statements.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, collections::BTreeMap};
 
+use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use handfast_core::work::Param;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::value::RawValue;
@@ -66,6 +67,12 @@ pub(super) fn in_text(text: &str, media: &str, body: &mut String) {
             _ => body.push(letter),
         }
     }
+}
+
+/// The bytes of `{"bytes": "<base64>"}`, as which a binary column is put out.
+pub(super) fn as_bytes(value: &RawValue) -> Option<Vec<u8>> {
+    let fields: BTreeMap<String, String> = serde_json::from_str(value.get()).ok()?;
+    BASE64.decode(fields.get("bytes").filter(|_| fields.len() == 1)?).ok()
 }
 
 /// Converts a value to a parameter. A number that does not fit into 64 bits becomes a text, with

@@ -4,15 +4,19 @@
 //! that are added or edited later. An object or list that is kept in part becomes an object that
 //! begins like [`OMITTED`], so that no template takes the part for the whole.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+};
 
 use handfast_core::{
     limits::OUTPUT_BYTES_MAX,
     plan::Plan,
-    work::{Param, Work},
+    rules::{Rules, Time},
+    work::{Param, Sql, Work},
 };
 use handfast_participants::service::{ANSWER_BYTES_MAX, OMITTED};
-use handfast_saga::template::strings_in;
+use handfast_saga::{Expression, template::strings_in};
 use handfast_wire::template::{Name, Piece, pieces};
 use serde_json::value::RawValue;
 
@@ -31,8 +35,13 @@ pub(crate) fn shorten(answer: &str, branch: &str, plan: &Plan) -> String {
     let Some(whole) = fields.whole(answer) else { return OMITTED.into() };
     let names = names(plan);
     let names = names.iter().filter_map(|name| Name::parse(name));
+    let expressions = expressions(plan);
+    let reads = expressions.iter().flat_map(|expression| expression.reads()).map(|read| Name {
+        root: &read.root,
+        path: read.path.iter().map(String::as_str).collect(),
+    });
     let mut used = Vec::new();
-    for Name { path, .. } in names.filter(|name| name.root == branch) {
+    for Name { path, .. } in names.chain(reads).filter(|name| name.root == branch) {
         let value = path.iter().try_fold(whole, |value, part| fields.get(value, part));
         used.extend(value.map(|value| (path, value)));
     }
@@ -70,17 +79,17 @@ fn names(plan: &Plan) -> BTreeSet<String> {
                     texts.push(call.path.clone());
                     texts.extend(call.headers.iter().map(|(_, value)| value.clone()));
                     texts.extend(templates_in(&call.body));
+                    names.extend(call.sql.as_deref().into_iter().flat_map(parameters));
                 }
             }
-            Work::Sql(sql) => {
-                for param in sql.statements.iter().flat_map(|statement| &statement.params) {
-                    if let Param::Output(name) = param {
-                        names.insert(name.clone());
-                    }
-                }
-            }
+            Work::Sql(sql) => names.extend(parameters(sql)),
             Work::Events(append) => texts.extend(templates_in(append)),
             Work::Keys(_) => {}
+        }
+    }
+    for (_, rules) in &plan.terms.rules {
+        if let Some(Time::Until(time)) = &rules.time {
+            texts.push(time.clone());
         }
     }
     for piece in texts.iter().flat_map(|text| pieces(text).unwrap_or_default()) {
@@ -89,6 +98,23 @@ fn names(plan: &Plan) -> BTreeSet<String> {
         }
     }
     names
+}
+
+/// The names among the parameters of statements.
+fn parameters(sql: &Sql) -> impl Iterator<Item = String> {
+    let params = sql.statements.iter().flat_map(|statement| &statement.params);
+    params.filter_map(|param| match param {
+        Param::Output(name) => Some(name.clone()),
+        _ => None,
+    })
+}
+
+/// The conditions of a plan.
+fn expressions(plan: &Plan) -> Vec<Arc<Expression>> {
+    let texts = plan.terms.rules.iter().flat_map(|(_, Rules { only_if, require, .. })| {
+        only_if.iter().chain(require.iter().map(|require| &require.that))
+    });
+    texts.filter_map(|text| Expression::compile(text).ok()).collect()
 }
 
 fn templates_in(json: &str) -> impl Iterator<Item = String> {

@@ -1,6 +1,7 @@
 //! Transactions: runs and shows them, and gives them commands.
 
 mod bulk;
+mod waits;
 
 use axum::{
     Extension,
@@ -30,25 +31,29 @@ use crate::{
     transactions::outcome,
 };
 
+/// What one transaction can be told, and the roles that this needs.
+const VERBS: &[(&str, Role)] = &[
+    ("commit", Write),
+    ("abort", Write),
+    ("signal", Write),
+    ("reply", Write),
+    ("cancel", Write),
+    ("retry", Operate),
+    ("edit", Operate),
+    ("resolve", Operate),
+    ("rerun", Operate),
+];
+
 /// The routes, and the roles that they need.
 pub(crate) fn routes() -> Routes<Api> {
     const GET: Method = Method::GET;
     const POST: Method = Method::POST;
-    // A gid can contain colons. Only the last one separates it from the verb.
-    let to_transaction = Access::Verb(&[
-        ("commit", Write),
-        ("abort", Write),
-        ("retry", Operate),
-        ("edit", Operate),
-        ("resolve", Operate),
-        ("rerun", Operate),
-    ]);
     Routes::default()
         .on(GET, "/v1/transactions", Read, list)
         .on(POST, "/v1/transactions", Write, begin)
         .on(GET, "/v1/transactions/{gid}", Read, show)
         .on(POST, "/v1/transactions/{gid}/branches", Write, add)
-        .on(POST, "/v1/transactions/{gid}", to_transaction, tell)
+        .on(POST, "/v1/transactions/{gid}", Access::Verb(VERBS), tell)
         .on(POST, "/v1/transactions:commit", Operate, bulk::commit)
         .on(POST, "/v1/transactions:abort", Operate, bulk::abort)
         .on(POST, "/v1/transactions:retry", Operate, bulk::retry)
@@ -72,6 +77,9 @@ pub(crate) fn routes() -> Routes<Api> {
         resolve,
         rerun,
         add,
+        waits::signal,
+        waits::reply,
+        waits::cancel,
         bulk::commit,
         bulk::abort,
         bulk::retry,
@@ -87,7 +95,8 @@ pub(crate) struct Document;
 /// Runs a transaction: all of it happens, or none of it does.
 ///
 /// The request waits for the outcome, unless `wait` is `none`. The same gid with the same content
-/// is the same transaction: if it is sent again, it gets the same answer.
+/// is the same transaction: if it is sent again, it gets the same answer. A transaction that waits
+/// only for signals, or for times more than 5 s away, is answered with 202 at once.
 #[cfg_attr(feature = "openapi", utoipa::path(
     post, path = "/v1/transactions", tag = "transactions",
     request_body = wire::BeginTransaction,
@@ -258,9 +267,9 @@ async fn tell(
     request: Request,
 ) -> Result<Response, Problem> {
     let (gid, verb) = gid_and_verb.rsplit_once(':').unwrap_or((&gid_and_verb, ""));
-    if !["commit", "abort", "retry", "edit", "resolve", "rerun"].contains(&verb) {
-        let detail = "a transaction is told `:commit`, `:abort`, `:retry`, `:edit`, `:resolve` or \
-                      `:rerun`";
+    if !VERBS.iter().any(|(known, _)| *known == verb) {
+        let detail = "a transaction is told `:commit`, `:abort`, `:signal`, `:reply`, `:cancel`, \
+                      `:retry`, `:edit`, `:resolve` or `:rerun`";
         return Err(Problem::new(&codes::NO_SUCH_ROUTE, detail));
     }
     let (dry_run, anyway) = (how.is_dry(None)?, how.is_anyway(verb)?);
@@ -269,6 +278,12 @@ async fn tell(
     match verb {
         "commit" => commit(to, request).await,
         "abort" => abort(to, request).await,
+        "signal" | "reply" | "cancel" if dry_run => {
+            Err(Problem::new(&codes::BAD_QUERY, format!("a {verb} takes no `dry_run`")))
+        }
+        "signal" => waits::signal(to, request).await,
+        "reply" => waits::reply(to, request).await,
+        "cancel" => waits::cancel(to, request).await,
         "retry" => retry(to, request).await,
         "edit" => edit(to, request).await,
         "rerun" => rerun(to, request).await,

@@ -149,3 +149,29 @@ async fn a_lost_answer_is_unknown_and_a_read_is_repeated() {
     b.stop().await;
     a.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn signals_replies_and_cancellations_reach_the_owner() {
+    let Some(store) = Store::new() else { return };
+    let service = Service::start(|_| (202, Json::Null)).await;
+    let flags = [("resources.svc.url", &*service.url)];
+    let (a, b) = (store.node("a", &flags).await, store.node("b", &flags).await);
+    let mut ship = step("ship");
+    ship["reply_within_ms"] = json!(3_600_000);
+    let paid = json!({ "name": "paid", "kind": "wait", "signal": "payment" });
+    let survey = json!({ "name": "survey", "resource": "svc", "kind": "deliver",
+        "do": "POST /survey", "delay_ms": 3_600_000 });
+    let saga = json!({ "gid": "t", "branches": [paid, ship, survey] });
+    assert_eq!(b.post("/v1/transactions", saga.clone()).await.status, 202);
+    let tell = async |verb: &str, body: Json| {
+        let told = b.post(&format!("/v1/transactions/t:{verb}"), body).await;
+        assert_eq!(told.body["status"], "taken", "{told:?}");
+    };
+    tell("cancel", json!({ "branch": "survey" })).await;
+    tell("signal", json!({ "name": "payment" })).await;
+    service.hears(1).await;
+    tell("reply", json!({ "branch": "ship" })).await;
+    assert_eq!(a.post("/v1/transactions", saga).await.body["outcome"], "committed");
+    b.stop().await;
+    a.stop().await;
+}

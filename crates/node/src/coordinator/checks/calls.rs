@@ -9,13 +9,13 @@ use handfast_wire::{self as wire, BranchKind};
 use serde_json::{Value as Json, json};
 
 use super::{Rules, codes, plan::kind};
-use crate::{problem::Problem, template::EVENT_TYPE};
+use crate::{config::Speaks, problem::Problem, template::EVENT_TYPE};
 
 const METHODS: [&str; 5] = ["POST", "PUT", "PATCH", "DELETE", "GET"];
 /// The maximum length of a message's type and subject, and of an order key.
 const WORD_BYTES_MAX: usize = 256;
 
-fn wrong<T>(detail: impl Into<String>, cure: &str) -> Result<T, Problem> {
+pub(super) fn wrong<T>(detail: impl Into<String>, cure: &str) -> Result<T, Problem> {
     Err(Problem::new(&codes::WRONG_WORK, detail).cure(cure))
 }
 
@@ -51,8 +51,13 @@ fn named(fields: &[(&'static str, bool)]) -> Vec<&'static str> {
 
 /// Checks that a branch of a database, a shard or the event store prepares, and has no fields of
 /// services.
-pub(super) fn check_none(branch: &wire::Branch) -> Result<(), Problem> {
+pub(super) fn check_none(branch: &wire::Branch, speaks: Speaks) -> Result<(), Problem> {
     let name = &branch.resource;
+    if kind(branch) != BranchKind::Prepare && matches!(speaks, Speaks::Sql(_)) {
+        let detail = format!("`{name}` is no service: its steps and deliveries have `do.sql`");
+        let cure = "Write `\"do\": {\"sql\": […]}`, or leave `kind` out for `sql` that prepares.";
+        return wrong(detail, cure);
+    }
     if kind(branch) != BranchKind::Prepare {
         let detail = format!("`{name}` is no service: its branches prepare");
         return wrong(detail, "Leave `kind` out, or use a resource that is a service.");
@@ -78,6 +83,11 @@ fn check_fields(branch: &wire::Branch) -> Result<(), Problem> {
         let detail = format!("`{}` is a service and takes no `{field}`", branch.resource);
         return wrong(detail, "Give it `do`, `message`, or `try` with `confirm` and `cancel`.");
     }
+    check_kind(branch)
+}
+
+/// Checks that a branch with calls has those that its kind needs, and no others.
+pub(super) fn check_kind(branch: &wire::Branch) -> Result<(), Problem> {
     if let Some(field) = handfast_saga::without_kind(branch) {
         let cure = "Say `\"kind\": \"step\"` if that is done before the decision, and \
                     `\"kind\": \"deliver\"` if only after the commit.";
@@ -146,6 +156,13 @@ impl Rules {
 
     /// Checks and converts a call.
     pub(super) fn call(&self, field: &str, call: &wire::Call) -> Result<Call, Problem> {
+        if call.sql.is_some() {
+            let detail = format!("`{field}` has `sql`, and its resource is a service");
+            return wrong(
+                detail,
+                "Give a method and a path, or use a resource that is a database.",
+            );
+        }
         let line = call.call.split_once(' ');
         let Some((method, path)) = line.filter(|(method, _)| METHODS.contains(method)) else {
             let detail = format!("`{field}` is {:?}", call.call);
@@ -171,7 +188,8 @@ impl Rules {
             let why = format!("its body has {} bytes; the limit is {max}", body.len());
             return Err(bad(why).cure("Send less, or raise `limits.text_bytes_max`."));
         }
-        let call = Call { method: method.into(), path: path.into(), headers, body, key: 0 };
+        let call =
+            Call { method: method.into(), path: path.into(), headers, body, ..Call::default() };
         check_call(&call).map_err(bad)?;
         Ok(call)
     }

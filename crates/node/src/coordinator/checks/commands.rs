@@ -4,11 +4,11 @@ use handfast_core::{
     plan::{Kind, Planned},
     transaction::{Branch, Index, KnownBranch, Voted},
     vote::Proof,
-    work::Work,
+    work::{Sql, Work},
 };
 use handfast_wire::{self as wire, BranchKind};
 
-use super::{Rules, calls, codes, fence, plan, retry, within};
+use super::{Rules, calls, codes, fence, plan, retry, rules, within};
 use crate::{
     coordinator::{Command, Present},
     operator::needed_reason,
@@ -19,25 +19,35 @@ impl Present {
     /// The first `count` branches as a request would describe them, as far as others depend on
     /// them.
     fn described(&self, count: usize) -> Vec<wire::Branch> {
-        let one = |(branch, planned): (&KnownBranch, &Planned)| {
+        let one = |(at, (branch, planned)): (Index, (&KnownBranch, &Planned))| {
             let name_of = |at: &u8| Some(self.branches.get(usize::from(*at))?.name.clone());
-            let is_called = matches!(planned.work, Work::Calls(_)).then(wire::Call::default);
+            let (sql, is_called) = match &planned.work {
+                Work::Calls(_) if self.plan.is_wait(at) => (None, None),
+                Work::Calls(calls) => {
+                    let sql = calls.act.sql.as_deref().map(texts);
+                    (None, Some(wire::Call { sql, ..wire::Call::default() }))
+                }
+                Work::Sql(sql) if !planned.work.is_session() => (Some(texts(sql)), None),
+                Work::Sql(_) | Work::Keys(_) | Work::Events(_) => (None, None),
+            };
             let (kind, act, attempt) = match planned.kind {
                 Kind::Prepare => (BranchKind::Prepare, None, is_called),
                 Kind::Step => (BranchKind::Step, is_called, None),
                 Kind::Deliver => (BranchKind::Deliver, is_called, None),
             };
-            wire::Branch {
+            let branch = wire::Branch {
                 name: branch.name.clone(),
                 resource: branch.resource.clone(),
                 kind: Some(kind),
                 after: Some(planned.after.iter().filter_map(name_of).collect()),
                 act,
                 attempt,
+                sql,
                 ..wire::Branch::default()
-            }
+            };
+            rules::described(branch, self.plan.rules(at))
         };
-        self.branches.iter().zip(&self.plan.branches).take(count).map(one).collect()
+        (0..).zip(self.branches.iter().zip(&self.plan.branches)).take(count).map(one).collect()
     }
 
     /// The outputs of the branches, by name.
@@ -59,10 +69,16 @@ impl Present {
     }
 }
 
+/// The statements without their parameters.
+fn texts(sql: &Sql) -> Vec<wire::Statement> {
+    let texts = sql.statements.iter().map(|statement| statement.text.clone());
+    texts.map(|text| wire::Statement(text, Vec::new(), Default::default())).collect()
+}
+
 impl Rules {
     /// A branch that is added to an open transaction. Without `after`, a step comes after all
     /// existing steps. If a branch of this name exists, this one gets the same position, so that
-    /// equal branches are recognised.
+    /// equal branches are recognised. Its [rules](super::rules_of) must be added with it.
     ///
     /// # Errors
     /// The first error. Nothing has happened.
@@ -86,7 +102,11 @@ impl Rules {
         let there = present.position(&branch.name);
         let at = there.unwrap_or(present.branches.len());
         let work = self.work(&present.gid, &branch, now_ms)?;
+        rules::check_may_abort(&branch)?;
         let mut planned = self.planned(present, at, &branch, work)?;
+        if there.is_none() {
+            rules::check_time(&branch, &present.plan.terms.input, now_ms)?;
+        }
         if let Some(Planned { work: before, .. }) = there.map(|at| &present.plan.branches[at])
             && calls::is_same_message(before, &planned.work)
         {
@@ -138,7 +158,7 @@ impl Rules {
         self.check_branches(branches, false)?;
         branches.iter().try_for_each(|branch| {
             let work = fence::check_none(branch).and_then(|()| self.work(name, branch, 0));
-            let checked = work.and_then(|_| retry::patience(branch));
+            let checked = work.and_then(|_| retry::patience(branch, false));
             checked.map(drop).map_err(|problem| problem.branch(&branch.name))
         })
     }
@@ -163,7 +183,7 @@ impl Rules {
             plan::check_asking(&branches[at..])?;
         }
         let order = plan::order(&branches)?;
-        let input = &present.plan.terms.input;
+        let input = rules::input_for(&branches[at], &present.plan.terms.input)?;
         let planned = plan::planned(&branches, at, work, &order, input)?;
         plan::check_calls(&branches[at], &planned.work, input, &present.put_out())?;
         Ok(planned)
@@ -196,7 +216,7 @@ impl Rules {
         &self,
         present: &Present,
         at: usize,
-        mut branch: wire::Branch,
+        branch: wire::Branch,
         now_ms: u64,
     ) -> Result<(Work, Vec<Index>), Problem> {
         let was = &present.plan.branches[at];
@@ -212,8 +232,13 @@ impl Rules {
             return changed("kind");
         }
         let Work::Calls(before) = &was.work else {
-            return changed("statements: only calls of services can be edited");
+            return changed("statements: what prepares cannot be edited");
         };
+        let kept = rules::rules_of(&all[at]);
+        if all[at].wait || rules::rules_of(&branch).is_some_and(|given| Some(given) != kept) {
+            return changed("waits, times or conditions: leave them out, or give all as they are");
+        }
+        let mut branch = rules::described(branch, kept.as_ref());
         let (retry, undo_retry) = (branch.retry.is_some(), branch.undo_retry.is_some());
         let after = branch.after.take();
         branch.after = after.clone().or_else(|| all[at].after.clone());
@@ -226,14 +251,14 @@ impl Rules {
         let mut branches = all;
         branches[at] = branch;
         let order = plan::order(&branches)?;
-        let input = &present.plan.terms.input;
+        let input = rules::input_for(&branches[at], &present.plan.terms.input)?;
         let wanted = plan::planned(&branches, at, work, &order, input)?;
         if after.is_some() && wanted.after != was.after {
             return changed("place");
         }
-        let is_delivery = was.kind == Kind::Deliver;
-        let is_tried = if is_delivery { &wanted.persistence } else { &wanted.patience };
-        let was_tried = if is_delivery { &was.persistence } else { &was.patience };
+        let persists = was.kind == Kind::Deliver || plan::must_succeed(&branches, at, &order);
+        let is_tried = if persists { &wanted.persistence } else { &wanted.patience };
+        let was_tried = if persists { &was.persistence } else { &was.patience };
         if retry && is_tried != was_tried || undo_retry && wanted.persistence != was.persistence {
             return changed("retries");
         }

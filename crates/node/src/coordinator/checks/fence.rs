@@ -2,7 +2,7 @@
 //!
 //! | resource | the fence becomes |
 //! |---|---|
-//! | database | the first statement |
+//! | database | the first statement; of a step or delivery, that of `do` |
 //! | shard | the first two operations |
 //! | service | a header of `do` and `try` |
 //! | event store | a check of the append |
@@ -13,7 +13,7 @@
 use handfast_core::{
     limits::KEY_BYTES_MAX,
     plan::Calls,
-    work::{KeyOp, Param, Statement, Value, Work},
+    work::{KeyOp, Param, Sql, Statement, Value, Work},
 };
 use handfast_wire::{
     self as wire, Fence,
@@ -51,14 +51,18 @@ pub(super) fn guarded(
     speaks: Speaks,
 ) -> Result<Work, Problem> {
     let lock = &fence.lock;
+    let guard = |sql: &mut Sql, dialect| {
+        let mut params = vec![Param::Text(lock.clone()), Param::Int(number)];
+        if dialect == Dialect::Mysql {
+            params.push(Param::Int(number));
+        }
+        let text = fence::statement(dialect).into();
+        sql.statements.insert(0, Statement { text, params, ..Statement::default() });
+    };
     match (&mut work, speaks) {
-        (Work::Sql(sql), Speaks::Sql(dialect)) => {
-            let mut params = vec![Param::Text(lock.clone()), Param::Int(number)];
-            if dialect == Dialect::Mysql {
-                params.push(Param::Int(number));
-            }
-            let text = fence::statement(dialect).into();
-            sql.statements.insert(0, Statement { text, params, ..Statement::default() });
+        (Work::Sql(sql), Speaks::Sql(dialect)) => guard(sql, dialect),
+        (Work::Calls(calls), Speaks::Sql(dialect)) => {
+            calls.act.sql.iter_mut().for_each(|sql| guard(sql, dialect));
         }
         (Work::Keys(ops), _) => {
             let key = format!("{KEY}{lock}");
@@ -88,10 +92,16 @@ pub(super) fn keep(edited: &mut Work, before: &Calls) {
         let mut headers = calls.act.headers.iter();
         headers.find(|(name, _)| name.eq_ignore_ascii_case(Fence::HEADER)).cloned()
     };
-    if let Work::Calls(calls) = edited
-        && fence(calls).is_none()
-    {
+    let guard = |calls: &Calls| {
+        let guards = [Dialect::Postgres, Dialect::Mysql].map(fence::statement);
+        calls.act.sql.as_ref()?.statements.first().filter(|it| guards.contains(&&*it.text)).cloned()
+    };
+    let Work::Calls(calls) = edited else { return };
+    if fence(calls).is_none() {
         calls.act.headers.extend(fence(before));
+    }
+    if let (None, Some(guard), Some(sql)) = (guard(calls), guard(before), &mut calls.act.sql) {
+        sql.statements.insert(0, guard);
     }
 }
 

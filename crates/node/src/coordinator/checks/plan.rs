@@ -10,17 +10,17 @@ use handfast_core::{
     work::Work,
 };
 use handfast_saga::{
-    Misplaced, Order, known,
+    Misplaced, Order, WAIT_MS_MAX, check_together, is_plain, known,
     template::{self, Use},
 };
 use handfast_wire::{self as wire, BeginTransaction, BranchKind, template::Name};
 use serde_json::Value as Json;
 
-use super::{Rules, Trace, codes, retry, within};
+use super::{Rules, Trace, codes, retry, rules, sql_steps, within};
 use crate::{config::Speaks, problem::Problem, template::check};
 
-/// The maximum time in which a transaction must be decided: 30 days.
-pub(super) const DEADLINE_MS_MAX: u64 = 30 * 24 * 3_600_000;
+/// The maximum time in which a transaction must be decided.
+pub(super) const DEADLINE_MS_MAX: u64 = WAIT_MS_MAX;
 /// The default deadline of a transaction that waits for `:commit` or `:abort`.
 const DEADLINE_MS: u64 = 60_000;
 
@@ -34,6 +34,7 @@ pub(super) fn is_needed(request: &BeginTransaction) -> bool {
             branch.events.is_none() && uses.map_or(true, |uses| !uses.is_empty())
         };
         kind(branch) != BranchKind::Prepare
+            || !is_plain(branch)
             || branch.attempt.is_some()
             || branch.after.as_ref().is_some_and(|after| !after.is_empty())
             || outputs()
@@ -51,7 +52,7 @@ pub(super) fn kind(branch: &wire::Branch) -> BranchKind {
 
 /// The order of branches, if there is a valid one.
 pub(super) fn order(branches: &[wire::Branch]) -> Result<Order, Problem> {
-    Order::of(branches).map_err(|faults| {
+    let order = Order::of(branches).map_err(|faults| {
         let fault = faults.first().expect("there is no order for a reason");
         let code = match fault {
             Misplaced::TooMany(_) => codes::TOO_MANY_BRANCHES,
@@ -65,16 +66,24 @@ pub(super) fn order(branches: &[wire::Branch]) -> Result<Order, Problem> {
             Some(branch) => problem.branch(branch),
             None => problem,
         }
-    })
+    })?;
+    check_together(branches, &order).map_err(rules::problem)?;
+    Ok(order)
 }
 
-/// A branch with its position in the plan. `input` is the input of the transaction, as JSON.
+/// Whether a branch is the point of no return, or comes after it.
+pub(super) fn must_succeed(branches: &[wire::Branch], at: usize, order: &Order) -> bool {
+    let point = branches.iter().position(|branch| branch.no_return);
+    point.is_some_and(|point| point == at || order.is_before(point, at))
+}
+
+/// A branch with its position in the plan. `input` is [its input](rules::input_for), as JSON.
 pub(super) fn planned(
     branches: &[wire::Branch],
     at: usize,
     work: Work,
     order: &Order,
-    input: &str,
+    input: Option<&str>,
 ) -> Result<Planned, Problem> {
     let branch = &branches[at];
     if has_personal_data(branch) {
@@ -83,6 +92,7 @@ pub(super) fn planned(
         let cure = "Append the personal data before the transaction, in an event of its own.";
         return Err(Problem::new(&codes::BAD_EVENTS, detail).cure(cure));
     }
+    sql_steps::check_texts(branch, branches)?;
     let kind = match kind(branch) {
         BranchKind::Prepare => Kind::Prepare,
         BranchKind::Step => Kind::Step,
@@ -92,7 +102,7 @@ pub(super) fn planned(
     let counts = |before: &usize| {
         kind != Kind::Deliver || self::kind(&branches[*before]) == BranchKind::Deliver
     };
-    let (patience, persistence) = retry::patience(branch)?;
+    let (patience, persistence) = retry::patience(branch, must_succeed(branches, at, order))?;
     Ok(Planned {
         kind,
         after: order.before(at).filter(counts).map(index).collect(),
@@ -112,15 +122,15 @@ fn uses(
     branches: &[wire::Branch],
     at: usize,
     order: &Order,
-    input: &str,
+    input: Option<&str>,
 ) -> Result<Vec<Index>, Problem> {
     let bad = |(field, why)| Problem::new(&codes::BAD_TEMPLATE, format!("`{field}`: {why}"));
     let named = template::uses(&branches[at]).map_err(bad)?;
-    let input = serde_json::from_str::<Json>(input).ok();
+    let input = input.map(|input| serde_json::from_str::<Json>(input).ok());
     let mut uses = BTreeSet::new();
     for used in &named {
         if used.name.root == Name::INPUT {
-            check_input(used, input.as_ref())?;
+            input.iter().try_for_each(|input| check_input(used, input.as_ref()))?;
             continue;
         }
         known(branches, order, at, used).map_err(|(code, why)| {
@@ -153,7 +163,11 @@ pub(super) fn check_outputs(
     outputs: &[(String, Proof)],
 ) -> Result<(), Problem> {
     let named = template::uses(branch).unwrap_or_default();
-    for Use { field, name } in named.iter().filter(|used| used.name.root != Name::INPUT) {
+    // A condition may ask whether a field is there, and decides whether the others are needed.
+    let is_needed = |used: &&Use<'_>| {
+        used.name.root != Name::INPUT && !used.is_condition() && branch.only_if.is_none()
+    };
+    for Use { field, name } in named.iter().filter(is_needed) {
         let output = outputs.iter().find(|(other, _)| other == name.root);
         let Some((_, Proof(output))) = output else { continue };
         if !has(serde_json::from_str(output).ok().as_ref(), name) {
@@ -169,10 +183,15 @@ pub(super) fn check_outputs(
 pub(super) fn check_calls(
     branch: &wire::Branch,
     work: &Work,
-    input: &str,
+    input: Option<&str>,
     outputs: &[(String, Proof)],
 ) -> Result<(), Problem> {
-    let Work::Calls(calls) = work else { return Ok(()) };
+    let (Work::Calls(calls), Some(input)) = (work, input) else { return Ok(()) };
+    if branch.wait || calls.act.sql.is_some() {
+        return Ok(());
+    }
+    // Its condition may be there to skip it if the outputs do not fit.
+    let outputs = if branch.only_if.is_some() { &[] } else { outputs };
     let act = match (&branch.message, &branch.attempt) {
         (Some(_), _) => "message",
         (None, Some(_)) => "try",
@@ -237,6 +256,7 @@ impl Rules {
             saga: None,
             trace: trace.parent.clone(),
             trace_state: trace.state.clone(),
+            rules: rules::of_all(request)?,
         })
     }
 

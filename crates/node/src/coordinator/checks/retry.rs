@@ -22,17 +22,28 @@ const DATABASE: Patience = Patience {
 };
 
 /// The retries of the branch itself, and those of its undo, confirm, cancel or delivery.
-pub(super) fn patience(branch: &wire::Branch) -> Result<(Patience, Patience), Problem> {
+/// `must_succeed`: it is the point of no return, or comes after it.
+pub(super) fn patience(
+    branch: &wire::Branch,
+    must_succeed: bool,
+) -> Result<(Patience, Patience), Problem> {
+    // A call must not end before the time that its statements were given.
+    let given_ms = branch.statement_timeout_ms.max(branch.lock_timeout_ms).unwrap_or(0);
+    let longer = |patience: Patience| Patience {
+        call_ms: patience.call_ms.max(given_ms),
+        within_ms: patience.within_ms.map(|ms| ms.max(given_ms)),
+        ..patience
+    };
     let wire::Branch { retry, undo_retry, .. } = branch;
     let is_called = branch.sql.is_none() && branch.keys.is_none();
     match kind(branch) {
         BranchKind::Prepare if !is_called => Ok((Patience::STEP, DATABASE)),
-        BranchKind::Prepare | BranchKind::Step => Ok((
-            over("retry", retry.as_ref(), Patience::STEP)?,
-            over("undo_retry", undo_retry.as_ref(), Patience::UNTIL_DONE)?,
+        BranchKind::Prepare | BranchKind::Step if !must_succeed => Ok((
+            over("retry", retry.as_ref(), longer(Patience::STEP))?,
+            over("undo_retry", undo_retry.as_ref(), longer(Patience::UNTIL_DONE))?,
         )),
-        BranchKind::Deliver => {
-            Ok((Patience::STEP, over("retry", retry.as_ref(), Patience::UNTIL_DONE)?))
+        BranchKind::Prepare | BranchKind::Step | BranchKind::Deliver => {
+            Ok((Patience::STEP, over("retry", retry.as_ref(), longer(Patience::UNTIL_DONE))?))
         }
     }
 }

@@ -1,9 +1,11 @@
 //! Effects of a dry run, as the steps that it shows.
 
 use handfast_core::{
+    plan,
     protocol::{Content, Message, Peer},
     transaction::{Effect, Index, Input, Known},
     vote::{Refusal, Vote},
+    work::Sql,
 };
 use handfast_wire::{DryStep, DryWhen};
 
@@ -33,7 +35,8 @@ impl Leaving {
         Some(match effect {
             Effect::Call { run, branch, resource, verb, context, .. } => {
                 let leaving = to(Call::from(verb).name(), branch, resource);
-                match Filling::of(known, context).call(verb, branch) {
+                match Filling::of(known, context).call(verb, branch, false) {
+                    Ok(plan::Call { sql: Some(sql), .. }) => leaving.detail(counted(&sql)),
                     Ok(call) => leaving.calls(format!("{} {}", call.method, call.path)),
                     Err(missing) => leaving.not_called(missing, |missing| {
                         let reply = calls::unfilled(verb, missing);
@@ -60,10 +63,7 @@ impl Leaving {
             Effect::Commit { branch, resource, .. } => to(Call::Commit.name(), branch, resource),
             Effect::Abort { branch, resource, .. } => to(Call::Abort.name(), branch, resource),
             Effect::Rerun { branch, resource, sql, .. } => {
-                to("rerun", branch, resource).detail(match sql.statements.len() {
-                    1 => "1 statement".into(),
-                    many => format!("{many} statements"),
-                })
+                to("rerun", branch, resource).detail(counted(&sql))
             }
             Effect::Ask { resource, .. } => of_no_branch(step(inner, Call::Ask.name(), resource)),
             Effect::Send { to, message } => {
@@ -73,6 +73,7 @@ impl Leaving {
             Effect::Reply { .. }
             | Effect::Arm { .. }
             | Effect::ArmAt { .. }
+            | Effect::Check { .. }
             | Effect::Again { .. }
             | Effect::Recall { .. }
             | Effect::Alarm { .. }
@@ -93,6 +94,13 @@ impl Leaving {
     fn not_called(mut self, missing: Refusal, told: impl FnOnce(Refusal) -> Input) -> Self {
         (self.step.when, self.step.fault) = (DryWhen::Now, Some(missing.message.clone()));
         Self { instead: Some(told(missing)), ..self }
+    }
+}
+
+fn counted(sql: &Sql) -> String {
+    match sql.statements.len() {
+        1 => "1 statement".into(),
+        many => format!("{many} statements"),
     }
 }
 

@@ -23,6 +23,7 @@ pub(super) const PASSING: &[&str] = &[
     "participant_lost",
     "prepared_slots",
     "step_timeout",
+    "reply_timeout",
     "deadline",
     "node_restarted",
     "taken_over",
