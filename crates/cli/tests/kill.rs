@@ -26,6 +26,7 @@ mod stops;
 mod store;
 mod subjects;
 mod table;
+mod waits;
 mod world;
 
 use std::time::{Duration, Instant};
