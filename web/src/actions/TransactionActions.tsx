@@ -6,12 +6,13 @@ import { type BranchView, type DryRun, stringifyJson, type Transaction, useCan }
 import { Button, Code, Notice, StateBadge } from "../ui";
 import { type Action, checkUnchanged, waitingFor } from "./action";
 import { ActionDialog } from "./ActionDialog";
-import { verbsOf, verbsOfBranch } from "./applies";
+import { callsService, verbsOf, verbsOfBranch } from "./applies";
 import { type Command, dryRun, type Ending, give, type Verb, wordsOf } from "./command";
 import { useDraft } from "./DraftForm";
 import { BranchChoice, Check, EndingChoice, type Options } from "./forms";
 import { openDialog } from "./open";
 import { Plan } from "./Plan";
+import { canEndWait, WaitAction } from "./WaitActions";
 import { LABELS, mannerOf, MEANINGS, warningsOf } from "./wording";
 
 const TAKEN: Record<Verb, string> = {
@@ -87,7 +88,7 @@ function useResolve(branch: BranchView | undefined) {
 
 function useRetry(branch: BranchView | undefined) {
   const [isWanted, setWanted] = useState(false);
-  const canBeFresh = !!branch?.calls?.length;
+  const canBeFresh = !!branch && callsService(branch);
   const freshKey = isWanted && canBeFresh;
   const command: Command = { verb: "retry", branch: branch?.name, freshKey };
   const form = canBeFresh && (
@@ -162,9 +163,15 @@ export function TransactionActions(props: Props) {
   const verbs = applying.filter(
     (verb) => canOperate || (canWrite && ["commit", "abort"].includes(verb)),
   );
-  if (verbs.length === 0) return null;
+  const waits = (transaction.branches ?? []).filter(
+    (one) => canWrite && (name ?? one.name) === one.name && canEndWait(one),
+  );
+  if (verbs.length + waits.length === 0) return null;
   return (
     <div class="row" role="group" aria-label={`Actions for ${name ?? transaction.gid}`}>
+      {waits.map((one) => (
+        <WaitAction key={one.name} {...props} branch={one} small={name !== undefined} />
+      ))}
       {verbs.map((verb) => (
         <Button
           key={verb}

@@ -17,17 +17,21 @@ export function mayBeLost(transaction: Transaction, branch: BranchView): boolean
   return commits && isSql && !branch.session && ["heuristic", "stuck"].includes(branch.state);
 }
 
+/** Whether the branch's calls are requests to a service, and not statements. */
+export const callsService = ({ calls = [] }: BranchView): boolean =>
+  calls.some((call) => !call.sql?.length);
+
 /** The commands that apply to a branch. */
 export function verbsOfBranch(transaction: Transaction, branch: BranchView): Verb[] {
   if (ENDED.includes(transaction.state)) return [];
-  const { state, kind, calls, last_answer } = branch;
+  const { state, kind, last_answer } = branch;
   const isFailing = state === "stuck" || (["in-doubt", "working"].includes(state) && !!last_answer);
   const isOpen = isFailing || (state === "in-doubt" && isDecided(transaction));
   const canChange = isDecided(transaction) || kind === "step";
   const isCallable = !last_answer?.startsWith("it could not be called");
   const applies: [Verb, boolean][] = [
     ["retry", isOpen && isCallable && transaction.state !== "preparing"],
-    ["edit", isOpen && canChange && !!calls?.length],
+    ["edit", isOpen && canChange && callsService(branch)],
     ["rerun", mayBeLost(transaction, branch)],
     ["resolve", (isOpen && canChange) || state === "heuristic"],
   ];
@@ -43,7 +47,7 @@ export function verbsOf(transaction: Transaction): Verb[] {
   if ((state === "held" || asking) && !branches.some((branch) => branch.session)) {
     verbs.add("commit");
   }
-  if (!isDecided(transaction)) verbs.add("abort");
+  if (!isDecided(transaction) && !transaction.past_no_return) verbs.add("abort");
   const order: Verb[] = ["retry", "edit", "rerun", "resolve", "commit", "abort"];
   return order.filter((verb) => verbs.has(verb));
 }
@@ -77,6 +81,7 @@ const KINDS_OF_VERB: Partial<Record<Verb, string[]>> = {
 /** The commands that can apply to transactions of a filter, whichever they are. */
 export function verbsOfFilter(filter: Filter): Verb[] {
   if (Object.keys(selecting(filter)).length === 0) return [];
+  if (filter.waiting) return ["abort"];
   return VERBS_OF_STATE[selecting(filter).state ?? "open"] ?? [];
 }
 

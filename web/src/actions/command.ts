@@ -24,14 +24,17 @@ export type Command =
 export type Verb = Command["verb"];
 
 /** Selects a group of transactions. */
-export type Filter = Pick<ListFilter, "state" | "resource" | "saga" | "prefix" | "error">;
+export type Filter = Pick<
+  ListFilter,
+  "state" | "resource" | "saga" | "prefix" | "error" | "waiting"
+>;
 
 /** Stands for the reason in a dry run, which comes before the operator has given one. */
 const YOUR_REASON = "(your reason)";
 
 /** The parts of a filter that select something. */
-export function selecting({ state, resource, saga, prefix, error }: Filter): Filter {
-  const parts = Object.entries({ state, resource, saga, prefix, error });
+export function selecting({ state, resource, saga, prefix, error, waiting }: Filter): Filter {
+  const parts = Object.entries({ state, resource, saga, prefix, error, waiting });
   return Object.fromEntries(parts.filter(([, value]) => value));
 }
 

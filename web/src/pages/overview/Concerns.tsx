@@ -29,7 +29,7 @@ function Title({ concern }: { concern: Concern }) {
     const { state, error } = filter;
     return (
       <a href={href("transactions", undefined, { state, resource, error })}>
-        {many("transaction")} {says} at {resource}
+        {many("transaction")} {says} at {resource ?? "a wait"}
       </a>
     );
   }

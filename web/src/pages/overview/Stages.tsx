@@ -3,7 +3,7 @@ import { href } from "../../router";
 import { Badge, count, duration, lookOf, type Tone } from "../../ui";
 import { HOUR_MS } from "./history";
 
-const STAGES: [string, Tone, (keyof StateCounts)[], string?][] = [
+const STAGES: [string, Tone, Exclude<keyof StateCounts, "waiting">[], string?][] = [
   ["Not decided", "info", ["preparing", "running", "deciding"]],
   ["Voted yes", "voted", ["held"], "Nothing is decided yet"],
   ["Decided, not applied", "decided", ["committing", "aborting", "mixed"]],
@@ -40,6 +40,20 @@ export function Stages({ overview }: { overview: Overview }) {
           </span>
         </li>
       ))}
+      {!!counts.waiting && (
+        <li class="stat">
+          <Badge tone="info" icon="pause">
+            Waiting
+          </Badge>
+          <span>
+            <span class="stat-value">{count(counts.waiting)}</span>{" "}
+            <span class="muted small">now</span>
+          </span>
+          <a class="small" href={href("transactions", undefined, { waiting: "true" })}>
+            for a signal, a time or a reply
+          </a>
+        </li>
+      )}
     </ol>
   );
 }

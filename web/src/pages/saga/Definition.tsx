@@ -1,20 +1,35 @@
 /** A version of a saga as it was applied. */
 import type { Branch, Saga } from "../../api";
 import { Card, type Column, duration, Json, KeyValues, Notice, Table, Time } from "../../ui";
-import { kindOf, undoOf, workOf } from "./branches";
+import { kindOf, termsOf, undoOf, workOf } from "./branches";
 
 function Undo({ branch }: { branch: Branch }) {
   const call = undoOf(branch);
   if (call) return <code>{call}</code>;
-  const words = { step: "none: it stays done", prepare: "rolled back", deliver: "never made" };
+  const words = {
+    step: "none: it stays done",
+    prepare: "rolled back",
+    deliver: "never made",
+    wait: "nothing to undo",
+  };
   return <span class="muted">{words[branch.kind ?? "prepare"]}</span>;
+}
+
+function Work({ branch }: { branch: Branch }) {
+  const [work, terms] = [workOf(branch), termsOf(branch)];
+  return (
+    <>
+      {work && <code>{work}</code>}
+      {terms.length > 0 && <div class="muted">{terms.join(" · ")}</div>}
+    </>
+  );
 }
 
 const COLUMNS: Column<Branch>[] = [
   { title: "Branch", cell: (branch) => <span class="mono">{branch.name}</span> },
   { title: "Kind", cell: kindOf },
   { title: "Resource", cell: (branch) => <span class="mono">{branch.resource}</span> },
-  { title: "Work", cell: (branch) => <code>{workOf(branch)}</code> },
+  { title: "Work", cell: (branch) => <Work branch={branch} /> },
   { title: "If the run aborts", cell: (branch) => <Undo branch={branch} /> },
 ];
 

@@ -26,7 +26,7 @@ import {
   Time,
 } from "../../ui";
 import { Graph } from "../../ui/Graph";
-import { kindOf, orderOf } from "./branches";
+import { kindOf, orderOf, termsOf } from "./branches";
 import { share, totals } from "./totals";
 
 /** The height of a box without counts, and of each count. */
@@ -38,6 +38,7 @@ const DOINGS = [
   { key: "stuck", word: "Stuck", tone: "danger", icon: "warning", state: "stuck" },
   { key: "undoing", word: "Undoing", tone: "decided", icon: "undo", state: "aborting" },
   { key: "doing", word: "Doing", tone: "info", icon: "clock", state: "open" },
+  { key: "waiting", word: "Waiting", tone: "info", icon: "pause", state: "waiting" },
 ] as const;
 
 /** The runs that are at one branch in the same way. */
@@ -48,12 +49,14 @@ interface Place {
 }
 
 function placesAt(branch: Branch, at?: BranchRuns): Place[] {
-  return DOINGS.flatMap((doing) =>
-    at && at[doing.key].count > 0 ? [{ branch, doing, runs: at[doing.key] }] : [],
-  );
+  return DOINGS.flatMap((doing) => {
+    const runs = at?.[doing.key];
+    return runs?.count ? [{ branch, doing, runs }] : [];
+  });
 }
 
 function listOf(saga: string, state: string, resource?: string): string {
+  if (state === "waiting") return href("transactions", "", { saga, waiting: "true" });
   return href("transactions", "", { saga, state, resource });
 }
 
@@ -87,13 +90,19 @@ function Box({
   places: Place[];
   failed: number;
 }) {
+  const terms = termsOf(branch);
   return (
     <div class="saga-box">
       <strong class="truncate" title={branch.name}>
         {branch.name}
       </strong>
-      <span class="muted small truncate" title={branch.resource}>
-        {kindOf(branch)} at {branch.resource}
+      <span
+        class="muted small truncate"
+        title={[branch.resource, ...terms].filter(Boolean).join(" · ")}
+      >
+        {branch.resource
+          ? [`${kindOf(branch)} at ${branch.resource}`, ...terms].join(" · ")
+          : terms.join(" · ")}
       </span>
       <div class="saga-counts">
         {places.map((place) => {
@@ -144,6 +153,14 @@ function Figures({ saga, runs }: { saga: string; runs: VersionRuns }) {
   return (
     <div class="stats">
       <Stat label="Open" value={count(runs.open)} hint="not finished" href={listOf(saga, "open")} />
+      {!!runs.waiting && (
+        <Stat
+          label="Waiting"
+          value={count(runs.waiting)}
+          hint="of the open runs"
+          href={listOf(saga, "waiting")}
+        />
+      )}
       <Stat
         label="Stuck"
         value={count(runs.stuck)}

@@ -1,13 +1,15 @@
 /** What a definition says about its branches. */
 import type { Branch, Call } from "../../api";
+import { duration } from "../../ui";
 
 /** The branches that run before each branch, with the defaults that the node fills in. */
 export function orderOf(branches: Branch[]): Map<string, string[]> {
   const order = new Map<string, string[]>();
   const steps: string[] = [];
   for (const { name, kind, after } of branches) {
-    order.set(name, after ?? (kind === "step" ? steps.slice(-1) : []));
-    if (kind === "step") steps.push(name);
+    const isInLine = kind === "step" || kind === "wait";
+    order.set(name, after ?? (isInLine ? steps.slice(-1) : []));
+    if (isInLine) steps.push(name);
   }
   const before = (name: string): Set<string> => {
     const found = new Set(order.get(name));
@@ -29,18 +31,39 @@ export function orderOf(branches: Branch[]): Map<string, string[]> {
 
 /** The kind of a branch in a word. */
 export function kindOf(branch: Branch): string {
-  if (branch.kind === "step") return "step";
+  if (branch.kind === "step" || branch.kind === "wait") return branch.kind;
   if (branch.kind === "deliver") return "delivery";
   return branch.try ? "reservation" : "prepares";
 }
 
 function lineOf(call?: Call): string | undefined {
-  return typeof call === "string" ? call : call?.call;
+  if (typeof call === "string") return call;
+  return call?.sql ? textsOf(call.sql)?.join("; ") : call?.call;
+}
+
+function textsOf(statements: Branch["sql"]): string[] | undefined {
+  return statements?.map((one) => (typeof one === "string" ? one : one[0]));
+}
+
+/** The conditions and times of a branch, each in a few words. */
+export function termsOf(branch: Branch): string[] {
+  const { signal, delay_ms, until, within_ms, reply_within_ms, require } = branch;
+  const terms = [
+    branch.if && `if ${branch.if}`,
+    require && `requires ${typeof require === "string" ? require : require.that}`,
+    signal && `signal ${signal}`,
+    delay_ms && `after ${duration(delay_ms)}`,
+    until && `${signal ? "until" : "at"} ${until}`,
+    within_ms && `within ${duration(within_ms)}`,
+    reply_within_ms && `reply within ${duration(reply_within_ms)}`,
+    branch.no_return && "point of no return",
+  ];
+  return terms.filter((term) => typeof term === "string");
 }
 
 /** What a branch does, in a line. */
 export function workOf(branch: Branch): string {
-  const statements = branch.sql?.map((one) => (typeof one === "string" ? one : one[0]));
+  const statements = textsOf(branch.sql);
   const keys = branch.keys?.map(({ op, key }) => `${op} ${key}`);
   const events = branch.events?.map(({ type, stream }) => `${type} to ${stream}`);
   const list = statements ?? keys ?? events;

@@ -55,10 +55,19 @@ function Facts({ tx, branch }: { tx: Transaction; branch: BranchView }) {
   return (
     <KeyValues
       items={[
-        ["Resource", <a href={href("transactions", undefined, { resource })}>{resource}</a>],
-        ["Id there", id && <Code text={id} />],
+        [
+          "Resource",
+          resource && <a href={href("transactions", undefined, { resource })}>{resource}</a>,
+        ],
+        ["Id there", !branch.wait && id && <Code text={id} />],
         ["After", directPredecessors(order).get(branch.name)?.join(", ")],
+        ["Only if", branch.if && <Code text={branch.if} />],
+        ["Requires", branch.require && <Code text={branch.require} />],
+        ["No return", branch.no_return && "Once it may be done, nothing aborts the run."],
+        ["Signal", branch.signal],
         ["Waits for", first && <Sentence text={first} />],
+        ["Since", branch.waiting && timestamp(branch.waiting.since_ms)],
+        ["Until", branch.waiting?.until_ms && timestamp(branch.waiting.until_ms)],
         [
           "Attempts",
           branch.attempts ? `${branch.attempts} (a restart of the node counts anew)` : undefined,

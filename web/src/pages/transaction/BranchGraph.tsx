@@ -46,6 +46,7 @@ function Node({ tx, branches, onPick }: NodeProps) {
   if (!first) return <Decision tx={tx} />;
   const [label, mark] = standingOf(tx, first);
   const resources = new Set(branches.map((branch) => branch.resource));
+  const where = resources.size > 1 ? `${resources.size} resources` : first.resource;
   const isMany = branches.length > 1;
   return (
     <button
@@ -55,9 +56,7 @@ function Node({ tx, branches, onPick }: NodeProps) {
       onClick={() => onPick(branches.map((branch) => branch.name))}
     >
       <strong class="truncate">{isMany ? `${branches.length} branches` : first.name}</strong>
-      <span class="muted small truncate">
-        {kindOf(first)} · {resources.size > 1 ? `${resources.size} resources` : first.resource}
-      </span>
+      <span class="muted small truncate">{[kindOf(first), where].filter(Boolean).join(" · ")}</span>
       <MarkBadge mark={mark}>{label}</MarkBadge>
     </button>
   );

@@ -22,7 +22,7 @@ function urgency(tx: Transaction, branch: BranchView): number {
   if (branch.state === "stuck" || isAgainst(tx, branch)) return 0;
   if (stays(tx, branch) || (dueVerb(tx, branch) && branch.last_answer)) return 1;
   if (tx.reason?.branch === branch.name) return 2;
-  return dueVerb(tx, branch) ? 3 : 4;
+  return dueVerb(tx, branch) || branch.waiting ? 3 : 4;
 }
 const URGENT = 1;
 
@@ -47,6 +47,9 @@ function frameOf(tx: Transaction, attempts: readonly Attempt[], at: number): Fra
 
 function Note({ tx, branch }: { tx: Transaction; branch: BranchView }) {
   const first = waitsFor(tx, branch);
+  if (branch.waiting?.for === "time" && branch.waiting.until_ms) {
+    return <Countdown at={branch.waiting.until_ms} />;
+  }
   if (first) return <span>waits for {first.replaceAll("`", "")}</span>;
   if (branch.next_attempt_at_ms) {
     return (
@@ -83,7 +86,9 @@ function Line({ tx, branch, attempts, frame, isOpen, onToggle, onDone }: LinePro
         <span class="tx-name">
           <strong class="truncate">{branch.name}</strong>{" "}
           <span class="muted small truncate">
-            {kindOf(branch)} · {branch.resource}
+            {[kindOf(branch), branch.resource, branch.no_return && "no return"]
+              .filter(Boolean)
+              .join(" · ")}
           </span>
         </span>
         <span class="tx-standing">

@@ -13,7 +13,7 @@ interface Props {
 
 function ByHand({ tx, branch, call }: Props) {
   // Any other call would be repeated, or go against the decision.
-  if (!call.sent || dueVerb(tx, branch) !== call.verb) return null;
+  if (!call.sent || call.sql || dueVerb(tx, branch) !== call.verb) return null;
   return (
     <details>
       <summary>Send the {call.verb} by hand</summary>
@@ -27,7 +27,7 @@ function ByHand({ tx, branch, call }: Props) {
 }
 
 function Call({ tx, branch, call }: Props) {
-  const { verb, sent, missing, headers, body } = call;
+  const { verb, sent, missing, headers, body, sql } = call;
   return (
     <div class="tx-request">
       <div class="row">
@@ -35,7 +35,8 @@ function Call({ tx, branch, call }: Props) {
         {dueVerb(tx, branch) === verb && <Badge tone="info">Due</Badge>}
         {!sent && <span class="muted small">as stored, without values</span>}
       </div>
-      <Code block text={sent?.call ?? call.call} />
+      <Code block text={sql?.join(";\n") ?? sent?.call ?? call.call} />
+      {sent?.params && <Json value={sent.params} />}
       {sent?.body !== undefined && <Code block text={sent.body} />}
       {!sent && body !== undefined && <Json value={body} />}
       {missing && <p class="muted small">{missing}</p>}

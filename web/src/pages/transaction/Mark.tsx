@@ -4,6 +4,7 @@ import { Badge, type IconName, type Tone } from "../../ui";
 
 export const MARKS = {
   idle: ["neutral", "ring"],
+  waiting: ["info", "pause"],
   working: ["info", "clock"],
   voted: ["voted", "diamond"],
   decided: ["decided", "arrow"],

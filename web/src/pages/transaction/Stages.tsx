@@ -9,7 +9,7 @@ import { type Mark, MARKS, toneClass } from "./Mark";
 type Stage = [mark: Mark, text: ComponentChildren];
 
 function votes(tx: Transaction): Stage {
-  const voters = branchesOf(tx).filter((branch) => branch.kind !== "deliver");
+  const voters = branchesOf(tx).filter((one) => one.kind !== "deliver" && !one.skipped);
   const decision = decisionOf(tx);
   if (voters.length === 0) return ["idle", decision ? "None needed" : "None yet"];
   if (decision === "commit") return ["voted", "All yes"];

@@ -45,7 +45,9 @@ function Trouble({ branches }: { branches: [BranchView, ...BranchView[]] }) {
   return (
     <p>
       <strong>
-        <Sentence text={`${nameList(branches)} ${stands} at ${named(first.resource)}.`} />
+        <Sentence
+          text={`${nameList(branches)} ${stands}${first.resource && ` at ${named(first.resource)}`}.`}
+        />
       </strong>{" "}
       {notCalled ? "It cannot be called" : lead}:{" "}
       <LongText text={notCalled ?? bareAnswer(first.last_answer ?? "")} />

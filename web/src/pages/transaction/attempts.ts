@@ -21,6 +21,7 @@ export interface Attempt {
 
 const WORDS: readonly (readonly [Mark, readonly string[]])[] = [
   ["voted", ["voted yes", "precommitted"]],
+  ["waiting", ["waits", "accepted for later"]],
   ["decided", ["decided to commit", "decided to abort"]],
   ["applied", ["done", "committed", "confirmed", "delivered", "found committed", "declared done"]],
   ["undone", ["undone", "cancelled", "rolled back", "declared undone"]],

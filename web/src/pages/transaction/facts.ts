@@ -25,10 +25,15 @@ export const isReservation = (branch: BranchView): boolean => hasCall(branch, "t
 /** What users call this kind of branch. */
 export function kindOf(branch: BranchView): string {
   if (branch.session) return "session";
+  if (branch.wait) return "wait";
   if (branch.kind === "step") return "step";
   if (branch.kind === "deliver") return "delivery";
   return isReservation(branch) ? "reservation" : "prepare";
 }
+
+/** Whether the branch's turn has not come. */
+export const isToCome = (branch: BranchView): boolean =>
+  branch.state === "waiting" && !branch.waiting;
 
 /** Whether the history has this entry for the branch. */
 export const was = (tx: Transaction, branch: BranchView, what: string): boolean =>
@@ -60,6 +65,7 @@ export const isAgainst = (tx: Transaction, branch: BranchView): boolean =>
 export const stays = (tx: Transaction, branch: BranchView): boolean =>
   decisionOf(tx) === "abort" &&
   branch.kind === "step" &&
+  !branch.wait &&
   (branch.state === "done" || (branch.state === "in-doubt" && !hasCall(branch, "undo")));
 
 /** Why no call could be made, if it uses a value that no answer has supplied. */
@@ -71,6 +77,7 @@ export function dueVerb(tx: Transaction, branch: BranchView): string | undefined
   if (!["working", "in-doubt", "stuck"].includes(branch.state) || stays(tx, branch)) {
     return undefined;
   }
+  if (branch.wait) return undefined;
   const decision = decisionOf(tx);
   if (branch.kind === "deliver") return "deliver";
   if (branch.kind === "step") return decision ? "undo" : "do";

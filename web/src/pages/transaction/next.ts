@@ -8,11 +8,13 @@ import {
   dueVerb,
   isOver,
   isRerun,
+  isToCome,
   named,
   nameList,
   was,
   whyNotCalled,
 } from "./facts";
+import { awaited, ofWaits } from "./waits";
 
 /** A sentence without its full stop. The time until `at` completes it. */
 export interface Next {
@@ -41,6 +43,7 @@ function undoneFirst(tx: Transaction, branch: BranchView): BranchView | undefine
 
 /** What keeps a branch from making its next call, if it is not the clock. */
 export function waitsFor(tx: Transaction, branch: BranchView): string | undefined {
+  if (branch.waiting) return awaited(branch.waiting);
   const first = dueVerb(tx, branch) === "undo" ? undoneFirst(tx, branch) : undefined;
   if (first) return `the undo of ${named(first.name)}`;
   if (branch.waits_for) return branch.waits_for;
@@ -115,13 +118,15 @@ function ofWhole(tx: Transaction): Next[] {
     return [{ text, at: tx.asking.next_attempt_at_ms ?? undefined }];
   }
   if (decisionOf(tx)) return [];
+  if (tx.past_no_return) return [{ text: "It is past its point of no return: nothing aborts it" }];
   const without = tx.state === "held" ? "Without a commit or an abort" : "If it is not decided";
   if (tx.deadline_at_ms) return [{ text: `${without}, it times out`, at: tx.deadline_at_ms }];
+  if (tx.waiting?.length) return [];
   return [{ text: `${without}, it ends at its timeout` }];
 }
 
 function later(tx: Transaction): Next[] {
-  const waiting = branchesOf(tx).filter((branch) => branch.state === "waiting");
+  const waiting = branchesOf(tx).filter(isToCome);
   // `after` lists all predecessors, so a later branch has more of them.
   waiting.sort((a, b) => (a.after?.length ?? 0) - (b.after?.length ?? 0));
   const before = nameList(waiting.filter((branch) => branch.kind !== "deliver"));
@@ -140,5 +145,5 @@ export function nextOf(tx: Transaction): Next[] {
   if (lines.length > BRANCH_LINES_MAX) {
     lines.splice(BRANCH_LINES_MAX - 1, Infinity, { text: "Other branches wait too; see below" });
   }
-  return [...lines, ...ofWhole(tx), ...later(tx)];
+  return [...lines, ...ofWaits(tx), ...ofWhole(tx), ...later(tx)];
 }

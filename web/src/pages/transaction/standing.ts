@@ -45,23 +45,30 @@ function resolved(tx: Transaction, branch: BranchView): Standing {
 export function standingOf(tx: Transaction, branch: BranchView): Standing {
   switch (branch.state) {
     case "waiting":
-      return ["Not started", "idle"];
+      if (!branch.waiting) return ["Not started", "idle"];
+      return [
+        branch.kind === "deliver" && branch.waiting.for === "time" ? "Delayed" : "Waiting",
+        "waiting",
+      ];
     case "working":
       return working(branch);
     case "prepared":
       return ["Voted yes", "voted"];
     case "done":
+      if (branch.wait) return ["Over", "applied"];
+      if (branch.no_return) return ["Done for good", "applied"];
       if (stays(tx, branch)) return ["Done, no undo", "warning"];
       return decisionOf(tx) ? ["Done", "applied"] : ["Done, not final", "voted"];
     case "undone":
       return ["Undone", "undone"];
     case "skipped":
-      return ["Skipped", "idle"];
+      return [branch.skipped === "cancelled" ? "Cancelled" : "Skipped", "idle"];
     case "not-done":
       return ["Not done", "undone"];
     case "read-only":
       return ["Only read", "idle"];
     case "refused":
+      if (branch.wait) return ["Not met", "refused"];
       return [branch.kind === "step" ? "Refused" : "Voted no", "refused"];
     case "in-doubt":
       return inDoubt(tx, branch);

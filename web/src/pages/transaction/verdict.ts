@@ -5,6 +5,7 @@ import {
   branchesOf,
   decidesWithShards,
   decisionOf,
+  dueVerb,
   isAgainst,
   isRerun,
   named,
@@ -17,6 +18,9 @@ import {
 export type Verdict = readonly [headline: string, detail: string];
 
 const UNDECIDED = "Not decided.";
+
+const onlyWaits = (tx: Transaction): boolean =>
+  !!tx.waiting?.length && !branchesOf(tx).some((branch) => dueVerb(tx, branch));
 
 function held(tx: Transaction): Verdict {
   const branches = branchesOf(tx);
@@ -75,7 +79,8 @@ export function verdictOf(tx: Transaction): Verdict {
     case "preparing":
       return [UNDECIDED, "It waits for votes, and can still be aborted."];
     case "running":
-      return tx.asking ? held(tx) : [UNDECIDED, "Its steps are being done."];
+      if (tx.asking) return held(tx);
+      return [UNDECIDED, onlyWaits(tx) ? "It waits, as planned." : "Its steps are being done."];
     case "held":
       return held(tx);
     case "deciding":
@@ -86,7 +91,12 @@ export function verdictOf(tx: Transaction): Verdict {
           : "Its only branch decides by committing. The node waits for the answer.",
       ];
     case "committing":
-      return ["It will happen.", "Commit is decided, but not yet applied everywhere."];
+      return [
+        "It will happen.",
+        onlyWaits(tx)
+          ? "Commit is decided. Only delayed deliveries are left."
+          : "Commit is decided, but not yet applied everywhere.",
+      ];
     case "committed":
       return ["It happened.", "It is committed, and applied everywhere."];
     case "aborting":

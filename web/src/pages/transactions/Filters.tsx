@@ -6,15 +6,17 @@ import { Button, FilterInput, Icon, lookOf, Segments } from "../../ui";
 const NAMES = ["state", "resource", "saga", "prefix", "error"] as const;
 
 /** The filters that are set. */
-export type Filter = Partial<Record<(typeof NAMES)[number], string>>;
+export type Filter = Partial<Record<(typeof NAMES)[number], string>> & { waiting?: boolean };
 
 export function filterOf(query: Record<string, string | undefined>): Filter {
-  return Object.fromEntries(NAMES.filter((name) => query[name]).map((name) => [name, query[name]]));
+  const texts = NAMES.flatMap((name) => (query[name] ? [[name, query[name]] as const] : []));
+  return { ...Object.fromEntries(texts), ...(query.waiting === "true" && { waiting: true }) };
 }
 
 const GROUPS = [
   { value: "", label: "All" },
   { value: "open", label: "Open" },
+  { value: "waiting", label: "Waiting" },
   { value: "in-doubt", label: "In doubt" },
   { value: "retrying", label: "Retrying" },
   { value: "stuck", label: "Stuck" },
@@ -25,14 +27,25 @@ const STATES = "running preparing held deciding committing aborting committed ab
 );
 
 /** A cursor belongs to the filter that it came from. */
-const change = (filter: Filter): void => setQuery({ ...filter, after: undefined });
+const change = (filter: Record<string, string | undefined>): void =>
+  setQuery({ ...filter, after: undefined });
 
 export function Filters({ filter }: { filter: Filter }) {
-  const { state = "", resource, saga, prefix, error } = filter;
-  const pick = (picked: string) => change({ state: picked, error: undefined });
+  const { state = "", resource, saga, prefix, error, waiting } = filter;
+  const pick = (picked: string) =>
+    change(
+      picked === "waiting"
+        ? { state: undefined, waiting: "true", error: undefined }
+        : { state: picked, waiting: undefined, error: undefined },
+    );
   return (
     <div class="toolbar txs-filters" role="group" aria-label="Filters">
-      <Segments label="Group of states" value={state} options={GROUPS} onChange={pick} />
+      <Segments
+        label="Group of states"
+        value={waiting ? "waiting" : state}
+        options={GROUPS}
+        onChange={pick}
+      />
       <select
         aria-label="State"
         value={STATES.includes(state) ? state : ""}

@@ -4,6 +4,7 @@ import { GroupActions } from "../../actions";
 import { type TransactionLine, type TransactionPage, useLive } from "../../api";
 import { href, setQuery, useRoute } from "../../router";
 import {
+  Badge,
   Card,
   type Column,
   Empty,
@@ -15,7 +16,9 @@ import {
   Table,
   Time,
 } from "../../ui";
-import { bareAnswer } from "../transaction/facts";
+import { bareAnswer, named } from "../transaction/facts";
+import { Sentence } from "../transaction/Sentence";
+import { awaited } from "../transaction/waits";
 import { type Filter, filterOf, Filters } from "./Filters";
 import "./transactions.css";
 
@@ -28,13 +31,39 @@ function State({ line }: { line: TransactionLine }) {
     <span class="txs-state">
       <StateBadge state={line.state} />
       {line.stuck && <StateBadge state="stuck" />}
+      {line.waiting?.[0] && (
+        <Badge tone="info" icon="pause">
+          Waiting
+        </Badge>
+      )}
     </span>
   );
 }
 
-/** Where it is stuck; for any other transaction, its resources. */
+function Waits({
+  waiting: [first, ...others],
+}: {
+  waiting: NonNullable<TransactionLine["waiting"]>;
+}) {
+  if (!first) return null;
+  return (
+    <div>
+      <Sentence text={`${named(first.branch ?? "")} waits for ${awaited(first)}`} />
+      {first.until_ms && (
+        <span class="muted">
+          {first.for === "time" ? ", " : ", times out "}
+          <Time ms={first.until_ms} />
+        </span>
+      )}
+      {others.length > 0 && `; and ${others.length} more`}
+    </div>
+  );
+}
+
+/** Where it is stuck or waits; for any other transaction, its resources. */
 function Where({ line }: { line: TransactionLine }) {
   const [first, ...others] = line.stuck_at ?? [];
+  if (!first && line.waiting?.length) return <Waits waiting={line.waiting} />;
   if (!first) {
     const names = [...new Set(line.resources)];
     const more = names.splice(RESOURCES_MAX).length;
@@ -43,7 +72,8 @@ function Where({ line }: { line: TransactionLine }) {
   return (
     <div class="txs-stuck" title={first.last_answer}>
       <strong>
-        {first.branch ?? "Asking back"} at {first.resource}
+        {first.branch ?? "Asking back"}
+        {first.resource && ` at ${first.resource}`}
         {others.length > 0 && ` and ${others.length} more`}:
       </strong>{" "}
       {bareAnswer(first.last_answer)}

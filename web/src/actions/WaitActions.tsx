@@ -1,0 +1,106 @@
+/** The commands to a branch that waits: send its signal, or cancel its delayed delivery. */
+
+import { useState } from "preact/hooks";
+
+import { type BranchView, path, post, type Receipt, type Transaction, useCan } from "../api";
+import { parseExact } from "../api/json";
+import { Button, Field, Notice } from "../ui";
+import { type Action, messageOf, waitingFor } from "./action";
+import { ActionDialog } from "./ActionDialog";
+import { openAction, openDialog } from "./open";
+import { words } from "./shell";
+
+interface Props {
+  transaction: Transaction;
+  branch: BranchView;
+  onDone?: (() => void) | undefined;
+}
+
+function signalled({ status, branch, differs }: Receipt) {
+  if (status === "taken") return `The signal is recorded, and ${branch} waits no longer.`;
+  if (status === "kept") return `The signal is kept until the turn of ${branch} comes.`;
+  return (
+    <Notice tone="warn" title="This signal had come before">
+      {differs ? "The first one had other data, and only it counts." : "It counts once."}
+    </Notice>
+  );
+}
+
+function signalSteps(
+  gid: string,
+  { name: branch, signal: name }: BranchView,
+  text: string,
+): Pick<Action, "preview" | "run" | "command"> {
+  let data: unknown;
+  try {
+    data = text ? parseExact(text) : undefined;
+  } catch (error) {
+    return waitingFor(`The data is not JSON: ${messageOf(error)}`);
+  }
+  const body = <p>The wait {branch} ends, with the data as its output. The run goes on.</p>;
+  return {
+    command: () => words("tx signal", [gid, name], { data: text }),
+    preview: () => Promise.resolve({ body, warning: "A signal cannot be taken back." }),
+    run: async () => signalled(await post(path`v1/transactions/${gid}:signal`, { name, data })),
+  };
+}
+
+function SignalDialog({ transaction, branch, onDone, onClose }: Props & { onClose: () => void }) {
+  const [text, setText] = useState("");
+  const action: Action = {
+    title: `Send ${branch.signal} to ${transaction.gid}`,
+    confirm: "Send",
+    reason: "none",
+    onDone,
+    ...signalSteps(transaction.gid, branch, text.trim()),
+  };
+  return (
+    <ActionDialog action={action} options={text} onClose={onClose}>
+      <Field label="Data (optional)" hint="JSON. Later branches may use it.">
+        <textarea
+          class="mono"
+          rows={4}
+          spellcheck={false}
+          value={text}
+          onInput={(event) => setText(event.currentTarget.value)}
+        />
+      </Field>
+    </ActionDialog>
+  );
+}
+
+function cancelling({ transaction: { gid }, branch: { name }, onDone }: Props): Action {
+  const body = <p>{name} is never delivered. The other branches stay as they are.</p>;
+  return {
+    title: `Cancel the delivery ${name} of ${gid}`,
+    confirm: "Cancel the delivery",
+    danger: true,
+    reason: "none",
+    onDone,
+    command: () => words("tx cancel", [gid, name]),
+    preview: () => Promise.resolve({ body, warning: "This cannot be taken back." }),
+    async run() {
+      await post(path`v1/transactions/${gid}:cancel`, { branch: name });
+      return `${name} is cancelled, and has not left.`;
+    },
+  };
+}
+
+/** Whether the branch waits now for something that a command can end. */
+export const canEndWait = ({ waiting, kind }: BranchView): boolean =>
+  waiting?.for === "signal" || (waiting?.for === "time" && kind === "deliver");
+
+/** The button for a branch of which `canEndWait` holds. */
+export function WaitAction({ small, ...props }: Props & { small: boolean }) {
+  if (!useCan("write")) return null;
+  const { kind, name, signal } = props.branch;
+  const open = () =>
+    kind === "deliver"
+      ? openAction(cancelling(props))
+      : openDialog((close) => <SignalDialog {...props} onClose={close} />);
+  return (
+    <Button small={small} onClick={open}>
+      {kind === "deliver" ? `Cancel ${name}` : `Send ${signal}`}
+    </Button>
+  );
+}
