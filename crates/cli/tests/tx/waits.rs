@@ -45,6 +45,7 @@ fn a_run_that_waits_says_for_what_also_after_a_restart() {
         "`handfast tx signal p-1 payment` sends it",
         "review: only if input.price > 1000 (it was false)",
         "for the signal payment, until 2",
+        "to come",
     ];
     says(&node, &["tx", "show", "p-1"], 0, &shown);
     let line = ["p-1", "paid: signal payment, times out in 1 h 59 min"];
@@ -53,6 +54,7 @@ fn a_run_that_waits_says_for_what_also_after_a_restart() {
     assert!(!says(&node, &["tx", "ls", "--waiting", "--state", "aborted"], 0, &[]).contains("p-1"));
     says(&node, &["tx", "abort", "--waiting", "--yes"], 0, &[]);
     says(&node, &["tx", "signal", "p-1", "payment"], 1, &["too_late"]);
+    says(&node, &["tx", "show", "p-1"], 0, &["not begun"]);
     assert!(!says(&node, &["tx", "ls", "--waiting"], 0, &[]).contains("p-1"));
 }
 

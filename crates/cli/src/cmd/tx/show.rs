@@ -8,8 +8,7 @@ mod waits;
 use std::fmt::Write as _;
 
 use handfast_client::wire::{
-    BranchKind, BranchState, BranchView, CallView, Decide, Skipped, State, TimelineEntry,
-    Transaction,
+    BranchKind, BranchState, BranchView, CallView, Decide, State, TimelineEntry, Transaction,
 };
 use handfast_saga::kind_word;
 
@@ -21,6 +20,8 @@ pub use waits::awaited;
 const SHOWN_CHARS_MAX: usize = 60;
 
 pub fn page(t: &Transaction, now_ms: u64) -> String {
+    // The node's clock may be ahead of ours, as a test clock is.
+    let now_ms = t.timeline.last().map_or(now_ms, |entry| entry.at_ms.max(now_ms));
     let waits = if waits::only_waits(t) { ", waiting" } else { "" };
     let stuck = if t.stuck { ", STUCK" } else { waits };
     let mut text = format!("{}  {}{stuck}\n\n", t.gid, state_word(t.state));
@@ -57,7 +58,7 @@ pub fn page(t: &Transaction, now_ms: u64) -> String {
     text.push_str(&undone(t));
     text.push_str(&next::lines(t, now_ms));
     if !t.branches.is_empty() {
-        let _ = write!(text, "\n{}", branches(&t.branches, now_ms));
+        let _ = write!(text, "\n{}", branches(t, now_ms));
         let _ = write!(text, "\n{}", there(&t.branches));
     }
     text.push_str(&waits::terms(t));
@@ -215,7 +216,8 @@ fn undone(t: &Transaction) -> String {
     said.map(|(what, names)| format!("  {what}: {names}.\n")).collect()
 }
 
-fn branches(branches: &[BranchView], now_ms: u64) -> String {
+fn branches(t: &Transaction, now_ms: u64) -> String {
+    let branches = &t.branches;
     let row = |b: &BranchView| {
         vec![
             b.name.clone(),
@@ -227,11 +229,7 @@ fn branches(branches: &[BranchView], now_ms: u64) -> String {
             .into(),
             right_before(b, branches).join(", "),
             b.resource.clone(),
-            match (&b.waiting, b.skipped) {
-                (Some(waiting), _) => format!("waits for {}", awaited(waiting, now_ms)),
-                (None, Some(Skipped::Cancelled)) => "cancelled".into(),
-                (None, _) => branch_word(b.state).into(),
-            },
+            waits::state(t, b, now_ms).unwrap_or_else(|| branch_word(b.state).into()),
             if b.attempts == 0 { "-".into() } else { b.attempts.to_string() },
             b.next_attempt_at_ms.map_or("-".into(), |at| soon(at, now_ms)),
             b.last_answer.clone().unwrap_or_default(),

@@ -254,6 +254,7 @@ fn fate(
     Some(match (told.vote, not_done(branch, told, reason)) {
         _ if branch.kind == BranchKind::Deliver => return None,
         _ if branch.skipped.is_some() => "skipped",
+        (_, Some(NotDone::NotBegun)) if branch.wait => "not begun",
         (Voted::No | Voted::Unknown, _) if branch.wait => "not done",
         (_, Some(NotDone::Refused)) if !is_step => "voted no",
         (_, Some(NotDone::Refused | NotDone::Declared)) => "not done",

@@ -59,6 +59,10 @@ fn outputs(known: &Known, live: &Live, uses: &[Index]) -> Vec<(String, Proof)> {
 }
 
 fn filled(plan: &Plan, call: &Call, outputs: &[(String, Proof)]) -> Result<Call, String> {
+    if let Some(mut sql) = call.sql.clone() {
+        template::fill(&mut sql, &plan.terms.input, outputs, false)?;
+        return Ok(Call { sql: Some(sql), ..Call::default() });
+    }
     template::render(call, &plan.terms.input, outputs).map_err(|why| {
         // An error may quote a header, which may be a secret.
         let is_quoted = |(_, text): &(String, String)| why.contains(&format!("of `{text}`"));

@@ -4,7 +4,7 @@ use handfast_client::wire::{
     BranchKind, BranchState, BranchView, Skipped, Transaction, Waiting, WaitingFor,
 };
 
-use super::soon;
+use super::{soon, was};
 use crate::output::{clean, utc};
 
 /// Whether it does nothing but wait for signals, times or replies.
@@ -25,6 +25,26 @@ pub fn awaited(waiting: &Waiting, now_ms: u64) -> String {
     };
     let until = waiting.until_ms.map(|at| format!(", {ends} {}", soon(at, now_ms)));
     clean(&(what + &until.unwrap_or_default()))
+}
+
+/// The state of a branch, where the API's word would mislead: in a run with waits or conditions,
+/// `waiting` and `skipped` each have two meanings.
+pub fn state(t: &Transaction, b: &BranchView, now_ms: u64) -> Option<String> {
+    if let Some(waiting) = &b.waiting {
+        return Some(format!("waits for {}", awaited(waiting, now_ms)));
+    }
+    let has_rules = |b: &BranchView| b.wait || b.only_if.is_some() || b.waiting.is_some();
+    let is_cause = t.reason.as_ref().is_some_and(|it| it.branch.as_ref() == Some(&b.name));
+    let word = match (b.state, b.skipped) {
+        (_, Some(Skipped::Cancelled)) => "cancelled",
+        _ if b.skipped.is_some() || !t.branches.iter().any(has_rules) => return None,
+        (BranchState::Waiting, _) => "to come",
+        _ if b.wait && is_cause && t.reason.as_ref()?.code == "wait_timeout" => "timed out",
+        (BranchState::Skipped, _) if was(t, b, "waits") => "given up",
+        (BranchState::Skipped, _) => "not begun",
+        _ => return None,
+    };
+    Some(word.into())
 }
 
 /// What ends the wait of a branch, with the command for it.
