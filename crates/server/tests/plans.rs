@@ -130,7 +130,7 @@ fn wrong_plans() -> Vec<(Json, &'static str)> {
         (retry(json!({ "first_ms": 10, "cap_ms": 9 })), "retry_out_of_range"),
         (retry(json!({ "tries": 9 })), "wrong_shape"),
         (json!({ "deadline_ms": 0, "branches": [a] }), "timeout_out_of_range"),
-        (json!({ "deadline_ms": 2_592_000_001_u64, "branches": [a] }), "timeout_out_of_range"),
+        (json!({ "deadline_ms": 31_622_400_001_u64, "branches": [a] }), "timeout_out_of_range"),
         (json!({ "deadline_ms": 5, "branches": [] }), "no_branches"),
         (asks(json!({ "resource": "bank", "call": "GET /m" })), "bad_ask"),
         (asks(json!({ "resource": "cour", "call": "GET /m" })), "unknown_resource"),
