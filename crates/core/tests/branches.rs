@@ -20,6 +20,8 @@ fn only_who_was_asked_and_answered_said_no() {
         ("wrong_work", NotDone::NotCalled, NotDone::Refused),
         ("unreachable", NotDone::NotReached, NotDone::NotReached),
         ("resource_down", NotDone::NotReached, NotDone::NotReached),
+        ("condition_failed", NotDone::NotCalled, NotDone::Refused),
+        ("require_failed", NotDone::NotCalled, NotDone::NotCalled),
         ("deadlock", NotDone::NotCalled, NotDone::Refused),
     ] {
         let reason = because(code);

@@ -41,6 +41,21 @@ fn a_run_that_waits_keeps_two_words() {
     assert_eq!(size_of::<Evicted>(), 16);
 }
 
+#[test]
+fn a_service_that_never_replies_is_left_to_an_operator() {
+    let mut world = World::<Transaction>::default();
+    let mut take = |line: &str| world.step(input(line));
+    take("begin r1 A:final@x A=replies:500,no-return");
+    let is_retried = |round: &u32| {
+        take("retry A");
+        take("A accepts do");
+        take(&format!("due A {round}")).iter().any(|line| line.starts_with("arm retry"))
+    };
+    assert_eq!((1..200).take_while(is_retried).count(), 99);
+    assert_eq!(take("retry-asked r2"), ["do 1.1 #0 at x try 1", "reply r2 taken"]);
+    assert!(world.saved.known.unwrap().is_stuck());
+}
+
 /// An evicted run is restored exactly, and one that sleeps needs nothing but timers.
 fn check_memory(World { saved, live, .. }: &World<Transaction>, line: &str) {
     let evicted = Transaction::evict(saved, live);

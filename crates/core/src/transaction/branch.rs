@@ -3,7 +3,10 @@
 use super::{
     Activity, Decision, Fate, Index, Known, KnownBranch, Live, Progress, Reason, Voted, Voting,
 };
-use crate::{plan::Kind, vote::Vote};
+use crate::{
+    plan::Kind,
+    vote::{Cause, Vote},
+};
 
 /// State of a branch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +65,13 @@ impl NotDone {
             Some("service_refused") => Self::Refused,
             Some("declared_undone") => Self::Declared,
             Some("step_timeout" | "vote_timeout" | "wait_timeout") => Self::NotReached,
-            Some("require_failed" | "condition_failed") => Self::NotCalled,
+            Some("require_failed") => Self::NotCalled,
+            // A shard refuses with the same code, for business reasons.
+            Some("condition_failed")
+                if own.is_some_and(|it| it.refusal.cause == Cause::Request) =>
+            {
+                Self::NotCalled
+            }
             Some(code) if NEVER_THERE.contains(&code) => Self::NotReached,
             Some(code) if is_called || code == "missing_output" => Self::NotCalled,
             Some(_) => Self::Refused,

@@ -176,14 +176,12 @@ impl Known {
     /// since 1970, or `u64::MAX` if there is none. Such a run needs no live state until then.
     pub fn asleep_until(&self) -> Option<u64> {
         let terms = &self.plan.as_ref().filter(|_| self.only_waits())?.terms;
-        let is_undecided = self.decision.is_none();
         // The questions to the caller's service are counted in the live state.
-        if is_undecided && terms.ask.is_some() && !self.sealed {
+        if self.decision.is_none() && terms.ask.is_some() && !self.sealed {
             return None;
         }
-        let can_end = is_undecided && !self.is_past_no_return() && terms.ask.is_none();
         let times = self.waiting().filter_map(|(_, wait)| wait.until_ms);
-        Some(times.chain(terms.deadline_ms.filter(|_| can_end)).min().unwrap_or(u64::MAX))
+        Some(times.chain(self.deadline_ms()).min().unwrap_or(u64::MAX))
     }
 
     /// Whether the point of no return may have been called, and is not certainly refused.

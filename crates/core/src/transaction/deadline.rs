@@ -9,6 +9,20 @@ use crate::{
     vote::{Cause, Reply, RetryAfter},
 };
 
+impl Known {
+    /// The time at which the run aborts, if it still can.
+    pub(super) fn deadline_ms(&self) -> Option<u64> {
+        let terms = &self.plan.as_ref()?.terms;
+        let can_abort = self.decision.is_none() && terms.ask.is_none() && !self.is_past_no_return();
+        terms.deadline_ms.filter(|_| can_abort)
+    }
+
+    /// Whether that time has come.
+    pub(super) fn is_overdue(&self, now_ms: u64) -> bool {
+        self.deadline_ms().is_some_and(|at_ms| at_ms <= now_ms)
+    }
+}
+
 impl Step<'_> {
     pub(super) fn deadline_over(&mut self, run: RunId) {
         let Some(voting) = self.live.voting.as_ref().filter(|voting| voting.run == run) else {

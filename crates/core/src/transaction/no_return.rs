@@ -5,7 +5,7 @@
 //! step's service refuses it while no earlier call may have done it, or an operator declares that
 //! it is not done. After a restart an earlier call always may have.
 
-use alloc::format;
+use alloc::{format, string::String};
 
 use super::{
     Fate, Index, Known, Record, Step,
@@ -58,10 +58,14 @@ impl<'a> Step<'a> {
     pub(super) fn refused_in_vain(&mut self, known: &Known, branch: Index, message: &str) {
         let failed = refused(message);
         if !self.live.activity(branch).is_called() {
-            return self.try_later(known, branch, failed);
+            return self.call_again(known, branch, failed);
         }
+        self.be_stuck(known, branch, failed.detail);
+    }
+
+    pub(super) fn be_stuck(&mut self, known: &Known, branch: Index, detail: String) {
         if known.branches[usize::from(branch)].fate == Fate::Open {
-            self.out.note(Record::Stuck { branch, detail: failed.detail });
+            self.out.note(Record::Stuck { branch, detail });
             self.tell_stuck();
         }
     }

@@ -21,6 +21,10 @@ use crate::{
 
 const NO_REPLY: &str = "it accepted the call, and did not reply in time";
 
+/// After this many accepted calls, no timer repeats a call whose reply has failed. Each costs two
+/// records, and a transaction's stream must stay short.
+const ROUNDS_MAX: u32 = 100;
+
 /// The output of a step that is done, or the reason of a refusal.
 type Outcome = Result<Proof, String>;
 
@@ -65,12 +69,21 @@ impl Step<'_> {
         self.promise(Record::TimedOut { branch }, |step| {
             let Some(known) = step.known else { return };
             if undo || known.is_past_no_return() {
-                return step.try_later(known, branch, Failed::unknown(NO_REPLY.into()));
+                return step.call_again(known, branch, Failed::unknown(NO_REPLY.into()));
             }
             let (code, cause) = ("reply_timeout".into(), Cause::Passing);
             let refusal = Refusal { code, message: NO_REPLY.into(), cause };
             step.voted(known.run, branch, Vote::Lost(refusal));
         });
+    }
+
+    /// Retries a call whose reply has failed, or leaves that to an operator.
+    pub(super) fn call_again(&mut self, known: &Known, branch: Index, failed: Failed) {
+        if known.course(branch).is_none_or(|course| course.round < ROUNDS_MAX) {
+            return self.try_later(known, branch, failed);
+        }
+        self.progress(known, branch).activity = Activity::Waiting;
+        self.be_stuck(known, branch, failed.detail);
     }
 
     /// A service tells the result of a do or an undo.

@@ -105,8 +105,8 @@ impl Step<'_> {
         });
     }
 
-    /// Ends a period whose time is over, and continues with the state after that. So it does not
-    /// matter how late a timer fires, as it does after the node was down.
+    /// Ends the period or the run, whichever time is over first, and continues with the state after
+    /// that. So it does not matter how late a timer fires, as it does after the node was down.
     pub(super) fn after_timeout(
         &mut self,
         branch: Index,
@@ -115,12 +115,13 @@ impl Step<'_> {
     ) {
         let Some(known) = self.known else { return };
         let until_ms = known.period(branch).and_then(|period| period.until_ms);
-        let is_over = until_ms.is_some_and(|until_ms| until_ms <= now_ms);
-        let Some(course) = known.course(branch).filter(|_| is_over) else {
-            return then(self, known);
-        };
+        let is_over = |at_ms: u64| at_ms <= now_ms && !known.is_overdue(at_ms);
         let before = self.out.records().len();
-        self.due(known.run, branch, course.round);
+        match known.course(branch).filter(|_| until_ms.is_some_and(is_over)) {
+            Some(course) => self.due(known.run, branch, course.round),
+            None if known.is_overdue(now_ms) => self.deadline_over(known.run),
+            None => return then(self, known),
+        }
         let after = known.after(&self.out.records()[before..]);
         then(&mut Step { known: Some(&after), live: self.live, out: self.out }, &after);
     }

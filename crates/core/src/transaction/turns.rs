@@ -47,7 +47,8 @@ impl<'a> Step<'a> {
         if !known.is_held_back(branch) {
             return false;
         }
-        match known.rules(branch).is_some_and(Rules::is_checked) {
+        // The point of no return must not be reached after the deadline, so it needs the time.
+        match known.rules(branch).is_some_and(Rules::is_checked) || known.deadline_ms().is_some() {
             true => self.check(known, branch),
             false => self.reach(branch),
         }
@@ -87,6 +88,8 @@ impl<'a> Step<'a> {
             return;
         }
         match verdict {
+            // The timer `Deadline` is late, and will abort the run.
+            Verdict::Go { now_ms, .. } if known.is_overdue(now_ms) => {}
             Verdict::Go { now_ms, until_ms } => self.go(known, branch, now_ms, until_ms),
             Verdict::Skip => self.skip(branch, None),
             Verdict::Refuse(refusal) if known.decision.is_some() => {
