@@ -121,6 +121,24 @@ async fn a_data_directory_of_format_7_opens() {
     }
 }
 
+/// A wait was skipped, and a signal came early. The delivery is due since long.
+#[tokio::test]
+async fn a_data_directory_of_format_8_opens() {
+    let service = Service::start(|_| (200, json!({}))).await;
+    let flags = [("cluster", "fixture"), ("resources.svc.url", service.url.as_str())];
+    let world = World::over(data_directory(&[("format-8", "data")]), &flags);
+    let known = world.get("/v1/transactions/waiting").await.body;
+    assert_eq!(known["branches"][0]["skipped"], "if", "{known}");
+    assert_eq!(known["waiting"][0]["signal"], "payment", "{known}");
+    let signal = json!({ "name": "payment", "data": { "id": 7 } });
+    assert_eq!(world.post("/v1/transactions/waiting:signal", signal).await.body["status"], "taken");
+    ends(&world, "waiting", "committed").await;
+    ends(&world, "due", "committed").await;
+    let mut calls = service.calls();
+    calls.sort();
+    assert_eq!(calls, ["do POST /ship/7/2", "do POST /survey"]);
+}
+
 async fn opens(format: &str) -> World {
     let service = Service::start(|_| (200, json!({ "id": 7 }))).await;
     let flags = [("cluster", "fixture"), ("resources.svc.url", service.url.as_str())];
