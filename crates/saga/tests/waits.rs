@@ -76,6 +76,21 @@ fn what_can_fail_belongs_before_the_point_of_no_return() {
 }
 
 #[test]
+fn sql_that_is_bound_to_fail_is_found() {
+    let sql = |statement: &str| {
+        format!("{{name: s, resource: r, kind: step, do: {{sql: [{statement}]}}}}")
+    };
+    warns(&saga(&[POINT, &sql("[SELECT 1, [], {rows: 1}]")]), &[("abort_after_no_return", "s")]);
+    warns(&saga(&[POINT, &sql("[SELECT 1]")]), &[]);
+    let check = "{name: c, kind: wait, require: s.price > 1}";
+    warns(&saga(&[&sql("[SELECT prize FROM t]"), check]), &[("no_such_column", "c")]);
+    warns(&saga(&[&sql("[SELECT PRICE FROM t]"), check]), &[]);
+    warns(&saga(&[&sql("[SELECT * FROM t]"), check]), &[]);
+    let user = step("u", "undo: 'GET /{{s.price}}'");
+    warns(&saga(&[&sql("[SELECT prize FROM t]"), &user]), &[("no_such_column", "u")]);
+}
+
+#[test]
 fn an_output_that_may_be_null_needs_a_condition() {
     let (first, maybe) = (step("a", "undo: GET /"), step("m-1", "undo: GET /, if: a.ok"));
     let user = |rest: &str| step("u", &format!("undo: 'GET /{{{{m-1.id}}}}', {rest}"));

@@ -19,6 +19,7 @@ pub(super) fn warnings(definition: &SagaDefinition, order: &Order) -> Vec<SagaFi
         warnings.extend(endless(definition, order, index));
         warnings.extend(past_no_return(branches, order, index));
         warnings.extend(may_be_null(branches, branch));
+        warnings.extend(no_such_column(branches, branch));
     }
     warnings
 }
@@ -128,6 +129,11 @@ fn past_no_return(branches: &[Branch], order: &Order, index: usize) -> Option<Sa
             let better = format!("{before}; or leave `undo` out, if it cannot be refused");
             return Some(warning("undo_after_no_return", Some(branch), message, better));
         }
+        _ if kind(branch) == BranchKind::Step
+            && branch.statements().any(|(field, it)| field != "undo" && it.2.rows.is_some()) =>
+        {
+            ("a wrong number of `rows`", before)
+        }
         _ => return None,
     };
     let message =
@@ -165,6 +171,35 @@ fn may_be_null(branches: &[Branch], branch: &Branch) -> Option<SagaFinding> {
         Some(_) => format!("begin its `if` with `{test} &&`"),
     };
     Some(warning("output_may_be_null", Some(branch), message, better))
+}
+
+/// Warns of a column that the statements of its branch do not mention. Only the database knows
+/// for sure, so this is no error.
+fn no_such_column(branches: &[Branch], branch: &Branch) -> Option<SagaFinding> {
+    const ANY_COLUMNS: [&str; 6] = ["call", "execute", "explain", "show", "table", "values"];
+    let is_absent = |root: &str, column: &str| {
+        let other = branches.iter().filter(|other| other.name == root);
+        let statements = other.flat_map(Branch::statements).filter(|(field, _)| *field != "undo");
+        let texts: Vec<_> = statements.map(|(_, it)| it.0.trim().to_lowercase()).collect();
+        let may_give = |text: &String| {
+            text.contains('*')
+                || text.contains(&column.to_lowercase())
+                || ANY_COLUMNS.iter().any(|word| text.starts_with(word))
+        };
+        column != "rows" && !texts.is_empty() && !texts.iter().any(may_give)
+    };
+    let mut named = Vec::new();
+    for used in template::uses_in_definition(branch).unwrap_or_default() {
+        named.extend(used.name.path.first().map(|it| (used.name.root.to_owned(), it.to_string())));
+    }
+    for condition in conditions::of(branch).flatten() {
+        let reads = condition.expression.reads().iter();
+        named.extend(reads.filter_map(|it| Some((it.root.clone(), it.path.first()?.clone()))));
+    }
+    let (root, column) = named.into_iter().find(|(root, column)| is_absent(root, column))?;
+    let message = format!("it uses {root}.{column}, but no statement of {root} names that column");
+    let better = "correct the name, or add the column to `RETURNING` or `SELECT`";
+    Some(warning("no_such_column", Some(branch), message, better))
 }
 
 /// Whether a branch asks if a value is there before `field` uses it.
