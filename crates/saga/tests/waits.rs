@@ -35,7 +35,7 @@ fn the_example_has_no_findings() {
 
 #[test]
 fn nothing_should_be_held_during_a_wait() {
-    let rows = |after: &str| format!("{{name: rows, resource: r, sql: [[x]]{after}}}");
+    let rows = |after: &str| format!("{{name: rows, resource: r, sql: [[SELECT n]]{after}}}");
     warns(&saga(&[SIGNAL, &rows("")]), &[]);
     warns(&saga(&[SIGNAL, &rows(", after: []")]), &[("wait_holds_rows", "rows")]);
     let reply = step("s", "undo: GET /, reply_within_ms: 5, after: [rows]");
