@@ -4,8 +4,6 @@ use std::{ops::ControlFlow, time::Duration};
 
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::{ListQuery, LogError, LogReader, Page};
-
 /// Most streams that one scan looks at.
 pub const SCAN_MAX: u64 = 2_000_000;
 
@@ -24,21 +22,4 @@ impl OneAtATime {
     pub fn enter(&self) -> Option<MutexGuard<'_, ()>> {
         self.0.try_lock_for(WAIT_MAX)
     }
-}
-
-/// As [`LogReader::list`], but fills a short page from the rest of the log, if that can be scanned.
-///
-/// # Errors
-/// The log could not be read.
-pub fn full_page(reader: &dyn LogReader, query: &ListQuery) -> Result<Page, LogError> {
-    let mut page = reader.list(query)?;
-    let limit = query.limit.saturating_sub(page.lines.len());
-    if limit > 0
-        && page.next.is_some()
-        && let Some(rest) = reader.scan(&ListQuery { before: page.next, limit, ..query.clone() })?
-    {
-        page.lines.extend(rest.lines);
-        page.next = rest.next;
-    }
-    Ok(page)
 }

@@ -182,7 +182,8 @@ fn a_page_is_bounded_also_where_nothing_fits() {
     assert_eq!(found(&no_start), (3, vec![]));
     for query in [&aborted, &common, &nobody, &no_start] {
         let whole = Page { lines: pages(&reader, query).concat(), next: None };
-        assert_eq!(handfast_log::scan::full_page(&log.readers(), query).unwrap(), whole);
+        let scanned = handfast_log::LogReader::scan(&log.readers(), query).unwrap();
+        assert_eq!(scanned, Some(whole));
     }
     let rare = ListQuery { prefix: Some("ship-".into()), ..any.clone() };
     assert_eq!(found(&rare), (1, vec!["ship-2".into(), "ship-1".into()]), "by the index of names");
