@@ -47,6 +47,7 @@ mod shown;
 mod steps;
 mod timeline;
 mod transactions;
+mod waits;
 
 /// Compares a committed page with what the code makes of it; rewrites it with `HANDFAST_BLESS=1`.
 fn assert_fresh(page: &str, made: &str) {
