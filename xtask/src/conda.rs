@@ -46,7 +46,7 @@ impl Conda {
 
 /// The directory of all installations. It is not in the home directory, which the servers' user may
 /// be unable to enter.
-fn root() -> Result<PathBuf> {
+pub fn root() -> Result<PathBuf> {
     let user = geteuid().as_raw();
     let root = env::temp_dir().join(format!("handfast-programs-{user}"));
     fs::create_dir_all(&root)?;

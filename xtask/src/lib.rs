@@ -1,4 +1,4 @@
-//! Private database servers, for this crate's tasks and for tests that kill them.
+//! Private databases and brokers, for this crate's tasks and for tests that kill them.
 
 pub mod conda;
 pub mod install;

@@ -27,6 +27,10 @@ enum Task {
         /// Start MySQL and the newest PostgreSQL instead; needs micromamba.
         #[arg(long)]
         newest: bool,
+        /// Start Kafka, RabbitMQ and NATS instead, or the named ones; needs micromamba.
+        #[arg(long, conflicts_with = "newest", num_args = 0..)]
+        #[arg(value_parser = ["kafka", "rabbitmq", "nats"])]
+        brokers: Option<Vec<String>>,
     },
     /// Measure Handfast and its yardsticks side by side, and print a table; --record keeps it.
     Bench(bench::Options),
@@ -39,7 +43,13 @@ enum Task {
 fn main() -> std::process::ExitCode {
     let done = match Task::parse() {
         Task::Test(options) => test::run(&options),
-        Task::Servers { keep, newest } => servers::run(keep, newest),
+        Task::Servers { keep, brokers: Some(names), .. } => {
+            let is_named = |name: &str| names.is_empty() || names.contains(&name.to_lowercase());
+            let kinds = servers::BROKERS.into_iter().filter(|kind| is_named(kind.name));
+            servers::run(keep, servers::Options::of(kinds))
+        }
+        Task::Servers { keep, newest: true, .. } => servers::run(keep, servers::Options::newest()),
+        Task::Servers { keep, .. } => servers::run(keep, servers::Options::default()),
         Task::Bench(options) => bench::run(&options),
         Task::Tidy => tidy::run(),
         Task::Audit => audit::run(),

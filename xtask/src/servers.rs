@@ -3,20 +3,24 @@
 //!
 //! They sync to disk as in production, so what is tested and measured here is durable.
 
+mod kafka;
 mod kinds;
+mod nats;
 mod patroni;
+mod rabbitmq;
 mod user;
 
 use std::{
     fs::{self, File},
     net::TcpListener,
+    os::unix::fs::PermissionsExt as _,
     path::Path,
     process::{Command, ExitStatus, Stdio},
     thread,
     time::{Duration, Instant},
 };
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tempfile::TempDir;
 
 use self::{
@@ -29,8 +33,11 @@ use crate::{
 };
 
 pub use self::{
-    kinds::{ETCD, Kind, MARIADB, NEWEST, POSTGRES, REDIS, ZOOKEEPER},
+    kafka::KAFKA,
+    kinds::{BROKERS, ETCD, Kind, MARIADB, NEWEST, POSTGRES, REDIS, ZOOKEEPER},
+    nats::NATS,
     patroni::Patroni,
+    rabbitmq::RABBITMQ,
 };
 
 /// The longest time from the start of a server to its first answer.
@@ -44,11 +51,14 @@ pub struct Options {
     pub kinds: Vec<&'static Kind>,
     /// Further arguments of each server.
     pub arguments: Vec<String>,
+    /// Names and texts of files for each server's directory. `{directory}` and `{port}` in a text
+    /// become the server's. A broker adds the file `extra` to its settings.
+    pub files: Vec<(String, String)>,
     /// Keep the directories and logs.
     pub keep: bool,
 }
 
-/// What all tests together need.
+/// What all tests together need, but the brokers.
 impl Default for Options {
     fn default() -> Self {
         Self::of(KINDS.iter().flat_map(|kind| vec![*kind; kind.count]))
@@ -63,7 +73,8 @@ impl Options {
 
     /// Only these servers.
     pub fn of(kinds: impl IntoIterator<Item = &'static Kind>) -> Self {
-        Self { kinds: kinds.into_iter().collect(), arguments: Vec::new(), keep: false }
+        let kinds = kinds.into_iter().collect();
+        Self { kinds, arguments: Vec::new(), files: Vec::new(), keep: false }
     }
 }
 
@@ -90,10 +101,19 @@ impl Servers {
     /// Must be called on a thread that lives as long as the servers. The kernel kills them when
     /// that thread ends, so that they end even if this process is killed.
     pub fn start(options: &Options, interrupt: &Interrupt) -> Result<Self> {
+        Self::start_each(options, interrupt)?.into_iter().collect::<Result<_>>().map(Self)
+    }
+
+    /// As [`Self::start`], with a result for each server: one that fails does not stop the others.
+    pub fn start_each(options: &Options, interrupt: &Interrupt) -> Result<Vec<Result<Server>>> {
         let Options { kinds, .. } = options;
-        install::install(&kinds.iter().map(|kind| kind.needs).collect::<Vec<_>>())?;
+        // One call of the package manager is quicker. If it fails, each server says what it lacks.
+        let _ = install::install(&kinds.iter().map(|kind| kind.needs).collect::<Vec<_>>());
         let user = User::choose()?;
-        let begin = |kind: &&'static Kind| Beginning::new(kind, &user, options);
+        let begin = |kind: &&'static Kind| {
+            install::install(&[kind.needs])?;
+            Beginning::new(kind, &user, options)
+        };
         let beginnings: Vec<_> = kinds.iter().map(begin).collect();
         let started: Vec<_> = beginnings.into_iter().map(|new| new?.serve(interrupt)).collect();
         let answering = kinds.iter().zip(started).map(|(kind, started)| {
@@ -107,13 +127,14 @@ impl Servers {
             }
             server
         });
-        answering.collect::<Result<_>>().map(Self)
+        Ok(answering.collect())
     }
 
     /// The environment variables from which tests read the addresses.
     pub fn variables(&self) -> Vec<(&'static str, String)> {
         let mut variables = vec![("HANDFAST_TEST_REQUIRED", "1".to_owned())];
-        if self.0.iter().any(|server| server.kind.conda.is_some()) {
+        let is_newest = |kind: &Kind| NEWEST.iter().any(|newest| newest.name == kind.name);
+        if self.0.iter().any(|server| server.kind.conda.is_some() && is_newest(server.kind)) {
             variables.push((NEWEST_VARIABLE, "1".to_owned()));
         }
         for Server { kind, url, .. } in &self.0 {
@@ -127,9 +148,8 @@ impl Servers {
 }
 
 /// The task `servers`, for developers who run single tests again and again.
-pub fn run(keep: bool, newest: bool) -> Result<()> {
+pub fn run(keep: bool, wanted: Options) -> Result<()> {
     let interrupt = Interrupt::listen()?;
-    let wanted = if newest { Options::newest() } else { Options::default() };
     let mut servers = Servers::start(&Options { keep, ..wanted }, &interrupt)?;
     for server in &servers.0 {
         println!("# {} in {}", server.version, server.directory.path().display());
@@ -163,6 +183,13 @@ impl Beginning {
         let directory = user.directory(options.keep)?;
         let programs = kind.conda.map(|conda| conda.install()).transpose()?;
         let (programs, port) = (programs.as_deref(), free_port()?);
+        for (name, text) in &options.files {
+            let text = text.replace("{directory}", &directory.path().to_string_lossy());
+            let path = directory.path().join(name);
+            fs::write(&path, text.replace("{port}", &port.to_string()))?;
+            // The server may run as another user.
+            fs::set_permissions(path, fs::Permissions::from_mode(0o644))?;
+        }
         let site = Site { directory: directory.path(), port, programs, user };
         let mut recipe = (kind.recipe)(&site)?;
         recipe.serve.args(&options.arguments);
@@ -255,6 +282,8 @@ impl Server {
             }
             thread::sleep(Duration::from_millis(20));
         }
+        // An error means that it has left no helper behind.
+        let _ = kill_process_group(self.pid(), Signal::KILL);
         Ok(())
     }
 
@@ -292,6 +321,6 @@ impl Server {
 }
 
 /// A port that is free now.
-fn free_port() -> Result<u16> {
+pub fn free_port() -> Result<u16> {
     Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
 }

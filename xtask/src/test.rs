@@ -5,6 +5,7 @@
 //! round repeats the tests of databases on MySQL and on the newest PostgreSQL. The tests of the
 //! server's API run once more on a cluster.
 
+mod brokers;
 mod cluster;
 mod scripts;
 mod tally;
@@ -81,7 +82,7 @@ pub fn run(options: &Options) -> Result<()> {
     let beside = beside.map(|suite| suite.yielding(options.long));
     let (summary, beside) = thread::scope(|scope| {
         let beside = beside.map(|suite| scope.spawn(|| suite.run_quietly(&interrupt)));
-        let summary = rounds(suites, again, options.keep, &interrupt);
+        let summary = rounds(suites, again, options, &interrupt);
         if summary.is_err() {
             interrupt.raise();
         }
@@ -101,18 +102,17 @@ pub fn run(options: &Options) -> Result<()> {
 fn rounds(
     suites: Vec<Suite>,
     again: Vec<Suite>,
-    keep: bool,
+    options: &Options,
     interrupt: &Interrupt,
 ) -> Result<Summary> {
+    let keep = options.keep;
     let mut summary = Summary::default();
     if !suites.is_empty() {
         // One test starts it, and must not wait for an installation or ask for a password.
         install(&[servers::Patroni::NEEDS])?;
-        summary.run(
-            suites,
-            &servers::Options { keep, ..servers::Options::default() },
-            interrupt,
-        )?;
+        let mut wanted = servers::Options { keep, ..servers::Options::default() };
+        wanted.kinds.extend(brokers::wanted(&suites, options.filter.as_deref())?);
+        summary.run(suites, &wanted, interrupt)?;
     }
     if !again.is_empty() {
         let mut packages = servers::NEWEST.iter().filter_map(|kind| kind.conda);
@@ -328,13 +328,24 @@ impl Summary {
         wanted: &servers::Options,
         interrupt: &Interrupt,
     ) -> Result<()> {
-        let servers = Servers::start(wanted, interrupt)?;
+        let (mut servers, mut missing) = (Servers(Vec::new()), Vec::new());
+        for (kind, started) in wanted.kinds.iter().zip(Servers::start_each(wanted, interrupt)?) {
+            match (started, brokers::word(kind)) {
+                (Ok(server), _) => servers.0.push(server),
+                (Err(why), None) => return Err(why),
+                (Err(why), Some(word)) => {
+                    self.left_out.push(format!("the tests with `{word}` in their path: {why}"));
+                    missing.push(word);
+                }
+            }
+        }
         for server in &servers.0 {
             println!("started {} at {}", server.version, server.url);
             self.servers.push(format!("{} ({})", server.version, server.url));
         }
-        for suite in suites {
+        for mut suite in suites {
             println!("\n=== {}", suite.name);
+            brokers::skip(&mut suite, &missing);
             self.reports.push(suite.run_with(&servers, interrupt)?);
         }
         Ok(())

@@ -11,7 +11,7 @@ use std::{
 
 use rustix::process::Signal;
 
-use super::{free_port, user::User};
+use super::{KAFKA, NATS, RABBITMQ, free_port, user::User};
 use crate::{
     Result,
     conda::Conda,
@@ -19,8 +19,11 @@ use crate::{
     process::output,
 };
 
-/// Every kind that tests use. Another kind needs an entry here, and nothing else.
+/// Every kind that tests use, but the [`BROKERS`]. Another needs an entry here, and nothing else.
 pub const KINDS: [&Kind; 6] = [&POSTGRES, &MARIADB, &REDIS, &ZOOKEEPER, &ETCD, &HANDFAST];
+
+/// The message brokers. A test that needs one has its name, in lower case, in its path.
+pub const BROKERS: [&Kind; 3] = [&KAFKA, &RABBITMQ, &NATS];
 
 /// The kinds that take the places of [`POSTGRES`] and [`MARIADB`] in the second round of the tests.
 pub const NEWEST: [&Kind; 2] = [&NEWEST_POSTGRES, &MYSQL];
@@ -296,6 +299,11 @@ impl Site<'_> {
         Ok(command)
     }
 
+    /// Further lines of its settings, from the file `extra` among [`super::Options::files`].
+    pub(super) fn extra(&self) -> String {
+        fs::read_to_string(self.directory.join("extra")).unwrap_or_default()
+    }
+
     pub(super) fn program(&self, name: &str) -> Result<PathBuf> {
         let found =
             self.programs.map(|programs| programs.join(name)).or_else(|| find_in_path(name));
@@ -309,7 +317,7 @@ fn first_word(mut client: Command) -> Ask {
 }
 
 /// What a server says after `before`, when it is sent `question`.
-fn said(port: u16, question: &'static str, before: &'static str) -> Ask {
+pub(super) fn said(port: u16, question: &'static str, before: &'static str) -> Ask {
     Box::new(move || {
         let mut socket = TcpStream::connect(("127.0.0.1", port))?;
         socket.set_read_timeout(Some(Duration::from_secs(5)))?;

@@ -8,8 +8,9 @@ use crate::{
 };
 
 /// A crate, and the packages that it must not be built with, directly or indirectly.
-const WALLS: [(&str, &[&str]); 12] = [
+const WALLS: [(&str, &[&str]); 13] = [
     ("handfast-backup", &["tokio", "handfast-participants", "handfast-server"]),
+    ("handfast-brokers", &["handfast-core", "handfast-log", "handfast-participants"]),
     ("handfast-events", &["tokio", "handfast-participants", "handfast-server"]),
     ("handfast-log", &["tokio", "handfast-participants", "handfast-server"]),
     ("handfast-runtime", &["tokio", "handfast-participants", "handfast-server"]),
