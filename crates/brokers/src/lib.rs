@@ -1,0 +1,222 @@
+//! Message brokers behind one contract: Kafka, RabbitMQ and NATS JetStream.
+//!
+//! A broker takes messages and hands them out, each at least once. It never prepares. The
+//! conformance suite in `tests` checks on real servers what [`Broker`] promises.
+#![forbid(unsafe_code)]
+#![cfg_attr(
+    not(all(feature = "kafka", feature = "nats", feature = "rabbitmq")),
+    allow(dead_code, reason = "no adapter uses all that they share")
+)]
+
+mod address;
+#[cfg(feature = "kafka")]
+mod kafka;
+#[cfg(feature = "nats")]
+mod nats;
+#[cfg(feature = "rabbitmq")]
+mod rabbitmq;
+mod tls;
+
+use std::{future::Future, path::PathBuf, pin::Pin, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+
+/// A future that an adapter returns; boxed, so that all adapters fit one map.
+pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// The schemes of brokers' addresses, whether or not this build has their adapters.
+pub const SCHEMES: [&str; 4] = ["kafka", "amqp", "amqps", "nats"];
+
+/// A broker. It connects when it is needed, and again after a failure.
+///
+/// Every call but [`Consumer::next`] returns within about [`Settings::timeout`]. Dropping a future
+/// is safe; its messages may still arrive.
+pub trait Broker: Send + Sync {
+    /// `kafka`, `rabbitmq` or `nats`: a word for people to read.
+    fn kind(&self) -> &'static str;
+
+    /// Publishes messages without waiting between them, and gives one result for each. `Ok` means
+    /// that the broker has acknowledged the message and keeps it. Messages with one destination
+    /// and key are stored in this order. After a failure, the caller repeats from the failed one.
+    fn publish(&self, messages: Vec<Outgoing>) -> Pending<'_, Vec<Result<(), Failure>>>;
+
+    /// Checks that a destination exists. Gives the largest [size](Outgoing::size) that it takes.
+    fn destination<'a>(&'a self, to: &'a str) -> Pending<'a, Result<usize, Failure>>;
+
+    /// Reads a destination as a durable consumer. Consumers with one `name` share the messages,
+    /// and continue after the last acknowledged one; `start` counts only for the first of them.
+    fn subscribe<'a>(
+        &'a self,
+        from: &'a str,
+        name: &'a str,
+        start: Start,
+    ) -> Pending<'a, Result<Box<dyn Consumer>, Failure>>;
+
+    /// Creates a destination with safe settings, unless it exists. A node never calls this; it is
+    /// for tests, benchmarks and examples.
+    fn create<'a>(&'a self, destination: &'a str) -> Pending<'a, Result<(), Failure>>;
+
+    /// Whether the broker answers, and takes messages.
+    fn ping(&self) -> Pending<'_, Result<(), Failure>>;
+
+    /// What can be seen of settings that lose messages, at the broker and at these destinations.
+    fn check<'a>(&'a self, destinations: &'a [String]) -> Pending<'a, Vec<Finding>>;
+
+    /// Closes the connections and ends the tasks, within 2 s.
+    fn close(&self) -> Pending<'_, ()>;
+}
+
+/// Reads one batch at a time, so its memory does not depend on the backlog. After a failure, drop
+/// it and subscribe again. What was not acknowledged comes again, however often that happens.
+pub trait Consumer: Send {
+    /// Waits for messages, and returns at least one and at most `limit`, in the broker's order.
+    /// Dropping the future while it waits loses nothing.
+    fn next(&mut self, limit: usize) -> Pending<'_, Result<Vec<Incoming>, Failure>>;
+
+    /// Acknowledges all messages that [`Consumer::next`] has returned.
+    fn acknowledge(&mut self) -> Pending<'_, Result<(), Failure>>;
+}
+
+/// A message to publish.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Outgoing {
+    /// The destination.
+    pub to: String,
+    /// The same for every try of this message, and for no other. A broker may drop repeats by it.
+    pub id: String,
+    /// Messages with the same key keep their order.
+    pub key: Option<String>,
+    /// The media type of the body.
+    pub content_type: String,
+    /// Names and values.
+    pub headers: Vec<(String, String)>,
+    /// The body.
+    pub body: Bytes,
+}
+
+impl Outgoing {
+    /// At least the bytes that any broker counts for it.
+    pub fn size(&self) -> usize {
+        const FRAMING: usize = 256;
+        let headers = self.headers.iter().map(|(name, value)| name.len() + value.len() + 16);
+        let names = self.to.len() + self.id.len() + self.content_type.len();
+        let key = self.key.as_ref().map_or(0, String::len);
+        FRAMING + names + key + headers.sum::<usize>() + self.body.len()
+    }
+}
+
+/// A message that was received.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Incoming {
+    /// The id that its publisher gave the broker, if any.
+    pub id: Option<String>,
+    /// Where the broker keeps it, such as topic, partition and offset: the same for every delivery
+    /// of this message, and for no other. `None` if the broker does not tell.
+    pub place: Option<String>,
+    /// Its key, if it has one.
+    pub key: Option<String>,
+    /// The media type of the body, if it is given.
+    pub content_type: Option<String>,
+    /// Names and values, as text.
+    pub headers: Vec<(String, String)>,
+    /// The body.
+    pub body: Bytes,
+}
+
+impl Incoming {
+    /// The value of a header, whatever the case of its name.
+    pub fn header(&self, name: &str) -> Option<&str> {
+        let found = self.headers.iter().find(|(there, _)| there.eq_ignore_ascii_case(name));
+        found.map(|(_, value)| value.as_str())
+    }
+}
+
+/// Where a new consumer begins.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Start {
+    /// At the oldest message that the broker has.
+    #[default]
+    Oldest,
+    /// At the first message that is published from now on.
+    Newest,
+}
+
+/// Why a call failed, without secrets.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Failure {
+    /// The broker is down, blocked or full, and has certainly not taken the message.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The message may have been stored.
+    #[error("{0}")]
+    Unknown(String),
+    /// Repeating does not help: no such destination, no right, or a message that is too large.
+    #[error("{0}")]
+    Refused(String),
+}
+
+/// One thing that [`Broker::check`] found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    /// How bad it is.
+    pub level: Level,
+    /// A stable code.
+    pub code: &'static str,
+    /// The fact.
+    pub message: String,
+    /// The change that corrects it; empty if there is nothing to do.
+    pub cure: String,
+}
+
+/// How bad a finding is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Level {
+    /// As it should be.
+    Ok,
+    /// It works, but messages can be lost.
+    Warning,
+    /// It does not work.
+    Error,
+}
+
+/// How to reach a broker. It has no `Debug`, because it holds secrets.
+#[derive(Clone)]
+pub struct Settings {
+    /// The address, perhaps with a user and a password.
+    pub url: String,
+    /// Reads the password or token before each connection; wins over one in the address.
+    pub secret: Option<Arc<dyn Fn() -> Result<String, String> + Send + Sync>>,
+    /// Whether to use TLS, and verify the server's name.
+    pub tls: bool,
+    /// PEM file of the authorities to trust, instead of the public ones.
+    pub ca_file: Option<PathBuf>,
+    /// PEM files of the client's certificate and key.
+    pub client_tls: Option<(PathBuf, PathBuf)>,
+    /// Most time of one call.
+    pub timeout: Duration,
+}
+
+impl Settings {
+    /// This address, without TLS, and 10 s for a call.
+    pub fn new(url: &str) -> Self {
+        let (url, timeout) = (url.into(), Duration::from_secs(10));
+        Self { url, secret: None, tls: false, ca_file: None, client_tls: None, timeout }
+    }
+}
+
+/// Makes the adapter that the address asks for. Does not connect yet.
+///
+/// # Errors
+/// What is wrong with the settings, without secrets.
+pub fn open(settings: Settings) -> Result<Arc<dyn Broker>, String> {
+    match settings.url.split("://").next().unwrap_or_default() {
+        #[cfg(feature = "kafka")]
+        "kafka" => kafka::open(settings),
+        #[cfg(feature = "rabbitmq")]
+        "amqp" | "amqps" => rabbitmq::open(settings),
+        #[cfg(feature = "nats")]
+        "nats" => nats::open(settings),
+        scheme if SCHEMES.contains(&scheme) => Err(format!("this build lacks `{scheme}://`")),
+        _ => Err(format!("the address must begin with one of {}", SCHEMES.join("://, ") + "://")),
+    }
+}
