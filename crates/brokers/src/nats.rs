@@ -1,0 +1,151 @@
+//! NATS JetStream.
+//!
+//! `async-nats` carries the requests. JetStream's own requests are made here, because the library's
+//! consumers fetch ahead, and lose their batch when a wait is given up.
+
+mod check;
+mod consumer;
+mod link;
+mod message;
+mod publish;
+mod stream;
+
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use tokio::time::timeout;
+
+use self::{consumer::Puller, link::Link, stream::Stream};
+use crate::{
+    Broker, Consumer, Failure, Finding, Outgoing, Pending, Settings, Start, address::Address, tls,
+};
+
+const PORT: u16 = 4222;
+
+pub(crate) fn open(settings: Settings) -> Result<Arc<dyn Broker>, String> {
+    let address = Address::parse(&settings.url, PORT)?;
+    if !address.path.is_empty() || !address.options.is_empty() {
+        return Err("an address of NATS ends with its hosts: remove what follows them".into());
+    }
+    if address.user.is_some() && settings.secret.is_none() && address.secret(&settings)?.is_none() {
+        return Err("the address has a user but no password: give one, or give a token as the \
+                    secret and name no user"
+            .into());
+    }
+    if tls::is_wanted(&settings) {
+        tls::config(&settings)?;
+    }
+    let (shared, links) = Default::default();
+    Ok(Arc::new(Nats { settings, address, shared, links }))
+}
+
+struct Nats {
+    settings: Settings,
+    address: Address,
+    /// For all but consumers. Locked while it connects, so that there is one attempt at a time.
+    shared: tokio::sync::Mutex<Option<Arc<Link>>>,
+    /// All that are in use, to close them.
+    links: Mutex<Vec<Weak<Link>>>,
+}
+
+impl Nats {
+    async fn connect(&self) -> Result<Arc<Link>, Failure> {
+        let link = Arc::new(Link::connect(&self.address, &self.settings).await?);
+        let mut links = self.links.lock();
+        links.retain(|link| link.strong_count() > 0);
+        links.push(Arc::downgrade(&link));
+        Ok(link)
+    }
+
+    async fn link(&self) -> Result<Arc<Link>, Failure> {
+        let mut shared = self.shared.lock().await;
+        *shared = shared.take().filter(|link| link.is_sound());
+        match &*shared {
+            Some(link) => Ok(Arc::clone(link)),
+            None => Ok(Arc::clone(shared.insert(self.connect().await?))),
+        }
+    }
+
+    /// Limits the time of a call that publishes nothing.
+    async fn in_time<T>(
+        &self,
+        call: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
+        // A little longer than a request waits, so that a silent connection is noticed.
+        let limit = self.settings.timeout + self.settings.timeout / 10;
+        let late = |_| Failure::Unavailable(format!("NATS does not answer within {limit:?}"));
+        timeout(limit, call).await.map_err(late)?
+    }
+}
+
+impl Broker for Nats {
+    fn kind(&self) -> &'static str {
+        "nats"
+    }
+
+    fn publish(&self, messages: Vec<Outgoing>) -> Pending<'_, Vec<Result<(), Failure>>> {
+        Box::pin(async move {
+            let began = tokio::time::Instant::now();
+            match self.in_time(self.link()).await {
+                Ok(link) => publish::all(&link, &messages, began).await,
+                Err(failure) => vec![Err(failure); messages.len()],
+            }
+        })
+    }
+
+    fn destination<'a>(&'a self, to: &'a str) -> Pending<'a, Result<usize, Failure>> {
+        Box::pin(self.in_time(async move {
+            message::check_subject(to, false)?;
+            let link = self.link().await?;
+            link.stream(to).await?.most_bytes(&link)
+        }))
+    }
+
+    fn subscribe<'a>(
+        &'a self,
+        from: &'a str,
+        name: &'a str,
+        start: Start,
+    ) -> Pending<'a, Result<Box<dyn Consumer>, Failure>> {
+        Box::pin(self.in_time(async move {
+            message::check_subject(from, true)?;
+            // Its own connection, so that a large batch delays no acknowledgement of a publisher.
+            let puller = Puller::start(self.connect().await?, from, name, start).await?;
+            Ok(Box::new(puller) as Box<dyn Consumer>)
+        }))
+    }
+
+    fn create<'a>(&'a self, destination: &'a str) -> Pending<'a, Result<(), Failure>> {
+        Box::pin(self.in_time(async move {
+            message::check_subject(destination, true)?;
+            Stream::create(&*self.link().await?, destination).await
+        }))
+    }
+
+    fn ping(&self) -> Pending<'_, Result<(), Failure>> {
+        Box::pin(self.in_time(async move { self.link().await?.ping().await }))
+    }
+
+    fn check<'a>(&'a self, destinations: &'a [String]) -> Pending<'a, Vec<Finding>> {
+        let checking = async move { check::all(&*self.link().await?, destinations).await };
+        Box::pin(async move {
+            self.in_time(checking).await.unwrap_or_else(|why| vec![check::unreachable(&why)])
+        })
+    }
+
+    fn close(&self) -> Pending<'_, ()> {
+        Box::pin(async move {
+            let links: Vec<_> = self.links.lock().drain(..).filter_map(|l| l.upgrade()).collect();
+            // A connection that takes longer ends when its last user drops it.
+            let _ =
+                timeout(Duration::from_secs(1), join_all(links.iter().map(|l| l.close()))).await;
+            if let Ok(mut shared) = self.shared.try_lock() {
+                *shared = None;
+            }
+        })
+    }
+}
