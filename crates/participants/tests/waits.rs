@@ -8,6 +8,10 @@ use mysql_async::prelude::Queryable;
 
 use crate::conformance::{AMPLE, Bed, ask, branch, work, yes};
 
+/// MariaDB refreshes its lists only after a pause in which nobody reads them, so two tests that ask
+/// in turn may both see an old state for ever.
+static LISTS: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
 /// Asks until those who wait are these, in any order.
 async fn until_told(db: &dyn Participant, mut wanted: Vec<Wait>) {
     wanted.sort();
@@ -65,6 +69,7 @@ async fn postgres() {
 /// A prepared branch that no session keeps, as after a restart, and always on MySQL.
 #[tokio::test]
 async fn mariadb_without_a_session() {
+    let _alone = LISTS.lock().await;
     let Some(bed) = crate::mysql::bed::bed("waits without a session").await else { return };
     let db = bed.participant(6);
     let (left, waiter) = (branch(&bed), branch(&bed));
@@ -92,6 +97,7 @@ async fn mariadb_without_a_session() {
 
 #[tokio::test]
 async fn mariadb() {
+    let _alone = LISTS.lock().await;
     let Some(bed) = crate::mysql::bed::bed("waits").await else { return };
     tells(&bed).await;
 }
