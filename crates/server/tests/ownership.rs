@@ -68,7 +68,9 @@ fn least(document: &Json, schema: &Json) -> Json {
         _ => {
             let required = schema["required"].as_array().into_iter().flatten();
             let field = |name| (name, least(document, &schema["properties"][name]));
-            required.filter_map(Json::as_str).map(field).collect()
+            // Every branch but a wait needs a resource.
+            let resource = schema["properties"].get("undo").map(|_| "resource");
+            required.filter_map(Json::as_str).chain(resource).map(field).collect()
         }
     }
 }

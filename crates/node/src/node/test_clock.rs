@@ -21,6 +21,7 @@ impl Node {
         &self,
         &wire::AdvanceClock { by_ms }: &wire::AdvanceClock,
     ) -> Result<wire::ClockTime, Problem> {
+        self.transactions().check_active().await?;
         if !self.0.features.has_test_clock {
             return Err(Problem::new(&TEST_CLOCK_OFF, "this node follows the system's clock"));
         }
