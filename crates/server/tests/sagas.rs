@@ -107,7 +107,7 @@ async fn what_cannot_run_is_not_kept() {
         definition
     };
     let mut late = order(1);
-    late["deadline_ms"] = json!(2_592_000_001_u64);
+    late["deadline_ms"] = json!(31_622_400_001_u64);
     for (definition, code) in [
         (late, "timeout_out_of_range"),
         (with("/version", json!(0)), "bad_saga"),
