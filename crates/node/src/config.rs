@@ -12,6 +12,7 @@ mod layers;
 mod named;
 mod role;
 mod secrets;
+mod subscriptions;
 
 use std::{
     collections::BTreeSet,
@@ -30,6 +31,7 @@ pub use self::{
     named::{Resource, Speaks, Token},
     role::Role,
     secrets::warn_if_open,
+    subscriptions::{Action, Subscription},
 };
 
 /// The shortest time for which the answer to an idempotency key can be kept.
@@ -79,6 +81,8 @@ pub struct Config {
     pub tokens: Vec<Token>,
     /// The resources.
     pub resources: Vec<Resource>,
+    /// The subscriptions.
+    pub subscriptions: Vec<Subscription>,
     /// Warnings about settings that work, but may not be intended. They are written once log output
     /// has started.
     pub warnings: Vec<String>,
@@ -216,7 +220,7 @@ impl Config {
     fn read(from: &mut Layers) -> Self {
         let tokens = from.names("auth.tokens.");
         let resources = from.names("resources.");
-        Self {
+        let mut config = Self {
             data_dir: from.text("data_dir").unwrap_or_default().into(),
             listen: from.parsed("listen", address).0,
             allow_remote_without_auth: from.switch("allow_remote_without_auth"),
@@ -244,8 +248,11 @@ impl Config {
             tls: TlsFiles::read(from, "tls.cert_file", "tls.key_file"),
             tokens: tokens.iter().filter_map(|name| Token::read(from, name)).collect(),
             resources: resources.iter().map(|name| Resource::read(from, name)).collect(),
+            subscriptions: Vec::new(),
             warnings: Vec::new(),
-        }
+        };
+        config.subscriptions = subscriptions::read(from, &config.resources);
+        config
     }
 
     fn check_together(&self, layers: &mut Layers) {

@@ -21,6 +21,7 @@ use crate::{
     overview::Overview,
     ownership::Ownership,
     sagas::{Definitions, Sagas},
+    subscriptions::Subscriptions,
     tasks::Tasks,
 };
 
@@ -52,6 +53,7 @@ struct Features {
     projections: Projections,
     losses: Losses,
     overview: Overview,
+    subscriptions: Subscriptions,
     has_test_clock: bool,
 }
 
@@ -71,6 +73,7 @@ struct Opened {
     keys: Option<Keys>,
     events: Option<Events>,
     groups: Option<Groups>,
+    subscriptions: Option<Subscriptions>,
 }
 
 impl Node {
@@ -205,6 +208,7 @@ impl Node {
         coordinator.register(&mut registry);
         locks.register(&mut registry);
         keys.register(&mut registry);
+        self.0.features.subscriptions.register(&mut registry);
         // What needs the store is left out while it is down.
         let ownership = coordinator.ownership();
         ownership.unless_down(events.register(&mut registry)).await;
@@ -322,7 +326,8 @@ impl Drop for Ending {
 
 impl Opened {
     fn new(context: Context) -> Self {
-        Self { context, coordinator: None, locks: None, keys: None, events: None, groups: None }
+        let (coordinator, locks, keys, events, groups, subscriptions) = Default::default();
+        Self { context, coordinator, locks, keys, events, groups, subscriptions }
     }
 
     fn open(
@@ -352,11 +357,15 @@ impl Opened {
         self.coordinator = Some(coordinator.clone());
         events.begin_maintenance();
         let transactions = Transactions::new(config, coordinator.clone());
+        transactions.consume_replies();
         let sagas = Definitions::new(sagas, transactions.clone());
         let held = (locks.clone(), keys.clone(), groups.clone());
         let losses = Losses::open(context, coordinator.clone(), held, restored);
         let watched = (keys.clone(), groups.clone(), projections.clone(), losses.clone());
         let overview = Overview::open(context, coordinator.clone(), watched);
+        let used = (&transactions, &sagas, &events, &groups);
+        let subscriptions = Subscriptions::open(context, config, used);
+        self.subscriptions = Some(subscriptions.clone());
         if config.test_clock {
             tracing::warn!(
                 "`test_clock` is on: every caller who may write can end all waits and deadlines. \
@@ -376,12 +385,14 @@ impl Opened {
             projections,
             losses,
             overview,
+            subscriptions,
             has_test_clock: config.test_clock,
         })
     }
 
     async fn close(self, grace: Duration) {
-        let Self { context, coordinator, locks, keys, events, groups } = self;
+        let Self { context, coordinator, locks, keys, events, groups, subscriptions } = self;
+        subscriptions.iter().for_each(Subscriptions::stop);
         if let Some(events) = &events {
             // They never end by themselves.
             events.end_followers();

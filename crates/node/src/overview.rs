@@ -165,7 +165,14 @@ impl Shared {
     async fn of_groups(&self) -> Result<Vec<wire::Concern>, Problem> {
         let all = wire::GroupFilter { limit: Some(GROUPS_MAX), ..wire::GroupFilter::default() };
         let mut concerns = Vec::new();
-        for group in self.groups.list(all).await?.groups {
+        let groups = self.groups.list(all).await?.groups;
+        for (name, why) in self.groups.troubled_subscriptions() {
+            if groups.iter().all(|group| group.name != name) {
+                let blocked = concern(ConcernKind::GroupBlocked, &why, 1);
+                concerns.push(wire::Concern { group: Some(name), ..blocked });
+            }
+        }
+        for group in groups {
             let blocked = group.trouble.map(|why| concern(ConcernKind::GroupBlocked, &why, 1));
             let parked = (group.parked > 0).then(|| {
                 concern(ConcernKind::ParkedKeys, "an event failed too often", group.parked)

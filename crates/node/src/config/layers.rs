@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, fmt, io::ErrorKind, path::Path};
 
 use super::{
     ConfigError, Fault,
-    table::{self, Kind, NAMED, SETTINGS},
+    table::{self, Kind, PREFIXES, SETTINGS},
 };
 use crate::nearest::nearest;
 
@@ -248,6 +248,7 @@ impl Layers {
                 toml::Value::String(text) => Some(text),
                 toml::Value::Integer(number) => Some(number.to_string()),
                 toml::Value::Boolean(switch) => Some(switch.to_string()),
+                toml::Value::Array(items) if key.ends_with(".types") => joined(&items),
                 _ => None,
             };
             let origin = Origin::File(place.into());
@@ -290,7 +291,7 @@ impl Layers {
     }
 
     fn read_variables(&mut self) {
-        let names = NAMED.map(|prefix| (prefix, self.names(prefix)));
+        let names = PREFIXES.map(|prefix| (prefix, self.names(prefix)));
         let ours: Vec<(String, String)> = self
             .variables
             .iter()
@@ -322,12 +323,19 @@ impl Layers {
     }
 
     fn unknown(&mut self, key: &str, origin: Origin) {
-        let name = NAMED.iter().find_map(|p| key.strip_prefix(p)?.split('.').next());
+        let name = PREFIXES.iter().find_map(|p| key.strip_prefix(p)?.split('.').next());
         let spelled: Vec<String> =
             SETTINGS.iter().map(|s| s.key.replace("<name>", name.unwrap_or("<name>"))).collect();
         let near = nearest(key, spelled.iter().map(String::as_str));
         self.faults.push(Fault::unknown(key, origin.to_string(), near));
     }
+}
+
+/// A list of texts as one text, as a variable or flag gives it.
+fn joined(items: &[toml::Value]) -> Option<String> {
+    let is_plain = |text: &&str| !text.is_empty() && !text.contains(',');
+    let texts = items.iter().map(|item| item.as_str().filter(is_plain));
+    Some(texts.collect::<Option<Vec<_>>>()?.join(","))
 }
 
 /// The key that a variable sets. `names` are the known names of resources and tokens.

@@ -7,7 +7,9 @@ mod metrics;
 mod reader;
 mod requests;
 mod service;
+mod subscribed;
 mod troubles;
 mod view;
 
 pub use self::service::Groups;
+pub(crate) use self::subscribed::Side;

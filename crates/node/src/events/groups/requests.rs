@@ -57,10 +57,17 @@ impl Groups {
     /// # Errors
     /// There is no such group.
     pub async fn delete(&self, name: &str, by: &str) -> Result<(), Problem> {
+        self.check_not_reserved(name)?;
+        self.remove(name).await?;
+        tracing::warn!(group = name, by, "an operator deleted a consumer group");
+        Ok(())
+    }
+
+    /// As [`Groups::delete`], also for the group of a subscription.
+    pub(crate) async fn remove(&self, name: &str) -> Result<(), Problem> {
         match self.ask(&self.admit(name).await?, Ask::Delete).await? {
             Answer::Deleted => {
                 self.0.troubles.forget(name);
-                tracing::warn!(group = name, by, "an operator deleted a consumer group");
                 Ok(())
             }
             other => Err(view::refused(name, other)),
@@ -79,6 +86,7 @@ impl Groups {
         permit: &dyn Permit,
     ) -> Result<wire::TakenEvents, Problem> {
         let name = self.admit(name).await?;
+        self.check_not_reserved(&name)?;
         let waits = take.wait_ms.is_some_and(|wait_ms| wait_ms > 0);
         if waits {
             // It may wait for a long time, and must not keep others from being served.

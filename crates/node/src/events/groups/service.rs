@@ -3,7 +3,7 @@
 //! They have a log of their own, so that they do not slow down transactions.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
     time::Duration,
 };
@@ -14,6 +14,7 @@ use handfast_log::LogError;
 use handfast_runtime::{Armed, Effects, stop_point};
 use handfast_storage::LogName;
 use handfast_wire::{self as wire, StoredEvent, TakenEvent, TakenEvents};
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::Semaphore;
 
@@ -48,6 +49,8 @@ pub(super) struct Shared {
     /// A permit for each read of the event store.
     pub reads: Arc<Semaphore>,
     pub troubles: Troubles,
+    /// The groups of subscriptions.
+    pub reserved: Mutex<BTreeSet<String>>,
     /// Never on, since a group may deliver an event again. It only tells of a loss.
     hold: Hold,
     pub given: Counter,
@@ -75,6 +78,7 @@ impl Groups {
             events,
             reads: Arc::new(Semaphore::new(READS_MAX)),
             troubles: Troubles::default(),
+            reserved: Mutex::default(),
             hold,
             given: Counter::default(),
             leases_over: Counter::default(),

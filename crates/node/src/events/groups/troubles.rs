@@ -4,6 +4,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
 
+use super::Side;
+
 /// A reason for which a group reads the store. One may go on working while another fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Reading {
@@ -13,6 +15,8 @@ pub(super) enum Reading {
     Key,
     /// A worker gets events.
     Bodies,
+    /// The group is that of a subscription, which does not go on.
+    Subscription(Side),
 }
 
 type ByGroup = BTreeMap<Arc<str>, BTreeMap<Reading, String>>;
@@ -24,7 +28,12 @@ pub(super) struct Troubles(Mutex<ByGroup>);
 impl Troubles {
     pub fn failed(&self, group: &Arc<str>, reading: Reading, error: String) {
         tracing::error!(group = &**group, error, "events could not be read");
-        self.0.lock().entry(Arc::clone(group)).or_default().insert(reading, error);
+        self.put(group, reading, error);
+    }
+
+    /// Returns the error before it.
+    pub fn put(&self, group: &Arc<str>, reading: Reading, error: String) -> Option<String> {
+        self.0.lock().entry(Arc::clone(group)).or_default().insert(reading, error)
     }
 
     pub fn succeeded(&self, group: &str, reading: Reading) {

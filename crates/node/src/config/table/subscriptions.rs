@@ -1,0 +1,75 @@
+//! The settings of subscriptions.
+
+use super::{Setting, number, text};
+
+pub(super) const SETTINGS: &[Setting] = &[
+    text(
+        "subscriptions.<name>.resource",
+        "a broker's name, or `events`",
+        "",
+        "Where the messages come from. Required, and so is one of `run`, `signal`, `append` and \
+         `publish`.",
+    ),
+    text(
+        "subscriptions.<name>.from",
+        "a destination, or the beginning of streams' names",
+        "",
+        "At a broker: the topic, subject or queue; required. At `events`: only streams whose names \
+         begin with this.",
+    ),
+    text(
+        "subscriptions.<name>.types",
+        "a list of up to 32 types without commas, or types separated by commas",
+        "",
+        "Only messages of these types.",
+    ),
+    text(
+        "subscriptions.<name>.start",
+        "`start`, `end`, or at `events` a position",
+        "start",
+        "The first message. It counts only the first time.",
+    ),
+    text(
+        "subscriptions.<name>.run",
+        "a saga's name",
+        "",
+        "Runs this saga for each message, with the data as its input.",
+    ),
+    text(
+        "subscriptions.<name>.signal",
+        "a signal's name",
+        "",
+        "Sends this signal, with the data, to the transaction that `gid` names.",
+    ),
+    text(
+        "subscriptions.<name>.gid",
+        "a template such as `order-{{data.order}}`",
+        "",
+        "The gid for `signal` or `run`. A run's default is made from the message's source and id.",
+    ),
+    text(
+        "subscriptions.<name>.append",
+        "a template such as `order-{{data.order}}`",
+        "",
+        "Appends each message to this stream.",
+    ),
+    text(
+        "subscriptions.<name>.publish",
+        "a broker's name",
+        "",
+        "Relays the events of the event store to this broker.",
+    ),
+    text(
+        "subscriptions.<name>.to",
+        "a template such as `orders` or `orders.{{type}}`",
+        "",
+        "The topic, subject or queue for `publish`.",
+    ),
+    number(
+        "subscriptions.<name>.attempts",
+        (1, 100, "attempts"),
+        "12",
+        "How often a message that fails is tried before it is parked. The pauses double from \
+         0.2 s to 51.2 s.",
+    ),
+];

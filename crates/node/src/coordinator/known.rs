@@ -1,0 +1,18 @@
+//! Looks for many gids at once.
+
+use super::{Coordinator, Rejected};
+
+impl Coordinator {
+    /// The index of the first of these gids that a transaction has.
+    pub(crate) async fn first_known(&self, gids: Vec<String>) -> Result<Option<usize>, Rejected> {
+        self.ask(move |partition| {
+            for (index, gid) in gids.iter().enumerate() {
+                if partition.look(gid)?.is_some_and(|(saved, _)| saved.known.is_some()) {
+                    return Ok(Some(index));
+                }
+            }
+            Ok(None)
+        })
+        .await?
+    }
+}

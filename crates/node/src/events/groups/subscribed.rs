@@ -1,0 +1,73 @@
+//! The groups of subscriptions, whose only worker is the node itself.
+
+use handfast_wire as wire;
+
+use super::{Groups, checks, troubles::Reading};
+use crate::{
+    context::Unlimited,
+    problem::{Problem, codes},
+};
+
+/// A part of a subscription. One may go on working while another fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Side {
+    /// It takes the events of its group.
+    Group,
+    /// It reads a broker, or publishes.
+    Broker,
+    /// It acts on a message.
+    Action,
+}
+
+impl Groups {
+    /// From now on, nobody else takes this group's events or deletes it.
+    pub(crate) fn reserve(&self, name: &str, is_reserved: bool) {
+        let mut reserved = self.0.reserved.lock();
+        match is_reserved {
+            true => reserved.insert(name.into()),
+            false => reserved.remove(name),
+        };
+    }
+
+    /// Refuses a request that would take messages from a subscription.
+    pub(super) fn check_not_reserved(&self, name: &str) -> Result<(), Problem> {
+        if !self.0.reserved.lock().contains(name) {
+            return Ok(());
+        }
+        let detail = format!("`{name}` is the group of a subscription, and the node is its worker");
+        let cure = "Use another group, or remove the subscription from the settings and restart.";
+        Err(Problem::new(&codes::BAD_GROUP, detail).cure(cure))
+    }
+
+    /// As [`Groups::take`], for the subscription itself.
+    pub(crate) async fn take_reserved(
+        &self,
+        name: &str,
+        take: wire::TakeEvents,
+    ) -> Result<wire::TakenEvents, Problem> {
+        self.0.events.ownership().check().await?;
+        let taken = self.lease(&checks::name(name)?, take, &Unlimited).await?;
+        self.0.events.ownership().check().await?;
+        Ok(taken)
+    }
+
+    /// Shows why a subscription does not go on, or that it does again.
+    pub(crate) fn set_trouble(&self, name: &str, side: Side, why: Option<String>) {
+        let (troubles, reading) = (&self.0.troubles, Reading::Subscription(side));
+        let Some(why) = why else { return troubles.succeeded(name, reading) };
+        if troubles.put(&name.into(), reading, why.clone()).as_ref() != Some(&why) {
+            tracing::warn!(subscription = name, why, "a subscription does not go on");
+        }
+    }
+
+    /// Why a subscription does not go on. It may have no group yet.
+    pub(crate) fn trouble_of(&self, name: &str) -> Option<String> {
+        self.0.troubles.of(name)
+    }
+
+    /// The names of all subscriptions that do not go on, each with the reason.
+    pub(crate) fn troubled_subscriptions(&self) -> Vec<(String, String)> {
+        let reserved = self.0.reserved.lock();
+        reserved.iter().filter_map(|name| Some((name.clone(), self.trouble_of(name)?))).collect()
+    }
+}

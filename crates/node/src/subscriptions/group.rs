@@ -1,0 +1,148 @@
+//! The consumer group of a subscription.
+
+use handfast_wire::{self as wire, GroupRetry, GroupSettings, GroupStart};
+
+use super::{
+    held,
+    subscriber::{Subscriber, is},
+};
+use crate::problem::{Problem, codes};
+
+/// The first and the longest pause between attempts. They also tell the group of a subscription
+/// from one that a user made for other workers.
+const PAUSES_MS: (u64, u64) = (200, 51_200);
+/// Leases need no renewing: the node is the only worker, and ends them when it joins again.
+const LEASE_MS: u64 = 24 * 60 * 60 * 1_000;
+const WAIT_MS: u64 = 60_000;
+const WORKER: &str = "the node";
+
+impl Subscriber {
+    /// Makes the group, or gives it the present settings. Ends the leases of an earlier worker.
+    pub(super) async fn join(&self) -> Result<(), Problem> {
+        // A group's settings cannot be changed. This one keeps the position while it is replaced.
+        let (name, spare) = (self.name(), format!("{}:moving", self.name()));
+        let (group, moving) = (self.group(name).await?, self.group(&spare).await?);
+        let mut from = moving.as_ref().map(|moving| moving.settings.from);
+        match group {
+            Some(group) if !is_ours(&group) => {
+                self.groups.reserve(name, false);
+                let why = "a group for other workers has the subscription's name: rename one";
+                return Err(Problem::new(&codes::GROUP_DIFFERS, why));
+            }
+            Some(group) if group.settings == self.wanted(Some(group.settings.from)) => {
+                for wire::GroupLease { lease, .. } in group.leases {
+                    self.done(&lease, Vec::new(), true).await?;
+                }
+            }
+            Some(group) => {
+                from = Some(self.next_of(&group)?);
+                if moving.is_some() {
+                    self.groups.remove(&spare).await?;
+                }
+                self.groups.create(&spare, self.wanted(from)).await?;
+                self.groups.remove(name).await?;
+                self.groups.create(name, self.wanted(from)).await?;
+                tracing::info!(subscription = name, ?from, "a subscription has changed");
+            }
+            None => drop(self.groups.create(name, self.wanted(from)).await?),
+        }
+        self.groups.reserve(name, true);
+        if self.group(&spare).await?.is_some() {
+            self.groups.remove(&spare).await?;
+        }
+        Ok(())
+    }
+
+    /// Where a group with other settings goes on.
+    fn next_of(&self, group: &wire::ConsumerGroup) -> Result<GroupStart, Problem> {
+        let was_at_broker = group.settings.prefix == self.held_prefix();
+        let why = if was_at_broker != self.settings.broker.is_some() {
+            "the subscription was moved between a broker and the event store: give it a new name"
+        } else if group.parked + group.resuming > 0 {
+            "the subscription was changed while messages were parked: restart with the old \
+             settings, retry or skip them, and change it then"
+        } else {
+            return Ok(GroupStart::Position(group.position + 1));
+        };
+        Err(Problem::new(&codes::GROUP_DIFFERS, why))
+    }
+
+    fn wanted(&self, from: Option<GroupStart>) -> GroupSettings {
+        let settings = &self.settings;
+        let (prefix, types, start) = match settings.broker {
+            Some(_) => (self.held_prefix(), vec![held::HELD.into()], GroupStart::Start),
+            None => (settings.from.clone(), settings.types.clone(), settings.start),
+        };
+        let ((first_ms, cap_ms), attempts) = (PAUSES_MS, settings.attempts);
+        let retry = GroupRetry { attempts, first_ms, cap_ms, ..GroupRetry::default() };
+        let from = from.unwrap_or(start);
+        GroupSettings { prefix, types, from, retry, ..GroupSettings::default() }
+    }
+
+    /// Whether the group is known to be there, with the present settings.
+    pub(super) async fn has_group(&self) -> bool {
+        let group = self.group(self.name()).await.ok().flatten();
+        group.is_some_and(|group| group.settings == self.wanted(Some(group.settings.from)))
+    }
+
+    async fn group(&self, name: &str) -> Result<Option<wire::ConsumerGroup>, Problem> {
+        match self.groups.show(name, wire::FailingFilter::default()).await {
+            Err(problem) if is(&problem, &codes::NO_SUCH_GROUP) => Ok(None),
+            group => group.map(Some),
+        }
+    }
+
+    /// Waits for the next events.
+    pub(super) async fn take(
+        &self,
+        limit: usize,
+    ) -> Result<(String, Vec<wire::TakenEvent>), Problem> {
+        loop {
+            let take = wire::TakeEvents {
+                worker: WORKER.into(),
+                limit: Some(limit),
+                wait_ms: Some(WAIT_MS),
+                lease_ms: Some(LEASE_MS),
+                ..wire::TakeEvents::default()
+            };
+            let taken = self.groups.take_reserved(self.name(), take).await?;
+            if let Some(lease) = taken.lease {
+                return Ok((lease, taken.events));
+            }
+        }
+    }
+
+    /// Acknowledges events. With `release`, the others of the lease are handed out again.
+    pub(super) async fn done(
+        &self,
+        lease: &str,
+        positions: Vec<u64>,
+        release: bool,
+    ) -> Result<(), Problem> {
+        if positions.is_empty() && !release {
+            return Ok(());
+        }
+        let done = wire::EventsDone { lease: lease.into(), positions: Some(positions), release };
+        match self.groups.done(self.name(), done).await {
+            // Nothing of it was left.
+            Err(problem) if release && is(&problem, &codes::EVENTS_LEASE_LOST) => Ok(()),
+            done => done,
+        }
+    }
+
+    /// Counts an attempt at an event. The lease loses all events with its key.
+    pub(super) async fn failed(
+        &self,
+        lease: &str,
+        position: u64,
+        reason: String,
+    ) -> Result<(), Problem> {
+        self.count("failed", 1);
+        let failed = wire::EventFailed { lease: lease.into(), position, reason };
+        self.groups.failed(self.name(), failed).await.map(drop)
+    }
+}
+
+fn is_ours(group: &wire::ConsumerGroup) -> bool {
+    (group.settings.retry.first_ms, group.settings.retry.cap_ms) == PAUSES_MS
+}

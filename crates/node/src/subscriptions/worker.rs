@@ -1,0 +1,90 @@
+//! The worker of a subscription's group.
+
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
+
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use handfast_wire::StoredEvent;
+
+use super::{
+    held,
+    message::Message,
+    relay,
+    subscriber::{Handled, NotHandled, Pauses, Subscriber},
+};
+use crate::{config::Action, events::groups::Side};
+
+const BATCH: usize = 256;
+/// No more events are taken while so many keys are being handled.
+const KEYS_MAX: usize = 256;
+
+/// Works for as long as the node may act.
+pub(super) async fn run(subscriber: Arc<Subscriber>) {
+    let mut pauses = Pauses::new();
+    loop {
+        subscriber.context.ownership.until_active().await;
+        let Err(why) = work(&subscriber, &mut pauses).await;
+        subscriber.stumble(Side::Group, why.to_string(), &mut pauses).await;
+    }
+}
+
+async fn work(subscriber: &Arc<Subscriber>, pauses: &mut Pauses) -> Result<Infallible, NotHandled> {
+    subscriber.join().await?;
+    subscriber.goes_on(Side::Group);
+    if let Action::Publish { broker, to } = &subscriber.settings.action {
+        return relay::run(subscriber, broker, to, pauses).await;
+    }
+    // A slow key holds up no other, so the next events are taken before all are handled.
+    let (mut keys, mut next) = (FuturesUnordered::new(), Box::pin(subscriber.take(BATCH)));
+    loop {
+        tokio::select! {
+            taken = &mut next, if keys.len() < KEYS_MAX => {
+                let ((lease, events), mut by_key) = (taken?, BTreeMap::<_, Vec<_>>::new());
+                for taken in events {
+                    by_key.entry(taken.key).or_default().push(taken.event);
+                }
+                for events in by_key.into_values() {
+                    let key = handle_key(Arc::clone(subscriber), lease.clone(), events);
+                    keys.push(subscriber.aside(key));
+                }
+                next.set(subscriber.take(BATCH));
+            }
+            Some(handled) = keys.next() => {
+                handled.map_err(|_| NotHandled::Later("the node is stopping".into()))??;
+                *pauses = Pauses::new();
+            }
+        }
+    }
+}
+
+async fn handle_key(
+    subscriber: Arc<Subscriber>,
+    lease: String,
+    events: Vec<StoredEvent>,
+) -> Result<(), NotHandled> {
+    let mut done = Vec::new();
+    for event in events {
+        let position = event.position;
+        match handle(&subscriber, event).await {
+            Ok(handled) => subscriber.count_handled(handled),
+            Err(NotHandled::Failed(why)) => {
+                subscriber.done(&lease, done, false).await?;
+                return Ok(subscriber.failed(&lease, position, why).await?);
+            }
+            Err(later) => return Err(later),
+        }
+        done.push(position);
+    }
+    Ok(subscriber.done(&lease, done, false).await?)
+}
+
+async fn handle(subscriber: &Subscriber, event: StoredEvent) -> Result<Handled, NotHandled> {
+    let message = match subscriber.settings.broker {
+        Some(_) => {
+            let incoming = subscriber.held(&event).await?;
+            subscriber.read(&incoming).map_err(NotHandled::Failed)?
+        }
+        None if event.stream.starts_with(held::PREFIX) => return Ok(Handled::Ignored),
+        None => Message::of_event(event, &subscriber.own_source()),
+    };
+    subscriber.act(&message, None).await
+}

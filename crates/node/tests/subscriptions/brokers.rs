@@ -1,0 +1,211 @@
+//! Subscriptions to real brokers, and relays.
+
+use std::sync::Arc;
+
+use handfast_brokers::{Broker, Outgoing, Settings, Start};
+use serde_json::{Value, json};
+
+use super::{World, assert_each, until};
+
+macro_rules! suite {
+    ($name:ident, $feature:literal, $variable:literal) => {
+        #[cfg(feature = $feature)]
+        mod $name {
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            async fn each_message_counts_once() {
+                let Some(bus) = super::Bus::new($variable) else { return };
+                super::each_message_counts_once(&bus).await;
+            }
+
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            async fn a_relay_waits_and_keeps_the_order() {
+                let Some(bus) = super::Bus::new($variable) else { return };
+                super::a_relay_waits_and_keeps_the_order(&bus).await;
+            }
+        }
+    };
+}
+
+suite!(kafka, "kafka", "HANDFAST_TEST_KAFKA");
+suite!(nats, "nats", "HANDFAST_TEST_NATS");
+suite!(rabbitmq, "rabbitmq", "HANDFAST_TEST_RABBITMQ");
+
+#[cfg(feature = "nats")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_slow_run_is_held_and_nats_goes_on() {
+    let Some(bus) = Bus::new("HANDFAST_TEST_NATS") else { return };
+    let Bus { url, name, broker } = &bus;
+    broker.create(name).await.unwrap();
+    let mut world = World::new("").await;
+    world.apply(1, &[]).await;
+    let run = format!("{{ resource = 'bus', from = '{name}', run = 'order' }}");
+    world.restart(&format!("resources.bus.url = '{url}'\nsubscriptions.run = {run}")).await;
+    bus.send(name, &[], r#"{"n": "slow"}"#).await;
+    bus.send(name, &[], r#"{"n": "next"}"#).await;
+    until(async || world.done().pop()).await;
+    let held = world.events("handfast-held:run:").await;
+    assert!(held[0].data.text().contains("slow"), "{held:?}");
+    world.node.close(std::time::Duration::ZERO).await;
+}
+
+/// A broker, and the name of a destination that is not made yet.
+struct Bus {
+    url: String,
+    broker: Arc<dyn Broker>,
+    name: String,
+}
+
+impl Bus {
+    fn new(variable: &str) -> Option<Self> {
+        let Ok(url) = std::env::var(variable) else {
+            let required = ["CI", "HANDFAST_TEST_REQUIRED"];
+            assert!(required.iter().all(|it| std::env::var_os(it).is_none()), "no {variable}");
+            eprintln!("NOT RUN: {variable} is not set; use `cargo xtask test`");
+            return None;
+        };
+        let broker = handfast_brokers::open(Settings::new(&url)).unwrap();
+        Some(Self { url, broker, name: format!("s{}", uuid::Uuid::now_v7().simple()) })
+    }
+
+    async fn send(&self, to: &str, headers: &[(&str, &str)], body: impl Into<Vec<u8>>) {
+        let message = Outgoing {
+            to: to.into(),
+            id: uuid::Uuid::now_v7().to_string(),
+            key: Some("k".into()),
+            content_type: "application/json".into(),
+            headers: headers
+                .iter()
+                .map(|(name, value)| ((*name).into(), (*value).into()))
+                .collect(),
+            body: body.into().into(),
+        };
+        assert_eq!(self.broker.publish(vec![message]).await, [Ok(())]);
+    }
+
+    async fn send_event(&self, to: &str, (source, id): (&str, &str), kind: &str, data: &str) {
+        let event = format!(
+            r#"{{"specversion": "1.0", "id": "{id}", "source": "{source}", "type": "{kind}",
+                 "correlationid": "c", "data": {data}}}"#
+        );
+        self.send(to, &[], event).await;
+    }
+}
+
+async fn each_message_counts_once(bus: &Bus) {
+    let (url, orders, facts) = (&bus.url, &bus.name, &format!("{}f", bus.name));
+    let settings = format!(
+        "resources.bus.url = '{url}'
+         [subscriptions]
+         run = {{ resource = 'bus', from = '{orders}', types = 'A', run = 'order', attempts = 1 }}
+         copy = {{ resource = 'bus', from = '{facts}', append = 'f-{{{{data.n}}}}', attempts = 1 }}"
+    );
+    for destination in [orders, facts] {
+        bus.broker.create(destination).await.unwrap();
+    }
+    let mut world = World::new(&settings).await;
+    // The saga is not stored yet, and this message is held in several parts.
+    let long = format!(r#"{{"n": "long"}}, "padding": {}"#, json!("é\"".repeat(75_000)));
+    bus.send_event(orders, ("shop", "0"), "A", &long).await;
+    bus.send(orders, &[], *b"\xff poison").await;
+    world.group("run", |it| it.parked == 2).await;
+    world.apply(1, &[]).await;
+    let send = async || {
+        bus.send_event(orders, ("shop", "1"), "A", r#"{"n": 18446744073709551617}"#).await;
+        bus.send_event(orders, ("shop", "2"), "B", r#"{"n": "ignored"}"#).await;
+        bus.send_event(facts, ("shop", "1"), "A", r#"{"n": 1.10}"#).await;
+        bus.send_event(facts, ("bank", "1"), "A", r#"{"n": 1.10}"#).await;
+        let binary = [("ce_specversion", "1.0"), ("ce_id", "1"), ("ce_source", "shop")];
+        bus.send(facts, &[&binary[..], &[("ce_type", "A")]].concat(), r#"{"n": 1.10}"#).await;
+    };
+    for round in 1..=3 {
+        match round {
+            2 => world.restart(&settings).await,
+            3 => world.take_over(&settings).await,
+            _ => {}
+        }
+        send().await;
+        bus.send(orders, &[], format!(r#"{{"type": "A", "n": "round {round}"}}"#)).await;
+        until(async || (world.done().len() > round).then_some(())).await;
+        until(async || (world.events("f-").await.len() > 1).then_some(())).await;
+    }
+    bus.send_event(facts, ("shop", "1"), "B", r#"{"n": 1.10}"#).await;
+    assert_each(&world.settled("copy", 1).await, &["has this id"]);
+    let facts = world.events("f-1.10").await;
+    let sources = facts.iter().map(|it| it.metadata.read::<Value>().unwrap()["source"].clone());
+    assert_eq!(Vec::from_iter(sources), ["shop", "bank"]);
+    assert_eq!((facts[0].id.as_deref(), facts[0].data.text()), (Some("1"), r#"{"n": 1.10}"#));
+
+    world.retry("run").await;
+    until(async || (world.done().len() > 4).then_some(())).await;
+    assert_each(&world.settled("run", 1).await, &["not JSON"]);
+    assert_eq!(world.done(), ["18446744073709551617", "long", "round 1", "round 2", "round 3"]);
+    world.node.close(std::time::Duration::ZERO).await;
+}
+
+async fn a_relay_waits_and_keeps_the_order(bus: &Bus) {
+    let relay = |url: &str| {
+        format!(
+            "resources.bus.url = '{url}'
+             subscriptions.out = {{ resource = 'events', start = 2, publish = 'bus', to = '{}', \
+                                    attempts = 1 }}",
+            bus.name
+        )
+    };
+    let mut world = World::new("").await;
+    world.append("before", "A", json!(0)).await;
+    let first = json!({ "stream": "s-0", "type": "A", "id": "first", "data": 0,
+        "metadata": { "correlationid": "c" }, "personal": { "ada": { "name": "Lovelace" } } });
+    world.append_event(first).await;
+    let down = format!("{}://127.0.0.1:1", bus.url.split(':').next().unwrap());
+    for url in [&down, &bus.url] {
+        world.restart(&relay(url)).await;
+        let group = world.group("out", |it| it.trouble.is_some()).await;
+        assert_eq!((group.position, group.failing.len()), (1, 0), "{group:?}");
+    }
+    bus.broker.create(&bus.name).await.unwrap();
+    for n in 1..300 {
+        world.append(&format!("s-{}", n % 3), "A", json!(n)).await;
+        if n == 150 {
+            world.take_over(&relay(&bus.url)).await;
+        }
+    }
+    world.group("out", |it| it.lag == 0 && it.trouble.is_none()).await;
+
+    let mut consumer = bus.broker.subscribe(&bus.name, &bus.name, Start::Oldest).await.unwrap();
+    let (mut next, mut firsts) = ([0, 1, 2], Vec::new());
+    while next != [300, 301, 302] {
+        for message in until(async || Some(consumer.next(100).await.unwrap())).await {
+            assert!(!String::from_utf8_lossy(&message.body).contains("Lovelace"));
+            let event: Value = serde_json::from_slice(&message.body).unwrap();
+            let n = usize::try_from(event["data"].as_u64().unwrap()).unwrap();
+            assert_eq!(event["subject"], format!("s-{}", n % 3));
+            // The take-over may repeat messages, but none comes before its turn.
+            assert!(n <= next[n % 3], "{n} before {next:?}");
+            if n == next[n % 3] {
+                next[n % 3] += 3;
+                firsts.extend((n < 2).then(|| (n, json!([event["id"], event["correlationid"]]))));
+            }
+        }
+        consumer.acknowledge().await.unwrap();
+    }
+    firsts.sort_by_key(|(n, _)| *n);
+    assert_eq!(firsts, [(0, json!(["first", "c"])), (1, json!(["3", null]))]);
+    what_cannot_be_relayed_is_parked(bus, world, &relay(&bus.url)).await;
+}
+
+async fn what_cannot_be_relayed_is_parked(bus: &Bus, mut world: World, settings: &str) {
+    world.restart(&settings.replace(&bus.name, "{{type}}")).await;
+    world.append("lost", &format!("{}-missing", bus.name), json!(0)).await;
+    assert_each(&world.settled("out", 1).await, &["-missing"]);
+    world.restart(settings).await;
+    world.retry("out").await;
+    world.settled("out", 0).await;
+
+    // The longest event is too long for some brokers.
+    if bus.broker.destination(&bus.name).await.unwrap() < (1 << 20) + 256 {
+        world.append("long", "A", json!("x".repeat((1 << 20) - 2))).await;
+        world.append("short", "A", json!(0)).await;
+        assert_each(&world.settled("out", 1).await, &["bytes"]);
+    }
+    world.node.close(std::time::Duration::ZERO).await;
+}
