@@ -177,7 +177,11 @@ fn shape(branch: &Branch) -> Result<(), String> {
         return Err(format!("{}; it has {ends:?}", allowed.1));
     }
     let calls = [&branch.act, &branch.undo, &branch.attempt, &branch.confirm, &branch.cancel];
-    calls.into_iter().flatten().filter(|call| call.sql.is_none()).try_for_each(request_line)
+    if branch.message.as_ref().is_some_and(|it| it.to.is_some() && it.path.is_some()) {
+        return Err("a message has `to` at a broker, or `path` at a service, not both".into());
+    }
+    let is_request = |call: &&Call| call.sql.is_none() && call.message.is_none();
+    calls.into_iter().flatten().filter(is_request).try_for_each(request_line)
 }
 
 fn request_line(call: &Call) -> Result<(), String> {

@@ -45,8 +45,8 @@ impl From<Fault> for SagaFinding {
     }
 }
 
-/// Whether a branch has no wait, delay, condition, late reply or statements in a call, and is not
-/// the point of no return.
+/// Whether a branch has no wait, delay, condition, late reply, command or statements in a call,
+/// and is not the point of no return.
 pub fn is_plain(branch: &Branch) -> bool {
     !branch.wait
         && !branch.no_return
@@ -58,10 +58,10 @@ pub fn is_plain(branch: &Branch) -> bool {
         && branch.within_ms.is_none()
         && branch.on_timeout.is_none()
         && branch.reply_within_ms.is_none()
-        && calls(branch).all(|(_, call)| call.sql.is_none())
+        && calls(branch).all(|(_, call)| call.sql.is_none() && call.message.is_none())
 }
 
-fn calls(branch: &Branch) -> impl Iterator<Item = (&'static str, &Call)> {
+pub(crate) fn calls(branch: &Branch) -> impl Iterator<Item = (&'static str, &Call)> {
     let Branch { act, undo, attempt, confirm, cancel, .. } = branch;
     [("do", act), ("undo", undo), ("try", attempt), ("confirm", confirm), ("cancel", cancel)]
         .into_iter()
@@ -87,6 +87,7 @@ pub fn check_branch(branch: &Branch) -> Result<(), Fault> {
         wait(branch)?;
     } else {
         no_wait(branch)?;
+        crate::messages::check_commands(branch)?;
         statements(branch)?;
     }
     step(branch)?;

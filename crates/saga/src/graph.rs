@@ -13,7 +13,7 @@ use self::{layout::Link, svg::Look};
 use crate::{
     check::misplaced,
     order::{Order, kind, kind_word},
-    words::{kind_of, line_of, notes_of, one_line, wait_of},
+    words::{kind_of, line_of, message_line, notes_of, one_line, wait_of},
 };
 
 /// A node of the graph: a branch, or the decision.
@@ -80,7 +80,7 @@ pub fn graph_of(transaction: &Transaction) -> String {
 fn node_of(branch: &Branch) -> Node {
     let line = |call: &Option<Call>| call.as_ref().map(line_of);
     let act = line(&branch.act).or_else(|| line(&branch.attempt)).or_else(|| wait_of(branch));
-    let message = branch.message.as_ref().map(|message| message.kind.clone());
+    let message = branch.message.as_ref().map(message_line);
     let sql = branch.sql.as_ref().map(|sql| format!("{} SQL", sql.len()));
     let keys = branch.keys.as_ref().map(|keys| format!("{} keys", keys.len()));
     let events = branch.events.as_ref().map(|events| format!("{} events", events.len()));

@@ -10,6 +10,7 @@ mod expression;
 mod fields;
 mod graph;
 mod lint;
+mod messages;
 mod order;
 mod parse;
 mod schema;
@@ -24,6 +25,7 @@ pub use expression::{EXPRESSION_BYTES_MAX, Expression, Read};
 pub use fields::{Fault, check_branch, check_together, is_plain};
 pub use graph::{graph, graph_of};
 pub use lint::lint;
+pub use messages::{messages_of, reply_within_ms};
 pub use order::{BRANCHES_MAX, Misplaced, Order, kind_word};
 pub use parse::{
     Format, Unreadable, is_kept, json, parse, parse_as, request, text, texts_by_schema, why_not,

@@ -3,12 +3,15 @@
 use std::ops::Range;
 
 use handfast_wire::{
-    Branch, Call, EventCheck, KeyOp, NewEvent,
+    Branch, Call, EventCheck, KeyOp, Message, NewEvent,
     template::{Name, Piece, pieces, whole},
 };
 use serde_json::Value;
 
-use crate::conditions::{self, Condition};
+use crate::{
+    conditions::{self, Condition},
+    messages::messages_of,
+};
 
 /// A name that a branch uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -243,11 +246,11 @@ fn texts(branch: &Branch) -> Vec<(&'static str, &str)> {
         strings(field, body.as_ref(), &mut texts);
     }
     texts.extend(branch.until.as_deref().map(|until| ("until", until)));
-    if let Some(message) = &branch.message {
-        let lines = [Some(&message.kind), message.subject.as_ref(), message.path.as_ref()];
-        let lines = lines.into_iter().flatten();
-        texts.extend(lines.map(|line| ("message", line.as_str())));
-        strings("message", message.data.as_ref(), &mut texts);
+    for (field, message) in messages_of(branch) {
+        let Message { kind, subject, data, path, to, correlationid, causationid } = message;
+        let lines = [subject, path, to, correlationid, causationid].into_iter().flatten();
+        texts.extend([kind].into_iter().chain(lines).map(|line| (field, line.as_str())));
+        strings(field, data.as_ref(), &mut texts);
     }
     texts
 }

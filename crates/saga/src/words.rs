@@ -1,8 +1,9 @@
 //! What a branch does, in a few words, for tables and pictures.
 
-use handfast_wire::{Branch, Call};
+use handfast_wire::{Branch, Call, Message};
 
 use crate::{
+    messages::reply_within_ms,
     order::{kind, kind_word},
     span,
 };
@@ -12,12 +13,17 @@ pub fn kind_of(branch: &Branch) -> &'static str {
     if branch.wait { "wait" } else { kind_word(kind(branch)) }
 }
 
-/// The method and path of a call, or its first statement.
+/// The type of a message, and its destination.
+pub fn message_line(Message { kind, to, .. }: &Message) -> String {
+    to.as_ref().map_or_else(|| kind.clone(), |to| format!("{kind} → {to}"))
+}
+
+/// The method and path of a call, its first statement, or its command.
 pub fn line_of(call: &Call) -> String {
     match call.sql.as_deref() {
         Some([only]) => one_line(&only.0),
         Some([first, rest @ ..]) => format!("{} (and {} more)", one_line(&first.0), rest.len()),
-        _ => call.call.clone(),
+        _ => call.message.as_deref().map_or_else(|| call.call.clone(), message_line),
     }
 }
 
@@ -43,7 +49,7 @@ pub fn notes_of(branch: &Branch) -> Vec<String> {
         branch.require.as_ref().map(|require| format!("require {}", one_line(&require.that))),
         branch.delay_ms.filter(|_| is_delayed).map(|ms| format!("after {}", span(ms))),
         branch.until.as_ref().filter(|_| is_delayed).map(|until| format!("at {until}")),
-        branch.reply_within_ms.map(|ms| format!("reply within {}", span(ms))),
+        reply_within_ms(branch).map(|ms| format!("reply within {}", span(ms))),
         goes_on.then(|| "goes on at timeout".into()),
     ];
     notes.into_iter().flatten().collect()

@@ -8,6 +8,7 @@ mod expression;
 mod fields;
 mod graph;
 mod lint;
+mod messages;
 mod order;
 mod parse;
 mod schema;

@@ -37,7 +37,7 @@ impl Branch {
         Self { act: Some(act.into()), ..Self::new(name, resource, BranchKind::Deliver) }
     }
 
-    /// A delivery that posts a CloudEvent.
+    /// A delivery that sends a CloudEvent: to a service, a broker or the event store.
     pub fn message(name: &str, resource: &str, message: Message) -> Self {
         Self { message: Some(message), ..Self::new(name, resource, BranchKind::Deliver) }
     }

@@ -52,7 +52,8 @@ impl PartialSchema for Call {
     fn schema() -> RefOr<Schema> {
         let description = "An HTTP request at the branch's resource: `\"POST /bookings\"`, or an \
                            object with headers and body. At a database, `do` and `undo` are \
-                           an object with `sql` instead.\n\nPath, headers and body may hold \
+                           an object with `sql` instead, and at a broker one with \
+                           `message`.\n\nPath, headers and body may hold \
                            `{{branch.field}}`, from what a branch before it has put out, and \
                            `{{input.field}}`. In a path a value is percent-encoded; a string of \
                            the body that is nothing but one of these becomes the value itself.";

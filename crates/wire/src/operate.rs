@@ -287,7 +287,7 @@ pub struct BulkDone {
 pub struct Resource {
     /// The configured name.
     pub name: String,
-    /// `postgres`, `mysql`, `http`, `service` or `events`.
+    /// `postgres`, `mysql`, `http`, `service`, `events`, `kafka`, `rabbitmq` or `nats`.
     pub kind: String,
     /// Whether the resource answered last time.
     pub health: Health,

@@ -13,14 +13,15 @@ use utoipa::ToSchema;
 use super::{Statement, not_null};
 
 /// An HTTP request to the branch's resource: `"POST /bookings"`, or an object with headers and
-/// body. At a database, `do` and `undo` are statements instead: `{"sql": […]}`.
+/// body. At a database, `do` and `undo` are statements instead: `{"sql": […]}`. At a broker,
+/// they are commands: `{"message": {…}}`.
 ///
 /// Path, headers and body can contain `{{branch.field}}`, from the output of an earlier branch, and
 /// `{{input.field}}`. In a path, a value is percent-encoded. If a string of the body is only one
 /// such name, it becomes the value itself.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Call {
-    /// The method and path, such as `POST /bookings`; empty with `sql`.
+    /// The method and path, such as `POST /bookings`; empty with `sql` or `message`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub call: String,
     /// Headers, in addition to those of the resource and of Handfast.
@@ -32,6 +33,9 @@ pub struct Call {
     /// The statements, for a database. They commit together, in a local transaction.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sql: Option<Vec<Statement>>,
+    /// The command, for a broker. Its receiver answers with a reply.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<Box<Message>>,
 }
 
 impl Call {
@@ -99,12 +103,18 @@ impl From<&str> for Call {
     }
 }
 
+impl From<Message> for Call {
+    fn from(command: Message) -> Self {
+        Self { message: Some(command.into()), ..Self::default() }
+    }
+}
+
 /// A call that is written as an object.
 #[derive(Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct Whole {
-    /// The method and path, such as `POST /bookings`. Either this or `sql` is needed.
+    /// The method and path, such as `POST /bookings`. Either this, `sql` or `message` is needed.
     #[serde(default, deserialize_with = "not_null")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     call: Option<String>,
@@ -118,6 +128,9 @@ pub(super) struct Whole {
     /// transaction.
     #[serde(default, deserialize_with = "not_null")]
     sql: Option<Vec<Statement>>,
+    /// The command of a `do` or `undo` at a broker. Its receiver answers with a reply.
+    #[serde(default, deserialize_with = "not_null")]
+    message: Option<Message>,
 }
 
 impl<'de> Deserialize<'de> for Call {
@@ -135,18 +148,18 @@ impl<'de> Deserialize<'de> for Call {
             }
 
             fn visit_map<M: MapAccess<'de>>(self, map: M) -> Result<Call, M::Error> {
-                let Whole { call, headers, body, sql } =
+                let Whole { call, headers, body, sql, message } =
                     Whole::deserialize(MapAccessDeserializer::new(map))?;
-                let call = call.or_else(|| sql.is_some().then(String::new));
+                let call = call.or_else(|| (sql.is_some() || message.is_some()).then(String::new));
                 let call = call.ok_or_else(|| M::Error::missing_field("call"))?;
-                Ok(Call { call, headers, body, sql })
+                Ok(Call { call, headers, body, sql, message: message.map(Box::new) })
             }
         }
         from.deserialize_any(LineOrWhole)
     }
 }
 
-/// The message of a delivery: a CloudEvent 1.0 in structured mode.
+/// The message of a delivery, or a command: a CloudEvent 1.0 in structured mode.
 ///
 /// Its `id` is `<gid>/<branch>`, so that a receiver can recognise a duplicate. Its `source` is
 /// `/handfast/<cluster>`.
@@ -163,15 +176,32 @@ pub struct Message {
     /// The data of the event. It can contain `{{branch.field}}`, like the body of a call.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data: Option<serde_json::Value>,
-    /// The path at the resource to which the message is posted; default `/`.
+    /// At a service: the path to which the message is posted; default `/`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
+    /// At a broker: the topic, subject or queue. At the resource `events`: the stream. It can
+    /// contain `{{branch.field}}`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to: Option<String>,
+    /// What all messages about one matter share, such as the id of an order. It can contain
+    /// `{{branch.field}}`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub correlationid: Option<String>,
+    /// The id of the message that caused this one. It can contain `{{branch.field}}`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub causationid: Option<String>,
 }
 
 impl Message {
     /// A message of this type with this data.
     pub fn new(kind: &str, data: impl Into<serde_json::Value>) -> Self {
         Self { kind: kind.into(), data: Some(data.into()), ..Self::default() }
+    }
+
+    /// Sets the destination at a broker, or the stream at the resource `events`.
+    pub fn to(mut self, destination: &str) -> Self {
+        self.to = Some(destination.into());
+        self
     }
 }
 

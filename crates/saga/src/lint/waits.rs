@@ -5,6 +5,7 @@ use handfast_wire::{Branch, BranchKind, OnTimeout, SagaDefinition, SagaFinding};
 use super::warning;
 use crate::{
     conditions,
+    messages::reply_within_ms,
     order::{Order, kind},
     span, template,
 };
@@ -26,8 +27,8 @@ pub(super) fn warnings(definition: &SagaDefinition, order: &Order) -> Vec<SagaFi
 
 /// Whether a branch waits for a time, a signal or a reply.
 pub(super) fn waits(branch: &Branch) -> bool {
-    let Branch { delay_ms, until, signal, reply_within_ms, .. } = branch;
-    delay_ms.is_some() || until.is_some() || signal.is_some() || reply_within_ms.is_some()
+    let Branch { delay_ms, until, signal, .. } = branch;
+    delay_ms.is_some() || until.is_some() || signal.is_some() || reply_within_ms(branch).is_some()
 }
 
 /// The point of no return, if a branch comes after it.
@@ -43,7 +44,7 @@ pub(super) fn waited_ms(branches: &[Branch], order: &Order) -> Vec<u64> {
         let branch = &branches[index];
         let is_final = branch.no_return || behind(branches, order, index).is_some();
         if kind(branch) != BranchKind::Deliver && !is_final {
-            let own = branch.delay_ms.or(branch.within_ms).or(branch.reply_within_ms);
+            let own = branch.delay_ms.or(branch.within_ms).or(reply_within_ms(branch));
             let before = order.before(index).map(|before| waited[before]).max();
             waited[index] = before.unwrap_or(0) + own.unwrap_or(0);
         }

@@ -116,9 +116,10 @@ impl Error for Wrong {
     fn unknown_field(found: &str, known: &'static [&'static str]) -> Self {
         match known {
             [] => Self(" is unknown, and so would be all else here".into()),
-            // A call has two forms.
-            [call @ .., "sql"] if call.contains(&"call") => {
-                Self(format!(" is unknown; there may be {}, or only `sql`", list(call, "and")))
+            // A call has three forms.
+            [call @ .., "sql", "message"] if call.contains(&"call") => {
+                let call = list(call, "and");
+                Self(format!(" is unknown; there may be {call}, or only `sql` or `message`"))
             }
             known => match meant(found, known).filter(|_| known.len() > LISTED_MAX) {
                 Some(meant) => Self(format!(" is unknown; did you mean `{meant}`?")),

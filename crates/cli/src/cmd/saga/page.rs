@@ -66,7 +66,7 @@ fn branch_table(branches: &[Branch]) -> String {
         let work = call(&branch.act)
             .or_else(|| call(&branch.attempt))
             .or_else(|| wait_of(branch))
-            .or_else(|| Some(branch.message.as_ref()?.kind.clone()))
+            .or_else(|| branch.message.as_ref().map(handfast_saga::words::message_line))
             .or_else(|| Some(branch.sql.as_ref()?.first()?.0.clone()))
             .unwrap_or_default();
         vec![

@@ -55,11 +55,13 @@ fn calls(branch: &Branch) -> Vec<CallView> {
         ("cancel", &branch.cancel),
     ];
     let view = |(verb, call): (&str, &Option<Call>)| {
-        let Call { call, headers, body, sql } = call.as_ref()?;
+        let Call { call, headers, body, sql, message } = call.as_ref()?;
         let (headers, body) = (headers.keys().cloned().collect(), body.clone());
         Some(CallView {
             verb: verb.into(),
-            call: call.clone(),
+            call: message
+                .as_ref()
+                .map_or_else(|| call.clone(), |it| format!("message {}", it.kind)),
             headers,
             body,
             sql: sql.iter().flatten().map(|statement| statement.0.clone()).collect(),

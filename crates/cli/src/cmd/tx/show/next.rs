@@ -218,6 +218,9 @@ fn stuck_branch(t: &Transaction, b: &BranchView, now_ms: u64) -> String {
         BranchKind::Step => {
             let (when, calls) = new_calls(is_decided);
             match b.calls.iter().all(|call| call.sql.is_empty()) {
+                _ if b.calls.iter().any(|call| call.call.starts_with("PUBLISH ")) => {
+                    word("send other commands", whole);
+                }
                 true => word(when, format!("edit {gid} {name} {calls} --reason '…'")),
                 false => word("run other statements", whole),
             }
