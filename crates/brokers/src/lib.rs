@@ -216,7 +216,10 @@ pub fn open(settings: Settings) -> Result<Arc<dyn Broker>, String> {
         "amqp" | "amqps" => rabbitmq::open(settings),
         #[cfg(feature = "nats")]
         "nats" => nats::open(settings),
-        scheme if SCHEMES.contains(&scheme) => Err(format!("this build lacks `{scheme}://`")),
+        scheme if SCHEMES.contains(&scheme) => {
+            let feature = if scheme.starts_with("amqp") { "rabbitmq" } else { scheme };
+            Err(format!("this build lacks `{scheme}://`: build it with the feature `{feature}`"))
+        }
         _ => Err(format!("the address must begin with one of {}", SCHEMES.join("://, ") + "://")),
     }
 }

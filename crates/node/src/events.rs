@@ -5,6 +5,7 @@ mod admit;
 mod change;
 mod checks;
 mod clock;
+mod delivery;
 mod depth;
 mod follow;
 mod maintenance;

@@ -30,16 +30,21 @@ pub mod locks;
 
 mod template;
 
+mod brokers;
+
 pub mod coordinator;
 
 pub mod loss;
 pub mod overview;
 pub mod sagas;
 
+mod subscriptions;
+
 mod node;
 mod search;
 
 pub use self::{
+    brokers::check_broker,
     config::Config,
     coordinator::StartError,
     node::{Node, Participants},

@@ -1,6 +1,7 @@
 //! Sagas: stores, shows and runs definitions.
 
 mod counts;
+mod messages;
 mod store;
 mod window;
 
@@ -9,6 +10,7 @@ use std::sync::Arc;
 use handfast_runtime::now_ms;
 use handfast_wire as wire;
 
+pub(crate) use self::messages::Caused;
 pub use self::store::{BYTES_MAX, Kept, NotDone, NotKept, Sagas};
 use crate::{
     context::Permit,
@@ -32,6 +34,9 @@ pub struct Definitions {
 impl Definitions {
     /// Stores definitions in `sagas`, and runs them as `transactions`.
     pub fn new(sagas: Arc<Sagas>, transactions: Transactions) -> Self {
+        for last in sagas.list().iter().filter_map(|saga| sagas.get(&saga.name, None)) {
+            messages::name_destinations(transactions.coordinator(), &last.saga.definition);
+        }
         Self { sagas, transactions, counts: Arc::default() }
     }
 
@@ -53,7 +58,9 @@ impl Definitions {
         let this = self.clone();
         let kept = self.aside(move || this.keep(definition), "whether it is kept is not known");
         let kept = self.ownership().unless_down(kept).await.ok_or(NotAsked::Unknown)?;
-        Ok(kept??.saga.clone())
+        let saga = kept??.saga.clone();
+        messages::name_destinations(self.transactions.coordinator(), &saga.definition);
+        Ok(saga)
     }
 
     /// Checks a definition and stores it. Blocks.
@@ -127,6 +134,19 @@ impl Definitions {
         trace: &Trace,
         permit: &dyn Permit,
     ) -> Result<wire::Transaction, Problem> {
+        self.run_caused(name, wanted, &Caused::default(), trace, permit).await
+    }
+
+    /// As [`Definitions::run`]. The run's messages say what has caused it. That is no part of what
+    /// makes two requests the same.
+    pub(crate) async fn run_caused(
+        &self,
+        name: &str,
+        wanted: wire::RunSaga,
+        caused: &Caused,
+        trace: &Trace,
+        permit: &dyn Permit,
+    ) -> Result<wire::Transaction, Problem> {
         self.transactions.check_active().await?;
         let wire::RunSaga { gid, input, version, wait, ack } = wanted;
         let saga = self.find(name, version);
@@ -150,6 +170,7 @@ impl Definitions {
             let wire::SagaDefinition { name, version, .. } = &saga.saga.definition;
             terms.saga = Some(format!("{name}@{version}"));
         }
+        caused.pass_on(&saga.saga.definition, &mut begin);
         self.transactions.run(begin).await
     }
 

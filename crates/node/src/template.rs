@@ -29,7 +29,7 @@ use serde_json::value::RawValue;
 pub(crate) use self::{conditions::evaluate, events::fill_events, shorten::shorten};
 use self::{
     fields::Fields,
-    put::{as_bytes, as_param, as_text, in_header, in_path, in_text},
+    put::{as_bytes, as_param, as_text, in_destination, in_header, in_path, in_text},
 };
 
 /// Longest path or header. Servers refuse longer ones.
@@ -39,6 +39,12 @@ const LINE_BYTES_MAX: usize = 8 * 1024;
 pub(crate) const EVENT_TYPE: &str = "application/cloudevents+json";
 /// Attributes of a CloudEvent that are texts and not empty (CloudEvents 1.0.2, section 3).
 const EVENT_TEXTS: [&str; 4] = ["id", "source", "subject", "type"];
+/// Extensions that are texts too. In an event that a caller has written, they are left alone.
+const OWN_EVENT_TEXTS: [&str; 2] = ["causationid", "correlationid"];
+/// The method of a call that publishes a message. Its path is the destination.
+pub(crate) const PUBLISH: &str = "PUBLISH";
+/// The longest destination.
+const DESTINATION_BYTES_MAX: usize = 256;
 
 /// Fills in the templates of a call.
 ///
@@ -62,8 +68,21 @@ pub(crate) fn render(
 /// # Errors
 /// Says why the call could never be made.
 pub(crate) fn check(call: &Call, input: &str, outputs: &[(String, Proof)]) -> Result<(), String> {
+    let call = foresee(call, input, outputs)?;
+    if call.method == PUBLISH { Ok(()) } else { check_call(&call) }
+}
+
+/// As [`render`], with one digit in place of each output that does not exist yet.
+///
+/// # Errors
+/// Says why the call could never be made.
+pub(crate) fn foresee(
+    call: &Call,
+    input: &str,
+    outputs: &[(String, Proof)],
+) -> Result<Call, String> {
     let something = serde_json::from_str("0").expect("a digit is JSON");
-    check_call(&Values { unknown: Some(something), ..Values::of(input, outputs) }.call(call)?)
+    Values { unknown: Some(something), ..Values::of(input, outputs) }.call(call)
 }
 
 /// Replaces the parameters that name a value. With `as_texts`, numbers and truth values become
@@ -142,7 +161,12 @@ impl<'a> Values<'a> {
 
     fn call(&self, call: &Call) -> Result<Call, String> {
         let mut rendered = call.clone();
-        if has_template(&call.path) {
+        if call.method == PUBLISH {
+            rendered.path = self.line(&call.path, in_destination)?;
+            if rendered.path.len() > DESTINATION_BYTES_MAX {
+                return Err(format!("`to` exceeds {DESTINATION_BYTES_MAX} bytes"));
+            }
+        } else if has_template(&call.path) {
             rendered.path = self.line(&call.path, in_path)?;
         }
         for (_, text) in rendered.headers.iter_mut().filter(|(_, text)| has_template(text)) {
@@ -252,6 +276,10 @@ impl<'a> Values<'a> {
             Ok(attributes) => attributes,
             Err(_) => return self.body(body),
         };
+        let is_own =
+            attributes.get("source").is_some_and(|it| it.get().starts_with("\"/handfast/"));
+        let is_text =
+            |name| EVENT_TEXTS.contains(&name) || is_own && OWN_EVENT_TEXTS.contains(&name);
         let mut filled = String::from("{");
         for (name, value) in &attributes {
             if filled.len() > 1 {
@@ -259,7 +287,7 @@ impl<'a> Values<'a> {
             }
             filled += &serde_json::to_string(name).expect("a text can be written as JSON");
             filled.push(':');
-            match has_template(value.get()) && EVENT_TEXTS.contains(&&**name) {
+            match has_template(value.get()) && is_text(&**name) {
                 true => filled += &self.attribute(name, value)?,
                 false => filled += &self.body(value.get())?,
             }

@@ -1,6 +1,8 @@
 //! The life cycle of a node, in one process.
 
 mod cluster;
+mod subscriptions;
+mod publishing;
 
 use std::{sync::Arc, time::Duration};
 

@@ -170,8 +170,13 @@ async fn run(
 fn check_resources(config: &Config) -> Result<(), StartError> {
     // The store, which knows the name, may be down.
     let cluster = config.cluster.clone().unwrap_or_else(|| Cluster::new("any").expect("a name"));
-    for settings in config.resources(&cluster, Start::default()) {
-        handfast_participants::open(settings).map_err(StartError::Resource)?;
+    let all = config.resources.iter().zip(config.resources(&cluster, Start::default()));
+    for (resource, settings) in all {
+        let checked = match resource.is_broker() {
+            true => handfast_node::check_broker(settings),
+            false => handfast_participants::open(settings).map(drop),
+        };
+        checked.map_err(StartError::Resource)?;
     }
     Ok(())
 }

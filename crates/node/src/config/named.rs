@@ -57,6 +57,8 @@ pub struct Resource {
     pub client_tls: Option<TlsFiles>,
     /// For services: the path of the health check.
     pub health_path: Option<String>,
+    /// For brokers: the destination of the replies to commands.
+    pub replies: Option<String>,
 }
 
 /// What the branches of a resource contain.
@@ -67,7 +69,7 @@ pub enum Speaks {
     /// `keys`, for a shard.
     #[default]
     Keys,
-    /// Calls, for a service.
+    /// Calls, for a service; messages, if it [is a broker](Resource::is_broker).
     Service,
     /// `events`, for the event store of the node.
     Events,
@@ -127,6 +129,13 @@ impl Resource {
             from.fault(&key("url"), why);
         }
         let tls = tls_mode(from, &key("tls"), &url);
+        let replies = from.text(&key("replies"));
+        if replies.is_some() && !is_broker(&url) {
+            from.fault(&key("replies"), "only a broker has it");
+        } else if replies.as_ref().is_some_and(|to| to.len() > 256 || to.contains(char::is_control))
+        {
+            from.fault(&key("replies"), "longer than 256 bytes, or holds a control character");
+        }
         Self {
             name: name.into(),
             speaks: from.parsed(&key("url"), speaks),
@@ -147,8 +156,14 @@ impl Resource {
             ),
             client_tls: TlsFiles::read(from, &key("client_cert_file"), &key("client_key_file")),
             health_path: from.text(&key("health_path")),
+            replies,
             url: Hidden::new(url),
         }
+    }
+
+    /// Whether it is Kafka, RabbitMQ or NATS.
+    pub fn is_broker(&self) -> bool {
+        is_broker(self.url.expose())
     }
 
     pub(super) fn settings(&self, cluster: &Cluster, start: Start) -> Settings {
@@ -211,8 +226,14 @@ fn speaks(url: &str) -> Result<Speaks, &'static str> {
         Some(("mysql" | "mariadb", _)) => Ok(Speaks::Sql(Dialect::Mysql)),
         Some(("http" | "https", _)) => Ok(Speaks::Keys),
         Some(("service+http" | "service+https", _)) => Ok(Speaks::Service),
+        _ if is_broker(url) => Ok(Speaks::Service),
         _ => Err("not an address with a known scheme"),
     }
+}
+
+/// Also if this build lacks the broker's adapter.
+fn is_broker(url: &str) -> bool {
+    url.split_once("://").is_some_and(|(scheme, _)| handfast_brokers::SCHEMES.contains(&scheme))
 }
 
 /// Finds a password that is not escaped. A part of it would be taken for the host, and looked up on

@@ -3,6 +3,9 @@
 //! Defaults are text, and pass the same checks as given values. The reference page docs/settings.md
 //! is generated from this table.
 
+mod resources;
+mod subscriptions;
+
 use handfast_core::limits::{BRANCHES_MAX, NAME_BYTES_MAX};
 
 use super::KEYS_RETAIN_MS_MIN;
@@ -56,8 +59,10 @@ impl Kind {
     }
 }
 
-/// The prefixes of keys that contain a name chosen by the user.
+/// The prefixes of the keys of resources and tokens.
 pub const NAMED: [&str; 2] = ["resources.", "auth.tokens."];
+/// The prefixes of all keys that contain a name chosen by the user.
+pub(super) const PREFIXES: [&str; 3] = [NAMED[0], NAMED[1], "subscriptions."];
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 const TLS_MODES: &[&str] = &["auto", "off", "verify", "verify-ca"];
@@ -98,7 +103,28 @@ const fn number(
 }
 
 /// Every setting, in the order of the reference page.
-pub const SETTINGS: &[Setting] = &[
+pub const SETTINGS: &[Setting] = &joined::<{ count(PARTS) }>(PARTS);
+
+const PARTS: &[&[Setting]] = &[OF_NODE, resources::SETTINGS, subscriptions::SETTINGS];
+
+const fn count(parts: &[&[Setting]]) -> usize {
+    match parts {
+        [] => 0,
+        [first, rest @ ..] => first.len() + count(rest),
+    }
+}
+
+const fn joined<const COUNT: usize>(parts: &[&[Setting]]) -> [Setting; COUNT] {
+    let (mut all, mut at, mut part, mut row) = ([parts[0][0]; COUNT], 0, 0, 0);
+    while at < COUNT {
+        all[at] = parts[part][row];
+        at += 1;
+        (part, row) = if row + 1 < parts[part].len() { (part, row + 1) } else { (part + 1, 0) };
+    }
+    all
+}
+
+const OF_NODE: &[Setting] = &[
     text(
         "data_dir",
         "a directory",
@@ -355,122 +381,6 @@ pub const SETTINGS: &[Setting] = &[
         "64 hexadecimal digits",
         "The token's SHA-256, so that the token itself is nowhere on this machine.",
     ),
-    secret(
-        "resources.<name>.url",
-        "`postgres://`, `mysql://`, `mariadb://`, `http://` or `https://` for a shard, \
-         `service+http://` or `service+https://` for a service",
-        "Where the resource is. Required. A password is better kept in `secret_file` or \
-        `secret_env`.",
-    ),
-    text(
-        "resources.<name>.secret_file",
-        "a file",
-        "",
-        "The file that holds the password, or for HTTP the bearer token.",
-    ),
-    text(
-        "resources.<name>.secret_env",
-        "a variable's name",
-        "",
-        "The environment variable that holds the password or token.",
-    ),
-    text(
-        "resources.<name>.ca_file",
-        "a PEM file",
-        "",
-        "The authorities to trust for this resource, instead of the public ones.",
-    ),
-    choice(
-        "resources.<name>.tls",
-        TLS_MODES,
-        "auto",
-        "Whether a database connection is encrypted. `verify` checks the certificate's authority \
-         and host name, `verify-ca` only its authority in `ca_file`. `auto` is `off` for a \
-         loopback address, otherwise `verify`. HTTP goes by its address.",
-    ),
-    number(
-        "resources.<name>.connections_max",
-        (1, 10_000, "connections"),
-        "32",
-        "Most connections to it at once; of a service, most calls: others wait in line. A database \
-         or shard gets at least two: one for work, and one to finish branches.",
-    ),
-    number(
-        "resources.<name>.connect_timeout_ms",
-        (1, 600_000, "ms"),
-        "2000",
-        "Most time to make a connection.",
-    ),
-    number(
-        "resources.<name>.statement_timeout_ms",
-        (1, DAY_MS, "ms"),
-        "10000",
-        "Most time of one statement, where the branch says nothing.",
-    ),
-    number(
-        "resources.<name>.lock_timeout_ms",
-        (1, DAY_MS, "ms"),
-        "5000",
-        "Most time to wait for one lock, where the branch says nothing.",
-    ),
-    text(
-        "resources.<name>.marker_table",
-        "a table's name",
-        "handfast_marker",
-        "Databases: the table where every branch leaves its mark, so that what became of it can be \
-         proved. Made if missing. For PostgreSQL also `schema.table`.",
-    ),
-    number(
-        "resources.<name>.call_timeout_ms",
-        (1, DAY_MS, "ms"),
-        "10000",
-        "Services: most time of one call, also where the branch allows more.",
-    ),
-    secret(
-        "resources.<name>.headers",
-        "lines of `name: value`",
-        "Services: headers of every call. Put secret headers in `headers_file`.",
-    ),
-    text(
-        "resources.<name>.headers_file",
-        "a file",
-        "",
-        "Services: the file that holds `headers`, instead of them.",
-    ),
-    text(
-        "resources.<name>.signing_secret_file",
-        "a file",
-        "",
-        "Services: the file that holds the secret, of at least 16 bytes, with which every call is \
-         signed.",
-    ),
-    text(
-        "resources.<name>.signing_secret_env",
-        "a variable's name",
-        "",
-        "Services: the environment variable that holds the secret with which every call is signed.",
-    ),
-    text(
-        "resources.<name>.client_cert_file",
-        "a PEM file",
-        "",
-        "Services: the certificate that this node shows, with its chain. Given together with \
-         `client_key_file`.",
-    ),
-    text(
-        "resources.<name>.client_key_file",
-        "a PEM file",
-        "",
-        "Services: the private key of `client_cert_file`.",
-    ),
-    text(
-        "resources.<name>.health_path",
-        "a path that starts with `/`",
-        "",
-        "Services: what is asked with `GET`, unsigned, to see whether the service is well; while \
-         it is not, nothing is called there. Without, it is enough that it takes a connection, \
-         and calls of a service that hangs each wait for their whole time: better set it.",
-    ),
 ];
 
 /// The setting of a key, in which `<name>` is replaced by a name chosen by the user.
@@ -485,7 +395,7 @@ pub fn find(key: &str) -> Option<&'static Setting> {
 /// Splits `resources.checking.url` into (`resources.`, `checking`, `url`); `None` for keys without
 /// a name.
 pub fn split_named(key: &str) -> Option<(&'static str, &str, &str)> {
-    NAMED.iter().find_map(|prefix| {
+    PREFIXES.iter().find_map(|prefix| {
         let (name, field) = key.strip_prefix(prefix)?.rsplit_once('.')?;
         (!name.is_empty()).then_some((*prefix, name, field))
     })

@@ -137,7 +137,11 @@ impl Call {
         if let (Vote::Yes(_) | Vote::ReadOnly, Some(filling)) = (&prepared.vote, &self.filling) {
             let (run, branch) = (self.run, self.branch);
             let output = filling.output(branch, Proof(rows));
+            let published = filling.is_published(branch).then(|| output.clone());
             self.inner.send(&self.gid, Input::Returned { run, branch, output });
+            if let Some(output) = published {
+                self.inner.check_output((&self.gid, run, branch), &output).await;
+            }
         }
         prepared
     }

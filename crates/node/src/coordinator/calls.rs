@@ -19,6 +19,7 @@ use handfast_participants::Branch;
 use handfast_runtime::stop_point;
 
 use super::{Inner, filling::Filling, line::Line, metrics::Call, ordered, resource::Resource};
+use crate::{brokers::ORDER_KEY, template::PUBLISH};
 
 /// A call to make.
 pub(super) struct Request {
@@ -125,6 +126,14 @@ impl Asked<'_> {
         let fault = reply.as_ref().and_then(fault);
         self.inner.runs.answered(*run, *branch, kind, calling.took(), fault.as_deref());
         resource.replied(self.inner, reply.as_ref().unwrap_or(&Reply::InProgress(0)));
+        if let Some(Reply::Done(answer)) = &reply
+            && is_act
+            && filling.is_published(*branch)
+        {
+            let (of, output) =
+                ((&self.request.gid, *run, *branch), filling.output(*branch, answer.clone()));
+            Box::pin(self.inner.check_output(of, &output)).await;
+        }
         reply
     }
 
@@ -137,6 +146,9 @@ impl Asked<'_> {
         }
         let mut call = filling.service_call(gid, id, *verb, call, terms);
         call.call.headers.extend(filling.keep_header(*verb, || self.inner.now_ms()));
+        if let Some(key) = self.request.lane().filter(|_| call.call.method == PUBLISH) {
+            call.call.headers.push((ORDER_KEY.into(), key.into()));
+        }
         match filling.later_reply(*verb, *branch) {
             None => Some(resource.participant.call(call).await),
             Some(later) => resource.participant.call_or_accept(call, later).await,

@@ -3,6 +3,7 @@
 mod calls;
 mod commands;
 mod fence;
+mod messages;
 mod plan;
 mod retry;
 mod rules;
@@ -57,6 +58,8 @@ pub struct Rules {
     pub resources: BTreeMap<String, Speaks>,
     /// The cluster, which is the source of messages.
     pub cluster: Cluster,
+    /// The resources that are brokers, and whether each has a destination for replies.
+    pub brokers: BTreeMap<String, bool>,
 }
 
 impl Rules {
@@ -65,12 +68,14 @@ impl Rules {
         // A configured resource of this name hides the node's own.
         let mut resources = BTreeMap::from([(EVENTS.into(), Speaks::Events)]);
         resources.extend(config.resources.iter().map(|r| (r.name.clone(), r.speaks)));
+        let brokers = config.resources.iter().filter(|resource| resource.is_broker());
         Self {
             limits: config.limits,
             timeout_ms: config.timeout_ms,
             timeout_ms_max: config.timeout_ms_max,
             resources,
             cluster: cluster.clone(),
+            brokers: brokers.map(|one| (one.name.clone(), one.replies.is_some())).collect(),
         }
     }
 
@@ -219,7 +224,10 @@ impl Rules {
             return Err(self.unknown_resource(&branch.resource));
         };
         let token = branch.fence.as_ref().map(fence::token).transpose()?;
+        let publishes = self.brokers.contains_key(&branch.resource)
+            || speaks == Speaks::Events && messages::is_delivery(branch);
         let work = match speaks {
+            _ if publishes => Work::Calls(self.messages(gid, branch, now_ms)?.into()),
             Speaks::Service => Work::Calls(self.calls(gid, branch, now_ms)?.into()),
             Speaks::Sql(_) if sql_steps::is_one(branch) => {
                 Work::Calls(self.sql_calls(branch)?.into())

@@ -15,7 +15,7 @@ use handfast_participants::{Absent, Branch, LaterReply, ServiceCall, SqlStep};
 use handfast_saga::WAIT_MS_MAX;
 use handfast_wire::AppendEvents;
 
-use super::{calls::missing, trace_id::traceparent};
+use super::{calls::missing, publishing, trace_id::traceparent};
 use crate::{host::Partition, template};
 
 /// The least time for which a service is asked to remember a step. It does so that long anyway.
@@ -80,6 +80,11 @@ impl Filling {
     /// The value of a condition.
     pub(super) fn evaluate(&self, expression: &str) -> Result<bool, String> {
         template::evaluate(expression, &self.plan.terms.input, &self.outputs)
+    }
+
+    /// Whether a delivery publishes something of this branch's output.
+    pub(super) fn is_published(&self, branch: Index) -> bool {
+        publishing::is_published(&self.plan, branch)
     }
 
     /// A short text, with its templates filled in.

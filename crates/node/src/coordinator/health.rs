@@ -194,11 +194,12 @@ impl Coordinator {
     ) -> Vec<wire::Resource> {
         let stuck_at = |name: &str| Some(stuck?.get(name).copied().unwrap_or_default());
         let unfit = |name: &str| self.inner.health.lock().get(name)?.unfit.clone();
+        let unread = |name: &str| self.inner.publisher(name)?.replies_fault.lock().clone();
         let resources = self.inner.resources.iter();
         let view = |(name, resource): (&String, &Arc<Resource>)| wire::Resource {
             stuck: stuck_at(name),
             oldest_in_doubt_ms: self.inner.oldest_in_doubt_ms(name),
-            unfit: unfit(name),
+            unfit: unfit(name).or_else(|| unread(name).filter(|_| !resource.is_down())),
             ..resource.view()
         };
         resources.map(view).collect()

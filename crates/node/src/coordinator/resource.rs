@@ -29,7 +29,7 @@ use super::{
     ordered::OrderedQueues,
     recovery,
 };
-use crate::ownership::Ownership;
+use crate::{brokers::Publisher, events::Events, ownership::Ownership};
 
 /// Most time for one probe or scan.
 const PROBE_WITHIN: Duration = Duration::from_secs(5);
@@ -54,6 +54,8 @@ pub(super) struct Resource {
     pub(super) participant: Arc<dyn Participant>,
     /// What its participant can do.
     pub(super) can: Capabilities,
+    /// What takes its messages, if it is a broker or the event store.
+    pub(super) receiver: Option<Receiver>,
     calls: AtomicU64,
     times: Times,
     /// Most time for one call to a service.
@@ -69,6 +71,12 @@ pub(super) struct Resource {
     /// Held during a claim, so that only one claim runs at a time.
     claiming: tokio::sync::Mutex<()>,
     seen: Mutex<Seen>,
+}
+
+/// What is asked before the decision whether it would take a message.
+pub(super) enum Receiver {
+    Broker(Arc<Publisher>),
+    Store(Events),
 }
 
 /// The last known state.
@@ -168,6 +176,7 @@ impl Resource {
             name,
             participant,
             can,
+            receiver: None,
             times,
             call_within,
             line: Line::new(calls_max),
@@ -225,6 +234,11 @@ impl Resource {
         }
         let is_ours = seen.is_claimed(STALE_AFTER);
         (!is_ours).then(|| format!("resource `{name}` could not be claimed: {fault}"))
+    }
+
+    /// Whether the last probe has failed.
+    pub(super) fn is_down(&self) -> bool {
+        self.seen().is_down
     }
 
     /// As [`Resource::down`], but claims the resource first if that can help.

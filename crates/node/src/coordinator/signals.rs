@@ -12,7 +12,7 @@ use handfast_wire::{self as wire, RawJson, ReceiptStatus, ReplyOp, ReplyResult};
 use super::{
     Coordinator, Rejected, Transactions,
     callers::{Wants, first},
-    commands, view,
+    commands, publishing, view,
 };
 use crate::{
     nearest::nearest,
@@ -51,7 +51,7 @@ impl Transactions {
         let wire::SendReply { branch, op, result, output, reason } = reply;
         let known = self.coordinator().recorded(gid).await?;
         let branch = known.as_ref().and_then(|known| self.named(known, &branch)).unwrap_or(branch);
-        let plan = known.and_then(|known| known.plan);
+        let plan = known.as_ref().and_then(|known| known.plan.clone());
         let (output, reason) = (compact(&output), reason.unwrap_or_default());
         let result = match (result, plan) {
             (ReplyResult::Refused, _) => Err(refusal(output, &reason)?),
@@ -62,6 +62,15 @@ impl Transactions {
             (ReplyResult::Done, _) => Ok(Proof(bounded("output", output)?)),
         };
         let (undo, now_ms) = (op == ReplyOp::Undo, self.arrival_ms(gid));
+        if let (Ok(output), Some(known), false) = (&result, &known, undo)
+            && let Some((at, _)) = (0..).zip(&known.branches).find(|(_, it)| it.name == branch)
+            && known.plan.as_ref().is_some_and(|plan| {
+                plan.reply_within_ms(at).is_some() && publishing::is_published(plan, at)
+            })
+        {
+            let (inner, gid) = (&self.coordinator().inner, gid.into());
+            Box::pin(inner.check_output((&gid, known.run, at), output)).await;
+        }
         self.tell(gid, Command::Reply { branch, undo, result, now_ms }, ("", by)).await
     }
 

@@ -19,11 +19,25 @@ use handfast_runtime::{Callers, Clock};
 use handfast_storage::{Collection, LogName, OpenError, Part, Restored};
 
 use super::{
-    Coordinator, Inner, admission::Admission, callers, callers::Results, deadlocks::Deadlocks,
-    dispatch, health, locking, loss::Loss, lost, metrics::Metrics, ordered, protocols::Protocols,
-    reconcile, recovery, resource::Resource, runs::Runs, sessions, strays, troubles::Troubles,
+    Coordinator, Inner,
+    admission::Admission,
+    callers,
+    callers::Results,
+    deadlocks::Deadlocks,
+    dispatch, health, locking,
+    loss::Loss,
+    lost,
+    metrics::Metrics,
+    ordered,
+    protocols::Protocols,
+    reconcile, recovery,
+    resource::{Receiver, Resource},
+    runs::Runs,
+    sessions, strays,
+    troubles::Troubles,
 };
 use crate::{
+    brokers::{MESSAGES_PER_CONNECTION, Publisher},
     config::Config,
     context::Context,
     events::{EVENTS, EventStore, Events},
@@ -37,6 +51,8 @@ use crate::{
 /// For a service whose participant the caller made: how many calls run at once, and how long each
 /// may take. The same as the defaults of a configured one.
 const GIVEN_CALLS: (usize, Duration) = (32, Duration::from_secs(10));
+/// The same for deliveries to the event store, which share its syncs.
+const STORE_CALLS: (usize, Duration) = (256, Duration::from_secs(10));
 /// The default of `waiting_max`, for settings that do not have it.
 const WAITING_MAX: usize = 2_000_000;
 
@@ -128,6 +144,9 @@ impl From<OpenError> for StartError {
     }
 }
 
+/// The configured resources that are brokers, each with its destination for replies.
+type Brokers = BTreeMap<String, Option<String>>;
+
 /// All that a coordinator is made of, in whichever way it starts.
 struct Parts {
     log: Box<dyn NodeLog>,
@@ -135,6 +154,7 @@ struct Parts {
     locks: Locks,
     events: Events,
     configured: Vec<Settings>,
+    brokers: Brokers,
     given: Vec<(String, Arc<dyn Participant>)>,
     paxos_acceptors: Vec<String>,
     recovery_interval: Duration,
@@ -161,8 +181,10 @@ impl Coordinator {
         if Restored::of(&*context.storage)?.is_none() {
             hold.end();
         }
+        let brokers = config.resources.iter().filter(|resource| resource.is_broker());
         Self::from_parts(Parts {
             hold: Some(hold),
+            brokers: brokers.map(|one| (one.name.clone(), one.replies.clone())).collect(),
             configured: config.resources(log.cluster(), start_of(&*log)),
             log,
             locks,
@@ -190,6 +212,7 @@ impl Coordinator {
             configured: (settings.resources)(log.cluster(), start_of(&*log)),
             log,
             hold: None,
+            brokers: Brokers::new(),
             locks: settings.locks,
             events: settings.events,
             given: Vec::new(),
@@ -213,7 +236,7 @@ impl Coordinator {
         for one in &configured {
             protocols.add(one, &tasks).map_err(StartError::Resource)?;
         }
-        let store = EventStore::new(parts.events, cluster.clone());
+        let (store, configured) = ((parts.events, cluster.clone()), (configured, parts.brokers));
         let resources = open_resources(store, configured, parts.given, &metrics, &ownership)?;
         let (mut recovered, found) = recover(log, (&runs, &locks, &loss), &tasks, &metrics)?;
         let decided_at = ordered::decided_at(&mut recovered.partition)?;
@@ -292,24 +315,33 @@ fn recover(
 
 /// Opens the configured resources, and adds the event store and the caller's participants.
 fn open_resources(
-    store: EventStore,
-    configured: Vec<Settings>,
+    (events, cluster): (Events, Cluster),
+    (configured, mut brokers): (Vec<Settings>, Brokers),
     given: Vec<(String, Arc<dyn Participant>)>,
     metrics: &Metrics,
     ownership: &Ownership,
 ) -> Result<BTreeMap<String, Arc<Resource>>, StartError> {
     let mut resources = BTreeMap::new();
-    let mut add = |name: String, participant: Arc<dyn Participant>, calls| {
-        let resource = Resource::new(name.clone(), participant, calls, metrics, ownership.clone());
+    let mut add = |name: String, participant: Arc<dyn Participant>, calls, receiver| {
+        let mut resource =
+            Resource::new(name.clone(), participant, calls, metrics, ownership.clone());
+        resource.receiver = receiver;
         resources.insert(name, Arc::new(resource)).is_some()
     };
-    // It gets no calls of services, so these limits mean nothing.
-    add(EVENTS.into(), Arc::new(store), (1, Duration::ZERO));
+    let store = Arc::new(EventStore::new(events.clone(), cluster));
+    add(EVENTS.into(), store, STORE_CALLS, Some(Receiver::Store(events)));
     let claimant = Claimant::new();
     for one in configured {
         let (name, calls) = (one.name.clone(), (one.connections_max, one.statement_timeout));
-        let participant = handfast_participants::open_as(one, &claimant);
-        if add(name, participant.map_err(StartError::Resource)?, calls) {
+        let hides = if let Some(replies) = brokers.remove(&name) {
+            let publisher = Arc::new(Publisher::open(one, replies).map_err(StartError::Resource)?);
+            let calls = (calls.0 * MESSAGES_PER_CONNECTION, calls.1);
+            add(name, Arc::clone(&publisher) as _, calls, Some(Receiver::Broker(publisher)))
+        } else {
+            let participant = handfast_participants::open_as(one, &claimant);
+            add(name, participant.map_err(StartError::Resource)?, calls, None)
+        };
+        if hides {
             tracing::warn!(
                 "the configured resource `{EVENTS}` hides the event store of this node: no \
                  transaction can append to it"
@@ -321,7 +353,7 @@ fn open_resources(
             StartError::Resource(format!("a participant cannot be called {name:?}: {why}"))
         };
         check_name(&name).map_err(|why| refuse(&why.to_string()))?;
-        if add(name.clone(), participant, GIVEN_CALLS) {
+        if add(name.clone(), participant, GIVEN_CALLS, None) {
             return Err(refuse("another resource has this name"));
         }
     }

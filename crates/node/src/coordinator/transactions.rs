@@ -11,6 +11,7 @@ use handfast_wire::{self as wire, fence::Dialect};
 use super::{
     AddedSession, Command, Coordinator, Rejected,
     checks::{self, Rules, Trace},
+    publishing::publishes,
 };
 use crate::{
     config::{Config, Speaks},
@@ -84,10 +85,14 @@ impl Transactions {
         self.run(begin).await
     }
 
-    /// Runs a transaction that is checked, unless its times have passed or the node is on hold.
+    /// Runs a transaction that is checked, unless its times have passed, its messages cannot be
+    /// published, or the node is on hold.
     pub(crate) async fn run(&self, begin: super::Begin) -> Result<wire::Transaction, Problem> {
         if begin.terms.as_ref().is_some_and(|terms| !terms.rules.is_empty()) {
             Box::pin(self.check_waits(&begin)).await?;
+        }
+        if begin.branches.iter().any(|branch| publishes(&branch.planned.work)) {
+            Box::pin(self.coordinator.check_messages(&begin)).await?;
         }
         if self.coordinator.is_on_hold() {
             // Boxed, because every request holds this future, and few come here.
@@ -179,6 +184,11 @@ impl Transactions {
         let branch = self.rules.add(&present, branch, self.coordinator.now_ms())?;
         if present.branches.iter().all(|there| there.name != branch.name) {
             rules.iter().try_for_each(|rules| self.check_room(rules))?;
+            if publishes(&branch.planned.work) {
+                let values = (&*present.plan.terms.input, &*present.put_out());
+                Box::pin(self.coordinator.check_messages_of(&branch, rules.as_ref(), values))
+                    .await?;
+            }
         }
         Ok(self.coordinator.add_with(gid, branch, rules, self.rules.limits.wait_ms_max).await?)
     }

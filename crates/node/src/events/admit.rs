@@ -26,7 +26,7 @@ impl Events {
         Ok(appended)
     }
 
-    async fn admit_and_append(
+    pub(super) async fn admit_and_append(
         &self,
         asked: wire::AppendEvents,
     ) -> Result<wire::AppendedEvents, Problem> {

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use handfast_core::{
     id::{BranchId, Cluster},
-    vote::{Ack, Cause, Proof, Refusal, Vote},
+    vote::{Ack, Cause, Proof, Refusal, Reply, Vote},
     work::Work,
 };
 use handfast_events::{
@@ -16,7 +16,7 @@ use handfast_events::{
 };
 use handfast_participants::{
     Asked, Branch, Capabilities, Finding, InDoubt, Level, Mark, Participant, Party, Pending,
-    Prepared, Unreachable, Wait, refusal,
+    Prepared, ServiceCall, Unreachable, Wait, refusal,
 };
 use handfast_runtime::now_ms;
 use handfast_wire::{AppendEvents, AppendedEvents};
@@ -213,6 +213,10 @@ impl Participant for EventStore {
     fn abort(&self, branch: BranchId, _: Proof) -> Pending<'_, Ack> {
         let roll_back = Command::Rollback { branch: branch.to_string() };
         Box::pin(self.end(branch, roll_back, BranchState::Committed))
+    }
+
+    fn call(&self, call: ServiceCall) -> Pending<'_, Reply> {
+        Box::pin(async move { self.events.deliver(&call.call).await })
     }
 
     fn output(&self, branch: BranchId) -> Asked<'_, Option<String>> {

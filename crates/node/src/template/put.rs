@@ -28,6 +28,19 @@ pub(super) fn in_path(value: &RawValue, path: &mut String) -> Result<(), &'stati
     Ok(())
 }
 
+/// Writes a value into the destination of a message, as it is.
+pub(super) fn in_destination(value: &RawValue, to: &mut String) -> Result<(), &'static str> {
+    let text = as_text(value);
+    if value.get().starts_with(['{', '[', 'n']) || text.is_empty() {
+        return Err("an object, a list, null or empty, and stands in `to`");
+    }
+    if text.contains(char::is_control) {
+        return Err("a text with a control character, and stands in `to`");
+    }
+    to.push_str(&text);
+    Ok(())
+}
+
 /// All but the unreserved characters of RFC 3986.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 

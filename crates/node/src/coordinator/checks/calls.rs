@@ -9,7 +9,11 @@ use handfast_wire::{self as wire, BranchKind};
 use serde_json::{Value as Json, json};
 
 use super::{Rules, codes, plan::kind};
-use crate::{config::Speaks, problem::Problem, template::EVENT_TYPE};
+use crate::{
+    config::Speaks,
+    problem::Problem,
+    template::{EVENT_TYPE, PUBLISH},
+};
 
 const METHODS: [&str; 5] = ["POST", "PUT", "PATCH", "DELETE", "GET"];
 /// The maximum length of a message's type and subject, and of an order key.
@@ -163,6 +167,10 @@ impl Rules {
                 "Give a method and a path, or use a resource that is a database.",
             );
         }
+        if call.message.is_some() {
+            let detail = format!("`{field}` has `message`, and its resource is a service");
+            return wrong(detail, "Give a method and a path, or use a resource that is a broker.");
+        }
         let line = call.call.split_once(' ');
         let Some((method, path)) = line.filter(|(method, _)| METHODS.contains(method)) else {
             let detail = format!("`{field}` is {:?}", call.call);
@@ -171,30 +179,26 @@ impl Rules {
         };
         let headers = call.headers.iter().map(|(name, value)| (name.clone(), value.clone()));
         let body = call.body.as_ref().map(Json::to_string).unwrap_or_default();
-        self.checked(field, method, path, headers.collect(), body)
+        let call = self.bounded(field, headers.collect(), body)?;
+        request(field, method, path, call)
     }
 
-    fn checked(
+    /// A call without method and path.
+    fn bounded(
         &self,
         field: &str,
-        method: &str,
-        path: &str,
         headers: Vec<(String, String)>,
         body: String,
     ) -> Result<Call, Problem> {
-        let bad = |why: String| Problem::new(&codes::BAD_CALL, format!("`{field}`: {why}"));
         let max = self.limits.text_bytes_max;
         if body.len() > max {
             let why = format!("its body has {} bytes; the limit is {max}", body.len());
-            return Err(bad(why).cure("Send less, or raise `limits.text_bytes_max`."));
+            return Err(bad_call(field, &why).cure("Send less, or raise `limits.text_bytes_max`."));
         }
-        let call =
-            Call { method: method.into(), path: path.into(), headers, body, ..Call::default() };
-        check_call(&call).map_err(bad)?;
-        Ok(call)
+        Ok(Call { headers, body, ..Call::default() })
     }
 
-    /// A CloudEvent 1.0 in structured mode. Its section 3.1.1 defines the names of the attributes.
+    /// The call that posts a message to a service.
     fn message(
         &self,
         gid: &str,
@@ -202,26 +206,58 @@ impl Rules {
         message: &wire::Message,
         now_ms: u64,
     ) -> Result<Call, Problem> {
-        check_word("message.type", &message.kind)?;
+        if message.to.is_some() {
+            let cure = "Give a `path`, or use a resource that is a broker or the event store.";
+            return wrong("`message` has `to`, and its resource is a service", cure);
+        }
+        let event = self.cloud_event("message", format!("{gid}/{branch}"), message, now_ms)?;
+        request("message", "POST", message.path.as_deref().unwrap_or("/"), event)
+    }
+
+    /// Header and body of a CloudEvent 1.0 in structured mode. Its section 3.1.1 defines the names
+    /// of the attributes.
+    pub(super) fn cloud_event(
+        &self,
+        field: &str,
+        id: String,
+        message: &wire::Message,
+        now_ms: u64,
+    ) -> Result<Call, Problem> {
+        check_word(&format!("{field}.type"), &message.kind)?;
         let mut event = json!({
             "specversion": "1.0",
-            "id": format!("{gid}/{branch}"),
+            "id": id,
             "source": format!("/handfast/{}", self.cluster),
             "type": message.kind,
             "time": rfc3339(now_ms),
         });
-        if let Some(subject) = &message.subject {
-            check_word("message.subject", subject)?;
-            event["subject"] = subject.as_str().into();
+        for (name, word) in [
+            ("subject", &message.subject),
+            ("correlationid", &message.correlationid),
+            ("causationid", &message.causationid),
+        ] {
+            let Some(word) = word else { continue };
+            check_word(&format!("{field}.{name}"), word)?;
+            event[name] = word.as_str().into();
         }
         if let Some(data) = &message.data {
             event["datacontenttype"] = "application/json".into();
             event["data"] = data.clone();
         }
         let headers = vec![("content-type".to_owned(), EVENT_TYPE.to_owned())];
-        let path = message.path.as_deref().unwrap_or("/");
-        self.checked("message", "POST", path, headers, event.to_string())
+        self.bounded(field, headers, event.to_string())
     }
+}
+
+fn bad_call(field: &str, why: &str) -> Problem {
+    Problem::new(&codes::BAD_CALL, format!("`{field}`: {why}"))
+}
+
+/// Gives a call its method and path, and checks it as an HTTP request.
+fn request(field: &str, method: &str, path: &str, call: Call) -> Result<Call, Problem> {
+    let call = Call { method: method.into(), path: path.into(), ..call };
+    check_call(&call).map_err(|why| bad_call(field, &why))?;
+    Ok(call)
 }
 
 pub(super) fn check_word(field: &str, word: &str) -> Result<(), Problem> {
@@ -237,12 +273,16 @@ pub(super) fn check_word(field: &str, word: &str) -> Result<(), Problem> {
 
 /// Whether two works are the same message, sent at different times.
 pub(super) fn is_same_message(one: &Work, other: &Work) -> bool {
+    let timeless = |call: &mut Call| {
+        let mut event: Json = serde_json::from_str(&std::mem::take(&mut call.body)).ok()?;
+        event.as_object_mut()?.remove("time");
+        Some(event)
+    };
     let event = |work: &Work| match work {
         Work::Calls(calls) if calls.act.headers.iter().any(|(_, value)| value == EVENT_TYPE) => {
-            let mut event: Json = serde_json::from_str(&calls.act.body).ok()?;
-            event.as_object_mut()?.remove("time");
-            let bare = Call { body: String::new(), ..calls.act.clone() };
-            Some((event, Calls { act: bare, ..(**calls).clone() }))
+            let mut bare = (**calls).clone();
+            let undo = bare.undo.as_mut().filter(|undo| undo.method == PUBLISH).and_then(timeless);
+            Some((timeless(&mut bare.act)?, undo, bare))
         }
         _ => None,
     };

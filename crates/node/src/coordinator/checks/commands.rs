@@ -51,7 +51,7 @@ impl Present {
     }
 
     /// The outputs of the branches, by name.
-    fn put_out(&self) -> Vec<(String, Proof)> {
+    pub(in crate::coordinator) fn put_out(&self) -> Vec<(String, Proof)> {
         let output = |one: &KnownBranch| Some((one.name.clone(), self.output(one)?));
         self.branches.iter().filter_map(output).collect()
     }
@@ -235,7 +235,9 @@ impl Rules {
             return changed("statements: what prepares cannot be edited");
         };
         let kept = rules::rules_of(&all[at]);
-        if all[at].wait || rules::rules_of(&branch).is_some_and(|given| Some(given) != kept) {
+        // Without its calls, because a command has a time for its reply even if none is given.
+        let given = rules::rules_of(&wire::Branch { act: None, ..branch.clone() });
+        if all[at].wait || given.is_some() && rules::rules_of(&branch) != kept {
             return changed("waits, times or conditions: leave them out, or give all as they are");
         }
         let mut branch = rules::described(branch, kept.as_ref());

@@ -268,10 +268,8 @@ impl Rules {
         check_asking(&request.branches)?;
         match self.resources.get(&ask.resource) {
             None => return Err(self.unknown_resource(&ask.resource)),
-            Some(Speaks::Service) => {}
-            Some(Speaks::Sql(_) | Speaks::Keys | Speaks::Events) => {
-                return wrong("only a service can be asked");
-            }
+            Some(Speaks::Service) if !self.brokers.contains_key(&ask.resource) => {}
+            Some(_) => return wrong("only a service can be asked"),
         }
         let asks = wire::Branch { act: Some(ask.call.clone()), ..wire::Branch::default() };
         let named = template::uses(&asks)

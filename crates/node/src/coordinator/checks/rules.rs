@@ -32,7 +32,7 @@ pub fn rules_of(branch: &wire::Branch) -> Option<Rules> {
         signal: branch.signal.clone(),
         time: after.or_else(|| branch.until.clone().map(Time::Until)),
         continues: branch.on_timeout == Some(OnTimeout::Continue),
-        reply_within_ms: branch.reply_within_ms,
+        reply_within_ms: handfast_saga::reply_within_ms(branch),
         no_return: branch.no_return,
     };
     (rules != Rules::default()).then_some(rules)

@@ -1,0 +1,94 @@
+//! Remembers what a broker said about its destinations, so that few transactions wait for it.
+
+use std::{
+    collections::HashMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use handfast_brokers::{Broker, Failure};
+use parking_lot::Mutex;
+use tokio::sync::OnceCell;
+
+/// Templates can name any number of destinations. Beyond this many, all are asked for again.
+const DESTINATIONS_MAX: usize = 4_096;
+
+/// What is known of a destination.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Destination {
+    /// It takes messages of up to this many bytes.
+    Takes(usize),
+    /// It takes none, and why.
+    Refuses(String),
+    /// The broker did not say.
+    Unknown,
+}
+
+/// An answer, and until when it counts. Those who ask at the same time share one question.
+type Answer = Arc<OnceCell<(Destination, Instant)>>;
+
+pub(super) struct Destinations {
+    /// How long a transaction may wait for an answer.
+    within: Duration,
+    answers: Mutex<HashMap<String, Answer>>,
+}
+
+impl Destinations {
+    pub(super) fn new(within: Duration) -> Self {
+        Self { within, answers: Mutex::default() }
+    }
+
+    pub(super) async fn look_up(&self, broker: &dyn Broker, to: &str) -> Destination {
+        let ask = async || {
+            let asked = async { unless_locked_out(broker, broker.destination(to).await).await };
+            let (found, seconds) = match tokio::time::timeout(self.within, asked).await {
+                Ok(Ok(bytes_max)) => (Destination::Takes(bytes_max), 60),
+                // Whoever creates it now must not be refused again.
+                Ok(Err(Failure::Refused(why))) => (Destination::Refuses(why), 0),
+                Ok(Err(_)) | Err(_) => (Destination::Unknown, 5),
+            };
+            (found, Instant::now() + Duration::from_secs(seconds))
+        };
+        self.answer(to).get_or_init(ask).await.0.clone()
+    }
+
+    /// The last limit that the broker told, however old it is.
+    pub(super) fn last_limit(&self, to: &str) -> Destination {
+        match self.answers.lock().get(to).and_then(|answer| answer.get()) {
+            Some((Destination::Takes(bytes_max), _)) => Destination::Takes(*bytes_max),
+            _ => Destination::Unknown,
+        }
+    }
+
+    pub(super) fn forget(&self, to: &str) {
+        self.answers.lock().remove(to);
+    }
+
+    fn answer(&self, to: &str) -> Answer {
+        let mut answers = self.answers.lock();
+        let counts = |answer: &&Answer| answer.get().is_none_or(|it| Instant::now() < it.1);
+        if let Some(answer) = answers.get(to).filter(counts) {
+            return Arc::clone(answer);
+        }
+        if answers.len() >= DESTINATIONS_MAX {
+            answers.clear();
+        }
+        let answer = Answer::default();
+        answers.insert(to.into(), Arc::clone(&answer));
+        answer
+    }
+}
+
+/// A refusal counts only if the broker answers otherwise. A refused login, as while a password is
+/// changed, says nothing about the message or its destination.
+pub(super) async fn unless_locked_out<T>(
+    broker: &dyn Broker,
+    result: Result<T, Failure>,
+) -> Result<T, Failure> {
+    match result {
+        Err(Failure::Refused(why)) if broker.ping().await.is_err() => {
+            Err(Failure::Unavailable(why))
+        }
+        result => result,
+    }
+}
