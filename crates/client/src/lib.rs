@@ -50,6 +50,8 @@ mod operate;
 mod outcome;
 mod overview;
 mod params;
+#[cfg(feature = "participant")]
+pub mod participant;
 #[cfg(any(
     feature = "projection-mysql",
     feature = "projection-postgres",

@@ -13,6 +13,7 @@ mod in_process;
 mod lock;
 mod lock_systems;
 mod open;
+mod participant;
 mod projection;
 mod run;
 mod saga;
