@@ -277,6 +277,24 @@ impl Suite {
         })
     }
 
+    /// Runs both at the same time. The other's output comes afterwards.
+    fn run_beside(
+        self,
+        mut other: Self,
+        servers: &Servers,
+        interrupt: &Interrupt,
+    ) -> Result<[Report; 2]> {
+        other.command.envs(servers.variables());
+        let name = other.name.clone();
+        let (first, ended) = thread::scope(|scope| {
+            let running = scope.spawn(|| other.run_quietly(interrupt));
+            (self.run_with(servers, interrupt), running.join())
+        });
+        let (second, said) = ended.map_err(|_| format!("`{name}` could not be followed"))?;
+        println!("\n=== {name}, beside it\n{said}");
+        Ok([first?, second?])
+    }
+
     /// Runs it beside others, and returns its output. Its error is a text, to pass between threads.
     fn run_quietly(self, interrupt: &Interrupt) -> (std::result::Result<Report, String>, String) {
         let mut said = String::new();
@@ -343,10 +361,15 @@ impl Summary {
             println!("started {} at {}", server.version, server.url);
             self.servers.push(format!("{} ({})", server.version, server.url));
         }
-        for mut suite in suites {
+        let mut suites = suites.into_iter().peekable();
+        while let Some(mut suite) = suites.next() {
             println!("\n=== {}", suite.name);
             brokers::skip(&mut suite, &missing);
-            self.reports.push(suite.run_with(&servers, interrupt)?);
+            let other = suites.next_if(|next| [&*suite.name, &*next.name] == scripts::TOGETHER);
+            match other {
+                Some(other) => self.reports.extend(suite.run_beside(other, &servers, interrupt)?),
+                None => self.reports.push(suite.run_with(&servers, interrupt)?),
+            }
         }
         Ok(())
     }

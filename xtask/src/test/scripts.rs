@@ -20,6 +20,9 @@ const SCRIPTS: [(&str, &[&str]); 6] = [
     ("web/check", &["npm", "chromium"]),
 ];
 
+/// The two longest. They run at the same time: they share no files, and each leaves a core idle.
+pub const TOGETHER: [&str; 2] = ["sdks/conformance/check", "web/check"];
+
 /// The command of each suite by its name, or the program that is missing for it.
 pub fn all() -> Result<Vec<(&'static str, std::result::Result<Command, &'static str>)>> {
     // It is large, so elsewhere its suite is left out instead.
