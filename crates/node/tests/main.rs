@@ -1,8 +1,8 @@
 //! The life cycle of a node, in one process.
 
 mod cluster;
-mod subscriptions;
 mod publishing;
+mod subscriptions;
 
 use std::{sync::Arc, time::Duration};
 
