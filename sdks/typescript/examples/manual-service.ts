@@ -2,6 +2,7 @@
 
 import express from "express";
 import { guard, type Handfast, LATER, localTransaction, type ServiceCall } from "handfast";
+import { Participant } from "handfast";
 import { idempotency, keepBody, Refusal, runOf, steps } from "handfast/express";
 import type pg from "pg";
 
@@ -79,4 +80,17 @@ export async function modelExample(): Promise<void> {
     },
   });
   await paid.run({ signal });
+}
+
+export async function participantExample(): Promise<void> {
+  const payment = new Participant(hf, "payment", pool);
+  await hf.events.group("payment").create({ types: ["OrderPlaced"] });
+  await payment.work<{ card: string; amount: string }>(
+    async ({ data }, db) => {
+      const sql = "UPDATE card SET balance = balance - $1 WHERE id = $2";
+      await db.query(sql, [data.amount, data.card]);
+      return [{ stream: `card-${data.card}`, type: "PaymentCompleted", data }];
+    },
+    { signal },
+  );
 }

@@ -165,7 +165,10 @@ function decode(body: Uint8Array): unknown {
   }
 }
 
-async function verdict(work: () => Promise<unknown>): Promise<barrier.Verdict | barrier.Accepted> {
+/** Runs the work of a call, and turns its result or refusal into what the barrier records. */
+export async function verdict(
+  work: () => Promise<unknown>,
+): Promise<barrier.Verdict | barrier.Accepted> {
   const encode = (value: unknown): Uint8Array =>
     Buffer.from(value === undefined ? "" : stringifyJson(value));
   try {

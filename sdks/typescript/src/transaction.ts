@@ -50,7 +50,7 @@ export interface Transaction {
   join<P extends Pool>(resource: string, pool: P, name?: string): Promise<ConnectionOf<P>>;
   /**
    * Does a step now, and returns its output, whose type is not checked. An abort undoes it. At a
-   * database, `do` and `undo` are `{ sql: […] }`.
+   * database, `do` and `undo` are `{ sql: […] }`, and at a broker `{ message: … }`.
    */
   step<T = unknown>(name: string, resource: string, step: Step): Promise<T>;
   /** Waits now, at most until the deadline. Returns the data of its signal. */

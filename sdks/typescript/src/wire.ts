@@ -472,7 +472,7 @@ export type BulkResolve = {
 };
 
 /**
- * An HTTP request at the branch's resource: `"POST /bookings"`, or an object with headers and body. At a database, `do` and `undo` are an object with `sql` instead.
+ * An HTTP request at the branch's resource: `"POST /bookings"`, or an object with headers and body. At a database, `do` and `undo` are an object with `sql` instead, and at a broker one with `message`.
  *
  * Path, headers and body may hold `{{branch.field}}`, from what a branch before it has put out, and `{{input.field}}`. In a path a value is percent-encoded; a string of the body that is nothing but one of these becomes the value itself.
  */
@@ -482,10 +482,12 @@ export type Call = string | CallObject;
 export type CallObject = {
   /** The body, sent as JSON; absent if there is none. */
   body?: unknown;
-  /** The method and path, such as `POST /bookings`. Either this or `sql` is needed. */
+  /** The method and path, such as `POST /bookings`. Either this, `sql` or `message` is needed. */
   call?: string;
   /** Headers, in addition to those of the resource and of Handfast. */
   headers?: Record<string, string>;
+  /** The command of a `do` or `undo` at a broker. Its receiver answers with a reply. */
+  message?: Message;
   /**
    * The statements of a `do` or `undo` at a database. They commit together, in a local
    * transaction.
@@ -1391,18 +1393,30 @@ export type LostPart = {
 };
 
 /**
- * The message of a delivery: a CloudEvent 1.0 in structured mode.
+ * The message of a delivery, or a command: a CloudEvent 1.0 in structured mode.
  *
  * Its `id` is `<gid>/<branch>`, so that a receiver can recognise a duplicate. Its `source` is
  * `/handfast/<cluster>`.
  */
 export type Message = {
+  /** The id of the message that caused this one. It can contain `{{branch.field}}`. */
+  causationid?: string;
+  /**
+   * What all messages about one matter share, such as the id of an order. It can contain
+   * `{{branch.field}}`.
+   */
+  correlationid?: string;
   /** The data of the event. It can contain `{{branch.field}}`, like the body of a call. */
   data?: unknown;
-  /** The path at the resource to which the message is posted; default `/`. */
+  /** At a service: the path to which the message is posted; default `/`. */
   path?: string;
   /** What it happened to. */
   subject?: string;
+  /**
+   * At a broker: the topic, subject or queue. At the resource `events`: the stream. It can
+   * contain `{{branch.field}}`.
+   */
+  to?: string;
   /** What happened, such as `com.example.order.placed`. */
   type: string;
 };
@@ -1751,7 +1765,7 @@ export type Resource = {
   foreign?: number;
   /** Whether the resource answered last time. */
   health: Health;
-  /** `postgres`, `mysql`, `http`, `service` or `events`. */
+  /** `postgres`, `mysql`, `http`, `service`, `events`, `kafka`, `rabbitmq` or `nats`. */
   kind: string;
   /** The last error. */
   last_fault?: string;

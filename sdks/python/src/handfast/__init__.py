@@ -24,6 +24,7 @@ from .events import Event, NewEvent
 from .fence import Fence, FencedOff
 from .lock import AsyncLock, Lock
 from .outcome import Committed, Started
+from .participant import AsyncParticipant, Emit, Incoming, Participant
 from .read_model import AsyncReadModel, ReadModel
 from .transaction import AsyncOutbox, AsyncTransaction, Outbox, Transaction
 
@@ -34,6 +35,7 @@ __all__ = [
     "AsyncHandfast",
     "AsyncLock",
     "AsyncOutbox",
+    "AsyncParticipant",
     "AsyncReadModel",
     "AsyncTransaction",
     "BadRequest",
@@ -42,12 +44,14 @@ __all__ = [
     "Busy",
     "Call",
     "Committed",
+    "Emit",
     "Event",
     "Fence",
     "FencedOff",
     "Forbidden",
     "Handfast",
     "HandfastError",
+    "Incoming",
     "Lock",
     "LockHeld",
     "LockLost",
@@ -55,6 +59,7 @@ __all__ = [
     "NotFound",
     "NotHandfast",
     "Outbox",
+    "Participant",
     "ProblemError",
     "ReadModel",
     "Refused",

@@ -40,7 +40,10 @@ class Adds(Generic[R]):
         undo: wire.Call | None = None,
         **fields: Any,
     ) -> R:
-        """A call to a service, or `sql(…)` at a database. An abort takes it back with `undo`."""
+        """A call to a service, `sql(…)` at a database, or `{"message": …}` at a broker.
+
+        An abort takes it back with `undo`.
+        """
         return self._add(name, resource, kind="step", do=_with(do, body), undo=undo, **fields)
 
     def reserve(
@@ -171,6 +174,8 @@ def _statement(text: str, params: Sequence[Any], **options: Any) -> wire.Stateme
 def _with(call: wire.Call, body: Any) -> wire.Call:
     if body is None:
         return call
+    if not isinstance(call, str) and "message" in call:
+        return {**call, "message": {**call["message"], "data": body}}
     return {"call": call, "body": body} if isinstance(call, str) else {**call, "body": body}
 
 

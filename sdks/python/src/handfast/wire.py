@@ -9,10 +9,24 @@ AckWhen = Literal["decided", "applied"]
 Statement = list[Any]
 
 
+class _Message(TypedDict):
+    type: str
+
+
+class Message(_Message, total=False):
+    causationid: str
+    correlationid: str
+    data: Any
+    path: str
+    subject: str
+    to: str
+
+
 class CallObject(TypedDict, total=False):
     body: Any
     call: str
     headers: dict[str, str]
+    message: Message
     sql: list[Statement]
 
 
@@ -72,16 +86,6 @@ class Fence(TypedDict):
 Isolation = Literal["read_committed", "repeatable_read", "serializable"]
 KeyOp = dict[str, Any]
 BranchKind = Literal["prepare", "step", "deliver"]
-
-
-class _Message(TypedDict):
-    type: str
-
-
-class Message(_Message, total=False):
-    data: Any
-    path: str
-    subject: str
 
 
 class Retry(TypedDict, total=False):

@@ -2,9 +2,11 @@
 
 import re
 from pathlib import Path
+from types import SimpleNamespace
 
 import sqlalchemy
 
+from handfast import NewEvent, barrier
 from handfast.signature import Verifier
 
 PAGE = Path(__file__).parents[4] / "docs/reference/python.md"
@@ -32,3 +34,18 @@ def test_handlers_fences_keys_and_events(hf, postgres, capsys, monkeypatch):
         response = client.post(path, headers=headers, json={"id": "ann", "amount": 5})
         assert response.status_code == 200
         assert postgres.run("TABLE account") == [("ann", balance)]
+
+
+def test_a_participant(hf, postgres):
+    postgres.run("CREATE TABLE account (id text PRIMARY KEY, balance int)")
+    postgres.run("INSERT INTO account VALUES ('ann', 100)")
+    engine = sqlalchemy.create_engine(postgres.sqlalchemy(), poolclass=sqlalchemy.NullPool)
+    with engine.begin() as db:
+        barrier.install(db)
+    hf.events.append(NewEvent("order-42", "OrderPlaced", {"id": "ann", "amount": 30}))
+    stop = SimpleNamespace(is_set=lambda: hf.events.last_position() > 1)
+    names = {"hf": hf, "engine": engine, "stop": stop, "text": sqlalchemy.text}
+    section = PAGE.read_text().split("\n## Participants\n")[1]
+    exec(re.search(r"```python\n(.*?)```", section, re.DOTALL)[1], names)
+    assert [event.type for event in hf.events.read(after=1)] == ["PaymentCompleted"]
+    assert postgres.run("TABLE account") == [("ann", 70)]
