@@ -34,6 +34,9 @@ pub struct GroupSettings {
     /// What happens to an event whose handler fails.
     #[serde(default)]
     pub retry: GroupRetry,
+    /// Park an event at once if its chain of causes repeats, so that no worker passes it on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stop_loops: bool,
 }
 
 /// The key of an event: `"stream"`, or `{"tag": "customer:"}` for its first tag that begins with
@@ -123,6 +126,9 @@ pub struct ConsumerGroup {
     pub name: String,
     /// What it is for.
     pub settings: GroupSettings,
+    /// Whether it is the group of a subscription: the node is its only worker.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub subscription: bool,
     /// When it was created, in milliseconds since 1970.
     pub created_at_ms: u64,
     /// All events up to this position are handled, but for those of keys that are or were parked.

@@ -104,9 +104,12 @@ pub struct Concern {
     /// The consumer group in which it happens.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
+    /// The flow in which it happens.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub flow: Option<String>,
     /// The error. For transactions it is a recent answer that one of them got.
     pub error: String,
-    /// How many transactions or keys it concerns; 1 for a resource or a group as a whole.
+    /// How many transactions, keys or runs it concerns; 1 for a resource, group or flow as a whole.
     pub count: u64,
     /// Whether there may be more than `count`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -114,7 +117,8 @@ pub struct Concern {
     /// Since when the oldest of them waits, in milliseconds since 1970, if that is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oldest_at_ms: Option<u64>,
-    /// Up to three of them: gids, keys of a group, or idempotency keys as `scope/key`.
+    /// Up to three of them: gids, keys of a group, correlation ids, or idempotency keys as
+    /// `scope/key`.
     pub examples: Vec<String>,
     /// Selects exactly these transactions, in a list or a bulk command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -144,6 +148,14 @@ pub enum ConcernKind {
     ParkedKeys,
     /// A consumer group cannot read its next events.
     GroupBlocked,
+    /// A chain of causes repeats.
+    Loop,
+    /// A flow cannot read its next events, or cannot start its action.
+    FlowBlocked,
+    /// Runs of a flow miss an event.
+    OverdueRuns,
+    /// In runs of a flow, a chain of causes repeats.
+    LoopingRuns,
 }
 
 /// A resource, and its calls in the last 10 to 20 seconds.
