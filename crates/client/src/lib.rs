@@ -38,6 +38,7 @@ mod cluster;
 pub mod decider;
 mod event;
 pub mod fence;
+mod flow;
 mod group;
 mod http;
 #[cfg(feature = "idempotency")]
@@ -78,6 +79,7 @@ pub use backup::Backup;
 pub use block::Ran;
 pub use client::Handfast;
 pub use event::Events;
+pub use flow::Flows;
 pub use group::{Group, Worker};
 pub use handfast_wire as wire;
 pub use handfast_wire::template;
