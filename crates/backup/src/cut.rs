@@ -4,15 +4,18 @@
 //! makes the parts agree: a part that refers to another one is cut before it, so whatever it refers
 //! to is in the backup.
 //!
-//! 1. The reports of projections, then groups: no position of theirs is ahead of the events, and
-//!    the transactions of the events that they have handled are there.
-//! 2. Transactions, locks and keys. A branch is prepared before its decision is written, so the
+//! 1. The reports of projections, the definitions of flows, then groups: no position of theirs is
+//!    ahead of the events, and the runs and transactions of the events that they have handled are
+//!    there.
+//! 2. The runs of flows: each event that a run has seen is there, and so is each transaction that
+//!    it knows to have begun. It may be given some of its events again.
+//! 3. Transactions, locks and keys. A branch is prepared before its decision is written, so the
 //!    events of every committed transaction are there, appended or prepared. The event store may
 //!    have branches of later transactions, as every database has after a loss.
-//! 3. Events.
-//! 4. Schemas, retention rules and the keys of subjects: each event finds its schema and its key.
+//! 4. Events.
+//! 5. Schemas, retention rules and the keys of subjects: each event finds its schema and its key.
 //!    A subject that is forgotten in between is forgotten in the backup, too.
-//! 5. Sagas, and for a move the snapshots. These are read as they are written out.
+//! 6. Sagas, and for a move the snapshots. These are read as they are written out.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -27,9 +30,11 @@ use handfast_storage::{Collection, LogName, Part, Storage, StoreName};
 use crate::{Count, Header, Kind, header::KEYS, item::Item, writer::Writer};
 
 /// The order in which the parts are cut.
-const ORDER: [Part; 11] = [
+const ORDER: [Part; 13] = [
     Part::Documents(Collection::State),
+    Part::Documents(Collection::Flows),
     Part::Log(LogName::Groups),
+    Part::Log(LogName::Flows),
     Part::Log(LogName::Transactions),
     Part::Log(LogName::Locks),
     Part::Log(LogName::Keys),
@@ -156,7 +161,7 @@ fn open(storage: &dyn Storage, part: Part) -> Result<Option<(u64, Items)>, LogEr
             let count = Names::of(&documents).try_fold(0, |count, name| name.map(|_| count + 1))?;
             let mut names = Names::of(&documents);
             let mut items: Items = Box::new(move || names.next_document());
-            if collection == Collection::State {
+            if matches!(collection, Collection::State | Collection::Flows) {
                 // They are few, and their place in the order matters.
                 let all = std::iter::from_fn(|| items().transpose());
                 let mut all = all.collect::<Result<VecDeque<_>, _>>()?;

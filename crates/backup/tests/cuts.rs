@@ -15,7 +15,7 @@ use crate::{append, bytes_of, fill, record, restore, verify};
 /// A storage that does a whole piece of work whenever a part is asked for.
 struct Busy {
     storage: InMemory,
-    logs: Mutex<[Box<dyn NodeLog>; 4]>,
+    logs: Mutex<[Box<dyn NodeLog>; LogName::ALL.len()]>,
 }
 
 impl Busy {
@@ -74,11 +74,25 @@ fn a_part_is_cut_before_those_that_it_refers_to() {
     let (log, store) = (|name| items(Part::Log(name)) - 2, |name| items(Part::Store(name)) - 1);
     let events = store(StoreName::Events);
     assert!(log(LogName::Groups) < log(LogName::Transactions));
+    assert!(log(LogName::Groups) < log(LogName::Flows));
+    assert!(log(LogName::Flows) < log(LogName::Transactions));
     assert!(LogName::ALL.into_iter().all(|name| log(name) < events));
     for name in [StoreName::Schemas, StoreName::Retention, StoreName::Subjects] {
         assert!(events < store(name));
         assert!(store(name) < busy.storage.store(name).unwrap().last_position());
     }
+}
+
+#[test]
+fn definitions_of_flows_are_those_from_before_their_runs_were_cut() {
+    let (source, dir) = (Memory::new().open(), tempfile::tempdir().unwrap());
+    let _logs = fill(&source);
+    let mut cut = Cut::open(&source, Kind::Backup).unwrap();
+    source.documents(Collection::Flows).put("checkout.json", b"later").unwrap();
+    let bytes = std::iter::from_fn(|| cut.next_chunk().unwrap()).flatten().collect::<Vec<_>>();
+    restore(&bytes, Mode::Unstated, dir.path()).unwrap();
+    let flows = Directory::open(dir.path(), None).unwrap().documents(Collection::Flows);
+    assert_eq!(flows.get("checkout.json").unwrap().unwrap(), b"{}");
 }
 
 #[test]

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod cuts;
+mod flows;
 mod format;
 mod moves;
 
@@ -32,9 +33,10 @@ fn append(storage: &dyn Storage, name: StoreName, data: Vec<u8>) {
 }
 
 /// Puts something into every part. The logs must stay open while they are read.
-fn fill(storage: &dyn Storage) -> [Box<dyn NodeLog>; 4] {
+fn fill(storage: &dyn Storage) -> [Box<dyn NodeLog>; LogName::ALL.len()] {
     StoreName::ALL.into_iter().for_each(|name| append(storage, name, b"1".into()));
     storage.documents(Collection::Sagas).put("order.1.json", b"{}").unwrap();
+    storage.documents(Collection::Flows).put("checkout.json", b"{}").unwrap();
     storage.documents(Collection::Snapshots).put(&"0a".repeat(32), b"").unwrap();
     storage.documents(Collection::State).put(Collection::PROJECTIONS, b"[]").unwrap();
     LogName::ALL.map(|name| {

@@ -1,5 +1,10 @@
 //! The collections of documents. Every change is a fenced append, so all of them are durable.
 
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    sync::Arc,
+};
+
 use handfast_log::{Documents, LogError};
 use handfast_storage::{Collection, Part, check_document_name};
 use parking_lot::Mutex;
@@ -11,20 +16,36 @@ use crate::{
     writer::Writer,
 };
 
+/// All collections of one owner.
+pub(crate) type Collections = BTreeMap<Collection, Arc<TableDocuments>>;
+
 /// One collection, for one owner.
 pub(crate) struct TableDocuments {
-    writer: Mutex<Writer>,
+    writer: Arc<Mutex<Writer>>,
     reader: Reader,
     collection: &'static str,
 }
 
 impl TableDocuments {
-    pub(crate) fn open(tenure: &Tenure, collection: Collection) -> Result<Self, LogError> {
-        let part = Part::Documents(collection);
-        let mut writer = Writer::open(tenure, PartitionId::of(part))?;
-        // Many nodes never write to it.
-        writer.disconnect();
-        Ok(Self { reader: writer.reader(), writer: Mutex::new(writer), collection: part.name() })
+    /// Opens all collections. Those of one partition share its writer.
+    pub(crate) fn open_all(tenure: &Tenure) -> Result<Collections, LogError> {
+        let (mut all, mut writers) = (Collections::new(), BTreeMap::new());
+        for collection in Collection::ALL {
+            let part = Part::Documents(collection);
+            let partition = PartitionId::of(part);
+            let writer = match writers.entry(partition.0) {
+                Entry::Occupied(open) => Arc::clone(open.get()),
+                Entry::Vacant(new) => {
+                    let mut writer = Writer::open(tenure, partition)?;
+                    // Many nodes never write to it.
+                    writer.disconnect();
+                    Arc::clone(new.insert(Arc::new(Mutex::new(writer))))
+                }
+            };
+            let reader = writer.lock().reader();
+            all.insert(collection, Arc::new(Self { writer, reader, collection: part.name() }));
+        }
+        Ok(all)
     }
 
     fn checked<'a>(&self, name: &'a str) -> Result<&'a [u8], LogError> {

@@ -27,9 +27,11 @@ mod changes;
 mod export;
 mod import;
 mod lists;
+pub(crate) mod on_demand;
 mod rows;
 
 pub(crate) use import::import;
+pub(crate) use on_demand::is_there;
 
 /// About so many notes of age cover the time for which streams are kept.
 const NOTES: u64 = 1_000;
@@ -37,10 +39,10 @@ const NOTES: u64 = 1_000;
 /// How many open streams are read in one round trip.
 const OPEN_PAGE: usize = 16_384;
 
-/// Opens a log. Open each only once in a tenure.
+/// Opens a log, or makes one that is made on demand. Open each only once in a tenure.
 pub(crate) fn open(tenure: &Tenure, name: LogName) -> Result<Box<dyn NodeLog>, LogError> {
     let partition = PartitionId::of(Part::Log(name));
-    let (mut writer, kind) = (Writer::open(tenure, partition)?, partition.0);
+    let (mut writer, kind) = (on_demand::writer(tenure, name)?, partition.0);
     let rows = Rows::new(tenure.database().location(), name);
     let args = [arg(&kind)];
     let head = writer.read(rows::HEAD, &args)?;
@@ -48,7 +50,10 @@ pub(crate) fn open(tenure: &Tenure, name: LogName) -> Result<Box<dyn NodeLog>, L
         let cause = format!("the import of its log of {} is not finished", Part::Log(name));
         return Err(tenure.database().error(Trouble::refused(cause, "Restore it again.")));
     }
-    let head = rows.head(&head, tenure.epoch().number)?;
+    let mut head = rows.head(&head, tenure.epoch().number)?;
+    if name.is_made_on_demand() && on_demand::follow_loss(&mut writer, kind, &head)? {
+        head = rows.head(&writer.read(rows::HEAD, &args)?, head.epoch)?;
+    }
     let notes = writer.read(rows::AGES, &args)?;
     let notes = notes.iter().map(rows::age).map(|note| (note.open_ms, note.position)).collect();
     let held = rows.names(&writer.read(rows::HELD, &args)?)?;

@@ -43,9 +43,11 @@ impl PartitionId {
             Part::Store(StoreName::Schemas) => 6,
             Part::Store(StoreName::Retention) => 7,
             Part::Store(StoreName::Subjects) => 8,
-            Part::Documents(Collection::Sagas) => 9,
+            // Both change rarely, so they share a writer.
+            Part::Documents(Collection::Sagas | Collection::Flows) => 9,
             Part::Documents(Collection::Snapshots) => 10,
             Part::Documents(Collection::State) => 11,
+            Part::Log(LogName::Flows) => 12,
         })
     }
 }

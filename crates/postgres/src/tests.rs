@@ -6,5 +6,6 @@ mod relay;
 mod answers;
 mod fences;
 mod logs;
+mod on_demand;
 mod refusals;
 mod replication;

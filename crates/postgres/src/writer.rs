@@ -50,9 +50,30 @@ pub(crate) struct Writer {
 impl Writer {
     /// Continues after the partition's last batch. Open only one for a partition in each tenure.
     pub(crate) fn open(tenure: &Tenure, partition: PartitionId) -> Result<Self, LogError> {
+        Self::new(tenure, partition).find_end()
+    }
+
+    /// As [`Writer::open`], after a statement that adds the partition. That must be fenced, and may
+    /// run more than once.
+    pub(crate) fn add(
+        tenure: &Tenure,
+        partition: PartitionId,
+        sql: &str,
+        args: &[Arg<'_>],
+    ) -> Result<Self, LogError> {
+        let mut writer = Self::new(tenure, partition);
+        writer.write(sql, args)?;
+        writer.find_end()
+    }
+
+    fn new(tenure: &Tenure, partition: PartitionId) -> Self {
         let (link, tenure) = (tenure.database().link(), tenure.clone());
         let (last, reached, progress) = Default::default();
-        let mut writer = Self { link, tenure, partition, last, reached, progress };
+        Self { link, tenure, partition, last, reached, progress }
+    }
+
+    fn find_end(self) -> Result<Self, LogError> {
+        let (partition, mut writer) = (self.partition, self);
         // A server that has our epoch has all batches before it, and no other can follow them.
         let sql = "SELECT number, id, position, stamp, open_ms FROM {s}.batch \
                    WHERE partition = $1 ORDER BY number DESC LIMIT 1";
@@ -134,17 +155,21 @@ impl Writer {
         let fence = placeholders(args.len() + 1, all.len() - args.len());
         let sql = format!("SELECT CASE WHEN {{s}}.add_batch({fence}) THEN {call} END");
         self.progress.send(number);
+        self.write(&sql, &all)?;
+        (self.last, self.reached) = ((number, id), reached);
+        self.progress.acknowledge(number);
+        Ok(())
+    }
+
+    fn write(&mut self, sql: &str, args: &[Arg<'_>]) -> Result<(), LogError> {
         let mut is_repeated = false;
         self.persist(|link, wait| {
             if std::mem::replace(&mut is_repeated, true) {
                 // An earlier attempt may hold the batch's key, and never hear that we have left.
                 link.query("SELECT {s}.end_stuck(1000)", &[], wait)?;
             }
-            link.query(&sql, &all, wait)
-        })?;
-        (self.last, self.reached) = ((number, id), reached);
-        self.progress.acknowledge(number);
-        Ok(())
+            link.query(sql, args, wait).map(drop)
+        })
     }
 
     /// Makes attempts until one succeeds, or the tenure ends.

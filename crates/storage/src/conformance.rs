@@ -21,7 +21,8 @@ pub type Open<'a> = &'a dyn Fn() -> Result<Arc<dyn Storage>, LogError>;
 macro_rules! storage_conformance {
     ($new:expr) => {
         $crate::storage_conformance!($new; parts_are_separate_and_outlast_a_close,
-            a_log_is_handed_out_once, documents_are_replaced_listed_and_removed,
+            a_log_is_handed_out_once, the_log_of_flows_is_made_on_demand,
+            documents_are_replaced_listed_and_removed,
             a_closed_storage_takes_no_writes, there_is_one_owner);
     };
     ($new:expr; $($case:ident),*) => {$(
@@ -69,7 +70,7 @@ fn records(log: &mut dyn NodeLog) -> Vec<String> {
 /// Two valid names of a collection, in their order.
 fn names(collection: Collection) -> [String; 2] {
     match collection {
-        Collection::Sagas => [".Order.1.json".into(), "order.1.json".into()],
+        Collection::Sagas | Collection::Flows => [".Order.1.json".into(), "order.1.json".into()],
         Collection::Snapshots => ["0a".repeat(32), "f0".repeat(32)],
         Collection::State => [Collection::PROJECTIONS.into(), Collection::RETENTION_CLOCK.into()],
     }
@@ -116,6 +117,26 @@ pub fn a_log_is_handed_out_once(open: Open<'_>) {
     let storage = open().expect("it opens");
     let _log = storage.take_log(LogName::Locks).expect("it is there");
     assert!(storage.take_log(LogName::Locks).is_err());
+}
+
+/// It is there from its first taking on, and only an owner can make it.
+pub fn the_log_of_flows_is_made_on_demand(open: Open<'_>) {
+    let unused = open().expect("it opens");
+    unused.close().expect("it closes");
+    assert!(unused.take_log(LogName::Flows).is_err());
+
+    let storage = open().expect("it opens again");
+    assert!(storage.reader(LogName::Flows).is_none());
+    let log = storage.take_log(LogName::Flows).expect("it is made");
+    assert_eq!((log.last_position(), log.accepted_loss()), (0, None));
+    assert!(storage.reader(LogName::Flows).is_some());
+    assert!(storage.take_log(LogName::Flows).is_err());
+    let id = log.id();
+    log.close_boxed().and_then(|()| storage.close()).expect("it closes");
+
+    let again = open().expect("it opens again");
+    assert!(again.reader(LogName::Flows).is_some());
+    assert_eq!(again.take_log(LogName::Flows).expect("it is there").id(), id);
 }
 
 /// The contract of [`Documents`](handfast_log::Documents).

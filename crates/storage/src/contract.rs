@@ -20,14 +20,15 @@ pub trait Storage: Send + Sync {
     /// The cluster that it belongs to.
     fn cluster(&self) -> &Cluster;
 
-    /// Hands out a log. Its taker closes it.
+    /// Hands out a log. Its taker closes it. A log that is [made on
+    /// demand](LogName::is_made_on_demand) is made now if it is not there.
     ///
     /// # Errors
-    /// It was taken before, or this storage does not have it.
+    /// It was taken before, this storage does not have it, or it could not be made.
     fn take_log(&self, name: LogName) -> Result<Box<dyn NodeLog>, LogError>;
 
     /// The read side of a log, also after it was taken; `None` if this storage does not have the
-    /// log. Does not block.
+    /// log, or has not made it yet. Does not block.
     fn reader(&self, name: LogName) -> Option<Arc<dyn LogReader>>;
 
     /// An event store; `None` if it was never made. Does not block.
@@ -135,6 +136,8 @@ pub enum LogName {
     Keys,
     /// Consumer groups.
     Groups,
+    /// The runs of flows.
+    Flows,
 }
 
 /// The event stores of a node.
@@ -153,8 +156,10 @@ pub enum StoreName {
 /// The collections of documents of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Collection {
-    /// Saga definitions. Only this collection must be durable on return.
+    /// Saga definitions.
     Sagas,
+    /// Flow definitions.
+    Flows,
     /// Snapshots of streams, each named by 64 hexadecimal digits.
     Snapshots,
     /// Single documents, such as [`Collection::PROJECTIONS`].
@@ -174,7 +179,14 @@ pub enum Part {
 
 impl LogName {
     /// All of them.
-    pub const ALL: [Self; 4] = [Self::Transactions, Self::Locks, Self::Keys, Self::Groups];
+    pub const ALL: [Self; 5] =
+        [Self::Transactions, Self::Locks, Self::Keys, Self::Groups, Self::Flows];
+
+    /// Whether a storage has this log only once it was [taken](Storage::take_log), so that it costs
+    /// nothing where it is never used.
+    pub fn is_made_on_demand(self) -> bool {
+        self == Self::Flows
+    }
 }
 
 impl StoreName {
@@ -184,7 +196,7 @@ impl StoreName {
 
 impl Collection {
     /// All of them.
-    pub const ALL: [Self; 3] = [Self::Sagas, Self::Snapshots, Self::State];
+    pub const ALL: [Self; 4] = [Self::Sagas, Self::Flows, Self::Snapshots, Self::State];
     /// The document with the reports of projections.
     pub const PROJECTIONS: &str = "projections";
     /// The document with the clock by which events are retained.
@@ -193,6 +205,12 @@ impl Collection {
     pub const RESTORED: &str = "restored";
     /// The document with the last loss after which an operator let the node resume.
     pub const RESUMED: &str = "resumed";
+
+    /// Whether it holds definitions. Only these must be durable on return. Their names end with
+    /// `.json`.
+    pub fn has_definitions(self) -> bool {
+        matches!(self, Self::Sagas | Self::Flows)
+    }
 }
 
 impl Part {
@@ -209,11 +227,13 @@ impl Part {
             Self::Log(LogName::Locks) => "locks",
             Self::Log(LogName::Keys) => "keys",
             Self::Log(LogName::Groups) => "groups",
+            Self::Log(LogName::Flows) => "flow-runs",
             Self::Store(StoreName::Events) => "events",
             Self::Store(StoreName::Schemas) => "schemas",
             Self::Store(StoreName::Retention) => "retention",
             Self::Store(StoreName::Subjects) => "subjects",
             Self::Documents(Collection::Sagas) => "sagas",
+            Self::Documents(Collection::Flows) => "flows",
             Self::Documents(Collection::Snapshots) => "snapshots",
             Self::Documents(Collection::State) => "state",
         }

@@ -3,12 +3,13 @@
 //! | in the directory | part |
 //! |---|---|
 //! | its own files | the log of transactions |
-//! | `locks/`, `keys/`, `groups/` | the other logs |
+//! | `locks/`, `keys/`, `groups/` | other logs |
+//! | `flow-runs/` | another one, once it was taken |
 //! | `events/`, with `schemas/` and `retention/` | event stores |
 //! | `has-events` | says that `events/` must be there |
 //! | `parts/` | says which parts must be there, and how far each went (`roll.rs`) |
 //! | `subjects/` | an event store; not in `events/`, whose copies must not have the keys |
-//! | `sagas/`, `snapshots/` | a file for each document |
+//! | `sagas/`, `flows/`, `snapshots/` | a file for each document |
 //! | `projections.json`, `restored.json`, `resumed.json` | single documents |
 //! | `events/retention/clock` | another one |
 //! | `restoring`, later `restored-from` | says that a restore is unfinished, or finished |
@@ -29,7 +30,7 @@ use handfast_log::{
     sqlite::ACCEPT_LOSS,
 };
 
-use self::{roll::Entry, sagas::Sagas};
+use self::{definitions::Definitions, roll::Entry};
 use crate::{
     Collection, LogName, Moved, OpenError, Part, Storage, StoreName,
     files::{Files, Layout},
@@ -39,8 +40,8 @@ use crate::{
 };
 
 mod copy;
+mod definitions;
 pub(crate) mod roll;
-mod sagas;
 
 const TRANSACTIONS: Part = Part::Log(LogName::Transactions);
 /// The file of [`Collection::RESTORED`].
@@ -61,8 +62,8 @@ pub struct Directory {
     cluster: Cluster,
     parts: Parts,
     documents: BTreeMap<Collection, Arc<Files>>,
-    /// `None` unless they were opened.
-    sagas: Option<Arc<Sagas>>,
+    /// Those that were opened.
+    definitions: BTreeMap<Collection, Arc<Definitions>>,
     is_copy: bool,
 }
 
@@ -73,11 +74,13 @@ pub fn path_of(data_dir: &Path, part: Part) -> PathBuf {
         Part::Log(LogName::Locks) => data_dir.join("locks"),
         Part::Log(LogName::Keys) => data_dir.join("keys"),
         Part::Log(LogName::Groups) => data_dir.join("groups"),
+        Part::Log(LogName::Flows) => data_dir.join("flow-runs"),
         Part::Store(StoreName::Events) => data_dir.join("events"),
         Part::Store(StoreName::Schemas) => data_dir.join("events/schemas"),
         Part::Store(StoreName::Retention) => data_dir.join("events/retention"),
         Part::Store(StoreName::Subjects) => data_dir.join("subjects"),
         Part::Documents(Collection::Sagas) => data_dir.join("sagas"),
+        Part::Documents(Collection::Flows) => data_dir.join("flows"),
         Part::Documents(Collection::Snapshots) => data_dir.join("snapshots"),
     }
 }
@@ -129,9 +132,9 @@ impl Directory {
         is_copy: bool,
     ) -> Result<Self, OpenError> {
         let documents = Collection::ALL.map(|one| (one, Arc::new(documents(path, one)))).into();
-        let (open, sagas) = (Parts::new(path.display().to_string()), None);
+        let (open, definitions) = (Parts::new(path.display().to_string()), BTreeMap::new());
         let mut directory =
-            Self { path: path.into(), cluster, parts: open, documents, sagas, is_copy };
+            Self { path: path.into(), cluster, parts: open, documents, definitions, is_copy };
         for &part in parts {
             let opened = check_usable(path).and_then(|()| directory.open_part(part));
             opened.and_then(|()| check_usable(path)).map_err(OpenError::of(part))?;
@@ -146,9 +149,9 @@ impl Directory {
         let dir = path_of(&self.path, part);
         match part {
             Part::Log(name) => {
-                let options =
-                    SqliteOptions { cluster: Some(self.cluster.clone()), pages_max: None };
-                self.parts.add_log(name, Box::new(open_listed_log(&self.path, part, options)?));
+                if !name.is_made_on_demand() || dir.try_exists().map_err(fault("find", &dir))? {
+                    self.parts.add_log(name, self.open_other_log(name)?);
+                }
             }
             Part::Store(StoreName::Events) => {
                 self.parts.make_store(StoreName::Events, || open_events(&self.path, &dir))?;
@@ -158,13 +161,19 @@ impl Directory {
                     self.parts.make_store(name, || open_store(&self.path, name))?;
                 }
             }
-            Part::Documents(Collection::Sagas) => {
-                let files = Arc::clone(&self.documents[&Collection::Sagas]);
-                self.sagas = Some(Arc::new(Sagas::open(&self.path, files)?));
+            Part::Documents(collection) if collection.has_definitions() => {
+                let files = Arc::clone(&self.documents[&collection]);
+                let definitions = Definitions::open(&self.path, collection, files)?;
+                self.definitions.insert(collection, Arc::new(definitions));
             }
             Part::Documents(_) => {}
         }
         Ok(())
+    }
+
+    fn open_other_log(&self, name: LogName) -> Result<Box<dyn NodeLog>, LogError> {
+        let options = SqliteOptions { cluster: Some(self.cluster.clone()), pages_max: None };
+        Ok(Box::new(open_listed_log(&self.path, Part::Log(name), options)?))
     }
 }
 
@@ -219,7 +228,10 @@ impl Storage for Directory {
     }
 
     fn take_log(&self, name: LogName) -> Result<Box<dyn NodeLog>, LogError> {
-        self.parts.take_log(name)
+        self.parts.take_or_make_log(name, || {
+            roll::check(&self.path, &[Part::Log(name)]).map_err(|refused| refused.error)?;
+            self.open_other_log(name)
+        })
     }
 
     fn reader(&self, name: LogName) -> Option<Arc<dyn LogReader>> {
@@ -238,9 +250,9 @@ impl Storage for Directory {
     }
 
     fn documents(&self, collection: Collection) -> Arc<dyn Documents> {
-        match &self.sagas {
-            Some(sagas) if collection == Collection::Sagas => Arc::clone(sagas) as _,
-            _ => Arc::clone(&self.documents[&collection]) as _,
+        match self.definitions.get(&collection) {
+            Some(definitions) => Arc::clone(definitions) as _,
+            None => Arc::clone(&self.documents[&collection]) as _,
         }
     }
 
@@ -258,7 +270,7 @@ impl Storage for Directory {
     }
 
     fn close(&self) -> Result<(), LogError> {
-        self.sagas.iter().for_each(|sagas| sagas.close());
+        self.definitions.values().for_each(|definitions| definitions.close());
         self.documents.values().for_each(|files| files.close());
         self.parts.close()
     }
@@ -272,7 +284,7 @@ fn check_usable(path: &Path) -> Result<(), LogError> {
 
 pub(crate) fn documents(data_dir: &Path, collection: Collection) -> Files {
     let layout = match collection {
-        Collection::Sagas => Layout::Durable { extension: "json" },
+        Collection::Sagas | Collection::Flows => Layout::Durable { extension: "json" },
         Collection::Snapshots => Layout::Spread,
         Collection::State => Layout::Fixed(STATE_FILES),
     };

@@ -61,11 +61,12 @@ impl Memory {
 
     /// An empty storage of this cluster.
     pub fn of_cluster(cluster: Cluster) -> Self {
+        let logs = LogName::ALL.into_iter().filter(|name| !name.is_made_on_demand());
         let content = Content {
             owner: 0,
             is_closed: false,
             epochs: None,
-            logs: LogName::ALL.map(|name| (name, MemoryDisk::new(cluster.clone()))).into(),
+            logs: logs.map(|name| (name, MemoryDisk::new(cluster.clone()))).collect(),
             stores: [(StoreName::Events, MemoryTables::default())].into(),
             documents: BTreeMap::new(),
         };
@@ -136,7 +137,11 @@ impl Storage for InMemory {
     }
 
     fn take_log(&self, name: LogName) -> Result<Box<dyn NodeLog>, LogError> {
-        self.parts.take_log(name)
+        self.parts.take_or_make_log(name, || {
+            let (mut content, new) =
+                (self.opening.owned()?, MemoryDisk::new(self.cluster().clone()));
+            Ok(Box::new(content.logs.entry(name).or_insert(new).open()))
+        })
     }
 
     fn reader(&self, name: LogName) -> Option<Arc<dyn LogReader>> {

@@ -20,7 +20,7 @@ pub struct Parts {
     logs: Mutex<BTreeMap<LogName, Box<dyn NodeLog>>>,
     readers: Mutex<BTreeMap<LogName, Arc<dyn LogReader>>>,
     stores: Mutex<BTreeMap<StoreName, Arc<dyn NodeStore>>>,
-    /// Held while a store is made, so that readers of `stores` never wait for that.
+    /// Held while a part is made, so that readers of the maps never wait for that.
     making: Mutex<()>,
     is_closed: AtomicBool,
 }
@@ -53,6 +53,23 @@ impl Parts {
             cause: format!("its log of {} is not open, or is in use", Part::Log(name)),
             cure: "Open the storage once for each node.".into(),
         })
+    }
+
+    /// As [`Parts::take_log`]. If the log is made on demand and is not here yet, `make` gives it.
+    ///
+    /// # Errors
+    /// Also that of `make`, or the parts are closed.
+    pub fn take_or_make_log(
+        &self,
+        name: LogName,
+        make: impl FnOnce() -> Result<Box<dyn NodeLog>, LogError>,
+    ) -> Result<Box<dyn NodeLog>, LogError> {
+        let _making = self.making.lock();
+        if name.is_made_on_demand() && self.reader(name).is_none() {
+            self.check()?;
+            self.add_log(name, make()?);
+        }
+        self.take_log(name)
     }
 
     /// As [`Storage::store`](crate::Storage::store).

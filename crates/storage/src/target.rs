@@ -161,7 +161,7 @@ impl Target for DirectoryTarget {
 
     fn documents(&mut self, collection: Collection) -> Result<Arc<dyn Documents>, LogError> {
         let files = directory::documents(&self.path, collection);
-        if collection == Collection::Sagas {
+        if collection.has_definitions() {
             files.prepare()?;
         }
         Ok(Arc::new(files))

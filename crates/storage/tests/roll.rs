@@ -266,6 +266,31 @@ fn a_directory_of_an_earlier_release_is_watched_from_its_first_opening() {
 }
 
 #[test]
+fn flows_have_no_files_until_they_are_used_and_are_watched_from_then_on() {
+    let (_dir, data, _) = places();
+    let open = || Directory::open(&data, Some(cluster())).unwrap();
+    let files = ["flow-runs", "parts/flow-runs", "flows", "parts/flows"];
+    let there = || files.map(|file| data.join(file).exists());
+    for _ in 0..2 {
+        let storage = open();
+        storage.documents(Collection::Flows).remove("none.json").unwrap();
+        storage.close().unwrap();
+        assert!(storage.documents(Collection::Flows).put("late.json", b"{}").is_err());
+        assert_eq!(there(), [false; 4]);
+    }
+    let storage = open();
+    storage.take_log(LogName::Flows).unwrap().close_boxed().unwrap();
+    storage.documents(Collection::Flows).put("checkout.json", b"{}").unwrap();
+    storage.close().unwrap();
+    assert_eq!(there(), [true; 4]);
+    for part in [Part::Log(LogName::Flows), Part::Documents(Collection::Flows)] {
+        fs::remove_dir_all(path_of(&data, part)).unwrap();
+        is_refused_until_accepted(&data, part, "it is gone");
+    }
+    assert!(Run::open(&data).logs[&LogName::Flows].accepted_loss().is_some());
+}
+
+#[test]
 fn the_keys_of_a_proxy_are_watched() {
     let (_dir, data, _) = places();
     let open = || Directory::open_parts(&data, cluster(), &[Part::Log(LogName::Keys)]);
@@ -295,7 +320,7 @@ fn a_copy_is_noticed_and_a_rename_is_none() {
     fs::write(copied.join("accept-loss"), "").unwrap();
     let run = Run::open(&copied);
     assert_eq!(Restored::of(&run.storage).unwrap().unwrap().backup, Restored::COPY);
-    assert!(
-        [LogName::Locks, LogName::Keys].iter().all(|log| run.logs[log].accepted_loss().is_some())
-    );
+    for log in [LogName::Locks, LogName::Keys, LogName::Flows] {
+        assert!(run.logs[&log].accepted_loss().is_some(), "{log:?}");
+    }
 }

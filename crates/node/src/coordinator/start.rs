@@ -129,6 +129,25 @@ pub enum StartError {
     Resource(String),
 }
 
+impl StartError {
+    /// The definitions or the runs of flows could not be opened. They have no variant of their own,
+    /// because programs match on all variants.
+    pub(crate) fn flows(error: LogError) -> Self {
+        use LogError::{Deposed, Unavailable, Unusable};
+        Self::Log(match error {
+            Deposed { .. } | Unavailable { .. } | Unusable { .. } => error,
+            // Its own cure may be meant for the log of transactions.
+            error => Unusable {
+                location: "the storage of flows".into(),
+                cause: error.to_string(),
+                cure: "The transactions are intact. See \"Flows are lost or damaged\" in \
+                       docs/how-to/recover.md."
+                    .into(),
+            },
+        })
+    }
+}
+
 impl From<OpenError> for StartError {
     fn from(OpenError { part, error }: OpenError) -> Self {
         match part {
@@ -138,6 +157,7 @@ impl From<OpenError> for StartError {
             Part::Log(LogName::Locks) => Self::Locks(error),
             Part::Log(LogName::Keys) => Self::Keys(error),
             Part::Log(LogName::Groups) => Self::Groups(error),
+            Part::Log(LogName::Flows) | Part::Documents(Collection::Flows) => Self::flows(error),
             Part::Store(_) | Part::Documents(Collection::Snapshots) => Self::Events(error),
             Part::Documents(Collection::Sagas) => Self::Sagas(io::Error::other(error)),
         }

@@ -1,6 +1,6 @@
 //! The store as the storage of its owner.
 
-use std::{collections::BTreeMap, panic::resume_unwind, sync::Arc, thread, time::Duration};
+use std::{panic::resume_unwind, sync::Arc, thread, time::Duration};
 
 use handfast_core::id::Cluster;
 use handfast_events::{NodeStore, tables::TableStore};
@@ -9,8 +9,14 @@ use handfast_storage::{Collection, Epochs, LogName, Moved, Parts, Storage, Store
 use parking_lot::Mutex;
 
 use crate::{
-    args::arg, database::ANSWER_WITHIN, documents::TableDocuments, events::EventTables,
-    heartbeat::Heartbeat, link::Wait, tenure::Tenure, trouble::Trouble,
+    args::arg,
+    database::ANSWER_WITHIN,
+    documents::{Collections, TableDocuments},
+    events::EventTables,
+    heartbeat::Heartbeat,
+    link::Wait,
+    tenure::Tenure,
+    trouble::Trouble,
 };
 
 /// How long a close waits for its release.
@@ -24,7 +30,7 @@ pub struct Owned {
     tenure: Tenure,
     cluster: Cluster,
     parts: Parts,
-    documents: BTreeMap<Collection, Arc<TableDocuments>>,
+    documents: Collections,
     heartbeat: Mutex<Option<Heartbeat>>,
 }
 
@@ -33,17 +39,13 @@ impl Owned {
     pub(super) fn open(tenure: Tenure, cluster: Cluster) -> Result<Self, LogError> {
         let heartbeat = Mutex::new(Some(Heartbeat::start(&tenure)?));
         let parts = Parts::new(tenure.database().location().into());
-        let mut owned = Self { tenure, cluster, parts, documents: BTreeMap::new(), heartbeat };
+        let mut owned = Self { tenure, cluster, parts, documents: Collections::new(), heartbeat };
         let (tenure, parts) = (&owned.tenure, &owned.parts);
         // Side by side, because each part logs in, and callers wait meanwhile.
         let documents = thread::scope(|scope| {
-            let logs = LogName::ALL.map(|name| {
-                scope
-                    .spawn(move || crate::log::open(tenure, name).map(|it| parts.add_log(name, it)))
-            });
+            let logs = LogName::ALL.map(|name| scope.spawn(move || find_log(tenure, parts, name)));
             let stores = StoreName::ALL.map(|name| scope.spawn(move || find(tenure, parts, name)));
-            let open = |it| Ok((it, Arc::new(TableDocuments::open(tenure, it)?)));
-            let documents: Result<_, LogError> = Collection::ALL.into_iter().map(open).collect();
+            let documents = TableDocuments::open_all(tenure);
             for thread in logs.into_iter().chain(stores) {
                 thread.join().unwrap_or_else(|panic| resume_unwind(panic))?;
             }
@@ -71,6 +73,14 @@ impl Owned {
             database.pooled(|link| link.query("SELECT {s}.release_epoch($1, $2)", &args, wait));
         released.map(drop).map_err(|trouble| database.error(trouble))
     }
+}
+
+/// Opens a log if it was ever made.
+fn find_log(tenure: &Tenure, parts: &Parts, name: LogName) -> Result<(), LogError> {
+    if crate::log::is_there(tenure, name)? {
+        parts.add_log(name, crate::log::open(tenure, name)?);
+    }
+    Ok(())
 }
 
 /// Opens an event store if it was ever written. The users' one is always there.
@@ -111,7 +121,7 @@ impl Storage for Owned {
     }
 
     fn take_log(&self, name: LogName) -> Result<Box<dyn NodeLog>, LogError> {
-        self.parts.take_log(name)
+        self.parts.take_or_make_log(name, || crate::log::open(&self.tenure, name))
     }
 
     fn reader(&self, name: LogName) -> Option<Arc<dyn LogReader>> {

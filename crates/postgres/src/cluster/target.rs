@@ -1,11 +1,6 @@
 //! A store as the target of a restore.
 
-use std::{
-    collections::{BTreeMap, btree_map::Entry},
-    fmt::Write as _,
-    sync::Arc,
-    time::Duration,
-};
+use std::{fmt::Write as _, sync::Arc, time::Duration};
 
 use handfast_events::{tables::TableImport, transfer::EventItem};
 use handfast_log::{
@@ -19,7 +14,7 @@ use crate::{
     StoreSettings,
     args::{arg, random},
     database::Database,
-    documents::TableDocuments,
+    documents::{Collections, TableDocuments},
     events::{self, EventTables},
     link::Wait,
     outer_key::OuterKeys,
@@ -37,7 +32,7 @@ const EMPTY_WITHIN: Duration = Duration::from_secs(3_600);
 /// A store that is being restored. A later restore into it makes this one fail.
 pub struct StoreTarget {
     tenure: Tenure,
-    documents: BTreeMap<Collection, Arc<TableDocuments>>,
+    documents: Collections,
 }
 
 impl StoreTarget {
@@ -63,7 +58,7 @@ impl StoreTarget {
         let begun = database.link().script(&script, Wait::up_to(EMPTY_WITHIN));
         begun.map_err(|trouble| database.error(explain(trouble, settings)))?;
         let tenure = Tenure::new(&database, epoch, Some(COMMAND_PATIENCE));
-        Ok(Self { tenure, documents: BTreeMap::new() })
+        Ok(Self { tenure, documents: Collections::new() })
     }
 
     /// The id of the backup whose restore has made this store. Changes nothing.
@@ -102,13 +97,10 @@ impl Target for StoreTarget {
 
     fn documents(&mut self, collection: Collection) -> Result<Arc<dyn Documents>, LogError> {
         // A partition has one writer.
-        let documents = match self.documents.entry(collection) {
-            Entry::Occupied(open) => open.into_mut(),
-            Entry::Vacant(new) => {
-                new.insert(Arc::new(TableDocuments::open(&self.tenure, collection)?))
-            }
-        };
-        Ok(Arc::clone(documents) as _)
+        if self.documents.is_empty() {
+            self.documents = TableDocuments::open_all(&self.tenure)?;
+        }
+        Ok(Arc::clone(&self.documents[&collection]) as _)
     }
 
     fn finish(self: Box<Self>, backup: &str) -> Result<(), LogError> {

@@ -275,7 +275,7 @@ fn documents_are_kept_apart_and_fenced() {
     let Some(bed) = Bed::new() else { return };
     let place = bed.place(StoreName::Events);
     let tenure = take_over(&place.database);
-    let all = Collection::ALL.map(|collection| TableDocuments::open(&tenure, collection).unwrap());
+    let all = Vec::from_iter(TableDocuments::open_all(&tenure).unwrap().into_values());
     for documents in &all {
         assert_eq!(documents.get("a").unwrap(), None);
         for (name, content) in [("a", &b"old"[..]), ("a", b"\0\xff"), ("B", b""), ("c", b"")] {
@@ -291,5 +291,5 @@ fn documents_are_kept_apart_and_fenced() {
     take_over(&place.database);
     assert!(matches!(all[0].remove("a"), Err(LogError::Deposed { .. })));
     assert!(matches!(all[1].get("a"), Err(LogError::Deposed { .. })));
-    assert_eq!(place.count("document"), 6);
+    assert_eq!(place.count("document"), 2 * Collection::ALL.len() as i64);
 }

@@ -8,7 +8,7 @@ use handfast_log::{
 };
 use handfast_storage::{LogName, Part};
 
-use super::changes::slot;
+use super::{changes::slot, on_demand};
 use crate::{
     args::{Arg, arg, capped},
     tenure::{PartitionId, Tenure},
@@ -26,7 +26,7 @@ const SEARCH_WITHIN: Duration = Duration::from_secs(3_600);
 /// and then only in a later epoch.
 pub(crate) fn import(tenure: &Tenure, name: LogName) -> Result<Box<dyn Import<LogItem>>, LogError> {
     let partition = PartitionId::of(Part::Log(name));
-    let (mut writer, kind) = (Writer::open(tenure, partition)?, partition.0);
+    let (mut writer, kind) = (on_demand::writer(tenure, name)?, partition.0);
     if !writer.is_new() {
         return Err(tenure.database().error(Trouble::refused(
             format!("it has a log of {}", Part::Log(name)),

@@ -1,5 +1,5 @@
--- The logs. `kind` is 1 for transactions, 2 for locks, 3 for keys and 4 for groups. No key has the
--- partition in it, so splitting one moves no row.
+-- The logs. `kind` is 1 for transactions, 2 for locks, 3 for keys, 4 for groups and 12 for the runs
+-- of flows. No key has the partition in it, so splitting one moves no row.
 --
 -- Functions keep their plans, which may be made while the tables are empty. So each query can use
 -- only one index, and the functions turn the other ways off.

@@ -86,7 +86,9 @@ pub(super) fn spread_loss(data_dir: &Path, is_copy: bool) -> Result<(), LogError
         return Ok(());
     }
     let _owner = handfast_log::owner::Owner::take(data_dir)?;
-    for part in [locks.part, Part::Log(LogName::Keys), Part::Store(StoreName::Events)] {
+    let flows = Some(Part::Log(LogName::Flows)).filter(|part| entry(*part).is_there());
+    let always = [locks.part, Part::Log(LogName::Keys), Part::Store(StoreName::Events)];
+    for part in always.into_iter().chain(flows) {
         let dir = path_of(data_dir, part);
         let file = dir.join(ACCEPT_LOSS);
         let made = crate::files::make(&dir).and_then(|()| replace(&file, b"", true));

@@ -4,7 +4,7 @@
 //!
 //! | file | content |
 //! |---|---|
-//! | `parts/<name>` | the part's last watermark, then its id; of sagas, their names follow |
+//! | `parts/<name>` | the part's last watermark, then its id; of definitions, their names follow |
 //! | `part-id`, in each part | its id, which is new after each accepted loss |
 //! | `transactions-mark`, in the other parts | the watermark of the log of transactions |
 //!
