@@ -8,10 +8,11 @@ use crate::{
 };
 
 /// A crate, and the packages that it must not be built with, directly or indirectly.
-const WALLS: [(&str, &[&str]); 13] = [
+const WALLS: [(&str, &[&str]); 14] = [
     ("handfast-backup", &["tokio", "handfast-participants", "handfast-server"]),
     ("handfast-brokers", &["handfast-core", "handfast-log", "handfast-participants"]),
     ("handfast-events", &["tokio", "handfast-participants", "handfast-server"]),
+    ("handfast-flow", &["handfast-client", "handfast-log", "handfast-participants"]),
     ("handfast-log", &["tokio", "handfast-participants", "handfast-server"]),
     ("handfast-runtime", &["tokio", "handfast-participants", "handfast-server"]),
     ("handfast-storage", &["tokio", "handfast-participants", "handfast-server"]),

@@ -1,0 +1,102 @@
+//! Says where a set of events stands under the rules of a flow.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use handfast_wire::{FlowMode, FlowState};
+
+use crate::{
+    Event, Rules, Standing,
+    causes::{Causes, Span},
+    definition::listed,
+};
+
+/// What follows from the events of a run.
+pub(crate) struct Judged<'a> {
+    pub causes: Causes<'a>,
+    /// The first event of the start type.
+    pub start: &'a Event,
+    /// The expectations that are not met, the earliest deadline first.
+    pub open: Vec<Open<'a>>,
+    pub cycle: Option<Vec<&'a str>>,
+    pub state: FlowState,
+}
+
+/// An expectation that is not met.
+pub(crate) struct Open<'a> {
+    /// The index of the expecting event.
+    pub after: usize,
+    pub mode: FlowMode,
+    pub missing: Vec<&'a str>,
+    pub due_at_ms: u64,
+    pub is_overdue: bool,
+}
+
+impl<'a> Judged<'a> {
+    /// `None` without a start event. Deadlines up to `passed_ms` are known to have passed.
+    pub fn of(
+        rules: &'a Rules,
+        events: impl Iterator<Item = &'a Event>,
+        passed_ms: Option<u64>,
+    ) -> Option<Self> {
+        let definition = rules.definition();
+        let causes = Causes::of(events);
+        let start = *causes.events.iter().find(|event| event.kind == definition.start)?;
+        let open = open(rules, &causes, passed_ms);
+        let cycle = causes.cycle(rules.repeats_max);
+        let has = |ends: &[String]| causes.events.iter().any(|event| ends.contains(&event.kind));
+        let state = match open.first() {
+            _ if cycle.is_some() => FlowState::Looping,
+            Some(first) if first.is_overdue => FlowState::Overdue,
+            None if has(&definition.compensated) => FlowState::Compensated,
+            None if has(&definition.completed) => FlowState::Completed,
+            _ => FlowState::Running,
+        };
+        Some(Self { causes, start, open, cycle, state })
+    }
+
+    pub fn standing(&self) -> Standing {
+        let next = self.open.iter().find(|open| !open.is_overdue);
+        Standing { state: Some(self.state), due_at_ms: next.map(|open| open.due_at_ms) }
+    }
+
+    /// The types that are waited for, each once, the most urgent first.
+    pub fn missing(&self, only_overdue: bool) -> Vec<String> {
+        let mut seen = BTreeSet::new();
+        let open = self.open.iter().filter(|open| open.is_overdue || !only_overdue);
+        let missing = open.flat_map(|open| &open.missing).filter(|kind| seen.insert(**kind));
+        missing.map(|kind| (*kind).into()).collect()
+    }
+}
+
+fn open<'a>(rules: &'a Rules, causes: &Causes<'a>, passed_ms: Option<u64>) -> Vec<Open<'a>> {
+    let definition = rules.definition();
+    // For each type, what follows from all of its events; and for each that compensates, when its
+    // last event was stored.
+    let mut after_all = BTreeMap::<&str, Span>::new();
+    let mut undone = BTreeMap::<&String, u64>::new();
+    for (index, event) in causes.events.iter().enumerate() {
+        let span = causes.span(index);
+        after_all.entry(&event.kind).and_modify(|it| *it = it.shared_with(span)).or_insert(span);
+        if definition.compensated.contains(&event.kind) {
+            let last_ms = undone.entry(&event.kind).or_default();
+            *last_ms = event.at_ms.max(*last_ms);
+        }
+    }
+    let unmet = |(after, event): (usize, &&Event)| {
+        let expectation = definition.expect.get(&event.kind)?;
+        let (mode, kinds) = listed(expectation);
+        // What caused an event cannot be the answer to it.
+        let lacks = |kind: &&str| after_all.get(kind).is_none_or(|it| it.holds(causes.span(after)));
+        let missing: Vec<_> = kinds.iter().map(String::as_str).filter(lacks).collect();
+        let is_met = missing.is_empty() || mode == FlowMode::OneOf && missing.len() < kinds.len();
+        let due_at_ms = event.at_ms.saturating_add(expectation.within_ms?);
+        // Otherwise a run that was compensated for being overdue would stay overdue. A type that
+        // is listed does not count: a late cancellation must not hide a missing refund.
+        let is_given_up = undone.iter().any(|(kind, ms)| *ms > due_at_ms && !kinds.contains(kind));
+        let is_overdue = Some(due_at_ms) <= passed_ms;
+        (!is_met && !is_given_up).then_some(Open { after, mode, missing, due_at_ms, is_overdue })
+    };
+    let mut open: Vec<_> = causes.events.iter().enumerate().filter_map(unmet).collect();
+    open.sort_by_key(|open| open.due_at_ms);
+    open
+}
