@@ -186,7 +186,19 @@ impl Step<'_> {
             Ask::Take(waiting) => return self.take(Waiting { request, ..waiting }),
             Ask::Done { lease, events, is_last } => self.done(lease, events, is_last),
             Ask::Deleted { lease, events } => self.deleted(lease, &events),
-            Ask::Failed { lease, position, reason } => self.failed(lease, position, reason),
+            Ask::Failed { lease, position, reason } => match self.take_back(lease, position) {
+                Ok(key) => self.fail(&key, position, reason),
+                Err(refusal) => refusal,
+            },
+            Ask::Park { lease, position, reason } => match self.take_back(lease, position) {
+                Ok(key) => {
+                    let tries = self.live.failing.get(&key).map_or(0, |failing| failing.tries);
+                    let parked = self.park(&key, position, tries, reason);
+                    self.out.effect(Effect::Parked(key, parked));
+                    Answer::Parked
+                }
+                Err(refusal) => refusal,
+            },
             Ask::Renew { lease } => self.renew(lease),
             Ask::Retry { key: Some(key) } => self.retry(&key),
             Ask::Retry { key: None } => self.retry_all(),
@@ -304,16 +316,17 @@ impl Step<'_> {
         self.forget_ended(token);
     }
 
-    fn failed(&mut self, token: u64, position: u64, reason: Box<str>) -> Answer {
+    /// Takes the events of a key from a lease, if this one is their first. Returns the key.
+    fn take_back(&mut self, token: u64, position: u64) -> Result<EventKey, Answer> {
         let events = self.saved.leases.get(&token).map(|lease| &lease.events);
         let found = events.and_then(|events| events.iter().find(|(_, p)| p.contains(&position)));
-        let Some((key, left)) = found else { return Answer::LeaseLost };
+        let Some((key, left)) = found else { return Err(Answer::LeaseLost) };
         if let Some(before) = left.first().filter(|first| **first < position) {
-            return Answer::OutOfOrder { before: *before };
+            return Err(Answer::OutOfOrder { before: *before });
         }
         let key = Arc::clone(key);
         self.give_back(token, Some(&key));
-        self.fail(&key, position, reason)
+        Ok(key)
     }
 
     /// A try of the first event of a key has failed.
@@ -328,13 +341,8 @@ impl Step<'_> {
             (failing.until, failing.reason) = (self.now.ms.saturating_add(after_ms), reason);
             return Answer::TriesAgain { after_ms };
         }
-        self.forget_tries(key, position);
-        self.live.resuming.remove(key);
-        // They will be found again.
-        self.live.events.retain(|_, event| event.key != *key);
         let skipped = retry.skips.then(|| format!("after {tries} tries: {reason}").into());
-        let parked = Parked { position, tries, reason, at: self.now.stamp };
-        self.force(Record::Parked { key: Arc::clone(key), parked: parked.clone() });
+        let parked = self.park(key, position, tries, reason);
         match skipped {
             Some(why) => {
                 self.skip(key, position, why);
@@ -345,6 +353,17 @@ impl Step<'_> {
                 Answer::Parked
             }
         }
+    }
+
+    /// The group goes on without the events of a key, from this one on.
+    fn park(&mut self, key: &EventKey, position: u64, tries: u32, reason: Box<str>) -> Parked {
+        self.forget_tries(key, position);
+        self.live.resuming.remove(key);
+        // They will be found again.
+        self.live.events.retain(|_, event| event.key != *key);
+        let parked = Parked { position, tries, reason, at: self.now.stamp };
+        self.force(Record::Parked { key: Arc::clone(key), parked: parked.clone() });
+        parked
     }
 
     /// The event of a key at this position is not tried again for now. Later ones that may have

@@ -97,6 +97,15 @@ pub enum Ask {
         /// Why.
         reason: Box<str>,
     },
+    /// As [`Ask::Failed`], but the key is parked at once, whatever the group does with failures.
+    Park {
+        /// The lease.
+        lease: u64,
+        /// The position of the event.
+        position: u64,
+        /// Why.
+        reason: Box<str>,
+    },
     /// A worker needs more time.
     Renew {
         /// The lease.

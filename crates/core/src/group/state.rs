@@ -34,6 +34,9 @@ pub struct Settings {
     pub from: First,
     /// What happens to an event whose handler fails.
     pub retry: Retry,
+    /// Whether events that go round in a loop are parked. The machine's caller finds them.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub stop_loops: bool,
 }
 
 impl Settings {

@@ -127,3 +127,19 @@ fn an_operator_need_not_wait_for_the_pause() {
     assert_eq!(group.ask(Ask::Retry { key: None }), Answer::Resumed { keys: 1 });
     assert_eq!(group.get(9).1, [1]);
 }
+
+#[test]
+fn an_event_can_be_parked_without_a_try() {
+    let mut group = World::new(&["a", "b", "a"]);
+    let (lease, _) = group.get(9);
+    let park = |position| Ask::Park { lease, position, reason: "a loop".into() };
+    assert_eq!(group.ask(park(3)), Answer::OutOfOrder { before: 1 });
+    assert_eq!(group.ask(park(1)), Answer::Parked);
+    assert_eq!(group.ask(park(1)), Answer::LeaseLost);
+    assert_eq!(group.done(lease, &[2]), Answer::Done);
+    assert_eq!(group.parked, [arc("a")]);
+    group.restart();
+    assert_eq!(group.get(9).1, [0; 0]);
+    let parked = group.saved.behind["a"].parked.as_ref().unwrap();
+    assert_eq!((parked.position, parked.tries, &*parked.reason), (1, 0, "a loop"));
+}

@@ -15,6 +15,7 @@ fn settings() -> Settings {
         key_tag: Some("customer:".into()),
         from: First::At(8),
         retry: Retry { attempts: 5, first_ms: 1_000, cap_ms: 60_000, skips: true },
+        stop_loops: false,
     }
 }
 
@@ -83,6 +84,15 @@ fn what_is_in_logs_is_read_for_ever() {
     for (line, record) in RECORDS.lines().zip(records) {
         assert_eq!(serde_json::from_str::<Record>(line).unwrap(), record);
     }
+}
+
+#[test]
+fn a_group_that_stops_loops_says_so() {
+    let line =
+        r#"{"from":"start","retry":{"attempts":0,"first_ms":0,"cap_ms":0},"stop_loops":true}"#;
+    let settings = Settings { stop_loops: true, ..Settings::default() };
+    assert_eq!(serde_json::to_string(&settings).unwrap(), line);
+    assert_eq!(serde_json::from_str::<Settings>(line).unwrap(), settings);
 }
 
 #[test]

@@ -55,7 +55,7 @@ pub(super) fn name(name: &str) -> Checked<Arc<str>> {
 /// Checks the settings of a group. Returns also the position before its first event, if `last` is
 /// the last one of the store.
 pub(super) fn settings(settings: GroupSettings, last: Position) -> Checked<(Settings, Position)> {
-    let GroupSettings { prefix, types, tags, key, from, retry } = settings;
+    let GroupSettings { prefix, types, tags, key, from, retry, stop_loops } = settings;
     let items = vec![Item { types, tags }];
     if let Err(invalid) = check_query("", &Query { items: items.clone() }) {
         let part = invalid.field.rsplit_once('.').map_or("tags", |(_, part)| part);
@@ -81,6 +81,7 @@ pub(super) fn settings(settings: GroupSettings, last: Position) -> Checked<(Sett
         key_tag: key_tag(key)?,
         from,
         retry: self::retry(retry)?,
+        stop_loops,
     };
     Ok((settings, after))
 }

@@ -120,7 +120,7 @@ pub(super) fn add_details(
 }
 
 fn settings(settings: &Settings) -> wire::GroupSettings {
-    let Settings { prefix, types, tags, key_tag, from, retry } = settings;
+    let Settings { prefix, types, tags, key_tag, from, retry, stop_loops } = settings;
     let texts = |names: &[Box<str>]| names.iter().map(|name| name.to_string()).collect();
     wire::GroupSettings {
         prefix: prefix.to_string(),
@@ -144,6 +144,7 @@ fn settings(settings: &Settings) -> wire::GroupSettings {
                 false => wire::GroupGivesUp::Park,
             },
         },
+        stop_loops: *stop_loops,
     }
 }
 
