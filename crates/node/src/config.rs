@@ -83,6 +83,8 @@ pub struct Config {
     pub resources: Vec<Resource>,
     /// The subscriptions.
     pub subscriptions: Vec<Subscription>,
+    /// How often one source and type may occur along a chain of causes; 0 for no limit.
+    pub loops_repeats_max: u32,
     /// Warnings about settings that work, but may not be intended. They are written once log output
     /// has started.
     pub warnings: Vec<String>,
@@ -231,6 +233,7 @@ impl Config {
             test_clock: from.switch("test_clock"),
             retention_ms: from.number("retention_ms"),
             keys_retention_ms: from.number("keys.retention_ms"),
+            loops_repeats_max: from.number("loops.repeats_max").try_into().unwrap_or_default(),
             stop_grace_ms: from.number("stop_grace_ms"),
             paxos_acceptors: from.parsed("paxos_acceptors", acceptors),
             timeout_ms: from.number("transaction.timeout_ms"),

@@ -12,6 +12,7 @@ mod group;
 mod held;
 mod message;
 mod numbers;
+mod overflow;
 mod relay;
 mod runs;
 mod subscriber;
@@ -28,6 +29,10 @@ use prometheus_client::{
 use tokio::task::AbortHandle;
 
 use self::subscriber::{Counts, Subscriber};
+pub(crate) use self::{
+    numbers::exact,
+    runs::{Fate, TRIES_MAX, fate, gid_of},
+};
 use crate::{
     config::{Action, Config},
     context::Context,
@@ -54,6 +59,7 @@ impl Subscriptions {
     ) -> Self {
         let (coordinator, counts) = (transactions.coordinator(), Counts::default());
         let mut tasks = Vec::new();
+        groups.set_repeats_max(config.loops_repeats_max);
         for settings in &config.subscriptions {
             groups.reserve(&settings.name, true);
             let subscriber = Arc::new(Subscriber {
@@ -64,6 +70,7 @@ impl Subscriptions {
                 events: events.clone(),
                 groups: groups.clone(),
                 counts: counts.clone(),
+                parking: tokio::sync::Mutex::default(),
             });
             if let Action::Publish { broker, to } = &settings.action
                 && !to.contains("{{")

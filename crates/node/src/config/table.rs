@@ -259,6 +259,13 @@ const OF_NODE: &[Setting] = &[
          for less. After that, the same key is new. Only time counts during which the node runs.",
     ),
     number(
+        "loops.repeats_max",
+        (0, 100, "times"),
+        "10",
+        "How often messages of one source and type may occur along a chain of causes. One more is \
+         a loop, which subscriptions and groups with `stop_loops` park. 0 looks for no loops.",
+    ),
+    number(
         "transaction.timeout_ms",
         (1, DAY_MS, "ms"),
         "5000",

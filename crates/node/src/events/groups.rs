@@ -3,7 +3,9 @@
 mod bodies;
 mod checks;
 mod keys;
+mod loops;
 mod metrics;
+mod parking;
 mod reader;
 mod requests;
 mod service;
@@ -12,4 +14,4 @@ mod troubles;
 mod view;
 
 pub use self::service::Groups;
-pub(crate) use self::subscribed::Side;
+pub(crate) use self::{loops::Seen, subscribed::Side};

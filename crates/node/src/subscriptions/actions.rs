@@ -32,15 +32,21 @@ impl Subscriber {
         }
     }
 
-    async fn act_once(&self, message: &Message) -> Result<Handled, NotHandled> {
+    /// Whether the message is for this subscription.
+    pub(super) fn wants(&self, message: &Message) -> Result<bool, NotHandled> {
         match (&self.settings.types[..], &message.kind) {
-            ([], _) => {}
-            (types, Some(kind)) if types.contains(kind) => {}
-            (_, Some(_)) => return Ok(Handled::Ignored),
+            ([], _) => Ok(true),
+            (types, Some(kind)) => Ok(types.contains(kind)),
             (_, None) => {
                 let why = "the message has no type, and the subscription has `types`";
-                return Err(NotHandled::Failed(why.into()));
+                Err(NotHandled::Failed(why.into()))
             }
+        }
+    }
+
+    async fn act_once(&self, message: &Message) -> Result<Handled, NotHandled> {
+        if !self.wants(message)? {
+            return Ok(Handled::Ignored);
         }
         let fill = |template: &str| message.fill(template).map_err(NotHandled::Failed);
         match &self.settings.action {

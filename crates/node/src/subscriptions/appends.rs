@@ -9,16 +9,13 @@ use serde_json::{Map, Value};
 
 use super::{
     held,
-    message::{Message, field},
+    message::{Message, UNTYPED, field},
     subscriber::{Handled, NotHandled, Subscriber, is},
 };
 use crate::{
     context::Unlimited,
     problem::{Problem, codes},
 };
-
-/// The type of the event for plain JSON without one.
-const UNTYPED: &str = "Message";
 
 impl Subscriber {
     pub(super) async fn append(

@@ -48,14 +48,20 @@ async fn consume(subscriber: &Arc<Subscriber>, pauses: &mut Pauses) -> Result<In
     }
 }
 
-type Read = (Incoming, Result<Message, String>);
+/// A message as it came and as it was read, and the loop in which it goes round.
+type Read = (Incoming, Result<Message, String>, Option<String>);
 
 async fn handle(subscriber: &Arc<Subscriber>, batch: Vec<Incoming>) -> Result<(), String> {
     let mut by_key = BTreeMap::<_, Vec<Read>>::new();
-    for incoming in batch {
-        let message = subscriber.read(&incoming);
+    let messages: Vec<_> = batch.iter().map(|incoming| subscriber.read(incoming)).collect();
+    let seen: Vec<_> = messages.iter().flatten().map(Message::seen).collect();
+    let loops = subscriber.groups.loops_in(&seen).await.map_err(|why| why.to_string())?;
+    let mut loops = loops.into_iter();
+    for (incoming, message) in batch.into_iter().zip(messages) {
+        let is_wanted = |it| matches!(subscriber.wants(it), Ok(true));
+        let cycle = message.as_ref().ok().and_then(|it| loops.next()?.filter(|_| is_wanted(it)));
         let key = message.as_ref().ok().map(|it| subscriber.order_key(it, incoming.key.as_ref()));
-        by_key.entry(key).or_default().push((incoming, message));
+        by_key.entry(key).or_default().push((incoming, message, cycle));
     }
     let mut keys = Vec::new();
     for messages in by_key.into_values() {
@@ -68,17 +74,19 @@ async fn handle(subscriber: &Arc<Subscriber>, batch: Vec<Incoming>) -> Result<()
 }
 
 async fn handle_key(subscriber: Arc<Subscriber>, messages: Vec<Read>) -> Result<(), NotHandled> {
-    for (incoming, message) in messages {
-        let result = match message {
-            Ok(message) => subscriber.act(&message, Some(PATIENCE)).await,
-            Err(why) => Err(NotHandled::Failed(why)),
+    for (incoming, message, cycle) in messages {
+        let result = match (message, cycle.clone()) {
+            (Err(why), _) | (_, Some(why)) => Err(NotHandled::Failed(why)),
+            (Ok(message), None) => subscriber.act(&message, Some(PATIENCE)).await,
         };
         match result {
             Ok(handled) => subscriber.count_handled(handled),
             Err(NotHandled::Failed(why)) => {
-                let (stream, is_new) = subscriber.hold(&incoming).await?;
+                let (stream, is_new) = subscriber.hold(&incoming, cycle.as_deref()).await?;
                 let subscription = subscriber.name();
-                if is_new {
+                if is_new && cycle.is_some() {
+                    subscriber.groups.count_loop();
+                } else if is_new {
                     tracing::info!(subscription, stream, why, "a message is held, and tried again");
                 } else {
                     tracing::warn!(subscription, stream, why, "a duplicate failed, and is dropped");

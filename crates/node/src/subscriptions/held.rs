@@ -20,9 +20,13 @@ use crate::problem::{Problem, codes};
 pub(super) const PREFIX: &str = "handfast-held:";
 /// The type of the event that the group gets.
 pub(super) const HELD: &str = "MessageHeld";
+/// The key of `metadata` that says why a message is parked without an attempt.
+pub(super) const PARKED: &str = "parked";
 const PART: &str = "MessagePart";
 /// As a JSON string, a part is at most twice as long, and still fits an event.
 const PART_BYTES_MAX: usize = 256 << 10;
+/// A reason may quote the message. The group shows less of it than this.
+const REASON_BYTES_MAX: usize = 1_000;
 
 /// All of a message.
 #[derive(Serialize, Deserialize)]
@@ -43,8 +47,13 @@ impl Subscriber {
         format!("{PREFIX}{}:", self.name())
     }
 
-    /// Stores a message, unless it is there. Returns its stream, and whether it is new.
-    pub(super) async fn hold(&self, incoming: &Incoming) -> Result<(String, bool), Problem> {
+    /// Stores a message, unless it is there. Returns its stream, and whether it is new. With a
+    /// reason to `park` it, it is not tried.
+    pub(super) async fn hold(
+        &self,
+        incoming: &Incoming,
+        park: Option<&str>,
+    ) -> Result<(String, bool), Problem> {
         let read = self.read(incoming);
         let id = read.map_or_else(|_| given_id(incoming), |message| message.digest());
         let stream = self.held_prefix() + &digest(&[id.as_bytes(), &incoming.body]);
@@ -59,7 +68,9 @@ impl Subscriber {
             let parts = self.hold_parts(data.text()).await?;
             data = RawJson::of(&serde_json::json!({ "parts": parts })).map_err(defect)?;
         }
-        match self.append_one(event(&stream, HELD, stream.clone(), data)).await {
+        let metadata = park.map(parked).unwrap_or_default();
+        let event = wire::NewEvent { metadata, ..event(&stream, HELD, stream.clone(), data) };
+        match self.append_one(event).await {
             // It came before, with other headers or from another place.
             Err(problem) if is(&problem, &codes::EVENTS_CONFLICT) => Ok((stream, false)),
             appended => appended.map(|appended| (stream, !appended.repeated)),
@@ -104,7 +115,13 @@ impl Subscriber {
     }
 }
 
-fn event(stream: &str, kind: &str, id: String, data: RawJson) -> wire::NewEvent {
+/// The `metadata` of a message that is parked without an attempt.
+pub(super) fn parked(why: &str) -> RawJson {
+    let why = &why[..why.floor_char_boundary(REASON_BYTES_MAX)];
+    RawJson::of(&serde_json::json!({ PARKED: why })).expect("text keys only")
+}
+
+pub(super) fn event(stream: &str, kind: &str, id: String, data: RawJson) -> wire::NewEvent {
     let (stream, event_type) = (stream.into(), kind.into());
     wire::NewEvent { stream, event_type, id: Some(id), data, ..wire::NewEvent::default() }
 }

@@ -13,8 +13,13 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
 
+use crate::events::groups::Seen;
+
 /// How the headers of binary mode begin: in Kafka, in NATS and HTTP, and twice in AMQP.
 const PREFIXES: [&str; 4] = ["ce_", "ce-", "cloudEvents_", "cloudEvents:"];
+
+/// The type of plain JSON without one.
+pub(super) const UNTYPED: &str = "Message";
 
 /// A message, wherever it came from. As JSON, these are the attributes of a CloudEvent.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
@@ -102,6 +107,17 @@ impl Message {
             correlationid: text_in(&metadata, "correlationid"),
             causationid: text_in(&metadata, "causationid"),
             data: event.data,
+        }
+    }
+
+    /// What it says about its cause.
+    pub fn seen(&self) -> Seen<'_> {
+        Seen {
+            id: &self.id,
+            source: &self.source,
+            kind: self.kind.as_deref().unwrap_or(UNTYPED),
+            correlationid: self.correlationid.as_deref(),
+            causationid: self.causationid.as_deref(),
         }
     }
 

@@ -4,7 +4,7 @@ use handfast_saga::template::strings_in;
 use serde_json::{Number, Value};
 
 /// Reads JSON. A number that a [`Value`] would round becomes a string with all its digits.
-pub(super) fn exact(json: &str) -> Result<Value, serde_json::Error> {
+pub(crate) fn exact(json: &str) -> Result<Value, serde_json::Error> {
     let (mut quoted, mut rest) = (String::with_capacity(json.len()), 0);
     let end = json.len()..json.len();
     for string in strings_in(json).chain([end]) {

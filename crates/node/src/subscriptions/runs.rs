@@ -16,15 +16,16 @@ use crate::{
     config::Action,
     context::Unlimited,
     coordinator::checks::Trace,
+    events::EVENTS,
     problem::{Problem, codes},
     sagas::Caused,
 };
 
 /// Most runs for one message. All their gids are looked for at once.
-const TRIES_MAX: usize = 32;
+pub(crate) const TRIES_MAX: usize = 32;
 
 /// What a run means for its message.
-enum Fate {
+pub(crate) enum Fate {
     /// It may still abort for a passing reason, or is being undone after that.
     Open,
     /// It has committed, waits, or cannot abort any more.
@@ -59,9 +60,14 @@ impl Subscriber {
                 if std::mem::replace(&mut is_new, true) {
                     pauses.wait().await;
                 }
+                self.groups.note_run(&gid, saga, &message.id);
                 self.begin(saga, &gid, &input, message).await?;
                 continue;
             };
+            // The events of such a branch name no cause, but have its id in theirs.
+            for branch in run.branches.iter().filter(|it| is_new && it.resource == EVENTS) {
+                self.groups.note_run(&branch.id, saga, &message.id);
+            }
             match fate(&run) {
                 // One that waits for its turn does not show its saga yet.
                 Fate::Open if run.timeline.is_empty() => pauses.wait().await,
@@ -166,7 +172,7 @@ impl Subscriber {
     }
 }
 
-fn gid_of(first: &str, tries: usize) -> String {
+pub(crate) fn gid_of(first: &str, tries: usize) -> String {
     if tries == 1 { first.into() } else { format!("{first}:try{tries}") }
 }
 
@@ -184,7 +190,7 @@ fn may_remain(branch: &wire::BranchView) -> bool {
     is_called && !has_undo && !never.contains(&branch.state)
 }
 
-fn fate(run: &wire::Transaction) -> Fate {
+pub(crate) fn fate(run: &wire::Transaction) -> Fate {
     let has = |what: &str| run.timeline.iter().any(|entry| entry.what == what);
     // The message is acknowledged then. A duplicate must not get further than the original.
     let has_waited = has("waits") || has("accepted for later");

@@ -37,6 +37,8 @@ pub(super) struct Subscriber {
     pub events: Events,
     pub groups: Groups,
     pub counts: Counts,
+    /// Held while a broker's message is given one of the keys that the group can park.
+    pub parking: tokio::sync::Mutex<()>,
 }
 
 /// What became of a message that needs nothing more.

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
-use handfast_wire::StoredEvent;
+use handfast_wire::{StoredEvent, TakenEvent};
 
 use super::{
     held,
@@ -40,7 +40,7 @@ async fn work(subscriber: &Arc<Subscriber>, pauses: &mut Pauses) -> Result<Infal
             taken = &mut next, if keys.len() < KEYS_MAX => {
                 let ((lease, events), mut by_key) = (taken?, BTreeMap::<_, Vec<_>>::new());
                 for taken in events {
-                    by_key.entry(taken.key).or_default().push(taken.event);
+                    by_key.entry(taken.key.clone()).or_default().push(taken);
                 }
                 for events in by_key.into_values() {
                     let key = handle_key(Arc::clone(subscriber), lease.clone(), events);
@@ -59,20 +59,36 @@ async fn work(subscriber: &Arc<Subscriber>, pauses: &mut Pauses) -> Result<Infal
 async fn handle_key(
     subscriber: Arc<Subscriber>,
     lease: String,
-    events: Vec<StoredEvent>,
+    events: Vec<TakenEvent>,
 ) -> Result<(), NotHandled> {
     let mut done = Vec::new();
-    for event in events {
+    for TakenEvent { event, tries, .. } in events {
         let position = event.position;
-        match handle(&subscriber, event).await {
-            Ok(handled) => subscriber.count_handled(handled),
+        let is_last = tries + 1 >= subscriber.settings.attempts || subscriber.is_overflow(&event);
+        let parked = subscriber.why_parked(&event);
+        let was_tried = parked.is_none();
+        let is_at_broker = subscriber.settings.broker.is_some();
+        let to_park = (is_at_broker && (is_last || !was_tried)).then(|| event.clone());
+        let result = match parked {
+            Some(why) => Err(NotHandled::Failed(why)),
+            None => handle(&subscriber, event).await,
+        };
+        match result {
+            Ok(handled) => {
+                subscriber.count_handled(handled);
+                done.push(position);
+            }
             Err(NotHandled::Failed(why)) => {
-                subscriber.done(&lease, done, false).await?;
-                return Ok(subscriber.failed(&lease, position, why).await?);
+                subscriber.done(&lease, std::mem::take(&mut done), false).await?;
+                let Some(event) = to_park else {
+                    return Ok(subscriber.failed(&lease, position, why).await?);
+                };
+                if !subscriber.park_held(&lease, event, why, was_tried).await? {
+                    return Ok(());
+                }
             }
             Err(later) => return Err(later),
         }
-        done.push(position);
     }
     Ok(subscriber.done(&lease, done, false).await?)
 }

@@ -24,12 +24,13 @@ struct Of {
 impl Groups {
     /// Adds the metrics.
     pub async fn register(&self, metrics: &mut Registry) {
-        let Shared { given, leases_over, parked, skipped, .. } = &*self.0;
+        let Shared { given, leases_over, parked, skipped, loops, .. } = &*self.0;
         for (name, help, counter) in [
             ("group_events_given", "Events that workers of consumer groups got", given),
             ("group_leases_over", "Leases that workers did not renew in time", leases_over),
             ("group_keys_parked", "Keys parked because an event failed too often", parked),
             ("group_events_skipped", "Events that were skipped", skipped),
+            ("loops_stopped", "Messages parked because their causes repeat", &loops.stopped),
         ] {
             metrics.register(name, help, counter.clone());
         }

@@ -56,6 +56,7 @@ impl Groups {
         read: impl Fn(&dyn NodeStore) -> Result<Found, ReadError> + Send + Sync + 'static,
         input: impl FnOnce(Now, Found) -> Input + Send + 'static,
     ) {
+        self.0.loops.set_stopping(&name, group.settings.stop_loops);
         let (groups, read) = (self.clone(), Arc::new(read));
         self.0.events.tasks().spawn(async move {
             let Shared { machines, events, reads, troubles, .. } = &*groups.0;

@@ -65,9 +65,12 @@ impl Groups {
 
     /// As [`Groups::delete`], also for the group of a subscription.
     pub(crate) async fn remove(&self, name: &str) -> Result<(), Problem> {
-        match self.ask(&self.admit(name).await?, Ask::Delete).await? {
+        let group = self.admit(name).await?;
+        match self.ask(&group, Ask::Delete).await? {
             Answer::Deleted => {
                 self.0.troubles.forget(name);
+                self.0.retries.lock().remove(name);
+                self.0.loops.set_stopping(&group, false);
                 Ok(())
             }
             other => Err(view::refused(name, other)),
@@ -161,6 +164,7 @@ impl Groups {
         by: &str,
     ) -> Result<wire::RetriedKeys, Problem> {
         let (name, key) = (self.admit(name).await?, retry.key);
+        self.note_retry(&name, key.as_deref()).await?;
         match self.ask(&name, Ask::Retry { key: key.as_deref().map(Into::into) }).await? {
             Answer::Resumed { keys } => {
                 tracing::info!(group = &*name, key, keys, by, "an operator has events tried again");

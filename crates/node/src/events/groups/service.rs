@@ -21,6 +21,8 @@ use tokio::sync::Semaphore;
 use super::{
     bodies::{self, Unreadable},
     checks,
+    loops::Loops,
+    parking::Retries,
     troubles::{Reading, Troubles},
     view,
 };
@@ -51,6 +53,8 @@ pub(super) struct Shared {
     pub troubles: Troubles,
     /// The groups of subscriptions.
     pub reserved: Mutex<BTreeSet<String>>,
+    pub loops: Loops,
+    pub retries: Mutex<Retries>,
     /// Never on, since a group may deliver an event again. It only tells of a loss.
     hold: Hold,
     pub given: Counter,
@@ -79,6 +83,8 @@ impl Groups {
             reads: Arc::new(Semaphore::new(READS_MAX)),
             troubles: Troubles::default(),
             reserved: Mutex::default(),
+            loops: Loops::default(),
+            retries: Mutex::default(),
             hold,
             given: Counter::default(),
             leases_over: Counter::default(),
@@ -185,7 +191,11 @@ impl Groups {
                 self.ask(name, back).await?;
                 return Err(busy);
             }
-            let events = self.taken(name, lease, events, found).await?;
+            let mut events = self.taken(name, lease, events, found).await?;
+            if let Some(fewer) = self.stop_loops(name, lease, &mut events).await? {
+                waiting.limit = fewer;
+                continue;
+            }
             if !events.is_empty() {
                 self.0.given.inc_by(events.len() as u64);
                 return Ok(TakenEvents { lease: Some(lease.to_string()), lease_ms, events });
@@ -244,7 +254,7 @@ impl Groups {
         let Some(mut group) = shown.await.map_err(NotAsked::from)? else {
             return Err(view::refused(name, Answer::NoSuchGroup));
         };
-        group.trouble = self.trouble(&group)?;
+        (group.trouble, group.subscription) = (self.trouble(&group)?, self.is_reserved(name));
         Ok(group)
     }
 
@@ -259,6 +269,7 @@ impl Groups {
         let mut page = page.await.map_err(NotAsked::from)?;
         for group in &mut page.groups {
             group.trouble = self.trouble(group)?;
+            group.subscription = self.is_reserved(&group.name);
         }
         Ok(page)
     }

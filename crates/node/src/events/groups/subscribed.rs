@@ -29,9 +29,19 @@ impl Groups {
         };
     }
 
+    /// Whether it is the group of a subscription.
+    pub(super) fn is_reserved(&self, name: &str) -> bool {
+        self.0.reserved.lock().contains(name)
+    }
+
+    /// Whether the node has subscriptions.
+    pub(crate) fn has_reserved(&self) -> bool {
+        !self.0.reserved.lock().is_empty()
+    }
+
     /// Refuses a request that would take messages from a subscription.
     pub(super) fn check_not_reserved(&self, name: &str) -> Result<(), Problem> {
-        if !self.0.reserved.lock().contains(name) {
+        if !self.is_reserved(name) {
             return Ok(());
         }
         let detail = format!("`{name}` is the group of a subscription, and the node is its worker");

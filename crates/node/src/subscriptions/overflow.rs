@@ -1,0 +1,65 @@
+//! Parks a broker's messages without ever filling the group, which would then try no others.
+//!
+//! Messages for which no key is left are copied to the end of one shared stream. A parked key takes
+//! the same room, however many events it has.
+
+use handfast_core::group::PARKED_MAX;
+use handfast_wire::StoredEvent;
+
+use super::{held, message::field, subscriber::Subscriber};
+use crate::problem::Problem;
+
+/// With that of the shared stream, these are one key fewer than stop a group.
+const OWN_KEYS_MAX: usize = PARKED_MAX - 2;
+
+impl Subscriber {
+    fn overflow(&self) -> String {
+        self.held_prefix() + "more"
+    }
+
+    /// Whether the event is a message that was parked for want of a key of its own.
+    pub(super) fn is_overflow(&self, event: &StoredEvent) -> bool {
+        self.settings.broker.is_some() && event.stream == self.overflow()
+    }
+
+    /// Why a held message must wait for an operator, unless one has had it tried again.
+    pub(super) fn why_parked(&self, event: &StoredEvent) -> Option<String> {
+        self.settings.broker.as_ref()?;
+        let why = field(&event.metadata, held::PARKED)?;
+        let retried = self.groups.retried(self.name(), &event.stream);
+        retried.is_none_or(|retried| retried.last < event.position).then_some(why)
+    }
+
+    /// Parks a held message, after its last attempt or without one. Returns whether the lease still
+    /// has the later events of its stream.
+    pub(super) async fn park_held(
+        &self,
+        lease: &str,
+        event: StoredEvent,
+        why: String,
+        was_tried: bool,
+    ) -> Result<bool, Problem> {
+        let (name, position) = (self.name(), event.position);
+        // Two that count at the same time would both take the last key.
+        let turn = self.parking.lock().await;
+        let has_key = match self.is_overflow(&event) {
+            true => !was_tried,
+            false => self.groups.parked_beside(name, self.overflow()).await? < OWN_KEYS_MAX,
+        };
+        if has_key {
+            match was_tried {
+                true => self.failed(lease, position, why).await?,
+                false => self.groups.park(name, lease, position, why).await?,
+            }
+            return Ok(false);
+        }
+        drop(turn);
+        self.count("failed", was_tried.into());
+        let id = format!("{}:{position}", self.overflow());
+        let mut copy = held::event(&self.overflow(), held::HELD, id, event.data);
+        copy.metadata = held::parked(&why);
+        self.append_one(copy).await?;
+        self.done(lease, vec![position], false).await?;
+        Ok(true)
+    }
+}
