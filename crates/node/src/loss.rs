@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// What the loss of each part means, and what to do.
-const MEANINGS: [(&str, &str); 10] = [
+const MEANINGS: [(&str, &str); 11] = [
     (
         "directory",
         "Its files are copies, or were moved to another disk. If the original has run since they \
@@ -47,6 +47,13 @@ const MEANINGS: [(&str, &str); 10] = [
         "Those of the lost time are gone, and streams that were deleted then are back. Positions \
          skip ahead, but versions are used again. Rebuild what readers made from lost events. \
          `handfast resource reconcile events` lists committed transactions that lack theirs.",
+    ),
+    (
+        "subscriptions",
+        "After `handfast loss resume`, they handle the events of the lost time again, so THEIR \
+         SAGAS MAY RUN A SECOND TIME, with new idempotency keys. To prevent that, see \"After a \
+         loss\" in docs/reference/subscriptions.md first. A broker does not repeat what was \
+         acknowledged then: rewind its consumer, or publish it again.",
     ),
     ("schemas", "Register those of the lost time again, in the same order."),
     ("retention", "Rules that were changed in the lost time are as before. Check them now."),
@@ -167,6 +174,11 @@ impl Losses {
         for (part, meaning) in MEANINGS {
             let is_lost = match part {
                 "directory" => storage.is_copy(),
+                "subscriptions" if !self.groups.has_reserved() => false,
+                "subscriptions" => {
+                    let used = ["transactions", "groups", "events"];
+                    restored.is_some() || used.iter().any(|part| lost.contains(part))
+                }
                 _ => restored.is_some() || lost.contains(&part),
             };
             let keys = restored.filter(|_| part == "subjects" && loss.backup.is_some());
