@@ -111,6 +111,13 @@ impl Reader<'_> {
         if from.len() > limits::NAME_BYTES_MAX {
             self.fault("from", format!("longer than {} bytes", limits::NAME_BYTES_MAX));
         }
+        if let Some(owner) = broker.as_ref().and_then(|at| self.has_replies_at(at, &from)) {
+            let why = format!(
+                "the subscription would read `resources.{owner}.replies`, and could take replies \
+                 away from their steps: use another destination for one of them"
+            );
+            self.fault("from", why);
+        }
         let types = self.from.parsed(&self.key("types"), types);
         let start = self.from.parsed(&self.key("start"), |text| start(text, broker.is_none()));
         let attempts = u32::try_from(self.from.number(&self.key("attempts"))).unwrap_or(u32::MAX);
@@ -169,6 +176,17 @@ impl Reader<'_> {
         self.fault(field, why);
     }
 
+    /// The resource whose replies arrive at this destination of a broker.
+    fn has_replies_at(&self, broker: &str, from: &str) -> Option<String> {
+        let url = &self.resource(broker)?.url;
+        let is_read = |replies: &String| match url.expose().starts_with("nats://") {
+            true => covers(from, replies),
+            false => from == replies,
+        };
+        let mut there = self.resources.iter().filter(|one| one.url == *url);
+        there.find(|one| one.replies.as_ref().is_some_and(is_read)).map(|one| one.name.clone())
+    }
+
     fn check_template(&mut self, field: &str) {
         let Some(text) = self.text(field) else { return };
         let pieces = match pieces(&text) {
@@ -217,6 +235,19 @@ impl Reader<'_> {
     fn fault(&mut self, field: &str, why: impl Into<String>) {
         self.from.fault(&self.key(field), why);
     }
+}
+
+/// Whether a pattern of NATS takes in a subject.
+fn covers(pattern: &str, subject: &str) -> bool {
+    let mut words = subject.split('.');
+    for wanted in pattern.split('.') {
+        match words.next() {
+            Some(_) if wanted == ">" => return true,
+            Some(word) if wanted == "*" || wanted == word => {}
+            _ => return false,
+        }
+    }
+    words.next().is_none()
 }
 
 /// Sorted, so that another order is no change.

@@ -68,3 +68,27 @@ fn a_subscription_must_not_feed_itself() {
     assert_each(&both("A"), &["(up → down → up)", "(down → up → down)"]);
     assert_each(&both("B"), &[]);
 }
+
+#[test]
+fn a_subscription_must_not_read_replies() {
+    let read = |url: &str, from: &str| {
+        let all = load(&format!(
+            "resources.bus = {{ url = '{url}://127.0.0.1:1', replies = 'shop.replies' }}
+             resources.same.url = '{url}://127.0.0.1:1'
+             resources.other.url = '{url}://127.0.0.1:2'
+             [subscriptions]
+             a = {{ resource = 'bus', from = '{from}', run = 's' }}
+             b = {{ resource = 'same', from = '{from}', run = 's' }}
+             c = {{ resource = 'other', from = '{from}', run = 's' }}"
+        ));
+        let faults = all.err().into_iter().flat_map(|error| error.0);
+        Vec::from_iter(faults.map(|fault| format!("{}: {}", fault.key, fault.problem)))
+    };
+    let why = "from: the subscription would read `resources.bus.replies`";
+    for (url, from) in [("kafka", "shop.replies"), ("nats", "shop.*"), ("nats", ">")] {
+        assert_each(&read(url, from), &[&format!("a.{why}"), &format!("b.{why}")]);
+    }
+    for (url, from) in [("kafka", "shop"), ("nats", "*"), ("nats", "shop.replies.>")] {
+        assert_each(&read(url, from), &[]);
+    }
+}
