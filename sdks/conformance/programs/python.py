@@ -326,10 +326,37 @@ async def serve(hf: Any, command: Json) -> Json:
     return {"port": listen(hf, sessions(command["database"]), command["secret"].encode())}
 
 
+async def apply_flow(hf: Any, command: Json) -> Json:
+    return await done(hf.flows.apply(command["definition"], start=command.get("start")))
+
+
+async def flows(hf: Any, _: Json) -> Json:
+    return {"flows": await done(hf.flows.list())}
+
+
+async def flow(hf: Any, command: Json) -> Json:
+    return await done(hf.flows.get(command["name"]))
+
+
+async def flow_runs(hf: Any, command: Json) -> Json:
+    runs = hf.flows.runs(command["name"], state=command.get("state"), page_size=command["count"])
+    return {"runs": [run async for run in runs] if IS_ASYNC else list(runs)}
+
+
+async def flow_run(hf: Any, command: Json) -> Json:
+    return await done(hf.flows.get_run(command["name"], command["correlationid"]))
+
+
+async def delete_flow(hf: Any, command: Json) -> Json:
+    await done(hf.flows.delete(command["name"]))
+    return {"deleted": True}
+
+
 JOBS: dict[str, str] = {}
 SERVERS: list[asyncio.Task[None]] = []
 OPS = [submit, saga, session, outbox, lock, append, follow, consume, project, serve]
 OPS += [start, wait, signal, cancel]
+OPS += [apply_flow, flows, flow, flow_runs, flow_run, delete_flow]
 
 
 async def main() -> None:

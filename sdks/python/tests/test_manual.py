@@ -7,6 +7,8 @@ import pytest
 import sqlalchemy
 from recorder import eventually
 
+from handfast import NewEvent
+
 PAGE = Path(__file__).parents[3] / "docs/reference/python.md"
 
 
@@ -36,3 +38,13 @@ def test_runs_that_wait(hf, postgres, recorder):
     exec(re.search(r"```python\n(.*?)```", section, re.DOTALL)[1], {"hf": hf})
     assert hf.wait("order-43").outputs["review"] == {"ok": True}
     assert (postgres.run("TABLE account"), recorder.requests) == ([("ann", 5)], [])
+
+
+def test_flows(hf, capsys):
+    section = PAGE.read_text().split("\n## Flows\n")[1]
+    code = re.search(r"```python\n(.*?)```", section, re.DOTALL)[1]
+    exec(code.replace("3_600_000", "1"), {"hf": hf})
+    hf.events.append(NewEvent("order-42", "OrderPlaced", {}, id="o-42"))
+    eventually(lambda: list(hf.flows.runs("order", state="overdue")))
+    exec(code, {"hf": hf})
+    assert capsys.readouterr().out == "o-42 waits for ['OrderShipped']\n"

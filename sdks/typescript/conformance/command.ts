@@ -37,6 +37,10 @@ export interface Command {
   until: number;
   secret: string;
   branch: string;
+  definition: wire.FlowDefinition;
+  start?: "start" | "end" | number;
+  state?: wire.FlowState;
+  correlationid: string;
 }
 
 const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]();

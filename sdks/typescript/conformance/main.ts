@@ -3,12 +3,14 @@
 import { type Handfast, ProblemError, parseJson } from "handfast";
 
 import { type Command, client, readLine, write } from "./command.js";
+import * as flows from "./flows.js";
 import * as services from "./services.js";
 import * as transactions from "./transactions.js";
 
 const operations: Record<string, (hf: Handfast, command: Command) => Promise<object>> = {
   ...transactions,
   ...services,
+  ...flows,
 };
 
 for (;;) {

@@ -84,7 +84,7 @@ export async function modelExample(): Promise<void> {
 
 export async function participantExample(): Promise<void> {
   const payment = new Participant(hf, "payment", pool);
-  await hf.events.group("payment").create({ types: ["OrderPlaced"] });
+  await payment.createGroup({ types: ["OrderPlaced"] });
   await payment.work<{ card: string; amount: string }>(
     async ({ data }, db) => {
       const sql = "UPDATE card SET balance = balance - $1 WHERE id = $2";
@@ -93,4 +93,17 @@ export async function participantExample(): Promise<void> {
     },
     { signal },
   );
+}
+
+export async function flowsExample(): Promise<void> {
+  const expect = { OrderPlaced: { one_of: ["OrderShipped"], within_ms: 3_600_000 } };
+  await hf.flows.apply({
+    flow: "order",
+    start: "OrderPlaced",
+    expect,
+    completed: ["OrderShipped"],
+  });
+  for await (const run of hf.flows.runs("order", { state: "overdue" })) {
+    console.log(run.correlationid, "waits for", run.missing);
+  }
 }

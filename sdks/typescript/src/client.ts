@@ -2,6 +2,7 @@
 
 import type { ConnectionOf, Pool } from "./database.js";
 import { Events } from "./events/events.js";
+import { Flows } from "./flows.js";
 import { type Lease, type LockOptions, acquire, isHeld } from "./lock.js";
 import { type OutboxOptions, runOutbox } from "./outbox.js";
 import { type Committed, type Finished, type Outcome, orThrow, pathOf, poll } from "./outcome.js";
@@ -28,6 +29,8 @@ export class Handfast {
   readonly transport: Transport;
   /** The node's event store. */
   readonly events: Events;
+  /** The flows that the node follows. */
+  readonly flows: Flows;
 
   /**
    * @param urls The addresses of a node and its standbys, as a list or with commas between them.
@@ -36,6 +39,7 @@ export class Handfast {
   constructor(urls: string | readonly string[], options: ClientOptions = {}) {
     this.transport = new Transport(urls, options);
     this.events = new Events(this.transport);
+    this.flows = new Flows(this.transport);
   }
 
   /** Runs a whole transaction. The same gid with the same content is the same transaction. */

@@ -9,6 +9,7 @@ export {
   UnknownError,
   UnreachableError,
 } from "./errors.js";
+export type { FlowRunOptions, Flows } from "./flows.js";
 export { Decimal, parseJson, stringifyJson } from "./json.js";
 export { type Lease, LeaseLostError, type LockOptions } from "./lock.js";
 export type { OutboxOptions } from "./outbox.js";

@@ -609,14 +609,19 @@ export type CompleteKey = {
 export type Concern = {
   /** Whether there may be more than `count`. */
   at_least?: boolean;
-  /** How many transactions or keys it concerns; 1 for a resource or a group as a whole. */
+  /** How many transactions, keys or runs it concerns; 1 for a resource, group or flow as a whole. */
   count: number;
   /** The error. For transactions it is a recent answer that one of them got. */
   error: string;
-  /** Up to three of them: gids, keys of a group, or idempotency keys as `scope/key`. */
+  /**
+   * Up to three of them: gids, keys of a group, correlation ids, or idempotency keys as
+   * `scope/key`.
+   */
   examples: Array<string>;
   /** Selects exactly these transactions, in a list or a bulk command. */
   filter?: ListFilter;
+  /** The flow in which it happens. */
+  flow?: string;
   /** The consumer group in which it happens. */
   group?: string;
   /** What is not well. */
@@ -628,7 +633,7 @@ export type Concern = {
 };
 
 /** What is not well, the worst first. */
-export type ConcernKind = "mixed" | "stuck" | "retrying" | "down" | "unfit" | "loss" | "unknown_keys" | "parked_keys" | "group_blocked";
+export type ConcernKind = "mixed" | "stuck" | "retrying" | "down" | "unfit" | "loss" | "unknown_keys" | "parked_keys" | "group_blocked" | "loop" | "flow_blocked" | "overdue_runs" | "looping_runs";
 
 /** A consumer group. */
 export type ConsumerGroup = {
@@ -660,6 +665,8 @@ export type ConsumerGroup = {
   settings: GroupSettings;
   /** The last events that were skipped, the newest first. Lists of groups leave them out. */
   skipped?: Array<SkippedEvent>;
+  /** Whether it is the group of a subscription: the node is its only worker. */
+  subscription?: boolean;
   /** Why the next events cannot be read from the store. */
   trouble?: string;
   /** The number of workers that wait for events. */
@@ -945,6 +952,165 @@ export type Findings = {
   findings: Array<Finding>;
 };
 
+/** A flow that the node follows. */
+export type Flow = {
+  /** How many events of the store the flow has not read yet. */
+  behind: number;
+  /** The definition with which new runs begin. */
+  definition: FlowDefinition;
+  /** The name. */
+  name: string;
+  /** The runs that have not ended. */
+  open: OpenRuns;
+  /** Why the flow does not go on, or why an action fails. */
+  trouble?: string;
+  /** When it was applied, in milliseconds since 1970. */
+  updated_at_ms: number;
+  /** The findings of lint. A definition with errors is not stored. */
+  warnings?: Array<SagaFinding>;
+};
+
+/** The transaction that an overdue run starts. */
+export type FlowAction = {
+  /** Why it has not begun. The node tries again. */
+  error?: string;
+  /** Its gid. */
+  gid: string;
+  /**
+   * `pending`; `failing` while it cannot begin; `done` when it has begun. The transaction shows
+   * its outcome.
+   */
+  state: string;
+};
+
+/** The definition of a flow. A run keeps the definition that it began with. */
+export type FlowDefinition = {
+  /** The types of the events that end a run whose work was undone. */
+  compensated?: Array<string>;
+  /** The types of the events that end a run well. */
+  completed?: Array<string>;
+  /** What the flow does, for people. */
+  description?: string;
+  /** What must follow an event, by its type. */
+  expect?: Record<string, FlowExpectation>;
+  /** The name: 1 to 64 letters, digits and `. _ -`. */
+  flow: string;
+  /** What the node does, once, when a run becomes overdue. */
+  on_overdue?: OnOverdue;
+  /** The type of the event that starts a run. */
+  start: string;
+};
+
+/** An event of a run. */
+export type FlowEvent = {
+  /** When the node stored it, in milliseconds since 1970. */
+  at_ms: number;
+  /** The id of its cause. */
+  causationid?: string;
+  /** The index of its cause, if that is an event of the run. */
+  cause?: number;
+  /** Its Lamport clock: one more than that of its cause. */
+  clock: number;
+  /** The indexes of the events that neither cause it nor follow from it. */
+  concurrent: Array<number>;
+  /** Its id; its position if it has none. */
+  id: string;
+  /** Its position in the store. */
+  position: number;
+  /** The service that it comes from. */
+  source?: string;
+  /** Its stream. */
+  stream: string;
+  /** Its type. */
+  type: string;
+};
+
+/** What must follow an event: either `one_of` or `all_of`. */
+export type FlowExpectation = {
+  /** An event of each of these types. */
+  all_of?: Array<string>;
+  /** An event of one of these types. */
+  one_of?: Array<string>;
+  /** The time for it, from when the node stored the event. Lint reports it if it is absent. */
+  within_ms?: number;
+};
+
+/** What must still follow an event of a run. */
+export type FlowExpected = {
+  /** The index of the event. */
+  after: number;
+  /** The deadline, in milliseconds since 1970. */
+  due_at_ms: number;
+  /** The types that have not come. */
+  missing: Array<string>;
+  /** Whether one of `missing` is enough. */
+  mode: FlowMode;
+  /** Whether the store had none of them at the deadline. */
+  overdue: boolean;
+};
+
+/** All flows. */
+export type FlowList = {
+  /** The flows, by name. */
+  flows: Array<Flow>;
+};
+
+/** Whether one of the types is enough. */
+export type FlowMode = "one_of" | "all_of";
+
+/** The events of a flow that share a correlation id, as a graph of causes. */
+export type FlowRun = {
+  /** What the node does because the run became overdue. */
+  action?: FlowAction;
+  /** What the events of the run share. */
+  correlationid: string;
+  /** Its events, by `clock`, then by `position`. Other fields name them by their index, from 0. */
+  events: Array<FlowEvent>;
+  /** What it waits for. */
+  expected: Array<FlowExpected>;
+  /** The name of the flow. */
+  flow: string;
+  /** How many events are not kept, because the run has too many. */
+  left_out: number;
+  /** The types along the chain that repeats. */
+  loop?: Array<string>;
+  /** When its first event was stored, in milliseconds since 1970. */
+  started_at_ms: number;
+  /** Where it stands. */
+  state: FlowState;
+  /** When it last changed, in milliseconds since 1970. */
+  updated_at_ms: number;
+  /** Whether it is or ever was overdue. */
+  was_overdue: boolean;
+};
+
+/** A page of runs. */
+export type FlowRunList = {
+  /** If there may be more: the `after` of the next page. */
+  next?: string;
+  /** The runs. */
+  runs: Array<FlowRunSummary>;
+};
+
+/** A run in a list. */
+export type FlowRunSummary = {
+  /** What the events of the run share. */
+  correlationid: string;
+  /** The name of the flow. */
+  flow: string;
+  /** The types of the events that it waits for. */
+  missing: Array<string>;
+  /** When its first event was stored, in milliseconds since 1970. */
+  started_at_ms: number;
+  /** Where it stands. */
+  state: FlowState;
+  /** When it last changed, in milliseconds since 1970. */
+  updated_at_ms: number;
+};
+
+/** Where a run of a flow stands. */
+export type FlowState = "running" | "completed" | "compensated" | "overdue" | "looping";
+
 /** Destroys the key of a subject. */
 export type ForgetSubject = {
   /** Also if no key is known. Personal data whose key is lost then counts as forgotten. */
@@ -1027,6 +1193,8 @@ export type GroupSettings = {
   prefix?: string;
   /** What happens to an event whose handler fails. */
   retry?: GroupRetry;
+  /** Park an event at once if its chain of causes repeats, so that no worker passes it on. */
+  stop_loops?: boolean;
   /** Only events with all of these tags: at most 32. */
   tags?: Array<string>;
   /** Only events with one of these types: at most 32. */
@@ -1467,8 +1635,33 @@ export type NewEvent = {
 /** What a node does in its cluster. */
 export type NodeRole = "owner" | "standby" | "dead";
 
+/**
+ * What happens when a run becomes overdue: either `run`, or `resource` and `message`.
+ *
+ * The saga's input and the message's `{{input.field}}` have `flow`, `correlationid`, `missing`,
+ * `after` and `data`.
+ */
+export type OnOverdue = {
+  /** The message to publish. The node sets its `correlationid` and `causationid`. */
+  message?: Message;
+  /** Where the message goes: `events`, or a broker. */
+  resource?: string;
+  /** The saga to run. */
+  run?: string;
+};
+
 /** What happens if a signal does not come in time. */
 export type OnTimeout = "abort" | "continue";
+
+/** How many runs of a flow have not ended. */
+export type OpenRuns = {
+  /** A chain of their events repeats. */
+  looping: number;
+  /** An event that they expect is late. */
+  overdue: number;
+  /** Nothing that they expect is late. */
+  running: number;
+};
 
 /** The outcome of a transaction, as far as it is known. */
 export type Outcome = "committed" | "aborted" | "unknown";

@@ -12,6 +12,7 @@ from ._io import AsyncIo, BlockingIo, block
 from ._link import Link, addresses, millis, present, tls
 from ._open import Open
 from ._outbox import OpenOutbox
+from .flows import AsyncFlows, Flows
 from .lock import AsyncLock, Lock
 from .outcome import Committed, Started
 from .transaction import AsyncOutbox, AsyncTransaction, Outbox, Transaction
@@ -223,6 +224,11 @@ class Handfast:
 
         return Group(self, name)
 
+    @property
+    def flows(self) -> Flows:
+        """The flows that the node follows."""
+        return Flows(self._link)
+
     def close(self) -> None:
         """Closes the connections."""
         block(self._link.io.close())
@@ -395,6 +401,11 @@ class AsyncHandfast:
         from .groups import AsyncGroup
 
         return AsyncGroup(self, name)
+
+    @property
+    def flows(self) -> AsyncFlows:
+        """The flows that the node follows."""
+        return AsyncFlows(self._link)
 
     async def close(self) -> None:
         """Closes the connections."""

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use handfast_client::wire::{Branch, RawJson};
+use handfast_client::wire::{Branch, FlowDefinition, FlowState, GroupStart, RawJson};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -42,6 +42,10 @@ pub struct Command {
     pub until: u64,
     pub secret: String,
     pub branch: String,
+    pub definition: FlowDefinition,
+    pub start: Option<GroupStart>,
+    pub state: Option<FlowState>,
+    pub correlationid: String,
 }
 
 #[derive(Deserialize)]

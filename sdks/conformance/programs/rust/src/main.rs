@@ -4,6 +4,7 @@
 mod command;
 mod database;
 mod events;
+mod flows;
 mod service;
 mod transactions;
 
@@ -48,6 +49,7 @@ async fn run(mut hf: Handfast, pools: &Pools, line: &str) -> Result<String> {
         "append" => Ok(events::append(&hf, &command).await?.to_string()),
         "project" => Ok(events::project(&hf, pools, &command).await?.to_string()),
         "serve" => Ok(service::serve(hf, pools, &command).await?.to_string()),
+        op if op.contains("flow") => Ok(flows::run(hf.flows(), &command).await?.to_string()),
         other => Err(format!("there is no command `{other}`").into()),
     }
 }

@@ -1,0 +1,218 @@
+"""Flows: the node follows the events of a choreography, and shows each run as a whole.
+
+The dictionaries are the JSON of the API, as in `wire`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterator
+from typing import Literal, TypedDict, cast
+
+from ._io import block
+from ._link import Link, escape
+from .wire import Message, SagaFinding
+
+FlowState = Literal["running", "completed", "compensated", "overdue", "looping"]
+Start = Literal["start", "end"] | int
+
+
+class FlowExpectation(TypedDict, total=False):
+    all_of: list[str]
+    one_of: list[str]
+    within_ms: int
+
+
+class OnOverdue(TypedDict, total=False):
+    message: Message
+    resource: str
+    run: str
+
+
+class _FlowDefinition(TypedDict):
+    flow: str
+    start: str
+
+
+class FlowDefinition(_FlowDefinition, total=False):
+    compensated: list[str]
+    completed: list[str]
+    description: str
+    expect: dict[str, FlowExpectation]
+    on_overdue: OnOverdue
+
+
+class OpenRuns(TypedDict):
+    looping: int
+    overdue: int
+    running: int
+
+
+class _Flow(TypedDict):
+    behind: int
+    definition: FlowDefinition
+    name: str
+    open: OpenRuns
+    updated_at_ms: int
+
+
+class Flow(_Flow, total=False):
+    trouble: str
+    warnings: list[SagaFinding]
+
+
+class _RunHead(TypedDict):
+    correlationid: str
+    flow: str
+    started_at_ms: int
+    state: FlowState
+    updated_at_ms: int
+
+
+class FlowRunSummary(_RunHead):
+    missing: list[str]
+
+
+class _FlowRunList(TypedDict):
+    runs: list[FlowRunSummary]
+
+
+class FlowRunList(_FlowRunList, total=False):
+    next: str
+
+
+class _FlowEvent(TypedDict):
+    at_ms: int
+    clock: int
+    concurrent: list[int]
+    id: str
+    position: int
+    stream: str
+    type: str
+
+
+class FlowEvent(_FlowEvent, total=False):
+    causationid: str
+    cause: int
+    source: str
+
+
+class FlowExpected(TypedDict):
+    after: int
+    due_at_ms: int
+    missing: list[str]
+    mode: Literal["one_of", "all_of"]
+    overdue: bool
+
+
+class _FlowAction(TypedDict):
+    gid: str
+    state: str
+
+
+class FlowAction(_FlowAction, total=False):
+    error: str
+
+
+class _FlowRun(_RunHead):
+    events: list[FlowEvent]
+    expected: list[FlowExpected]
+    left_out: int
+    was_overdue: bool
+
+
+class FlowRun(_FlowRun, total=False):
+    action: FlowAction
+    loop: list[str]
+
+
+class Flows:
+    """The flows that a node follows: `hf.flows`."""
+
+    def __init__(self, link: Link) -> None:
+        self._flows = AsyncFlows(link)
+
+    def apply(self, definition: FlowDefinition, *, start: Start | None = None) -> Flow:
+        """Stores a definition. This is safe to repeat, and runs that have begun keep theirs.
+
+        A new flow reads the events that are appended from now on, or those from `start` on.
+        """
+        return block(self._flows.apply(definition, start=start))
+
+    def list(self) -> list[Flow]:
+        """All flows, sorted by name."""
+        return block(self._flows.list())
+
+    def get(self, name: str) -> Flow:
+        """One flow, with the counts of its open runs. Raises `NotFound`."""
+        return block(self._flows.get(name))
+
+    def delete(self, name: str) -> None:
+        """Deletes a flow, with its runs. The events stay in the store."""
+        block(self._flows.delete(name))
+
+    def runs(
+        self, name: str, *, state: FlowState | None = None, page_size: int = 100
+    ) -> Iterator[FlowRunSummary]:
+        """The runs of a flow, or those in one state. It reads a page at a time."""
+        after = None
+        while True:
+            page = block(self._flows._page(name, state, page_size, after))
+            yield from page["runs"]
+            if (after := page.get("next")) is None:
+                return
+
+    def get_run(self, name: str, correlationid: str) -> FlowRun:
+        """One run: its events with their causes, and what it waits for. Raises `NotFound`."""
+        return block(self._flows.get_run(name, correlationid))
+
+
+class AsyncFlows:
+    """As `Flows`, for asyncio."""
+
+    def __init__(self, link: Link) -> None:
+        self._link = link
+
+    async def apply(self, definition: FlowDefinition, *, start: Start | None = None) -> Flow:
+        """As `Flows.apply`."""
+        path = _path(definition["flow"])
+        return cast(Flow, await self._link.json("PUT", path, definition, query={"start": start}))
+
+    async def list(self) -> list[Flow]:
+        """As `Flows.list`."""
+        return [*(await self._link.json("GET", "/v1/flows"))["flows"]]
+
+    async def get(self, name: str) -> Flow:
+        """As `Flows.get`."""
+        return cast(Flow, await self._link.json("GET", _path(name)))
+
+    async def delete(self, name: str) -> None:
+        """As `Flows.delete`."""
+        # A second attempt could delete a flow that somebody has applied in between.
+        await self._link.json("DELETE", _path(name), once=True)
+
+    async def runs(
+        self, name: str, *, state: FlowState | None = None, page_size: int = 100
+    ) -> AsyncIterator[FlowRunSummary]:
+        """As `Flows.runs`."""
+        after = None
+        while True:
+            page = await self._page(name, state, page_size, after)
+            for run in page["runs"]:
+                yield run
+            if (after := page.get("next")) is None:
+                return
+
+    async def get_run(self, name: str, correlationid: str) -> FlowRun:
+        """As `Flows.get_run`."""
+        path = f"{_path(name)}/runs/{escape(correlationid)}"
+        return cast(FlowRun, await self._link.json("GET", path))
+
+    async def _page(
+        self, name: str, state: FlowState | None, limit: int, after: str | None
+    ) -> FlowRunList:
+        query = {"state": state, "limit": limit, "after": after}
+        return cast(FlowRunList, await self._link.json("GET", f"{_path(name)}/runs", query=query))
+
+
+def _path(name: str) -> str:
+    return f"/v1/flows/{escape(name)}"
