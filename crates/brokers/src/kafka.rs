@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use self::link::{Cluster, Link, failure, only};
-use crate::{Broker, Consumer, Failure, Finding, Outgoing, Pending, Settings, Start};
+use crate::{Access, Broker, Consumer, Failure, Finding, Outgoing, Pending, Settings, Start};
 
 /// Kafka has no place for an id, so it travels in this header.
 const ID: &str = "message-id";
@@ -76,6 +76,10 @@ impl Kafka {
 impl Broker for Kafka {
     fn kind(&self) -> &'static str {
         "kafka"
+    }
+
+    fn check_name(&self, destination: &str, _: Access) -> Result<(), Failure> {
+        link::check_topic(destination)
     }
 
     fn publish(&self, messages: Vec<Outgoing>) -> Pending<'_, Vec<Result<(), Failure>>> {

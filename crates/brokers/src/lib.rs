@@ -35,6 +35,12 @@ pub trait Broker: Send + Sync {
     /// `kafka`, `rabbitmq` or `nats`: a word for people to read.
     fn kind(&self) -> &'static str;
 
+    /// Checks the form of a destination, without asking the broker.
+    ///
+    /// # Errors
+    /// No destination can have this name, or none that is used in this way.
+    fn check_name(&self, destination: &str, access: Access) -> Result<(), Failure>;
+
     /// Publishes messages without waiting between them, and gives one result for each. `Ok` means
     /// that the broker has acknowledged the message and keeps it. Messages with one destination
     /// and key are stored in this order. After a failure, the caller repeats from the failed one.
@@ -124,11 +130,24 @@ pub struct Incoming {
 }
 
 impl Incoming {
+    /// The content type of a message whose headers cannot be read. Its body is then the whole
+    /// message: the headers as they were sent, and what followed them.
+    pub const MALFORMED: &str = "application/x-malformed-message";
+
     /// The value of a header, whatever the case of its name.
     pub fn header(&self, name: &str) -> Option<&str> {
         let found = self.headers.iter().find(|(there, _)| there.eq_ignore_ascii_case(name));
         found.map(|(_, value)| value.as_str())
     }
+}
+
+/// What is done with a destination.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// It is only read, so it may be a pattern.
+    Read,
+    /// Messages are published to it.
+    Publish,
 }
 
 /// Where a new consumer begins.

@@ -6,6 +6,7 @@
 mod check;
 mod consumer;
 mod link;
+mod malformed;
 mod message;
 mod publish;
 mod stream;
@@ -21,7 +22,8 @@ use tokio::time::timeout;
 
 use self::{consumer::Puller, link::Link, stream::Stream};
 use crate::{
-    Broker, Consumer, Failure, Finding, Outgoing, Pending, Settings, Start, address::Address, tls,
+    Access, Broker, Consumer, Failure, Finding, Outgoing, Pending, Settings, Start,
+    address::Address, tls,
 };
 
 const PORT: u16 = 4222;
@@ -85,6 +87,10 @@ impl Nats {
 impl Broker for Nats {
     fn kind(&self) -> &'static str {
         "nats"
+    }
+
+    fn check_name(&self, destination: &str, access: Access) -> Result<(), Failure> {
+        message::check_subject(destination, access == Access::Read)
     }
 
     fn publish(&self, messages: Vec<Outgoing>) -> Pending<'_, Vec<Result<(), Failure>>> {

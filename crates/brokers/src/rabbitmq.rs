@@ -17,7 +17,7 @@ use lapin::{Connection, ErrorKind, protocol::constants::REPLY_SUCCESS};
 use parking_lot::Mutex;
 
 use self::{connect::Login, declare::Destination, publish::Publisher};
-use crate::{Broker, Consumer, Failure, Finding, Outgoing, Pending, Settings, Start};
+use crate::{Access, Broker, Consumer, Failure, Finding, Outgoing, Pending, Settings, Start};
 
 /// How long [`Broker::close`] waits for the broker's answers.
 const CLOSE_WITHIN: std::time::Duration = std::time::Duration::from_secs(1);
@@ -74,6 +74,10 @@ impl RabbitMq {
 impl Broker for RabbitMq {
     fn kind(&self) -> &'static str {
         "rabbitmq"
+    }
+
+    fn check_name(&self, destination: &str, _: Access) -> Result<(), Failure> {
+        Destination::parse(destination).map(drop)
     }
 
     fn publish(&self, messages: Vec<Outgoing>) -> Pending<'_, Vec<Result<(), Failure>>> {

@@ -198,6 +198,7 @@ fn a_bad_address_is_explained_without_its_password() {
         ("u:hidden@127.0.0.1/orders", "no path"),
         ("u:hidden@127.0.0.1?sasl=kerberos", "scram-sha-512"),
         ("u:hidden@127.0.0.1?acks=0", "only option"),
+        ("u@127.0.0.1", "no password"),
         (":hidden@127.0.0.1", "needs a user"),
         ("127.0.0.1?sasl=plain", "needs a user"),
     ] {

@@ -1,6 +1,7 @@
 //! NATS JetStream: the conformance suite, the traps that lose messages, TLS, logins and a restart.
 
 mod login;
+mod malformed;
 
 use std::{sync::Arc, time::Duration};
 

@@ -63,6 +63,9 @@ impl Cluster {
         if address.user.is_none() && (has_secret || !address.options.is_empty()) {
             return Err("SASL needs a user: write the address as `kafka://USER@HOST`".into());
         }
+        if address.user.is_some() && !has_secret {
+            return Err("the address has a user but no password: give one as the secret".into());
+        }
         if tls::is_wanted(&settings) {
             tls::config(&settings)?;
         }
@@ -180,12 +183,7 @@ impl Link {
     }
 
     pub async fn describe(&self, topic: &str) -> Result<TopicDescription, Failure> {
-        let is_in_name = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
-        if !(1..=249).contains(&topic.len()) || !topic.chars().all(is_in_name) {
-            return Err(Failure::Refused(format!(
-                "`{topic}` is no name of a topic: use 1 to 249 letters, digits, `.`, `_` or `-`"
-            )));
-        }
+        check_topic(topic)?;
         let described = only(self.admin.describe_topics([topic], Default::default()).await);
         described.map_err(|error| match code(&error) {
             Some(ErrorCode::UnknownTopicOrPartition) => {
@@ -280,6 +278,16 @@ pub(super) fn only<K, T>(
 ) -> krafka::Result<T> {
     let missing = || Err(io::Error::other("the answer is empty").into());
     answers?.into_values().next().unwrap_or_else(missing)
+}
+
+pub(super) fn check_topic(topic: &str) -> Result<(), Failure> {
+    let is_in_name = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    if !(1..=249).contains(&topic.len()) || !topic.chars().all(is_in_name) {
+        return Err(Failure::Refused(format!(
+            "`{topic}` is no name of a topic: use 1 to 249 letters, digits, `.`, `_` or `-`"
+        )));
+    }
+    Ok(())
 }
 
 pub(super) fn code(error: &KrafkaError) -> Option<ErrorCode> {

@@ -13,6 +13,7 @@ use tokio::{
 
 use super::{
     link::{Link, Silence, nothing_stored},
+    malformed::Search,
     message,
     stream::{Stream, filters, limit, time},
 };
@@ -36,6 +37,8 @@ pub(super) struct Puller {
     asked: usize,
     /// It asks for nothing before this time.
     not_before: Instant,
+    /// Through what the consumer before this one has left. It ends before the first request.
+    search: Search,
     /// Received, and not yet returned.
     ready: VecDeque<Incoming>,
     /// Where to acknowledge the returned messages, and then those that are ready.
@@ -73,6 +76,7 @@ impl Puller {
             most: (least(least(BATCH.0, "max_batch"), "max_ack_pending"), bytes),
             asked: 0,
             not_before: Instant::now() + pause.unwrap_or_default(),
+            search: Search::new(&stream.name, &name, from, &info),
             ready: VecDeque::new(),
             holding: tokio::spawn(hold(Arc::clone(&link), Arc::clone(&held), ack_wait)),
             held,
@@ -135,6 +139,10 @@ impl Consumer for Puller {
     fn next(&mut self, limit: usize) -> Pending<'_, Result<Vec<Incoming>, Failure>> {
         Box::pin(async move {
             let limit = limit.max(1);
+            if let Some((acknowledge_at, message)) = self.search.next(&self.link).await? {
+                self.held.lock().push_back(acknowledge_at);
+                return Ok(vec![message]);
+            }
             while self.ready.is_empty() || (self.asked > 0 && self.ready.len() < limit) {
                 if self.asked == 0 {
                     self.ask(limit).await?;

@@ -50,6 +50,9 @@ impl Login {
             match (name.as_str(), value.as_str(), value.parse()) {
                 ("heartbeat", _, Ok(seconds @ 1..)) => uri.query.heartbeat = Some(seconds),
                 ("auth_mechanism", "plain", _) => {}
+                ("auth_mechanism", "external", _) if settings.client_tls.is_none() => {
+                    return Err("`auth_mechanism=external` needs the client's certificate".into());
+                }
                 ("auth_mechanism", "external", _) => {
                     uri.query.auth_mechanism = Some(SASLMechanism::External);
                 }

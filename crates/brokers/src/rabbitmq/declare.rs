@@ -30,6 +30,10 @@ impl Destination {
             let cure = "write `QUEUE` or `EXCHANGE/ROUTING.KEY`";
             return Err(Failure::Refused(format!("the destination is empty: {cure}")));
         }
+        if exchange.is_empty() && key.starts_with("amq.rabbitmq.reply-to") {
+            let why = "direct reply-to can lose messages: use a durable queue";
+            return Err(Failure::Refused(why.into()));
+        }
         let key = short("the queue's name or the routing key", key)?;
         Ok(Self { exchange: short("the exchange's name", exchange)?, key })
     }
