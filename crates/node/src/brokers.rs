@@ -18,7 +18,7 @@ use handfast_core::{
 };
 use handfast_participants::{
     Asked, Branch, Capabilities, Finding, InDoubt, LaterReply, Level, Participant, Pending,
-    Prepared, ServiceCall, Settings, TlsMode, Unreachable, refusal,
+    Prepared, ServiceCall, Settings, Unreachable, refusal,
 };
 use parking_lot::Mutex;
 
@@ -29,7 +29,7 @@ pub(crate) use self::{
     reply::read_reply,
 };
 pub(crate) use crate::template::EVENT_TYPE;
-use crate::{problem::codes, template::PUBLISH};
+use crate::{config::Resource, problem::codes, template::PUBLISH};
 
 /// How many messages may wait for their acknowledgements, for each of `connections_max`. They
 /// share connections, and a broker syncs many at once.
@@ -64,22 +64,11 @@ impl Publisher {
     /// # Errors
     /// What is wrong with the settings, without secrets.
     pub(crate) fn open(settings: Settings, replies: Option<String>) -> Result<Self, String> {
-        let Settings { name, url, secret, ca_file, tls, service, .. } = settings;
-        let wrong = |why: &str| format!("resource `{name}`: {why}");
-        if tls == TlsMode::VerifyCa {
-            return Err(wrong("a broker's name is always verified: set `tls` to `verify`"));
-        }
-        let broker = brokers::open(brokers::Settings {
-            tls: tls == TlsMode::Verify || url.starts_with("amqps://"),
-            url,
-            secret: secret.map(|secret| Arc::new(move || secret.read()) as _),
-            ca_file,
-            client_tls: service.certificate_file.zip(service.key_file),
-            timeout: settings.statement_timeout,
-        });
+        let (name, within) = (settings.name.clone(), settings.connect_timeout);
         Ok(Self {
-            broker: broker.map_err(|why| wrong(&why))?,
-            destinations: Destinations::new(settings.connect_timeout),
+            broker: Resource::open_broker(settings)
+                .map_err(|why| format!("resource `{name}`: {why}"))?,
+            destinations: Destinations::new(within),
             named: Mutex::new(replies.iter().cloned().collect()),
             replies,
             replies_fault: Mutex::default(),

@@ -4,7 +4,7 @@
 #[cfg(any(feature = "kafka", feature = "nats", feature = "rabbitmq"))]
 mod brokers;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use handfast_node::{Config, Node, Problem, context::Unlimited, coordinator::checks::Trace};
 use handfast_storage::Memory;
@@ -118,13 +118,77 @@ async fn branches_must_fit_their_resources() {
     }
 }
 
+#[test]
+fn wrong_settings_of_a_broker_keep_the_node_from_starting() {
+    let (nats, kafka, amqp) = ("nats://127.0.0.1:1", "kafka://127.0.0.1:1", "amqp://127.0.0.1:1");
+    for (url, field, value, why) in [
+        ("service+http://127.0.0.1:1", "replies", "r", "only a broker has it"),
+        (nats, "tls", "verify-ca", "`verify`"),
+        ("amqps://127.0.0.1:1", "tls", "off", "turn it on"),
+        (nats, "replies", "replies.*", "only for reading"),
+        (kafka, "replies", "a/b", "no name of a topic"),
+        (amqp, "replies", "/", "is empty"),
+        (amqp, "replies", "amq.rabbitmq.reply-to", "durable queue"),
+        (nats, "health_path", "/health", "remove it"),
+        (kafka, "headers", "a: b", "remove it"),
+        (amqp, "lock_timeout_ms", "1", "remove it"),
+        (nats, "ca_file", "no-such.pem", "No such file"),
+        (nats, "url", "nats://127.0.0.1:1/subject", "ends with its hosts"),
+        (amqp, "url", "amqp://127.0.0.1:1?auth_mechanism=external", "certificate"),
+    ] {
+        let key = format!("resources.bus.{field}");
+        let wrong = config(&[("resources.bus.url", url), (&key, value)]).unwrap_err();
+        assert!(wrong.contains(&key) && wrong.contains(why), "{key}: {wrong}");
+    }
+}
+
+#[test]
+fn the_destinations_of_subscriptions_must_fit_their_broker() {
+    let with = |from: &str, to: &str| {
+        config(&[
+            ("resources.bus.url", "nats://127.0.0.1:1"),
+            ("subscriptions.in.resource", "bus"),
+            ("subscriptions.in.from", from),
+            ("subscriptions.in.run", "saga"),
+            ("subscriptions.out.resource", "events"),
+            ("subscriptions.out.publish", "bus"),
+            ("subscriptions.out.to", to),
+        ])
+    };
+    with("in.>", "out.{{type}}").unwrap();
+    for (from, to, key) in [
+        ("in.>.a", "out", "subscriptions.in.from"),
+        ("in", "out.>", "subscriptions.out.to"),
+        ("in", "{{type}}.*", "subscriptions.out.to"),
+    ] {
+        let wrong = with(from, to).unwrap_err();
+        assert!(wrong.contains(key), "{from}, {to}: {wrong}");
+    }
+}
+
 #[tokio::test]
-async fn wrong_settings_of_a_broker_keep_the_node_from_starting() {
-    let service = ("resources.bus.url", "service+http://127.0.0.1:1");
-    let wrong = config(&[service, ("resources.bus.replies", "r")]).unwrap_err();
-    assert!(wrong.contains("only a broker has it"), "{wrong}");
-    let unnamed = [("resources.bus.url", "nats://127.0.0.1:1"), ("resources.bus.tls", "verify-ca")];
-    let opened = Node::open(&config(&unnamed).unwrap(), Arc::new(Memory::new().open())).await;
-    let wrong = opened.err().unwrap().to_string();
-    assert!(wrong.contains("resource `bus`") && wrong.contains("`verify`"), "{wrong}");
+async fn a_broker_that_is_down_leaves_room_for_other_transactions() {
+    let closed = tokio::net::TcpSocket::new_v4().unwrap();
+    closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let url = format!("nats://{}", closed.local_addr().unwrap());
+    let node = open(&Memory::new(), &[("resources.bus.url", &url), ("open_max", "8")]).await;
+    let publish = async |number: u32| {
+        let branches = [delivery("told", "bus", "orders", json!(number))];
+        begin(&node, json!({"gid": format!("g{number}"), "branches": branches})).await
+    };
+    for number in 0..4 {
+        assert_eq!(publish(number).await.unwrap().outcome, Outcome::Committed);
+    }
+    let down = async {
+        while node.transactions().resources().await[0].health != wire::Health::Down {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), down).await.unwrap();
+    let refused = publish(4).await.unwrap_err();
+    assert!(refused.wire().retryable && refused.line().contains("`bus` is down"), "{refused:?}");
+    assert_eq!(publish(3).await.unwrap().outcome, Outcome::Committed, "a repeated request");
+    let other = json!({"ack": "applied", "branches": [delivery("b", "events", "s", json!(1))]});
+    assert_eq!(begin(&node, other).await.unwrap().outcome, Outcome::Committed);
+    node.close(Duration::ZERO).await;
 }

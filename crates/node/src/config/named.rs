@@ -1,5 +1,7 @@
 //! Settings with names that the user chooses: tokens and resources.
 
+mod brokers;
+
 use std::{net::IpAddr, path::PathBuf, time::Duration};
 
 use handfast_core::id::{Cluster, check_name};
@@ -136,7 +138,7 @@ impl Resource {
         {
             from.fault(&key("replies"), "longer than 256 bytes, or holds a control character");
         }
-        Self {
+        let resource = Self {
             name: name.into(),
             speaks: from.parsed(&key("url"), speaks),
             tls,
@@ -158,7 +160,11 @@ impl Resource {
             health_path: from.text(&key("health_path")),
             replies,
             url: Hidden::new(url),
+        };
+        if resource.is_broker() {
+            brokers::check(from, &resource);
         }
+        resource
     }
 
     /// Whether it is Kafka, RabbitMQ or NATS.

@@ -131,14 +131,7 @@ impl Bulk {
         match self {
             Self::Same(command) => Ok(vec![command.clone()]),
             Self::Edit(edit) => {
-                let present = coordinator.present(gid).await?;
-                let edit = wire::Edit::clone(edit);
-                Ok(vec![
-                    transactions
-                        .rules()
-                        .edit(&present, edit, transactions.coordinator().now_ms())?
-                        .0,
-                ])
+                Ok(vec![transactions.checked_edit(gid, wire::Edit::clone(edit)).await?.0])
             }
             Self::Rerun { at, error } => {
                 let lost = coordinator.lost(gid, at.as_deref()).await?;

@@ -46,6 +46,11 @@ impl Line {
         self.lock().running
     }
 
+    /// Whether a new call would have to wait.
+    pub(super) fn is_full(&self) -> bool {
+        self.running() >= self.running_max
+    }
+
     fn enter(&self, request: Waiting) -> Option<Waiting> {
         let mut line = self.lock();
         if line.running >= self.running_max {

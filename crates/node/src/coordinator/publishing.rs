@@ -15,9 +15,10 @@ use handfast_core::{
     vote::Proof,
     work::Work,
 };
+use handfast_wire as wire;
 
 use super::{
-    Begin, Coordinator, Inner,
+    Begin, Coordinator, Inner, Transactions,
     callers::{Wants, first},
     commands,
     resource::Receiver,
@@ -86,10 +87,35 @@ impl Coordinator {
         let Some(terms) = &begin.terms else { return Ok(()) };
         for (at, branch) in (0..).zip(&begin.branches) {
             let rules = terms.rules.iter().find(|(of, _)| *of == at).map(|(_, rules)| rules);
-            if let Err(refusal) = self.check_messages_of(branch, rules, (&terms.input, &[])).await {
+            let values = (&*terms.input, &[][..]);
+            let checked = self.check_messages_of(branch, rules, values).await;
+            if let Err(refusal) = checked.and_then(|()| self.check_backlog(branch, rules, values)) {
                 let is_known = !begin.is_new && self.look(&begin.gid).await?.is_some();
                 return if is_known { Ok(()) } else { Err(refusal) };
             }
+        }
+        Ok(())
+    }
+
+    /// Keeps half of `open_max` from a broker that is behind. The transactions that wait for it
+    /// stay open, and would otherwise keep all others out.
+    fn check_backlog(
+        &self,
+        Branch { name, resource, .. }: &Branch,
+        rules: Option<&Rules>,
+        values: Values<'_>,
+    ) -> Result<(), Problem> {
+        let is_broker = self.inner.publisher(resource).is_some();
+        let Some(broker) = self.inner.resources.get(resource).filter(|_| is_broker) else {
+            return Ok(());
+        };
+        let is_behind = || broker.is_down() || broker.line.is_full();
+        if self.inner.runs.is_half_full() && is_behind() && is_wanted(rules, values) != Some(false)
+        {
+            let detail = format!("`{resource}` is down or behind, and half of `open_max` is taken");
+            let cure = "Try again when the broker is back. To outlast long outages, raise \
+                        `open_max`, or deliver to `events` and relay from there.";
+            return Err(Problem::new(&codes::BUSY, detail).cure(cure).branch(name));
         }
         Ok(())
     }
@@ -111,6 +137,27 @@ impl Coordinator {
         }
         let checked = self.inner.check_work(resource, &planned.work, values).await;
         checked.map_err(|problem| problem.branch(name))
+    }
+}
+
+impl Transactions {
+    /// The command for an edit, and its reason. New messages are checked as those of a request.
+    pub(super) async fn checked_edit(
+        &self,
+        gid: &str,
+        edit: wire::Edit,
+    ) -> Result<(Command, String), Problem> {
+        let (coordinator, resource) = (self.coordinator(), edit.branch.resource.clone());
+        let present = coordinator.present(gid).await?;
+        let (command, reason) = self.rules().edit(&present, edit, coordinator.now_ms())?;
+        if let Command::Edit { branch, work, .. } = &command
+            && publishes(work)
+        {
+            let values = (&*present.plan.terms.input, &*present.put_out());
+            let checked = Box::pin(coordinator.inner.check_work(&resource, work, values)).await;
+            checked.map_err(|problem| problem.branch(branch))?;
+        }
+        Ok((command, reason))
     }
 }
 

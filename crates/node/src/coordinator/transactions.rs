@@ -268,10 +268,7 @@ impl Transactions {
                 }
                 (Command::Retry { branch, fresh_key }, operator::reason(reason)?)
             }
-            OperatorCommand::Edit(edit) => {
-                let present = self.coordinator.present(gid).await?;
-                self.rules.edit(&present, *edit, self.coordinator.now_ms())?
-            }
+            OperatorCommand::Edit(edit) => self.checked_edit(gid, *edit).await?,
             OperatorCommand::Resolve { wanted, anyway } => checks::resolve(wanted, anyway)?,
             OperatorCommand::Rerun(wire::Rerun { branch, reason }) => {
                 (Command::Rerun { branch }, needed_reason(reason)?)

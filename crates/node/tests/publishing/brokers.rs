@@ -1,9 +1,16 @@
 //! The same tests on each broker.
 
+#[cfg(feature = "nats")]
+mod nats_login;
+
 use std::{sync::Arc, time::Duration};
 
 use handfast_brokers::{Broker, Consumer, Incoming, Outgoing, Settings, Start};
-use handfast_node::Node;
+use handfast_core::plan::Verb;
+use handfast_node::{
+    Node,
+    coordinator::{BulkCommand, OperatorCommand},
+};
 use handfast_storage::Memory;
 use handfast_wire::{self as wire, FindingLevel, Outcome};
 use serde_json::{Value, json};
@@ -21,6 +28,7 @@ macro_rules! on {
             on!($variable:
                 deliveries_arrive_in_order_after_a_restart,
                 what_a_broker_would_not_take_is_refused_at_once,
+                an_edit_is_checked_as_a_request_is,
                 steps_go_by_command_and_reply,
                 replies_that_cannot_be_read_are_reported
             );
@@ -188,6 +196,49 @@ async fn what_a_broker_would_not_take_is_refused_at_once(bed: &Bed) {
     // A refusal has used up neither the gid nor the destination.
     bed.broker.create(&missing).await.unwrap();
     assert_eq!(ended_by(&node, request("g", &missing, json!(1))).await, Outcome::Committed);
+    node.close(Duration::ZERO).await;
+}
+
+async fn an_edit_is_checked_as_a_request_is(bed: &Bed) {
+    // While the broker is down, nobody knows that the destination is missing.
+    let down = format!("{}://127.0.0.1:1", bed.url.split("://").next().unwrap());
+    let node = open(&bed.memory, &[("resources.bus.url", &down)]).await;
+    let missing = delivery("told", "bus", &format!("{}-missing", bed.to), json!(1));
+    begin(&node, json!({"gid": "g", "branches": [missing]})).await.unwrap();
+    node.close(Duration::ZERO).await;
+
+    let node = bed.node(&[("limits.text_bytes_max", "1048576")]).await;
+    let transactions = node.transactions();
+    let stuck = async {
+        while transactions.resources().await[0].stuck != Some(1) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(LONG, stuck).await.unwrap();
+    let edit = async |branch: &Value| {
+        let edit = read(json!({"branch": branch, "reason": "a test"}));
+        transactions.command("g", OperatorCommand::Edit(edit), "ada").await
+    };
+    let refused = edit(&missing).await.unwrap_err().line();
+    assert!(refused.contains("does not take"), "{refused}");
+    let all = read(json!({"filter": {"prefix": "g"}, "branch": missing, "reason": "a test"}));
+    let done = transactions.bulk(BulkCommand::Edit(all), "ada").await.unwrap();
+    assert_eq!(done.refused["g"], refused);
+    // RabbitMQ takes more than a call can have.
+    let bytes_max = bed.broker.destination(&bed.to).await.unwrap();
+    if bytes_max < 1_049_000 {
+        let large = delivery("told", "bus", &bed.to, "x".repeat(bytes_max - 1_000).into());
+        let refused = edit(&large).await.unwrap_err().line();
+        assert!(refused.contains(&format!("takes {bytes_max}")), "{refused}");
+    }
+    edit(&delivery("told", "bus", &bed.to, json!(2))).await.unwrap();
+    let (message, event) = bed.receiver().await.next().await;
+    assert_eq!((&event["id"], &event["data"]), (&json!("g/told"), &json!(2)));
+    // JetStream would drop an edited message that had the id of an earlier try.
+    let branch = message.header("handfast-branch").unwrap();
+    let unedited = handfast_participants::service::idempotency_key(branch, Verb::Deliver, 0);
+    let id = message.id.unwrap();
+    assert!(id.starts_with(&format!("g/{unedited}")) && !id.ends_with(&unedited), "{id}");
     node.close(Duration::ZERO).await;
 }
 

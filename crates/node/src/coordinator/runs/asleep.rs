@@ -24,6 +24,12 @@ impl Runs {
         self.waited() < self.waiting_max
     }
 
+    /// Whether half of `open_max` is taken.
+    pub(in crate::coordinator) fn is_half_full(&self) -> bool {
+        let table = self.lock();
+        2 * (table.awake.len() - table.waited) >= self.open_max
+    }
+
     /// How many open runs wait, or have waited.
     pub(in crate::coordinator) fn waited(&self) -> usize {
         let table = self.lock();
