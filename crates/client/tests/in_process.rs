@@ -1,10 +1,12 @@
 //! A client whose requests go to a function.
 
-use std::{future::ready, time::Duration};
+use std::{future::ready, sync::Arc, time::Duration};
 
 use axum::{body::Body, http::Response};
 use futures_util::TryStreamExt as _;
 use handfast_client::{Error, Handfast, Outcome, ServiceError, wire::EventFilter};
+use parking_lot::Mutex;
+use serde_json::json;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::script::transaction;
@@ -61,4 +63,31 @@ async fn a_call_that_is_dropped_drops_the_work_of_the_function() {
         work = begun.recv() => work.unwrap(),
     };
     assert!(work.is_closed());
+}
+
+#[tokio::test]
+async fn a_worker_handles_events_for_which_it_has_waited_longer_than_their_lease() {
+    let event = json!({ "position": 1, "stream": "s", "version": 1, "at_ms": 1, "type": "T" });
+    let events = json!([{ "key": "s", "tries": 0, "event": event }]);
+    let taken =
+        Arc::new(Mutex::new(vec![json!({ "lease": "1", "lease_ms": 5, "events": events })]));
+    let builder = Handfast::in_process(move |request| {
+        let answer = match request.uri().path().ends_with(":take") {
+            true => taken.lock().pop().unwrap_or(json!({ "events": [] })),
+            false => json!({ "lease_ms": 600_000 }),
+        };
+        async move {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            Ok(Response::new(answer.to_string()))
+        }
+    });
+    let (handled, mut positions) = mpsc::unbounded_channel();
+    let worker = builder.build().unwrap().group("g").worker("w");
+    let end = tokio::time::sleep(Duration::from_secs(60));
+    tokio::select! {
+        ended = worker.run_until(end, async |taken| handled.send(taken.event.position)) => {
+            panic!("nothing was handled: {ended:?}")
+        }
+        position = positions.recv() => assert_eq!(position, Some(1)),
+    }
 }

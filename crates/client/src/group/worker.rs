@@ -204,7 +204,8 @@ impl<E: Display, F: AsyncFn(TakenEvent) -> Result<(), E>> Run<F> {
             let request = self.asking.lock().get_or_insert_with(new).clone();
             let sent = clock::now();
             match self.worker.ask(request, WAIT).await {
-                Ok(taken) => {
+                Ok(mut taken) => {
+                    let sent = self.freshen(&mut taken, sent).await;
                     self.asking.lock().take();
                     if !taken.events.is_empty() {
                         return Ok((sent, taken));
@@ -216,6 +217,17 @@ impl<E: Display, F: AsyncFn(TakenEvent) -> Result<(), E>> Run<F> {
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    /// A lease is counted from its request, so after a long wait little or nothing of it seems
+    /// left. This renews such a lease, and returns the time to count from.
+    async fn freshen(&self, taken: &mut TakenEvents, sent: Instant) -> Instant {
+        let now = clock::now();
+        let is_old = now >= sent + Duration::from_millis(taken.lease_ms) / 3;
+        let Some(lease) = taken.lease.as_ref().filter(|_| is_old) else { return sent };
+        let Ok(renewed) = self.worker.group.renew(lease).await else { return sent };
+        taken.lease_ms = renewed.lease_ms;
+        now
     }
 
     /// Gives back what the last request gets, if nobody waits for its answer any more.
