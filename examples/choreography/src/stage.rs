@@ -105,7 +105,7 @@ async fn keep_running(name: &str, mut command: Command, directory: &Path) -> Res
     loop {
         let program = command.as_std().get_program().display().to_string();
         let mut child = command.spawn().map_err(|error| format!("{program}: {error}"))?;
-        fs::write(&pid, child.id().unwrap_or_default().to_string())?;
+        fs::write(&pid, format!("{}\n", child.id().ok_or("it has no process id")?))?;
         let status = child.wait().await?;
         fs::remove_file(&pid)?;
         if status.signal() != Some(SIGKILL) {

@@ -75,7 +75,8 @@ impl Shop {
 
     /// Kills these processes, and returns when they run again.
     pub async fn kill(&mut self, names: &str) {
-        let pid = |shop: &Self, name: &str| shop.file(&format!("{name}.pid")).parse::<i32>().ok();
+        let pid =
+            |shop: &Self, name: &str| shop.file(&format!("{name}.pid")).trim().parse::<i32>().ok();
         let killed = names.split(' ').map(|name| (name, pid(self, name).unwrap()));
         let killed: Vec<_> = killed.collect();
         for (_, old) in &killed {
