@@ -8,6 +8,7 @@ mod clock;
 mod delivery;
 mod depth;
 mod follow;
+mod heads;
 mod maintenance;
 mod operate;
 mod page;
@@ -30,7 +31,10 @@ mod schemas;
 mod snapshots;
 mod subjects;
 
-pub(crate) use self::participant::{EVENTS, EventStore, checked};
+pub(crate) use self::{
+    heads::Head,
+    participant::{EVENTS, EventStore, checked},
+};
 pub use self::{
     follow::Follower,
     groups::Groups,

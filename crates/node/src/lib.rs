@@ -34,11 +34,14 @@ mod brokers;
 
 pub mod coordinator;
 
-pub mod loss;
-pub mod overview;
 pub mod sagas;
 
 mod subscriptions;
+
+pub mod flows;
+
+pub mod loss;
+pub mod overview;
 
 mod node;
 mod search;

@@ -10,6 +10,7 @@ use crate::{
     context::Context,
     coordinator::{Coordinator, checks},
     events::Groups,
+    flows::Flows,
     hold::Hold,
     keys::Keys,
     locks::Locks,
@@ -19,7 +20,7 @@ use crate::{
 };
 
 /// What the loss of each part means, and what to do.
-const MEANINGS: [(&str, &str); 11] = [
+const MEANINGS: [(&str, &str); 13] = [
     (
         "directory",
         "Its files are copies, or were moved to another disk. If the original has run since they \
@@ -63,6 +64,12 @@ const MEANINGS: [(&str, &str); 11] = [
          again. Data under newer keys cannot be read.",
     ),
     ("sagas", "Apply the definitions of the lost time again."),
+    ("flows", "Apply the definitions of the lost time again."),
+    (
+        "flow-runs",
+        "A run may lack an event of the lost time, though its service has done the work. No run \
+         becomes overdue and no action begins until you resume: append the lost events first.",
+    ),
 ];
 
 /// What a node has lost. Cheap to clone.
@@ -73,6 +80,7 @@ pub struct Losses {
     locks: Locks,
     keys: Keys,
     groups: Groups,
+    flows: Flows,
     restored: Option<Arc<Restored>>,
 }
 
@@ -81,11 +89,11 @@ impl Losses {
     pub(crate) fn open(
         context: &Context,
         coordinator: Coordinator,
-        (locks, keys, groups): (Locks, Keys, Groups),
+        (locks, keys, groups, flows): (Locks, Keys, Groups, Flows),
         restored: Option<Restored>,
     ) -> Self {
         let (context, restored) = (context.clone(), restored.map(Arc::new));
-        let losses = Self { context, coordinator, locks, keys, groups, restored };
+        let losses = Self { context, coordinator, locks, keys, groups, flows, restored };
         let wire::Loss { on_hold, parts, held, backup, from_ms, .. } = losses.known();
         let (on_hold, held) = (on_hold.join(", "), held.len());
         let parts: Vec<_> = parts.into_iter().map(|lost| lost.part).collect();
@@ -151,7 +159,7 @@ impl Losses {
 
     fn holds(&self) -> Vec<&Hold> {
         let others = [self.locks.hold(), self.keys.hold(), self.groups.hold()];
-        self.coordinator.hold().into_iter().chain(others).collect()
+        self.coordinator.hold().into_iter().chain(others).chain(self.flows.hold()).collect()
     }
 
     /// What is known without asking anybody.
@@ -174,6 +182,7 @@ impl Losses {
         for (part, meaning) in MEANINGS {
             let is_lost = match part {
                 "directory" => storage.is_copy(),
+                "flows" | "flow-runs" if self.flows.hold().is_none() => false,
                 "subscriptions" if !self.groups.has_reserved() => false,
                 "subscriptions" => {
                     let used = ["transactions", "groups", "events"];

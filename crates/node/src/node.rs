@@ -15,6 +15,7 @@ use crate::{
     context::Context,
     coordinator::{Coordinator, CoordinatorSettings, StartError, Transactions},
     events::{Events, groups::Groups, projections::Projections},
+    flows::Flows,
     keys::Keys,
     locks::Locks,
     loss::Losses,
@@ -54,6 +55,7 @@ struct Features {
     losses: Losses,
     overview: Overview,
     subscriptions: Subscriptions,
+    flows: Flows,
     has_test_clock: bool,
 }
 
@@ -74,6 +76,7 @@ struct Opened {
     events: Option<Events>,
     groups: Option<Groups>,
     subscriptions: Option<Subscriptions>,
+    flows: Option<Flows>,
 }
 
 impl Node {
@@ -209,6 +212,7 @@ impl Node {
         locks.register(&mut registry);
         keys.register(&mut registry);
         self.0.features.subscriptions.register(&mut registry);
+        self.0.features.flows.register(&mut registry);
         // What needs the store is left out while it is down.
         let ownership = coordinator.ownership();
         ownership.unless_down(events.register(&mut registry)).await;
@@ -235,6 +239,11 @@ impl Node {
     /// Stored sagas.
     pub fn sagas(&self) -> &Definitions {
         &self.0.features.sagas
+    }
+
+    /// Flows, and their runs.
+    pub fn flows(&self) -> &Flows {
+        &self.0.features.flows
     }
 
     /// Locks.
@@ -326,8 +335,8 @@ impl Drop for Ending {
 
 impl Opened {
     fn new(context: Context) -> Self {
-        let (coordinator, locks, keys, events, groups, subscriptions) = Default::default();
-        Self { context, coordinator, locks, keys, events, groups, subscriptions }
+        let (coordinator, locks, keys, events, groups, subscriptions, flows) = Default::default();
+        Self { context, coordinator, locks, keys, events, groups, subscriptions, flows }
     }
 
     fn open(
@@ -359,22 +368,18 @@ impl Opened {
         let transactions = Transactions::new(config, coordinator.clone());
         transactions.consume_replies();
         let sagas = Definitions::new(sagas, transactions.clone());
-        let held = (locks.clone(), keys.clone(), groups.clone());
+        let used = (&transactions, &sagas, &events, &groups);
+        let flows = Flows::open(context, config, used).map_err(StartError::flows)?;
+        self.flows = Some(flows.clone());
+        let held = (locks.clone(), keys.clone(), groups.clone(), flows.clone());
         let losses = Losses::open(context, coordinator.clone(), held, restored);
         let watched = (keys.clone(), groups.clone(), projections.clone(), losses.clone());
-        let overview = Overview::open(context, coordinator.clone(), watched);
-        let used = (&transactions, &sagas, &events, &groups);
+        let overview = Overview::open(context, coordinator.clone(), watched, flows.clone());
         let subscriptions = Subscriptions::open(context, config, used);
         self.subscriptions = Some(subscriptions.clone());
-        if config.test_clock {
-            tracing::warn!(
-                "`test_clock` is on: every caller who may write can end all waits and deadlines. \
-                 Never use it in production"
-            );
-        }
-        let context = context.clone();
+        test_clock::warn_of(config);
         Ok(Features {
-            context,
+            context: context.clone(),
             coordinator,
             transactions,
             sagas,
@@ -386,12 +391,14 @@ impl Opened {
             losses,
             overview,
             subscriptions,
+            flows,
             has_test_clock: config.test_clock,
         })
     }
 
     async fn close(self, grace: Duration) {
-        let Self { context, coordinator, locks, keys, events, groups, subscriptions } = self;
+        let Self { context, coordinator, locks, keys, events, groups, subscriptions, flows } = self;
+        flows.iter().for_each(Flows::end_followers);
         subscriptions.iter().for_each(Subscriptions::stop);
         if let Some(events) = &events {
             // They never end by themselves.
@@ -400,6 +407,9 @@ impl Opened {
         // First, because transactions release their locks when they end.
         if let Some(coordinator) = &coordinator {
             coordinator.stop(grace).await;
+        }
+        if let Some(flows) = flows {
+            flows.stop().await;
         }
         if let Some(groups) = groups {
             groups.stop().await;

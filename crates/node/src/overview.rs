@@ -25,6 +25,7 @@ use crate::{
     context::Context,
     coordinator::Coordinator,
     events::{groups::Groups, projections::Projections},
+    flows::Flows,
     keys::Keys,
     loss::Losses,
     problem::Problem,
@@ -50,6 +51,7 @@ struct Shared {
     groups: Groups,
     projections: Projections,
     losses: Losses,
+    flows: Flows,
     unknown_keys: UnknownKeys,
     started_at_ms: u64,
     history: Arc<Mutex<History>>,
@@ -63,6 +65,7 @@ impl Overview {
         context: &Context,
         coordinator: Coordinator,
         (keys, groups, projections, losses): (Keys, Groups, Projections, Losses),
+        flows: Flows,
     ) -> Self {
         let history = Arc::new(Mutex::new(History::new()));
         context.tasks.spawn(take_samples(coordinator.clone(), Arc::clone(&history)));
@@ -71,6 +74,7 @@ impl Overview {
             groups,
             projections,
             losses,
+            flows,
             unknown_keys: UnknownKeys::new(keys),
             started_at_ms: now_ms(),
             history,
@@ -120,6 +124,8 @@ impl Shared {
         let mut unchecked = self.unchecked(&resources);
         concerns.extend(resources.iter().filter_map(of_resource));
         concerns.extend(of_loss(self.losses.known()));
+        unchecked.extend(self.flows.is_loading().then(|| "flows: their runs are loading".into()));
+        concerns.extend(self.flows.concerns());
         match self.unknown_keys.get().await {
             Ok(keys) => concerns.extend(keys),
             Err(why) => unchecked.push(format!("idempotency keys: {why}")),
@@ -180,6 +186,7 @@ impl Shared {
             let named = |concern| wire::Concern { group: Some(group.name.clone()), ..concern };
             concerns.extend(blocked.into_iter().chain(parked).map(named));
         }
+        concerns.extend(self.groups.loop_concerns().await?);
         Ok(concerns)
     }
 
@@ -203,6 +210,7 @@ fn concern(kind: ConcernKind, error: &str, count: u64) -> wire::Concern {
         kind,
         resource: None,
         group: None,
+        flow: None,
         error: error.into(),
         count,
         at_least: false,

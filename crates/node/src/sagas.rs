@@ -174,6 +174,10 @@ impl Definitions {
         self.transactions.run(begin).await
     }
 
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.sagas.get(name, None).is_some()
+    }
+
     fn ownership(&self) -> &Ownership {
         self.transactions.coordinator().ownership()
     }
@@ -205,7 +209,7 @@ impl Definitions {
 }
 
 /// A problem that contains one sentence for each finding.
-fn found(code: &codes::Code, findings: &[wire::SagaFinding]) -> Problem {
+pub(crate) fn found(code: &codes::Code, findings: &[wire::SagaFinding]) -> Problem {
     let each = findings.iter().take(FINDINGS_MAX).map(|finding| {
         let wire::SagaFinding { code, branch, message, .. } = finding;
         match branch {

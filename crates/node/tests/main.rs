@@ -1,6 +1,7 @@
 //! The life cycle of a node, in one process.
 
 mod cluster;
+mod flows;
 mod publishing;
 mod subscriptions;
 

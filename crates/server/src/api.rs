@@ -8,6 +8,7 @@ pub(crate) mod backup;
 mod clock;
 pub(crate) mod cluster;
 mod events;
+mod flows;
 mod groups;
 pub(crate) mod keys;
 mod locks;
@@ -73,6 +74,7 @@ const ALL: &[Feature] = &features![
     keys,
     events,
     groups,
+    flows,
     schemas,
     subjects,
     snapshots,

@@ -88,6 +88,7 @@ fn values(kind: &str, example: &str) -> Vec<Json> {
 fn schema_of(example: &Json) -> &'static str {
     let has = |field: &str| example.get(field).is_some();
     match example {
+        _ if has("flow") && has("start") => "FlowDefinition",
         _ if has("version") => "SagaDefinition",
         _ if has("branches") || has("open") => "BeginTransaction",
         _ if has("filter") && has("outcome") => "BulkResolve",

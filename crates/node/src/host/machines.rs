@@ -1,5 +1,5 @@
-//! Machines of one kind, with a log and a clock of their own. Locks, idempotency keys and
-//! consumer groups run on it.
+//! Machines of one kind, with a log and a clock of their own. Locks, idempotency keys, consumer
+//! groups and flows run on it.
 
 use std::{
     sync::{
@@ -72,8 +72,21 @@ impl<M: Machine, A: Send + 'static> Machines<M, A> {
         stamp: impl Fn(&M::Record) -> u64,
         forget_ends: fn(&mut M::Live, Now),
     ) -> Result<(Self, Recovered<M>), LogError> {
+        let open = log.open_streams()?;
+        Self::open_only(log, &open, context, stamp, forget_ends)
+    }
+
+    /// As [`Machines::open`], but loads only these. The others restart at their next input.
+    pub(crate) fn open_only(
+        mut log: Box<dyn NodeLog>,
+        open: &[Arc<str>],
+        context: &Context,
+        stamp: impl Fn(&M::Record) -> u64,
+        forget_ends: fn(&mut M::Live, Now),
+    ) -> Result<(Self, Recovered<M>), LogError> {
         let clock = Clock::after(&mut *log, stamp)?;
-        let mut recovered = Recovered::open(log, &context.tasks)?;
+        let timers = handfast_runtime::Clock::default();
+        let mut recovered = Recovered::open_only(log, open, timers, &context.tasks)?;
         if context.ownership.has_epochs() {
             recovered.partition.on_stall(STALL, move |live| forget_ends(live, clock.now()));
         }

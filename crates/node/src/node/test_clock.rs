@@ -3,13 +3,25 @@
 use handfast_wire as wire;
 
 use super::Node;
-use crate::problem::{
-    Problem,
-    codes::{BAD_TIME, TEST_CLOCK_OFF},
+use crate::{
+    config::Config,
+    problem::{
+        Problem,
+        codes::{BAD_TIME, TEST_CLOCK_OFF},
+    },
 };
 
 /// The longest step: ten times the longest wait. Whoever asks for more has mistaken the unit.
 const BY_MS_MAX: u64 = 3_660 * 24 * 60 * 60 * 1_000;
+
+pub(super) fn warn_of(config: &Config) {
+    if config.test_clock {
+        tracing::warn!(
+            "`test_clock` is on: every caller who may write can end all waits and deadlines. Never \
+             use it in production"
+        );
+    }
+}
 
 impl Node {
     /// Moves the clock of this node's transactions forward, until the node ends. Returns when the

@@ -5,6 +5,7 @@
 
 mod code;
 mod events;
+mod flows;
 mod forwarding;
 mod groups;
 mod keys;
@@ -17,6 +18,7 @@ mod waits;
 
 pub use code::Code;
 pub use events::*;
+pub use flows::*;
 pub use forwarding::*;
 pub use groups::*;
 pub use keys::*;
@@ -44,8 +46,17 @@ use codes;
 
 /// All codes, in the order of the page.
 pub fn all() -> impl Iterator<Item = &'static Code> {
-    let features =
-        [OF_WAITS, OF_SESSIONS, OF_LOSS, OF_KEYS, OF_EVENTS, OF_GROUPS, OF_FORWARDING, OF_STORE];
+    let features = [
+        OF_WAITS,
+        OF_SESSIONS,
+        OF_LOSS,
+        OF_KEYS,
+        OF_EVENTS,
+        OF_GROUPS,
+        OF_FLOWS,
+        OF_FORWARDING,
+        OF_STORE,
+    ];
     GENERAL.iter().chain(features.into_iter().flatten())
 }
 

@@ -64,6 +64,7 @@ impl Troubles {
                 kind: trouble.kind,
                 resource: trouble.resource(),
                 group: None,
+                flow: None,
                 error: self.answer(source).unwrap_or_else(|| trouble.error.clone()),
                 count,
                 at_least: false,

@@ -1,0 +1,150 @@
+//! What the node does when a run becomes overdue: it runs a saga, or publishes a message.
+//!
+//! Either is a transaction whose gid comes from the flow and the correlation id. So it can be asked
+//! for again after any crash. As for subscriptions, one that was undone for a reason that may pass
+//! is followed by another under the next gid, and at most one of them commits.
+
+use std::{sync::Arc, time::Duration};
+
+use handfast_flow::Action;
+use handfast_wire::{self as wire, BranchKind, OnOverdue, Wait};
+use serde_json::Value;
+
+use super::{Flows, machine::Input, open::Followed};
+use crate::{
+    context::Unlimited,
+    coordinator::checks::Trace,
+    hold,
+    problem::{Problem, codes},
+    sagas::Caused,
+    subscriptions::{Fate, TRIES_MAX, exact, fate, gid_of},
+};
+
+/// The first and the longest wait between two looks at a transaction.
+const LOOK_FIRST: Duration = Duration::from_millis(5);
+const LOOK_CAP: Duration = Duration::from_secs(1);
+
+/// The branch that publishes the message; `None` if the action is a saga.
+pub(super) fn delivery(on_overdue: &OnOverdue) -> Option<wire::Branch> {
+    let (resource, mut message) = (on_overdue.resource.clone()?, on_overdue.message.clone()?);
+    // They come from outside. As values, they cannot be taken for templates.
+    message.correlationid.get_or_insert_with(|| "{{input.correlationid}}".into());
+    message.causationid.get_or_insert_with(|| "{{input.causationid}}".into());
+    let (name, kind) = ("overdue".into(), Some(BranchKind::Deliver));
+    Some(wire::Branch { name, resource, kind, message: Some(message), ..wire::Branch::default() })
+}
+
+impl Flows {
+    /// Tries an action in the background, and tells the run how that went.
+    pub(super) fn act(&self, flow: Arc<Followed>, run: Arc<str>, action: Box<Action>) {
+        let (flows, of) = (self.clone(), Arc::clone(&flow));
+        self.spawn(&of, async move {
+            // It is never closed.
+            let _turn = flow.actions.acquire().await;
+            // Boxed, because many actions may wait for their turn.
+            let error = Box::pin(flows.try_action(&run, &action)).await.err();
+            flows.count(&flow, if error.is_some() { "action_failed" } else { "action_done" });
+            let mut state = flow.state.lock();
+            match &error {
+                None => drop(state.failing.remove(&run)),
+                Some(why) => {
+                    if state.failing.insert(Arc::clone(&run), why.clone()).is_none() {
+                        let (flow, gid) = (&flow.name, &action.gid);
+                        tracing::warn!(flow, gid, why, "the action of an overdue run fails");
+                    }
+                }
+            }
+            drop(state);
+            flows.runs().machines.tell(&run, Input::Run(handfast_flow::Input::Acted { error }));
+        });
+    }
+
+    /// Begins at most one transaction. Succeeds when no other may follow.
+    async fn try_action(&self, run: &Arc<str>, action: &Action) -> Result<(), String> {
+        let line = |problem: Problem| problem.line();
+        if self.is_on_hold() {
+            return Err(line(hold::refusal("the missing event may have come")));
+        }
+        let last = self.last_try(&action.gid).await.map_err(line)?;
+        let (mut tries, mut is_new) = (last.map_or(1, |(tries, _)| tries), false);
+        let mut pause = LOOK_FIRST;
+        loop {
+            let gid = gid_of(&action.gid, tries);
+            match self.transaction(&gid).await.map_err(line)?.as_ref().map(fate) {
+                // Late events have ended the run meanwhile, so nothing is left to compensate.
+                None if self.has_ended(run).await.map_err(line)? => return Ok(()),
+                None => {
+                    self.begin(action, gid).await?;
+                    is_new = true;
+                }
+                Some(Fate::Open) => {}
+                Some(Fate::Again(why)) if tries < TRIES_MAX => match is_new {
+                    true => return Err(why),
+                    false => tries += 1,
+                },
+                Some(Fate::Again(why) | Fate::Blocked(why)) => {
+                    tracing::error!(flow = action.flow, why, "the action of a run is given up");
+                    return Ok(());
+                }
+                Some(Fate::Kept | Fate::Aborted) => return Ok(()),
+            }
+            tokio::time::sleep(pause).await;
+            pause = LOOK_CAP.min(pause * 2);
+        }
+    }
+
+    async fn begin(&self, action: &Action, gid: String) -> Result<(), String> {
+        let data = self.0.events.data_at(action.start_position).await.map_err(|it| it.line())?;
+        let data = data.map_or(Ok(Value::Null), |data| exact(data.text()));
+        let mut input = action.values(data.map_err(|why| format!("the start event: {why}"))?);
+        let (gid, wait, trace) = (Some(gid), Some(Wait::None), Trace::default());
+        let begun = if let Some(saga) = &action.on_overdue.run {
+            let wanted = wire::RunSaga { gid, input: Some(input), wait, ..Default::default() };
+            let caused = Caused {
+                correlationid: Some(action.correlationid.clone()),
+                causationid: Some(action.causationid.clone()),
+            };
+            self.0.sagas.run_caused(saga, wanted, &caused, &trace, &Unlimited).await
+        } else {
+            input["causationid"] = action.causationid.as_str().into();
+            let (input, branches) = (Some(input), Vec::from_iter(delivery(&action.on_overdue)));
+            let wanted =
+                wire::BeginTransaction { gid, input, wait, branches, ..Default::default() };
+            self.0.transactions.begin(wanted, &trace, &Unlimited).await
+        };
+        begun.map(drop).map_err(|problem| problem.line())
+    }
+
+    /// Shows the transaction of the last try, and why it has aborted.
+    pub(super) async fn add_last_try(&self, action: &mut wire::FlowAction) {
+        let last = match self.last_try(&action.gid).await {
+            Ok(Some((_, last))) => last,
+            Ok(None) if action.state == "done" => {
+                let why = "no transaction has this gid: the run ended before the action could \
+                           begin, or the transaction is forgotten";
+                action.error = Some(why.into());
+                return;
+            }
+            _ => return,
+        };
+        let reason = last.reason.filter(|_| last.outcome == wire::Outcome::Aborted);
+        let why = reason.map(|it| format!("{} aborted: {}: {}", last.gid, it.code, it.message));
+        action.error = action.error.take().or(why);
+        action.gid = last.gid;
+    }
+
+    /// The last try that is known, and its number. Earlier ones may be forgotten.
+    async fn last_try(&self, first: &str) -> Result<Option<(usize, wire::Transaction)>, Problem> {
+        let gids = (1..=TRIES_MAX).rev().map(|tries| gid_of(first, tries)).collect();
+        let found = self.0.transactions.coordinator().first_known(gids).await?;
+        let Some(tries) = found.map(|index| TRIES_MAX - index) else { return Ok(None) };
+        Ok(self.transaction(&gid_of(first, tries)).await?.map(|last| (tries, last)))
+    }
+
+    async fn transaction(&self, gid: &str) -> Result<Option<wire::Transaction>, Problem> {
+        match self.0.transactions.show(gid).await {
+            Err(problem) if problem.wire().code == codes::NO_SUCH_TRANSACTION.name => Ok(None),
+            found => found.map(Some),
+        }
+    }
+}

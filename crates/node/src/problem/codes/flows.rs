@@ -1,0 +1,20 @@
+//! Codes of flows.
+
+use super::{Code, codes};
+
+codes! {
+    OF_FLOWS:
+    NO_SUCH_FLOW "no_such_flow" 404 "No such flow"
+        "No flow of this name was applied, or it was deleted."
+        "Use a name from `handfast flow ls`, or store the flow with `handfast flow apply`.";
+    NO_SUCH_RUN "no_such_run" 404 "No such run of the flow"
+        "The flow has read no start event with this correlation id, or the run ended longer ago \
+         than `retention_ms`."
+        "Use a correlation id from `handfast flow ls NAME`. If the flow is `behind`, ask again.";
+    BAD_FLOW "bad_flow" 422 "The flow cannot be followed"
+        "Its definition has errors; the message lists them. Nothing is stored."
+        "Mend it; `handfast flow lint` explains each finding.";
+    FLOWS_FULL "flows_full" 422 "There are too many flows"
+        "A node follows at most 100 flows. Nothing is stored."
+        "Delete flows that have no use.";
+}

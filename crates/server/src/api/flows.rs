@@ -1,0 +1,140 @@
+//! Flows: stores definitions, and shows their runs.
+
+use axum::{
+    Extension,
+    extract::{Request, State},
+    http::{Method, StatusCode},
+};
+use handfast_client::wire;
+
+use crate::{
+    api::Api,
+    http::{
+        Problem,
+        asked::{Asked, NoQuery},
+        auth::{
+            Caller,
+            Role::{Operate, Read},
+        },
+        body::{self, Json},
+        door::Routes,
+        path_param::PathParam,
+    },
+};
+
+/// The routes, and the roles that they need.
+pub(crate) fn routes() -> Routes<Api> {
+    Routes::default()
+        .on(Method::GET, "/v1/flows", Read, list)
+        .on(Method::GET, "/v1/flows/{name}", Read, show)
+        .on(Method::PUT, "/v1/flows/{name}", Operate, apply)
+        .on(Method::DELETE, "/v1/flows/{name}", Operate, delete)
+        .on(Method::GET, "/v1/flows/{name}/runs", Read, list_runs)
+        .on(Method::GET, "/v1/flows/{name}/runs/{correlationid}", Read, show_run)
+}
+
+/// The part of the OpenAPI document for this feature.
+#[cfg(feature = "openapi")]
+#[derive(utoipa::OpenApi)]
+#[openapi(paths(apply, list, show, delete, list_runs, show_run))]
+pub(crate) struct Document;
+
+/// Stores a flow, and follows it.
+///
+/// If the same definition is sent again, nothing changes. Another one is for the runs that begin
+/// from now on.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    put, path = "/v1/flows/{name}", operation_id = "apply_flow", tag = "flows",
+    params(
+        ("name" = String, Path, description = "The flow's name, as in the definition."),
+        wire::ApplyFlow,
+    ),
+    request_body = wire::FlowDefinition,
+    responses(
+        (status = 200, description = "It is kept.", body = wire::Flow),
+        (status = 422, description = "It has errors; nothing is kept.",
+            body = wire::Problem, content_type = "application/problem+json"),
+    )
+))]
+async fn apply(
+    State(api): State<Api>,
+    PathParam(name): PathParam,
+    Asked(how): Asked<wire::ApplyFlow>,
+    request: Request,
+) -> Result<Json<wire::Flow>, Problem> {
+    let definition: wire::FlowDefinition = body::json(request).await?;
+    Ok(Json(api.flows().apply(&name, definition, how).await?))
+}
+
+/// Lists the flows, sorted by name.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    get, path = "/v1/flows", operation_id = "list_flows", tag = "flows",
+    responses((status = 200, description = "All of them.", body = wire::FlowList))
+))]
+async fn list(State(api): State<Api>, _: NoQuery) -> Result<Json<wire::FlowList>, Problem> {
+    Ok(Json(api.flows().list().await?))
+}
+
+/// Shows a flow: its definition, how far it has read, and how many runs are open.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    get, path = "/v1/flows/{name}", operation_id = "show_flow", tag = "flows",
+    params(("name" = String, Path, description = "The flow's name.")),
+    responses((status = 200, description = "The flow.", body = wire::Flow))
+))]
+async fn show(
+    State(api): State<Api>,
+    PathParam(name): PathParam,
+    _: NoQuery,
+) -> Result<Json<wire::Flow>, Problem> {
+    Ok(Json(api.flows().show(&name).await?))
+}
+
+/// Deletes a flow and its runs.
+///
+/// Its events stay, and transactions that it has begun go on.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    delete, path = "/v1/flows/{name}", operation_id = "delete_flow", tag = "flows",
+    params(("name" = String, Path, description = "The flow's name.")),
+    responses((status = 204, description = "It is deleted."))
+))]
+async fn delete(
+    State(api): State<Api>,
+    Extension(Caller(by)): Extension<Caller>,
+    PathParam(name): PathParam,
+    _: NoQuery,
+) -> Result<StatusCode, Problem> {
+    api.flows().delete(&name, &by).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Lists the runs of a flow, the last changed first.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    get, path = "/v1/flows/{name}/runs", operation_id = "list_flow_runs", tag = "flows",
+    params(("name" = String, Path, description = "The flow's name."), wire::FlowRunFilter),
+    responses((status = 200, description = "A page of runs.", body = wire::FlowRunList))
+))]
+async fn list_runs(
+    State(api): State<Api>,
+    PathParam(name): PathParam,
+    Asked(filter): Asked<wire::FlowRunFilter>,
+) -> Result<Json<wire::FlowRunList>, Problem> {
+    Ok(Json(api.flows().list_runs(&name, filter).await?))
+}
+
+/// Shows a run: its events as a graph of causes, and what it waits for.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    get, path = "/v1/flows/{name}/runs/{correlationid}", operation_id = "show_flow_run",
+    tag = "flows",
+    params(
+        ("name" = String, Path, description = "The flow's name."),
+        ("correlationid" = String, Path, description = "The correlation id, percent-encoded."),
+    ),
+    responses((status = 200, description = "The run.", body = wire::FlowRun))
+))]
+async fn show_run(
+    State(api): State<Api>,
+    PathParam((name, correlationid)): PathParam<(String, String)>,
+    _: NoQuery,
+) -> Result<Json<wire::FlowRun>, Problem> {
+    Ok(Json(api.flows().show_run(&name, &correlationid).await?))
+}
