@@ -4,6 +4,7 @@ mod backup;
 mod cluster;
 #[cfg(feature = "demos")]
 mod demo;
+mod flow;
 mod group;
 mod import;
 mod key;
@@ -29,6 +30,7 @@ use self::time::since;
 pub use self::{
     backup::{Backup, BackupCommand, Restore},
     cluster::{Cluster, ClusterCommand, Store, StoreAt, StoreCommand},
+    flow::{Flow, FlowCommand},
     group::{Group, GroupCommand},
     import::{CsvOptions, Decimal, Import, Times},
     key::{Key, KeyCommand, OneKey},
@@ -93,6 +95,8 @@ pub enum Command {
     Stream(Stream),
     /// Inspect consumer groups, and have events tried again that failed.
     Group(Group),
+    /// Follow choreographies: check and store flows, and show which event a run is missing.
+    Flow(Flow),
     /// Check and register the schemas of events.
     Schema(Schema),
     /// Show how far read models are behind the events.

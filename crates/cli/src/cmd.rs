@@ -6,9 +6,11 @@ pub mod barrier;
 pub mod check;
 pub mod check_service;
 pub mod cluster;
+mod confirm;
 #[cfg(feature = "demos")]
 pub mod demo;
 mod file;
+pub mod flow;
 pub mod group;
 pub mod key;
 #[cfg(feature = "demos")]

@@ -61,6 +61,7 @@ fn run(command: Command, output: &Output) -> Result<Exit, Failure> {
             Command::Key(args) => cmd::key::run(args, output).await,
             Command::Stream(args) => cmd::stream::run(args, output).await,
             Command::Group(args) => cmd::group::run(args, output).await,
+            Command::Flow(args) => cmd::flow::run(args, output).await,
             Command::Schema(args) => cmd::schema::run(args, output).await,
             Command::Projection(args) => cmd::projection::run(args, output).await,
             Command::Subject(args) => cmd::subject::run(args, output).await,

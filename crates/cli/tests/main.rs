@@ -6,6 +6,7 @@ mod demo;
 mod demo_cluster;
 mod demo_locks;
 mod demo_saga;
+mod flow;
 mod group;
 mod import;
 mod import_files;

@@ -14,7 +14,8 @@ fn status_exits_with_1_and_names_the_command_unless_all_is_well() {
     };
     let stuck = json!([{ "kind": "stuck", "resource": "stock", "error": "no \u{1b}[31m17",
         "count": 2, "examples": ["o-1"],
-        "filter": { "state": "stuck", "resource": "stock", "error": "it's #" } }]);
+        "filter": { "state": "stuck", "resource": "stock", "error": "it's #" } },
+        { "kind": "overdue_runs", "flow": "order", "error": "late", "count": 3, "examples": [] }]);
     let (url, _asked) =
         node_says(vec![(200, overview("well", json!([]))), (200, overview("act", stuck))]);
     let (code, out, _) = run(&["status", "--server", &url]);
@@ -24,4 +25,5 @@ fn status_exits_with_1_and_names_the_command_unless_all_is_well() {
     assert_eq!((code, out.contains('\u{1b}')), (1, false), "{out}");
     let command = r"handfast tx ls --state stuck --resource stock --error 'it'\''s #'";
     holds(&out, &["STUCK at stock: 2, such as o-1", command]);
+    holds(&out, &["OVERDUE runs of flow order: 3", "handfast flow ls order --state overdue"]);
 }

@@ -1,6 +1,6 @@
 //! `handfast saga`: definitions of sagas.
 
-mod page;
+pub(super) mod page;
 mod status;
 
 use std::{
@@ -12,6 +12,7 @@ use handfast_client::{
     Handfast, Outcome,
     wire::{FindingLevel, RunSaga, SagaDefinition, SagaFinding, Wait},
 };
+use handfast_saga::Unreadable;
 use serde_json::Value;
 
 use super::{client, file, tx};
@@ -94,18 +95,23 @@ async fn apply(hf: &Handfast, file: &Path, output: &Output) -> Result<Exit, Fail
 fn lint(file: &Path, strict: bool, output: &Output) -> Result<Exit, Failure> {
     let findings = match file::described(file)? {
         Ok(definition) => handfast_saga::lint(&definition),
-        Err(unreadable) => vec![SagaFinding {
-            level: FindingLevel::Error,
-            code: "unreadable".into(),
-            branch: None,
-            message: unreadable.to_string(),
-            better: String::new(),
-        }],
+        Err(error) => vec![unreadable(&error)],
     };
     output.data(&findings, |findings| page::verdict(&file.display().to_string(), findings));
     let worst = findings.iter().map(|finding| finding.level).max();
     let bad = if strict { FindingLevel::Warning } else { FindingLevel::Error };
     Ok(if worst >= Some(bad) { Exit::No } else { Exit::Ok })
+}
+
+/// The finding of lint about a file that cannot be parsed.
+pub(super) fn unreadable(error: &Unreadable) -> SagaFinding {
+    SagaFinding {
+        level: FindingLevel::Error,
+        code: "unreadable".into(),
+        branch: None,
+        message: error.to_string(),
+        better: String::new(),
+    }
 }
 
 /// An input in YAML, with texts where the saga's schema wants them.

@@ -54,7 +54,8 @@ fn page(overview: &Overview) -> String {
 }
 
 fn title(concern: &Concern) -> String {
-    let at = concern.resource.as_ref().or(concern.group.as_ref()).map_or("a wait", String::as_str);
+    let at = concern.flow.as_ref().or(concern.resource.as_ref()).or(concern.group.as_ref());
+    let at = at.map_or("a wait", String::as_str);
     let count = format!("{}{}", concern.count, if concern.at_least { " or more" } else { "" });
     match concern.kind {
         ConcernKind::Mixed => format!("MIXED at {at}: {count}"),
@@ -66,6 +67,10 @@ fn title(concern: &Concern) -> String {
         ConcernKind::UnknownKeys => format!("UNKNOWN idempotency keys: {count}"),
         ConcernKind::ParkedKeys => format!("PARKED keys in group {at}: {count}"),
         ConcernKind::GroupBlocked => format!("BLOCKED: group {at}"),
+        ConcernKind::Loop => format!("LOOPS stopped in group {at}: {count}"),
+        ConcernKind::FlowBlocked => format!("BLOCKED: flow {at}"),
+        ConcernKind::OverdueRuns => format!("OVERDUE runs of flow {at}: {count}"),
+        ConcernKind::LoopingRuns => format!("LOOPING runs of flow {at}: {count}"),
     }
 }
 
@@ -84,6 +89,9 @@ fn command(concern: &Concern) -> String {
         }
         (_, ConcernKind::Loss) => "loss status".into(),
         (_, ConcernKind::UnknownKeys) => "key ls --state unknown".into(),
+        (_, ConcernKind::OverdueRuns) => format!("flow ls {} --state overdue", word(&concern.flow)),
+        (_, ConcernKind::LoopingRuns) => format!("flow ls {} --state looping", word(&concern.flow)),
+        _ if concern.flow.is_some() => format!("flow show {}", word(&concern.flow)),
         _ if concern.group.is_some() => format!("group show {}", word(&concern.group)),
         _ => format!("resource check {}", word(&concern.resource)),
     }

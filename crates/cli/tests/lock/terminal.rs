@@ -1,4 +1,4 @@
-//! `lock run` at a terminal.
+//! `lock run` and `flow rm` at a terminal.
 #![allow(unsafe_code, reason = "the standard library has no pseudo-terminals")]
 
 use std::{
@@ -93,4 +93,17 @@ fn ctrl_z_does_not_stop_the_command_and_ctrl_c_reaches_its_caller() {
     session.shows("status 130.");
     assert!(tcgetattr(&session.terminal).unwrap().local_modes.contains(LocalModes::ECHO));
     assert_eq!(node.lock(&["ls"]).1, "no lock is held\n");
+}
+
+#[test]
+fn flow_rm_asks_before_it_deletes() {
+    let node = Node::start();
+    assert_eq!(node.run(&["flow", "apply", &node.file("order.yaml", crate::flow::ORDER)]).0, 0);
+    for (answer, status, shown) in [("\n", "status 2.", 0), ("y\n", "status 0.", 6)] {
+        let mut session = Session::start(&node, "\"$0\" flow rm order; echo status $?.");
+        session.shows("0 looping)? [y/N] ");
+        session.types(answer);
+        session.shows(status);
+        assert_eq!(node.run(&["flow", "show", "order"]).0, shown);
+    }
 }

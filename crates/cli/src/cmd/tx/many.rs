@@ -1,10 +1,6 @@
 //! Bulk commands: one command for all transactions that match a filter.
 
-use std::{
-    collections::BTreeMap,
-    io::{IsTerminal as _, Write as _},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use handfast_client::{
     Error, Handfast,
@@ -14,7 +10,7 @@ use handfast_client::{
 use super::word::Word;
 use crate::{
     args::Whom,
-    cmd::ticker::Ticker,
+    cmd::{confirm, ticker::Ticker},
     exit::{Exit, Failure},
     output::{Output, clean, table},
 };
@@ -120,24 +116,14 @@ async fn pages(
 /// Asks for confirmation, and fails unless the answer is yes.
 fn confirm(word: &Word, looked: &BulkDone) -> Result<(), Failure> {
     let (verb, taken) = (word.name(), looked.taken.len());
-    if !std::io::stdin().is_terminal() {
-        let mixed = mixed(looked);
-        let what = format!("{verb} would be sent to {taken} transactions{mixed}; nothing was done");
-        return Err(Failure::new(Exit::Usage, what).cure("--dry-run lists them, --yes confirms"));
-    }
-    let mut stderr = std::io::stderr();
+    let mixed = mixed(looked);
+    let what = format!("{verb} would be sent to {taken} transactions{mixed}; nothing was done");
+    let unasked = Failure::new(Exit::Usage, what).cure("--dry-run lists them, --yes confirms");
     let refuse = match looked.refused.len() {
         0 => String::new(),
         many => format!(" ({many} would refuse it)"),
     };
-    let _ = write!(stderr, "{verb} {taken} transactions{}{refuse}? [y/N] ", mixed(looked));
-    let _ = stderr.flush();
-    let mut said = String::new();
-    let _ = std::io::stdin().read_line(&mut said);
-    match said.trim() {
-        "y" | "Y" | "yes" => Ok(()),
-        _ => Err(Failure::new(Exit::Usage, "nothing was done")),
-    }
+    confirm::ask(&format!("{verb} {taken} transactions{mixed}{refuse}"), unasked)
 }
 
 fn report(done: &BulkDone, word: &Word, output: &Output) -> Exit {
