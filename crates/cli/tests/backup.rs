@@ -187,3 +187,16 @@ fn the_first_format_is_restored() {
     world.ok("restore file --data-dir a");
     world.serve("a").check_lasting();
 }
+
+/// The sample's flow has waited for `B` when its runs began, and waits for `C` now. So runs that
+/// were made again from the events would differ. It is never made again.
+#[test]
+fn the_first_flows_are_restored() {
+    let world = World::new();
+    fs::write(world.path("file"), include_bytes!("backup/flows.backup")).unwrap();
+    world.ok("restore file --data-dir a");
+    let node = world.serve("a");
+    assert_eq!(node.get("flows/order")["definition"]["completed"][0], "C");
+    assert_eq!(node.get("flows/order/runs/o1")["expected"][0]["missing"][0], "B");
+    assert_eq!(node.get("flows/order/runs/o2")["state"], "completed");
+}
