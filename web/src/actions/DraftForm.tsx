@@ -17,6 +17,11 @@ import {
 import { Check } from "./forms";
 import { messageOf } from "./action";
 
+const ABOUT_CALLS =
+  "An edit replaces all calls of the branch. The node never shows the values of headers, so enter them again. A changed call gets a new idempotency key: what the service did under the old one may be done again.";
+const ABOUT_MESSAGES =
+  "An edit replaces all messages of the branch. A message keeps its id, so a receiver that has the old one takes the new one for a duplicate.";
+
 function Text(props: {
   label: string;
   value: string;
@@ -39,15 +44,17 @@ function Text(props: {
   );
 }
 
+const TARGETS = { request: "Method and path", posted: "Path", published: "Destination" };
+
 function CallForm({ call, onChange }: { call: DraftCall; onChange: (call: DraftCall) => void }) {
-  const isMessage = call.field === "message";
+  const isMessage = call.form !== "request";
   const setHeader = (at: number, header: DraftHeader) =>
     onChange({ ...call, headers: call.headers.with(at, header) });
   return (
     <fieldset class="action-fields">
       <legend class="mono">{call.field}</legend>
       <Text
-        label={isMessage ? "Path" : "Method and path"}
+        label={TARGETS[call.form]}
         value={call.call}
         onInput={(text) => onChange({ ...call, call: text })}
       />
@@ -82,6 +89,7 @@ function CallForm({ call, onChange }: { call: DraftCall; onChange: (call: DraftC
 
 function DraftForm({ draft, onChange }: { draft: Draft; onChange: (draft: Draft) => void }) {
   const has = (field: string) => draft.calls.some((call) => call.field === field);
+  const publishes = draft.calls.some((call) => call.form === "published");
   return (
     <>
       <div class="action-calls">
@@ -100,7 +108,7 @@ function DraftForm({ draft, onChange }: { draft: Draft; onChange: (draft: Draft)
           onInput={(orderKey) => onChange({ ...draft, orderKey })}
         />
       )}
-      {(has("undo") || has("cancel")) && (
+      {!publishes && (has("undo") || has("cancel")) && (
         <Check
           checked={draft.absentIsUndone}
           onChange={(absentIsUndone) => onChange({ ...draft, absentIsUndone })}
@@ -109,11 +117,7 @@ function DraftForm({ draft, onChange }: { draft: Draft; onChange: (draft: Draft)
           404 or 410 means that there is nothing to undo.
         </Check>
       )}
-      <p class="muted small">
-        An edit replaces all calls of the branch. The node never shows the values of headers, so
-        enter them again. A changed call gets a new idempotency key: what the service did under the
-        old one may be done again.
-      </p>
+      <p class="muted small">{publishes ? ABOUT_MESSAGES : ABOUT_CALLS}</p>
     </>
   );
 }
@@ -130,7 +134,7 @@ export function useDraft(gid: string | undefined, name: string) {
   useEffect(() => {
     if (gid === undefined) return;
     let isWanted = true;
-    const fault = "This branch calls no service, and only calls can be edited.";
+    const fault = "Only calls and messages can be edited, and this branch has none.";
     readDraft(gid, name).then(
       (original) => isWanted && setState({ key, original, draft: original, fault }),
       (error: unknown) => isWanted && setState({ key, fault: messageOf(error) }),

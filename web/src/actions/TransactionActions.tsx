@@ -2,11 +2,18 @@
 
 import { useState } from "preact/hooks";
 
-import { type BranchView, type DryRun, stringifyJson, type Transaction, useCan } from "../api";
+import {
+  type BranchView,
+  type DryRun,
+  publishesTo,
+  stringifyJson,
+  type Transaction,
+  useCan,
+} from "../api";
 import { Button, Code, Notice, StateBadge } from "../ui";
 import { type Action, checkUnchanged, waitingFor } from "./action";
 import { ActionDialog } from "./ActionDialog";
-import { callsService, verbsOf, verbsOfBranch } from "./applies";
+import { sendsCalls, verbsOf, verbsOfBranch } from "./applies";
 import { type Command, dryRun, type Ending, give, type Verb, wordsOf } from "./command";
 import { useDraft } from "./DraftForm";
 import { BranchChoice, Check, EndingChoice, type Options } from "./forms";
@@ -88,7 +95,8 @@ function useResolve(branch: BranchView | undefined) {
 
 function useRetry(branch: BranchView | undefined) {
   const [isWanted, setWanted] = useState(false);
-  const canBeFresh = !!branch && callsService(branch);
+  // A published message keeps its id.
+  const canBeFresh = !!branch && sendsCalls(branch) && publishesTo(branch) === undefined;
   const freshKey = isWanted && canBeFresh;
   const command: Command = { verb: "retry", branch: branch?.name, freshKey };
   const form = canBeFresh && (

@@ -1,6 +1,13 @@
 /** Which commands are offered. The dry run has the last word. */
 
-import type { BranchView, Resource, Transaction, TransactionLine, TransactionPage } from "../api";
+import {
+  type BranchView,
+  BROKERS,
+  type Resource,
+  type Transaction,
+  type TransactionLine,
+  type TransactionPage,
+} from "../api";
 import { type Filter, selecting, type Verb } from "./command";
 
 const UNDECIDED = ["preparing", "running", "held"];
@@ -17,8 +24,8 @@ export function mayBeLost(transaction: Transaction, branch: BranchView): boolean
   return commits && isSql && !branch.session && ["heuristic", "stuck"].includes(branch.state);
 }
 
-/** Whether the branch's calls are requests to a service, and not statements. */
-export const callsService = ({ calls = [] }: BranchView): boolean =>
+/** Whether the branch's calls are requests or messages, and not statements. */
+export const sendsCalls = ({ calls = [] }: BranchView): boolean =>
   calls.some((call) => !call.sql?.length);
 
 /** The commands that apply to a branch. */
@@ -31,7 +38,7 @@ export function verbsOfBranch(transaction: Transaction, branch: BranchView): Ver
   const isCallable = !last_answer?.startsWith("it could not be called");
   const applies: [Verb, boolean][] = [
     ["retry", isOpen && isCallable && transaction.state !== "preparing"],
-    ["edit", isOpen && canChange && callsService(branch)],
+    ["edit", isOpen && canChange && sendsCalls(branch)],
     ["rerun", mayBeLost(transaction, branch)],
     ["resolve", (isOpen && canChange) || state === "heuristic"],
   ];
@@ -74,7 +81,7 @@ const STATES_OF_VERB: Partial<Record<Verb, string[]>> = {
 
 /** The kinds of resources whose branches can accept a command, where not all can. */
 const KINDS_OF_VERB: Partial<Record<Verb, string[]>> = {
-  edit: ["service"],
+  edit: ["service", "events", ...BROKERS],
   rerun: ["postgres", "mysql"],
 };
 

@@ -3,6 +3,7 @@
 import {
   type BranchView,
   type CallView,
+  destinationOf,
   parseExact,
   path,
   request,
@@ -20,10 +21,12 @@ export interface DraftHeader {
 export interface DraftCall {
   /** The field of the branch: `do`, `undo`, `try`, `confirm`, `cancel` or `message`. */
   field: string;
-  /** Method and path; of a message, only the path. */
+  /** A request, a message to a service, or one to a broker or the event store. */
+  form: "request" | "posted" | "published";
+  /** Method and path; of a message, only the path or the destination. */
   call: string;
   headers: DraftHeader[];
-  /** JSON, or empty. Of a message: its type, subject and data. */
+  /** JSON, or empty. Of a message: its type, subject, correlation, cause and data. */
   body: string;
 }
 
@@ -44,13 +47,23 @@ const STRING_OR_NUMBER = /"(?:[^"\\]|\\.)*"|-?\d[\d.eE+-]*/g;
 
 function draftCall({ verb, call, headers = [], body }: CallView, messageId: string): DraftCall {
   const names = headers.filter((name) => name.toLowerCase() !== FENCE);
-  const { specversion, id, type, subject, data } = (body ?? {}) as Record<string, unknown>;
-  if (verb === "deliver" && names.length === 1 && specversion && id === messageId) {
-    const message = stringifyJson({ type, subject, data }, 2);
-    return { field: "message", call: call.replace(/^POST /, ""), headers: [], body: message };
+  const event = (body ?? {}) as Record<string, unknown>;
+  const to = destinationOf({ call });
+  const isPosted =
+    verb === "deliver" && names.length === 1 && event.specversion && event.id === messageId;
+  if (to !== undefined || isPosted) {
+    const { type, subject, correlationid, causationid, data } = event;
+    return {
+      field: verb === "deliver" ? "message" : verb,
+      form: to === undefined ? "posted" : "published",
+      call: to ?? call.replace(/^POST /, ""),
+      headers: [],
+      body: stringifyJson({ type, subject, correlationid, causationid, data }, 2),
+    };
   }
   return {
     field: verb === "deliver" ? "do" : verb,
+    form: "request",
     call,
     headers: names.map((name) => ({ name, value: "", isDropped: false })),
     body: body === undefined ? "" : stringifyJson(body, 2),
@@ -74,15 +87,15 @@ export function isSameDraft(one: Draft | undefined, other: Draft | undefined): b
 
 /** What the operator must correct before the draft can be sent. */
 export function faultOf({ calls }: Draft): string | undefined {
-  for (const { field, headers, body } of calls) {
+  for (const { field, form, headers, body } of calls) {
     const empty = headers.find(({ value, isDropped }) => !value && !isDropped);
     if (empty) return `Enter the value of the header ${empty.name} of “${field}”, or drop it.`;
     try {
-      if (body.trim() || field === "message") parseExact(body);
+      if (body.trim() || form !== "request") parseExact(body);
     } catch (error) {
       return `The body of “${field}” is not JSON: ${(error as Error).message}`;
     }
-    if (field === "message" && !body.trim().startsWith("{")) {
+    if (form !== "request" && !body.trim().startsWith("{")) {
       return "The message must be an object with “type”, and perhaps “subject” and “data”.";
     }
   }
@@ -120,9 +133,12 @@ export function lossesOf({ calls, kind, orderKey }: Draft): string[] {
   return losses;
 }
 
-function callOf({ field, call, headers, body }: DraftCall): object {
+function callOf({ field, form, call, headers, body }: DraftCall): object {
   const value = body.trim() ? parseExact(body) : undefined;
-  if (field === "message") return { ...(value as object), path: call.trim() };
+  if (form !== "request") {
+    const message = { ...(value as object), [form === "posted" ? "path" : "to"]: call.trim() };
+    return field === "message" ? message : { message };
+  }
   const kept = headers.filter(({ isDropped }) => !isDropped);
   const byName = Object.fromEntries(kept.map(({ name, value }) => [name, value]));
   return { call: call.trim(), headers: kept.length > 0 ? byName : undefined, body: value };

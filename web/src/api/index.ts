@@ -2,5 +2,6 @@ export { ApiError, get, path, post, type Query, request, withQuery } from "./cli
 export { Decimal, parseExact, parseJson, stringifyJson } from "./json";
 export { type Live, refreshAll, useLive } from "./live";
 export { type Role, useCan, useRole } from "./login";
+export { BROKERS, destinationOf, publishesTo } from "./messages";
 export { nodeNow } from "./time";
 export type * from "./types";

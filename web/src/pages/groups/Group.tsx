@@ -28,7 +28,7 @@ import {
 } from "../../ui";
 import { EventDialog, EventLink, PAGE_ROWS } from "../streams/events";
 import { Retry, Skip } from "./actions";
-import { describe, PARKED_MAX, policy, Standing, workersOf } from "./standing";
+import { describe, Kind, PARKED_MAX, policy, Standing, workersOf } from "./standing";
 
 const KEY: Column<{ key: string }> = {
   title: "Key",
@@ -109,11 +109,14 @@ function Failing({ group }: { group: ConsumerGroup }) {
 }
 
 function Troubles({ group }: { group: ConsumerGroup }) {
-  const { trouble, parked = 0, resuming = 0 } = group;
+  const { trouble, subscription, parked = 0, resuming = 0 } = group;
   return (
     <>
       {trouble !== undefined && (
-        <Notice tone="danger" title="The next events cannot be read">
+        <Notice
+          tone="danger"
+          title={subscription ? "The subscription cannot go on" : "The next events cannot be read"}
+        >
           {trouble}
         </Notice>
       )}
@@ -122,7 +125,7 @@ function Troubles({ group }: { group: ConsumerGroup }) {
           With {count(PARKED_MAX)} parked keys it hands out no more events.
         </Notice>
       )}
-      {workersOf(group) === 0 && group.lag + resuming > 0 && (
+      {!subscription && workersOf(group) === 0 && group.lag + resuming > 0 && (
         <Notice tone="warn" title="No worker is taking events">
           The group goes on when one does. Check that its program runs.
         </Notice>
@@ -193,7 +196,14 @@ export function Group({ name }: { name: string }) {
         mono
         title={name}
         back={{ href: href("groups"), label: "Groups" }}
-        badges={group && <Standing group={group} />}
+        badges={
+          group && (
+            <>
+              <Kind group={group} />
+              <Standing group={group} />
+            </>
+          )
+        }
         description={group && describe(group.settings)}
       />
       <Loaded live={live}>{(group) => <Details group={group} />}</Loaded>

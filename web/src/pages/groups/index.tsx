@@ -14,15 +14,18 @@ import {
 } from "../../ui";
 import { PAGE_ROWS } from "../streams/events";
 import { Group } from "./Group";
-import { describe, Standing, workersOf } from "./standing";
+import { describe, Kind, Standing, workersOf } from "./standing";
 
 const COLUMNS: Column<ConsumerGroup>[] = [
   {
     title: "Group",
-    cell: ({ name }) => (
-      <a class="mono" href={href("groups", name)}>
-        {name}
-      </a>
+    cell: (group) => (
+      <span class="row">
+        <a class="mono" href={href("groups", group.name)}>
+          {group.name}
+        </a>
+        <Kind group={group} />
+      </span>
     ),
   },
   { title: "State", cell: (group) => <Standing group={group} /> },

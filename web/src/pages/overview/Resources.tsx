@@ -1,6 +1,9 @@
-import type { ResourceLoad } from "../../api";
+import { BROKERS, type ResourceLoad } from "../../api";
 import { href } from "../../router";
 import { Badge, Card, type Column, count, duration, StateBadge, Table } from "../../ui";
+
+/** Nothing is ever prepared at resources of these kinds. */
+const UNPREPARED = ["service", ...BROKERS];
 
 const NONE = <span class="muted">–</span>;
 
@@ -35,7 +38,8 @@ const COLUMNS: Column<ResourceLoad>[] = [
   },
   figure(
     "Prepared",
-    ({ resource: { prepared, kind } }) => kind !== "service" && prepared != null && count(prepared),
+    ({ resource: { prepared, kind } }) =>
+      !UNPREPARED.includes(kind) && prepared != null && count(prepared),
   ),
   figure(
     "Oldest in doubt",
@@ -55,7 +59,7 @@ const COLUMNS: Column<ResourceLoad>[] = [
   },
 ];
 
-/** The databases, shards and services. */
+/** The databases, shards, services and brokers. */
 export function Resources({ resources }: { resources: ResourceLoad[] }) {
   return (
     <Card

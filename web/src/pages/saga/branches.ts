@@ -1,5 +1,5 @@
 /** What a definition says about its branches. */
-import type { Branch, Call } from "../../api";
+import type { Branch, Call, Message } from "../../api";
 import { duration } from "../../ui";
 
 /** The branches that run before each branch, with the defaults that the node fills in. */
@@ -36,8 +36,13 @@ export function kindOf(branch: Branch): string {
   return branch.try ? "reservation" : "prepares";
 }
 
+function messageLine({ type, to }: Message): string {
+  return to === undefined ? type : `${type} to ${to}`;
+}
+
 function lineOf(call?: Call): string | undefined {
   if (typeof call === "string") return call;
+  if (call?.message) return messageLine(call.message);
   return call?.sql ? textsOf(call.sql)?.join("; ") : call?.call;
 }
 
@@ -67,7 +72,8 @@ export function workOf(branch: Branch): string {
   const keys = branch.keys?.map(({ op, key }) => `${op} ${key}`);
   const events = branch.events?.map(({ type, stream }) => `${type} to ${stream}`);
   const list = statements ?? keys ?? events;
-  return lineOf(branch.do ?? branch.try) ?? branch.message?.type ?? list?.join("; ") ?? "";
+  const message = branch.message && messageLine(branch.message);
+  return lineOf(branch.do ?? branch.try) ?? message ?? list?.join("; ") ?? "";
 }
 
 /** The call that takes a branch back. */

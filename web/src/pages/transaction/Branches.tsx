@@ -7,7 +7,7 @@ import { type Attempt, attemptsOf } from "./attempts";
 import { BranchDetails } from "./BranchDetails";
 import { BranchGraph } from "./BranchGraph";
 import { Countdown } from "./Countdown";
-import { branchesOf, dueVerb, isAgainst, isOver, kindOf, stays } from "./facts";
+import { branchesOf, dueVerb, isAgainst, isOver, kindOf, placeOf, stays } from "./facts";
 import { MarkBadge } from "./Mark";
 import { waitsFor } from "./next";
 import { scaleOf } from "./scale";
@@ -86,7 +86,7 @@ function Line({ tx, branch, attempts, frame, isOpen, onToggle, onDone }: LinePro
         <span class="tx-name">
           <strong class="truncate">{branch.name}</strong>{" "}
           <span class="muted small truncate">
-            {[kindOf(branch), branch.resource, branch.no_return && "no return"]
+            {[kindOf(branch), placeOf(tx, branch), branch.no_return && "no return"]
               .filter(Boolean)
               .join(" · ")}
           </span>

@@ -1,6 +1,6 @@
 // The calls of a branch. They say what is or would be sent, not that it was.
 
-import type { BranchView, CallView, Transaction } from "../../api";
+import { type BranchView, type CallView, destinationOf, type Transaction } from "../../api";
 import { Badge, Code, Json } from "../../ui";
 import { curlOf } from "./curl";
 import { dueVerb } from "./facts";
@@ -14,6 +14,7 @@ interface Props {
 function ByHand({ tx, branch, call }: Props) {
   // Any other call would be repeated, or go against the decision.
   if (!call.sent || call.sql || dueVerb(tx, branch) !== call.verb) return null;
+  if (destinationOf(call) !== undefined) return null;
   return (
     <details>
       <summary>Send the {call.verb} by hand</summary>
@@ -28,6 +29,7 @@ function ByHand({ tx, branch, call }: Props) {
 
 function Call({ tx, branch, call }: Props) {
   const { verb, sent, missing, headers, body, sql } = call;
+  const to = destinationOf(sent ?? call);
   return (
     <div class="tx-request">
       <div class="row">
@@ -35,12 +37,20 @@ function Call({ tx, branch, call }: Props) {
         {dueVerb(tx, branch) === verb && <Badge tone="info">Due</Badge>}
         {!sent && <span class="muted small">as stored, without values</span>}
       </div>
-      <Code block text={sql?.join(";\n") ?? sent?.call ?? call.call} />
+      {to === undefined ? (
+        <Code block text={sql?.join(";\n") ?? sent?.call ?? call.call} />
+      ) : (
+        <p>
+          A message to <Code text={to} /> at {branch.resource}
+        </p>
+      )}
       {sent?.params && <Json value={sent.params} />}
       {sent?.body !== undefined && <Code block text={sent.body} />}
       {!sent && body !== undefined && <Json value={body} />}
       {missing && <p class="muted small">{missing}</p>}
-      {headers && <p class="muted small">Headers, whose values are hidden: {headers.join(", ")}</p>}
+      {headers && to === undefined && (
+        <p class="muted small">Headers, whose values are hidden: {headers.join(", ")}</p>
+      )}
       <ByHand tx={tx} branch={branch} call={call} />
     </div>
   );

@@ -1,6 +1,6 @@
 // Questions about a transaction that the API answers only indirectly.
 
-import type { BranchView, Transaction } from "../../api";
+import { type BranchView, publishesTo, type Transaction } from "../../api";
 
 export const branchesOf = (tx: Transaction): BranchView[] => tx.branches ?? [];
 
@@ -30,6 +30,10 @@ export function kindOf(branch: BranchView): string {
   if (branch.kind === "deliver") return "delivery";
   return isReservation(branch) ? "reservation" : "prepare";
 }
+
+/** The resource of a branch, and the destination if it publishes. */
+export const placeOf = (tx: Transaction, branch: BranchView): string =>
+  [branch.resource, publishesTo(branch, dueVerb(tx, branch))].filter(Boolean).join(" → ");
 
 /** Whether the branch's turn has not come. */
 export const isToCome = (branch: BranchView): boolean =>
