@@ -12,6 +12,7 @@ const SECTIONS: { section: string; label: string; icon: IconName; under?: string
   { section: "keys", label: "Keys", icon: "key" },
   { section: "streams", label: "Streams", icon: "layers", under: "Events" },
   { section: "groups", label: "Groups", icon: "fork" },
+  { section: "flows", label: "Flows", icon: "causes" },
   { section: "projections", label: "Projections", icon: "table" },
 ];
 

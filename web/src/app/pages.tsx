@@ -1,5 +1,6 @@
 /** Which page an address shows. */
 import type { ComponentChildren } from "preact";
+import { FlowsPage } from "../pages/flows";
 import { GroupsPage } from "../pages/groups";
 import { KeysPage } from "../pages/keys";
 import { LocksPage } from "../pages/locks";
@@ -33,6 +34,8 @@ export function pageOf({ section, name }: Route): ComponentChildren {
       return name ? <StreamPage name={name} /> : <StreamsPage />;
     case "groups":
       return <GroupsPage />;
+    case "flows":
+      return <FlowsPage />;
     case "projections":
       return <ProjectionsPage />;
     case "search":

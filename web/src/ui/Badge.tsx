@@ -66,6 +66,10 @@ const LOOKS = new Map<string, [string, Tone, IconName, string?]>([
   ["failed", ["Failed", "danger", "cross"]],
   ["retry", ["May be retried", "neutral", "undo"]],
   ["parked", ["Parked", "danger", "pause"]],
+  ["completed", ["Completed", "ok", "check", "It has its last event."]],
+  ["compensated", ["Compensated", "neutral", "undo", "It has ended by being taken back."]],
+  ["overdue", ["Overdue", "danger", "warning", "An event has not come in time."]],
+  ["looping", ["Looping", "danger", "loop", "Its events cause each other again and again."]],
   ["up", ["Up", "ok", "check"]],
   ["down", ["Down", "danger", "cross"]],
   ["owner", ["Owner", "ok", "check"]],
@@ -73,7 +77,7 @@ const LOOKS = new Map<string, [string, Tone, IconName, string?]>([
   ["dead", ["Dead", "danger", "cross"]],
 ]);
 
-/** The look of a state of a transaction, branch, key, resource or node. */
+/** The look of a state of a transaction, branch, key, run of a flow, resource or node. */
 export function lookOf(state: string): Look {
   const [word, tone, icon, meaning] = LOOKS.get(state) ?? [state, "neutral", "ring"];
   return { word, tone, icon, meaning };

@@ -13,6 +13,8 @@ export interface GraphOptions {
   readonly gapX?: number;
   readonly gapY?: number;
   readonly direction?: "right" | "down";
+  /** Draws also the edges that others imply. */
+  readonly allEdges?: boolean;
 }
 
 /** The upper left corner of each box, and an SVG path for each edge. */
@@ -68,6 +70,20 @@ export function directPredecessors(nodes: readonly GraphNode[]): Map<string, str
   return direct;
 }
 
+/** All predecessors of each box, but for edges that close a cycle. Earlier boxes come first. */
+function allPredecessors(nodes: readonly GraphNode[]): Map<string, string[]> {
+  const waiting = new Map(nodes.map((node) => [node.id, node.after]));
+  const found = new Map<string, string[]>();
+  const visit = (id: string): boolean => {
+    const after = waiting.get(id);
+    waiting.delete(id);
+    if (after) found.set(id, [...new Set(after)].filter(visit));
+    return found.has(id);
+  };
+  for (const node of nodes) visit(node.id);
+  return found;
+}
+
 /** Orders each rank by its predecessors, so that few edges cross. Returns the total breadth. */
 function spread(slots: readonly Slot[], ranks: number, gap: number): number {
   const pull = (slot: Slot): number =>
@@ -117,7 +133,7 @@ export function layoutGraph(nodes: readonly GraphNode[], options: GraphOptions):
   const [gapAlong, gapAcross] = down ? [gapY, gapX] : [gapX, gapY];
   const trails = new Map<string, Slot[]>();
   const routes: { from: string; to: string; slots: Slot[] }[] = [];
-  for (const [id, before] of directPredecessors(nodes)) {
+  for (const [id, before] of (options.allEdges ? allPredecessors : directPredecessors)(nodes)) {
     const rank = Math.max(-1, ...before.map((one) => trails.get(one)?.[0]?.rank ?? 0)) + 1;
     const box: Slot = { rank, size, before: [], middle: 0 };
     for (const from of before) {

@@ -4,6 +4,7 @@ import type { Concern, Overview } from "../../api";
 import { href } from "../../router";
 import { Badge, Button, Card, count, plural, Time, type Tone } from "../../ui";
 import type { IconName } from "../../ui/Icon";
+import { runHref, runsHref } from "../flows/address";
 
 /** More than these are shown on demand, so that the rest of the page stays near. */
 const SHOWN = 8;
@@ -17,11 +18,15 @@ const KINDS: Record<Concern["kind"], [string, Tone, IconName, string]> = {
   loss: ["On hold", "danger", "pause", "A loss of data holds work back"],
   unknown_keys: ["Unknown", "warn", "question", ""],
   parked_keys: ["Parked", "warn", "pause", ""],
-  group_blocked: ["Blocked", "danger", "pause", "cannot read its events"],
+  group_blocked: ["Blocked", "danger", "pause", "cannot go on"],
+  loop: ["Loop", "danger", "loop", "has stopped a loop"],
+  flow_blocked: ["Blocked", "danger", "pause", "cannot go on"],
+  overdue_runs: ["Overdue", "danger", "warning", "overdue"],
+  looping_runs: ["Looping", "danger", "loop", "looping"],
 };
 
 function Title({ concern }: { concern: Concern }) {
-  const { kind, filter, resource, group } = concern;
+  const { kind, filter, resource, group, flow } = concern;
   const says = KINDS[kind][3];
   const many = (thing: string) =>
     `${concern.at_least ? "At least " : ""}${plural(concern.count, thing)}`;
@@ -37,14 +42,29 @@ function Title({ concern }: { concern: Concern }) {
     const address = href("keys", undefined, { state: "unknown" });
     return <a href={address}>{many("idempotency key")} with an unknown outcome</a>;
   }
+  if (flow) {
+    if (kind === "flow_blocked")
+      return (
+        <a href={href("flows", flow)}>
+          Flow {flow} {says}
+        </a>
+      );
+    return (
+      <a href={runsHref(flow, says)}>
+        {many(`${says} run`)} of flow {flow}
+      </a>
+    );
+  }
   if (group) {
-    const text = kind === "parked_keys" ? `${many("key")} in group ${group}` : `${group} ${says}`;
+    const text =
+      kind === "parked_keys" ? `${many("key")} in group ${group}` : `Group ${group} ${says}`;
     return <a href={href("groups", group)}>{text}</a>;
   }
   return <span>{resource ? `${resource} ${says}` : says}</span>;
 }
 
-function exampleHref({ kind, group }: Concern, example: string): string {
+function exampleHref({ kind, group, flow }: Concern, example: string): string {
+  if (flow) return runHref(flow, example);
   if (group) return href("groups", group);
   if (kind !== "unknown_keys") return href("transactions", example);
   const cut = example.indexOf("/");
@@ -98,8 +118,8 @@ export function Concerns({ overview, onDone }: { overview: Overview; onDone: () 
   const { concerns, concerns_omitted: omitted } = overview;
   if (concerns.length === 0) return null;
   const shown = showsAll ? concerns : concerns.slice(0, SHOWN);
-  const key = ({ kind, resource, group, filter }: Concern) =>
-    JSON.stringify([kind, resource, group, filter?.error]);
+  const key = ({ kind, resource, group, flow, filter }: Concern) =>
+    JSON.stringify([kind, resource, group, flow, filter?.error]);
   return (
     <Card title="What is not well" description="By resource and error, the worst first" flush>
       <ul aria-label="What is not well" class="overview-concerns">

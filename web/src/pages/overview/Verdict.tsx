@@ -19,6 +19,8 @@ function summary({ counts, concerns, resources, unchecked }: Overview): string {
     ...part(counts.retrying, "transaction keeps retrying", "transactions keep retrying"),
     ...part(total("unknown_keys"), "key is unknown", "keys are unknown"),
     ...part(total("parked_keys"), "key is parked", "keys are parked"),
+    ...part(total("overdue_runs"), "run is overdue", "runs are overdue"),
+    ...part(total("looping_runs"), "run is looping", "runs are looping"),
     ...(concerns.some(({ kind }) => kind === "loss") ? ["a loss holds work back"] : []),
     ...(concerns.length + unchecked.length === 0 ? ["Nothing is stuck or keeps failing"] : []),
     `${up} of ${plural(resources.length, "resource")} up`,
