@@ -25,6 +25,7 @@ use handfast_core::id::Cluster;
 use handfast_participants::{Settings, Start};
 
 use self::layers::Layers;
+pub(crate) use self::subscriptions::HELD_PREFIX;
 pub use self::{
     cluster::{ClusterConfig, StoreConfig},
     hidden::Hidden,

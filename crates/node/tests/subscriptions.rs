@@ -3,6 +3,8 @@
 
 mod brokers;
 mod events;
+mod loops;
+mod loss;
 mod settings;
 
 use std::{
@@ -35,6 +37,8 @@ use serde_json::{Value, json};
 struct Desk {
     is_down: AtomicBool,
     done: Mutex<BTreeMap<String, String>>,
+    /// The bodies as they came.
+    order: Mutex<Vec<String>>,
 }
 
 impl Participant for Desk {
@@ -61,6 +65,7 @@ impl Participant for Desk {
             "slow" => Reply::InProgress(100),
             "refused" => Reply::Refused(refusal("service_refused", Cause::Business, "no")),
             body => {
+                self.order.lock().push(body.into());
                 self.done.lock().insert(call.branch.to_string(), body.into());
                 Reply::Done(Proof::default())
             }

@@ -14,6 +14,8 @@ use crate::nearest::nearest;
 
 /// The resource that is the event store.
 const EVENTS: &str = "events";
+/// How the streams of all held messages begin. No subscription to the event store sees them.
+pub(crate) const HELD_PREFIX: &str = "handfast-held:";
 /// Leaves room in a gid for a hash and the number of a try.
 const NAME_BYTES_MAX: usize = 32;
 const SUBSCRIPTIONS_MAX: usize = 100;
@@ -196,6 +198,12 @@ impl Reader<'_> {
         if field == "gid" && !text.contains("{{") {
             self.fault(field, "all messages would get this gid: use a value of the message");
         }
+        if field == "append" && text.starts_with(HELD_PREFIX) {
+            self.fault(
+                field,
+                format!("streams that begin with `{HELD_PREFIX}` are the node's own"),
+            );
+        }
         for piece in pieces {
             match piece {
                 Piece::Name(name) if name.root == "data" => {}
@@ -203,6 +211,11 @@ impl Reader<'_> {
                 Piece::Name(name) => {
                     let known = ROOTS.join("`, `");
                     self.fault(field, format!("a message has no `{name}`: use `{known}.FIELD`"));
+                }
+                Piece::Text(text) if field == "append" && !text.is_empty() => {
+                    if let Err(invalid) = limits::name("", text) {
+                        self.fault(field, format!("a stream's name {}", invalid.why));
+                    }
                 }
                 Piece::Text(text) => match check_name(text) {
                     Err(why) if field == "gid" => self.fault(field, why.to_string()),

@@ -14,10 +14,9 @@ use super::{
     message::{digest, field, given_id},
     subscriber::{Subscriber, is},
 };
+pub(super) use crate::config::HELD_PREFIX as PREFIX;
 use crate::problem::{Problem, codes};
 
-/// How the streams of all held messages begin. No subscription to the event store sees them.
-pub(super) const PREFIX: &str = "handfast-held:";
 /// The type of the event that the group gets.
 pub(super) const HELD: &str = "MessageHeld";
 /// The key of `metadata` that says why a message is parked without an attempt.

@@ -97,7 +97,10 @@ async fn handle(subscriber: &Subscriber, event: StoredEvent) -> Result<Handled, 
     let message = match subscriber.settings.broker {
         Some(_) => {
             let incoming = subscriber.held(&event).await?;
-            subscriber.read(&incoming).map_err(NotHandled::Failed)?
+            let message = subscriber.read(&incoming).map_err(NotHandled::Failed)?;
+            // It was judged when it came. After a restart, its chain begins here.
+            subscriber.groups.loops_in(&[message.seen()]).await?;
+            message
         }
         None if event.stream.starts_with(held::PREFIX) => return Ok(Handled::Ignored),
         None => Message::of_event(event, &subscriber.own_source()),

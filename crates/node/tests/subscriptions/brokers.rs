@@ -18,6 +18,12 @@ macro_rules! suite {
             }
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            async fn messages_with_one_key_run_in_order() {
+                let Some(bus) = super::Bus::new($variable) else { return };
+                super::messages_with_one_key_run_in_order(&bus).await;
+            }
+
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn a_relay_waits_and_keeps_the_order() {
                 let Some(bus) = super::Bus::new($variable) else { return };
                 super::a_relay_waits_and_keeps_the_order(&bus).await;
@@ -48,6 +54,73 @@ async fn a_slow_run_is_held_and_nats_goes_on() {
     world.node.close(std::time::Duration::ZERO).await;
 }
 
+#[cfg(feature = "nats")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn any_number_of_parked_messages_of_nats_blocks_no_other() {
+    let Some(bus) = Bus::new("HANDFAST_TEST_NATS") else { return };
+    let world = bus.world("attempts = 1").await;
+    let poison = |n: u32| Outgoing {
+        to: bus.name.clone(),
+        id: n.to_string(),
+        body: "poison".into(),
+        ..Outgoing::default()
+    };
+    assert!(bus.broker.publish((0..1_002).map(poison).collect()).await.iter().all(Result::is_ok));
+    let failed = async |count| {
+        until(async || (world.count("run", "failed").await >= count).then_some(())).await;
+        world.settled("run", 999).await;
+        assert_eq!(world.count("run", "failed").await, count);
+    };
+    failed(1_002).await;
+    // The saga is not stored yet. This one is tried again too, and then parked behind the others.
+    bus.send(&bus.name, &[], r#"{"n": "late"}"#).await;
+    failed(1_003).await;
+    assert_eq!(world.events("handfast-held:run:more").await.len(), 5);
+
+    world.apply(1, &[]).await;
+    let more = handfast_wire::RetryKeys { key: Some("handfast-held:run:more".into()) };
+    world.node.groups().retry("run", more, "test").await.unwrap();
+    until(async || world.done().pop()).await;
+    failed(1_007).await;
+    assert_eq!(world.done(), ["late"]);
+    world.node.close(std::time::Duration::ZERO).await;
+}
+
+#[cfg(feature = "nats")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_loop_through_a_saga_and_nats_is_parked() {
+    let Some(bus) = Bus::new("HANDFAST_TEST_NATS") else { return };
+    let mut world = bus.world("attempts = 100").await;
+    let again = json!({ "name": "again", "kind": "deliver", "resource": "bus",
+        "message": { "type": "Again", "to": bus.name, "data": { "n": "again" } } });
+    world.apply(1, &[again]).await;
+    bus.send_event(&bus.name, ("shop", "1"), "First", r#"{"n": "first"}"#).await;
+    let reasons = world.settled("run", 1).await;
+    assert_eq!(reasons, ["a loop: Again → Again, more than 2 times"]);
+    assert_eq!(world.done(), ["again", "again", "first"]);
+
+    // The chain is forgotten, and begins anew with the message that may pass.
+    world.restart(&bus.settings("attempts = 100")).await;
+    world.retry("run").await;
+    until(async || (world.done().len() > 4).then_some(())).await;
+    assert_each(&world.settled("run", 1).await, &["a loop"]);
+    assert_eq!(world.done().len(), 5);
+    world.node.close(std::time::Duration::ZERO).await;
+}
+
+async fn messages_with_one_key_run_in_order(bus: &Bus) {
+    let mut world = World::new("").await;
+    world.apply(1, &[]).await;
+    bus.broker.create(&bus.name).await.unwrap();
+    for n in 0..20 {
+        bus.send(&bus.name, &[], format!(r#"{{"n": {n}}}"#)).await;
+    }
+    world.restart(&bus.settings("attempts = 1")).await;
+    until(async || (world.done().len() == 20).then_some(())).await;
+    assert_eq!(*world.desk.order.lock(), Vec::from_iter((0..20).map(|n| n.to_string())));
+    world.node.close(std::time::Duration::ZERO).await;
+}
+
 /// A broker, and the name of a destination that is not made yet.
 struct Bus {
     url: String,
@@ -65,6 +138,22 @@ impl Bus {
         };
         let broker = handfast_brokers::open(Settings::new(&url)).unwrap();
         Some(Self { url, broker, name: format!("s{}", uuid::Uuid::now_v7().simple()) })
+    }
+
+    /// The settings of a node whose subscription `run` runs a saga for each message.
+    fn settings(&self, more: &str) -> String {
+        let Self { url, name, .. } = self;
+        format!(
+            "resources.bus.url = '{url}'
+             loops.repeats_max = 2
+             subscriptions.run = {{ resource = 'bus', from = '{name}', run = 'order', {more} }}"
+        )
+    }
+
+    #[cfg(feature = "nats")]
+    async fn world(&self, more: &str) -> World {
+        self.broker.create(&self.name).await.unwrap();
+        World::new(&self.settings(more)).await
     }
 
     async fn send(&self, to: &str, headers: &[(&str, &str)], body: impl Into<Vec<u8>>) {
@@ -161,6 +250,7 @@ async fn a_relay_waits_and_keeps_the_order(bus: &Bus) {
         world.restart(&relay(url)).await;
         let group = world.group("out", |it| it.trouble.is_some()).await;
         assert_eq!((group.position, group.failing.len()), (1, 0), "{group:?}");
+        assert!(group.subscription, "its trouble is shown as that of a subscription");
     }
     bus.broker.create(&bus.name).await.unwrap();
     for n in 1..300 {

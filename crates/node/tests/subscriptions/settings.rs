@@ -92,3 +92,12 @@ fn a_subscription_must_not_read_replies() {
         assert_each(&read(url, from), &[]);
     }
 }
+
+#[test]
+fn a_stream_that_no_message_could_be_appended_to_is_refused() {
+    let append =
+        |to: &str| faults(&format!("a = {{ resource = 'bus', from = 'in', append = '{to}' }}"));
+    assert_each(&append("handfast-held:{{id}}"), &["a.append: streams that begin with"]);
+    assert_each(&append(&"x".repeat(257)), &["a.append: a stream's name"]);
+    assert_each(&append("{{type}} {{id}}"), &[]);
+}
