@@ -16,7 +16,11 @@ pub fn list(page: &GroupPage) -> String {
     let rows = page.groups.iter().map(|group| {
         let workers = group.leases.len() as u64 + group.waiting;
         let numbers = [group.position, group.lag, workers, group.parked];
-        let state = if group.trouble.is_some() { "cannot read" } else { "ok" };
+        let state = match (&group.trouble, group.subscription) {
+            (None, _) => "ok",
+            (Some(_), true) => "blocked",
+            (Some(_), false) => "cannot read",
+        };
         let texts = [group.name.clone(), state.into()];
         texts.into_iter().chain(numbers.map(|number| number.to_string())).collect()
     });
@@ -41,7 +45,11 @@ pub fn group(group: &ConsumerGroup) -> String {
     }
     let _ = writeln!(text, "  next: {}", next(group));
     if let Some(trouble) = &group.trouble {
-        let _ = writeln!(text, "  the next events cannot be read: {}", clean(trouble));
+        let what = match group.subscription {
+            true => "the subscription does not go on",
+            false => "the next events cannot be read",
+        };
+        let _ = writeln!(text, "  {what}: {}", clean(trouble));
     }
     if !group.leases.is_empty() {
         let rows = group.leases.iter().map(|lease| {
@@ -107,6 +115,9 @@ fn events(settings: &GroupSettings) -> String {
         GroupKey::Tag(tag) => format!("tag {tag}…"),
     };
     let _ = write!(text, ", in the order of each {key}");
+    if settings.stop_loops {
+        text.push_str("; it stops loops");
+    }
     text
 }
 
@@ -114,7 +125,10 @@ fn events(settings: &GroupSettings) -> String {
 fn next(group: &ConsumerGroup) -> String {
     let name = clean(&group.name);
     if group.trouble.is_some() {
-        return "it goes on by itself when the events can be read again".into();
+        return match group.subscription {
+            true => "it goes on by itself when the cause below is gone".into(),
+            false => "it goes on by itself when the events can be read again".into(),
+        };
     }
     match (group.parked, group.leases.len() as u64 + group.waiting) {
         (1.., _) => format!(
@@ -124,5 +138,22 @@ fn next(group: &ConsumerGroup) -> String {
         (0, 0) if group.lag + group.resuming > 0 => "it goes on when a worker takes events".into(),
         (0, 0) => "it waits for new events, and has no worker".into(),
         (0, _) => "its workers get new events as they come".into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_trouble_of_a_subscription_is_not_blamed_on_the_events() {
+        let shown = |subscription| {
+            let trouble = Some("`bus` is down".into());
+            let one = ConsumerGroup { trouble, subscription, ..ConsumerGroup::default() };
+            group(&one) + &list(&GroupPage { groups: vec![one], next: None })
+        };
+        assert!(shown(true).contains("does not go on: `bus` is down"));
+        assert!(!shown(true).contains("read"), "{}", shown(true));
+        assert!(shown(false).contains("the next events cannot be read"));
     }
 }
