@@ -36,7 +36,7 @@ pub use self::{commit::Commit, incoming::Incoming};
 use crate::{
     Handfast, Message, Outcome, Value,
     barrier::{self, Call, CallKind, Ref, Settled, Verdict, call},
-    wire::{AppendEvents, NewEvent, RawJson},
+    wire::{AppendEvents, ConsumerGroup, GroupSettings, NewEvent, RawJson},
 };
 
 /// The most events that a handler emits: a transaction has no more branches.
@@ -113,6 +113,19 @@ impl Participant {
     pub fn publish_to(mut self, resource: &str, to: &str) -> Self {
         self.broker = Some((resource.into(), to.into()));
         self
+    }
+
+    /// Creates the consumer group of its name, with [`stop_loops`](GroupSettings::stop_loops). This
+    /// is safe to repeat.
+    ///
+    /// # Errors
+    /// There is a group of this name with other settings, or the node did not confirm it.
+    pub async fn create_group(
+        &self,
+        settings: &GroupSettings,
+    ) -> Result<ConsumerGroup, crate::Error> {
+        let settings = GroupSettings { stop_loops: true, ..settings.clone() };
+        self.hf.group(&self.name).create(&settings).await
     }
 
     /// Runs `work` in `tx` unless the event was handled before, commits, and publishes the events

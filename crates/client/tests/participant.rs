@@ -66,8 +66,9 @@ async fn events_that_were_committed_but_not_published_are_published_once() {
     assert_eq!(works(&pool).await, 1);
 
     let group = hf.group(&me);
-    group.create(&GroupSettings { prefix: from, ..GroupSettings::default() }).await.unwrap();
     let payment = hf.participant(&me);
+    let settings = GroupSettings { prefix: from, ..GroupSettings::default() };
+    assert!(payment.create_group(&settings).await.unwrap().settings.stop_loops);
     let end = async {
         let filter = EventFilter { prefix: to.clone(), ..Default::default() };
         hf.follow_events(filter).try_next().await.unwrap();

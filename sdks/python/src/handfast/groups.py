@@ -46,6 +46,7 @@ class Settings(TypedDict, total=False):
     key: Literal["stream"] | Mapping[str, str]
     start: Literal["start", "end"] | int
     retry: Mapping[str, int | str]
+    stop_loops: bool
 
 
 class WorkerOptions(TypedDict, total=False):

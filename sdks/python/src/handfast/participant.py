@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
     from .client import AsyncHandfast, Handfast
-    from .groups import WorkerOptions
+    from .groups import Settings, WorkerOptions
 
 __all__ = [
     "BYTES_MAX",
@@ -139,6 +139,11 @@ class Participant(_Base):
         super().__init__(hf._link, name, database, publish_to)
         self._group = hf.group(name)
 
+    def create_group(self, **settings: Unpack[Settings]) -> None:
+        """Creates the consumer group of its name, with `stop_loops`. This is safe to repeat."""
+        settings.setdefault("stop_loops", True)
+        self._group.create(**settings)
+
     def run(self, handler: Handler, **options: Unpack[WorkerOptions]) -> None:
         """Handles the events of the consumer group of its name, which must exist."""
         self._group.run(lambda event: self.handle(Incoming.of(event), handler), **options)
@@ -176,6 +181,11 @@ class AsyncParticipant(_Base):
     ) -> None:
         super().__init__(hf._link, name, database, publish_to)
         self._group = hf.group(name)
+
+    async def create_group(self, **settings: Unpack[Settings]) -> None:
+        """As `Participant.create_group`."""
+        settings.setdefault("stop_loops", True)
+        await self._group.create(**settings)
 
     async def run(self, handler: AsyncHandler, **options: Unpack[WorkerOptions]) -> None:
         """As `Participant.run`."""

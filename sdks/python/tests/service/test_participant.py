@@ -81,8 +81,10 @@ async def test_events_that_were_committed_but_not_published_are_published_once(
 
     # The second event ends the worker, and emits nothing.
     hf.events.append(NewEvent("order-1", "Placed"))
-    hf.group("payment").create(types=["Placed"])
     payment, stop = service.at(handfast_node.url), threading.Event()
+    await resolved(payment.create_group(types=["Placed"]))
+    # With any other settings than the group's, this would be refused.
+    hf.group("payment").create(types=["Placed"], stop_loops=True)
     await resolved(payment.run(service.work(lambda _: stop.set()), stop=stop))
     await resolved(payment.handle(placed, service.work(refuse)))
     [event] = hf.events.read(types=["Paid"])

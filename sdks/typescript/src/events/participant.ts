@@ -14,6 +14,7 @@ import { confine, type ConnectionOf, type Pool, text, transaction } from "../dat
 import { parseJson, stringifyJson } from "../json.js";
 import { refuseRounding } from "../request.js";
 import { verdict } from "../steps.js";
+import type * as wire from "../wire.js";
 import { BadMessage, fromStored, type IncomingEvent } from "./message.js";
 import type { WorkOptions } from "./worker.js";
 
@@ -58,6 +59,11 @@ export class Participant<P extends Pool> {
     private readonly options: ParticipantOptions = {},
   ) {
     checkName("name", name);
+  }
+
+  /** Creates the consumer group of its name, with `stop_loops`. This is safe to repeat. */
+  createGroup(settings: wire.GroupSettings = {}): Promise<wire.ConsumerGroup> {
+    return this.hf.events.group(this.name).create({ stop_loops: true, ...settings });
   }
 
   /** Handles the events of the consumer group of its name, which must exist. */

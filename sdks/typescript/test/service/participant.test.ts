@@ -55,11 +55,11 @@ for (const { name, needs, open } of DATABASES) {
 
       // The second event ends the worker, and emits nothing.
       await events.append([{ stream: "order-1", type: "Placed" }]);
-      await events.group("payment").create({ types: ["Placed"] });
       const [payment, end] = [
         new Participant(node.client, "payment", db.pool),
         new AbortController(),
       ];
+      assert.equal((await payment.createGroup({ types: ["Placed"] })).settings.stop_loops, true);
       await payment.work(
         working(() => (end.abort(), [])),
         { signal: end.signal },
