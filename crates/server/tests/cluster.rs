@@ -1,5 +1,6 @@
 //! Several nodes over one PostgreSQL: how they start, hand over and take over.
 
+mod flows;
 mod forwarding;
 pub mod nodes;
 pub mod pair;
