@@ -62,9 +62,12 @@ pub fn steers(c: char) -> bool {
 }
 
 /// The level applies to the lines of Handfast. Libraries write only errors.
+///
+/// `lapin` writes none. Each of its errors reaches the node, which says what it means; and a check
+/// of RabbitMQ learns from refusals, which `lapin` would log as errors.
 fn filter(config: &Config) -> EnvFilter {
     let level = config.log_level.as_str().to_ascii_lowercase();
-    EnvFilter::new(format!("error,handfast={level}"))
+    EnvFilter::new(format!("error,lapin=off,handfast={level}"))
 }
 
 #[cfg(test)]
@@ -72,6 +75,20 @@ mod tests {
     use std::sync::{Arc, Mutex};
 
     use super::*;
+
+    #[test]
+    fn libraries_write_errors_except_for_that_of_rabbitmq() {
+        let text = Arc::new(Mutex::new(Vec::new()));
+        let lines = lines(false, false, Arc::new(To(Arc::clone(&text))));
+        let config = Config::load(None, std::iter::empty(), &[]).unwrap();
+        let subscriber = tracing_subscriber::registry().with(lines).with(filter(&config));
+        tracing::subscriber::with_default(subscriber, || {
+            tracing::error!(target: "lapin::channel", "Channel closed");
+            tracing::error!(target: "other", "broken");
+        });
+        let text = String::from_utf8(text.lock().unwrap().clone()).unwrap();
+        assert!(text.contains("broken") && !text.contains("Channel closed"), "{text}");
+    }
 
     /// The log line for a text from outside.
     fn written(is_json: bool) -> String {
