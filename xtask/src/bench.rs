@@ -7,7 +7,7 @@ use crate::{
     Result,
     process::{Interrupt, Stream, follow, output},
     repo,
-    servers::{MARIADB, Options as ServerOptions, POSTGRES, Servers},
+    servers::{BROKERS, Kind, MARIADB, Options as ServerOptions, POSTGRES, Servers},
     yardsticks::Yardsticks,
 };
 
@@ -22,8 +22,8 @@ pub struct Options {
     /// `saga-systems` is the first part of saga alone, and `in-flight` the last. The parts of
     /// contention are `contention/postgres`, `/mariadb`, `/shards`, `/locks`, `/functions`,
     /// `/sagas` and `/overload`; those of cluster are `cluster/idle`, `/kill`, `/kill-sagas`,
-    /// `/handover` and `/sagas`. `console`, `console/postgres` and `waiting` run only if they are
-    /// named.
+    /// `/handover` and `/sagas`. `console`, `console/postgres`, `waiting` and `brokers` (or
+    /// `brokers/kafka`, `/rabbitmq`, `/nats`) run only if they are named.
     only: Vec<String>,
     /// Rounds of each measurement; the median counts.
     #[arg(long, default_value_t = 3)]
@@ -40,6 +40,9 @@ pub struct Options {
     /// The timers that are due together in `waiting`.
     #[arg(long)]
     waiting_timers: Option<usize>,
+    /// The messages in the smaller and the larger backlog of `brokers`, with a comma between them.
+    #[arg(long)]
+    backlog: Option<String>,
     /// A `handfast` to measure instead of the one that is built.
     #[arg(long, conflicts_with = "record")]
     binary: Option<std::path::PathBuf>,
@@ -66,9 +69,7 @@ pub fn run(options: &Options) -> Result<()> {
     let target = repo::target_directory()?;
     let wanted = |name: &str| options.only.is_empty() || options.only.iter().any(|one| one == name);
     let yardsticks = Yardsticks::find(&target, wanted, &interrupt)?;
-    let mariadb = (wanted("contention") || wanted("contention/mariadb")).then_some(&MARIADB);
-    let kinds = [&POSTGRES; 2].into_iter().chain(mariadb);
-    let servers = Servers::start(&ServerOptions::of(kinds), &interrupt)?;
+    let servers = Servers::start(&ServerOptions::of(kinds(&options.only)), &interrupt)?;
     let programs = target.join(&options.profile);
     let mut bench = std::process::Command::new(programs.join("handfast-bench"));
     bench.args(&options.only).envs(servers.variables());
@@ -77,6 +78,7 @@ pub fn run(options: &Options) -> Result<()> {
     bench.args(options.idle_seconds.map(|seconds| format!("--idle-seconds={seconds}")));
     bench.args(options.waiting.as_ref().map(|sagas| format!("--waiting={sagas}")));
     bench.args(options.waiting_timers.map(|timers| format!("--waiting-timers={timers}")));
+    bench.args(options.backlog.as_ref().map(|messages| format!("--backlog={messages}")));
     let binary = options.binary.clone().unwrap_or_else(|| programs.join("handfast"));
     bench.arg("--binary").arg(binary).args(yardsticks.flags());
     let place = if options.only == ["saga"] { &SAGAS } else { &ALL };
@@ -101,6 +103,20 @@ pub fn run(options: &Options) -> Result<()> {
         record(options, place, &machine, report.trim_end())?;
     }
     Ok(())
+}
+
+/// The servers that these benchmarks need.
+fn kinds(only: &[String]) -> Vec<&'static Kind> {
+    let named = |name: &str| only.iter().any(|one| one == name);
+    let mut kinds = Vec::from(BROKERS);
+    kinds.retain(|it| named("brokers") || named(&format!("brokers/{}", it.name.to_lowercase())));
+    if only.is_empty() || only.iter().any(|one| !one.starts_with("brokers")) {
+        kinds.extend([&POSTGRES; 2]);
+    }
+    if only.is_empty() || named("contention") || named("contention/mariadb") {
+        kinds.push(&MARIADB);
+    }
+    kinds
 }
 
 /// Where a run is recorded.

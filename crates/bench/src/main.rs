@@ -4,6 +4,7 @@
 //! `cargo xtask bench` runs it: it builds the binary for production and starts the databases.
 
 mod backup;
+mod brokers;
 mod chart;
 mod cluster;
 mod console;
@@ -42,8 +43,8 @@ struct Args {
     /// `saga-systems` is the first part of saga alone, and `in-flight` the last. The parts of
     /// contention are `contention/postgres`, `/mariadb`, `/shards`, `/locks`, `/functions`,
     /// `/sagas` and `/overload`; those of cluster are `cluster/idle`, `/kill`, `/kill-sagas`,
-    /// `/handover` and `/sagas`. `console`, `console/postgres` and `waiting` run only if they are
-    /// named.
+    /// `/handover` and `/sagas`. `console`, `console/postgres`, `waiting` and `brokers` (or
+    /// `brokers/kafka`, `/rabbitmq`, `/nats`) run only if they are named.
     only: Vec<String>,
     /// The binary to measure.
     #[arg(long)]
@@ -54,6 +55,15 @@ struct Args {
     /// A MariaDB server.
     #[arg(long, env = "HANDFAST_TEST_MYSQL")]
     mariadb: Option<String>,
+    /// A Kafka broker.
+    #[arg(long, env = "HANDFAST_TEST_KAFKA")]
+    kafka: Option<String>,
+    /// A RabbitMQ broker.
+    #[arg(long, env = "HANDFAST_TEST_RABBITMQ")]
+    rabbitmq: Option<String>,
+    /// A NATS server with JetStream.
+    #[arg(long, env = "HANDFAST_TEST_NATS")]
+    nats: Option<String>,
     /// The dtmrs program to compare sagas with.
     #[arg(long)]
     dtmrs: Option<PathBuf>,
@@ -76,6 +86,9 @@ struct Args {
     /// The events in the smaller and the larger store of `backup`.
     #[arg(long, value_delimiter = ',', default_value = "1000000,10000000")]
     backup_events: Vec<u64>,
+    /// The messages in the smaller and the larger backlog of `brokers`.
+    #[arg(long, value_delimiter = ',', default_value = "200000,1000000")]
+    backlog: Vec<u64>,
     /// The finished transactions of `console`.
     #[arg(long, default_value_t = 1_000_000)]
     console_finished: usize,
@@ -200,13 +213,14 @@ fn measure(args: &Args) -> Result<Vec<Line>> {
     Ok(lines)
 }
 
-/// Runs the benchmarks of sagas, or the parts that are named.
+/// Runs the benchmarks of sagas and their deliveries, or the parts that are named.
 fn measure_sagas(args: &Args, runtime: &Runtime, one_thread: &Runtime) -> Result<Vec<Line>> {
     let named = |name: &str| args.only.iter().any(|only| only == name);
     let mut lines = Vec::new();
     if named("waiting") {
         lines.extend(one_thread.block_on(waiting::run(args))?);
     }
+    lines.extend(one_thread.block_on(brokers::run(args))?);
     if args.only.is_empty() || named("saga") {
         eprintln!("saga: two steps over a service, against dtmrs, Restate and DBOS …");
         lines.extend(one_thread.block_on(saga::run(args))?);
