@@ -58,8 +58,10 @@ async fn handle(subscriber: &Arc<Subscriber>, batch: Vec<Incoming>) -> Result<()
     let loops = subscriber.groups.loops_in(&seen).await.map_err(|why| why.to_string())?;
     let mut loops = loops.into_iter();
     for (incoming, message) in batch.into_iter().zip(messages) {
-        let is_wanted = |it| matches!(subscriber.wants(it), Ok(true));
-        let cycle = message.as_ref().ok().and_then(|it| loops.next()?.filter(|_| is_wanted(it)));
+        // Without types, the different steps of a chain would look like repeats.
+        let is_judged =
+            |it: &Message| it.kind.is_some() && matches!(subscriber.wants(it), Ok(true));
+        let cycle = message.as_ref().ok().and_then(|it| loops.next()?.filter(|_| is_judged(it)));
         let key = message.as_ref().ok().map(|it| subscriber.order_key(it, incoming.key.as_ref()));
         by_key.entry(key).or_default().push((incoming, message, cycle));
     }

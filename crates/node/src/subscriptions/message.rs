@@ -52,6 +52,9 @@ impl Message {
         if media.starts_with("application/cloudevents-batch") {
             return Err("it is a batch of CloudEvents: publish each by itself".into());
         }
+        if media == Incoming::MALFORMED {
+            return Err("its headers cannot be read".into());
+        }
         let is_structured = media.starts_with("application/cloudevents");
         let has_version = |prefix: &_| incoming.header(&format!("{prefix}specversion")).is_some();
         if let Some(prefix) = PREFIXES.into_iter().find(has_version).filter(|_| !is_structured) {

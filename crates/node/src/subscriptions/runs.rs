@@ -64,7 +64,7 @@ impl Subscriber {
                 self.begin(saga, &gid, &input, message).await?;
                 continue;
             };
-            // The events of such a branch name no cause, but have its id in theirs.
+            // An event whose `metadata` is no object names no cause, but its id has the branch's.
             for branch in run.branches.iter().filter(|it| is_new && it.resource == EVENTS) {
                 self.groups.note_run(&branch.id, saga, &message.id);
             }

@@ -105,6 +105,15 @@ async fn a_loop_through_a_saga_and_nats_is_parked() {
     until(async || (world.done().len() > 4).then_some(())).await;
     assert_each(&world.settled("run", 1).await, &["a loop"]);
     assert_eq!(world.done().len(), 5);
+
+    world.apply(2, &[]).await;
+    for n in 1..=4 {
+        let (to, id) = (bus.name.clone(), format!("step-{n}"));
+        let body = format!(r#"{{"n": "no type", "causationid": "step-{}"}}"#, n - 1).into();
+        let step = Outgoing { to, id, body, ..Outgoing::default() };
+        assert_eq!(bus.broker.publish(vec![step]).await, [Ok(())]);
+    }
+    until(async || (world.done().len() == 9).then_some(())).await;
     world.node.close(std::time::Duration::ZERO).await;
 }
 

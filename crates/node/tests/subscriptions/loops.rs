@@ -91,8 +91,8 @@ async fn a_loop_through_a_message_of_a_saga_is_parked() {
 }
 
 #[tokio::test]
-async fn a_loop_through_the_events_of_a_saga_is_parked() {
+async fn a_loop_through_events_of_a_saga_that_name_no_cause_is_parked() {
     let branch = json!({ "name": "again", "resource": "events",
-        "events": [{ "stream": "s", "type": "Again", "data": { "n": 1 } }] });
+        "events": [{ "stream": "s", "type": "Again", "data": { "n": 1 }, "metadata": "none" }] });
     assert_eq!(go_round(branch).await, ["a loop: Again → saga order → Again, more than 2 times"]);
 }
