@@ -66,6 +66,12 @@ impl<'a> Causes<'a> {
         self.spans[index]
     }
 
+    /// Whether an event comes after another: by their causes, or else in the store.
+    pub fn follows(&self, one: usize, other: usize) -> bool {
+        let (own, others) = (self.spans[one], self.spans[other]);
+        !own.holds(others) && (others.holds(own) || one > other)
+    }
+
     /// Whether neither of two events causes the other.
     pub fn are_concurrent(&self, one: usize, other: usize) -> bool {
         let (one, other) = (self.spans[one], self.spans[other]);

@@ -70,16 +70,14 @@ impl<'a> Judged<'a> {
 
 fn open<'a>(rules: &'a Rules, causes: &Causes<'a>, passed_ms: Option<u64>) -> Vec<Open<'a>> {
     let definition = rules.definition();
-    // For each type, what follows from all of its events; and for each that compensates, when its
-    // last event was stored.
+    // For each type, what follows from all of its events.
     let mut after_all = BTreeMap::<&str, Span>::new();
-    let mut undone = BTreeMap::<&String, u64>::new();
+    let mut undone = Vec::new();
     for (index, event) in causes.events.iter().enumerate() {
         let span = causes.span(index);
         after_all.entry(&event.kind).and_modify(|it| *it = it.shared_with(span)).or_insert(span);
         if definition.compensated.contains(&event.kind) {
-            let last_ms = undone.entry(&event.kind).or_default();
-            *last_ms = event.at_ms.max(*last_ms);
+            undone.push(index);
         }
     }
     let unmet = |(after, event): (usize, &&Event)| {
@@ -90,11 +88,13 @@ fn open<'a>(rules: &'a Rules, causes: &Causes<'a>, passed_ms: Option<u64>) -> Ve
         let missing: Vec<_> = kinds.iter().map(String::as_str).filter(lacks).collect();
         let is_met = missing.is_empty() || mode == FlowMode::OneOf && missing.len() < kinds.len();
         let due_at_ms = event.at_ms.saturating_add(expectation.within_ms?);
-        // Otherwise a run that was compensated for being overdue would stay overdue. A type that
-        // is listed does not count: a late cancellation must not hide a missing refund.
-        let is_given_up = undone.iter().any(|(kind, ms)| *ms > due_at_ms && !kinds.contains(kind));
+        // Otherwise a run that is compensated would be overdue, and be compensated again. A type
+        // that is listed does not count: a cancellation must not hide a missing refund.
+        let gives_up =
+            |end: &usize| causes.follows(*end, after) && !kinds.contains(&causes.events[*end].kind);
+        let is_open = !is_met && !undone.iter().any(gives_up);
         let is_overdue = Some(due_at_ms) <= passed_ms;
-        (!is_met && !is_given_up).then_some(Open { after, mode, missing, due_at_ms, is_overdue })
+        is_open.then_some(Open { after, mode, missing, due_at_ms, is_overdue })
     };
     let mut open: Vec<_> = causes.events.iter().enumerate().filter_map(unmet).collect();
     open.sort_by_key(|open| open.due_at_ms);

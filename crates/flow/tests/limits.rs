@@ -21,8 +21,8 @@ fn a_full_run_counts_what_it_leaves_out_and_still_ends() {
     assert!(serde_json::to_vec(&view).unwrap().len() < 300 * EVENTS_MAX);
     assert!(serde_json::to_vec(&driven.log).unwrap().len() < 300 * EVENTS_MAX);
 
-    // Not named, the first of its type, waited for, and no longer waited for.
-    let kinds = ["Noted", "OrderCancelled", "ShipmentCreated", "ShipmentCreated"];
+    // Not named, waited for, no longer waited for, and the first of its type.
+    let kinds = ["Noted", "ShipmentCreated", "ShipmentCreated", "OrderCancelled"];
     let more: Vec<_> = (0..)
         .zip(kinds)
         .map(|(at, kind)| Event { at_ms: 9, ..event(2000 + at, kind, Some(1)) })

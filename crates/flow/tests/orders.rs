@@ -44,7 +44,10 @@ fn every_part_of_every_way_of_an_order() {
             let is_in = |event: &&Event| part >> event.position & 1 == 1;
             let events: Vec<_> = way.iter().filter(is_in).cloned().collect();
             let (driven, count) = in_every_order(&empty, &events);
-            let state = if events.len() == way.len() { end } else { FlowState::Running };
+            let has = |kind| events.iter().any(|event| event.kind == kind);
+            let lacks_refund = has("InventoryReservationFailed") && !has("PaymentRefunded");
+            let has_ended = events.len() == way.len() || has("OrderCancelled") && !lacks_refund;
+            let state = if has_ended { end } else { FlowState::Running };
             assert_eq!(driven.run.standing().state, (part & 1 == 1).then_some(state), "{events:?}");
             orders += count;
         }
@@ -125,7 +128,11 @@ fn model(flow: &FlowDefinition, events: &[Event]) -> (FlowState, Vec<(u64, u64, 
         let has = |kind: &String| others().any(|other| other.kind == *kind);
         let missing = wanted.one_of.iter().chain(&wanted.all_of).filter(|kind| !has(kind));
         let missing: Vec<_> = missing.cloned().collect();
-        if !missing.is_empty() && !wanted.one_of.iter().any(has) {
+        let follows = |it: &Event| {
+            it.position > event.position || lineage(events, it.position as usize).contains(&at)
+        };
+        let is_given_up = event.kind != "B" && others().any(|it| it.kind == "D" && follows(it));
+        if !missing.is_empty() && !wanted.one_of.iter().any(has) && !is_given_up {
             open.push((event.at_ms + wanted.within_ms.unwrap(), event.position, missing));
         }
     }

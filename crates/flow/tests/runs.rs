@@ -60,13 +60,34 @@ fn a_run_is_overdue_once_the_store_is_read_up_to_the_deadline() {
 }
 
 #[test]
-fn a_compensation_ends_the_wait_only_after_its_deadline() {
-    for (second, state) in [(30, Overdue), (31, Compensated)] {
-        let mut driven = Driven::new(ORDER).with(&shipped()[..1]);
-        driven.take(event(second, "OrderCancelled", Some(0)));
-        driven.read_up_to(40_000);
-        assert_eq!(driven.state(), state);
+fn a_cancellation_ends_the_wait_before_and_after_its_deadline() {
+    for (second, cause) in [(1, Some(0)), (1, None), (30, Some(0)), (31, Some(0))] {
+        let mut driven = Driven::new(&format!("{ORDER}on_overdue: {{run: cancel}}"))
+            .with(&[event(0, "OrderCreated", None), event(second, "OrderCancelled", cause)]);
+        assert_eq!(driven.read_up_to(40_000), []);
+        assert_eq!((driven.state(), driven.view().was_overdue), (Compensated, false));
     }
+    let stored_first = [event(0, "OrderCancelled", Some(1)), event(1, "OrderCreated", None)];
+    assert_eq!(Driven::new(ORDER).with(&stored_first).state(), Compensated);
+}
+
+#[test]
+fn a_cancellation_does_not_hide_a_payment_that_follows_it() {
+    // The payment is stored later, or is stored earlier but caused by the cancellation.
+    for (position, cause) in [(3, 0), (1, 2)] {
+        let mut driven = Driven::new(ORDER).with(&shipped()[..1]);
+        driven.take(event(2, "OrderCancelled", Some(0)));
+        driven.take(event(position, "PaymentCompleted", Some(cause)));
+        driven.read_up_to(40_000);
+        assert_eq!((driven.state(), &*driven.missing()[0]), (Overdue, "InventoryReserved"));
+    }
+}
+
+#[test]
+fn a_shipment_does_not_hide_a_missing_payment() {
+    let mut driven = Driven::new(ORDER).with(&chain(&["OrderCreated", "ShipmentCreated"]));
+    driven.read_up_to(40_000);
+    assert_eq!((driven.state(), &*driven.missing()[0]), (Overdue, "PaymentCompleted"));
 }
 
 #[test]
