@@ -12,7 +12,13 @@ use serde::{Deserialize, Serialize};
 /// # Errors
 /// The text is neither JSON nor YAML, or a field is unknown, missing or of another type.
 pub fn parse(text: &str) -> Result<FlowDefinition, Unreadable> {
-    handfast_saga::parse(text)
+    handfast_saga::parse(text).map_err(|mut wrong: Unreadable| {
+        // The reader knows only the type of a field, and lint refuses 0.
+        if wrong.why.contains("within_ms") {
+            wrong.why = wrong.why.replace("a whole number from 0", "a whole number from 1");
+        }
+        wrong
+    })
 }
 
 /// The types that a definition names.

@@ -24,6 +24,7 @@ pub fn lint(definition: &FlowDefinition) -> Vec<SagaFinding> {
     findings.extend(definition.expect.iter().flat_map(|(kind, it)| expectation(kind, it)));
     findings.extend(ends(definition));
     findings.extend(definition.on_overdue.iter().flat_map(action::check));
+    findings.extend(starts_again(definition));
     findings.extend(paths::check(definition));
     findings.sort_by_key(|finding| finding.level != FindingLevel::Error);
     findings
@@ -103,6 +104,15 @@ fn expectation(kind: &str, expectation: &FlowExpectation) -> Vec<SagaFinding> {
         Some(ms) => wrong("bad_deadline", &format!("has a `within_ms` of {ms}"), &range),
     }
     findings
+}
+
+fn starts_again(FlowDefinition { start, on_overdue, .. }: &FlowDefinition) -> Option<SagaFinding> {
+    on_overdue.as_ref()?.message.as_ref().filter(|message| message.kind == *start)?;
+    let message = format!("`on_overdue` publishes {start}, which starts the flow");
+    let better = "Publish another type. Services would do their work again, and the event joins \
+                  the overdue run instead of beginning a new one.";
+    let finding = error("starts_again", Some(start), message, better);
+    Some(SagaFinding { level: FindingLevel::Warning, ..finding })
 }
 
 fn ends(FlowDefinition { completed, compensated, .. }: &FlowDefinition) -> Vec<SagaFinding> {

@@ -34,6 +34,20 @@ fn an_unknown_field_has_its_place_and_the_known_names() {
 }
 
 #[test]
+fn a_deadline_that_is_no_number_is_told_its_range() {
+    for wrong in ["-5", "30s"] {
+        let error = parse(&ORDER.replace("3600000", wrong)).unwrap_err();
+        assert!(error.why.contains("a whole number from 1"), "{error}");
+    }
+}
+
+#[test]
+fn an_action_that_publishes_the_start_type_is_doubtful() {
+    let action = "on_overdue: {resource: events, message: {type: OrderCreated, to: a}}\nexpect:";
+    assert_eq!(changed("expect:", action), ["starts_again OrderCreated"]);
+}
+
+#[test]
 fn a_cycle_has_its_path() {
     let found = findings(&ORDER.replace("[OrderCancelled], within", "[OrderCreated], within"));
     let found: Vec<_> = found.iter().map(|it| (it.level, &*it.message)).collect();
