@@ -1,8 +1,11 @@
 //! The messages of sagas: their destinations, and what caused them.
 
+use std::collections::BTreeMap;
+
 use handfast_core::{plan::Call, work::Work};
 use handfast_saga::messages_of;
-use handfast_wire::{Message, SagaDefinition};
+use handfast_wire::{AppendEvents, Message, RawJson, SagaDefinition};
+use serde_json::value::RawValue;
 
 use crate::coordinator::{Begin, Coordinator};
 
@@ -19,9 +22,15 @@ pub(crate) struct Caused {
 }
 
 impl Caused {
-    /// Gives both ids to each message of a run that has none of its own.
+    /// Gives both ids to each message and event of a run that has none of its own.
     pub(super) fn pass_on(&self, definition: &SagaDefinition, begin: &mut Begin) {
+        if self.correlationid.is_none() && self.causationid.is_none() {
+            return;
+        }
         for (written, branch) in definition.branches.iter().zip(&mut begin.branches) {
+            if let Work::Events(append) = &mut branch.planned.work {
+                self.add_to_events(append);
+            }
             let Work::Calls(calls) = &mut branch.planned.work else { continue };
             for (field, message) in messages_of(written) {
                 let call = if field == "undo" { calls.undo.as_mut() } else { Some(&mut calls.act) };
@@ -31,16 +40,44 @@ impl Caused {
     }
 
     fn add_to(&self, message: &Message, call: &mut Call) {
-        for (name, own, id) in [
-            ("correlationid", &message.correlationid, &self.correlationid),
-            ("causationid", &message.causationid, &self.causationid),
-        ] {
-            let fits = |id: &&str| own.is_none() && (1..=ID_BYTES_MAX).contains(&id.len());
-            let Some(id) = id.as_deref().filter(fits) else { continue };
+        for field in self.fields(message.correlationid.is_some(), message.causationid.is_some()) {
+            call.body.insert_str(1, &format!("{field},"));
+        }
+    }
+
+    fn add_to_events(&self, append: &mut String) {
+        let Ok(mut read) = serde_json::from_str::<AppendEvents>(append) else { return };
+        for event in &mut read.events {
+            if let Some(metadata) = self.with_ids(&event.metadata) {
+                event.metadata = metadata;
+            }
+        }
+        *append = serde_json::to_string(&read).expect("its keys are texts");
+    }
+
+    /// `None` if the metadata is no object. What it has stays as it was written.
+    fn with_ids(&self, metadata: &RawJson) -> Option<RawJson> {
+        let text = if metadata.is_null() { "{}" } else { metadata.text() };
+        let own: BTreeMap<String, &RawValue> = serde_json::from_str(text).ok()?;
+        let added = self.fields(own.contains_key("correlationid"), own.contains_key("causationid"));
+        let comma = if own.is_empty() || added.is_empty() { "" } else { "," };
+        format!("{{{}{comma}{}", added.join(","), text.strip_prefix('{')?).try_into().ok()
+    }
+
+    /// The ids that are lacking, as fields of a JSON object.
+    fn fields(&self, has_correlationid: bool, has_causationid: bool) -> Vec<String> {
+        let field = |(name, has_own, id): (&str, bool, &Option<String>)| {
+            let id =
+                id.as_deref().filter(|id| !has_own && (1..=ID_BYTES_MAX).contains(&id.len()))?;
             // It comes from outside. With its braces escaped, it cannot be taken for a template.
             let id = serde_json::Value::from(id).to_string().replace('{', "\\u007b");
-            call.body.insert_str(1, &format!("\"{name}\":{id},"));
-        }
+            Some(format!("\"{name}\":{id}"))
+        };
+        let ids = [
+            ("correlationid", has_correlationid, &self.correlationid),
+            ("causationid", has_causationid, &self.causationid),
+        ];
+        ids.into_iter().filter_map(field).collect()
     }
 }
 
@@ -57,7 +94,29 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::template::{EVENT_TYPE, render};
+    use crate::template::{EVENT_TYPE, fill_events, render};
+
+    #[test]
+    fn events_get_the_ids_that_their_metadata_lacks() {
+        let id = "{{input.n}}";
+        let caused = Caused { correlationid: Some(id.into()), causationid: Some("cause".into()) };
+        let both = json!({"correlationid": id, "causationid": "cause"});
+        let own = json!({"correlationid": 1, "causationid": 2});
+        for (metadata, wanted) in [
+            (json!(null), both.clone()),
+            (json!({}), both),
+            (json!({"causationid": id}), json!({"correlationid": id, "causationid": 2})),
+            (own.clone(), own),
+            (json!([1]), json!([1])),
+        ] {
+            let event = json!({"stream": "s", "type": "T", "metadata": metadata});
+            let mut append = json!({"events": [event]}).to_string();
+            caused.add_to_events(&mut append);
+            let mut events = serde_json::from_str::<AppendEvents>(&append).unwrap().events;
+            fill_events(&mut events, r#"{"n": 2}"#, &[]).unwrap();
+            assert_eq!(events[0].metadata.read::<Value>().unwrap(), wanted);
+        }
+    }
 
     #[test]
     fn an_id_from_outside_is_no_template_and_replaces_none() {
