@@ -105,6 +105,22 @@ fn a_run_shows_causes_concurrent_events_and_since_when_one_is_missing() {
 }
 
 #[test]
+fn a_loop_tells_once_what_each_round_expects() {
+    let events: Vec<_> = (0..3).map(|n| event(n, "Ping", n.checked_sub(1), &[])).collect();
+    let expected = [0, 1, 2].map(|after| {
+        json!({ "after": after, "mode": "one_of", "missing": ["Done"], "due_at_ms": 1,
+            "overdue": false })
+    });
+    let looping = json!({ "flow": "f", "correlationid": "c", "state": "looping", "loop": ["Ping"],
+        "started_at_ms": 0, "updated_at_ms": 0, "was_overdue": false, "events": events,
+        "expected": expected, "left_out": 0 });
+    let (url, _asked) = node_says(vec![(200, looping)]);
+    let (_, out, _) = run(&["flow", "show", "f", "c", "--server", &url]);
+    holds(&out, &["Expects  Done after Ping (1 and 2 more)"]);
+    assert_eq!(out.matches("Done").count(), 2, "{out}");
+}
+
+#[test]
 fn a_long_chain_stays_on_the_screen() {
     let events: Vec<_> = (0..1_000).map(|n| event(n, "Ping", n.checked_sub(1), &[])).collect();
     let out = shown(&events, &json!([]));

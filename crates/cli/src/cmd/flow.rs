@@ -46,7 +46,7 @@ pub async fn run(Flow { node, command }: Flow, output: &Output) -> Result<Exit, 
             }
         }
         FlowCommand::Show { name, correlationid: Some(id), mermaid } => {
-            let run = flows()?.get_run(&name, &id).await?;
+            let run = flows()?.get_run(&name, &id).await.map_err(unshown)?;
             match mermaid {
                 true => output.data(&handfast_flow::mermaid_of_run(&run), String::clone),
                 false => output.data(&run, |run| run::text(run, now_ms())),
@@ -57,6 +57,16 @@ pub async fn run(Flow { node, command }: Flow, output: &Output) -> Result<Exit, 
         }
     }
     Ok(Exit::Ok)
+}
+
+fn unshown(error: Error) -> Failure {
+    if error.problem().is_none_or(|problem| problem.code != "no_such_run") {
+        return error.into();
+    }
+    Failure::from(error).cure(
+        "its start event may be missing or not read yet: a run is shown only from that event on, \
+         and until `retention_ms` after its end. `handfast flow ls NAME` lists the runs",
+    )
 }
 
 /// The findings of lint about a file.

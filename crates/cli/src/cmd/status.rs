@@ -36,7 +36,10 @@ fn page(overview: &Overview) -> String {
             let _ = write!(page, ", for up to {}", span(overview.at_ms.saturating_sub(at_ms)));
         }
         if let Some(example) = concern.examples.first() {
-            let _ = write!(page, ", such as {}", clean(example));
+            // With spaces for its control characters, it would be the id of another run.
+            let is_odd = concern.flow.is_some() && clean(example) != *example;
+            let example = if is_odd { format!("{example:?}") } else { example.clone() };
+            let _ = write!(page, ", such as {}", clean(&example));
         }
         let (error, command) = (clean(&concern.error), clean(&command(concern)));
         let _ = writeln!(page, "\n    {error}\n    see: handfast {command}");
@@ -68,6 +71,10 @@ fn title(concern: &Concern) -> String {
         ConcernKind::ParkedKeys => format!("PARKED keys in group {at}: {count}"),
         ConcernKind::GroupBlocked => format!("BLOCKED: group {at}"),
         ConcernKind::Loop => format!("LOOPS stopped in group {at}: {count}"),
+        // The flow reads on, and its other runs are not held up.
+        ConcernKind::FlowBlocked if concern.error.starts_with("the action for ") => {
+            format!("ACTION FAILS for a run of flow {at}")
+        }
         ConcernKind::FlowBlocked => format!("BLOCKED: flow {at}"),
         ConcernKind::OverdueRuns => format!("OVERDUE runs of flow {at}: {count}"),
         ConcernKind::LoopingRuns => format!("LOOPING runs of flow {at}: {count}"),

@@ -28,9 +28,10 @@ pub fn text(run: &FlowRun, now_ms: u64) -> String {
 /// What a reader must not have to search the tree for.
 fn facts(run: &FlowRun, now_ms: u64) -> Vec<(&'static str, String)> {
     let mut facts = Vec::new();
-    for expected @ FlowExpected { after, due_at_ms, overdue, .. } in &run.expected {
+    for (expected @ FlowExpected { after, due_at_ms, overdue, .. }, more) in expectations(run) {
         let kind = run.events.get(*after).map_or("an event", |event| &event.kind);
-        let what = format!("{} after {kind} ({})", missing(expected), after + 1);
+        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+        let what = format!("{} after {kind} ({}{more})", missing(expected), after + 1);
         let due = utc(*due_at_ms);
         facts.push(match overdue {
             true => {
@@ -59,6 +60,24 @@ fn facts(run: &FlowRun, now_ms: u64) -> Vec<(&'static str, String)> {
     facts
 }
 
+/// The open expectations. Each round of a loop has the same ones, so there the first stands for
+/// all, with the number of the others.
+fn expectations(run: &FlowRun) -> Vec<(&FlowExpected, usize)> {
+    let kind = |it: &FlowExpected| run.events.get(it.after).map(|event| &event.kind);
+    let mut all: Vec<(&FlowExpected, usize)> = Vec::new();
+    for next in &run.expected {
+        let is_same = |first: &FlowExpected| {
+            (kind(first), &first.missing, first.overdue)
+                == (kind(next), &next.missing, next.overdue)
+        };
+        match all.iter_mut().find(|(first, _)| run.cycle.is_some() && is_same(first)) {
+            Some((_, more)) => *more += 1,
+            None => all.push((next, 0)),
+        }
+    }
+    all
+}
+
 fn missing(expected: &FlowExpected) -> String {
     expected.missing.join(match expected.mode {
         FlowMode::OneOf => " or ",
@@ -84,7 +103,7 @@ fn tree(run: &FlowRun) -> Vec<(String, Item<'_>)> {
             None => roots.push(Item::Event(index)),
         }
     }
-    for expected in &run.expected {
+    for (expected, _) in expectations(run) {
         effects.get_mut(expected.after).unwrap_or(&mut roots).push(Item::Expected(expected));
     }
     // For each level above an item: whether more rows of that level follow.
