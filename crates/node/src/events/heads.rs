@@ -10,7 +10,7 @@ use handfast_wire::{self as wire, RawJson};
 use serde_json::value::RawValue;
 
 use super::Events;
-use crate::problem::Problem;
+use crate::problem::{Problem, codes};
 
 /// An event without its data.
 pub(crate) struct Head {
@@ -41,6 +41,13 @@ impl Events {
         // It changes nothing, and is answered in its turn.
         self.carry_out(Command::Append(Append::default())).await?;
         Ok(())
+    }
+
+    /// The time of the oldest append that was prepared since then, and has not ended.
+    pub(crate) async fn prepared_since(&self, since_ms: u64) -> Result<Option<u64>, Problem> {
+        let prepared = self.with_store(|store| store.prepared()).await?;
+        let prepared = prepared.map_err(|_| Problem::new(&codes::BUSY, "the event store fails"))?;
+        Ok(prepared.into_iter().map(|(_, at_ms)| at_ms).filter(|at_ms| *at_ms >= since_ms).min())
     }
 
     /// At most `limit` events after a position, and the position up to which they were looked for.

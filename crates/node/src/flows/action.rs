@@ -10,11 +10,17 @@ use handfast_flow::Action;
 use handfast_wire::{self as wire, BranchKind, OnOverdue, Wait};
 use serde_json::Value;
 
-use super::{Flows, machine::Input, open::Followed};
+use super::{
+    Flows,
+    machine::{Input, RunOrPosition},
+    open::Followed,
+    runs::unread,
+};
 use crate::{
     context::Unlimited,
     coordinator::checks::Trace,
     hold,
+    host::Partition,
     problem::{Problem, codes},
     sagas::Caused,
     subscriptions::{Fate, TRIES_MAX, exact, fate, gid_of},
@@ -23,6 +29,8 @@ use crate::{
 /// The first and the longest wait between two looks at a transaction.
 const LOOK_FIRST: Duration = Duration::from_millis(5);
 const LOOK_CAP: Duration = Duration::from_secs(1);
+/// How the error of an action begins that is not tried again. It is stored.
+const GIVEN_UP: &str = "given up: ";
 
 /// The branch that publishes the message; `None` if the action is a saga.
 pub(super) fn delivery(on_overdue: &OnOverdue) -> Option<wire::Branch> {
@@ -34,6 +42,14 @@ pub(super) fn delivery(on_overdue: &OnOverdue) -> Option<wire::Branch> {
     Some(wire::Branch { name, resource, kind, message: Some(message), ..wire::Branch::default() })
 }
 
+/// How a try has ended without a failure.
+enum Tried {
+    /// No transaction may follow.
+    Done,
+    /// Nothing is overdue now. It is tried again when the run changes.
+    Postponed,
+}
+
 impl Flows {
     /// Tries an action in the background, and tells the run how that went.
     pub(super) fn act(&self, flow: Arc<Followed>, run: Arc<str>, action: Box<Action>) {
@@ -42,13 +58,16 @@ impl Flows {
             // It is never closed.
             let _turn = flow.actions.acquire().await;
             // Boxed, because many actions may wait for their turn.
-            let error = Box::pin(flows.try_action(&run, &action)).await.err();
+            let error = match Box::pin(flows.try_action(&flow, &run, &action)).await {
+                Ok(Tried::Postponed) => return,
+                tried => tried.err(),
+            };
             flows.count(&flow, if error.is_some() { "action_failed" } else { "action_done" });
             let mut state = flow.state.lock();
             match &error {
                 None => drop(state.failing.remove(&run)),
                 Some(why) => {
-                    if state.failing.insert(Arc::clone(&run), why.clone()).is_none() {
+                    if state.failing.insert(Arc::clone(&run), why.clone()).as_ref() != Some(why) {
                         let (flow, gid) = (&flow.name, &action.gid);
                         tracing::warn!(flow, gid, why, "the action of an overdue run fails");
                     }
@@ -59,8 +78,17 @@ impl Flows {
         });
     }
 
-    /// Begins at most one transaction. Succeeds when no other may follow.
-    async fn try_action(&self, run: &Arc<str>, action: &Action) -> Result<(), String> {
+    /// Begins at most one transaction.
+    async fn try_action(
+        &self,
+        flow: &Arc<Followed>,
+        run: &Arc<str>,
+        action: &Action,
+    ) -> Result<Tried, String> {
+        // The run remembers it, because the transaction is forgotten some day.
+        if let Some((why, is_open)) = self.given_up(run).await {
+            return if is_open { Err(why) } else { Ok(Tried::Done) };
+        }
         let line = |problem: Problem| problem.line();
         if self.is_on_hold() {
             return Err(line(hold::refusal("the missing event may have come")));
@@ -71,9 +99,12 @@ impl Flows {
         loop {
             let gid = gid_of(&action.gid, tries);
             match self.transaction(&gid).await.map_err(line)?.as_ref().map(fate) {
-                // Late events have ended the run meanwhile, so nothing is left to compensate.
-                None if self.has_ended(run).await.map_err(line)? => return Ok(()),
                 None => {
+                    if let Some(tried) =
+                        self.unless_overdue(flow, run, action).await.map_err(line)?
+                    {
+                        return Ok(tried);
+                    }
                     self.begin(action, gid).await?;
                     is_new = true;
                 }
@@ -83,14 +114,57 @@ impl Flows {
                     false => tries += 1,
                 },
                 Some(Fate::Again(why) | Fate::Blocked(why)) => {
-                    tracing::error!(flow = action.flow, why, "the action of a run is given up");
-                    return Ok(());
+                    return Err(format!("{GIVEN_UP}{why}"));
                 }
-                Some(Fate::Kept | Fate::Aborted) => return Ok(()),
+                Some(Fate::Kept | Fate::Aborted) => return Ok(Tried::Done),
             }
             tokio::time::sleep(pause).await;
             pause = LOOK_CAP.min(pause * 2);
         }
+    }
+
+    /// Why the action of a run was given up, if it was, and whether the run is open. It does not
+    /// fail, because that error would replace the reason.
+    async fn given_up(&self, run: &Arc<str>) -> Option<(String, bool)> {
+        loop {
+            let run = Arc::clone(run);
+            if let Ok(Ok(found)) = self.runs().machines.visit(move |it| it.look(&run)).await {
+                let run = found?.0.run;
+                let why = run.view()?.action?.error.filter(|why| why.starts_with(GIVEN_UP))?;
+                return Some((why, run.standing().is_open()));
+            }
+            tokio::time::sleep(LOOK_CAP).await;
+        }
+    }
+
+    /// Waits until the run has all events that are stored. `None` if something is still overdue.
+    async fn unless_overdue(
+        &self,
+        flow: &Arc<Followed>,
+        run: &Arc<str>,
+        action: &Action,
+    ) -> Result<Option<Tried>, Problem> {
+        let (last, mut pause) = (self.0.events.last_position()?, LOOK_FIRST);
+        while flow.state.lock().read_to < last {
+            tokio::time::sleep(pause).await;
+            pause = LOOK_CAP.min(pause * 2);
+        }
+        let (flow, run, action) = (Arc::clone(flow), Arc::clone(run), Box::new(action.clone()));
+        // On the runs' thread, so that no change of the run comes between the look and the note.
+        let look = move |partition: &mut Partition<RunOrPosition>| {
+            let open = partition.look(&run)?.filter(|(saved, _)| saved.run.standing().is_open());
+            let Some(view) = open.and_then(|(saved, _)| saved.run.view()) else {
+                return Ok(Some(Tried::Done));
+            };
+            if view.expected.iter().any(|expected| expected.overdue) {
+                return Ok(None);
+            }
+            let mut state = flow.state.lock();
+            state.failing.remove(&run);
+            state.postponed.insert(run, action);
+            Ok(Some(Tried::Postponed))
+        };
+        self.runs().machines.visit(look).await?.map_err(unread)
     }
 
     async fn begin(&self, action: &Action, gid: String) -> Result<(), String> {

@@ -27,19 +27,26 @@ const TICK: Duration = Duration::from_secs(1);
 const FULL: Duration = Duration::from_millis(10);
 /// The longest time that services get to catch up after the node was out of service.
 const GRACE_MS_MAX: u64 = 30_000;
+/// If the time of day moves this much in one step, the process stood still or the clock was set.
+const GAP_MS: u64 = 5_000;
+/// How long an append that is prepared may hold deadlines back, and how often it is looked for.
+const PREPARED_MS_MAX: u64 = 60_000;
+const PREPARED_AGAIN: Duration = Duration::from_millis(100);
 
 struct Follower {
     flows: Flows,
     flow: Arc<Followed>,
     /// No run becomes overdue before this.
     grace_until: Instant,
+    /// When the follower last looked at the clock.
+    seen_ms: u64,
 }
 
 impl Flows {
     /// Starts the follower of a flow. `was_away` if the flow is from before this start.
     pub(super) fn follow(&self, flow: Arc<Followed>, was_away: bool) {
         let (flows, grace_until) = (self.clone(), Instant::now());
-        let follower = Follower { flows, flow: Arc::clone(&flow), grace_until };
+        let follower = Follower { flows, flow: Arc::clone(&flow), grace_until, seen_ms: now_ms() };
         self.spawn(&flow, follower.run(was_away));
     }
 }
@@ -67,26 +74,41 @@ impl Follower {
     fn give_grace(&mut self) {
         let rules = self.flow.state.lock().rules.clone();
         let times = rules.definition().expect.values().filter_map(|it| it.within_ms);
-        let ms = times.fold(GRACE_MS_MAX, u64::min);
+        let ms = times.max().unwrap_or(0).min(GRACE_MS_MAX);
         self.grace_until = Instant::now() + Duration::from_millis(ms);
+    }
+
+    /// The time of day. A gap since the last look counts as time out of service.
+    fn look_at_clock(&mut self) -> u64 {
+        let now_ms = now_ms();
+        if now_ms.saturating_sub(std::mem::replace(&mut self.seen_ms, now_ms)) > GAP_MS {
+            self.give_grace();
+        }
+        now_ms
     }
 
     /// Reads all that is stored, ends the waits that are over, and waits for more to do.
     async fn round(&mut self) -> Result<(), Problem> {
         self.flows.0.context.ownership.check().await?;
         // An event of this millisecond may still come.
-        let at_ms = now_ms().saturating_sub(1);
-        let is_due = self.wait_for_deadline(at_ms).is_zero();
-        let events = &self.flows.0.events;
-        if is_due {
+        let now_ms = self.look_at_clock().saturating_sub(1);
+        let (events, mut known_ms) = (self.flows.0.events.clone(), None);
+        if self.wait_for_deadline(now_ms).is_zero() {
             events.settle().await?;
+            // Its transaction may have committed already.
+            let prepared = events.prepared_since(now_ms.saturating_sub(PREPARED_MS_MAX)).await?;
+            known_ms = Some(prepared.map_or(now_ms, |ms| ms.saturating_sub(1).min(now_ms)));
         }
         let read_to = self.read_all().await?;
-        if is_due {
-            self.end_waits(at_ms).await?;
+        self.look_at_clock();
+        if let Some(known_ms) = known_ms.filter(|_| self.grace_until <= Instant::now()) {
+            self.end_waits(known_ms).await?;
+            if known_ms < now_ms {
+                self.grace_until = self.grace_until.max(Instant::now() + PREPARED_AGAIN);
+            }
         }
-        let wait = self.wait_for_deadline(now_ms().saturating_sub(1));
-        timeout(wait, events.after(read_to)).await.unwrap_or(Ok(()))
+        let now_ms = self.look_at_clock().saturating_sub(1);
+        timeout(self.wait_for_deadline(now_ms), events.after(read_to)).await.unwrap_or(Ok(()))
     }
 
     /// The time until a run may become overdue, but at most a tick.
@@ -97,8 +119,8 @@ impl Follower {
     }
 
     /// Gives the runs all events that are stored now. Returns the position after them.
-    async fn read_all(&self) -> Result<u64, Problem> {
-        let events = &self.flows.0.events;
+    async fn read_all(&mut self) -> Result<u64, Problem> {
+        let events = self.flows.0.events.clone();
         let (last, mut read_to) = (events.last_position()?, self.flow.state.lock().read_to);
         // An older copy of the event store uses its positions again.
         read_to = read_to.min(last);
@@ -111,6 +133,7 @@ impl Follower {
             self.give(heads).await?;
             self.flows.runs().machines.tell(&self.flow.key, Input::ReadTo(to));
             read_to = to;
+            self.look_at_clock();
             self.flow.state.lock().read_to = to;
         }
         self.flow.state.lock().read_to = read_to;
@@ -163,8 +186,8 @@ impl Follower {
     }
 
     /// Tells the runs with a deadline up to this time that they have all events until then.
-    async fn end_waits(&self, at_ms: u64) -> Result<(), Problem> {
-        let machines = &self.flows.runs().machines;
+    async fn end_waits(&mut self, at_ms: u64) -> Result<(), Problem> {
+        let machines = self.flows.runs().machines.clone();
         loop {
             let due = self.flow.state.lock().take_due(at_ms, PAGE);
             if due.is_empty() {
@@ -175,6 +198,7 @@ impl Follower {
             }
             // Waits for a turn, so that the queue stays short.
             machines.visit(|_| ()).await?;
+            self.look_at_clock();
         }
     }
 }

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use handfast_flow::{Rules, Standing};
+use handfast_flow::{Action, Rules, Standing};
 use handfast_wire::FlowState;
 use parking_lot::Mutex;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
@@ -43,6 +43,8 @@ pub(super) struct State {
     pub due: BTreeSet<(u64, Arc<str>)>,
     /// The runs whose action has failed, and why.
     pub failing: BTreeMap<Arc<str>, String>,
+    /// The actions of runs that were no longer overdue when these could begin.
+    pub postponed: BTreeMap<Arc<str>, Box<Action>>,
 }
 
 impl Followed {
@@ -61,6 +63,7 @@ impl Followed {
                 looping: BTreeSet::new(),
                 due: BTreeSet::new(),
                 failing: BTreeMap::new(),
+                postponed: BTreeMap::new(),
             }),
             actions: Semaphore::new(ACTIONS_MAX),
             ended,
@@ -97,9 +100,6 @@ impl State {
             Some(FlowState::Overdue) => drop(self.overdue.insert(Arc::clone(run))),
             Some(FlowState::Looping) => drop(self.looping.insert(Arc::clone(run))),
             _ => {}
-        }
-        if to.state != Some(FlowState::Overdue) {
-            self.failing.remove(run);
         }
         if let Some(at_ms) = from.due_at_ms {
             self.due.remove(&(at_ms, Arc::clone(run)));

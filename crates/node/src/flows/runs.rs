@@ -91,8 +91,12 @@ impl Flows {
         }
     }
 
-    fn changed(&self, flow: &Followed, run: &Arc<str>, from: Standing, to: Standing) {
+    fn changed(&self, flow: &Arc<Followed>, run: &Arc<str>, from: Standing, to: Standing) {
         flow.state.lock().change(run, from, to);
+        let postponed = flow.state.lock().postponed.remove(run);
+        if let Some(action) = postponed {
+            self.act(Arc::clone(flow), Arc::clone(run), action);
+        }
         // A run that is loaded comes from no state, as a new one does.
         let is_new = |state: &FlowState| from.state.is_some_and(|from| from != *state);
         let Some(state) = to.state.filter(is_new).filter(|it| *it != FlowState::Running) else {
@@ -144,12 +148,6 @@ impl Flows {
         Ok(())
     }
 
-    pub(super) async fn has_ended(&self, run: &Arc<str>) -> Result<bool, Problem> {
-        let run = Arc::clone(run);
-        let found = self.runs().machines.visit(move |partition| partition.look(&run)).await?;
-        Ok(found.map_err(unread)?.is_none_or(|(saved, _)| !saved.run.standing().is_open()))
-    }
-
     /// A page of the runs of a flow, the last changed first.
     ///
     /// # Errors
@@ -184,7 +182,9 @@ impl Flows {
         correlationid: &str,
     ) -> Result<wire::FlowRun, Problem> {
         self.0.context.ownership.check_confirmed().await?;
-        let stream = self.find(name)?.stream(correlationid);
+        let flow = self.find(name)?;
+        let stream = flow.stream(correlationid);
+        let is_postponed = flow.state.lock().postponed.contains_key(&stream);
         let found = self.runs().machines.visit(move |partition| partition.look(&stream)).await?;
         let mut run =
             found.map_err(unread)?.and_then(|(saved, _)| saved.run.view()).ok_or_else(|| {
@@ -192,6 +192,9 @@ impl Flows {
                 Problem::new(&codes::NO_SUCH_RUN, detail)
             })?;
         if let Some(action) = &mut run.action {
+            if is_postponed {
+                (action.state, action.error) = ("pending".into(), None);
+            }
             self.add_last_try(action).await;
         }
         Ok(run)
@@ -236,7 +239,7 @@ fn summaries(
     Ok(runs)
 }
 
-fn unread(error: LogError) -> Problem {
+pub(super) fn unread(error: LogError) -> Problem {
     match error {
         LogError::DamagedStream { .. } => NotAsked::Damaged.into(),
         error => {

@@ -73,9 +73,10 @@ impl Flows {
              status`"
                 .into()
         });
-        let failing = state.failing.first_key_value().map(|(run, why)| {
-            format!("the action for {:?} fails, and is tried again: {why}", correlationid(run))
-        });
+        let failing = state
+            .failing
+            .first_key_value()
+            .map(|(run, why)| format!("the action for {:?} fails: {why}", correlationid(run)));
         state.trouble.clone().or(held).or(failing)
     }
 

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use handfast_events::store::{Append, Command, Event};
+use handfast_node::{context::Unlimited, coordinator::checks::Trace};
 use handfast_storage::{Directory, Storage as _, StoreName};
 use handfast_wire::{self as wire, ConcernKind, FlowState};
 use serde_json::{Value, json};
@@ -22,8 +23,11 @@ fn message(kind: &str) -> Value {
     } })
 }
 
+/// Only the order expects something, so deadlines count 1 ms after a restart.
 fn publishing(kind: &str) -> Value {
-    acting(json!({ "resource": "events", "message": message(kind) }))
+    let mut flow = acting(json!({ "resource": "events", "message": message(kind) }));
+    flow["expect"] = json!({ "OrderCreated": flow["expect"]["OrderCreated"] });
+    flow
 }
 
 fn has_action(state: &str) -> impl Fn(&wire::FlowRun) -> bool {
@@ -81,10 +85,7 @@ async fn a_backlog_from_before_a_restart_makes_no_good_order_overdue() {
     let orders = |kind| (0..450).map(move |order| (order.to_string(), kind));
     let unpaid = [("unpaid".to_owned(), "OrderCreated")];
     let events = unpaid.into_iter().chain(orders("OrderCreated")).chain(orders("PaymentCompleted"));
-    let mut flow = publishing("Late");
-    // The times are long ago, so only the order may expect something.
-    flow["expect"] = json!({ "OrderCreated": flow["expect"]["OrderCreated"] });
-    let mut world = World::with(&flow).await;
+    let mut world = World::with(&publishing("Late")).await;
     world.restart_after(|dir| store_aside(dir, events)).await;
     world.run("unpaid", has_action("done")).await;
     let open = wire::OpenRuns { running: 450, overdue: 1, looping: 0 };
@@ -144,6 +145,38 @@ async fn a_failing_action_is_shown_and_tried_again_unless_its_run_has_ended() {
     assert_eq!(saga.as_deref(), Some("cancel@1"));
     assert_eq!(world.now("late").await.state, FlowState::Completed);
     assert_eq!((world.transactions().await, world.settled().await.trouble), (1, None));
+}
+
+#[tokio::test]
+async fn an_action_that_has_not_begun_waits_while_nothing_is_overdue() {
+    let mut flow = acting(json!({ "run": "cancel" }));
+    flow["expect"]["InventoryReserved"]["within_ms"] = json!(1);
+    let world = World::with(&flow).await;
+    world.tell("o", "OrderCreated", "").await;
+    world.run("o", has_action("failing")).await;
+    world.tell("o", "PaymentCompleted", "OrderCreated").await;
+    let run = world.run("o", has_action("pending")).await;
+    world.store_saga().await;
+    assert_eq!((run.state, world.transactions().await), (FlowState::Running, 0));
+    assert_eq!(world.settled().await.trouble, None);
+    world.tell("o", "InventoryReserved", "PaymentCompleted").await;
+    world.run("o", has_action("done")).await;
+    assert_eq!(world.transactions().await, 1);
+}
+
+#[tokio::test]
+async fn a_prepared_append_holds_deadlines_back() {
+    let world = World::with(&order(1)).await;
+    let event = json!({ "stream": "pay", "type": "PaymentCompleted",
+        "metadata": { "correlationid": "o" } });
+    let branch = json!({ "name": "pay", "resource": "events", "events": [event] });
+    let held = json!({ "gid": "pay", "hold": true, "timeout_ms": 50_000, "branches": [branch] });
+    world.node.transactions().begin(from(&held), &Trace::default(), &Unlimited).await.unwrap();
+    world.tell("o", "OrderCreated", "").await;
+    for _ in 0..10 {
+        world.append(json!({ "stream": "other", "type": "Tick" })).await;
+        assert!(!world.now("o").await.was_overdue);
+    }
 }
 
 #[tokio::test]
