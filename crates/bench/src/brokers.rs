@@ -13,8 +13,8 @@ use tokio::time::timeout;
 
 use crate::{Args, Line, Result, node::Process};
 
-/// The longest time without a message, or without progress.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// The longest time without a message, or without progress. A retry waits up to five minutes.
+const PATIENCE: Duration = Duration::from_secs(330);
 
 /// One of the brokers.
 struct Bus {
