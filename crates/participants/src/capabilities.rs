@@ -25,6 +25,11 @@ pub struct Capabilities {
     pub takes_sessions: bool,
     /// It runs [steps and deliveries](crate::Participant::run_step) that are statements.
     pub takes_sql_steps: bool,
+    /// It has [readers](crate::Participant::reader).
+    pub takes_snapshots: bool,
+    /// Its own locks do not keep all that a branch has read true until the decision, so
+    /// serializable transactions need a lock of the node for it.
+    pub needs_resource_lock: bool,
 }
 
 impl Capabilities {
@@ -37,12 +42,21 @@ impl Capabilities {
         may_have_peers: false,
         takes_sessions: false,
         takes_sql_steps: false,
+        takes_snapshots: false,
+        needs_resource_lock: false,
     };
 
     const CLAIMED: Self = Self { keeps_claims: true, ..Self::NONE };
-    pub(crate) const HTTP: Self = Self { may_have_peers: true, ..Self::CLAIMED };
-    pub(crate) const MYSQL: Self =
-        Self { runs_sql: true, takes_sessions: true, takes_sql_steps: true, ..Self::CLAIMED };
+    pub(crate) const HTTP: Self =
+        Self { may_have_peers: true, takes_snapshots: true, ..Self::CLAIMED };
+    pub(crate) const MYSQL: Self = Self {
+        runs_sql: true,
+        takes_sessions: true,
+        takes_sql_steps: true,
+        takes_snapshots: true,
+        needs_resource_lock: true,
+        ..Self::CLAIMED
+    };
     pub(crate) const POSTGRES: Self = Self { converts_texts: true, ..Self::MYSQL };
     pub(crate) const SERVICE: Self = Self { takes_calls: true, ..Self::NONE };
 

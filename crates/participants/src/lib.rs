@@ -15,23 +15,25 @@ mod marks;
 mod mysql;
 mod output;
 mod postgres;
+mod reader;
 mod refusal;
 mod secret;
 pub mod service;
 mod session;
+mod settings;
 mod sql;
 mod step;
 pub mod table;
 pub mod tls;
 mod trial;
 
-use std::{future::Future, path::PathBuf, pin::Pin, sync::Arc, time::Duration};
+use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
 use handfast_core::{
     id::{BranchId, Cluster},
     protocol::Protocol,
     vote::{Ack, Cause, Proof, Refusal, Reply, Vote},
-    work::{Rows, Work},
+    work::{Rows, Sql, Work},
 };
 use tokio::time::timeout;
 
@@ -41,11 +43,13 @@ pub use finding::{Finding, Level};
 pub use http::claim::Claimant;
 pub use marks::Start;
 pub use postgres::postgres_address;
+pub use reader::{Reader, Shared};
 use refusal::WRONG_WORK;
 pub use refusal::refusal;
 pub use secret::Secret;
 pub use service::{Absent, LaterReply, ServiceCall, ServiceSettings};
 pub use session::{Preparer, SessionSql};
+pub use settings::{Settings, TlsMode, open, open_as};
 pub use step::{IsOpen, SqlStep};
 pub use trial::try_branch;
 
@@ -162,6 +166,26 @@ pub trait Participant: Send + Sync {
     /// `Ack::Finished` only when it is proved that no late prepare of it can still arrive through
     /// a session of ours.
     fn abort(&self, branch: BranchId, proof: Proof) -> Pending<'_, Ack>;
+
+    /// A reader for one snapshot, with the connection that it needs. Readers have a limit of their
+    /// own, and take no connection from branches.
+    fn reader(&self, within: Duration) -> Pending<'_, Result<Box<dyn Reader>, Refusal>> {
+        let _ = within;
+        Box::pin(async { Err(reader::not_taken()) })
+    }
+
+    /// Whether the row locks of these statements cover all that they read, until the branch ends.
+    /// In doubt, and if the system cannot be asked, they do not.
+    fn is_keyed(&self, sql: &Sql) -> Pending<'_, bool> {
+        let _ = sql;
+        Box::pin(async { false })
+    }
+
+    /// Which database it is, as far as its address tells: two participants with the same answer
+    /// work on the same data. It never changes, and holds no secret.
+    fn database(&self) -> Option<&str> {
+        None
+    }
 
     /// Calls a service. If the future is dropped before it is ready, the call may be done or not.
     fn call(&self, call: ServiceCall) -> Pending<'_, Reply> {
@@ -402,74 +426,4 @@ async fn within<T>(
 ) -> Result<T, Unreachable> {
     let answer = timeout(limit, answer).await;
     answer.unwrap_or_else(|_| Err(format!("no answer within {limit:?}"))).map_err(Unreachable)
-}
-
-/// How to reach a participant, and how much of it to use.
-#[derive(Clone)]
-pub struct Settings {
-    /// The resource's name, for messages.
-    pub name: String,
-    /// `postgres://`, `mysql://`, `mariadb://`, `http://`, `https://`, `service+http://` or
-    /// `service+https://`; a password in it is taken out before the address is shown anywhere.
-    pub url: String,
-    /// The password, or for HTTP the bearer token; wins over one in the address.
-    pub secret: Option<Secret>,
-    /// PEM file of the authorities to trust, instead of the public ones.
-    pub ca_file: Option<PathBuf>,
-    /// Whether to use TLS where the address leaves it open: databases.
-    pub tls: TlsMode,
-    /// Most connections at once.
-    pub connections_max: usize,
-    /// Most time to make a connection.
-    pub connect_timeout: Duration,
-    /// Most time of one statement, where the branch says nothing.
-    pub statement_timeout: Duration,
-    /// Most time to wait for one lock, where the branch says nothing.
-    pub lock_timeout: Duration,
-    /// Databases: the table in which every branch leaves its mark; made if missing.
-    pub marker_table: String,
-    /// Settings of services alone.
-    pub service: ServiceSettings,
-    /// The cluster of this node; branches of others are never touched.
-    pub cluster: Cluster,
-    /// This start of the node.
-    pub start: Start,
-}
-
-/// Whether a database connection is encrypted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TlsMode {
-    /// Never.
-    Off,
-    /// Always, with the server's certificate verified against its name.
-    Verify,
-    /// Always, with the server's certificate verified against `ca_file`, whatever names it has.
-    VerifyCa,
-}
-
-/// As [`open_as`], for a process with one node: all adapters that are made so claim as one.
-///
-/// # Errors
-/// What is wrong with the settings, without secrets.
-pub fn open(settings: Settings) -> Result<Arc<dyn Participant>, String> {
-    open_as(settings, Claimant::of_process())
-}
-
-/// Makes the adapter that the address asks for, for one node. Does not connect yet.
-///
-/// The program need not install a provider for rustls. The driver for MariaDB and MySQL takes only
-/// that of the process, so TLS to these installs `ring` if the process has none by then.
-///
-/// # Errors
-/// What is wrong with the settings, without secrets.
-pub fn open_as(settings: Settings, claimant: &Claimant) -> Result<Arc<dyn Participant>, String> {
-    let name = settings.name.clone();
-    let opened = match settings.url.split("://").next().unwrap_or_default() {
-        "postgres" | "postgresql" => postgres::open(settings),
-        "mysql" | "mariadb" => mysql::open(settings),
-        "http" | "https" => http::open(settings, claimant),
-        "service+http" | "service+https" => service::open(settings),
-        other => Err(format!("unknown scheme `{other}`")),
-    };
-    opened.map_err(|why| format!("resource `{name}`: {why}"))
 }
