@@ -137,7 +137,8 @@ impl Flows {
                 return Err(Problem::new(&codes::FLOWS_FULL, detail));
             }
             None => {
-                let id = format!("{:08x}", uuid::Uuid::new_v4().as_fields().0);
+                // The last bytes of a UUID are random.
+                let id = format!("{:08x}", uuid::Uuid::now_v7().as_u64_pair().1 & 0xffff_ffff);
                 Stored { definition, id, after, updated_at_ms }
             }
         };
