@@ -18,9 +18,11 @@ pub mod lock;
 pub mod machine;
 pub mod orphans;
 pub mod protocol;
+pub mod resource_locks;
 pub mod shard;
 pub mod transaction;
 
+pub mod gate;
 pub mod id;
 pub mod limits;
 pub mod plan;

@@ -39,7 +39,7 @@ pub enum Kind {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 pub struct Plan {
     /// The settings of the whole transaction.
-    #[serde(alias = "terms_with_rules")]
+    #[serde(alias = "terms_with_rules", alias = "terms_with_isolation")]
     pub terms: Terms,
     /// The plan of each branch.
     pub branches: Vec<Planned>,
@@ -51,11 +51,16 @@ pub struct Plan {
 }
 
 /// A plan with rules lacks the field `terms`, which older programs require. They must not read it
-/// from any storage: they would ignore the rules, and call what is to be skipped or to wait.
+/// from any storage: they would ignore the rules, and call what is to be skipped or to wait. The
+/// same holds for a serializable plan, which they would continue without its locks.
 impl Serialize for Plan {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         let mut plan = to.serialize_struct("Plan", 2 + usize::from(self.calls_after_sync))?;
-        let terms = if self.has_rules() { "terms_with_rules" } else { "terms" };
+        let terms = match self.terms.serializable {
+            true => "terms_with_isolation",
+            false if self.has_rules() => "terms_with_rules",
+            false => "terms",
+        };
         plan.serialize_field(terms, &self.terms)?;
         plan.serialize_field("branches", &self.branches)?;
         if self.calls_after_sync {
@@ -99,6 +104,9 @@ pub struct Terms {
     /// The branches that have rules, in ascending order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rules: Vec<(Index, Rules)>,
+    /// Whether its branches at databases need [resource locks](crate::resource_locks).
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub serializable: bool,
 }
 
 impl Terms {

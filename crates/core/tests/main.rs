@@ -10,6 +10,7 @@ mod orphans;
 mod peers;
 mod protocol;
 mod records;
+mod resource_locks;
 mod shard;
 mod transaction;
 mod waits;

@@ -69,6 +69,13 @@ impl Voting {
         self.again.as_ref().map_or(self.run, |again| again.first)
     }
 
+    /// The resource and the work of each branch; nothing if it has a commit protocol.
+    pub fn works(&self) -> impl Iterator<Item = (&str, &Work)> + Clone {
+        let planned = self.plan.iter().flat_map(|plan| &plan.branches).map(|one| &one.work);
+        let plain = self.again.iter().flat_map(|again| again.works.iter());
+        self.branches.iter().map(|voter| &*voter.resource).zip(planned.chain(plain))
+    }
+
     /// Whether the run is being rolled back, to run again. Its votes no longer count.
     pub fn is_taken_back(&self) -> bool {
         self.again.as_ref().is_some_and(|again| again.is_taken_back)

@@ -76,6 +76,9 @@ pub const MIGRATIONS: &[&str] = &[
     "
     -- A branch in a plan may wait, have conditions, or call statements.
 ",
+    "
+    -- A plan may be serializable, a branch may scan keys or read events, a group may stop loops.
+",
 ];
 
 /// Migrates the database at `file` through `migrations`, all of them or none; returns whether it
