@@ -197,7 +197,14 @@ impl Handfast {
     /// # Errors
     /// The transaction did not start, so nothing of it can happen.
     pub async fn begin(&self, begin: &BeginTransaction) -> Result<Outcome, Error> {
-        let (gid, call) = self.send_begin(begin).await;
+        let (gid, mut call) = self.send_begin(begin).await;
+        let problem = || call.last.as_ref().ok()?.problem();
+        let is_snapshot = begin.isolation == Some(wire::TransactionIsolation::Snapshot);
+        if is_snapshot && problem().is_none_or(|problem| problem.transaction.is_none()) {
+            // It is not recorded, so there is nothing to ask for later.
+            call.is_read = true;
+            return Ok(Outcome::of(self.link.parsed(call)?, self.ask_at(&gid)));
+        }
         self.outcome_of(&gid, call)
     }
 

@@ -24,6 +24,8 @@ pub(crate) const ANSWER_BYTES_MAX: usize = 8 << 20;
 pub(crate) const BUSY: &str = "busy";
 /// The code with which a standby says that the owner's answer is lost.
 pub(crate) const UNKNOWN: &str = "unknown";
+/// The code of status 503 with which a node says that it has tried for as long as it was allowed.
+const NO_SNAPSHOT: &str = "no_snapshot";
 /// A round is one attempt at each address, or at one that is busy.
 const ROUNDS_MAX: u32 = 64;
 const FIRST_WAIT: Duration = Duration::from_millis(50);
@@ -239,6 +241,7 @@ fn next(method: &Method, last: &Result<Answer, Fault>) -> Next {
         // Only a node's own answer proves that nothing happened. A 503 of a proxy does not.
         429 | 503 => match answer.problem() {
             Some(problem) if answer.status == 429 || problem.code == BUSY => Next::Later,
+            Some(problem) if problem.code == NO_SNAPSHOT => Next::Enough,
             Some(_) => Next::Elsewhere,
             None if answer.status == 429 => Next::Enough,
             None => Next::Lost,

@@ -30,7 +30,7 @@ use std::{
 };
 
 use self::driver::{Local, Source};
-use crate::{NotDone, Open};
+use crate::{Cut, NotDone, Open};
 
 /// What a session branch takes its connection from: `&sqlx::PgPool`, `&sqlx::MySqlPool` or
 /// `&mut tokio_postgres::Client`. With another driver, use [`Open::session`].
@@ -81,7 +81,7 @@ pub enum Error {
         dialect: String,
     },
     /// The database or its driver reported an error.
-    #[error("failed to begin or prepare the session branch: {0}")]
+    #[error("failed to begin or prepare in the application's connection: {0}")]
     Database(#[source] Box<dyn StdError + Send + Sync>),
 }
 
@@ -142,6 +142,53 @@ impl<L: Local> Deref for Joined<L> {
 impl<L: Local> DerefMut for Joined<L> {
     fn deref_mut(&mut self) -> &mut L::Connection {
         self.local.connection_mut()
+    }
+}
+
+/// A connection that reads a [`Cut`], and cannot write. It dereferences as [`Joined`] does.
+/// Dropping it ends its transaction.
+#[must_use = "the connection leaves the cut when this is dropped"]
+pub struct Reading<L>(L);
+
+impl Cut {
+    /// Begins a transaction in the cut, on a connection to the database `resource`.
+    ///
+    /// # Errors
+    /// The cut has no such database, or has expired, or the connection is to another database.
+    pub async fn join<D: Database>(
+        &self,
+        resource: &str,
+        database: D,
+    ) -> Result<Reading<D::Local>, Error> {
+        let Some(at) = self.at(resource).filter(|at| !at.begin.is_empty()) else {
+            let why = format!("`{resource}` is no database of the cut: name it in `snapshot`");
+            return Err(NotDone::from(crate::Error::Setup(why)).into());
+        };
+        if D::DIALECT != "postgres" {
+            let (resource, dialect) = (resource.into(), "postgres".into());
+            return Err(Error::OtherDialect { resource, dialect });
+        }
+        // The drivers send their own `BEGIN`.
+        let inside = |sql: &String| match sql.strip_prefix("BEGIN ") {
+            Some(modes) => format!("SET TRANSACTION {modes}"),
+            None => sql.clone(),
+        };
+        let begin: Vec<_> = at.begin.iter().map(inside).collect();
+        database.start(&begin).await.map(Reading)
+    }
+}
+
+impl<L: Local> Deref for Reading<L> {
+    type Target = L::Connection;
+
+    fn deref(&self) -> &L::Connection {
+        self.0.connection()
+    }
+}
+
+impl<L: Local> DerefMut for Reading<L> {
+    fn deref_mut(&mut self) -> &mut L::Connection {
+        self.0.connection_mut()
     }
 }
 

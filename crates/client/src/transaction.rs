@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use crate::{
     Error, Handfast, NotDone, Open, Outcome, Ran, Value,
-    wire::{AckWhen, Ask, BeginTransaction, Branch, Call, Decide, KeyOp, Message, Statement, Wait},
+    wire::{
+        AckWhen, Ask, BeginTransaction, Branch, Call, Decide, KeyOp, Message, ReadEvents, Scan,
+        Statement, TransactionIsolation, Wait,
+    },
 };
 
 /// A transaction to run. Add branches, then call [`run`](Self::run).
@@ -44,6 +47,12 @@ impl Transaction {
         self
     }
 
+    /// Adds a scan of a range of keys at a shard, after the operations that the branch has so far.
+    pub fn scan(mut self, branch: &str, resource: &str, scan: Scan) -> Self {
+        self.branch(branch, resource).add_scan(scan);
+        self
+    }
+
     /// Adds an event to the branch `branch`, for the node's event store. To append several events,
     /// in order, repeat the branch.
     pub fn event(
@@ -58,6 +67,14 @@ impl Transaction {
             .events
             .get_or_insert_default()
             .extend(events.unwrap_or_default());
+        self
+    }
+
+    /// Reads events in the branch `branch`; they are in the `results`. The same branch may append,
+    /// which it does after it has read.
+    pub fn read(mut self, branch: &str, read: ReadEvents) -> Self {
+        let Branch { resource, read, .. } = Branch::read(branch, read);
+        self.branch(branch, &resource).read = read;
         self
     }
 
@@ -133,6 +150,20 @@ impl Transaction {
     /// that they can finish without the node. [`Decide`] says which failures each way tolerates.
     pub fn decide(mut self, decide: Decide) -> Self {
         self.begin.decide = decide;
+        self
+    }
+
+    /// Only reads, and sees every other transaction wholly or not at all. It is not recorded: if
+    /// no answer comes, [`run`](Self::run) returns an error, and a repeat reads anew.
+    pub fn snapshot(mut self) -> Self {
+        self.begin.isolation = Some(TransactionIsolation::Snapshot);
+        self
+    }
+
+    /// The transactions that ask for this have the effect of running one by one, across all their
+    /// resources. [`isolation`](Self::isolation) is the level of one branch in its database.
+    pub fn serializable(mut self) -> Self {
+        self.begin.isolation = Some(TransactionIsolation::Serializable);
         self
     }
 

@@ -1,6 +1,7 @@
 //! Session branches through the client's drivers, on real databases.
 
 mod bank;
+mod cuts;
 
 use std::{future::pending, time::Duration};
 
