@@ -11,6 +11,7 @@ mod epochs;
 mod fence;
 mod finding;
 pub mod http;
+mod keyed;
 mod marks;
 mod mysql;
 mod output;

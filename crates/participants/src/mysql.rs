@@ -2,13 +2,14 @@
 //!
 //! `xa` explains how the end of a branch is proved; `work` is the first phase, `finish` the
 //! second on any session, `sessions` the bounded connections, `application` session branches,
-//! `step` statements that commit at once.
+//! `step` statements that commit at once, `reader` snapshots.
 //!
 //! Both servers are one adapter. They differ in what a session can do after it prepared, see
 //! `connect::Server::detaches`: where it is bound to its branch, it is kept, and the decision
 //! is carried out on that very session.
 
 mod application;
+mod catalog;
 mod check;
 mod claim;
 mod connect;
@@ -21,6 +22,8 @@ mod lists;
 mod marker;
 mod numbers;
 mod proof;
+mod reader;
+mod reads;
 mod search;
 mod sessions;
 mod statements;
@@ -43,7 +46,7 @@ use handfast_core::{
         Cause::{Passing, Request},
         Proof, Refusal, Reply, Vote,
     },
-    work::{Rows, Work},
+    work::{Rows, Sql, Work},
 };
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -59,10 +62,11 @@ use self::{
 };
 use crate::{
     Asked, Branch, Capabilities, Capacity, Claim, Epoch, EpochClaim, Finding, InDoubt, IsOpen,
-    Mark, Participant, Pending, Prepared, Preparer, SessionSql, Settings, SqlStep, Unreachable,
-    Wait,
+    Mark, Participant, Pending, Prepared, Preparer, Reader, SessionSql, Settings, SqlStep,
+    Unreachable, Wait,
     background::{CLOSE_STEP, CLOSED},
     branches::{Branches, reused},
+    keyed::{self, Dialect, Tables},
     marks::Pruning,
     output::Output,
     refusal::{self, refusal},
@@ -84,6 +88,7 @@ pub(crate) fn open(settings: Settings) -> Result<Arc<dyn Participant>, String> {
         engines: Arc::default(),
         witness: LastMark::default(),
         steps: Steps::new(&settings),
+        tables: Tables::default(),
         pruning: Pruning::new(finish_timeout),
         branches: Branches::default(),
         working: application::Working::default(),
@@ -103,6 +108,7 @@ struct Mysql {
     /// The mark that was committed last.
     witness: LastMark,
     steps: Steps,
+    tables: Tables,
     pruning: Pruning,
     branches: Branches<Session>,
     working: application::Working,
@@ -147,6 +153,19 @@ impl Participant for Mysql {
             let way = Way { output: Some(&output), ..Way::PREPARE };
             with_output(self.first_phase(&branch, work, within, way).await, &output)
         })
+    }
+
+    fn reader(&self, within: Duration) -> Pending<'_, Result<Box<dyn Reader>, Refusal>> {
+        Box::pin(reader::reader(self, within))
+    }
+
+    fn is_keyed(&self, sql: &Sql) -> Pending<'_, bool> {
+        let shapes = keyed::shapes(Dialect::Mysql, sql);
+        Box::pin(self.tables.are_keyed(Dialect::Mysql, shapes, |name| self.describe(name)))
+    }
+
+    fn database(&self) -> Option<&str> {
+        Some(&self.sessions.address.place)
     }
 
     fn run_step(&self, step: SqlStep) -> Pending<'_, Reply> {

@@ -2,9 +2,11 @@
 //!
 //! `work` and `session` are the first phase on one connection, `finish` is the second and the proof
 //! of what became of a branch, `pool` the bounded connections, `marker` the marker table.
-//! `application` is for session branches, `step` for statements that commit at once.
+//! `application` is for session branches, `step` for statements that commit at once, `reader` for
+//! snapshots.
 
 mod application;
+mod catalog;
 mod check;
 mod claim;
 mod connect;
@@ -15,6 +17,7 @@ mod finish;
 mod marker;
 mod params;
 mod pool;
+mod reader;
 mod role;
 mod session;
 mod statements;
@@ -52,10 +55,11 @@ use self::{
 };
 use crate::{
     Asked, Branch, Capabilities, Capacity, Claim, Epoch, EpochClaim, Finding, InDoubt, IsOpen,
-    Mark, Participant, Pending, Prepared, Preparer, SessionSql, Settings, SqlStep, Unreachable,
-    Wait,
+    Mark, Participant, Pending, Prepared, Preparer, Reader, SessionSql, Settings, SqlStep,
+    Unreachable, Wait,
     background::{CLOSE_STEP, CLOSED},
     branches::Branches,
+    keyed::{self, Dialect, Tables},
     marks::{PRUNE_TIMEOUT, Pruning},
     output::Output,
     refusal::{self, refusal},
@@ -72,6 +76,7 @@ pub(crate) fn open(settings: Settings) -> Result<Arc<dyn Participant>, String> {
         branches: Branches::default(),
         claimer: Claimer::new(&settings.cluster, &settings.name),
         steps: Steps::new(&settings),
+        tables: Tables::default(),
         pruning: Pruning::new(finish_timeout),
         connections_max: settings.connections_max,
         finish_timeout,
@@ -83,6 +88,7 @@ struct Postgres {
     branches: Branches<Lease>,
     claimer: Claimer,
     steps: Steps,
+    tables: Tables,
     pruning: Pruning,
     connections_max: usize,
     /// Most time of one command of the second phase, with the connection it may need.
@@ -125,6 +131,19 @@ impl Participant for Postgres {
             let way = Way { output: Some(&output), ..Way::PREPARE };
             with_output(self.first_phase(&branch, work, within, way).await, &output)
         })
+    }
+
+    fn reader(&self, within: Duration) -> Pending<'_, Result<Box<dyn Reader>, Refusal>> {
+        Box::pin(reader::reader(&self.pool, within))
+    }
+
+    fn is_keyed(&self, sql: &Sql) -> Pending<'_, bool> {
+        let shapes = keyed::shapes(Dialect::Postgres, sql);
+        Box::pin(self.tables.are_keyed(Dialect::Postgres, shapes, |name| self.describe(name)))
+    }
+
+    fn database(&self) -> Option<&str> {
+        Some(&self.pool.connector.database)
     }
 
     fn run_step(&self, step: SqlStep) -> Pending<'_, Reply> {

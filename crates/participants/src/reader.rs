@@ -4,13 +4,20 @@ use std::time::Duration;
 
 use handfast_core::{
     vote::{Cause, Refusal},
-    work::{Rows, Work},
+    work::{Rows, Sql, Work},
 };
+use tokio::time::timeout;
 
 use crate::{
     Pending,
-    refusal::{WRONG_WORK, refusal},
+    refusal::{SQL_ERROR, SQL_NOT_ALLOWED, TIMEOUT, WRONG_WORK, refusal},
 };
+
+pub(crate) const NONE_FREE: &str =
+    "no connection for a snapshot was free (there are half as many as `connections_max`)";
+pub(crate) const NOT_OPENED: &str = "the snapshot was not opened";
+pub(crate) const NOT_READ: &str = "the statements did not end";
+pub(crate) const MOVED: &str = "the server was restarted or replaced";
 
 /// Reads one state of a participant, writes nothing, and locks no rows.
 ///
@@ -54,4 +61,43 @@ pub struct Shared {
 
 pub(crate) fn not_taken() -> Refusal {
     refusal(WRONG_WORK, Cause::Request, "it takes no snapshots; leave `isolation` out")
+}
+
+/// How many readers a database has at once, beside so many connections for branches.
+pub(crate) fn readers_max(connections_max: usize) -> usize {
+    (connections_max / 2).max(2)
+}
+
+/// The statements of work for a database.
+pub(crate) fn statements(work: &Work) -> Result<&Sql, Refusal> {
+    match work {
+        Work::Sql(sql) if !sql.statements.is_empty() => Ok(sql),
+        _ => {
+            let why = "this resource is a database: a snapshot reads it with `sql`";
+            Err(refusal(WRONG_WORK, Cause::Request, why))
+        }
+    }
+}
+
+/// The refusal of a statement that does more than read.
+pub(crate) fn only_reads(what: &str) -> Refusal {
+    let why = format!(
+        "a snapshot only reads, and locks nothing (to write or lock, use the isolation \
+         `serializable`); {what}"
+    );
+    refusal(SQL_NOT_ALLOWED, Cause::Request, why)
+}
+
+pub(crate) fn out_of_order() -> Refusal {
+    refusal(SQL_ERROR, Cause::Passing, "the reader has failed before, or was not opened just once")
+}
+
+/// Runs a step of a reader. `late` says what it means if that takes too long.
+pub(crate) async fn in_time<T>(
+    within: Duration,
+    late: &str,
+    step: impl Future<Output = Result<T, Refusal>>,
+) -> Result<T, Refusal> {
+    let late = |_| refusal(TIMEOUT, Cause::Passing, format!("{late} within {within:?}"));
+    timeout(within, step).await.map_err(late)?
 }

@@ -19,6 +19,14 @@ pub(crate) fn excerpt(statement: &str) -> String {
     start
 }
 
+/// A server's address in one form, whatever this machine is called in it.
+pub(crate) fn place(host: &str, port: u16) -> String {
+    match host.to_ascii_lowercase().trim_matches(['[', ']']) {
+        "localhost" | "::1" => format!("127.0.0.1:{port}"),
+        host => format!("{host}:{port}"),
+    }
+}
+
 /// An isolation level as SQL.
 pub(crate) fn level(isolation: Isolation) -> &'static str {
     match isolation {

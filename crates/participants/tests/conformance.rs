@@ -5,10 +5,11 @@
 
 mod closing;
 mod finishing;
+mod reading;
 mod refusing;
 mod working;
 
-pub use self::{closing::*, finishing::*, refusing::*, working::*};
+pub use self::{closing::*, finishing::*, reading::*, refusing::*, working::*};
 
 use std::{
     sync::{
@@ -209,6 +210,10 @@ macro_rules! conformance {
             lock_waits_are_bounded
             statements_are_bounded
             a_deadlock_has_one_victim
+            a_reader_sees_one_state_and_delays_nobody
+            a_reader_neither_writes_nor_locks
+            readers_have_a_limit_of_their_own
+            a_report_is_bounded_by_its_branch
             closing_gives_up_the_claim_and_keeps_what_is_prepared
             a_closed_adapter_holds_nothing_and_reaches_nobody
         }

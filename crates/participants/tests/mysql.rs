@@ -5,6 +5,7 @@ mod checks;
 mod connections;
 mod engines;
 mod exact;
+mod isolation;
 mod locks;
 mod marks;
 mod switch;

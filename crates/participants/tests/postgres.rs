@@ -3,6 +3,7 @@
 pub mod bed;
 mod connections;
 mod disasters;
+mod isolation;
 mod marks;
 mod migrations;
 mod reach;

@@ -22,6 +22,7 @@ use crate::{
     Secret, Settings, TlsMode,
     background::CLOSED,
     refusal::{self, refusal},
+    sql::place,
     tls,
 };
 
@@ -41,6 +42,8 @@ pub(super) const WARNINGS_KEPT: usize = 1024;
 /// Where the server is, and how to get in.
 pub(super) struct Address {
     opts: Opts,
+    /// The server and the database's name.
+    pub(super) place: String,
     /// Read for each new connection; wins over a password in the address.
     secret: Option<Secret>,
     /// The rules for a certificate that the driver refuses; only with a `ca_file`.
@@ -120,7 +123,10 @@ impl Address {
             _ => Some(Arc::new(tls::database_config(settings)?)),
         };
         let (needs_tunnel, is_closed) = (AtomicBool::new(false), AtomicBool::new(false));
-        Ok(Self { opts: opts(settings)?, secret, tls, needs_tunnel, connect_timeout, is_closed })
+        let opts = opts(settings)?;
+        let server = place(opts.ip_or_hostname(), opts.tcp_port());
+        let place = format!("{server}/{}", opts.db_name().unwrap_or_default());
+        Ok(Self { opts, place, secret, tls, needs_tunnel, connect_timeout, is_closed })
     }
 
     /// Makes no connection from now on.

@@ -7,10 +7,11 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use mysql_async::{Row, prelude::FromValue};
+use mysql_async::Row;
 use parking_lot::Mutex;
 
 use super::{
+    catalog::cell,
     sessions::{Session, Stopped},
     tokens::{
         Token::{self, Sign},
@@ -106,10 +107,6 @@ impl Engines {
     fn known(&self) -> Arc<HashMap<Name, Arc<str>>> {
         self.0.lock().clone()
     }
-}
-
-fn cell<T: FromValue>(row: &Row, at: usize) -> Option<T> {
-    row.get_opt(at)?.ok()
 }
 
 fn programs(row: &Row, backslash: bool) -> Vec<Program> {

@@ -1,15 +1,16 @@
 //! One statement of a caller, and the rows that it returns.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use handfast_core::{
     vote::{
-        Cause::{Business, Request},
+        Cause::{Business, Passing, Request},
         Refusal,
     },
     work::{Param, Rows, Statement},
 };
 use mysql_async::{Column, Conn, Params, Row, prelude::Queryable};
+use tokio::time::timeout;
 
 use super::{errors, lists, numbers, sessions::Session, statements, values, warnings, work::Fault};
 use crate::{
@@ -17,6 +18,21 @@ use crate::{
     refusal::{self, bounded, refusal},
     sql::{RESULT_BYTES_MAX, excerpt},
 };
+
+/// How much later than the server we give up a statement: MySQL itself limits only reads.
+const GRACE: Duration = Duration::from_millis(250);
+
+/// Waits for a statement that runs, a little longer than its limit.
+pub(super) async fn in_time<T>(
+    statement: &Statement,
+    limit: Duration,
+    ran: impl Future<Output = Result<T, Fault>>,
+) -> Result<T, Fault> {
+    timeout(limit.saturating_add(GRACE), ran).await.map_err(|_| {
+        let message = format!("no answer within {limit:?} to: {}", excerpt(&statement.text));
+        Fault::Dead(refusal(refusal::STATEMENT_TIMEOUT, Passing, message))
+    })?
+}
 
 /// Runs one statement; as a prepared one, so that it cannot be several.
 pub(super) async fn run(

@@ -25,7 +25,7 @@ use super::{
     errors::{self, FULL},
     xa,
 };
-use crate::{Capacity, Settings, background::Background};
+use crate::{Capacity, Settings, background::Background, reader::readers_max};
 
 /// An idle session older than this is not trusted any more: something between may have cut it.
 const IDLE_MAX: Duration = Duration::from_secs(300);
@@ -35,7 +35,7 @@ const RESERVED_MAX: usize = 4;
 /// before.
 const TRY_AGAIN: Duration = Duration::from_millis(250);
 /// Most time to end a session that was dropped in the middle of its work.
-const EVICT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const EVICT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The connections to one server.
 pub(super) struct Sessions {
@@ -44,7 +44,8 @@ pub(super) struct Sessions {
     idle: Mutex<Vec<Idle>>,
     work: Arc<Semaphore>,
     reserved: Arc<Semaphore>,
-    /// Most of them at once.
+    read: Arc<Semaphore>,
+    /// Most of them at once, without those of readers.
     pub(super) connections_max: usize,
     /// How many of them may work.
     work_max: usize,
@@ -82,7 +83,7 @@ pub(super) struct Session {
     /// The branch makes temporary tables, whatever their engine: they go with the session.
     pub(super) has_temporary_tables: bool,
     /// A caller's statements ran on it.
-    worked: bool,
+    pub(super) worked: bool,
     conn: Conn,
     // Declared after the connection: that is closed before its permit is given to another.
     kill: KillOnDrop,
@@ -118,6 +119,7 @@ impl Sessions {
             idle: Mutex::default(),
             work: Arc::new(Semaphore::new(connections_max - reserved)),
             reserved: Arc::new(Semaphore::new(reserved)),
+            read: Arc::new(Semaphore::new(readers_max(connections_max))),
             connections_max,
             work_max: connections_max - reserved,
             server: Mutex::default(),
@@ -132,6 +134,12 @@ impl Sessions {
     /// A session for the work of a branch. Waits for a permit.
     pub(super) async fn work(self: &Arc<Self>) -> Result<Session, Refusal> {
         let permit = self.work.clone().acquire_owned().await;
+        self.session(permit.expect("the semaphore is never closed"), false).await
+    }
+
+    /// A session to read a snapshot. It takes no permit from branches.
+    pub(super) async fn read(self: &Arc<Self>) -> Result<Session, Refusal> {
+        let permit = self.read.clone().acquire_owned().await;
         self.session(permit.expect("the semaphore is never closed"), false).await
     }
 

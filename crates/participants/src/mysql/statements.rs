@@ -93,7 +93,7 @@ pub(super) fn foreign_parameters(text: &str) -> Option<String> {
 
 /// The first word in capitals, behind comments and brackets; empty if there is none. `None` if a
 /// comment that the server executes comes first.
-fn first_word(text: &str) -> Option<String> {
+pub(super) fn first_word(text: &str) -> Option<String> {
     let mut tokens = tokens(text, true).map(|(_, token)| token);
     match tokens.find(|token| !matches!(token, Token::Sign('(' | ';'))) {
         Some(Token::Executable) => None,

@@ -13,7 +13,6 @@ use handfast_core::{
     work::{Isolation, Rows, Sql, Statement},
 };
 use mysql_async::{Error, Row};
-use tokio::time::timeout;
 
 use super::{
     Mysql,
@@ -32,8 +31,6 @@ use crate::{
     sql::{Ending, RESULT_BYTES_MAX, Way, excerpt, level},
 };
 
-/// How much later than the server we give up a statement: MySQL itself limits only reads.
-const GRACE: Duration = Duration::from_millis(250);
 /// The longest limit that the servers take, in seconds: a year.
 const LIMIT_MAX_S: u32 = 31_536_000;
 /// How many rows this session has written and how many reads it has done, by whatever way:
@@ -224,13 +221,7 @@ impl<'a> Task<'a> {
             statements::check(statement).map_err(Fault::Refused)?;
             self.check_tables(session, statement).await?;
             let ran = fetch::run(session, statement, &mut room, self.way.output);
-            let ran = timeout(self.statement_timeout + GRACE, ran);
-            let late = |_| {
-                let start = excerpt(&statement.text);
-                let message = format!("no answer within {:?} to: {start}", self.statement_timeout);
-                Fault::Dead(refusal(refusal::STATEMENT_TIMEOUT, Passing, message))
-            };
-            rows.extend(ran.await.map_err(late)??);
+            rows.extend(fetch::in_time(statement, self.statement_timeout, ran).await?);
         }
         // Whatever the texts show, it may have written to a table that does not roll back.
         if !self.db.engines.is_empty() {
@@ -332,22 +323,13 @@ impl<'a> Task<'a> {
     }
 
     fn start_text(&self, server: Server, reads_only: bool, witness: Option<&str>) -> String {
-        let lock_timeout = self.sql.lock_timeout_ms.map(Duration::from_millis);
-        let lock_s = lock_timeout.unwrap_or(self.db.lock_timeout).as_secs_f64().ceil();
-        let lock_s = lock_s.clamp(1.0, LIMIT_MAX_S.into());
-        let statement_ms =
-            self.statement_timeout.as_millis().clamp(1, u128::from(LIMIT_MAX_S) * 1000);
-        let limit = if server.mariadb {
-            format!("max_statement_time = {}.{:03}", statement_ms / 1000, statement_ms % 1000)
-        } else {
-            format!("max_execution_time = {}", statement_ms.min(u32::MAX.into()))
-        };
+        let lock_s = lock_s(self.sql, self.db.lock_timeout);
         let mut text = format!(
-            "{}, UNIX_TIMESTAMP(), {IS_READ_ONLY}{}; SET innodb_lock_wait_timeout = {lock_s}, \
-             lock_wait_timeout = {lock_s}, {limit}, {}; ",
-            xa::lock(&self.branch.id, if self.way.is_step() { lock_s as u32 } else { 0 }),
+            "{}, UNIX_TIMESTAMP(), {IS_READ_ONLY}{}; SET {}, {}; ",
+            xa::lock(&self.branch.id, if self.way.is_step() { lock_s } else { 0 }),
             self.db.owners.lock(),
-            self.exactness(server),
+            limits(server, self.sql, self.statement_timeout, self.db.lock_timeout),
+            exactness(server, self.sql),
         );
         if let Some(witness) = witness {
             text += &format!("{}; ", self.db.marker.insert_witness(witness));
@@ -362,21 +344,6 @@ impl<'a> Task<'a> {
         text
     }
 
-    /// The settings by which values are exact, or their change is seen.
-    fn exactness(&self, server: Server) -> String {
-        let statements = &self.sql.statements;
-        let needs_notes = !server.mariadb && statements.iter().any(numbers::has_broken_number);
-        let mut settings = format!("sql_notes = {}", u8::from(needs_notes));
-        if server.warnings == Warnings::KeptIfSet {
-            settings += &format!(", max_error_count = {WARNINGS_KEPT}");
-        }
-        let divides = |statement| numbers::divides_text(statement, server.backslash);
-        if !server.mariadb && statements.iter().any(divides) {
-            settings += &format!(", div_precision_increment = {}", numbers::DECIMALS_MAX);
-        }
-        settings
-    }
-
     /// The level of the branch. Below the highest, MariaDB gives up shared locks at the prepare.
     fn isolation(&self, server: Server) -> Option<Isolation> {
         let shares = || self.sql.statements.iter().any(statements::locks_shared);
@@ -385,6 +352,44 @@ impl<'a> Task<'a> {
             false => self.sql.isolation,
         }
     }
+}
+
+/// Most seconds of a wait for a lock.
+fn lock_s(sql: &Sql, lock_timeout: Duration) -> u32 {
+    let lock_timeout = sql.lock_timeout_ms.map_or(lock_timeout, Duration::from_millis);
+    lock_timeout.as_secs_f64().ceil().clamp(1.0, LIMIT_MAX_S.into()) as u32
+}
+
+/// The settings that bound statements and their waits for locks.
+pub(super) fn limits(
+    server: Server,
+    sql: &Sql,
+    statement_timeout: Duration,
+    lock_timeout: Duration,
+) -> String {
+    let lock_s = lock_s(sql, lock_timeout);
+    let statement_ms = statement_timeout.as_millis().clamp(1, u128::from(LIMIT_MAX_S) * 1000);
+    let limit = if server.mariadb {
+        format!("max_statement_time = {}.{:03}", statement_ms / 1000, statement_ms % 1000)
+    } else {
+        format!("max_execution_time = {}", statement_ms.min(u32::MAX.into()))
+    };
+    format!("innodb_lock_wait_timeout = {lock_s}, lock_wait_timeout = {lock_s}, {limit}")
+}
+
+/// The settings by which values are exact, or their change is seen.
+pub(super) fn exactness(server: Server, sql: &Sql) -> String {
+    let statements = &sql.statements;
+    let needs_notes = !server.mariadb && statements.iter().any(numbers::has_broken_number);
+    let mut settings = format!("sql_notes = {}", u8::from(needs_notes));
+    if server.warnings == Warnings::KeptIfSet {
+        settings += &format!(", max_error_count = {WARNINGS_KEPT}");
+    }
+    let divides = |statement| numbers::divides_text(statement, server.backslash);
+    if !server.mariadb && statements.iter().any(divides) {
+        settings += &format!(", div_precision_increment = {}", numbers::DECIMALS_MAX);
+    }
+    settings
 }
 
 /// Removes the time limit of statements: what follows must not be interrupted.

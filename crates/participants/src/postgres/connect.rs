@@ -27,7 +27,7 @@ use super::{
     errors::{Fault, connect_fault},
     marker::rows,
 };
-use crate::{Secret, Settings, TlsMode, background::CLOSED, refusal, tls};
+use crate::{Secret, Settings, TlsMode, background::CLOSED, refusal, sql::place, tls};
 
 /// Most time between two keepalive probes on an idle connection.
 const KEEPALIVE: Duration = Duration::from_secs(15);
@@ -38,7 +38,9 @@ pub(super) struct Connector {
     /// The password, read again for each connection.
     secret: Option<Secret>,
     tls: Option<MakeRustlsConnect>,
-    timeout: Duration,
+    pub(super) timeout: Duration,
+    /// The servers and the database's name.
+    pub(super) database: String,
     is_closed: AtomicBool,
 }
 
@@ -85,7 +87,8 @@ impl Connector {
             config.target_session_attrs(TargetSessionAttrs::ReadWrite);
         }
         let (secret, timeout) = (settings.secret.clone(), settings.connect_timeout);
-        Ok(Self { config, secret, tls, timeout, is_closed: AtomicBool::new(false) })
+        let database = database(&config);
+        Ok(Self { config, secret, tls, timeout, database, is_closed: AtomicBool::new(false) })
     }
 
     /// Makes no connection from now on.
@@ -114,12 +117,43 @@ impl Connector {
         }
     }
 
+    /// Asks the server to stop what runs on a connection. It does not say whether it did.
+    pub(super) async fn cancel(&self, client: &Client) {
+        let token = client.cancel_token();
+        let cancel = async {
+            match &self.tls {
+                None => token.cancel_query(NoTls).await,
+                Some(tls) => token.cancel_query(tls.clone()).await,
+            }
+        };
+        drop(timeout(self.timeout, cancel).await);
+    }
+
     async fn dial(&self, config: &Config) -> Result<Connection, tokio_postgres::Error> {
         match &self.tls {
             None => config.connect(NoTls).await.map(drive),
             Some(tls) => config.connect(tls.clone()).await.map(drive),
         }
     }
+}
+
+fn database(config: &Config) -> String {
+    const PORT: u16 = 5432;
+    let named = config.get_hosts().iter().map(|host| match host {
+        Host::Tcp(name) => name.clone(),
+        Host::Unix(_) => "localhost".into(),
+    });
+    let hosts: Vec<String> = match config.get_hostaddrs() {
+        [] => named.collect(),
+        addresses => addresses.iter().map(ToString::to_string).collect(),
+    };
+    let ports = config.get_ports();
+    let port = |at: usize| ports.get(at).or(ports.first()).copied().unwrap_or(PORT);
+    let mut places: Vec<_> =
+        hosts.iter().zip(0..).map(|(host, at)| place(host, port(at))).collect();
+    places.sort();
+    let name = config.get_dbname().or(config.get_user()).unwrap_or_default();
+    format!("{}/{name}", places.join(","))
 }
 
 /// Reads the address of a PostgreSQL server.

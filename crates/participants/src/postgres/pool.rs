@@ -2,6 +2,7 @@
 //!
 //! Work and finishing (commit, abort, scan) draw on separate permits: branches that wait for the
 //! database to prepare must never keep the commands out that would set it free.
+//! Readers have their own, too: a long report takes no connection from branches.
 
 use std::{
     collections::VecDeque,
@@ -22,7 +23,7 @@ use super::{
     marker::Marks,
     session::{Cleaning, Session},
 };
-use crate::{Settings, background::Background};
+use crate::{Settings, background::Background, reader::readers_max};
 
 /// Fewest connections: one for work, one for finishing.
 const CONNECTIONS_MIN: usize = 2;
@@ -41,6 +42,7 @@ pub(super) struct Pool {
     work: Arc<Semaphore>,
     work_max: usize,
     finish: Arc<Semaphore>,
+    read: Arc<Semaphore>,
     scarcity: Arc<Scarcity>,
     /// Notified when a session becomes idle.
     returned: Notify,
@@ -75,7 +77,7 @@ pub(super) struct Lease {
     /// Whether it had been used before, so that the server may have closed it since.
     pub(super) reused: bool,
     permit: OwnedSemaphorePermit,
-    /// None if it finishes branches.
+    /// None if it finishes branches, or reads a snapshot.
     working: Option<Working>,
 }
 
@@ -121,6 +123,7 @@ impl Pool {
             work: Arc::new(Semaphore::new(all - reserve(all))),
             work_max: all - reserve(all),
             finish: Arc::new(Semaphore::new(reserve(all))),
+            read: Arc::new(Semaphore::new(readers_max(all))),
             scarcity: Arc::default(),
             returned: Notify::new(),
             unshared: OnceCell::new(),
@@ -158,6 +161,11 @@ impl Pool {
                 leased => return leased,
             }
         }
+    }
+
+    /// A session to read a snapshot.
+    pub(super) async fn read(&self) -> Result<Lease, Fault> {
+        self.lease(acquire(&self.read).await, None).await
     }
 
     /// Returns when a session may have become idle, or the server may take another one. The permit

@@ -226,8 +226,12 @@ impl Session {
 
     /// Whether it cannot be used again.
     pub(super) fn is_closed(&self) -> bool {
-        let has_moved = self.shared.newest_server.lock().as_ref() != Some(&self.server.started);
-        has_moved || self.client().is_closed() || self.is_outdated.load(Relaxed)
+        self.has_moved() || self.client().is_closed() || self.is_outdated.load(Relaxed)
+    }
+
+    /// Whether a newer session has reached another server, or another start of this one.
+    pub(super) fn has_moved(&self) -> bool {
+        self.shared.newest_server.lock().as_ref() != Some(&self.server.started)
     }
 
     /// Keeps it from being used again.

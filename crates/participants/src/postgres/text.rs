@@ -7,7 +7,10 @@ use handfast_core::{
 };
 
 use super::errors::Fault;
-use crate::{refusal, sql::level};
+use crate::{
+    reader, refusal,
+    sql::{excerpt, level},
+};
 
 /// Commands that change rows, and so have a transaction id once they changed any.
 const CHANGING: [&str; 4] = ["insert", "update", "delete", "merge"];
@@ -31,6 +34,16 @@ pub(super) fn begin(
     let access = if read_only { "READ ONLY" } else { "READ WRITE" };
     let level = sql.isolation.map(level).unwrap_or_default();
     let mut text = format!("BEGIN {level} {access}; SET LOCAL application_name = '{branch}'");
+    text += &limits(sql, statement_timeout_ms);
+    if sql.isolation == Some(Isolation::Serializable) {
+        text.push_str("; SAVEPOINT hf_start");
+    }
+    text
+}
+
+/// The commands that set a branch's time limits, each behind a semicolon.
+pub(super) fn limits(sql: &Sql, statement_timeout_ms: u64) -> String {
+    let mut text = String::new();
     let statement_timeout_ms = sql.statement_timeout_ms.unwrap_or(statement_timeout_ms);
     let timeouts =
         [("statement_timeout", Some(statement_timeout_ms)), ("lock_timeout", sql.lock_timeout_ms)];
@@ -40,10 +53,20 @@ pub(super) fn begin(
             text.push_str(&format!("; SET LOCAL {name} = {}", ms.clamp(1, i32::MAX as u64)));
         }
     }
-    if sql.isolation == Some(Isolation::Serializable) {
-        text.push_str("; SAVEPOINT hf_start");
-    }
     text
+}
+
+/// Refuses commands that may not run in a snapshot. A read-only block would allow some that lock.
+pub(super) fn check_read(text: &str) -> Result<(), Fault> {
+    check(text)?;
+    // A query in brackets has no first word. The server judges those that would change rows.
+    match is_plain(text) || is_one_of(text, &["", "explain", "set", "show"]) {
+        true => Ok(()),
+        false => {
+            let refusal = reader::only_reads(&format!("no query: {}", excerpt(text)));
+            Err(Fault::Refused { state: String::new(), refusal })
+        }
+    }
 }
 
 /// Refuses commands that may not be part of a branch. PostgreSQL's extended protocol takes one

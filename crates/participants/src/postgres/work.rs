@@ -244,6 +244,20 @@ impl Session {
         Ok(Worked { rows, wrote })
     }
 
+    /// Runs the statements of a snapshot one by one, behind `first`.
+    pub(super) async fn run_reads(&mut self, first: &str, sql: &Sql) -> Result<Vec<Rows>, Fault> {
+        let room = Room { bytes: RESULT_BYTES_MAX.into(), exceeded: Notify::new(), output: None };
+        let mut rows = Vec::new();
+        self.batch(Some(first)).await?;
+        for chunk in sql.statements.chunks(1) {
+            let (ask, known) = (&chunk[0], self.prepare_statements(&mut None, chunk).await?);
+            check_types(ask, &known[0].parsed)?;
+            self.has_prepared &= !self.statements.has_effects(&ask.text);
+            rows.extend(self.run(ask, &known[0], &room).await?.1);
+        }
+        Ok(rows)
+    }
+
     /// Plain statements that change rows need no probe, and most branches are of that kind. They
     /// are prepared at once, unless one of them lately did not do what was expected: to take back a
     /// prepared branch costs two syncs more than to roll back an open one.
