@@ -265,6 +265,11 @@ pub enum Expect {
     Any,
 }
 
+/// A version and a position that no store reaches. A check with it always passes, and a prepared
+/// branch keeps it as it keeps others. So it is a lock: of a stream as [`Expect::Version`], and of
+/// what a query finds as the `after` of [`Check::Nothing`].
+pub const LOCK: u64 = 1 << 63;
+
 /// What happens to a stream besides getting events. The stream must have had some.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
@@ -312,7 +317,7 @@ impl Stream {
     /// Whether it is as expected.
     pub fn is(self, expect: Expect) -> bool {
         match expect {
-            Expect::Any => true,
+            Expect::Any | Expect::Version(LOCK) => true,
             Expect::Exists => self.has_events(),
             Expect::None | Expect::Version(0) => !self.has_events(),
             Expect::Version(version) => self.has_events() && self.last == version,

@@ -19,11 +19,13 @@ mod read;
 mod recent;
 mod refusal;
 mod retention;
+mod rows;
 mod search;
 mod service;
 mod side;
 mod text;
 mod watcher;
+mod work;
 
 pub mod groups;
 pub mod projections;
@@ -33,7 +35,8 @@ mod subjects;
 
 pub(crate) use self::{
     heads::Head,
-    participant::{EVENTS, EventStore, checked},
+    participant::{EVENTS, EventStore},
+    work::{BranchWork, checked, hold_streams},
 };
 pub use self::{
     follow::Follower,

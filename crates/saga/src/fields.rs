@@ -104,6 +104,7 @@ fn no_work(branch: &Branch) -> Result<(), Fault> {
         ("events", branch.events.is_some()),
         ("expect", branch.expect.is_some()),
         ("checks", !branch.checks.is_empty()),
+        ("read", branch.read.is_some()),
         ("fence", branch.fence.is_some()),
         ("isolation", branch.isolation.is_some()),
         ("statement_timeout_ms", branch.statement_timeout_ms.is_some()),

@@ -82,9 +82,10 @@ fn node_of(branch: &Branch) -> Node {
     let act = line(&branch.act).or_else(|| line(&branch.attempt)).or_else(|| wait_of(branch));
     let message = branch.message.as_ref().map(message_line);
     let sql = branch.sql.as_ref().map(|sql| format!("{} SQL", sql.len()));
-    let keys = branch.keys.as_ref().map(|keys| format!("{} keys", keys.len()));
+    let keys = branch.shard_ops().map(|keys| format!("{} keys", keys.len()));
     let events = branch.events.as_ref().map(|events| format!("{} events", events.len()));
-    let work = act.or(message).or(sql).or(keys).or(events).unwrap_or_default();
+    let read = branch.read.as_ref().map(|_| "reads events".into());
+    let work = act.or(message).or(sql).or(keys).or(events).or(read).unwrap_or_default();
     let ends = [("undo", &branch.undo), ("confirm", &branch.confirm), ("cancel", &branch.cancel)];
     let ends =
         ends.into_iter().filter_map(|(name, call)| Some(format!("\n{name}: {}", line(call)?)));

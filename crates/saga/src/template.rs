@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use handfast_wire::{
-    Branch, Call, EventCheck, KeyOp, Message, NewEvent,
+    Branch, Call, EventCheck, KeyOp, Message, NewEvent, ReadEvents,
     template::{Name, Piece, pieces, whole},
 };
 use serde_json::Value;
@@ -171,6 +171,10 @@ fn of_input(branch: &Branch) -> Vec<(&'static str, &str)> {
             }
         }
     }
+    if let Some(ReadEvents { stream, prefix, tags, query, .. }) = &branch.read {
+        let tags = tags.iter().chain(query.iter().flat_map(|query| &query.tags));
+        texts.extend(stream.iter().chain([prefix]).chain(tags).map(|text| ("read", text)));
+    }
     texts.into_iter().map(|(field, text)| (field, text.as_str())).collect()
 }
 
@@ -189,6 +193,10 @@ pub(crate) fn of_input_mut(branch: &mut Branch) -> Vec<(&'static str, &mut Strin
                 texts.extend(tags.map(|tag| ("checks", tag)));
             }
         }
+    }
+    if let Some(ReadEvents { stream, prefix, tags, query, .. }) = &mut branch.read {
+        let tags = tags.iter_mut().chain(query.iter_mut().flat_map(|query| &mut query.tags));
+        texts.extend(stream.iter_mut().chain([prefix]).chain(tags).map(|text| ("read", text)));
     }
     texts
 }
@@ -225,7 +233,10 @@ pub fn stray(branch: &Branch, branches: &[Branch]) -> Option<(&'static str, Stri
         KeyOp::Get { key } | KeyOp::Delete { key } | KeyOp::Add { key, .. } => [Some(&**key), None],
         KeyOp::Put { key, value } | KeyOp::Expect { key, value } => [Some(&**key), value.as_str()],
     });
-    let text = of_keys.flatten().find(|text| whole(text).is_some() || names(text))?;
+    let of_scans =
+        branch.scans.iter().flat_map(|(_, scan)| [Some(&*scan.prefix), scan.after.as_deref()]);
+    let text =
+        of_keys.chain(of_scans).flatten().find(|text| whole(text).is_some() || names(text))?;
     Some(("keys", format!("{text:?} would be used as it stands: a shard's branch names nothing")))
 }
 

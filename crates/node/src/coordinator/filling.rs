@@ -13,10 +13,9 @@ use handfast_core::{
 };
 use handfast_participants::{Absent, Branch, LaterReply, ServiceCall, SqlStep};
 use handfast_saga::WAIT_MS_MAX;
-use handfast_wire::AppendEvents;
 
 use super::{calls::missing, publishing, trace_id::traceparent};
-use crate::{host::Partition, template};
+use crate::{events::BranchWork, host::Partition, template};
 
 /// The least time for which a service is asked to remember a step. It does so that long anyway.
 const KEEP_MS_MIN: u64 = 3_600_000;
@@ -190,7 +189,7 @@ impl Filling {
 
     fn events(&self, append: &str) -> Result<String, Refusal> {
         let filled = || {
-            let mut append: AppendEvents = serde_json::from_str(append).map_err(said)?;
+            let mut append: BranchWork = serde_json::from_str(append).map_err(said)?;
             template::fill_events(&mut append.events, &self.plan.terms.input, &self.outputs)?;
             serde_json::to_string(&append).map_err(said)
         };

@@ -4,13 +4,13 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use handfast_core::id::{BranchId, RunId};
-use handfast_participants::{Capabilities, Finding, InDoubt, Level, try_branch};
+use handfast_participants::{Finding, InDoubt, Level, try_branch};
 use handfast_runtime::now_ms;
 use handfast_wire as wire;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::{Coordinator, Inner, Rejected, lost, reconcile, resource::Resource, view};
-use crate::events::EVENTS;
+use crate::events::{EVENTS, EventStore};
 
 /// Most time for one check of a resource. A caller waits for it.
 const CHECK_WITHIN: Duration = Duration::from_secs(5);
@@ -89,7 +89,7 @@ impl Health {
 /// Handles the result of a search.
 pub(super) fn searched(inner: &Arc<Inner>, resource: &Arc<Resource>, found: &InDoubt) {
     // The event store can be replaced only between two starts.
-    let is_own = resource.participant.capabilities() == Capabilities::NONE;
+    let is_own = resource.participant.capabilities() == EventStore::CAPABILITIES;
     let own = (is_own && resource.name == EVENTS).then_some("this start");
     reconcile::after_change(inner, resource, found.server.as_deref().or(own));
     if inner.health.searched(&resource.name, found) {
@@ -148,7 +148,7 @@ async fn trial(inner: Arc<Inner>, resource: Arc<Resource>) -> Finding {
     if let Some(why) = resource.refuses(&inner).await {
         return Finding::trial_failed(&why);
     }
-    let Some(run) = inner.runs.begin(&"".into(), false) else {
+    let Some(run) = inner.runs.begin(&"".into(), None) else {
         return Finding::trial_failed("too many transactions are open");
     };
     // The run is neither open nor decided, so a search rolls back what a crash leaves of it.

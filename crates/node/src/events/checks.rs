@@ -4,7 +4,7 @@ use handfast_core::limits::REASON_BYTES_MAX;
 use handfast_events::{
     limits::{self, Invalid},
     query::{Filter, Item, Query},
-    store::{Append, Check, Event, Expect},
+    store::{Append, Check, Event, Expect, LOCK},
 };
 use handfast_wire::{self as wire, EventCheck, RawJson};
 
@@ -17,7 +17,7 @@ use super::{
 use crate::problem::{Problem, codes};
 
 /// Most entries of a page.
-const LIMIT_MAX: usize = 1_000;
+pub(super) const LIMIT_MAX: usize = 1_000;
 const LIMIT_DEFAULT: usize = 100;
 /// Most subjects of an event.
 const SUBJECTS_MAX: usize = 32;
@@ -157,18 +157,23 @@ fn check(check: EventCheck) -> Check {
             Check::Stream { stream, expect: self::expect(expect) }
         }
         EventCheck::Query(wire::QueryCheck { query, after }) => {
-            Check::Nothing { query: self::query(query), after }
+            Check::Nothing { query: self::query(query), after: no_lock(after) }
         }
     }
 }
 
 pub(super) fn expect(expect: wire::Expect) -> Expect {
     match expect {
-        wire::Expect::Version(version) => Expect::Version(version),
+        wire::Expect::Version(version) => Expect::Version(no_lock(version)),
         wire::Expect::None => Expect::None,
         wire::Expect::Exists => Expect::Exists,
         wire::Expect::Any => Expect::Any,
     }
+}
+
+/// A caller's number that no store reaches must fail its check, also the one that means a lock.
+fn no_lock(number: u64) -> u64 {
+    number + u64::from(number == LOCK)
 }
 
 fn query(items: Vec<wire::EventQuery>) -> Query {

@@ -3,6 +3,8 @@
 //! A branch is prepared in the store under its id, and the store keeps its checks true until the
 //! branch ends. What it has prepared is in its list of branches in doubt, where recovery finds it.
 
+mod reader;
+
 use std::{collections::BTreeMap, time::Duration};
 
 use handfast_core::{
@@ -11,19 +13,25 @@ use handfast_core::{
     work::Work,
 };
 use handfast_events::{
-    NodeStore, limits,
+    NodeStore,
     store::{self, Append, BranchState, Check, Command, Conflict, Expect, Found, Receipt},
 };
 use handfast_participants::{
     Asked, Branch, Capabilities, Finding, InDoubt, Level, Mark, Participant, Party, Pending,
-    Prepared, ServiceCall, Unreachable, Wait, refusal,
+    Prepared, Reader, ServiceCall, Unreachable, Wait, refusal,
 };
 use handfast_runtime::now_ms;
-use handfast_wire::{AppendEvents, AppendedEvents};
+use handfast_wire::AppendedEvents;
 use parking_lot::Mutex;
 use tokio::{sync::broadcast, time::Instant};
 
-use super::{Events, checks, clock, parts::Parts, refusal::line};
+use super::{
+    Events, clock,
+    parts::Parts,
+    refusal::line,
+    rows::{Selection, refused},
+    work::{BranchWork, lock_streams},
+};
 
 /// The name of the resource that every node has, and its kind.
 pub(crate) const EVENTS: &str = "events";
@@ -51,44 +59,63 @@ struct Waiting<'a> {
     branch: &'a BranchId,
 }
 
-/// Checks an append of a branch against the limits of the store, and returns it as the log keeps
-/// it.
-///
-/// # Errors
-/// The first limit that it breaks.
-pub(crate) fn checked(wanted: AppendEvents) -> Result<Work, limits::Invalid> {
-    let text = serde_json::to_string(&wanted).expect("its keys are texts");
-    let of_expect = format!("checks[{}].stream", wanted.checks.len());
-    match limits::check_append(&checks::append(wanted, &Default::default())?.0) {
-        Ok(_) => Ok(Work::Events(text)),
-        // `expect` is a check of the events' stream.
-        Err(wrong) if wrong.field == of_expect => {
-            Err(limits::Invalid { field: "events[0].stream".into(), ..wrong })
-        }
-        Err(wrong) => Err(wrong),
-    }
+fn parsed(work: &Work) -> Result<BranchWork, Refusal> {
+    let Work::Events(text) = work else {
+        let why = "this resource is the event store: it takes `events` and `read`";
+        return Err(refusal("wrong_work", Cause::Request, why));
+    };
+    serde_json::from_str(text).map_err(|why| refusal("bad_events", Cause::Request, why.to_string()))
 }
 
 impl EventStore {
+    pub(crate) const CAPABILITIES: Capabilities = {
+        let mut can = Capabilities::NONE;
+        can.takes_snapshots = true;
+        can
+    };
+
     pub(crate) fn new(events: Events, cluster: Cluster) -> Self {
         Self { events, cluster, ended: broadcast::Sender::new(ENDS_MAX), waits: Mutex::default() }
     }
 
     async fn ask_to_prepare(&self, branch: BranchId, work: Work, within: Duration) -> Prepared {
-        let Work::Events(text) = work else {
-            let why = "this resource is the event store: it takes `events`";
-            return Prepared::no(refusal("wrong_work", Cause::Request, why));
+        let until = Instant::now() + within;
+        let (asked, read) = match self.admitted(&work).await {
+            Ok(admitted) => admitted,
+            Err(why) => return Prepared::no(why),
         };
-        let wanted = match serde_json::from_str(&text) {
-            Ok(wanted) => wanted,
-            Err(why) => {
-                return Prepared::no(refusal("bad_events", Cause::Request, why.to_string()));
-            }
+        // It locks first, so what it then reads stays true, however busy the store is.
+        let prepared = self.prepare_append(&branch, asked, within.min(WAIT)).await;
+        let (Vote::Yes(_), Some(read)) = (&prepared.vote, read) else { return prepared };
+        let left = until.saturating_duration_since(Instant::now());
+        let why = match self.events.open_store().map(|store| store.last_position()) {
+            Ok(last) => match self.events.rows(read, last, left).await {
+                Ok(rows) => return Prepared { rows: vec![rows], ..prepared },
+                Err(why) => why,
+            },
+            Err(closed) => refused(closed.into()),
         };
-        match self.events.admitted(wanted).await {
-            Ok(asked) => self.prepare_append(&branch, asked, within.min(WAIT)).await,
-            Err(problem) => Prepared::no(problem.refusal()),
+        match self.abort(branch, Proof::default()).await {
+            Ack::Finished => Prepared::no(why),
+            _ => Prepared::lost(why),
         }
+    }
+
+    /// What a branch prepares, with its locks, and what it reads then.
+    async fn admitted(&self, work: &Work) -> Result<((Append, Parts), Option<Selection>), Refusal> {
+        let work = parsed(work)?;
+        let (holds_streams, (wanted, read)) = (work.holds_streams, work.split());
+        let read = read.map(Selection::new).transpose().map_err(refused)?;
+        let admitted = self.events.admitted(wanted).await;
+        let (mut append, mut parts) = admitted.map_err(|problem| problem.refusal())?;
+        if let Some(read) = &read {
+            append.checks.push(read.lock());
+            parts.add_lock("read");
+        }
+        if holds_streams {
+            lock_streams(&mut append, &mut parts);
+        }
+        Ok(((append, parts), read))
     }
 
     /// Prepares an append. If only prepared branches are in its way, waits until they have ended,
@@ -198,7 +225,14 @@ impl Participant for EventStore {
     }
 
     fn capabilities(&self) -> Capabilities {
-        Capabilities::NONE
+        Self::CAPABILITIES
+    }
+
+    fn reader(&self, _: Duration) -> Pending<'_, Result<Box<dyn Reader>, Refusal>> {
+        Box::pin(async {
+            self.events.check_active().await.map_err(refused)?;
+            Ok(Box::new(reader::UpTo { events: self.events.clone(), last: 0 }) as _)
+        })
     }
 
     fn prepare(&self, branch: Branch, work: Work, within: Duration) -> Pending<'_, Prepared> {

@@ -17,6 +17,8 @@ enum About {
     Stream(String),
     Lock(String),
     Query,
+    /// A lock of a branch, for this field.
+    Held(&'static str),
 }
 
 impl Parts {
@@ -28,6 +30,11 @@ impl Parts {
         };
         let checks = checks.iter().map(about).collect();
         Self { given, checks, events: events.iter().map(|event| event.stream.clone()).collect() }
+    }
+
+    /// Takes note of a lock that was added to the checks for a field.
+    pub(super) fn add_lock(&mut self, field: &'static str) {
+        self.checks.push(About::Held(field));
     }
 
     /// The answer to an append that was carried out.
@@ -52,6 +59,7 @@ impl Parts {
                 let (field, name) = match self.checks.get(*index) {
                     Some(About::Lock(name)) => ("fence", &**name),
                     Some(About::Stream(name)) => ("expect", &**name),
+                    Some(About::Held(field)) => (*field, ""),
                     Some(About::Query) | None => ("", ""),
                 };
                 let is_given = *index < self.given;

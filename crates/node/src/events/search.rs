@@ -15,7 +15,7 @@ use handfast_events::{
     NodeStore,
     engine::{Budget, Searched},
     limits::Invalid,
-    store::{Check, Command, Position, Refusal},
+    store::{Check, Command, LOCK, Position, Refusal},
 };
 use tokio::{task::block_in_place, time::timeout};
 
@@ -91,7 +91,8 @@ impl Events {
 /// Of the checks with a query, that with the highest `after`: its index, and that position.
 fn latest_query(command: &Command) -> Option<(usize, Position)> {
     let after = |(index, check): (usize, &Check)| match check {
-        Check::Nothing { after, .. } => Some((index, *after)),
+        // A lock counts too, since the search for it may block.
+        Check::Nothing { after, .. } => Some((index, if *after == LOCK { 0 } else { *after })),
         Check::Stream { .. } | Check::Fence { .. } => None,
     };
     command.checks().iter().enumerate().filter_map(after).max_by_key(|(_, after)| *after)

@@ -4,10 +4,13 @@ use std::collections::BTreeMap;
 
 use handfast_core::{plan::Call, work::Work};
 use handfast_saga::messages_of;
-use handfast_wire::{AppendEvents, Message, RawJson, SagaDefinition};
+use handfast_wire::{Message, RawJson, SagaDefinition};
 use serde_json::value::RawValue;
 
-use crate::coordinator::{Begin, Coordinator};
+use crate::{
+    coordinator::{Begin, Coordinator},
+    events::BranchWork,
+};
 
 /// A longer id is not passed on: it would be stored with every message of the run.
 const ID_BYTES_MAX: usize = 1024;
@@ -46,7 +49,7 @@ impl Caused {
     }
 
     fn add_to_events(&self, append: &mut String) {
-        let Ok(mut read) = serde_json::from_str::<AppendEvents>(append) else { return };
+        let Ok(mut read) = serde_json::from_str::<BranchWork>(append) else { return };
         for event in &mut read.events {
             if let Some(metadata) = self.with_ids(&event.metadata) {
                 event.metadata = metadata;
@@ -112,7 +115,7 @@ mod tests {
             let event = json!({"stream": "s", "type": "T", "metadata": metadata});
             let mut append = json!({"events": [event]}).to_string();
             caused.add_to_events(&mut append);
-            let mut events = serde_json::from_str::<AppendEvents>(&append).unwrap().events;
+            let mut events = serde_json::from_str::<BranchWork>(&append).unwrap().events;
             fill_events(&mut events, r#"{"n": 2}"#, &[]).unwrap();
             assert_eq!(events[0].metadata.read::<Value>().unwrap(), wanted);
         }

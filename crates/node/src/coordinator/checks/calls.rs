@@ -44,8 +44,9 @@ pub(super) fn of_prepared(branch: &wire::Branch) -> Vec<&'static str> {
     let wire::Branch { events, expect, checks, .. } = branch;
     named(&[
         ("sql", branch.sql.is_some()),
-        ("keys", branch.keys.is_some()),
+        ("keys", branch.keys.is_some() || !branch.scans.is_empty()),
         ("events", events.is_some() || expect.is_some() || !checks.is_empty()),
+        ("read", branch.read.is_some()),
     ])
 }
 

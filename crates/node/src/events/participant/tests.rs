@@ -1,16 +1,19 @@
 //! What every participant promises, and what the event store adds to it.
 
+mod locks;
+
 use std::sync::{
     Arc,
     atomic::{AtomicU64, Ordering::Relaxed},
 };
 
 use handfast_core::id::RunId;
-use handfast_wire::{EventCheck, Expect, Fence, NewEvent, StreamCheck};
+use handfast_wire::{AppendEvents, EventCheck, Expect, Fence, NewEvent, StreamCheck};
 use serde_json::json;
 use tempfile::TempDir;
 
 use super::*;
+use crate::events::checked;
 
 const AMPLE: Duration = Duration::from_secs(30);
 const NOW: Duration = Duration::ZERO;
@@ -21,7 +24,10 @@ struct Bed {
 }
 
 fn bed() -> Bed {
-    let dir = TempDir::new().expect("a directory");
+    bed_in(TempDir::new().expect("a directory"))
+}
+
+fn bed_in(dir: TempDir) -> Bed {
     let events = Events::start(dir.path(), |error| panic!("{error}")).expect("a new store");
     let cluster = Cluster::new("us").expect("a name");
     Bed { store: Arc::new(EventStore::new(events, cluster)), _dir: dir }
