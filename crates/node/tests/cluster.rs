@@ -1,7 +1,7 @@
 //! Owners of one storage with epochs: take-overs, hand-overs, and a store that is down.
 #![allow(clippy::unwrap_used)]
 
-mod databases;
+pub mod databases;
 mod outages;
 mod sleepers;
 mod store;
@@ -99,7 +99,7 @@ async fn soon<T>(event: impl Future<Output = T>) -> T {
     tokio::time::timeout(LONG, event).await.expect("it happens")
 }
 
-async fn until(mut is_so: impl AsyncFnMut() -> bool) {
+pub async fn until(mut is_so: impl AsyncFnMut() -> bool) {
     soon(async {
         while !is_so().await {
             tokio::time::sleep(Duration::from_millis(5)).await;

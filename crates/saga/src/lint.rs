@@ -1,5 +1,7 @@
 //! Warnings about definitions that can run, but should be improved.
 
+mod lost;
+mod sql;
 mod waits;
 
 use std::collections::BTreeSet;
@@ -31,6 +33,7 @@ pub fn lint(definition: &SagaDefinition) -> Vec<SagaFinding> {
     warnings.extend(deliveries(&definition.branches));
     warnings.extend(input(definition));
     warnings.extend(waits::warnings(definition, &order));
+    warnings.extend(lost::warnings(definition, &order));
     warnings
 }
 

@@ -14,7 +14,7 @@ pub struct Databases {
 }
 
 /// The first address in a variable; `None` if the test must be left out.
-fn address(variable: &str) -> Option<String> {
+pub fn address(variable: &str) -> Option<String> {
     let is_required = ["CI", "HANDFAST_TEST_REQUIRED"].iter().any(|v| std::env::var(v).is_ok());
     let all = std::env::var(variable).ok();
     assert!(all.is_some() || !is_required, "{variable} is not set");
@@ -53,6 +53,14 @@ impl Databases {
             ("resources.my.url", format!("mysql://{name}@{my}/{name}")),
         ];
         Some(Self { name, urls, postgres, mysql: Mutex::new(mysql) })
+    }
+
+    /// Gives `t` and its column `v` other names in both databases.
+    pub async fn rename(&self, table: &str, column: &str) {
+        let rename =
+            format!("ALTER TABLE t RENAME COLUMN v TO {column}; ALTER TABLE t RENAME TO {table}");
+        self.postgres.batch_execute(&rename).await.unwrap();
+        self.mysql.lock().await.query_drop(rename).await.unwrap();
     }
 
     /// The committed values of a row in both databases.
