@@ -13,10 +13,12 @@ pub mod checks;
 mod claims;
 mod commands;
 mod convert;
+mod cuts;
 mod deadlocks;
 mod dispatch;
 mod dry_run;
 mod filling;
+mod gates;
 mod hand_over;
 mod health;
 mod inner;
@@ -38,6 +40,7 @@ mod rerun;
 mod resource;
 mod runs;
 mod search;
+mod serial;
 mod sessions;
 mod signals;
 mod start;
@@ -110,6 +113,9 @@ struct Inner {
     scans: crate::scans::Scans,
     admission: Admission,
     deadlocks: Deadlocks,
+    cuts: cuts::Cuts,
+    watched: gates::Watched,
+    serial: serial::Serial,
     sessions: sessions::Watches,
     resources: BTreeMap<String, Arc<Resource>>,
     protocols: Protocols,
@@ -142,9 +148,7 @@ impl Coordinator {
     /// Nothing has happened.
     pub async fn begin(&self, mut begin: Begin) -> Result<wire::Transaction, Rejected> {
         let inner = &self.inner;
-        if inner.is_stopping() {
-            return Err(Rejected::Stopping);
-        }
+        inner.check_takes(&begin)?;
         let gid: Arc<str> = begin.gid.as_str().into();
         self.check_resources(&begin.branches)?;
         let terms = match inner.protocols.agree(begin.decide, &begin.branches, &inner.resources) {
@@ -155,7 +159,7 @@ impl Coordinator {
         inner.check_marks(&gid, &begin.branches).await?;
         let taken = self.take_locks(&gid, begin.is_new, &begin.locks).await?;
         let entry = inner.unless_handing_over(self.wait_for_turn(&gid, &mut begin).await)?;
-        let run = inner.runs.begin(&gid, admission::may_queue(&begin)).ok_or(Rejected::Busy)?;
+        let run = inner.runs.begin(&gid, Some(&begin)).ok_or(Rejected::Busy)?;
         entry.begun(run);
         let branches = begin.branches;
         let has_rows = branches.iter().any(|branch| !matches!(branch.planned.work, Work::Calls(_)));
@@ -366,7 +370,9 @@ impl Coordinator {
         self.inner.driver.try_send(Addressed { stream: gid, input, fresh: false })?;
         let told = self.inner.ownership.unless_down(waiting).await.flatten();
         match told.ok_or(Rejected::Stopping)??.answer {
-            Answer::InquiryCommit => Ok(wire::Inquiry::Commit),
+            Answer::InquiryCommit if !self.inner.is_commit_held((run, branch.index)) => {
+                Ok(wire::Inquiry::Commit)
+            }
             Answer::InquiryAbort => Ok(wire::Inquiry::Abort),
             _ => Ok(wire::Inquiry::Pending),
         }

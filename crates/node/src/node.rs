@@ -209,6 +209,7 @@ impl Node {
             &self.0.features;
         let mut registry = Registry::with_prefix("handfast");
         coordinator.register(&mut registry);
+        coordinator.register_cuts(&mut registry);
         locks.register(&mut registry);
         keys.register(&mut registry);
         self.0.features.subscriptions.register(&mut registry);

@@ -1,8 +1,12 @@
 //! The life cycle of a node, in one process.
 
+mod anomalies;
 mod cluster;
+mod event_reads;
 mod flows;
 mod publishing;
+mod serializable;
+mod snapshots;
 mod subscriptions;
 
 use std::{sync::Arc, time::Duration};

@@ -7,6 +7,7 @@
 pub(crate) mod backup;
 mod clock;
 pub(crate) mod cluster;
+mod cuts;
 mod events;
 mod flows;
 mod groups;
@@ -69,6 +70,7 @@ macro_rules! features {
 
 const ALL: &[Feature] = &features![
     transactions,
+    cuts,
     sagas,
     locks,
     keys,

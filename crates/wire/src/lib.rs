@@ -19,6 +19,7 @@ pub mod fence;
 mod flow;
 mod group;
 pub mod header;
+mod isolation;
 mod key;
 mod lock;
 mod login;
@@ -31,6 +32,7 @@ mod operate;
 mod overview;
 mod projection;
 mod raw_json;
+mod read_events;
 mod saga;
 mod schema;
 mod search;
@@ -51,6 +53,7 @@ pub use event::*;
 pub use event_store::*;
 pub use flow::*;
 pub use group::*;
+pub use isolation::*;
 pub use key::*;
 pub use lock::*;
 pub use login::*;
@@ -60,6 +63,7 @@ pub use operate::*;
 pub use overview::*;
 pub use projection::*;
 pub use raw_json::*;
+pub use read_events::ReadEvents;
 pub use saga::*;
 pub use schema::*;
 pub use search::*;
@@ -100,6 +104,10 @@ pub struct BeginTransaction {
     /// How the transaction is decided. All values except `log` need shards that know each other.
     #[serde(default, skip_serializing_if = "Decide::is_log")]
     pub decide: Decide,
+    /// How the transaction is isolated from others, across its resources. If absent, each resource
+    /// isolates its own branch only.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub isolation: Option<TransactionIsolation>,
     /// Keep the transaction open: branches can be added until `:commit` or `:abort`, or until
     /// `deadline_ms` is over. Steps are done at once; branches that prepare do so after `:commit`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

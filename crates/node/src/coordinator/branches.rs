@@ -19,7 +19,7 @@ use handfast_participants::{Branch, Prepared};
 use handfast_runtime::stop_point;
 use tokio::{sync::oneshot, task::AbortHandle};
 
-use super::{Inner, admission::Turn, filling::Filling, metrics, rerun, resource::Resource};
+use super::{Inner, filling::Filling, metrics, rerun, resource::Resource, serial::Start};
 
 /// Most time for one call that tells a branch the decision.
 const TELL_WITHIN: Duration = Duration::from_secs(10);
@@ -45,15 +45,15 @@ pub(super) struct Preparing {
 impl Call {
     pub(super) async fn prepare(
         self,
-        turn: Option<Turn>,
+        start: Option<Start>,
         work: Work,
         one_phase: bool,
         within: Duration,
         protocol: Option<Protocol>,
     ) {
         let mut vote = VoteOnce::new(&self);
-        if let Some(turn) = turn.filter(|_| !work.is_session()) {
-            match self.inner.admission.wait(turn).await {
+        if let Some(start) = start.filter(|_| !work.is_session()) {
+            match self.inner.may_prepare(self.run, start).await {
                 Ok(true) => {}
                 // The transaction was aborted while it waited.
                 Ok(false) => return,
@@ -148,6 +148,7 @@ impl Call {
 
     pub(super) async fn commit(self, proof: Proof, one_phase: bool) {
         let mut ack = AckOnce::new(&self);
+        ack.is_of_commit = true;
         let Some(resource) = self.open_resource(&mut ack).await else { return };
         let asked = self.ask(&resource, metrics::Call::Commit);
         stop_point::reach(format_args!("before_commit.{}", self.branch));
@@ -308,13 +309,14 @@ impl Drop for VoteOnce<'_> {
 /// Sends the acknowledgement exactly once. If the task is stopped or panics first, it is `Unknown`.
 struct AckOnce<'a> {
     call: &'a Call,
+    is_of_commit: bool,
     sent: bool,
     since: Instant,
 }
 
 impl<'a> AckOnce<'a> {
     fn new(call: &'a Call) -> Self {
-        Self { call, sent: false, since: Instant::now() }
+        Self { call, is_of_commit: false, sent: false, since: Instant::now() }
     }
 
     fn send(&mut self, ack: Ack, resource: &Arc<Resource>) {
@@ -332,7 +334,11 @@ impl<'a> AckOnce<'a> {
         self.sent = true;
         let Call { inner, gid, run, branch, .. } = self.call;
         let took_ms = u64::try_from(self.since.elapsed().as_millis()).unwrap_or(u64::MAX);
+        if self.is_of_commit {
+            inner.commit_answered(gid, (*run, *branch), &self.call.resource, &ack);
+        }
         inner.admission.acked(*run);
+        inner.serial.acked(gid, *run, *branch, &ack);
         inner.send(gid, Input::Acked { run: *run, branch: *branch, ack, took_ms });
     }
 }

@@ -101,6 +101,11 @@ impl Asked<'_> {
     /// `None` if the service has accepted the call, and replies later.
     async fn call(&self, resource: &Arc<Resource>) -> Option<Reply> {
         let Request { run, branch, verb, within, filling, .. } = &self.request;
+        if resource.can.takes_snapshots
+            && let Some(held) = resource.gate.holds_calls()
+        {
+            Box::pin(held.then(async {})).await;
+        }
         if let Some(fault) = resource.down() {
             return Some(Reply::Unsent(fault));
         }

@@ -7,6 +7,7 @@ mod messages;
 mod plan;
 mod retry;
 mod rules;
+mod snapshot;
 mod sql_steps;
 mod trace;
 
@@ -97,6 +98,7 @@ impl Rules {
             branch.compensation = None;
         }
         self.check_names(&request)?;
+        snapshot::check(&request)?;
         let timeout_ms = self.timeout("timeout_ms", request.timeout_ms)?.unwrap_or(self.timeout_ms);
         self.check_branches(&request.branches, request.open)?;
         if request.hold && !request.decide.is_log() {
@@ -114,7 +116,7 @@ impl Rules {
         let gid = request.gid.clone().unwrap_or_else(|| uuid::Uuid::now_v7().to_string());
         let terms =
             is_planned.then(|| self.terms(&request, timeout_ms, trace, now_ms)).transpose()?;
-        let branches = self.branches(&gid, &request.branches, terms.as_ref(), now_ms)?;
+        let branches = self.branches(&gid, &request, terms.as_ref(), now_ms)?;
         let longest_ms = match &terms {
             None => timeout_ms,
             Some(Terms { deadline_ms, .. }) => {
@@ -127,7 +129,7 @@ impl Rules {
         };
         let ack: AckWhen = request.ack.unwrap_or_default();
         let locks = self.locks(&request)?;
-        let BeginTransaction { hold, decide, .. } = request;
+        let BeginTransaction { hold, decide, isolation, .. } = request;
         Ok(Begin {
             gid,
             is_new,
@@ -136,6 +138,7 @@ impl Rules {
             ack,
             hold,
             decide,
+            isolation,
             terms,
             fingerprint,
             wait_ms,
@@ -194,14 +197,17 @@ impl Rules {
     fn branches(
         &self,
         gid: &str,
-        wanted: &[wire::Branch],
+        BeginTransaction { branches: wanted, isolation, .. }: &BeginTransaction,
         terms: Option<&Terms>,
         now_ms: u64,
     ) -> Result<Vec<Branch>, Problem> {
         let order = terms.map(|_| plan::order(wanted)).transpose()?;
         let each = wanted.iter().enumerate().map(|(at, branch)| {
             let checked = || {
-                let work = self.work(gid, branch, now_ms)?;
+                let mut work = self.work(gid, branch, now_ms)?;
+                if *isolation == Some(wire::TransactionIsolation::Serializable) {
+                    crate::events::hold_streams(&mut work);
+                }
                 let (Some(order), Some(terms)) = (&order, terms) else { return Ok(work.into()) };
                 let input = rules::input_for(branch, &terms.input)?;
                 let planned = plan::planned(wanted, at, work, order, input)?;
@@ -256,14 +262,15 @@ impl Rules {
             Speaks::Service => return wrong(format!("`{name}` is a service and takes calls")),
         };
         let given = calls::of_prepared(branch);
-        if let Some(other) = given.iter().find(|other| **other != field) {
+        let is_taken = |other: &str| other == field || (field, other) == ("events", "read");
+        if let Some(other) = given.iter().find(|other| !is_taken(other)) {
             let detail = format!("`{name}` is {what} and takes `{field}`, not `{other}`");
             return wrong(detail);
         }
         if field != "sql" && (timed || branch.isolation.is_some()) {
             return wrong("`isolation` and timeouts go with `sql` only".into());
         }
-        match (branch.sql.clone(), branch.keys.clone(), &given[..]) {
+        match (branch.sql.clone(), branch.shard_ops(), &given[..]) {
             (Some(statements), ..) => convert::statements(
                 statements,
                 branch.isolation,
@@ -279,7 +286,7 @@ impl Rules {
         }
     }
 
-    fn unknown_resource(&self, name: &str) -> Problem {
+    pub(super) fn unknown_resource(&self, name: &str) -> Problem {
         let problem =
             Problem::new(&codes::UNKNOWN_RESOURCE, format!("no resource is called {name:?}"));
         match nearest(name, self.resources.keys().map(String::as_str)) {
@@ -288,7 +295,7 @@ impl Rules {
         }
     }
 
-    fn timeout(&self, field: &str, asked: Option<u64>) -> Result<Option<u64>, Problem> {
+    pub(super) fn timeout(&self, field: &str, asked: Option<u64>) -> Result<Option<u64>, Problem> {
         within(field, asked, self.timeout_ms_max)
     }
 
@@ -361,6 +368,10 @@ fn fingerprint(request: &BeginTransaction, is_planned: bool) -> String {
     }
     if let Some(owner) = owner {
         serde_json::to_writer(&mut canonical, owner).expect("a text");
+    }
+    if let Some(isolation) = request.isolation {
+        // As a list, so that it differs from every owner.
+        serde_json::to_writer(&mut canonical, &("isolation", isolation)).expect("texts");
     }
     let digest = Sha256::digest(canonical);
     let halves = digest.iter().flat_map(|byte| [byte >> 4, byte & 15]);

@@ -4,14 +4,18 @@
 
 mod timers;
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+    time::Duration,
+};
 
 use handfast_core::{
     id::{RequestId, RunId},
     machine::Machine as _,
     plan::{CallContext, Verb},
     transaction::{Answer, Decision, Effect, Index, Input, Transaction},
-    vote::Ack,
+    vote::{Ack, Proof},
 };
 use handfast_log::Position;
 use handfast_runtime::{Effects, now_ms, stop_point};
@@ -24,6 +28,7 @@ use super::{
     callers::{Shown, Wants},
     calls::{self, Request},
     filling::Filling,
+    gates::Held,
     loss,
     metrics::Outcome,
     ordered,
@@ -60,9 +65,10 @@ pub(super) fn dispatcher(
                 _ => None,
             });
         }
+        inner.serial.follow(partition, &effects);
         let (prepares, checks, stuck_log) = (&prepares, &checks, &mut stuck_log);
-        let (told, commands) = (None, Vec::new());
-        let mut turn = Turn { inner, prepares, checks, partition, stuck_log, told, commands };
+        let (told, commands, held) = (None, Vec::new(), inner.enter_gates(partition, &effects));
+        let mut turn = Turn { inner, prepares, checks, partition, stuck_log, told, commands, held };
         for (gid, effect) in effects {
             turn.dispatch(gid, effect);
         }
@@ -82,6 +88,8 @@ struct Turn<'a> {
     /// Answers that contain the full state of a transaction. They wait until the turn's other
     /// effects have left, so that they show the calls that run now.
     commands: Vec<(Arc<str>, RequestId, Answer)>,
+    /// The branches whose calls wait for a cut.
+    held: BTreeMap<(RunId, Index), Held>,
 }
 
 impl Turn<'_> {
@@ -99,6 +107,7 @@ impl Turn<'_> {
             Effect::Close { run } => self.close(&gid, run),
             Effect::Alarm { run, branch, detail } => {
                 self.inner.runs.open_again(run, &gid);
+                self.inner.serial.restore(self.partition, &gid, Some(branch));
                 self.inner.metrics.heuristic();
                 tracing::error!(
                     gid = &*gid,
@@ -185,9 +194,13 @@ impl Turn<'_> {
             } => {
                 let within = Duration::from_millis(within_ms);
                 let voting = || self.partition.machine(&gid)?.1.voting.as_ref();
-                let turn = self.inner.turn(&gid, run, voting);
+                let start = self.inner.start((&gid, run), (context.as_ref(), within_ms), voting);
                 let call = self.branch(gid, run, branch, resource, context);
-                self.spawn((run, branch), call.prepare(turn, work, one_phase, within, protocol));
+                let prepare = move || call.prepare(start, work, one_phase, within, protocol);
+                match self.held.remove(&(run, branch)) {
+                    None => self.spawn((run, branch), prepare()),
+                    Some(held) => self.spawn((run, branch), held.then(Box::pin(prepare()))),
+                }
             }
             Effect::Commit { run, branch, resource, proof, one_phase } => {
                 // In one-phase commit, the commit of the branch *is* the decision, if it succeeds.
@@ -195,8 +208,7 @@ impl Turn<'_> {
                     true => self.inner.admission.decided(run),
                     false => self.decided(run, Outcome::Committed),
                 }
-                let call = self.branch(gid, run, branch, resource, None);
-                self.inner.tasks.spawn(call.commit(proof, one_phase));
+                self.commit(self.branch(gid, run, branch, resource, None), proof, one_phase);
             }
             // The abort may only result from missing records: the lost part of the log may hold a
             // decision to commit this run.
@@ -221,6 +233,15 @@ impl Turn<'_> {
             }
             _ => {}
         }
+    }
+
+    fn commit(&mut self, call: Call, proof: Proof, one_phase: bool) {
+        match self.held.remove(&(call.run, call.branch)) {
+            None => self.inner.tasks.spawn(call.commit(proof, one_phase)),
+            Some(held) => {
+                self.inner.tasks.spawn(held.then(Box::pin(call.commit(proof, one_phase))))
+            }
+        };
     }
 
     /// Runs a prepare in a task that an abort can stop.

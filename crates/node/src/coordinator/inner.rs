@@ -13,7 +13,7 @@ use handfast_wire as wire;
 use tokio::sync::oneshot;
 
 use super::{
-    Inner, Rejected,
+    Begin, Inner, Rejected,
     callers::{Shown, Told},
     runs::Open,
     view,
@@ -35,6 +35,17 @@ impl Inner {
     /// The time for all that a transaction sees, in ms since 1970. It follows the test clock.
     pub(super) fn now_ms(&self) -> u64 {
         self.driver.clock().now_ms()
+    }
+
+    /// Refuses a transaction that must not get a machine.
+    pub(super) fn check_takes(&self, begin: &Begin) -> Result<(), Rejected> {
+        if self.is_stopping() {
+            return Err(Rejected::Stopping);
+        }
+        if begin.isolation == Some(wire::TransactionIsolation::Snapshot) {
+            return Err(Rejected::WrongState("a snapshot is read by `Transactions::begin`".into()));
+        }
+        Ok(())
     }
 
     /// Lets effects leave.

@@ -158,6 +158,23 @@ pub(super) async fn finding(inner: &Inner, resource: &Resource) -> Option<Findin
     })
 }
 
+/// Why a resource may lack a part of a transaction that the log has lost; `None` if it does not.
+pub(super) async fn why_unclear(inner: &Inner, resource: &Resource) -> Option<String> {
+    inner.loss.position()?;
+    let name = &resource.name;
+    let first = async {
+        let prepared = resource.participant.in_doubt().await.map_err(|fault| fault.0)?.own;
+        let lost = unclear(inner, prepared).await.map_err(|why| why.to_string())?;
+        Ok::<_, String>(lost.into_iter().next())
+    };
+    match first.await {
+        Ok(first) => first.map(|(id, _)| {
+            format!("the log may have lost the decision about {id} at resource `{name}`")
+        }),
+        Err(why) => Some(format!("resource `{name}` did not tell what is prepared there: {why}")),
+    }
+}
+
 /// The resources at which branches are prepared.
 fn preparing(inner: &Inner) -> impl Iterator<Item = &Arc<Resource>> {
     inner.resources.values().filter(|resource| !resource.can.takes_calls)

@@ -213,7 +213,8 @@ async fn finish(inner: &Inner, resource: &Resource, branch: BranchId, told: Opti
         Some((Decision::Commit, _)) => {
             let _call = resource.calling(Call::Commit);
             tracing::warn!(%branch, "prepared again after its commit: was the server restored?");
-            resource.participant.commit(branch.clone(), proof).await
+            let commit = resource.participant.commit(branch.clone(), proof);
+            inner.commit_again(resource, &branch, commit).await
         }
         Some((Decision::Abort(_), _)) | None => {
             let _call = resource.calling(Call::Abort);

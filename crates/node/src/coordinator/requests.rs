@@ -31,6 +31,8 @@ pub struct Begin {
     pub hold: bool,
     /// How commit or abort is decided.
     pub decide: wire::Decide,
+    /// How it is isolated from others, across its resources.
+    pub isolation: Option<wire::TransactionIsolation>,
     /// What makes two requests with one gid the same: a hash over branches, hold and decide.
     pub fingerprint: String,
     /// How long the caller waits; 0 = not at all.

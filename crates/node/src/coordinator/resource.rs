@@ -24,6 +24,7 @@ use prometheus_client::metrics::histogram::Histogram;
 
 use super::{
     Inner,
+    gates::Gate,
     line::Line,
     metrics::{Call, Metrics, Times},
     ordered::OrderedQueues,
@@ -64,6 +65,8 @@ pub(super) struct Resource {
     pub(super) line: Line,
     /// Its ordered deliveries.
     pub(super) ordered: OrderedQueues,
+    /// Keeps its commits and snapshots apart.
+    pub(super) gate: Arc<Gate>,
     /// When transactions last collided here.
     collided: Mutex<Option<Instant>>,
     probing: AtomicBool,
@@ -181,6 +184,7 @@ impl Resource {
             call_within,
             line: Line::new(calls_max),
             ordered: OrderedQueues::default(),
+            gate: Arc::default(),
             calls: AtomicU64::new(0),
             collided: Mutex::default(),
             probing: AtomicBool::new(false),

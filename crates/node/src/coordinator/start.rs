@@ -24,7 +24,7 @@ use super::{
     callers,
     callers::Results,
     deadlocks::Deadlocks,
-    dispatch, health, locking,
+    dispatch, gates, health, locking,
     loss::Loss,
     lost,
     metrics::Metrics,
@@ -33,6 +33,7 @@ use super::{
     reconcile, recovery,
     resource::{Receiver, Resource},
     runs::Runs,
+    serial::Serial,
     sessions, strays,
     troubles::Troubles,
 };
@@ -271,6 +272,9 @@ impl Coordinator {
             scans: crate::scans::Scans::default(),
             admission: Admission::default(),
             deadlocks: Deadlocks::default(),
+            cuts: super::cuts::Cuts::default(),
+            watched: gates::Watched::default(),
+            serial: Serial::new(&resources, &recovered.partition),
             sessions: sessions::Watches::default(),
             resources,
             protocols,
@@ -291,6 +295,7 @@ impl Coordinator {
             ready: AtomicBool::new(false),
         });
         sleep::watch(&inner, &mut recovered.partition);
+        gates::watch(&inner, &mut recovered.partition);
         let (for_refused, for_pruned) = (Arc::clone(&inner), Arc::clone(&inner));
         let on_effects = dispatch::dispatcher(Arc::clone(&inner), decided_at);
         let on_refused = move |refused| callers::refuse(&for_refused, refused);
@@ -346,6 +351,7 @@ fn open_resources(
         let mut resource =
             Resource::new(name.clone(), participant, calls, metrics, ownership.clone());
         resource.receiver = receiver;
+        gates::share(&mut resource, &resources);
         resources.insert(name, Arc::new(resource)).is_some()
     };
     let store = Arc::new(EventStore::new(events.clone(), cluster));

@@ -88,6 +88,9 @@ impl Transactions {
     /// Runs a transaction that is checked, unless its times have passed, its messages cannot be
     /// published, or the node is on hold.
     pub(crate) async fn run(&self, begin: super::Begin) -> Result<wire::Transaction, Problem> {
+        if begin.isolation == Some(wire::TransactionIsolation::Snapshot) {
+            return Box::pin(self.coordinator.read_snapshot(begin)).await;
+        }
         if begin.terms.as_ref().is_some_and(|terms| !terms.rules.is_empty()) {
             Box::pin(self.check_waits(&begin)).await?;
         }
@@ -130,7 +133,9 @@ impl Transactions {
         permit: &dyn Permit,
     ) -> Result<super::Begin, Problem> {
         let begin = self.rules.begin(wanted, trace, self.coordinator.now_ms())?;
-        if !begin.locks.names.is_empty() {
+        if !begin.locks.names.is_empty()
+            || begin.wait_ms > 0 && self.coordinator.inner.needs_locks(&begin)
+        {
             // Those who hold the locks need the place to release them.
             permit.wait()?;
         }

@@ -8,6 +8,7 @@ mod events;
 mod flows;
 mod forwarding;
 mod groups;
+mod isolation;
 mod keys;
 mod loss;
 mod page;
@@ -21,6 +22,7 @@ pub use events::*;
 pub use flows::*;
 pub use forwarding::*;
 pub use groups::*;
+pub use isolation::*;
 pub use keys::*;
 pub use loss::*;
 pub use page::markdown;
@@ -46,18 +48,9 @@ use codes;
 
 /// All codes, in the order of the page.
 pub fn all() -> impl Iterator<Item = &'static Code> {
-    let features = [
-        OF_WAITS,
-        OF_SESSIONS,
-        OF_LOSS,
-        OF_KEYS,
-        OF_EVENTS,
-        OF_GROUPS,
-        OF_FLOWS,
-        OF_FORWARDING,
-        OF_STORE,
-    ];
-    GENERAL.iter().chain(features.into_iter().flatten())
+    let of_transactions = [GENERAL, OF_WAITS, OF_SESSIONS, OF_ISOLATION, OF_LOSS];
+    let of_others = [OF_KEYS, OF_EVENTS, OF_GROUPS, OF_FLOWS, OF_FORWARDING, OF_STORE];
+    of_transactions.into_iter().chain(of_others).flatten()
 }
 
 codes! {
@@ -177,7 +170,8 @@ codes! {
     TOO_MUCH_DATA "too_much_data" 422 "A branch writes or reads too much"
         "What a branch sends to a shard, and what it reads there, may each take 1,015,808 bytes as \
          the JSON that node and shard exchange. A byte of a value takes up to four: 240 KiB of \
-         values always fit. The `data` of a signal may take 65,536 bytes."
+         values always fit. Its scans may examine 100,000 keys, and return 10,000. The `data` of a \
+         signal may take 65,536 bytes."
         "Give each branch fewer or shorter values; a transaction may have several branches at one \
          shard.";
     UNKNOWN_RESOURCE "unknown_resource" 422 "The branch names no resource"
@@ -373,8 +367,9 @@ codes! {
          often too little balance, or no such row."
         "Handle it as a no of the business.";
     CONDITION_FAILED "condition_failed" 409 "A condition has failed"
-        "At a shard, `expect` found another value, or `add` would leave its bounds. Or an `if` or \
-         `require` used a missing field, cost too much, or gave no boolean."
+        "At a shard, `expect` found another value, `add` would leave its bounds, or a scan missed \
+         its `rows`. Or an `if` or `require` used a missing field, cost too much, or gave no \
+         boolean."
         "For a key, read again and decide anew. For `if` or `require`, correct the expression: \
          `has(a.field)` tests a field, and `a != null` a branch that may be skipped.";
     CONSTRAINT "constraint" 409 "A constraint of the database says no"

@@ -1,0 +1,101 @@
+//! Snapshot transactions. They change nothing, so they have no machine and no record.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use futures_util::future::try_join_all;
+use handfast_core::{
+    transaction::{AckWhen, Answer, Branch, Reason},
+    vote::Refusal,
+};
+use handfast_participants::Reader;
+use handfast_wire as wire;
+use tokio::time::{Duration, Instant};
+
+use super::{Failed, Part, by, left};
+use crate::{
+    coordinator::{Begin, Coordinator, Rejected, view},
+    problem::Problem,
+};
+
+/// The rows of branches, by their names.
+type Results = Vec<(String, Vec<wire::ResultSet>)>;
+
+/// For each part, the names of its branches.
+type Names = Vec<Vec<String>>;
+
+impl Coordinator {
+    /// Runs a transaction with the isolation `snapshot`. If the future is dropped, its statements
+    /// are stopped.
+    pub(in crate::coordinator) async fn read_snapshot(
+        &self,
+        begin: Begin,
+    ) -> Result<wire::Transaction, Problem> {
+        let deadline = Instant::now() + Duration::from_millis(begin.timeout_ms);
+        let (parts, names) = self.parts(begin.branches)?;
+        if self.inner.is_stopping() {
+            return Err(Rejected::Stopping.into());
+        }
+        if !begin.is_new && self.is_gid_used(&begin.gid).await? {
+            return Err(Rejected::OtherContent.into());
+        }
+        let read = match self.cut(&parts, deadline).await {
+            Ok(readers) => {
+                let mut reading = Vec::new();
+                for (at, reader) in readers.into_iter().enumerate() {
+                    reading.push(read(reader, &parts[at], &names[at], deadline));
+                }
+                try_join_all(reading).await
+            }
+            Err(Failed::At(at, refusal)) => Err(reason(&names[at][0], refusal)),
+            Err(Failed::Refused(problem)) => return Err(problem),
+        };
+        let (answer, state, results) = match read {
+            Ok(results) => (Answer::Committed, wire::State::Committed, results),
+            Err(reason) => (Answer::Aborted(reason), wire::State::Aborted, Vec::new()),
+        };
+        let results = results.into_iter().flatten().collect();
+        let answered = view::answered(&begin.gid, answer, AckWhen::Applied)?;
+        Ok(wire::Transaction { state, results, ..answered })
+    }
+
+    /// Whether another transaction has this gid.
+    async fn is_gid_used(&self, gid: &str) -> Result<bool, Rejected> {
+        let found = self.look(gid).await?;
+        Ok(found.is_some_and(|(saved, live)| view::run(&saved, &live).is_some()))
+    }
+
+    /// One part for each resource, and the names of its branches.
+    fn parts(&self, branches: Vec<Branch>) -> Result<(Arc<[Part]>, Names), Problem> {
+        let mut all = BTreeMap::new();
+        for Branch { name, resource, planned } in branches {
+            let empty = self.part(&resource).map_err(|problem| problem.branch(&name))?;
+            let (part, names) = all.entry(resource).or_insert((empty, Vec::new()));
+            part.works.push(planned.work);
+            names.push(name);
+        }
+        let (parts, names): (Vec<_>, _) = all.into_values().unzip();
+        Ok((parts.into(), names))
+    }
+}
+
+/// Reads the branches at one resource, one after the other.
+async fn read(
+    mut reader: Box<dyn Reader>,
+    part: &Part,
+    names: &[String],
+    deadline: Instant,
+) -> Result<Results, Reason> {
+    let mut results = Vec::new();
+    for (at, (work, name)) in part.works.iter().zip(names).enumerate() {
+        let rows = by(deadline, reader.read(at, work, left(deadline))).await;
+        let rows = rows.map_err(|refusal| reason(name, refusal))?;
+        if !rows.is_empty() {
+            results.push((name.clone(), rows.into_iter().map(view::result_set).collect()));
+        }
+    }
+    Ok(results)
+}
+
+fn reason(branch: &str, refusal: Refusal) -> Reason {
+    Reason { branch: Some(branch.into()), refusal }
+}
