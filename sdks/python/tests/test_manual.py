@@ -48,3 +48,13 @@ def test_flows(hf, capsys):
     eventually(lambda: list(hf.flows.runs("order", state="overdue")))
     exec(code, {"hf": hf})
     assert capsys.readouterr().out == "o-42 waits for ['OrderShipped']\n"
+
+
+def test_isolation(hf, postgres, capsys):
+    postgres.run("CREATE TABLE account AS SELECT 100 AS balance")
+    engine = sqlalchemy.create_engine(postgres.sqlalchemy(), poolclass=sqlalchemy.NullPool)
+    names = {"hf": hf, "engine": engine}
+    section = PAGE.read_text().split("\n## Isolation\n")[1].split("\n## ")[0]
+    for code in re.findall(r"```python\n(.*?)```", section, re.DOTALL):
+        exec(code, names)
+    assert (names["total"], capsys.readouterr().out) == (100, "100 0\n")

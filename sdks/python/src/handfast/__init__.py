@@ -3,6 +3,7 @@
 from .barrier import LATER, Call, Refused
 from .branches import Branches, sql
 from .client import AsyncHandfast, Handfast
+from .cut import AsyncSnapshot, Snapshot
 from .errors import (
     Aborted,
     AlreadyCommitted,
@@ -37,6 +38,7 @@ __all__ = [
     "AsyncOutbox",
     "AsyncParticipant",
     "AsyncReadModel",
+    "AsyncSnapshot",
     "AsyncTransaction",
     "BadRequest",
     "Branches",
@@ -63,6 +65,7 @@ __all__ = [
     "ProblemError",
     "ReadModel",
     "Refused",
+    "Snapshot",
     "Started",
     "TooLate",
     "Transaction",

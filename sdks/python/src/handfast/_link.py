@@ -93,6 +93,9 @@ def _next(method: str, last: Answer | Fault) -> _Next:
     if problem is None:
         return _Next.ENOUGH if last.status == 429 else _Next.LOST
     code = problem["code"]
+    # The node has tried for as long as the request allows.
+    if code == "no_snapshot":
+        return _Next.ENOUGH
     if last.status in (429, 503):
         return _Next.LATER if last.status == 429 or code == "busy" else _Next.ELSEWHERE
     if last.status == 500 and code not in ("not_written", "unknown"):
@@ -164,11 +167,13 @@ class Link:
         patience: float | None = None,
         attempt: float | None = None,
         once: bool = False,
+        reads: bool = False,
     ) -> Call:
         """Attempts a request until it is answered, or `patience` is over (0: one round).
 
         Up to `own` seconds, which the node itself may need, do not count. With `once`, the request
-        is sent again only while it is certain that no node has acted on it.
+        is sent again only while it is certain that no node has acted on it. With `reads`, it
+        changes nothing, so that a lost answer leaves nothing unknown.
         """
         patience = self.timeout if patience is None else patience
         attempt = own + (min(max(self.timeout, 1), 10) if attempt is None else attempt)
@@ -205,7 +210,7 @@ class Link:
                 failed = []
         if isinstance(last, Fault) and len(self.bases) > 1:
             last = Fault("; ".join(failed), last.sent)
-        return Call(last, arrived and method != "GET")
+        return Call(last, arrived and method != "GET" and not reads)
 
     @staticmethod
     def encoded(body: Any) -> bytes | None:

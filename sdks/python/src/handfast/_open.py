@@ -10,7 +10,7 @@ from typing import Any, cast
 from . import wire
 from ._io import Answer, Backoff
 from ._link import Link, present
-from ._local import Local, local_of
+from ._local import Local, local_of, roll_back
 from .branches import exact, refuse_rounded
 from .errors import Aborted, AlreadyCommitted, HandfastError, Unknown
 from .outcome import (
@@ -124,14 +124,16 @@ class Open:
         try:
             await local.begin(session)
         except BaseException:
-            await _roll_back(local)
+            await roll_back(local)
             raise
         self._locals[name] = local
 
     async def _session(self, branch: wire.SessionBranch) -> wire.Session:
         link, backoff = self.link, Backoff(0.02, 1, self.link.timeout)
+        # Under `serializable`, the node first waits for the database's lock.
+        own = self._fields.get("timeout_ms", VOTES_MS) / 1000 if "isolation" in self._fields else 0
         while True:
-            call = await link.call("POST", f"{self._path}/branches", branch)
+            call = await link.call("POST", f"{self._path}/branches", branch, own=own)
             if isinstance(call.last, Answer) and call.last.status == 200:
                 answer = link.parsed(call)
                 if "begin" in answer:
@@ -170,7 +172,7 @@ class Open:
             await self._await_sessions(self.result.transaction)
         finally:
             for local in self._locals.values():
-                await (settle(local) if self.result else _roll_back(local))
+                await (settle(local) if self.result else roll_back(local))
 
     async def _commit(self) -> Committed:
         own = 0 if "ask" in self._fields else self._fields.get("timeout_ms", VOTES_MS) / 1000
@@ -201,7 +203,7 @@ class Open:
     async def _give_up(self, error: BaseException, what: str | None = None) -> None:
         """Rolls back and aborts. Raises only what says more than `error` does."""
         for local in self._locals.values():
-            await _roll_back(local)
+            await roll_back(local)
         if self.outcome != "unknown":
             return
         # Only the type: the text of an error may hold secrets.
@@ -247,17 +249,10 @@ def _ready(seen: wire.Transaction, name: str) -> wire.BranchView | None:
     return view if view.get("kind") != "step" or is_late else None
 
 
-async def _roll_back(local: Local) -> None:
-    try:
-        await local.roll_back()
-    except Exception:
-        log.debug("a connection was closed, since it could not roll back", exc_info=True)
-
-
 async def settle(local: Local) -> None:
     """What fails after the commit must not look like a failed transaction."""
     try:
         await local.settle()
     except Exception:
         log.exception("the transaction has committed, but what follows its commit has failed")
-        await _roll_back(local)
+        await roll_back(local)

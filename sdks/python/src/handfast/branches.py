@@ -94,8 +94,10 @@ class Adds(Generic[R]):
         times = {"within": within, "delay": delay, "until": until}
         return self._add(name, None, kind="wait", signal=signal, **times, **fields)
 
-    def keys(self, name: str, resource: str, keys: Iterable[wire.KeyOp], **fields: Any) -> R:
-        """Operations on the keys of a shard."""
+    def keys(
+        self, name: str, resource: str, keys: Iterable[wire.KeyOp | wire.Scan], **fields: Any
+    ) -> R:
+        """Operations on the keys of a shard, and scans of their ranges."""
         return self._add(name, resource, keys=list(keys), **fields)
 
     def events(
@@ -103,6 +105,10 @@ class Adds(Generic[R]):
     ) -> R:
         """Events that are appended only if the transaction commits."""
         return self._add(name, resource, events=list(events), **fields)
+
+    def read(self, name: str, *, resource: str = "events", **selection: Any) -> R:
+        """Reads events, such as those of a `stream`. With `rows`, there must be so many."""
+        return self._add(name, resource, read=selection)
 
     def deliver(
         self,

@@ -5,13 +5,14 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, Literal, cast
 
 from . import _waiting, outcome, wire
 from ._io import AsyncIo, BlockingIo, block
 from ._link import Link, addresses, millis, present, tls
 from ._open import Open
 from ._outbox import OpenOutbox
+from .cut import AsyncSnapshot, Snapshot
 from .flows import AsyncFlows, Flows
 from .lock import AsyncLock, Lock
 from .outcome import Committed, Started
@@ -67,6 +68,7 @@ class Handfast:
         deadline: float = 60,
         input: Any = None,
         locks: Sequence[str] | None = None,
+        isolation: Literal["serializable"] | None = None,
         traceparent: str | None = None,
         **fields: Any,
     ) -> Transaction:
@@ -76,7 +78,14 @@ class Handfast:
         run ended: `AlreadyCommitted`, `Aborted` or `Unknown`.
         """
         fields = {"deadline_ms": millis(deadline), "input": input, "locks": locks, **fields}
-        return Transaction(Open(self._link, gid, traceparent, **fields))
+        return Transaction(Open(self._link, gid, traceparent, isolation=isolation, **fields))
+
+    def snapshot(self, resources: Sequence[str], *, keep: float = 60) -> Snapshot:
+        """A block in which your own connections read one consistent cut of these resources.
+
+        They can join it for `keep` seconds, and then read for as long as the block runs.
+        """
+        return Snapshot(self._link, resources, keep)
 
     def outbox(
         self,
@@ -107,14 +116,17 @@ class Handfast:
         gid: str | None = None,
         *,
         input: Any = None,
+        isolation: wire.TransactionIsolation | None = None,
         traceparent: str | None = None,
         **fields: Any,
     ) -> Committed:
         """Runs a whole transaction in one request. It is safe to repeat under the same gid.
 
+        With `isolation="snapshot"` it only reads, is not recorded, and reads anew when repeated.
         Further keywords are fields of the request, such as `ack`, `locks` and `deadline_ms`.
         """
-        flow = outcome.submit(self._link, branches, traceparent, gid=gid, input=input, **fields)
+        fields = {"gid": gid, "input": input, "isolation": isolation, **fields}
+        flow = outcome.submit(self._link, branches, traceparent, **fields)
         return outcome.committed(self._link, block(flow))
 
     def apply_saga(self, definition: wire.SagaDefinition) -> wire.Saga:
@@ -260,12 +272,17 @@ class AsyncHandfast:
         deadline: float = 60,
         input: Any = None,
         locks: Sequence[str] | None = None,
+        isolation: Literal["serializable"] | None = None,
         traceparent: str | None = None,
         **fields: Any,
     ) -> AsyncTransaction:
         """As `Handfast.transaction`."""
         fields = {"deadline_ms": millis(deadline), "input": input, "locks": locks, **fields}
-        return AsyncTransaction(Open(self._link, gid, traceparent, **fields))
+        return AsyncTransaction(Open(self._link, gid, traceparent, isolation=isolation, **fields))
+
+    def snapshot(self, resources: Sequence[str], *, keep: float = 60) -> AsyncSnapshot:
+        """As `Handfast.snapshot`."""
+        return AsyncSnapshot(self._link, resources, keep)
 
     def outbox(
         self,
@@ -293,11 +310,13 @@ class AsyncHandfast:
         gid: str | None = None,
         *,
         input: Any = None,
+        isolation: wire.TransactionIsolation | None = None,
         traceparent: str | None = None,
         **fields: Any,
     ) -> Committed:
         """As `Handfast.submit`."""
-        flow = outcome.submit(self._link, branches, traceparent, gid=gid, input=input, **fields)
+        fields = {"gid": gid, "input": input, "isolation": isolation, **fields}
+        flow = outcome.submit(self._link, branches, traceparent, **fields)
         return outcome.committed(self._link, await flow)
 
     async def apply_saga(self, definition: wire.SagaDefinition) -> wire.Saga:

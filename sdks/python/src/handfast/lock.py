@@ -14,8 +14,8 @@ import uuid
 from collections.abc import Callable
 from typing import Any
 
-from . import wire
 from ._io import Backoff, block
+from ._leases import AcquireLock, Lease, RenewedLeases
 from ._link import Link, escape
 from .errors import Busy, HandfastError, LockHeld, LockLost, ProblemError, Unknown, Unreachable
 from .fence import Fence
@@ -50,7 +50,7 @@ class _Lease:
         link: Link,
         name: str,
         wait: float,
-        request: wire.AcquireLock,
+        request: AcquireLock,
         on_lost: Callable[[], object] | None,
     ) -> None:
         unique = uuid.uuid4().hex
@@ -60,9 +60,9 @@ class _Lease:
         )
         self._link = link
         self._wait = wait
-        self._request: wire.AcquireLock = {**request, "owner": self.owner, "request": unique}
+        self._request: AcquireLock = {**request, "owner": self.owner, "request": unique}
         self._on_lost = on_lost
-        self._lease: wire.Lease | None = None
+        self._lease: Lease | None = None
         self._was_entered = self._is_released = False
         self._until = 0.0
         self._why_lost: str | None = None
@@ -94,13 +94,11 @@ class _Lease:
             self._why_lost = _ENDS["lost"] + self._trouble
         return self._why_lost
 
-    async def _ask(self, wait: float) -> wire.Lease:
+    async def _ask(self, wait: float) -> Lease:
         body = {**self._request, "wait_ms": round(wait * 1000)}
         link, path = self._link, f"/v1/locks/{escape(self.name)}:acquire"
         attempt = wait + min(max(link.timeout, 1), 10)
-        lease: wire.Lease = await link.json(
-            "POST", path, body, attempt=attempt, patience=0, once=True
-        )
+        lease: Lease = await link.json("POST", path, body, attempt=attempt, patience=0, once=True)
         return lease
 
     async def _acquire(self) -> None:
@@ -177,7 +175,7 @@ class _Lease:
         assert self._lease
         lease, sent = self._lease["lease"], _now()
         try:
-            answer: wire.RenewedLeases = await self._link.json(
+            answer: RenewedLeases = await self._link.json(
                 "POST", "/v1/leases:renew", {"leases": [lease]}, patience=0, attempt=patience
             )
         except (HandfastError, Unknown) as error:

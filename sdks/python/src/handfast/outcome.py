@@ -164,7 +164,9 @@ async def submit(
         work = 0
     own = lock_time(fields) + min(work, fields.get("deadline_ms", float("inf")) / 1000)
     body = {**fields, "gid": gid, "branches": sent}
-    call = await link.call("POST", "/v1/transactions", body, headers=trace(traceparent), own=own)
+    # A snapshot read is not recorded, so there is nothing to ask for later.
+    headers, reads = trace(traceparent), fields.get("isolation") == "snapshot"
+    call = await link.call("POST", "/v1/transactions", body, headers=headers, own=own, reads=reads)
     return seen_in(link, gid, call)
 
 

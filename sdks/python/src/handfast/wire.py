@@ -78,6 +78,21 @@ class NewEvent(_NewEvent, total=False):
     time: str
 
 
+class ReadEvents(TypedDict, total=False):
+    after: int
+    backwards: bool
+    before: int
+    limit: int
+    prefix: str
+    query: list[EventQuery]
+    rows: int
+    since_ms: int
+    stream: str
+    tags: list[str]
+    types: list[str]
+    upcast: str
+
+
 class Fence(TypedDict):
     lock: str
     token: int
@@ -86,6 +101,19 @@ class Fence(TypedDict):
 Isolation = Literal["read_committed", "repeatable_read", "serializable"]
 KeyOp = dict[str, Any]
 BranchKind = Literal["prepare", "step", "deliver"]
+
+
+class _Scan(TypedDict):
+    op: Literal["scan"]
+    prefix: str
+
+
+class Scan(_Scan, total=False):
+    above: int
+    after: str
+    below: int
+    limit: int
+    rows: int
 
 
 class Retry(TypedDict, total=False):
@@ -119,13 +147,14 @@ class Branch(_Branch, _BranchKeywords, total=False):
     expect: Expect
     fence: Fence
     isolation: Isolation
-    keys: list[KeyOp]
+    keys: list[KeyOp | Scan]
     kind: WrittenKind
     lock_timeout_ms: int
     message: Message
     no_return: bool
     on_timeout: OnTimeout
     order_key: str
+    read: ReadEvents
     reply_within_ms: int
     require: Require
     resource: str
@@ -141,6 +170,7 @@ class Branch(_Branch, _BranchKeywords, total=False):
 
 Decide = Literal["log", "three_phase", "paxos"]
 Wait = Literal["outcome", "none"]
+TransactionIsolation = Literal["snapshot", "serializable"]
 
 
 class BeginTransaction(TypedDict, total=False):
@@ -152,6 +182,7 @@ class BeginTransaction(TypedDict, total=False):
     gid: str
     hold: bool
     input: Any
+    isolation: TransactionIsolation
     lock_wait_ms: int
     locks: list[str]
     open: bool
@@ -425,6 +456,7 @@ class SagaDefinition(_SagaDefinition, total=False):
     deadline_ms: int
     description: str
     input: Any
+    isolation: TransactionIsolation
     lock_wait_ms: int
     locks: list[str]
     timeout_ms: int
@@ -459,39 +491,3 @@ class RunSaga(TypedDict, total=False):
     input: Any
     version: int
     wait: Wait
-
-
-class AcquireLock(TypedDict, total=False):
-    delay_ms: int
-    mode: LockMode
-    owner: str
-    request: str
-    ttl_ms: int
-    wait_ms: int
-
-
-class _Lease(TypedDict):
-    lease: str
-    lock: str
-    token: int
-    ttl_ms: int
-
-
-class Lease(_Lease, total=False):
-    waited_ms: int
-
-
-class _RenewLeases(TypedDict):
-    leases: list[str]
-
-
-class RenewLeases(_RenewLeases, total=False):
-    ttl_ms: int
-
-
-class _RenewedLeases(TypedDict):
-    renewed: dict[str, int]
-
-
-class RenewedLeases(_RenewedLeases, total=False):
-    lost: dict[str, str]

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import logging
 import sys
 from typing import Any, Protocol
 
 from .. import wire
+
+_log = logging.getLogger("handfast")
 
 ENDED = (
     "the local transaction ended inside the block, so its work is lost: "
@@ -31,6 +34,12 @@ class Local(Protocol):
     async def begin(self, session: wire.Session | None) -> None:
         """Begins a transaction that the application cannot commit, as a branch if given."""
 
+    async def begin_reading(self, statements: list[str]) -> None:
+        """Begins a transaction in a snapshot. It ends with `end_reading` and `roll_back`."""
+
+    def end_reading(self) -> bool:
+        """Whether all that the application has read since is of that snapshot."""
+
     async def send(self, statements: list[str]) -> None:
         """Sends each statement by itself, as it is."""
 
@@ -48,6 +57,14 @@ class Local(Protocol):
 
     async def roll_back(self) -> None:
         """Gives up, at any point. A connection that cannot is closed."""
+
+
+async def roll_back(local: Local) -> None:
+    """Never raises an error of the library."""
+    try:
+        await local.roll_back()
+    except Exception:
+        _log.debug("a connection was closed, since it could not roll back", exc_info=True)
 
 
 def in_use(cure: str) -> ValueError:

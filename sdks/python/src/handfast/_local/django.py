@@ -37,6 +37,14 @@ class _Django:
         self._atomic, self._session = atomic, session
         await self.send(begin_statements(session))
 
+    async def begin_reading(self, statements: list[str]) -> None:
+        await self.begin(None)
+        await self.send(statements)
+
+    def end_reading(self) -> bool:
+        # Once an `atomic` has ended early, Django refuses every query in it.
+        return True
+
     async def send(self, statements: list[str]) -> None:
         with self.db.cursor() as cursor:
             for text in statements:

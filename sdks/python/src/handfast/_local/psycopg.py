@@ -46,6 +46,13 @@ class _Psycopg:
         self._block, self._session = block, session
         await self.send(begin_statements(session))
 
+    async def begin_reading(self, statements: list[str]) -> None:
+        await self.begin(None)
+        await self.send(statements)
+
+    def end_reading(self) -> bool:
+        return bool(self.db.info.transaction_status != TransactionStatus.IDLE)
+
     async def send(self, statements: list[str]) -> None:
         for text in statements:
             await _done(self.db.execute(text, prepare=False))

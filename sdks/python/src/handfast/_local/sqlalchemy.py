@@ -150,6 +150,23 @@ class _SqlAlchemy:
         if connection is not self._connection:
             raise RuntimeError("this session uses a second database: join one session for each")
 
+    async def begin_reading(self, statements: list[str]) -> None:
+        if isinstance(self._target, Session):
+            # A query does not refresh the objects that the session has already.
+            self._target.expire_all()
+        await self.begin(None)
+        await self.send(statements)
+
+    def end_reading(self) -> bool:
+        target = self._target
+        if isinstance(target, Session):
+            # The rollback would expire them, and they would then load newer values unseen.
+            for state in target.identity_map.all_states():
+                loaded = state.obj()
+                if loaded is not None and not state.expired and loaded in target:
+                    target.expunge(loaded)
+        return bool(self._root and self._root.is_active)
+
     async def send(self, statements: list[str]) -> None:
         await self._run(lambda: self._send(statements))
 
