@@ -18,6 +18,7 @@ export interface Command {
   name: string;
   deadline_ms: number;
   joins: { resource: string; database: string; sql: string[] }[];
+  isolation?: "serializable";
   swallow?: boolean;
   fail?: boolean;
   database: string;

@@ -83,9 +83,30 @@ export async function session(hf: Handfast, command: Command): Promise<object> {
       if (command.fail) throw new Error("the block fails");
       await stop(command, "worked");
     },
-    { deadlineMs: command.deadline_ms },
+    { deadlineMs: command.deadline_ms, isolation: command.isolation },
   );
   return { ...(await outcomeOf(hf, running, () => gid)), ran: gid !== undefined };
+}
+
+export async function snapshot(hf: Handfast, { branches }: Command): Promise<object> {
+  return { results: (await hf.run({ isolation: "snapshot", branches })).transaction?.results };
+}
+
+export function cut(hf: Handfast, command: Command): Promise<object> {
+  const resources = command.joins.map(({ resource }) => resource);
+  return hf.snapshot([...resources, "events"], async (taken) => {
+    await stop(command, "taken");
+    const values: number[] = [];
+    for (const { resource, database, sql } of command.joins) {
+      const db = await taken.join(resource, poolOf(database));
+      for (const statement of sql) {
+        const { rows } = (await db.query(statement)) as { rows: object[] };
+        values.push(...rows.flatMap(Object.values).map(Number));
+      }
+    }
+    if (command.fail) throw new Error("the block fails");
+    return { values, position: taken.position() };
+  });
 }
 
 /** A pool that calls `before` when the first connection is taken from it. */

@@ -112,3 +112,21 @@ export async function waiting(): Promise<void> {
   await hf.wait(gid, { timeoutMs: 60_000 });
   await hf.cancel(gid, "survey");
 }
+
+export async function isolation(): Promise<object> {
+  const sum = "SELECT sum(balance) FROM account";
+  const audit = await hf.run({
+    isolation: "snapshot",
+    branches: [
+      { name: "sum", resource: "ledger", sql: [[sum, [], { returns: true }]] },
+      { name: "rich", resource: "east", keys: [{ op: "scan", prefix: "account/", above: 1000 }] },
+      { name: "paid", resource: "events", read: { types: ["OrderPaid"] } },
+    ],
+  });
+  console.log(audit.rows("sum"), audit.rows("rich"), audit.rows("paid"));
+  const report = await hf.snapshot(["ledger", "events"], async (cut) => {
+    const db = drizzle(await cut.join("ledger", pool));
+    return { accounts: await db.select().from(accounts), position: cut.position() };
+  });
+  return report;
+}

@@ -1,5 +1,6 @@
 /** The client of a node. */
 
+import { type Snapshot, type SnapshotOptions, runSnapshot } from "./cut.js";
 import type { ConnectionOf, Pool } from "./database.js";
 import { Events } from "./events/events.js";
 import { Flows } from "./flows.js";
@@ -64,6 +65,20 @@ export class Handfast {
     options: TransactionOptions = {},
   ): Promise<Finished<T>> {
     return runBlock(this.transport, gid, block, options);
+  }
+
+  /**
+   * Runs a block in which your own connections read one consistent cut of these resources. Its end
+   * returns the connections, and releases the cut.
+   *
+   * @throws ProblemError with the code `no_snapshot` if a branch is in doubt at one of them.
+   */
+  async snapshot<T>(
+    resources: readonly string[],
+    block: (cut: Snapshot) => T | Promise<T>,
+    options: SnapshotOptions = {},
+  ): Promise<T> {
+    return runSnapshot(this.transport, resources, block, options);
   }
 
   /**

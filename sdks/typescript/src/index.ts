@@ -1,6 +1,7 @@
 /** The client of Handfast. */
 
 export { Handfast, type SagaOptions } from "./client.js";
+export type { Snapshot, SnapshotOptions } from "./cut.js";
 export {
   AbortedError,
   HandfastError,

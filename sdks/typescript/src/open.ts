@@ -77,7 +77,8 @@ export class Open {
   /** Adds a session branch, and returns its statements. */
   async addSession(name: string, resource: string): Promise<wire.Session> {
     const body: wire.SessionBranch = { name, resource, kind: "session" };
-    const call = await this.#post(`${pathOf(this.gid)}/branches`, body, VOTES_MS);
+    const ownMs = this.#request.timeout_ms ?? VOTES_MS;
+    const call = await this.#post(`${pathOf(this.gid)}/branches`, body, ownMs);
     const session = call.answer?.json as wire.Session | undefined;
     if (call.answer?.status === 200 && Array.isArray(session?.begin)) return session;
     throw this.#notOpen(outcomeOf(this.transport, this.gid, call));

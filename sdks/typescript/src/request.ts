@@ -92,6 +92,10 @@ export async function submit(
 ): Promise<Outcome> {
   const end = performance.now() + options.ownMs + (options.timeoutMs ?? transport.timeoutMs);
   const call = await transport.call("POST", path, { ...options, body });
+  // A snapshot read is not recorded: without its response it has failed, as a GET has.
+  if (body.isolation === "snapshot" && !call.answer?.problem?.transaction) {
+    transport.result(call, "GET");
+  }
   const seen = outcomeOf(transport, body.gid, call);
   const waits = body.wait !== "none" && !body.hold && !body.open;
   if (seen.outcome !== "unknown" || !seen.transaction || !waits) return seen;

@@ -19,6 +19,8 @@ export interface TransactionOptions extends RunOptions {
   input?: Record<string, unknown>;
   /** Locks that the transaction holds until it has ended everywhere. */
   locks?: string[];
+  /** The transactions that ask for this have the effect of running one by one. */
+  isolation?: "serializable";
   /** How long to wait for `locks`. Default 5000. */
   lockWaitMs?: number;
   /**
@@ -172,9 +174,9 @@ export async function runBlock<T>(
   block: (tx: Transaction) => T | Promise<T>,
   options: TransactionOptions,
 ): Promise<Finished<T>> {
-  const { input, locks, ack } = options;
+  const { input, locks, ack, isolation } = options;
   const times = { deadline_ms: options.deadlineMs, timeout_ms: options.voteMs };
-  const request = { gid, input, locks, ack, lock_wait_ms: options.lockWaitMs, ...times };
+  const request = { gid, input, locks, ack, isolation, lock_wait_ms: options.lockWaitMs, ...times };
   const open = new Open(transport, request, options);
   const earlier = await open.begin();
   if (earlier) return earlier;

@@ -116,6 +116,8 @@ async function readAnswer(response: Response): Promise<Answer> {
 function nextAfter(method: string, { status, problem }: Answer): Next {
   // Only a node's own response proves that nothing happened. A 503 of a proxy does not.
   if (status === 429) return problem ? "later" : "enough";
+  // The node has tried for as long as the request allows.
+  if (problem?.code === "no_snapshot") return "enough";
   if (status === 503 && problem) return problem.code === "busy" ? "later" : "elsewhere";
   if (status === 500 && problem && !["not_written", "unknown"].includes(problem.code)) {
     const isFinal =

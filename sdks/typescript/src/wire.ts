@@ -204,6 +204,11 @@ export type BeginTransaction = {
   hold?: boolean;
   /** The values that calls can use as `{{input.field}}`: an object. */
   input?: unknown;
+  /**
+   * How the transaction is isolated from others, across its resources. If absent, each resource
+   * isolates its own branch only.
+   */
+  isolation?: TransactionIsolation;
   /** How long to wait for the locks. If it is over, the transaction does not begin. Default 5000. */
   lock_wait_ms?: number;
   /**
@@ -239,8 +244,9 @@ export type Branch = {
   /** Whether 404 or 410 as the answer to `undo` or `cancel` means that there is nothing to undo. */
   absent_is_undone?: boolean;
   /**
-   * The branches that run before this one. If absent, a step runs after the step before it in
-   * the list, a branch that prepares after all steps, and a delivery after none.
+   * The branches that run before this one. If absent, a step runs after the step
+   * before it in the list, a branch that prepares after all steps, and a delivery after
+   * none.
    */
   after?: Array<string>;
   /** The call that gives the reservation back. */
@@ -279,7 +285,7 @@ export type Branch = {
   /** The isolation level, for a database. */
   isolation?: Isolation;
   /** The operations on keys, for a shard. */
-  keys?: Array<KeyOp>;
+  keys?: Array<ShardOp>;
   /** What the branch does before and after the decision; `prepare` if absent. */
   kind?: WrittenKind;
   /** The time limit for each lock; the resource's setting if absent. */
@@ -297,6 +303,11 @@ export type Branch = {
   on_timeout?: OnTimeout;
   /** Deliveries with the same key to the same resource arrive in the order of their decisions. */
   order_key?: string;
+  /**
+   * The events to read, for the event store; without those that this branch appends. Outside of
+   * a snapshot, no other such event is appended until the transaction ends.
+   */
+  read?: ReadEvents;
   /** Lets the service of a step answer 202, and report its result by `:reply` within this time. */
   reply_within_ms?: number;
   /**
@@ -671,6 +682,26 @@ export type ConsumerGroup = {
   trouble?: string;
   /** The number of workers that wait for events. */
   waiting?: number;
+};
+
+/** A consistent cut of several resources. */
+export type Cut = {
+  /** When the node releases it, in milliseconds since 1970. A restart releases it, too. */
+  expires_at_ms: number;
+  /** The name by which it is released. */
+  id: string;
+  /** How to read it at each resource. */
+  resources: Record<string, CutResource>;
+};
+
+/** How to read a cut at one resource. */
+export type CutResource = {
+  /** At a database: the statements that begin a transaction in the snapshot. */
+  begin?: Array<string>;
+  /** At the event store: the position of the last event in the cut; 0 if there is none. */
+  position?: number;
+  /** At a database: the name of the snapshot, as `pg_dump --snapshot` takes it. */
+  snapshot?: string;
 };
 
 /** Deletes the events of a stream before a version. */
@@ -1785,6 +1816,46 @@ export type QueryCheck = {
 /** Any JSON, which is kept as it was written. */
 export type RawJson = unknown;
 
+/**
+ * Selects the events that a branch reads: those of one stream, or of all streams. They are in
+ * `results` as rows that begin with `position`, `stream`, `version`, `type` and `data`.
+ */
+export type ReadEvents = {
+  /** Only events after this position. */
+  after?: number;
+  /** Newest events first. */
+  backwards?: boolean;
+  /** With `backwards`: only events before this position. */
+  before?: number;
+  /**
+   * Only the first so many events: at most 1000. Without it, the transaction aborts
+   * (`result_too_large`) if there are more than 1000.
+   */
+  limit?: number;
+  /** Only streams whose names begin with this. */
+  prefix?: string;
+  /** Only events that one of these queries finds. Not with `types` or `tags`. */
+  query?: Array<EventQuery>;
+  /**
+   * The number of events that must be returned; otherwise the transaction aborts
+   * (`condition_failed`).
+   */
+  rows?: number;
+  /** Only events from this time on, in milliseconds since 1970. Not with `after`. */
+  since_ms?: number;
+  /** Only this stream. Not with `prefix`. */
+  stream?: string;
+  /** Only events with all of these tags. */
+  tags?: Array<string>;
+  /** Only events of one of these types. */
+  types?: Array<string>;
+  /**
+   * To which version of its schema the data of an event is upcast: `latest` (default), `none`,
+   * or versions of types, such as `OrderPaid:2,OrderSent:1`.
+   */
+  upcast?: string;
+};
+
 /** The answer to a signal, a reply or a cancellation. What it reports is on disk. */
 export type Receipt = {
   /** The branch that it concerns. */
@@ -2144,6 +2215,11 @@ export type SagaDefinition = {
    * refer to anything outside of itself. If absent, any object is accepted.
    */
   input?: unknown;
+  /**
+   * `serializable` isolates the branches that prepare, as in a transaction. Steps and deliveries
+   * are not isolated. A saga cannot be a `snapshot`.
+   */
+  isolation?: TransactionIsolation;
   /** How long a run waits for its locks before it is refused. Default 5000. */
   lock_wait_ms?: number;
   /**
@@ -2211,6 +2287,30 @@ export type Sample = {
   open: number;
   /** Those of them that waited for an operator. */
   stuck: number;
+};
+
+/**
+ * Reads the keys with a prefix at a shard, in the order of their bytes, and returns those that
+ * match as a table of `key` and `value`. Until the transaction ends, no other one can insert,
+ * change or delete a key in the range that was read.
+ */
+export type Scan = {
+  /** Only integers greater than this match. */
+  above?: number;
+  /** The scan begins after this key, such as the last one of the previous page. */
+  after?: string;
+  /** Only integers less than this match. */
+  below?: number;
+  /**
+   * The scan stops when so many keys have matched: 1 to 10,000. Without it, the scan returns all
+   * that match, or is refused.
+   */
+  limit?: number;
+  op: "scan";
+  /** The beginning of the keys; empty for all keys. */
+  prefix: string;
+  /** The number of keys that the scan must return; otherwise the transaction aborts. */
+  rows?: number;
 };
 
 /** The event types that have a schema. */
@@ -2308,6 +2408,9 @@ export type SessionBranch = {
 
 /** The `kind` of a session branch. */
 export type SessionKind = "session";
+
+/** An operation at a shard: on one key, or a scan. */
+export type ShardOp = KeyOp | Scan;
 
 /** Skips the event for which a key is parked. The events after it are handled. */
 export type SkipEvent = {
@@ -2562,6 +2665,19 @@ export type Subject = {
   name: string;
 };
 
+/** A request for a consistent cut, which the application reads in its own connections. */
+export type TakeCut = {
+  /**
+   * How long connections can join the cut. Default 60000, at most 3600000. One that has joined
+   * keeps its snapshot until its own transaction ends.
+   */
+  keep_ms?: number;
+  /** 1 to 64 resources: PostgreSQL databases, and `events`. */
+  resources: Array<string>;
+  /** The time in which the cut must be taken. The default is that of transactions. */
+  timeout_ms?: number;
+};
+
 /** Takes events to handle. */
 export type TakeEvents = {
   /** How long the worker has them without a `:renew`. Default 30000. */
@@ -2692,6 +2808,15 @@ export type Transaction = {
   /** The branches that wait for a signal, a time or a reply now. */
   waiting?: Array<Waiting>;
 };
+
+/**
+ * How a transaction is isolated from others, across all its resources.
+ *
+ * * `snapshot`: it only reads. It sees every other transaction wholly or not at all, and all that
+ *   were answered before. It takes no locks, and is not recorded.
+ * * `serializable`: the transactions that ask for this have the effect of running one by one.
+ */
+export type TransactionIsolation = "snapshot" | "serializable";
 
 /** A transaction in a list. */
 export type TransactionLine = {
