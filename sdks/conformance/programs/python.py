@@ -163,7 +163,7 @@ def block_options(command: Json) -> Json:
 
 
 async def session(hf: Any, command: Json) -> Json:
-    tx = hf.transaction(**block_options(command))
+    tx = hf.transaction(isolation=command.get("isolation"), **block_options(command))
 
     async def work() -> None:
         for join in command["joins"]:
@@ -176,6 +176,26 @@ async def session(hf: Any, command: Json) -> Json:
 
     async with contextlib.AsyncExitStack() as stack:
         return await run_block(tx, command, work)
+
+
+async def snapshot(hf: Any, command: Json) -> Json:
+    return {"results": (await done(hf.submit(command["branches"], isolation="snapshot"))).results}
+
+
+async def cut(hf: Any, command: Json) -> Json:
+    resources, values = [join["resource"] for join in command["joins"]], []
+    async with (
+        contextlib.AsyncExitStack() as stack,
+        entered(hf.snapshot([*resources, "events"])) as taken,
+    ):
+        await stop(command, "taken")
+        for join in command["joins"]:
+            db = await stack.enter_async_context(entered(sessions(join["database"])()))
+            await done(taken.join(join["resource"], db))
+            values += [await done(db.scalar(sqlalchemy.text(text))) for text in join["sql"]]
+        if command.get("fail"):
+            raise OwnError
+        return {"values": values, "position": taken.position()}
 
 
 async def outbox(hf: Any, command: Json) -> Json:
@@ -355,7 +375,7 @@ async def delete_flow(hf: Any, command: Json) -> Json:
 JOBS: dict[str, str] = {}
 SERVERS: list[asyncio.Task[None]] = []
 OPS = [submit, saga, session, outbox, lock, append, follow, consume, project, serve]
-OPS += [start, wait, signal, cancel]
+OPS += [start, wait, signal, cancel, snapshot, cut]
 OPS += [apply_flow, flows, flow, flow_runs, flow_run, delete_flow]
 
 

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use handfast_client::wire::{Branch, FlowDefinition, FlowState, GroupStart, RawJson};
+use handfast_client::wire::{
+    Branch, FlowDefinition, FlowState, GroupStart, RawJson, TransactionIsolation,
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -22,6 +24,7 @@ pub struct Command {
     pub branches: Vec<Branch>,
     deadline_ms: u64,
     pub joins: Vec<Join>,
+    pub isolation: Option<TransactionIsolation>,
     pub swallow: bool,
     pub fail: bool,
     pub database: String,

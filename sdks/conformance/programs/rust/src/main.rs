@@ -5,6 +5,7 @@ mod command;
 mod database;
 mod events;
 mod flows;
+mod isolation;
 mod service;
 mod transactions;
 
@@ -43,6 +44,8 @@ async fn run(mut hf: Handfast, pools: &Pools, line: &str) -> Result<String> {
         "start" | "wait" | "signal" | "cancel" => transactions::waiting(&hf, &command).await,
         "session" => transactions::session(&hf, pools, &command).await,
         "outbox" => transactions::outbox(&hf, pools, &command).await,
+        "snapshot" => Ok(isolation::snapshot(&hf, &command).await?.to_string()),
+        "cut" => Ok(isolation::cut(&hf, pools, &command).await?.to_string()),
         "follow" => events::follow(&hf, &command).await,
         "consume" => events::consume(&hf, &command).await,
         "lock" => Ok(transactions::lock(&hf, pools, &command).await?.to_string()),

@@ -177,7 +177,8 @@ pub async fn lock(hf: &Handfast, pools: &Pools, command: &Command) -> Result<Val
 
 fn transaction(hf: &Handfast, command: &Command) -> Transaction {
     let named = command.gid.as_ref().map(|gid| hf.transaction(gid));
-    named.unwrap_or_else(|| hf.new_transaction()).deadline(command.deadline())
+    let plain = named.unwrap_or_else(|| hf.new_transaction()).deadline(command.deadline());
+    if command.isolation.is_some() { plain.serializable() } else { plain }
 }
 
 #[derive(Serialize)]
