@@ -120,3 +120,13 @@ it(
     assert.equal(listed.transactions.length, 1);
   },
 );
+
+it("a definition shows its level and what it reads", async ({ stage, open, sees }) => {
+  const read = { prefix: "account-", types: ["Opened"], rows: 0 };
+  const branches = [{ name: "none", resource: "events", read }];
+  const definition = { name: "first", version: 1, isolation: "serializable", branches };
+  await stage.api("PUT /v1/sagas/first", definition);
+  await open("/sagas/first?tab=definition");
+  await sees("serializable");
+  await sees("read account-…, types Opened, rows 0");
+});

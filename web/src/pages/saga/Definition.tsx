@@ -35,7 +35,7 @@ const COLUMNS: Column<Branch>[] = [
 
 /** The limits, the branches, the warnings of lint, and the whole definition. */
 export function Definition({ saga: { definition, findings, applied_at_ms } }: { saga: Saga }) {
-  const { timeout_ms, deadline_ms, locks = [], branches } = definition;
+  const { timeout_ms, deadline_ms, locks = [], isolation, branches } = definition;
   return (
     <>
       <Card>
@@ -44,6 +44,7 @@ export function Definition({ saga: { definition, findings, applied_at_ms } }: { 
             ["Applied", <Time ms={applied_at_ms} />],
             ["Votes within", timeout_ms !== undefined && duration(timeout_ms)],
             ["Decided within", deadline_ms !== undefined && duration(deadline_ms)],
+            ["Isolation", isolation],
             ["Holds the locks", locks.length > 0 && <code>{locks.join(", ")}</code>],
           ]}
         />

@@ -66,11 +66,31 @@ export function termsOf(branch: Branch): string[] {
   return terms.filter((term) => typeof term === "string");
 }
 
+/** "above 5", for each field that is given. */
+function given(fields: Record<string, string | number | undefined>): string[] {
+  const all = Object.entries(fields).filter(([, value]) => value !== undefined && value !== "");
+  return all.map(([name, value]) => `${name} ${String(value)}`);
+}
+
+function keysLine(op: NonNullable<Branch["keys"]>[number]): string {
+  if (op.op !== "scan") return `${op.op} ${op.key}`;
+  const { prefix, above, below, after, limit, rows } = op;
+  return [`scan ${prefix}…`, ...given({ above, below, after, limit, rows })].join(", ");
+}
+
+function readLine(read: NonNullable<Branch["read"]>): string {
+  const { stream, prefix, types, tags, query, after, limit, rows } = read;
+  const streams = stream ?? (prefix ? `${prefix}…` : "all streams");
+  const filters = { types: types?.join(" "), tags: tags?.join(" "), query: JSON.stringify(query) };
+  return [`read ${streams}`, ...given({ ...filters, after, limit, rows })].join(", ");
+}
+
 /** What a branch does, in a line. */
 export function workOf(branch: Branch): string {
   const statements = textsOf(branch.sql);
-  const keys = branch.keys?.map(({ op, key }) => `${op} ${key}`);
-  const events = branch.events?.map(({ type, stream }) => `${type} to ${stream}`);
+  const keys = branch.keys?.map(keysLine);
+  const appends = branch.events?.map(({ type, stream }) => `${type} to ${stream}`);
+  const events = branch.read ? [readLine(branch.read), ...(appends ?? [])] : appends;
   const list = statements ?? keys ?? events;
   const message = branch.message && messageLine(branch.message);
   return lineOf(branch.do ?? branch.try) ?? message ?? list?.join("; ") ?? "";
