@@ -2,6 +2,7 @@
 
 mod backup;
 mod cluster;
+mod cut;
 #[cfg(feature = "demos")]
 mod demo;
 mod flow;
@@ -30,6 +31,7 @@ use self::time::since;
 pub use self::{
     backup::{Backup, BackupCommand, Restore},
     cluster::{Cluster, ClusterCommand, Store, StoreAt, StoreCommand},
+    cut::Cut,
     flow::{Flow, FlowCommand},
     group::{Group, GroupCommand},
     import::{CsvOptions, Decimal, Import, Times},
@@ -43,7 +45,7 @@ pub use self::{
     service::{CheckCommand, CheckKey, CheckService, Checks},
     stream::{Append, Change, Retain, Stream, StreamCommand, Which},
     subject::{Subject, SubjectCommand},
-    tx::{Edit, Reply, Told, Tx, TxCommand, Wait, Whom},
+    tx::{Edit, Level, Reply, Told, Tx, TxCommand, Wait, Whom},
 };
 #[cfg(feature = "demos")]
 pub use self::{
@@ -81,6 +83,9 @@ pub enum Command {
     Status(Node),
     /// Begin and inspect transactions, and resolve those that are stuck.
     Tx(Tx),
+    /// Run a command that reads one consistent cut of several databases, such as pg_dump. Exits
+    /// with the command's status; 124 if the cut expired, 125 if it was not taken.
+    Cut(Cut),
     /// Find what an id from a log belongs to: a transaction, lock, key, stream, group or saga.
     Search(Search),
     /// Check, store, draw and run saga definitions.

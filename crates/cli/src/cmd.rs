@@ -7,11 +7,13 @@ pub mod check;
 pub mod check_service;
 pub mod cluster;
 mod confirm;
+pub mod cut;
 #[cfg(feature = "demos")]
 pub mod demo;
 mod file;
 pub mod flow;
 pub mod group;
+mod job;
 pub mod key;
 #[cfg(feature = "demos")]
 pub mod lab;

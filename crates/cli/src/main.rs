@@ -54,6 +54,7 @@ fn run(command: Command, output: &Output) -> Result<Exit, Failure> {
             Command::Demo(args) => cmd::demo::run(args, output).await,
             Command::Status(args) => cmd::status::run(args, output).await,
             Command::Tx(args) => cmd::tx::run(args, output).await,
+            Command::Cut(args) => cmd::cut::run(args, output).await,
             Command::Search(args) => cmd::search::run(args, output).await,
             Command::Saga(args) => cmd::saga::run(args, output).await,
             Command::Lock(args) => cmd::lock::run(args, output).await,

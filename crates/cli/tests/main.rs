@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod backup;
+mod cut;
 mod demo;
 mod demo_cluster;
 mod demo_locks;

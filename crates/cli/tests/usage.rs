@@ -20,6 +20,7 @@ const COMMANDS: &[&[&str]] = &[
     &["tx", "edit"],
     &["tx", "resolve"],
     &["tx", "rerun"],
+    &["cut"],
     &["saga", "apply"],
     &["saga", "ls"],
     &["saga", "show"],

@@ -85,7 +85,7 @@ pub struct RunLocked {
     pub command: Vec<OsString>,
 }
 
-fn time(text: &str) -> Result<Duration, String> {
+pub(super) fn time(text: &str) -> Result<Duration, String> {
     humantime::parse_duration(text).map_err(|_| "give a time, such as 30s or 5m".into())
 }
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
-use handfast_client::wire::{ListFilter, Outcome};
+use handfast_client::wire::{ListFilter, Outcome, TransactionIsolation};
 
 use super::Node;
 
@@ -46,6 +46,9 @@ pub enum TxCommand {
         /// Whether to wait for the outcome.
         #[arg(long)]
         wait: Option<Wait>,
+        /// How it is isolated from others, across its resources; instead of the level in the file.
+        #[arg(long, value_name = "LEVEL")]
+        isolation: Option<Level>,
     },
     /// Add a branch to an open transaction. A step is done at once, and its output is shown.
     Add {
@@ -309,4 +312,21 @@ pub enum Wait {
     Outcome,
     /// Not at all.
     None,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+pub enum Level {
+    /// It only reads, and sees every other transaction wholly or not at all.
+    Snapshot,
+    /// The transactions that ask for this have the effect of running one by one.
+    Serializable,
+}
+
+impl From<Level> for TransactionIsolation {
+    fn from(level: Level) -> Self {
+        match level {
+            Level::Snapshot => Self::Snapshot,
+            Level::Serializable => Self::Serializable,
+        }
+    }
 }

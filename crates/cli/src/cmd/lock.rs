@@ -1,11 +1,8 @@
 //! `handfast lock`: distributed locks.
 
 mod guard;
-mod job;
 mod page;
 mod run;
-mod signals;
-mod terminal;
 
 use handfast_client::wire::{LockFilter, LockPage};
 

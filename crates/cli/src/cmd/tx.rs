@@ -16,7 +16,7 @@ use handfast_client::{
 use self::word::Word;
 use super::{client, file, saga};
 use crate::{
-    args::{Told, Tx, TxCommand, Wait},
+    args::{Level, Told, Tx, TxCommand, Wait},
     exit::{Exit, Failure},
     output::{Output, now_ms, relative, table},
 };
@@ -37,7 +37,9 @@ pub async fn run(args: Tx, output: &Output) -> Result<Exit, Failure> {
             show(&transaction, output);
             return Ok(Exit::Ok);
         }
-        TxCommand::Begin { file, gid, wait } => return begin(&hf, &file, gid, wait, output).await,
+        TxCommand::Begin { file, gid, wait, isolation } => {
+            return begin(&hf, &request(&file, gid, wait, isolation)?, output).await;
+        }
         TxCommand::Add { gid, file } => return add(&hf, &gid, file::parsed(&file)?, output).await,
         TxCommand::Signal { gid, name, data } => {
             return waits::signal(&hf, (&gid, &name), data.as_deref(), output).await;
@@ -85,13 +87,13 @@ fn show(transaction: &wire::Transaction, output: &Output) {
     output.data(transaction, |t| show::page(t, now_ms()));
 }
 
-async fn begin(
-    hf: &Handfast,
+/// The request in the file, with the flags in place of its fields.
+fn request(
     file: &Path,
     gid: Option<String>,
     wait: Option<Wait>,
-    output: &Output,
-) -> Result<Exit, Failure> {
+    isolation: Option<Level>,
+) -> Result<BeginTransaction, Failure> {
     let mut begin: BeginTransaction = file::parsed(file)?;
     begin.gid = gid.or(begin.gid);
     begin.wait = match wait {
@@ -99,7 +101,19 @@ async fn begin(
         Some(Wait::None) => Some(wire::Wait::None),
         None => begin.wait,
     };
-    let outcome = hf.begin(&begin).await?;
+    begin.isolation = isolation.map(Into::into).or(begin.isolation);
+    Ok(begin)
+}
+
+async fn begin(hf: &Handfast, begin: &BeginTransaction, output: &Output) -> Result<Exit, Failure> {
+    let outcome = hf.begin(begin).await?;
+    // A snapshot read is not recorded: its answer is all that there is.
+    if begin.isolation == Some(wire::TransactionIsolation::Snapshot)
+        && let Some(answered) = outcome.transaction()
+    {
+        output.data(answered, show::snapshot);
+        return Ok(if outcome.is_committed() { Exit::Ok } else { Exit::No });
+    }
     let is_held = matches!(&outcome, Outcome::Unknown(unknown) if unknown.is_held());
     Ok(match is_held || begin.open || begin.wait == Some(wire::Wait::None) {
         true => tell_taken(hf, outcome, output).await,
@@ -210,6 +224,9 @@ pub(super) async fn tell(
     if let Some(answered) = outcome.transaction() {
         // The answer has the outcome. Ask for the present state of the branches, too.
         let whole = hf.get(&answered.gid).await;
+        // Only the answer has the rows.
+        let results = answered.results.clone();
+        let whole = whole.map(|whole| wire::Transaction { results, ..whole });
         show(whole.as_ref().unwrap_or(answered), output);
     }
     match outcome {

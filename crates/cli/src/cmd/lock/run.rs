@@ -1,40 +1,22 @@
 //! `handfast lock run`: a command that runs while a lock is held.
-//!
-//! Its exit codes are those of `timeout`, `env` and shells: 124 if the command was stopped, 125 if
-//! it was not begun, 126 and 127 if it cannot be run, 128 and the signal's number if a signal ended
-//! it.
 
-use std::{io::ErrorKind, process::Command, time::Duration};
+use std::{process::Command, time::Duration};
 
 use handfast_client::{
     Handfast,
     lock::{Lease, system::NotGranted},
 };
-use rustix::process::Signal;
 use tokio::time::{Instant, sleep};
 
-use super::{job::Job, signals::Signals};
 use crate::{
     args::RunLocked,
+    cmd::job::{self, Job, STOPPED, Signals},
     exit::{Exit, Failure},
     output::Output,
 };
 
-const LOST: u8 = 124;
-const NOT_BEGUN: u8 = 125;
-const CANNOT_RUN: u8 = 126;
-const NOT_FOUND: u8 = 127;
-
 pub async fn run(hf: &Handfast, args: RunLocked, output: &Output) -> Result<Exit, Failure> {
-    let code = match held(hf, args, output).await {
-        Ok(code) => code,
-        Err(failure) => {
-            output.failure(&failure);
-            NOT_BEGUN
-        }
-    };
-    // The command's own status, which is none of this program's exit codes.
-    std::process::exit(code.into());
+    job::exit(held(hf, args, output).await, output)
 }
 
 async fn held(hf: &Handfast, args: RunLocked, output: &Output) -> Result<u8, Failure> {
@@ -59,16 +41,14 @@ async fn held(hf: &Handfast, args: RunLocked, output: &Output) -> Result<u8, Fai
     command.args(arguments).env("HANDFAST_LOCK", &name);
     command.env("HANDFAST_FENCE", lease.token().to_string());
     let mut signals = Signals::listen().map_err(|e| Failure::new(Exit::Bug, e.to_string()))?;
-    let mut job = match Job::start(command) {
+    let mut job = match Job::start(command, output) {
         Ok(job) => job,
-        Err(error) => {
+        Err(code) => {
             drop(lease.release().await);
-            let program = program.to_string_lossy();
-            output.talk(&format!("error: failed to run {program}: {error}"));
-            return Ok(if error.kind() == ErrorKind::NotFound { NOT_FOUND } else { CANNOT_RUN });
+            return Ok(code);
         }
     };
-    let code = match watch(&lease, &mut job, &mut signals, output).await {
+    let code = match job.watch(&mut signals, lease.lost(), output).await {
         Ok(code) => code,
         Err(why) => {
             job.kill().await;
@@ -76,7 +56,7 @@ async fn held(hf: &Handfast, args: RunLocked, output: &Output) -> Result<u8, Fai
                 "error: lock {name} was lost, so the command was killed: {why}\n  \
                  try: look at what it has done before you run it again"
             ));
-            return Ok(LOST);
+            return Ok(STOPPED);
         }
     };
     let rest = min_hold.unwrap_or_default().saturating_sub(acquired.elapsed());
@@ -88,30 +68,6 @@ async fn held(hf: &Handfast, args: RunLocked, output: &Output) -> Result<u8, Fai
     }
     job.interrupt_caller();
     Ok(code)
-}
-
-/// Waits until all processes of the job have ended, and returns the command's exit status. The
-/// error says why the lock was lost before that.
-async fn watch(
-    lease: &Lease,
-    job: &mut Job,
-    signals: &mut Signals,
-    output: &Output,
-) -> Result<u8, String> {
-    loop {
-        if let Some(code) = job.poll(output) {
-            return Ok(code);
-        }
-        tokio::select! {
-            why = lease.lost() => return Err(why),
-            signal = signals.next() => match signal {
-                Signal::CHILD | Signal::TSTP => {}
-                signal => job.signal(signal),
-            },
-            // No signal tells that a process group is empty, or is in the foreground again.
-            () = sleep(Job::POLL) => {}
-        }
-    }
 }
 
 /// Keeps the lock for a time, unless it is lost or this process is told to end.

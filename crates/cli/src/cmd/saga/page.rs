@@ -43,6 +43,9 @@ pub fn saga(saga: &Saga) -> String {
             let _ = writeln!(text, "  {what} {ms} ms");
         }
     }
+    if saga.definition.isolation.is_some() {
+        text.push_str("  Its runs are serializable; their steps and deliveries are not isolated\n");
+    }
     if !locks.is_empty() {
         let _ = writeln!(text, "  Holds the locks {}", clean(&locks.join(", ")));
     }

@@ -2,6 +2,7 @@
 //! state means, then what happens next and which commands apply, then it shows the details.
 
 mod next;
+mod rows;
 mod values;
 mod waits;
 
@@ -45,6 +46,36 @@ pub fn page(t: &Transaction, now_ms: u64) -> String {
         }
         Decide::Paxos => text.push_str("  Its shards may decide without the node (paxos).\n"),
     }
+    text.push_str(&because(t));
+    text.push_str(&undone(t));
+    text.push_str(&next::lines(t, now_ms));
+    if !t.branches.is_empty() {
+        let _ = write!(text, "\n{}", branches(t, now_ms));
+        let _ = write!(text, "\n{}", there(&t.branches));
+    }
+    text.push_str(&waits::terms(t));
+    text.push_str(&values::lines(t));
+    text.push_str(&rows::tables(t));
+    if !t.timeline.is_empty() {
+        let _ = write!(text, "\n{}", timeline(&t.timeline, now_ms));
+    }
+    text
+}
+
+/// The page of a snapshot read: its rows, or why there are none.
+pub fn snapshot(t: &Transaction) -> String {
+    match t.reason {
+        Some(_) => format!("The snapshot was not read.\n{}", because(t)),
+        None if t.results.is_empty() => {
+            "No rows were asked for: give the statements `returns: true`.".into()
+        }
+        None => rows::tables(t).trim_start().into(),
+    }
+}
+
+/// Why it has aborted.
+fn because(t: &Transaction) -> String {
+    let mut text = String::new();
     if let Some(reason) = &t.reason {
         let branch = reason.branch.as_ref().map(|b| format!("branch {b}: ")).unwrap_or_default();
         let _ = writeln!(text, "  Because: {branch}{} [{}]", clean(&reason.message), reason.code);
@@ -54,17 +85,6 @@ pub fn page(t: &Transaction, now_ms: u64) -> String {
         if reason.retryable {
             text.push_str("  The same work may succeed under a new gid.\n");
         }
-    }
-    text.push_str(&undone(t));
-    text.push_str(&next::lines(t, now_ms));
-    if !t.branches.is_empty() {
-        let _ = write!(text, "\n{}", branches(t, now_ms));
-        let _ = write!(text, "\n{}", there(&t.branches));
-    }
-    text.push_str(&waits::terms(t));
-    text.push_str(&values::lines(t));
-    if !t.timeline.is_empty() {
-        let _ = write!(text, "\n{}", timeline(&t.timeline, now_ms));
     }
     text
 }

@@ -1,4 +1,4 @@
-//! The signals that would end or stop `lock run`, and leave its command without the lock.
+//! The signals that would end or stop this process, and leave its command without its lock or cut.
 #![expect(unsafe_code, reason = "no safe interface reads or sets whether a signal is ignored")]
 
 use std::{io, mem::MaybeUninit, ptr};

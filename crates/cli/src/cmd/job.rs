@@ -1,4 +1,11 @@
-//! The command of `lock run`, with all that it starts: a process group of its own.
+//! The command of `lock run` or `cut`, with all that it starts: a process group of its own.
+//!
+//! Their exit codes are those of `timeout`, `env` and shells: 124 if the command was stopped, 125
+//! if it was not begun, 126 and 127 if it cannot be run, 128 and the signal's number if a signal
+//! ended it.
+
+mod signals;
+mod terminal;
 
 use std::{
     io::{self, Write as _},
@@ -15,16 +22,28 @@ use rustix::{
     },
 };
 
-use super::{
-    signals::{self, Signals},
-    terminal::Terminal,
-};
-use crate::output::Output;
+pub use self::signals::Signals;
+use self::terminal::Terminal;
+use crate::{exit::Failure, output::Output};
+
+pub const STOPPED: u8 = 124;
+const NOT_BEGUN: u8 = 125;
+const CANNOT_RUN: u8 = 126;
+const NOT_FOUND: u8 = 127;
 
 /// How long killed processes may take to end. Those of other users cannot be killed.
 const KILLED_WITHIN: Duration = Duration::from_secs(5);
 /// Reads the number of a group. Kills the group if its input ends without a second line.
 const WATCHDOG: &str = r#"read -r group && { read -r _ || kill -s KILL -- "-$group"; }"#;
+
+/// Ends this process with the command's own status, which is none of this program's exit codes.
+pub fn exit(ended: Result<u8, Failure>, output: &Output) -> ! {
+    let code = ended.unwrap_or_else(|failure| {
+        output.failure(&failure);
+        NOT_BEGUN
+    });
+    std::process::exit(code.into())
+}
 
 pub struct Job {
     /// The process of the command, and its group.
@@ -44,9 +63,43 @@ pub struct Job {
 
 impl Job {
     /// How often [`poll`](Self::poll) must be called.
-    pub const POLL: Duration = Duration::from_millis(50);
+    const POLL: Duration = Duration::from_millis(50);
 
-    pub fn start(mut command: Command) -> io::Result<Self> {
+    /// If the command cannot be run, says so, and returns the exit status for that.
+    pub fn start(command: Command, output: &Output) -> Result<Self, u8> {
+        let program = command.get_program().to_string_lossy().into_owned();
+        Self::spawn(command).map_err(|error| {
+            output.talk(&format!("error: failed to run {program}: {error}"));
+            if error.kind() == io::ErrorKind::NotFound { NOT_FOUND } else { CANNOT_RUN }
+        })
+    }
+
+    /// Waits until all its processes have ended, and returns the command's exit status; or until
+    /// `stop` comes first.
+    pub async fn watch<T>(
+        &mut self,
+        signals: &mut Signals,
+        stop: impl Future<Output = T>,
+        output: &Output,
+    ) -> Result<u8, T> {
+        let mut stop = std::pin::pin!(stop);
+        loop {
+            if let Some(code) = self.poll(output) {
+                return Ok(code);
+            }
+            tokio::select! {
+                why = &mut stop => return Err(why),
+                signal = signals.next() => match signal {
+                    Signal::CHILD | Signal::TSTP => {}
+                    signal => self.signal(signal),
+                },
+                // No signal tells that a process group is empty, or is in the foreground again.
+                () = tokio::time::sleep(Self::POLL) => {}
+            }
+        }
+    }
+
+    fn spawn(mut command: Command) -> io::Result<Self> {
         // Orphans become children of this process. Otherwise they would stay in the group after
         // their end if process 1 does not wait for them, as in many containers.
         #[cfg(target_os = "linux")]
@@ -70,7 +123,7 @@ impl Job {
 
     /// Handles what has happened to its processes. Returns the command's exit status when the group
     /// is empty.
-    pub fn poll(&mut self, output: &Output) -> Option<u8> {
+    fn poll(&mut self, output: &Output) -> Option<u8> {
         let needed_terminal = self.needs_terminal;
         self.reap();
         if self.needs_terminal {
@@ -78,7 +131,7 @@ impl Job {
                 self.needs_terminal = false;
                 self.send(Signal::CONT);
             } else if !needed_terminal {
-                output.talk("warning: the command waits for the terminal with the lock held: `fg`");
+                output.talk("warning: the command waits for the terminal in the background: `fg`");
             }
         }
         let code = self.code.filter(|_| self.is_empty())?;
@@ -87,7 +140,7 @@ impl Job {
     }
 
     /// Forwards a signal to all its processes.
-    pub fn signal(&mut self, signal: Signal) {
+    fn signal(&mut self, signal: Signal) {
         self.send(signal);
         if Signals::ENDING.contains(&signal) {
             self.is_told_to_end = true;

@@ -1,5 +1,5 @@
 //! The controlling terminal. Only its foreground process group may read from it, or turn off its
-//! echo. So `lock run` lends it to the command's group, as a shell does.
+//! echo. So this process lends it to the command's group, as a shell does.
 
 use std::{
     fs::File,
