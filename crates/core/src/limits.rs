@@ -18,6 +18,10 @@ pub const VALUE_BYTES_MAX: usize = 64 * 1024;
 /// read. This is a request or an answer of 1 MiB without its other fields. One byte of a value
 /// takes up to four bytes of JSON, so 240 KiB of values always fit.
 pub const KEYS_JSON_BYTES_MAX: usize = 1024 * 1024 - 32 * 1024;
+/// Most keys that the scans of one branch examine. The shard does nothing else meanwhile.
+pub const SCAN_KEYS_MAX: usize = 100_000;
+/// Most keys that the scans of one branch return.
+pub const SCAN_ROWS_MAX: usize = 10_000;
 /// Most bytes of a step's output.
 pub const OUTPUT_BYTES_MAX: usize = 64 * 1024;
 

@@ -27,6 +27,8 @@
 //! * Strict two-phase locking: a branch takes all of its row locks before its first operation, in
 //!   the order of the keys, and keeps them until its decision. So branches cannot deadlock within a
 //!   shard. A deadlock across shards ends because waits are limited.
+//! * A scan locks its whole [range](Ranges), so no phantom appears in it. Ranges come before row
+//!   locks, and all at once.
 //! * `Prepared` is forced before the vote yes leaves (R*, section 2). From then on the shard never
 //!   decides alone.
 //! * A branch that only reads prepares, too, and keeps its locks over a restart. The read-only vote
@@ -53,6 +55,8 @@ mod member_poll;
 mod messages;
 mod paxos;
 mod peers;
+mod ranges;
+mod scan;
 mod state;
 mod three_phase;
 mod trace;
@@ -62,7 +66,10 @@ pub use acceptor::BUNDLES_MAX;
 pub use history::{CLUSTERS_MAX, FINISHED_MAX, History};
 pub use locks::{Locks, Mode};
 pub use messages::{Answer, Effect, Input, Inquired, Record, Snapshot, Timer};
+pub use ranges::{Range, Ranges};
+pub use scan::Scanned;
 pub use state::{Acceptors, End, Finished, Inquiry, Lead, Live, Prepared, Saved, Waiting, Writes};
+pub use work::read;
 
 use crate::{
     id::{BranchId, RequestId},
@@ -125,7 +132,8 @@ impl Machine for Shard {
                 }
             }
         }
-        for branch in saved.prepared.keys() {
+        for (branch, prepared) in &saved.prepared {
+            live.ranges.hold(branch, prepared.ranges());
             let inquiry = Inquiry { is_recovering: true, ..Inquiry::default() };
             live.inquiries.insert(branch.clone(), inquiry);
             out.effect(Effect::Inquire { branch: branch.clone() });
@@ -216,12 +224,14 @@ impl<'a> Step<'a> {
         protocol: Option<Protocol>,
     ) {
         let (requests, wants) = (Vec::from([request]), work::locks(&ops));
-        let mut waiting = Waiting { requests, wants, ops, held: 0, protocol };
+        let mut waiting =
+            Waiting { requests, wants, ops, held: 0, waits_for_range: false, protocol };
         if let Some(why) =
             waiting.protocol.as_ref().and_then(|protocol| peers::unfit(protocol, &branch))
         {
             self.refuse(branch, waiting, why);
-        } else if self.take_locks(&branch, &mut waiting) {
+        } else if self.take_ranges(&branch, &mut waiting) && self.take_locks(&branch, &mut waiting)
+        {
             self.run(branch, waiting);
         } else if self.live.waiting.len() >= WAITING_MAX {
             self.leave_queue(&branch, &waiting);
@@ -255,7 +265,7 @@ impl<'a> Step<'a> {
         };
         let rows = prepared.rows();
         // With a commit protocol it prepares: without its yes no acceptor would have all votes.
-        if waiting.wants.is_empty() && prepared.protocol.is_none() {
+        if waiting.wants.is_empty() && prepared.scanned.is_empty() && prepared.protocol.is_none() {
             return self.vote_all(waiting.requests, &Vote::ReadOnly, &rows);
         }
         if self.saved.prepared.len() >= PREPARED_MAX {
@@ -263,6 +273,8 @@ impl<'a> Step<'a> {
             let why = refusal("prepared_slots", message, Cause::Passing);
             return self.refuse(branch, waiting, why);
         }
+        // A scan that stopped at its limit gives back the rest of its range.
+        self.live.ranges.hold(&branch, prepared.ranges());
         self.out.force(Record::Prepared { branch: branch.clone(), prepared });
         self.vote_all(waiting.requests, &Vote::Yes(Proof::default()), &rows);
         if let Some(protocol) = &waiting.protocol {
@@ -288,17 +300,25 @@ impl<'a> Step<'a> {
     fn lock_wait_over(&mut self, branch: &BranchId) {
         let Some(waiting) = self.live.waiting.remove(branch) else { return };
         self.leave_queue(branch, &waiting);
-        let key = &waiting.wants[waiting.held].0;
-        let message = format!("key `{key}` was locked by another transaction for too long");
+        let message = if waiting.waits_for_range {
+            ranges::waited_too_long(&waiting)
+        } else {
+            let key = &waiting.wants[waiting.held].0;
+            format!("key `{key}` was locked by another transaction for too long")
+        };
         self.refuse(branch.clone(), waiting, refusal("lock_timeout", message, Cause::Passing));
     }
 
     fn leave_queue(&mut self, branch: &BranchId, waiting: &Waiting) {
+        if waiting.waits_for_range {
+            return self.live.ranges.leave(branch);
+        }
         let (key, _) = &waiting.wants[waiting.held];
         self.granted.extend(self.live.locks.leave(key, branch));
     }
 
     fn let_go(&mut self, branch: &BranchId, waiting: &Waiting) {
+        self.live.ranges.release(branch);
         for (key, _) in &waiting.wants[..waiting.held] {
             self.granted.extend(self.live.locks.release(key, branch));
         }
@@ -307,14 +327,23 @@ impl<'a> Step<'a> {
     /// Continues the branches that were granted a lock, until none is left. Every step ends with
     /// it.
     fn settle(&mut self) {
-        while let Some(branch) = self.granted.pop_front() {
-            let Some(mut waiting) = self.live.waiting.remove(&branch) else { continue };
-            waiting.held += 1;
-            if self.take_locks(&branch, &mut waiting) {
-                self.run(branch, waiting);
-            } else {
-                self.live.waiting.insert(branch, waiting);
+        loop {
+            while let Some(branch) = self.granted.pop_front() {
+                let Some(mut waiting) = self.live.waiting.remove(&branch) else { continue };
+                waiting.held += 1;
+                self.go_on(branch, waiting);
             }
+            if !self.grant_ranges() {
+                return;
+            }
+        }
+    }
+
+    fn go_on(&mut self, branch: BranchId, mut waiting: Waiting) {
+        if self.take_locks(&branch, &mut waiting) {
+            self.run(branch, waiting);
+        } else {
+            self.live.waiting.insert(branch, waiting);
         }
     }
 }
@@ -368,6 +397,7 @@ impl Step<'_> {
 
     fn finish(&mut self, branch: &BranchId, prepared: &Prepared) {
         self.live.inquiries.remove(branch);
+        self.live.ranges.release(branch);
         for (key, _) in prepared.locks() {
             self.granted.extend(self.live.locks.release(key, branch));
         }
@@ -388,7 +418,8 @@ impl Step<'_> {
     /// Writes initial values. Refused while one of the keys is locked, because an update could be
     /// lost.
     fn load(&mut self, request: RequestId, keys: BTreeMap<String, Value>) {
-        let answer = match keys.keys().find(|key| self.live.locks.is_locked(key)) {
+        let Live { locks, ranges, .. } = &*self.live;
+        let answer = match keys.keys().find(|key| locks.is_locked(key) || ranges.is_locked(key)) {
             Some(key) => Answer::Locked(key.clone()),
             None => Answer::Loaded(keys.len()),
         };

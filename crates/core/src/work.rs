@@ -168,6 +168,48 @@ pub enum KeyOp {
         /// The expected value.
         value: Option<Value>,
     },
+    /// Reads a range of keys and returns those that match; takes a shared lock on the range.
+    Scan(Box<Scan>),
+}
+
+impl KeyOp {
+    /// The scan, if it is one.
+    pub fn scan(&self) -> Option<&Scan> {
+        match self {
+            Self::Scan(scan) => Some(scan),
+            _ => None,
+        }
+    }
+
+    /// The key that it writes, if any.
+    pub fn written(&self) -> Option<&str> {
+        match self {
+            Self::Put { key, .. } | Self::Add { key, .. } | Self::Delete { key } => Some(key),
+            Self::Get { .. } | Self::Expect { .. } | Self::Scan(_) => None,
+        }
+    }
+}
+
+/// A read of the keys with a prefix, in the order of their bytes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Scan {
+    /// The beginning of the keys; empty for all.
+    pub prefix: String,
+    /// Only integers greater than this match.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub above: Option<i64>,
+    /// Only integers less than this match.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub below: Option<i64>,
+    /// It begins after this key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
+    /// It stops when so many keys have matched.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limit: Option<u64>,
+    /// How many keys it must return; otherwise the branch votes no.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rows: Option<u64>,
 }
 
 /// The value of a key of a shard.

@@ -2,6 +2,7 @@
 //! walked by `handfast-sim`.
 
 mod pruning;
+mod scans;
 mod traces;
 
 use handfast_core::{

@@ -3,13 +3,14 @@
 use utoipa::{
     PartialSchema, ToSchema,
     openapi::{
-        ArrayBuilder, Object, ObjectBuilder, OneOfBuilder, RefOr, Schema, Type, schema::SchemaType,
+        ArrayBuilder, Object, ObjectBuilder, OneOfBuilder, Ref, RefOr, Schema, Type,
+        schema::SchemaType,
     },
 };
 
 use super::{
-    Branch, Call, Expect, LockMode, Permits, RawJson, Require, Statement, StatementOptions,
-    branch::fields::Read, service::Whole, wait::WithReason,
+    Branch, Call, Expect, KeyOp, LockMode, Permits, RawJson, Require, Scan, ShardOp, Statement,
+    StatementOptions, branch::fields::Read, service::Whole, wait::WithReason,
 };
 
 fn text(description: &str) -> Object {
@@ -76,6 +77,26 @@ impl PartialSchema for Branch {
 impl ToSchema for Branch {
     fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
         Read::schemas(schemas);
+    }
+}
+
+impl PartialSchema for ShardOp {
+    fn schema() -> RefOr<Schema> {
+        let description = "An operation at a shard: on one key, or a scan.";
+        let either = OneOfBuilder::new().description(Some(description));
+        either.item(Ref::from_schema_name("KeyOp")).item(Ref::from_schema_name("Scan")).into()
+    }
+}
+
+impl ToSchema for ShardOp {
+    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
+        let mut scan = Scan::schema();
+        if let RefOr::T(Schema::Object(scan)) = &mut scan {
+            let op = ObjectBuilder::new().schema_type(Type::String).enum_values(Some(["scan"]));
+            scan.properties.insert("op".into(), op.into());
+            scan.required.push("op".into());
+        }
+        schemas.extend([("KeyOp".into(), KeyOp::schema()), ("Scan".into(), scan)]);
     }
 }
 

@@ -9,6 +9,7 @@ use alloc::{
     vec::Vec,
 };
 
+use super::Range;
 use crate::id::BranchId;
 
 /// How a key is locked.
@@ -74,6 +75,12 @@ impl Locks {
         self.0.iter().map(|(key, lock)| (key.as_str(), lock.mode, &lock.holders))
     }
 
+    /// The holders of the exclusive locks in a range.
+    pub(super) fn writers(&self, range: &Range) -> impl Iterator<Item = &BranchId> {
+        let written = range.within(&self.0).filter(|(_, lock)| lock.mode == Mode::Exclusive);
+        written.flat_map(|(_, lock)| &lock.holders)
+    }
+
     fn change(&mut self, key: &str, change: impl FnOnce(&mut Lock)) -> Vec<BranchId> {
         let Some(lock) = self.0.get_mut(key) else { return Vec::new() };
         change(lock);
@@ -105,6 +112,6 @@ impl Lock {
     }
 }
 
-fn is_same_run(one: &BranchId, other: &BranchId) -> bool {
+pub(super) fn is_same_run(one: &BranchId, other: &BranchId) -> bool {
     one.run == other.run && one.cluster == other.cluster
 }

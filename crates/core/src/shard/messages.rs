@@ -213,7 +213,8 @@ pub enum Answer {
     Voted {
         /// Yes, no with its reason, or read-only.
         vote: Vote,
-        /// What the branch read: one row of `key` and `value` for each `get`, in order.
+        /// What the branch read, as `key` and `value`: a table of all `get`s, and one for each
+        /// `scan`.
         rows: Vec<Rows>,
     },
     /// To a commit or abort.

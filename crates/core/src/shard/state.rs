@@ -8,7 +8,7 @@ use alloc::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{History, Locks, Mode, Record, Snapshot};
+use super::{History, Locks, Mode, Range, Ranges, Record, Scanned, Snapshot};
 use crate::{
     id::{BranchId, RequestId},
     protocol::{
@@ -48,6 +48,9 @@ pub struct Prepared {
     /// What each `get` returned, in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub returned: Vec<(String, Option<Value>)>,
+    /// The range and the result of each `scan`, in order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub scanned: Vec<Scanned>,
     /// The commit protocol, if the branch can be decided without the coordinator.
     #[serde(rename = "pact", default, skip_serializing_if = "Option::is_none")]
     pub protocol: Option<Protocol>,
@@ -65,30 +68,39 @@ fn is_false(flag: &bool) -> bool {
 }
 
 impl Prepared {
-    /// The locks it holds.
+    /// The row locks it holds.
     pub fn locks(&self) -> impl Iterator<Item = (&str, Mode)> {
         let writes = self.writes.keys().map(|key| (key.as_str(), Mode::Exclusive));
         writes.chain(self.reads.iter().map(|key| (key.as_str(), Mode::Shared)))
+    }
+
+    /// The ranges that it has locked.
+    pub(super) fn ranges(&self) -> Vec<Range> {
+        self.scanned.iter().map(|scanned| scanned.range.clone()).collect()
     }
 
     pub(super) fn stage(&self) -> Stage {
         if self.precommitted { Stage::PreCommitted } else { Stage::Prepared }
     }
 
-    /// The results of all `get`s as one table; no table if there was no `get`.
+    /// The results of all `get`s as one table, if there are any; then a table for each `scan`.
     pub(super) fn rows(&self) -> Vec<Rows> {
-        if self.returned.is_empty() {
-            return Vec::new();
-        }
-        let param = |value: &Option<Value>| match value {
-            None => Param::Null,
-            Some(Value::Int(int)) => Param::Int(*int),
-            Some(Value::Bytes(bytes)) => Param::Bytes(bytes.clone()),
-        };
-        let row = |(key, value): &(String, _)| vec![Param::Text(key.clone()), param(value)];
-        let columns = vec!["key".into(), "value".into()];
-        vec![Rows { columns, rows: self.returned.iter().map(row).collect() }]
+        let got = self.returned.iter().map(|(key, value)| (key, value.as_ref()));
+        let got = (!self.returned.is_empty()).then(|| table(got));
+        let found =
+            |scanned: &Scanned| table(scanned.found.iter().map(|(key, value)| (key, Some(value))));
+        got.into_iter().chain(self.scanned.iter().map(found)).collect()
     }
+}
+
+fn table<'a>(keys: impl Iterator<Item = (&'a String, Option<&'a Value>)>) -> Rows {
+    let param = |value: Option<&Value>| match value {
+        None => Param::Null,
+        Some(Value::Int(int)) => Param::Int(*int),
+        Some(Value::Bytes(bytes)) => Param::Bytes(bytes.clone()),
+    };
+    let rows = keys.map(|(key, value)| vec![Param::Text(key.clone()), param(value)]).collect();
+    Rows { columns: vec!["key".into(), "value".into()], rows }
 }
 
 /// How a branch ended.
@@ -218,6 +230,8 @@ fn history<V: Copy>(floors: &[BranchId], of: &[(BranchId, V)]) -> History<V> {
 pub struct Live {
     /// The row locks, of prepared and of waiting branches.
     pub locks: Locks,
+    /// The range locks, of prepared and of waiting branches.
+    pub ranges: Ranges,
     /// Branches that wait for a lock.
     pub waiting: BTreeMap<BranchId, Waiting>,
     /// Branches that ask their coordinator for the decision.
@@ -280,10 +294,18 @@ pub struct Waiting {
     pub requests: Vec<RequestId>,
     /// Its operations.
     pub ops: Vec<KeyOp>,
-    /// The locks that it needs, in the order of the keys.
+    /// The row locks that it needs, in the order of the keys.
     pub wants: Vec<(String, Mode)>,
     /// How many of them it has. It waits in the queue of the next one.
     pub held: usize,
+    /// Whether it waits in the queue of [`Ranges`] instead, and holds nothing yet.
+    pub waits_for_range: bool,
     /// The commit protocol, if the branch can be decided without the coordinator.
     pub protocol: Option<Protocol>,
+}
+
+impl Waiting {
+    pub(super) fn scans(&self) -> bool {
+        self.ops.iter().any(|op| op.scan().is_some())
+    }
 }

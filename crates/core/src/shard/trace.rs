@@ -3,8 +3,8 @@
 use alloc::{collections::BTreeMap, string::String};
 use core::fmt::{self, Display, Formatter};
 
-use super::{Answer, Effect, Input, Inquired, Prepared, Record, Timer};
-use crate::work::{KeyOp, Param, Rows, Value};
+use super::{Answer, Effect, Input, Inquired, Prepared, Range, Record, Timer};
+use crate::work::{KeyOp, Param, Rows, Scan, Value};
 
 impl Display for Value {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -28,7 +28,26 @@ impl Display for KeyOp {
             Self::Delete { key } => write!(f, "delete {key}"),
             Self::Expect { key, value: Some(value) } => write!(f, "expect {key} {value}"),
             Self::Expect { key, value: None } => write!(f, "expect {key} nothing"),
+            Self::Scan(scan) => write!(f, "{scan}"),
         }
+    }
+}
+
+impl Display for Scan {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "scan {}", Range::of(self))?;
+        self.above.map_or(Ok(()), |above| write!(f, " above {above}"))?;
+        self.below.map_or(Ok(()), |below| write!(f, " below {below}"))?;
+        self.limit.map_or(Ok(()), |limit| write!(f, " limit {limit}"))?;
+        self.rows.map_or(Ok(()), |rows| write!(f, " rows {rows}"))
+    }
+}
+
+impl Display for Range {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "{}*", self.prefix)?;
+        self.after.iter().try_for_each(|after| write!(f, " after {after}"))?;
+        self.last.iter().try_for_each(|last| write!(f, " to {last}"))
     }
 }
 
@@ -102,6 +121,7 @@ impl Display for Prepared {
             }
         }
         self.reads.iter().try_for_each(|key| write!(f, " read:{key}"))?;
+        self.scanned.iter().try_for_each(|scanned| write!(f, " scan:{}", scanned.range))?;
         self.protocol.iter().try_for_each(|protocol| write!(f, " {protocol}"))
     }
 }

@@ -7,11 +7,11 @@ use alloc::{
     vec::Vec,
 };
 
-use super::{Mode, Prepared, Writes, refusal};
+use super::{Mode, Prepared, Saved, Writes, refusal, scan::Scans};
 use crate::{
     limits::{KEY_BYTES_MAX, KEYS_JSON_BYTES_MAX, VALUE_BYTES_MAX},
     vote::{Cause, Refusal},
-    work::{KeyOp, Value},
+    work::{KeyOp, Rows, Value},
 };
 
 /// The committed values.
@@ -30,7 +30,20 @@ impl View<'_> {
     }
 }
 
-/// The locks that the operations need, in the order of the keys, each in its strongest mode.
+/// Reads the committed values without locks, as a branch with these operations would.
+///
+/// # Errors
+/// An operation writes, a condition does not hold, or a limit is exceeded.
+pub fn read(saved: &Saved, ops: &[KeyOp]) -> Result<Vec<Rows>, Refusal> {
+    if let Some(key) = ops.iter().find_map(KeyOp::written) {
+        check_key(key)?;
+        let message = format!("a snapshot cannot write key `{key}`; use `get`, `expect` or `scan`");
+        return Err(refusal("wrong_work", message, Cause::Request));
+    }
+    Ok(run(&View { keys: &saved.keys, over: None }, ops)?.rows())
+}
+
+/// The row locks that the operations need, in the order of the keys, each in its strongest mode.
 pub(super) fn locks(ops: &[KeyOp]) -> Vec<(String, Mode)> {
     let mut wants = BTreeMap::new();
     for op in ops {
@@ -39,6 +52,7 @@ pub(super) fn locks(ops: &[KeyOp]) -> Vec<(String, Mode)> {
             KeyOp::Put { key, .. } | KeyOp::Add { key, .. } | KeyOp::Delete { key } => {
                 (key, Mode::Exclusive)
             }
+            KeyOp::Scan(_) => continue,
         };
         let strongest = wants.entry(key.clone()).or_insert(mode);
         *strongest = mode.max(*strongest);
@@ -55,6 +69,7 @@ pub(super) fn run(view: &View<'_>, ops: &[KeyOp]) -> Result<Prepared, Refusal> {
     let mut writes = Writes::new();
     let mut reads = BTreeSet::new();
     let mut returned = Vec::new();
+    let mut scans = Scans::default();
     for op in ops {
         match op {
             KeyOp::Get { key } => {
@@ -81,11 +96,13 @@ pub(super) fn run(view: &View<'_>, ops: &[KeyOp]) -> Result<Prepared, Refusal> {
                 check_key(key)?;
                 writes.insert(key.clone(), None);
             }
+            KeyOp::Scan(scan) => scans.run(scan, view, &writes)?,
         }
     }
-    check_returned(&returned)?;
+    let bytes = returned.iter().map(|(key, value)| row_bytes(key, value.as_ref()));
+    check_bytes(scans.bytes + bytes.sum::<usize>())?;
     let reads = reads.into_iter().filter(|key| !writes.contains_key(*key)).cloned().collect();
-    Ok(Prepared { writes, reads, returned, ..Prepared::default() })
+    Ok(Prepared { writes, reads, returned, scanned: scans.done, ..Prepared::default() })
 }
 
 fn seen<'a>(view: &'a View<'_>, writes: &'a Writes, key: &str) -> Option<&'a Value> {
@@ -131,16 +148,16 @@ fn add(
     Err(refusal("condition_failed", message, Cause::Business))
 }
 
+/// How many bytes a row takes as JSON, at most.
+pub(super) fn row_bytes(key: &str, value: Option<&Value>) -> usize {
+    // A row is `[{"text":"key"},value],`. Some characters of a key are escaped with six characters.
+    let key: usize = key.chars().map(|c| if c < ' ' { 6 } else { 2 * c.len_utf8() }).sum();
+    16 + key + value.map_or(6, Value::json_bytes)
+}
+
 /// The values read must fit into an answer: a vote in an answer that is too large would be lost,
 /// every time.
-fn check_returned(returned: &[(String, Option<Value>)]) -> Result<(), Refusal> {
-    // A row is `[{"text":"key"},value],`. Some characters of a key are escaped with six characters.
-    let key = |key: &str| key.chars().map(|c| if c < ' ' { 6 } else { 2 * c.len_utf8() }).sum();
-    let row = |(name, value): &(String, Option<Value>)| {
-        let key: usize = key(name);
-        16 + key + value.as_ref().map_or(6, Value::json_bytes)
-    };
-    let bytes: usize = returned.iter().map(row).sum();
+pub(super) fn check_bytes(bytes: usize) -> Result<(), Refusal> {
     if bytes <= KEYS_JSON_BYTES_MAX {
         return Ok(());
     }

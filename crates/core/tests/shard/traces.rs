@@ -6,7 +6,7 @@ use handfast_core::{
     id::{BranchId, RequestId, RunId},
     protocol::Protocol,
     shard::{Input, Inquired, Shard, Timer},
-    work::{KeyOp, Value},
+    work::{KeyOp, Scan, Value},
 };
 
 use super::branch;
@@ -39,7 +39,8 @@ fn look(world: &World) -> Vec<String> {
         let why = world.live.inquiries.get(branch)?.stuck(prepared.protocol.as_ref()?)?;
         Some(format!("{branch} is stuck: {why}"))
     });
-    keys.chain(locks).chain(stuck).collect()
+    let ranges = world.live.ranges.held().map(|(range, by)| format!("{range} is locked by {by}"));
+    keys.chain(locks).chain(ranges).chain(stuck).collect()
 }
 
 fn input(line: &str) -> Input {
@@ -104,6 +105,18 @@ fn op(text: &str) -> KeyOp {
         ["expect", key, "nothing"] => KeyOp::Expect { key: (*key).into(), value: None },
         ["expect", key, value] => {
             KeyOp::Expect { key: (*key).into(), value: Some(Value::Int(int(value))) }
+        }
+        ["scan", prefix, options @ ..] => {
+            let text = |name| options.chunks(2).find(|pair| pair[0] == name).map(|pair| pair[1]);
+            let count = |name| text(name).map(|word| word.parse().unwrap());
+            KeyOp::Scan(Box::new(Scan {
+                prefix: prefix.strip_suffix('*').unwrap().into(),
+                above: text("above").map(int),
+                below: text("below").map(int),
+                after: text("after").map(Into::into),
+                limit: count("limit"),
+                rows: count("rows"),
+            }))
         }
         _ => panic!("no such operation: {text}"),
     }

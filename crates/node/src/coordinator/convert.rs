@@ -4,8 +4,8 @@ use std::io;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use handfast_core::{
-    limits::{KEY_BYTES_MAX, KEYS_JSON_BYTES_MAX, VALUE_BYTES_MAX},
-    work::{Isolation, KeyOp, Param, Sql, Statement, Value, Work},
+    limits::{KEY_BYTES_MAX, KEYS_JSON_BYTES_MAX, SCAN_ROWS_MAX, VALUE_BYTES_MAX},
+    work::{Isolation, KeyOp, Param, Scan, Sql, Statement, Value, Work},
 };
 use handfast_wire as wire;
 use serde_json::Value as Json;
@@ -44,9 +44,13 @@ pub fn statements(
 ///
 /// # Errors
 /// The first error in them.
-pub fn keys(ops: Vec<wire::KeyOp>, limits: &Limits) -> Result<Work, Problem> {
+pub fn keys(ops: Vec<wire::ShardOp>, limits: &Limits) -> Result<Work, Problem> {
     check_count(ops.len(), limits)?;
-    let ops: Vec<KeyOp> = ops.into_iter().map(key_op).collect::<Result<_, _>>()?;
+    let convert = |op| match op {
+        wire::ShardOp::Key(op) => key_op(op),
+        wire::ShardOp::Scan(op) => scan(op),
+    };
+    let ops: Vec<KeyOp> = ops.into_iter().map(convert).collect::<Result<_, _>>()?;
     let mut length = Length(0);
     serde_json::to_writer(&mut length, &ops).expect("operations are made of what JSON can say");
     let Length(bytes) = length;
@@ -65,12 +69,13 @@ pub fn keys(ops: Vec<wire::KeyOp>, limits: &Limits) -> Result<Work, Problem> {
 /// # Errors
 /// The first limit of the store that they break.
 pub fn events(branch: &wire::Branch) -> Result<Work, Problem> {
-    let wire::Branch { events, expect, checks, fence, .. } = branch.clone();
+    let wire::Branch { events, expect, checks, fence, read, .. } = branch.clone();
     let events = events.unwrap_or_default();
-    if events.is_empty() && checks.is_empty() && expect.is_none() {
+    if events.is_empty() && checks.is_empty() && expect.is_none() && read.is_none() {
         return Err(Problem::new(&codes::NO_STATEMENTS, "its list of events is empty"));
     }
-    Ok(events::checked(wire::AppendEvents { events, expect, checks, fence })?)
+    let holds_streams = false;
+    events::checked(events::BranchWork { events, expect, checks, fence, read, holds_streams })
 }
 
 /// Counts the written bytes.
@@ -193,6 +198,29 @@ fn key_op(op: wire::KeyOp) -> Result<KeyOp, Problem> {
             KeyOp::Expect { key: checked_key(key)?, value }
         }
     })
+}
+
+fn scan(scan: wire::Scan) -> Result<KeyOp, Problem> {
+    let wire::Scan { prefix, above, below, after, limit, rows } = scan;
+    for (field, key) in [("prefix", Some(&prefix)), ("after", after.as_ref())] {
+        if let Some(key) = key.filter(|key| key.len() > KEY_BYTES_MAX) {
+            return Err(bad_key(key, &format!("in `{field}` of a scan is too long")));
+        }
+    }
+    let max = SCAN_ROWS_MAX as u64;
+    let most = limit.unwrap_or(max);
+    let (detail, cure) = match rows {
+        _ if !(1..=max).contains(&most) => (
+            format!("`limit` of a scan is {most}; the range is 1 to {max}"),
+            "Read pages: pass the last key of one as `after` of the next.",
+        ),
+        Some(rows) if rows > most => (
+            format!("`rows` of a scan is {rows}, but it returns at most {most} keys"),
+            "Lower `rows`, or raise `limit`.",
+        ),
+        _ => return Ok(KeyOp::Scan(Box::new(Scan { prefix, above, below, after, limit, rows }))),
+    };
+    Err(Problem::new(&codes::WRONG_SHAPE, detail).cure(cure))
 }
 
 fn checked_key(key: String) -> Result<String, Problem> {

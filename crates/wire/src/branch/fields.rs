@@ -4,7 +4,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
 use crate::{
     BranchKind, Call, Compensation, EventCheck, Expect, Fence, Isolation, KeyOp, Message, NewEvent,
-    OnTimeout, Require, Retry, Statement, not_null,
+    OnTimeout, ReadEvents, Require, Retry, Scan, ShardOp, Statement, not_null,
 };
 
 /// What a branch does before and after the decision, as requests and definitions write it.
@@ -49,7 +49,8 @@ fn is_false(flag: &bool) -> bool {
 /// Defines [`Branch`], and the forms in which it is read and written, from one list of fields.
 ///
 /// Programs match on all variants of [`BranchKind`], so it cannot have one for waits. `kind: wait`
-/// therefore stands for two fields, which no attribute of serde can express.
+/// therefore stands for two fields, which no attribute of serde can express. So does `keys`, for
+/// the same reason. The fields before it are not in the list, to keep their order.
 macro_rules! branch {
     ($($(#[doc = $doc:literal])* $(#[serde($($how:tt)*)])* pub $field:ident: $type:ty,)*) => {
         /// The part of a transaction that one resource carries out, or a wait.
@@ -64,6 +65,17 @@ macro_rules! branch {
             pub kind: Option<BranchKind>,
             /// Whether the step is a wait, which is written as `kind: wait`. See [`Branch::wait`].
             pub wait: bool,
+            /// The branches that run before this one. If absent, a step runs after the step
+            /// before it in the list, a branch that prepares after all steps, and a delivery after
+            /// none.
+            pub after: Option<Vec<String>>,
+            /// The statements, for a database.
+            pub sql: Option<Vec<Statement>>,
+            /// The operations on single keys, for a shard.
+            pub keys: Option<Vec<KeyOp>>,
+            /// The scans, for a shard, each with the number of `keys` that run before it. They are
+            /// written among `keys`. See [`Branch::add_scan`].
+            pub scans: Vec<(usize, Scan)>,
             $($(#[doc = $doc])* pub $field: $type,)*
         }
 
@@ -81,6 +93,17 @@ macro_rules! branch {
             /// What the branch does before and after the decision; `prepare` if absent.
             #[serde(default)]
             kind: Option<WrittenKind>,
+            /// The branches that run before this one. If absent, a step runs after the step
+            /// before it in the list, a branch that prepares after all steps, and a delivery after
+            /// none.
+            #[serde(default, deserialize_with = "not_null")]
+            after: Option<Vec<String>>,
+            /// The statements, for a database.
+            #[serde(default)]
+            sql: Option<Vec<Statement>>,
+            /// The operations on keys, for a shard.
+            #[serde(default)]
+            keys: Option<Vec<ShardOp>>,
             $($(#[doc = $doc])* $(#[serde($($how)*)])* $field: $type,)*
         }
 
@@ -91,27 +114,71 @@ macro_rules! branch {
             resource: Option<&'a str>,
             #[serde(skip_serializing_if = "Option::is_none")]
             kind: Option<WrittenKind>,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            after: &'a Option<Vec<String>>,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            sql: &'a Option<Vec<Statement>>,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            keys: Option<Vec<ShardOp>>,
             $($(#[serde($($how)*)])* $field: &'a $type,)*
         }
 
         impl<'de> Deserialize<'de> for Branch {
             fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-                let Read { name, resource, kind, $($field,)* } = Read::deserialize(from)?;
+                let Read { name, resource, kind, after, sql, keys, $($field,)* } =
+                    Read::deserialize(from)?;
                 let wait = kind == Some(WrittenKind::Wait);
                 let resource = resource.or_else(|| wait.then(String::new));
                 let resource = resource.ok_or_else(|| D::Error::missing_field("resource"))?;
-                Ok(Self { name, resource, kind: kind.map(WrittenKind::kind), wait, $($field,)* })
+                let (kind, (keys, scans)) = (kind.map(WrittenKind::kind), apart(keys));
+                Ok(Self { name, resource, kind, wait, after, sql, keys, scans, $($field,)* })
             }
         }
 
         impl Serialize for Branch {
             fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-                let Self { name, resource, wait, $($field,)* .. } = self;
+                let Self { name, resource, wait, after, sql, $($field,)* .. } = self;
                 let resource = (!wait || !resource.is_empty()).then_some(resource.as_str());
-                Written { name, resource, kind: WrittenKind::of(self), $($field,)* }.serialize(to)
+                let (kind, keys) = (WrittenKind::of(self), self.shard_ops());
+                Written { name, resource, kind, after, sql, keys, $($field,)* }.serialize(to)
             }
         }
     };
+}
+
+/// The fields `keys` and `scans` of a branch.
+fn apart(ops: Option<Vec<ShardOp>>) -> (Option<Vec<KeyOp>>, Vec<(usize, Scan)>) {
+    let Some(ops) = ops else { return (None, Vec::new()) };
+    let (mut keys, mut scans) = (Vec::with_capacity(ops.len()), Vec::new());
+    for op in ops {
+        match op {
+            ShardOp::Key(op) => keys.push(op),
+            ShardOp::Scan(scan) => scans.push((keys.len(), scan)),
+        }
+    }
+    (Some(keys), scans)
+}
+
+impl Branch {
+    /// Adds a scan, which runs after the operations that the branch has so far.
+    pub fn add_scan(&mut self, scan: Scan) {
+        self.scans.push((self.keys.get_or_insert_default().len(), scan));
+    }
+
+    /// `keys` and `scans` in the order in which they run; `None` if the branch has neither.
+    pub fn shard_ops(&self) -> Option<Vec<ShardOp>> {
+        if self.keys.is_none() && self.scans.is_empty() {
+            return None;
+        }
+        let mut ops: Vec<_> = self.keys.iter().flatten().cloned().map(ShardOp::Key).collect();
+        let mut scans: Vec<_> = self.scans.iter().collect();
+        scans.sort_by_key(|(before, _)| *before);
+        let keys = ops.len();
+        for (earlier, (before, scan)) in scans.into_iter().enumerate() {
+            ops.insert(keys.min(*before) + earlier, ShardOp::Scan(scan.clone()));
+        }
+        Some(ops)
+    }
 }
 
 fn text<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
@@ -120,16 +187,6 @@ fn text<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> 
 
 // The fingerprint of a request is made from these fields, in this order.
 branch! {
-    /// The branches that run before this one. If absent, a step runs after the step before it in
-    /// the list, a branch that prepares after all steps, and a delivery after none.
-    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
-    pub after: Option<Vec<String>>,
-    /// The statements, for a database.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub sql: Option<Vec<Statement>>,
-    /// The operations on keys, for a shard.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub keys: Option<Vec<KeyOp>>,
     /// The events to append, for the event store: at most 1000. They can be for several streams. A
     /// string in their data that is nothing but `{{branch.field}}` or `{{input.field}}` becomes the
     /// value itself.
@@ -143,6 +200,10 @@ branch! {
     /// get no event: at most 1000 checks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub checks: Vec<EventCheck>,
+    /// The events to read, for the event store; without those that this branch appends. Outside of
+    /// a snapshot, no other such event is appended until the transaction ends.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub read: Option<ReadEvents>,
     /// Refuses the branch (`fenced_off`) if its resource has seen a newer token of this lock.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub fence: Option<Fence>,

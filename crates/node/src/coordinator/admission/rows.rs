@@ -59,6 +59,12 @@ pub(super) fn of(resource: &str, work: &Work) -> (Vec<Row>, Vec<u64>) {
                 KeyOp::Put { key, .. } | KeyOp::Add { key, .. } | KeyOp::Delete { key } => {
                     (key, false)
                 }
+                // Those that check a range and then write into it would deadlock across shards.
+                KeyOp::Scan(scan) => {
+                    let mut written = ops.iter().filter_map(KeyOp::written);
+                    let is_shared = !written.any(|key| key.starts_with(&scan.prefix));
+                    return Row { id: hash((scope, "scan", &scan.prefix)), is_shared };
+                }
             };
             Row { id: hash((scope, key)), is_shared }
         })),
