@@ -8,6 +8,7 @@ pub(crate) mod claim;
 pub mod content;
 mod early_answer;
 mod pool;
+mod reader;
 pub mod wire;
 
 pub use call::{Answer, BODY_BYTES_MAX, CallError, CallSettings, Caller};
@@ -19,7 +20,7 @@ use bytes::Bytes;
 use handfast_core::{
     id::{BranchId, Cluster, check_name},
     protocol::Protocol,
-    vote::{Ack, Cause, Proof, Vote},
+    vote::{Ack, Cause, Proof, Refusal, Vote},
     work::Work,
 };
 use hyper::{Method, StatusCode};
@@ -28,11 +29,12 @@ use serde::de::DeserializeOwned;
 pub use self::claim::host_name;
 use self::{
     claim::Claimer,
+    reader::{READERS_MAX, Readers},
     wire::{AckWord, Acked, Branches, Check, InDoubtBranch, PROTOCOL, Prepare, VoteWord, Voted},
 };
 use crate::{
     Asked, Branch, Capabilities, Capacity, Claim, Claimant, Epoch, EpochClaim, Finding, InDoubt,
-    Level, Participant, Pending, Prepared, Settings, Unreachable, fence,
+    Level, Participant, Pending, Prepared, Reader, Settings, Unreachable, fence,
     refusal::{LOGIN_REFUSED, UNREACHABLE, bounded, refusal},
     tls,
 };
@@ -58,10 +60,11 @@ pub(crate) fn open(
     let connections = settings.connections_max.max(2);
     let prepares_max = connections - (connections / 4).max(1);
     let caller = Caller::of(&settings, tls.clone(), connections)?;
+    let readers = Readers::new(Caller::of(&settings, tls.clone(), READERS_MAX)?);
     // One connection for the claim that is held, and one to renew it.
     let claimer = Claimer::new(Caller::of(&settings, tls, 2)?, &settings.cluster, claimant);
     let (within, cluster) = (settings.statement_timeout, settings.cluster);
-    Ok(Arc::new(Http { caller, claimer, within, cluster, prepares_max }))
+    Ok(Arc::new(Http { caller, claimer, readers, within, cluster, prepares_max }))
 }
 
 /// Calls the service, with at most so many connections.
@@ -77,6 +80,7 @@ pub fn caller(settings: &Settings, connections_max: usize) -> Result<Caller, Str
 struct Http {
     caller: Caller,
     claimer: Claimer,
+    readers: Readers,
     /// Most time of a call that has no limit of its own.
     within: Duration,
     cluster: Cluster,
@@ -143,6 +147,10 @@ impl Participant for Http {
         Box::pin(async move { self.tell(&branch, "abort").await })
     }
 
+    fn reader(&self, within: Duration) -> Pending<'_, Result<Box<dyn Reader>, Refusal>> {
+        Box::pin(self.readers.reader(within))
+    }
+
     fn in_doubt(&self) -> Asked<'_, InDoubt> {
         Box::pin(async move { Ok(self.list().await?.0) })
     }
@@ -163,6 +171,7 @@ impl Participant for Http {
         Box::pin(async {
             self.caller.close().await;
             self.claimer.close().await;
+            self.readers.close().await;
         })
     }
 
@@ -194,6 +203,7 @@ impl Http {
         protocol: Option<Protocol>,
     ) -> Prepared {
         let within_ms = u64::try_from(within.as_millis()).unwrap_or(u64::MAX);
+        let scans = matches!(&work, Work::Keys(ops) if ops.iter().any(|op| op.scan().is_some()));
         let body = serde_json::to_vec(&Prepare { work, within_ms, protocol });
         let body = body.expect("work is made of what JSON can say");
         if body.len() > BODY_BYTES_MAX {
@@ -202,6 +212,12 @@ impl Http {
         }
         let path = format!("/v1/branches/{branch}/prepare");
         match self.caller.call(Method::POST, &path, body, within).await {
+            Ok((status @ (StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY), body))
+                if scans && String::from_utf8_lossy(&body).contains("scan") =>
+            {
+                let why = format!("it cannot `scan`; update the shard ({})", said(status, &body));
+                Prepared::no(refusal(REQUEST_REFUSED, Cause::Request, why))
+            }
             Ok((status, body)) => prepared(status, &body),
             Err(error @ (CallError::NotSent(_) | CallError::Busy)) => {
                 Prepared::no(refusal(UNREACHABLE, Cause::Passing, error.to_string()))

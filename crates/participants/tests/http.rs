@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 use handfast_core::{
     id::{BranchId, Cluster},
     vote::{Ack, Proof, Vote},
-    work::{KeyOp, Param, Rows, Work},
+    work::{KeyOp, Param, Rows, Scan, Work},
 };
 use handfast_participants::{Claim, InDoubt, Level, Participant, Settings, TlsMode};
 use tokio::{
@@ -181,6 +181,19 @@ async fn one_phase_is_not_offered() {
     assert!(matches!(held.vote, Vote::No(_)));
     let ack = service.commit_one_phase(branch(), Proof::default()).await;
     assert!(matches!(ack, Ack::Broken(_)));
+}
+
+#[tokio::test]
+async fn an_older_shard_refuses_scans_and_snapshots_with_the_cure() {
+    let unknown = r#"{"detail":"`work.keys[0].op` is the text \"scan\", and must be `get`"}"#;
+    let answers = vec![Said::This(422, unknown.into()), Said::This(404, String::new())];
+    let service = adapter(&serve(answers).await, None);
+    let work = Work::Keys(vec![KeyOp::Scan(Box::<Scan>::default())]);
+    let Vote::No(scan) = service.prepare(ask(&branch()), work, AMPLE).await.vote else { panic!() };
+    let Err(snapshot) = service.reader(AMPLE).await else { panic!("it has a reader") };
+    for why in [scan, snapshot] {
+        assert!(!why.cause.retryable() && why.message.contains("update the shard"), "{why:?}");
+    }
 }
 
 /// How a service answers one request.

@@ -9,6 +9,7 @@ mod ages;
 mod api;
 mod claims;
 mod peers;
+mod read;
 
 use std::{
     collections::BTreeMap, future::ready, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration,

@@ -32,6 +32,23 @@ pub struct Voted {
     pub rows: Vec<Rows>,
 }
 
+/// `POST /v1/read`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Read {
+    /// The work of each branch of a snapshot. It only reads.
+    pub work: Vec<Work>,
+}
+
+/// The answer to a read.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Found {
+    /// What each work returned, in order, up to the one that is refused.
+    pub results: Vec<Vec<Rows>>,
+    /// Why the work after the last result is refused; absent if all have a result.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<Refusal>,
+}
+
 /// A vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -20,7 +20,7 @@ use handfast_participants::http::wire::{
 use handfast_runtime::{NotTaken, stop_point};
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 
-use super::{STREAM, Shared, addressed, claims};
+use super::{STREAM, Shared, addressed, claims, read};
 use crate::http::{
     Problem,
     asked::Asked,
@@ -50,6 +50,7 @@ pub(super) fn routes() -> Routes<Arc<Shared>> {
         .on(POST, "/v1/branches/{branch}/prepare", Write, prepare)
         .on(POST, "/v1/branches/{branch}/commit", Write, commit)
         .on(POST, "/v1/branches/{branch}/abort", Write, abort)
+        .on(POST, "/v1/read", Read, read::read)
         .on(POST, "/v1/claims/{cluster}", Write, claims::claim)
         .on(POST, "/v1/claims/{cluster}/release", Write, claims::release)
         .on(POST, "/v1/claims/{cluster}/epoch", Write, claims::claim_epoch)
