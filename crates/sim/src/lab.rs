@@ -4,6 +4,7 @@
 mod blocking;
 mod chart;
 mod cluster;
+mod isolation;
 mod latency;
 mod locks;
 mod naive;
@@ -74,6 +75,7 @@ pub const EXPERIMENTS: &[(&str, Run)] = &[
     ("split", split::run),
     ("timeouts", timeouts::run),
     ("locks", locks::run),
+    ("isolation", isolation::run),
 ];
 
 /// Milliseconds as text.

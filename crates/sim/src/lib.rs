@@ -3,8 +3,8 @@
 //! [`mod@walk`] takes random schedules of large worlds, [`check`] takes every schedule of a small
 //! one, and the [`lab`] measures commit protocols and locks in virtual time. All of them drive the
 //! same simulated nodes, see [`world`]. Locks, idempotency keys and consumer groups have models of
-//! their own, see [`single`], and so have [`sessions`], runs with [`waits`], and nodes that
-//! share a store, see [`cluster`].
+//! their own, see [`single`], and so have [`sessions`], runs with [`waits`],
+//! [`isolation`] across databases, and nodes that share a store, see [`cluster`].
 #![forbid(unsafe_code)]
 
 pub mod check;
@@ -13,6 +13,7 @@ pub mod coverage;
 pub mod explore;
 pub mod groups;
 pub mod invariants;
+pub mod isolation;
 pub mod keys;
 pub mod lab;
 pub mod locks;
@@ -20,6 +21,7 @@ pub mod mutants;
 pub mod published;
 mod random;
 mod refinement;
+pub mod scans;
 pub mod sessions;
 pub mod single;
 pub mod trace;
