@@ -185,6 +185,16 @@ impl Ownership {
         self.0.send_modify(|standing| standing.is_stopping = true);
     }
 
+    /// Waits for something that other callers bring about. `None` if the node stops first.
+    pub(crate) async fn unless_stopping<T>(&self, wait: impl Future<Output = T>) -> Option<T> {
+        let mut standing = self.0.subscribe();
+        tokio::select! {
+            biased;
+            done = wait => Some(done),
+            _ = standing.wait_for(|standing| standing.is_stopping) => None,
+        }
+    }
+
     /// Notes that the claims are given up. The node never acts again.
     pub(crate) fn close(&self) {
         self.0.send_modify(|standing| (standing.is_stopping, standing.is_closed) = (true, true));

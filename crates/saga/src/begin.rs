@@ -36,6 +36,7 @@ pub fn begin(
         gid,
         locks,
         lock_wait_ms: definition.lock_wait_ms,
+        isolation: definition.isolation,
         timeout_ms: definition.timeout_ms,
         deadline_ms: definition.deadline_ms,
         input: Some(input),

@@ -84,6 +84,11 @@ fn head(definition: &SagaDefinition) -> Vec<SagaFinding> {
             wrong("bad_timeout", format!("`{field}` is 0"));
         }
     }
+    if definition.isolation == Some(handfast_wire::TransactionIsolation::Snapshot) {
+        let why = "`isolation` is `snapshot`, and a run is recorded, which a snapshot is not: say \
+                   `serializable`, or send the reads as a transaction";
+        wrong("bad_isolation", why.into());
+    }
     for lock in &definition.locks {
         let why = match pieces(lock) {
             Ok(pieces) if pieces.iter().all(is_known_at_begin) => continue,
@@ -142,7 +147,7 @@ fn shape(branch: &Branch) -> Result<(), String> {
     let work = has(&[
         ("sql", branch.sql.is_some()),
         ("keys", branch.keys.is_some()),
-        ("events", branch.events.is_some() || !branch.checks.is_empty()),
+        ("events", branch.events.is_some() || !branch.checks.is_empty() || branch.read.is_some()),
         ("do", branch.act.is_some()),
         ("try", branch.attempt.is_some()),
         ("message", branch.message.is_some()),
@@ -266,6 +271,7 @@ fn without_output(branch: &Branch) -> Option<&'static str> {
         }
         Some(_) => None,
         None if branch.act.is_some() || branch.attempt.is_some() => None,
+        None if branch.read.is_some() => Some("the events that it reads go only to the caller"),
         None => Some("no step, no reservation"),
     }
 }

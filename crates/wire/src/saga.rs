@@ -23,6 +23,10 @@ pub struct SagaDefinition {
     /// refer to anything outside of itself. If absent, any object is accepted.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub input: Option<serde_json::Value>,
+    /// `serializable` isolates the branches that prepare, as in a transaction. Steps and deliveries
+    /// are not isolated. A saga cannot be a `snapshot`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub isolation: Option<crate::TransactionIsolation>,
     /// The time in which all branches that prepare must vote.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,

@@ -14,7 +14,8 @@
 //! the place that its age gives it.
 //!
 //! A transaction with a session branch takes no ticket. Its application has locked rows that the
-//! queue does not know, so those ahead of it may be waiting for it.
+//! queue does not know, so those ahead of it may be waiting for it. A serializable one takes its
+//! ticket when it has [its locks](super::serial).
 
 mod hidden;
 mod line;
@@ -65,6 +66,10 @@ pub(super) enum Turn {
     Never(Refusal),
 }
 
+/// What a run that has begun will ask the queue for.
+#[derive(Clone)]
+pub(super) struct Wanted(Result<Needs, Refusal>);
+
 /// A transaction that waits, for its view.
 pub(super) struct Queued {
     /// The name and the resource of each branch, if it has no run yet.
@@ -75,7 +80,7 @@ pub(super) struct Queued {
 
 /// The part of a timeout that a transaction may spend in the queue. Work that begins with less
 /// than the rest would often be aborted, and only delay the others.
-fn patience(timeout_ms: u64) -> Duration {
+pub(super) fn patience(timeout_ms: u64) -> Duration {
     Duration::from_millis(timeout_ms - timeout_ms / 10)
 }
 
@@ -153,13 +158,14 @@ impl Coordinator {
         if only_calls(begin) {
             return Ok(None);
         }
-        if !is_open(begin) && !calls_first(begin) {
+        let enters_later = is_open(begin) || self.inner.needs_locks(begin);
+        if !enters_later && !calls_first(begin) {
             return Ok(Some(self.needs(begin)?).filter(|needs| !needs.is_empty()));
         }
         // It prepares later. Its rows matter now only if others wait for them, and finding them
         // takes time.
         let admission = &self.inner.admission;
-        if is_open(begin) || !admission.lock().scheduler.has_row_lines() {
+        if enters_later || !admission.lock().scheduler.has_row_lines() {
             return needs::connections(&self.inner, works(begin)).map(|_| None).map_err(too_many);
         }
         let Needs { rows, .. } = self.needs(begin)?;
@@ -189,6 +195,8 @@ impl Coordinator {
     pub fn register(&self, registry: &mut Registry) {
         let tickets = self.inner.admission.lock();
         tickets.metrics.register(tickets.scheduler.counts(), registry);
+        drop(tickets);
+        self.inner.serial.register(registry);
     }
 }
 
@@ -221,26 +229,16 @@ impl Inner {
         let mut tickets = self.admission.lock();
         let known = tickets.of_run(first(run));
         if let Some(number) = known.filter(|number| !tickets.is_aside(*number)) {
-            if tickets.get(number)?.status == Status::Paused {
-                tickets.resume(number, Instant::now());
-            }
-            return Turn::of(&tickets, number);
+            return Turn::resumed(&mut tickets, number);
         }
         drop(tickets);
         let voting = voting()?;
         let plan = voting.plan.as_ref()?;
-        let works = plan.branches.iter().map(|planned| &planned.work);
-        let branches = voting.branches.iter().map(|voter| &*voter.resource).zip(works);
-        if branches.clone().any(|(_, work)| work.is_session()) {
-            let own = branches.filter(|(_, work)| !work.is_session());
+        if voting.works().any(|(_, work)| work.is_session()) {
+            let own = voting.works().filter(|(_, work)| !work.is_session());
             return needs::connections(self, own).err().map(Turn::Never);
         }
-        let outputs = voting.branches.iter().filter_map(|voter| match &voter.vote {
-            Some(Vote::Yes(output)) => Some((voter.name.clone(), output.clone())),
-            _ => None,
-        });
-        let values = (&*plan.terms.input, &*outputs.collect::<Vec<_>>());
-        let needs = Needs::of(self, branches, values, plan.terms.hold);
+        let Wanted(needs) = self.wanted(voting);
         let (mut tickets, now) = (self.admission.lock(), Instant::now());
         let deadline = now + patience(plan.terms.timeout_ms);
         let number = match known {
@@ -250,9 +248,32 @@ impl Inner {
         tickets.begun(number, first(run));
         Turn::of(&tickets, number)
     }
+
+    /// What a run without a session needs, with the outputs that it has now.
+    pub(super) fn wanted(&self, voting: &Voting) -> Wanted {
+        let outputs = voting.branches.iter().filter_map(|voter| match &voter.vote {
+            Some(Vote::Yes(output)) => Some((voter.name.clone(), output.clone())),
+            _ => None,
+        });
+        let terms = voting.plan.as_ref().map(|plan| &plan.terms);
+        let (input, hold) = terms.map_or(("", voting.hold), |terms| (&*terms.input, terms.hold));
+        let mut needs =
+            Needs::of(self, voting.works(), (input, &outputs.collect::<Vec<_>>()), hold);
+        let connections = needs.iter_mut().flat_map(|needs| &mut needs.connections);
+        connections.for_each(|connection| connection.is_kept |= voting.one_phase);
+        Wanted(needs)
+    }
 }
 
 impl Turn {
+    /// The turn of a run that has a ticket. After a collision, the ticket queues again.
+    fn resumed(tickets: &mut Tickets, number: Number) -> Option<Self> {
+        if tickets.get(number)?.status == Status::Paused {
+            tickets.resume(number, Instant::now());
+        }
+        Self::of(tickets, number)
+    }
+
     fn of(tickets: &Tickets, number: Number) -> Option<Self> {
         let ticket = tickets.get(number)?;
         match &ticket.status {
@@ -307,6 +328,22 @@ impl Admission {
             tickets.add_caller(number, names.collect());
         }
         (Entry { admission: self, number: Some(number) }, Turn::of(&tickets, number))
+    }
+
+    /// The turn of a run that has begun without a ticket. Its first branch to ask makes one.
+    pub(super) fn enter_run(
+        &self,
+        (gid, run): (&Arc<str>, RunId),
+        Wanted(needs): &Wanted,
+        deadline: Instant,
+    ) -> Option<Turn> {
+        let mut tickets = self.lock();
+        if let Some(number) = tickets.of_run(first(run)) {
+            return Turn::resumed(&mut tickets, number);
+        }
+        let number = tickets.add(gid, needs.clone(), deadline, Instant::now());
+        tickets.begun(number, first(run));
+        Turn::of(&tickets, number)
     }
 
     /// Waits for a turn. Returns false if its ticket was given back before.

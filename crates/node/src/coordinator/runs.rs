@@ -24,9 +24,12 @@ use parking_lot::{Mutex, MutexGuard};
 
 use self::asleep::Sleeper;
 use super::{
+    Begin,
+    admission::may_queue,
     attempts::{Attempt, Attempts},
     metrics::{Call, Outcome},
     resource::Place,
+    serial::is_serializable,
 };
 
 /// Open runs. Bounded: with `open_max` of them that never waited, a new one is refused.
@@ -74,6 +77,8 @@ pub(super) struct Open {
     rests: bool,
     /// False if it only calls services, and so never has a ticket in the queue of admission.
     may_queue: bool,
+    /// As its request said. After a restart only a plan tells.
+    is_serializable: bool,
     decided: Option<Outcome>,
     /// The timers that may still run, at most one of each kind.
     timers: Box<[Kept]>,
@@ -131,6 +136,7 @@ impl Open {
             has_waited: false,
             rests: false,
             may_queue: true,
+            is_serializable: false,
             decided: None,
             timers: Box::default(),
             attempts: Attempts::default(),
@@ -185,15 +191,19 @@ impl Runs {
         Self { epoch, last, open_max, waiting_max, clock, are_loaded, table }
     }
 
-    /// Creates a run; `None` if too many are open.
-    pub(super) fn begin(&self, gid: &Arc<str>, may_queue: bool) -> Option<RunId> {
+    /// Creates a run, for a request or for the node itself; `None` if too many are open.
+    pub(super) fn begin(&self, gid: &Arc<str>, begin: Option<&Begin>) -> Option<RunId> {
+        let [may_queue, is_serializable] =
+            [may_queue, is_serializable].map(|is| begin.is_some_and(is));
         let count = self.last.fetch_add(1, Ordering::Relaxed) + 1;
         let run = RunId { epoch: self.epoch, number: count * RunId::RESERVED };
         let mut table = self.lock();
         if table.awake.len() - table.waited >= self.open_max {
             return None;
         }
-        table.awake.insert(run, Open { may_queue, ..Open::new(Arc::clone(gid), true) });
+        table
+            .awake
+            .insert(run, Open { may_queue, is_serializable, ..Open::new(Arc::clone(gid), true) });
         Some(run)
     }
 
@@ -289,6 +299,11 @@ impl Runs {
         let Some(open) = open.get_mut(&run) else { return (None, true) };
         let is_first = open.decided.replace(outcome).is_none();
         ((is_first && open.is_measured()).then(|| open.took()), open.may_queue)
+    }
+
+    /// Whether a run that began in this process is serializable.
+    pub(super) fn is_serializable(&self, run: RunId) -> bool {
+        self.lock().awake.get(&run).is_some_and(|open| open.is_serializable)
     }
 
     /// Whether the run is over, or its decision has left.

@@ -48,6 +48,9 @@ impl Coordinator {
         {
             return Err(not_made(&refusal(codes::RESOURCE_DOWN.name, &fault)));
         }
+        if let Some(aborted) = self.lock_for_session(present, &branch.resource).await? {
+            return Ok(AddedSession::NotTaken(Box::new(aborted)));
+        }
         let (is_taken, known) = self.add(&present.gid, branch, wait_ms).await?;
         let added = known.branches.iter().find(|one| is_taken && one.name == name);
         let Some(id) = added.and_then(|added| BranchId::parse(&added.id)) else {

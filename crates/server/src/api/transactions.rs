@@ -196,10 +196,15 @@ async fn show(
 async fn add(
     State(api): State<Api>,
     PathParam(gid): PathParam,
+    Extension(place): Extension<Place>,
     _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
-    let added = match NewBranch::read(request).await? {
+    let branch = NewBranch::read(request).await?;
+    if matches!(branch, NewBranch::Session(_)) {
+        api.transactions().make_room(&gid, &place).await?;
+    }
+    let added = match branch {
         NewBranch::Branch(branch) => match api.transactions().add(&gid, *branch).await? {
             (true, known) => AddedBranch::Transaction(Box::new(known)),
             (false, known) => return Ok(outcome(known)),
@@ -320,7 +325,12 @@ impl ToOne<'_> {
     )
 ))]
 async fn commit(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
-    to.give(OperatorCommand::Commit(body::json_or_empty(body).await?), outcome).await
+    let place = body.extensions().get::<Place>().cloned();
+    let command = OperatorCommand::Commit(body::json_or_empty(body).await?);
+    if let Some(place) = &place {
+        to.api.transactions().make_room(to.gid, place).await?;
+    }
+    to.give(command, outcome).await
 }
 
 /// Aborts a transaction that is not decided.

@@ -101,7 +101,10 @@ impl Rules {
         self.check_name("a branch name", &branch.name)?;
         let there = present.position(&branch.name);
         let at = there.unwrap_or(present.branches.len());
-        let work = self.work(&present.gid, &branch, now_ms)?;
+        let mut work = self.work(&present.gid, &branch, now_ms)?;
+        if present.plan.terms.serializable {
+            crate::events::hold_streams(&mut work);
+        }
         rules::check_may_abort(&branch)?;
         let mut planned = self.planned(present, at, &branch, work)?;
         if there.is_none() {

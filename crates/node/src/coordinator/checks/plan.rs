@@ -257,6 +257,7 @@ impl Rules {
             trace: trace.parent.clone(),
             trace_state: trace.state.clone(),
             rules: rules::of_all(request)?,
+            serializable: request.isolation == Some(wire::TransactionIsolation::Serializable),
         })
     }
 

@@ -46,7 +46,8 @@ impl Inner {
                 BranchKind::Prepare if is_doing => Some("its try, which is under way".into()),
                 BranchKind::Prepare if branch.state == Working => self
                     .lock_holder(&branch.resource, &self.branch_id(run, at))
-                    .map(|holder| format!("{holder}, whose lock it waits for")),
+                    .map(|holder| format!("{holder}, whose lock it waits for"))
+                    .or_else(|| self.serial.waits_for(&view.gid, &branch.resource)),
                 _ => known.and_then(|known| self.waits_in_lane(&view.gid, known, at)),
             };
         }

@@ -9,6 +9,7 @@ pub(super) const PASSING: &[&str] = &[
     "events_prepared",
     "serialization",
     "lock_timeout",
+    "resource_locked",
     "statement_timeout",
     "vote_timeout",
     "hold_timeout",

@@ -1,4 +1,4 @@
-//! Codes of session branches.
+//! Codes of session branches, and of the locks that they and other serializable branches take.
 
 use super::{Code, codes};
 
@@ -11,4 +11,9 @@ codes! {
          and its error was ignored, after which PostgreSQL rolls back instead of preparing."
         "Look for the first database error in the application, and see \
          docs/reference/sessions.md. Then run it again under a new gid.";
+    RESOURCE_LOCKED "resource_locked" 409 "The lock of a database was not free in time"
+        "A serializable transaction waited for nine tenths of its `timeout_ms` for the lock of a \
+         database. The message names the transaction in its way: often one with a session or \
+         `hold` whose caller is slow, or one whose commit has not reached the database."
+        "Send it again under a new gid. If it lasts, look at the holder with `handfast tx show`.";
 }
