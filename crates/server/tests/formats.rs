@@ -139,6 +139,16 @@ async fn a_data_directory_of_format_8_opens() {
     assert_eq!(calls, ["do POST /ship/7/2", "do POST /survey"]);
 }
 
+/// Serializable plans with a scan and with a read of events, and a group that stops loops.
+#[tokio::test]
+async fn a_data_directory_of_format_9_opens() {
+    let world = World::over(data_directory(&[("format-9", "data")]), &[("cluster", "fixture")]);
+    assert_eq!(world.get("/v1/transactions/scanned").await.body["state"], "committed");
+    world.post("/v1/transactions/open:abort", "").await;
+    ends(&world, "open", "aborted").await;
+    assert_eq!(world.get("/v1/groups/g").await.body["settings"]["stop_loops"], true);
+}
+
 async fn opens(format: &str) -> World {
     let service = Service::start(|_| (200, json!({ "id": 7 }))).await;
     let flags = [("cluster", "fixture"), ("resources.svc.url", service.url.as_str())];
