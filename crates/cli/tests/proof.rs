@@ -73,6 +73,13 @@ fn a_cluster_is_simulated() {
 }
 
 #[test]
+fn isolation_is_simulated() {
+    let (code, report) = json(&["sim", "--isolation", "--seed", "0", "--steps", "5000"]);
+    assert_eq!(code, 0, "{report}");
+    assert!(report["reached"].as_array().unwrap().contains(&"a commit is held".into()));
+}
+
+#[test]
 fn the_same_seed_walks_the_same_way() {
     let walk = || {
         let (code, mut report) = json(&["sim", "--seed", "7", "--steps", "2000"]);

@@ -27,6 +27,7 @@ mod world;
 
 use std::{collections::BTreeSet, fmt, ops::ControlFlow};
 
+pub(crate) use self::mistake::named;
 use self::world::World;
 pub use self::{invariants::INVARIANTS, mistake::Mistake, situation::Situation};
 use crate::explore::Violation;

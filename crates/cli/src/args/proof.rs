@@ -23,6 +23,9 @@ pub struct Sim {
     /// other.
     #[arg(long, conflicts_with_all = ["nodes", "replay"])]
     pub cluster: bool,
+    /// Simulate snapshots and serializable transactions over several databases instead.
+    #[arg(long, conflicts_with_all = ["nodes", "replay", "cluster"])]
+    pub isolation: bool,
     /// Run the schedule in this file again, and report what it violates. The file is the output of
     /// a failed `sim`, or was written by `check --save`.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "steps", "minutes", "nodes"])]

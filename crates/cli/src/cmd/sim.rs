@@ -5,7 +5,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use handfast_sim::{cluster, trace, walk};
+use handfast_sim::{cluster, isolation, trace, walk};
 use serde::Serialize;
 
 use super::ticker::Ticker;
@@ -32,6 +32,7 @@ pub fn run(args: Sim, output: &Output) -> Result<Exit, Failure> {
     output.talk(&format!("seed {seed} (the same seed repeats the run)"));
     let Ran { worlds, steps: taken, reached, failure } = match args.cluster {
         true => run_cluster(seed, steps, &mut ticker),
+        false if args.isolation => run_isolation(seed, steps, &mut ticker),
         false => run_protocols(seed, steps, args.nodes, &mut ticker),
     };
     // With minutes and no steps, it is finished when the time is over.
@@ -47,7 +48,7 @@ pub fn run(args: Sim, output: &Output) -> Result<Exit, Failure> {
     })
 }
 
-/// What either kind of simulation has done.
+/// What any kind of simulation has done.
 struct Ran {
     worlds: u64,
     steps: u64,
@@ -68,6 +69,14 @@ fn run_cluster(seed: u64, steps: u64, ticker: &mut Ticker) -> Ran {
     let (cluster::Progress { worlds, steps, reached }, failure) =
         cluster::run(options, |now| ticker.tick(|| how_far(now.worlds, now.steps)));
     let reached = reached.into_iter().map(cluster::Situation::name).collect();
+    Ran { worlds, steps, reached, failure: failure.map(|failure| failure.to_string()) }
+}
+
+fn run_isolation(seed: u64, steps: u64, ticker: &mut Ticker) -> Ran {
+    let options = isolation::Options { seed, steps, mistake: None };
+    let (isolation::Progress { worlds, steps, reached }, failure) =
+        isolation::run(options, |now| ticker.tick(|| how_far(now.worlds, now.steps)));
+    let reached = reached.into_iter().map(isolation::Situation::name).collect();
     Ran { worlds, steps, reached, failure: failure.map(|failure| failure.to_string()) }
 }
 

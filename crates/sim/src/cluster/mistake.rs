@@ -22,7 +22,7 @@ macro_rules! named {
         }
     };
 }
-pub(super) use named;
+pub(crate) use named;
 
 named! {
     /// A rule that nodes break on purpose.
