@@ -1,0 +1,171 @@
+//! The databases and processes of a test.
+
+use std::{
+    env,
+    fs::OpenOptions,
+    net::TcpListener,
+    path::{Path, PathBuf},
+    process::{Child, Command, Stdio},
+    sync::atomic::{AtomicU32, Ordering},
+};
+
+use handfast_histories::{Key, Shape};
+use mysql_async::prelude::Queryable as _;
+
+use crate::request::name;
+
+/// The keys of each shape that a database has rows for.
+const KEYS: u32 = 400;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Postgres,
+    Mysql,
+    Shard,
+    Events,
+}
+
+impl Kind {
+    /// The name of a resource begins with its kind.
+    pub fn of(resource: &str) -> Self {
+        match resource.split('-').next() {
+            Some("postgres") => Self::Postgres,
+            Some("mysql") => Self::Mysql,
+            Some("shard") => Self::Shard,
+            _ => Self::Events,
+        }
+    }
+
+    /// The shapes of its keys. The first is an item.
+    pub fn shapes(self) -> &'static [Shape] {
+        match self {
+            Self::Postgres | Self::Mysql => &[Shape::List, Shape::Sum, Shape::Set],
+            Self::Shard => &[Shape::Sum, Shape::Set],
+            Self::Events => &[Shape::List, Shape::Set],
+        }
+    }
+}
+
+/// A database with empty keys. It is dropped with this value.
+pub struct Database {
+    pub url: String,
+    server: String,
+    name: String,
+}
+
+impl Database {
+    /// `None` if no such server is given.
+    pub fn create(resource: &'static str) -> Option<Self> {
+        let is_postgres = Kind::of(resource) == Kind::Postgres;
+        let variable = if is_postgres { "HANDFAST_TEST_POSTGRES" } else { "HANDFAST_TEST_MYSQL" };
+        let Ok(servers) = env::var(variable) else { return missing(variable) };
+        let mut servers = servers.split(',');
+        let server = if resource.ends_with('b') { servers.next_back() } else { servers.next() };
+        let server = server.unwrap().to_owned();
+        let database = format!("histories_{}_{}", std::process::id(), next());
+        execute(&server, &format!("CREATE DATABASE {database}")).unwrap();
+        let url = format!("{}/{database}", server.rsplit_once('/').unwrap().0);
+        let rows = |shape, content| {
+            let row = |number| format!("('{}', {content})", name(Key { resource, shape, number }));
+            (0..KEYS).map(row).collect::<Vec<_>>().join(", ")
+        };
+        let (lists, sums) = (rows(Shape::List, "''"), rows(Shape::Sum, "0"));
+        let tables = format!(
+            "CREATE TABLE lists (name varchar(40) PRIMARY KEY, content varchar(200) NOT NULL);
+             CREATE TABLE sums (name varchar(40) PRIMARY KEY, content bigint NOT NULL);
+             CREATE TABLE sets (name varchar(40), content int, PRIMARY KEY (name, content));
+             INSERT INTO lists VALUES {lists};
+             INSERT INTO sums VALUES {sums}"
+        );
+        execute(&url, &tables).unwrap();
+        Some(Self { url, server, name: database })
+    }
+}
+
+impl Drop for Database {
+    fn drop(&mut self) {
+        let drop = match self.server.starts_with("postgres") {
+            true => format!("DROP DATABASE {} WITH (FORCE)", self.name),
+            false => format!("SET lock_wait_timeout = 2; DROP DATABASE {}", self.name),
+        };
+        // After a failed test, a prepared branch may keep it.
+        let _ = execute(&self.server, &drop);
+    }
+}
+
+fn execute(url: &str, statements: &str) -> Result<(), Box<dyn std::error::Error>> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+        if url.starts_with("postgres") {
+            let (client, connection) = tokio_postgres::connect(url, tokio_postgres::NoTls).await?;
+            tokio::spawn(connection);
+            return Ok(client.batch_execute(statements).await?);
+        }
+        let mut connection = mysql_async::Conn::from_url(url).await?;
+        for statement in statements.split(';') {
+            connection.query_drop(statement).await?;
+        }
+        Ok(connection.disconnect().await?)
+    })
+}
+
+/// A node or a shard. It is killed when it is dropped.
+pub struct Process {
+    command: Command,
+    child: Child,
+}
+
+impl Process {
+    /// Runs `handfast` with these words. `None` if it is not built.
+    pub fn start(words: &[String], address: &str, data: &Path) -> Option<Self> {
+        let beside = env::current_exe().unwrap().parent().unwrap().with_file_name("handfast");
+        let program = env::var_os("HANDFAST_BINARY").map_or(beside, PathBuf::from);
+        if !program.exists() {
+            return missing("the program `handfast`");
+        }
+        let log = OpenOptions::new().create(true).append(true).open(data.with_extension("log"));
+        let mut command = Command::new(program);
+        command.args(words).args(["--listen", address, "--data-dir"]).arg(data).env_clear();
+        command.env("HANDFAST_LOG_LEVEL", "warn");
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log.unwrap());
+        Some(Self { child: command.spawn().unwrap(), command })
+    }
+
+    /// Ends it with SIGKILL, and starts it again.
+    pub fn kill_and_start(&mut self) {
+        assert_eq!(self.child.try_wait().unwrap(), None, "it has ended by itself");
+        self.child.kill().unwrap();
+        self.child.wait().unwrap();
+        self.child = self.command.spawn().unwrap();
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// A free address. Its port is below those of outgoing connections, one of which could take it
+/// while its process is down.
+pub fn free_address() -> String {
+    loop {
+        let port = 18_000 + (std::process::id() % 2_000 * 97 + next()) % 2_000;
+        let address = format!("127.0.0.1:{port}");
+        if TcpListener::bind(&address).is_ok() {
+            return address;
+        }
+    }
+}
+
+fn next() -> u32 {
+    static NEXT: AtomicU32 = AtomicU32::new(0);
+    NEXT.fetch_add(1, Ordering::Relaxed)
+}
+
+fn missing<T>(what: &str) -> Option<T> {
+    let is_required = ["CI", "HANDFAST_TEST_REQUIRED"].iter().any(|it| env::var_os(it).is_some());
+    assert!(!is_required, "{what} is missing; use `cargo xtask test`");
+    eprintln!("NOT RUN: histories: {what} is missing; use `cargo xtask test`");
+    None
+}

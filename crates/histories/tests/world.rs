@@ -1,0 +1,156 @@
+//! A node with its resources, each behind a relay.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    io::{Read as _, Write as _},
+    net::TcpStream,
+    sync::Arc,
+    time::Duration,
+};
+
+use handfast_histories::Transaction;
+use parking_lot::Mutex;
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::{
+    PATIENCE,
+    relay::Relay,
+    request::{Level, Op, Request},
+    servers::{Database, Kind, Process, free_address},
+    until, within,
+};
+
+pub struct World {
+    pub node: Mutex<Process>,
+    /// The event store is in the node, and has none.
+    pub relays: BTreeMap<&'static str, Arc<Relay>>,
+    address: String,
+    _shards: Vec<Process>,
+    _databases: Vec<Database>,
+    directory: TempDir,
+}
+
+impl World {
+    /// `None` if a server is missing.
+    pub fn start(resources: &[&'static str]) -> Option<Self> {
+        let (directory, address) = (TempDir::new().unwrap(), free_address());
+        let (mut relays, mut shards, mut databases) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let mut words = vec!["serve".to_owned()];
+        for &resource in resources {
+            let url = match Kind::of(resource) {
+                Kind::Events => continue,
+                Kind::Shard => {
+                    let words = ["shard".into(), format!("--coordinator=http://{address}")];
+                    let own = free_address();
+                    shards.push(Process::start(&words, &own, &directory.path().join(resource))?);
+                    until("a shard", || is_ready(&own));
+                    format!("http://{own}")
+                }
+                Kind::Postgres | Kind::Mysql => {
+                    databases.push(Database::create(resource)?);
+                    databases.last()?.url.clone()
+                }
+            };
+            let server = url.split('/').nth(2).unwrap().rsplit('@').next().unwrap();
+            let (relay, own) = Relay::start(server);
+            relays.insert(resource, relay);
+            // A relay must be able to read what it passes on.
+            let clear = if Kind::of(resource) == Kind::Postgres { "?sslmode=disable" } else { "" };
+            words.push(format!("--resource={resource}={}{clear}", url.replace(server, &own)));
+        }
+        let node = Mutex::new(Process::start(&words, &address, &directory.path().join("node"))?);
+        let world =
+            Self { node, relays, address, _shards: shards, _databases: databases, directory };
+        until("the node", || world.is_ready());
+        Some(world)
+    }
+
+    pub fn is_ready(&self) -> bool {
+        is_ready(&self.address)
+    }
+
+    /// The status and body of the answer at `/v1/transactions` and this path, if one arrives.
+    pub fn post(&self, path: &str, body: &Value) -> Option<(u16, Value)> {
+        call(&self.address, &format!("POST /v1/transactions{path}"), &body.to_string())
+    }
+
+    /// What the node says about a transaction.
+    pub fn show(&self, gid: &str) -> Value {
+        let line = format!("GET /v1/transactions/{gid}");
+        let (status, answer) = call(&self.address, &line, "").unwrap();
+        assert!(status == 200 || answer["code"] == "no_such_transaction", "{answer}");
+        answer
+    }
+
+    /// Runs a transaction until it is applied, again after each refusal that allows that.
+    pub fn commit(&self, gid: &str, request: &Request) -> Transaction {
+        let (mut gids, mut answer) = ((1..).map(|run| format!("{gid}.{run}")), Value::Null);
+        until(gid, || {
+            let mut body = request.body(&gids.next().unwrap());
+            if request.writes() {
+                body["ack"] = "applied".into();
+            }
+            answer = self.post("", &body).unwrap().1;
+            answer["retryable"] != true
+        });
+        assert_eq!(answer["outcome"], "committed", "{gid}: {answer}");
+        request.done(gid, &answer)
+    }
+
+    /// Waits until all transactions have finished.
+    pub fn settle(&self) {
+        until("the end of all transactions", || self.is_settled());
+    }
+
+    fn is_settled(&self) -> bool {
+        let open = call(&self.address, "GET /v1/transactions?state=open", "");
+        open.is_some_and(|(_, open)| open["transactions"].as_array().is_some_and(Vec::is_empty))
+    }
+
+    /// Ends a history with a read of all its keys, which shows their order and what was lost.
+    pub fn read_all(&self, gid: &str, history: &mut Vec<Transaction>) {
+        self.settle();
+        history.iter_mut().for_each(|it| it.answered_at = it.answered_at.or(Some(u64::MAX - 1)));
+        let appends = history.iter().flat_map(|transaction| &transaction.appends);
+        let keys: BTreeSet<_> = appends.map(|(key, _)| *key).collect();
+        let reads: Vec<_> = keys.into_iter().map(Op::Read).collect();
+        for (part, reads) in reads.chunks(32).enumerate() {
+            let read = self.commit(&format!("{gid}-{part}"), &Request::new(Level::None, reads));
+            assert_eq!(read.reads.len(), reads.len());
+            history.push(Transaction { sees_all_before: Some(u64::MAX), ..read });
+        }
+    }
+}
+
+impl Drop for World {
+    fn drop(&mut self) {
+        // Other tests use the same servers, so no branch should stay prepared.
+        self.relays.values().for_each(|relay| relay.release());
+        within(Duration::from_secs(5), || self.is_settled());
+        if std::thread::panicking() {
+            let log = fs::read_to_string(self.directory.path().join("node.log"));
+            let log = log.unwrap_or_default();
+            let lines: Vec<_> = log.lines().collect();
+            eprintln!("the node said:\n{}", lines[lines.len().saturating_sub(20)..].join("\n"));
+        }
+    }
+}
+
+fn is_ready(address: &str) -> bool {
+    matches!(call(address, "GET /readyz", ""), Some((200, _)))
+}
+
+/// One request, which is never repeated: the history needs every answer, and every lack of one.
+fn call(address: &str, line: &str, body: &str) -> Option<(u16, Value)> {
+    let mut socket = TcpStream::connect(address).ok()?;
+    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    let head = format!("{line} HTTP/1.0\r\nhost: {address}\r\ncontent-type: application/json");
+    let request = format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+    socket.write_all(request.as_bytes()).ok()?;
+    let mut answer = String::new();
+    socket.read_to_string(&mut answer).ok()?;
+    let (head, body) = answer.split_once("\r\n\r\n")?;
+    Some((head.split(' ').nth(1)?.parse().ok()?, serde_json::from_str(body).unwrap_or_default()))
+}
