@@ -22,8 +22,8 @@ pub struct Options {
     /// `saga-systems` is the first part of saga alone, and `in-flight` the last. The parts of
     /// contention are `contention/postgres`, `/mariadb`, `/shards`, `/locks`, `/functions`,
     /// `/sagas` and `/overload`; those of cluster are `cluster/idle`, `/kill`, `/kill-sagas`,
-    /// `/handover` and `/sagas`. `console`, `console/postgres`, `waiting` and `brokers` (or
-    /// `brokers/kafka`, `/rabbitmq`, `/nats`) run only if they are named.
+    /// `/handover` and `/sagas`. `console`, `console/postgres`, `waiting`, `isolation` and
+    /// `brokers` (or `brokers/kafka`, `/rabbitmq`, `/nats`) run only if they are named.
     only: Vec<String>,
     /// Rounds of each measurement; the median counts.
     #[arg(long, default_value_t = 3)]
@@ -46,6 +46,9 @@ pub struct Options {
     /// A `handfast` to measure instead of the one that is built.
     #[arg(long, conflicts_with = "record")]
     binary: Option<std::path::PathBuf>,
+    /// An earlier `handfast`, with which `isolation` compares the instructions of a plain transfer.
+    #[arg(long)]
+    earlier: Option<std::path::PathBuf>,
     /// Write the report to docs/internals/benchmarks.md and the chart beside it. If only `saga`
     /// runs, it has a section and a chart of its own.
     #[arg(long)]
@@ -79,6 +82,7 @@ pub fn run(options: &Options) -> Result<()> {
     bench.args(options.waiting.as_ref().map(|sagas| format!("--waiting={sagas}")));
     bench.args(options.waiting_timers.map(|timers| format!("--waiting-timers={timers}")));
     bench.args(options.backlog.as_ref().map(|messages| format!("--backlog={messages}")));
+    bench.args(options.earlier.as_ref().map(|path| format!("--earlier={}", path.display())));
     let binary = options.binary.clone().unwrap_or_else(|| programs.join("handfast"));
     bench.arg("--binary").arg(binary).args(yardsticks.flags());
     let place = if options.only == ["saga"] { &SAGAS } else { &ALL };

@@ -1,7 +1,7 @@
 //! Hot rows and overload: many callers, compared with one caller or a few in the same run.
 
 pub mod bank;
-mod crowd;
+pub mod crowd;
 mod overload;
 
 use std::{

@@ -27,7 +27,7 @@ const EVENT: f64 = 58_300.0;
 
 /// Runs all measurements.
 pub async fn run(args: &Args) -> Result<Vec<Line>> {
-    if Command::new("valgrind").arg("--version").output().is_err() {
+    if !has_valgrind() {
         eprintln!("NOT MEASURED: instructions: valgrind is not on the PATH");
         return Ok(Vec::new());
     }
@@ -47,12 +47,7 @@ pub async fn run(args: &Args) -> Result<Vec<Line>> {
     };
     let event = count(args, "serve", &[], append).await?;
 
-    let dir = node::directory()?;
-    let bank = Bank::start_as(callgrind(args, dir.path()), args, Kind::Postgres).await?;
-    let transfer =
-        async |node: &mut Connection, _| bank.transfer(node, &[1..=ACCOUNTS, 1..=ACCOUNTS]).await;
-    let transfer = count_of(&bank.node, dir.path(), transfer).await?;
-    bank.verify().await?;
+    let transfer = transfer(args, &args.binary).await?;
 
     let line = |what: &str, ours, yardstick| Line {
         what: format!("1 client: {what}"),
@@ -73,6 +68,22 @@ pub async fn run(args: &Args) -> Result<Vec<Line>> {
     ])
 }
 
+/// Whether instructions can be counted here.
+pub fn has_valgrind() -> bool {
+    Command::new("valgrind").arg("--version").output().is_ok()
+}
+
+/// The instructions of a binary for a transfer between two PostgreSQL.
+pub async fn transfer(args: &Args, binary: &Path) -> Result<f64> {
+    let dir = node::directory()?;
+    let bank = Bank::start_as(callgrind(binary, dir.path()), args, Kind::Postgres).await?;
+    let transfer =
+        async |node: &mut Connection, _| bank.transfer(node, &[1..=ACCOUNTS, 1..=ACCOUNTS]).await;
+    let count = count_of(&bank.node, dir.path(), transfer).await?;
+    bank.verify().await?;
+    Ok(count)
+}
+
 /// The instructions of `handfast <command>` for each request.
 async fn count(
     args: &Args,
@@ -81,15 +92,15 @@ async fn count(
     request: impl AsyncFn(&mut Connection, u64) -> Result<()>,
 ) -> Result<f64> {
     let dir = node::directory()?;
-    let (valgrind, data) = (callgrind(args, dir.path()), dir.path().join("data"));
+    let (valgrind, data) = (callgrind(&args.binary, dir.path()), dir.path().join("data"));
     count_of(&Process::start_as(valgrind, command, &data, flags).await?, dir.path(), request).await
 }
 
 /// Runs the binary, and writes its counts into `dir`.
-fn callgrind(args: &Args, dir: &Path) -> Command {
+fn callgrind(binary: &Path, dir: &Path) -> Command {
     let mut valgrind = Command::new("valgrind");
     valgrind.args(["--quiet", "--tool=callgrind"]);
-    valgrind.arg(format!("--callgrind-out-file={}/counts", dir.display())).arg(&args.binary);
+    valgrind.arg(format!("--callgrind-out-file={}/counts", dir.display())).arg(binary);
     valgrind
 }
 

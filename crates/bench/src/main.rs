@@ -14,6 +14,7 @@ mod decisions;
 mod events;
 mod grpc;
 mod instructions;
+mod isolation;
 mod keys;
 mod locks;
 mod node;
@@ -43,12 +44,18 @@ struct Args {
     /// `saga-systems` is the first part of saga alone, and `in-flight` the last. The parts of
     /// contention are `contention/postgres`, `/mariadb`, `/shards`, `/locks`, `/functions`,
     /// `/sagas` and `/overload`; those of cluster are `cluster/idle`, `/kill`, `/kill-sagas`,
-    /// `/handover` and `/sagas`. `console`, `console/postgres`, `waiting` and `brokers` (or
-    /// `brokers/kafka`, `/rabbitmq`, `/nats`) run only if they are named.
+    /// `/handover` and `/sagas`. `console`, `console/postgres`, `waiting`, `isolation` and
+    /// `brokers` (or `brokers/kafka`, `/rabbitmq`, `/nats`) run only if they are named.
     only: Vec<String>,
     /// The binary to measure.
     #[arg(long)]
     binary: PathBuf,
+    /// An earlier binary, with which `isolation` compares the instructions of a plain transfer.
+    #[arg(long)]
+    earlier: Option<PathBuf>,
+    /// The audits of each kind in `isolation`.
+    #[arg(long, default_value_t = 10_000)]
+    audits: u32,
     /// Two PostgreSQL servers.
     #[arg(long, env = "HANDFAST_TEST_POSTGRES", value_delimiter = ',')]
     postgres: Vec<String>,
@@ -176,8 +183,6 @@ fn measure(args: &Args) -> Result<Vec<Line>> {
         eprintln!("locks: against etcd …");
         lines.extend(runtime.block_on(locks::run(args))?);
     }
-    // One thread, so that callers and service take little processor time from what is measured.
-    let one_thread = || tokio::runtime::Builder::new_current_thread().enable_all().build();
     let has_part = |prefix: &str| args.only.iter().any(|only| only.starts_with(prefix));
     if wanted("contention") || has_part("contention/") {
         lines.extend(one_thread()?.block_on(contention::run(args))?);
@@ -206,11 +211,17 @@ fn measure(args: &Args) -> Result<Vec<Line>> {
     if wanted("cluster") || has_part("cluster/") {
         lines.extend(one_thread()?.block_on(cluster::run(args))?);
     }
+    lines.extend(one_thread()?.block_on(isolation::run(args))?);
     if wanted("instructions") {
         eprintln!("instructions: counted by callgrind …");
         lines.extend(one_thread()?.block_on(instructions::run(args))?);
     }
     Ok(lines)
+}
+
+/// One thread, so that callers and service take little processor time from what is measured.
+fn one_thread() -> std::io::Result<Runtime> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()
 }
 
 /// Runs the benchmarks of sagas and their deliveries, or the parts that are named.
