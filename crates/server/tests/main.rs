@@ -37,6 +37,7 @@ mod released;
 mod requests;
 mod reservations;
 mod sagas;
+mod scans;
 mod search;
 mod serve;
 mod service;

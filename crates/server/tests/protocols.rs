@@ -424,7 +424,7 @@ fn transfer(gid: &str, decide: &str, amount: i64) -> Json {
 }
 
 /// Waits until the node has seen its resources.
-async fn ready(world: &World) {
+pub async fn ready(world: &World) {
     while world.get("/readyz").await.status != StatusCode::OK {
         tokio::task::yield_now().await;
     }
