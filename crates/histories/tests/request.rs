@@ -102,19 +102,19 @@ fn branch(branch: &str, ops: &[Op]) -> Value {
 /// Appends to a sum or a set are keyed. `concat` is a function, so those to a list are not.
 fn statement(kind: Kind, op: Op) -> Value {
     let Key { shape, .. } = op.key();
-    let (name, table) = (name(op.key()), format!("{shape:?}s").to_lowercase());
+    let (name, table) = (name(op.key()), format!("{shape:?}_of").to_lowercase());
     let (text, parameters) = match (op.element(), shape) {
         (Some(element), Shape::List) => {
             let cast = if kind == Kind::Postgres { "::text" } else { "" };
-            let text = format!("UPDATE lists SET content = concat(content, $1{cast})");
+            let text = format!("UPDATE list_of SET content = concat(content, $1{cast})");
             (text + " WHERE name = $2", json!([format!(" {element}"), name]))
         }
         (Some(element), Shape::Sum) => (
-            "UPDATE sums SET content = content + $1 WHERE name = $2".into(),
+            "UPDATE sum_of SET content = content + $1 WHERE name = $2".into(),
             json!([1_u64 << element, name]),
         ),
         (Some(element), Shape::Set) => {
-            ("INSERT INTO sets (content, name) VALUES ($1, $2)".into(), json!([element, name]))
+            ("INSERT INTO set_of (content, name) VALUES ($1, $2)".into(), json!([element, name]))
         }
         (None, _) => {
             let lock = if matches!(op, Op::LockedRead(_)) { " FOR UPDATE" } else { "" };

@@ -71,11 +71,11 @@ impl Database {
         };
         let (lists, sums) = (rows(Shape::List, "''"), rows(Shape::Sum, "0"));
         let tables = format!(
-            "CREATE TABLE lists (name varchar(40) PRIMARY KEY, content varchar(200) NOT NULL);
-             CREATE TABLE sums (name varchar(40) PRIMARY KEY, content bigint NOT NULL);
-             CREATE TABLE sets (name varchar(40), content int, PRIMARY KEY (name, content));
-             INSERT INTO lists VALUES {lists};
-             INSERT INTO sums VALUES {sums}"
+            "CREATE TABLE list_of (name varchar(40) PRIMARY KEY, content varchar(200) NOT NULL);
+             CREATE TABLE sum_of (name varchar(40) PRIMARY KEY, content bigint NOT NULL);
+             CREATE TABLE set_of (name varchar(40), content int, PRIMARY KEY (name, content));
+             INSERT INTO list_of VALUES {lists};
+             INSERT INTO sum_of VALUES {sums}"
         );
         execute(&url, &tables).unwrap();
         Some(Self { url, server, name: database })
