@@ -71,6 +71,15 @@ fn other_writes_and_comparisons_are_no_lost_updates() {
 }
 
 #[test]
+fn a_comparison_protects_only_if_its_result_counts() {
+    let text = "UPDATE item SET free = $1 - 3 WHERE id = 1 AND free = $1 RETURNING id";
+    let write = step("write", json!({"sql": [[text, ["{{read.free}}"]]]}));
+    assert!(lost_in(&saga(&[&read(), &write])).expect(text).better.contains("`rows: 1`"));
+    let check = json!({"name": "c", "kind": "wait", "require": "has(write.id)"}).to_string();
+    assert!(!is_lost(&[&read(), &write, &check]));
+}
+
+#[test]
 fn locks_and_second_reads_protect() {
     let (read, write) = (read(), write(LOST, "free"));
     let locked = SagaDefinition { locks: vec!["item".into()], ..saga(&[&read, &write]) };

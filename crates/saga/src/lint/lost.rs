@@ -33,7 +33,8 @@ pub(super) fn warnings(definition: &SagaDefinition, order: &Order) -> Vec<SagaFi
                 return None;
             }
             let earlier = Vec::from_iter(order.before(at).chain([at]).map(|at| &branches[at]));
-            in_sql(reader, writer, &earlier).or_else(|| at_service(reader, writer))
+            in_sql(reader, writer, &earlier, is_tested(branches, writer))
+                .or_else(|| at_service(reader, writer))
         })
     });
     found.collect()
@@ -48,6 +49,15 @@ fn lost(writer: &Branch, reader: &Branch, what: &str, better: &str) -> SagaFindi
     warning("lost_update", Some(writer), message, format!("{better}; or give the saga `locks`"))
 }
 
+fn unchecked(writer: &Branch, reader: &Branch, what: &str) -> SagaFinding {
+    let message = format!(
+        "if another run has written since {} has read {what}, its `UPDATE` finds no row, and the \
+         run goes on as if it had",
+        reader.name
+    );
+    warning("lost_update", Some(writer), message, "give the statement `rows: 1`")
+}
+
 /// Whether a condition compares a field that a step has read with the same field of another step.
 fn is_read_again(branches: &[Branch], reader: &Branch) -> bool {
     branches.iter().flat_map(conditions::of).flatten().any(|condition| {
@@ -56,6 +66,12 @@ fn is_read_again(branches: &[Branch], reader: &Branch) -> bool {
         let mut own = reads.iter().filter(|it| it.root == reader.name && !it.path.is_empty());
         own.any(|own| others().any(|other| other.path == own.path))
     })
+}
+
+/// Whether a condition looks at a branch's output, which tells how many rows it has changed.
+fn is_tested(branches: &[Branch], writer: &Branch) -> bool {
+    let mut all = branches.iter().flat_map(conditions::of).flatten();
+    all.any(|condition| condition.expression.reads().iter().any(|it| it.root == writer.name))
 }
 
 /// The statements of a step's `do`.
@@ -82,7 +98,12 @@ fn is_version(name: &str) -> bool {
     VERSIONS.iter().any(|part| name.to_lowercase().contains(part))
 }
 
-fn in_sql(reader: &Branch, writer: &Branch, earlier: &[&Branch]) -> Option<SagaFinding> {
+fn in_sql(
+    reader: &Branch,
+    writer: &Branch,
+    earlier: &[&Branch],
+    is_tested: bool,
+) -> Option<SagaFinding> {
     // The field in which a statement has compared, and would have aborted the later ones.
     let mut guarded = "";
     for (field, statement) in writer.statements() {
@@ -91,17 +112,22 @@ fn in_sql(reader: &Branch, writer: &Branch, earlier: &[&Branch]) -> Option<SagaF
             guarded = field;
         }
         let Some(update) = Update::of(&tokens) else { continue };
-        if guarded == field || compares(update.condition, reader) {
+        let is_compared = compares(update.condition, reader);
+        // An undo may well leave alone what another run has changed.
+        if guarded == field || is_compared && (is_tested || field == "undo") {
             continue;
         }
         let table = update.table;
         let is_lost = |(column, value): &&(&str, &[Token<'_>])| {
             !value.iter().any(|token| token.is(column))
                 && taken(value, reader).any(|output| has_read(reader, table, column, output))
-                && !update.tests_and_sets(column)
+                && (is_compared || !update.tests_and_sets(column))
                 && !earlier.iter().any(|step| takes_lock(step, table, column))
         };
         if let Some((column, _)) = update.sets.iter().find(is_lost) {
+            if is_compared {
+                return Some(unchecked(writer, reader, &format!("{table}.{column}")));
+            }
             let better = format!(
                 "change it in place, as in `SET {column} = {column} - …`; or compare a version or \
                  the value that was read in `WHERE`, with `rows: 1`"
