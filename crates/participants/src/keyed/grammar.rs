@@ -13,6 +13,8 @@
 //! returning = RETURNING ("*" | sums)
 //! ```
 
+use std::collections::HashSet;
+
 use super::{
     Dialect, Kind,
     words::{Word, words},
@@ -161,7 +163,7 @@ impl<'a> Parser<'a> {
     fn update(&mut self) -> Option<()> {
         self.table(Verb::Update)?;
         self.need("set")?;
-        let mut assigned = Vec::new();
+        let mut assigned = HashSet::new();
         self.list(",", |parser| {
             // In MySQL a second assignment could take the first one back.
             let column = parser.column().filter(|column| !assigned.contains(column))?;
@@ -171,7 +173,7 @@ impl<'a> Parser<'a> {
             {
                 parser.shape.added.push((to, value));
             }
-            assigned.push(column);
+            assigned.insert(column);
             Some(())
         })?;
         self.conditions()
