@@ -27,6 +27,8 @@ pub struct Capabilities {
     pub takes_sql_steps: bool,
     /// It has [readers](crate::Participant::reader).
     pub takes_snapshots: bool,
+    /// Its readers can [share](crate::Reader::share) their snapshots.
+    pub shares_snapshots: bool,
     /// Its own locks do not keep all that a branch has read true until the decision, so
     /// serializable transactions need a lock of the node for it.
     pub needs_resource_lock: bool,
@@ -43,6 +45,7 @@ impl Capabilities {
         takes_sessions: false,
         takes_sql_steps: false,
         takes_snapshots: false,
+        shares_snapshots: false,
         needs_resource_lock: false,
     };
 
@@ -57,7 +60,8 @@ impl Capabilities {
         needs_resource_lock: true,
         ..Self::CLAIMED
     };
-    pub(crate) const POSTGRES: Self = Self { converts_texts: true, ..Self::MYSQL };
+    pub(crate) const POSTGRES: Self =
+        Self { converts_texts: true, shares_snapshots: true, ..Self::MYSQL };
     pub(crate) const SERVICE: Self = Self { takes_calls: true, ..Self::NONE };
 
     /// For a participant that states none. A wrapper around one of ours passes its kind on, and

@@ -147,6 +147,10 @@ impl Participant for Http {
         Box::pin(async move { self.tell(&branch, "abort").await })
     }
 
+    fn readers_max(&self) -> Option<usize> {
+        Some(READERS_MAX)
+    }
+
     fn reader(&self, within: Duration) -> Pending<'_, Result<Box<dyn Reader>, Refusal>> {
         Box::pin(self.readers.reader(within))
     }

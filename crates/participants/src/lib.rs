@@ -175,6 +175,11 @@ pub trait Participant: Send + Sync {
         Box::pin(async { Err(reader::not_taken()) })
     }
 
+    /// How many readers it has at once; `None` if there is no limit. It never changes.
+    fn readers_max(&self) -> Option<usize> {
+        None
+    }
+
     /// Whether the row locks of these statements cover all that they read, until the branch ends.
     /// In doubt, and if the system cannot be asked, they do not.
     fn is_keyed(&self, sql: &Sql) -> Pending<'_, bool> {

@@ -155,6 +155,10 @@ impl Participant for Mysql {
         })
     }
 
+    fn readers_max(&self) -> Option<usize> {
+        Some(self.sessions.readers_max)
+    }
+
     fn reader(&self, within: Duration) -> Pending<'_, Result<Box<dyn Reader>, Refusal>> {
         Box::pin(reader::reader(self, within))
     }

@@ -133,6 +133,10 @@ impl Participant for Postgres {
         })
     }
 
+    fn readers_max(&self) -> Option<usize> {
+        Some(self.pool.readers_max)
+    }
+
     fn reader(&self, within: Duration) -> Pending<'_, Result<Box<dyn Reader>, Refusal>> {
         Box::pin(reader::reader(&self.pool, within))
     }

@@ -13,8 +13,7 @@ use crate::{
     refusal::{SQL_ERROR, SQL_NOT_ALLOWED, TIMEOUT, WRONG_WORK, refusal},
 };
 
-pub(crate) const NONE_FREE: &str =
-    "no connection for a snapshot was free (there are half as many as `connections_max`)";
+pub(crate) const NONE_FREE: &str = "no connection for a snapshot was free or could be made";
 pub(crate) const NOT_OPENED: &str = "the snapshot was not opened";
 pub(crate) const NOT_READ: &str = "the statements did not end";
 pub(crate) const MOVED: &str = "the server was restarted or replaced";
@@ -63,9 +62,10 @@ pub(crate) fn not_taken() -> Refusal {
     refusal(WRONG_WORK, Cause::Request, "it takes no snapshots; leave `isolation` out")
 }
 
-/// How many readers a database has at once, beside so many connections for branches.
+/// How many readers a database has at once, beside so many connections for branches. Kept
+/// cuts may have two of them for long.
 pub(crate) fn readers_max(connections_max: usize) -> usize {
-    (connections_max / 2).max(2)
+    (connections_max / 2).max(3)
 }
 
 /// The statements of work for a database.
@@ -98,6 +98,6 @@ pub(crate) async fn in_time<T>(
     late: &str,
     step: impl Future<Output = Result<T, Refusal>>,
 ) -> Result<T, Refusal> {
-    let late = |_| refusal(TIMEOUT, Cause::Passing, format!("{late} within {within:?}"));
+    let late = |_| refusal(TIMEOUT, Cause::Passing, format!("{late} in time"));
     timeout(within, step).await.map_err(late)?
 }

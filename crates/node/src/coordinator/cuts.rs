@@ -18,7 +18,10 @@ use prometheus_client::{
     metrics::{counter::Counter, histogram::Histogram},
     registry::Registry,
 };
-use tokio::time::{Duration, Instant, sleep_until, timeout_at};
+use tokio::{
+    sync::OwnedSemaphorePermit,
+    time::{Duration, Instant, sleep_until, timeout_at},
+};
 
 use super::{
     Coordinator, Rejected,
@@ -59,8 +62,14 @@ struct Part {
     works: Vec<Work>,
 }
 
+/// A reader, and the turn that it has at its resource. The reader is dropped first.
+struct Admitted {
+    reader: Box<dyn Reader>,
+    _turn: Option<OwnedSemaphorePermit>,
+}
+
 /// The open snapshots, in the order of the parts.
-type Readers = Vec<Box<dyn Reader>>;
+type Readers = Vec<Admitted>;
 
 /// Why there is no cut.
 enum Failed {
@@ -173,7 +182,8 @@ impl Coordinator {
     /// Gets the connections first, so that no writer waits for one to be made.
     async fn connect(&self, parts: &[Part], deadline: Instant) -> Result<Readers, Failed> {
         let mut readers = Vec::new();
-        for (at, Part { resource, .. }) in parts.iter().enumerate() {
+        let turns = turns(parts, deadline).await?;
+        for (at, (Part { resource, .. }, turn)) in parts.iter().zip(turns).enumerate() {
             let connect = async {
                 match resource.refuses(&self.inner).await {
                     Some(fault) => Err(refusal("resource_down", &fault)),
@@ -181,7 +191,7 @@ impl Coordinator {
                 }
             };
             match by(deadline, connect).await {
-                Ok(reader) => readers.push(reader),
+                Ok(reader) => readers.push(Admitted { reader, _turn: turn }),
                 Err(refusal) => return Err(self.failed_at(at, resource, refusal)),
             }
         }
@@ -200,7 +210,7 @@ impl Coordinator {
         let closed: Vec<Closed> = closed.map_err(|why| Missed::Failed(why.into()))?;
         let since = Instant::now();
         let mut opening = Vec::new();
-        for (at, (reader, closed)) in readers.iter_mut().zip(closed).enumerate() {
+        for (at, (Admitted { reader, .. }, closed)) in readers.iter_mut().zip(closed).enumerate() {
             opening.push(self.open_at((at, &parts[at]), &mut **reader, closed, deadline));
         }
         // The first failure drops the others, which opens their gates.
@@ -236,6 +246,35 @@ impl Coordinator {
         resource.suspect(&self.inner);
         in_doubt(resource).map_or(Failed::At(at, refusal), Failed::Refused)
     }
+}
+
+/// Waits until each resource has a reader to spare, in the order of arrival. A quarter of the time
+/// is kept for reading, so that a late turn is not blamed on a resource.
+async fn turns(
+    parts: &[Part],
+    deadline: Instant,
+) -> Result<Vec<Option<OwnedSemaphorePermit>>, Problem> {
+    let until = Instant::now() + left(deadline) * 3 / 4;
+    let mut turns = Vec::new();
+    for Part { resource, .. } in parts {
+        let Some(readers) = resource.readers.clone() else {
+            turns.push(None);
+            continue;
+        };
+        let Ok(Ok(turn)) = timeout_at(until, readers.acquire_owned()).await else {
+            let name = &resource.name;
+            let detail = format!(
+                "other snapshots have all readers of resource `{name}`, and this one's turn did \
+                 not come within three quarters of `timeout_ms`"
+            );
+            let cure = "Send it again after the time in `Retry-After`, send fewer snapshots at \
+                        once, or raise `timeout_ms`. A database gets more readers with a higher \
+                        `connections_max`.";
+            return Err(Problem::new(&codes::BUSY, detail).cure(cure));
+        };
+        turns.push(Some(turn));
+    }
+    Ok(turns)
 }
 
 /// Waits until no commit is in doubt, but not for a resource that is down.
@@ -277,6 +316,6 @@ async fn by<T>(
     deadline: Instant,
     call: impl Future<Output = Result<T, Refusal>>,
 ) -> Result<T, Refusal> {
-    let late = |_| Err(refusal("timeout", "no answer within `timeout_ms`"));
+    let late = |_| Err(refusal("timeout", "no answer came in time"));
     timeout_at(deadline + MARGIN, call).await.unwrap_or_else(late)
 }

@@ -5,7 +5,7 @@
 //! machine says whether they stay. That covers every way in which they can end.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -25,7 +25,7 @@ use tokio::{
     time::{Duration, Instant},
 };
 
-use super::{Inner, resource::Resource};
+use super::{Inner, recovery::gid_of, resource::Resource};
 use crate::host::Partition;
 
 /// Most time for which a cut holds writers.
@@ -160,6 +160,8 @@ pub(super) struct Watched {
     /// Spares each turn the lock while the table is empty.
     has_entries: AtomicBool,
     table: Mutex<HashMap<Arc<str>, Vec<Entered>>>,
+    /// By resource: the branches that it has brought back, and whose commit has failed.
+    brought_back: Mutex<BTreeMap<String, BTreeSet<BranchId>>>,
 }
 
 type Entered = (Key, Arc<Resource>);
@@ -250,22 +252,43 @@ impl Inner {
         self.watched.add(gid, key, resource);
     }
 
-    /// Keeps cuts out while a branch is committed that its database had brought back.
+    /// Commits a branch that its database has brought back. Cuts and serializable transactions are
+    /// kept out until that has succeeded, or a search no longer lists the branch.
     pub(super) async fn commit_again(
         &self,
         resource: &Resource,
         branch: &BranchId,
         commit: impl Future<Output = Ack>,
     ) -> Ack {
-        // No branch has this index, so this does not disturb what the machine has registered.
-        let key = (branch.run, Index::MAX - branch.index);
+        let gid = gid_of(self, branch.run).await.ok().flatten();
+        let gid = gid.unwrap_or_else(|| branch.to_string().into());
         resource.gate.change(|state| {
-            state.enter(key, &branch.to_string().into());
-            state.doubt(key);
+            state.enter(second_key(branch), &gid);
+            state.doubt(second_key(branch));
         });
+        self.serial.lock_for(branch, &resource.name);
         let ack = commit.await;
-        resource.gate.leave(key);
+        if ack == Ack::Finished {
+            self.committed_again(resource, branch);
+        } else {
+            let mut all = self.watched.brought_back.lock();
+            all.entry(resource.name.clone()).or_default().insert(branch.clone());
+        }
         ack
+    }
+
+    /// The branches for which [`Inner::commit_again`] has failed.
+    pub(super) fn not_committed_again(&self, resource: &Resource) -> BTreeSet<BranchId> {
+        self.watched.brought_back.lock().get(&resource.name).cloned().unwrap_or_default()
+    }
+
+    /// Notes that a branch which was brought back is not prepared any more.
+    pub(super) fn committed_again(&self, resource: &Resource, branch: &BranchId) {
+        if let Some(failed) = self.watched.brought_back.lock().get_mut(&resource.name) {
+            failed.remove(branch);
+        }
+        resource.gate.leave(second_key(branch));
+        self.serial.unlock_for(branch, &resource.name);
     }
 
     /// Whether a cut holds a commit, so that its participant must not learn the decision yet.
@@ -313,6 +336,11 @@ impl Inner {
             self.watched.add(gid, key, resource);
         }
     }
+}
+
+/// No branch has this index, so this key does not disturb what the machine has registered.
+fn second_key(branch: &BranchId) -> Key {
+    (branch.run, Index::MAX - branch.index)
 }
 
 /// Whether the data of a branch's resource may still differ from how its transaction ends.

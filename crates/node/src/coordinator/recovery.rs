@@ -24,6 +24,7 @@ use handfast_core::{
     vote::{Ack, Proof},
 };
 use handfast_log::{Entry, LogError};
+use handfast_participants::InDoubt;
 use handfast_runtime::TURN_MAX;
 
 use super::{Inner, Rejected, claims, health, metrics::Call, resource::Resource};
@@ -65,12 +66,15 @@ async fn keep_searching(inner: Arc<Inner>, resource: Arc<Resource>, interval: Du
 
 /// One search of one resource.
 pub(super) async fn search(inner: &Arc<Inner>, resource: &Arc<Resource>) {
+    // Before the scan: an older list says nothing about a branch that came back since.
+    let failed = inner.not_committed_again(resource);
     let Ok(mut prepared) = resource.scan().await else {
         return resource.suspect(inner);
     };
     if !may_judge(inner, resource) {
         return;
     }
+    forget_gone(inner, resource, failed, &prepared);
     inner.strays.take_out(inner, resource, &mut prepared).await;
     health::searched(inner, resource, &prepared);
     inner.strangers.searched(inner, resource, &prepared).await;
@@ -118,6 +122,14 @@ pub(super) async fn search(inner: &Arc<Inner>, resource: &Arc<Resource>) {
         // The resource still shows the numbers from before, so scan again.
         let _ = resource.scan().await;
     }
+}
+
+/// Stops waiting for those of the `failed` commits whose branches are not prepared any more.
+fn forget_gone(inner: &Inner, resource: &Resource, mut failed: BTreeSet<BranchId>, now: &InDoubt) {
+    for (branch, _) in &now.own {
+        failed.remove(branch);
+    }
+    failed.iter().for_each(|branch| inner.committed_again(resource, branch));
 }
 
 /// False also while it is not known what became of an append.

@@ -67,6 +67,8 @@ pub(super) struct Resource {
     pub(super) ordered: OrderedQueues,
     /// Keeps its commits and snapshots apart.
     pub(super) gate: Arc<Gate>,
+    /// Where snapshots wait for its readers, if these are limited.
+    pub(super) readers: Option<Arc<tokio::sync::Semaphore>>,
     /// When transactions last collided here.
     collided: Mutex<Option<Instant>>,
     probing: AtomicBool,
@@ -175,8 +177,10 @@ impl Resource {
             _ => (calls_max, call_within),
         };
         let times = metrics.times(&name, can.takes_calls);
+        let readers = participant.readers_max().map(tokio::sync::Semaphore::new).map(Arc::new);
         Self {
             name,
+            readers,
             participant,
             can,
             receiver: None,

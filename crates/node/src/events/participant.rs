@@ -71,6 +71,7 @@ impl EventStore {
     pub(crate) const CAPABILITIES: Capabilities = {
         let mut can = Capabilities::NONE;
         can.takes_snapshots = true;
+        can.shares_snapshots = true;
         can
     };
 

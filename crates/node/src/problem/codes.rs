@@ -290,8 +290,9 @@ codes! {
         "The result holds a type without a form in JSON here."
         "Cast the column to text in the statement.";
     RESULT_TOO_LARGE "result_too_large" 422 "The returned rows are too many"
-        "A statement returns more than can be handed back with an outcome."
-        "Return less; read large results outside of the transaction.";
+        "A statement returns more than can be handed back with an outcome. Or a `read` of \
+         events without `limit` matches more than 1000."
+        "Return less, or give `read` a `limit`; read large results outside of the transaction.";
     PERMISSION "permission" 422 "The database's user lacks a right"
         "The configured user may not run the statement, or the database is read-only."
         "Grant the right, or let the address lead to the primary; `handfast resource check` names \
@@ -368,10 +369,11 @@ codes! {
         "Handle it as a no of the business.";
     CONDITION_FAILED "condition_failed" 409 "A condition has failed"
         "At a shard, `expect` found another value, `add` would leave its bounds, or a scan missed \
-         its `rows`. Or an `if` or `require` used a missing field, cost too much, or gave no \
-         boolean."
-        "For a key, read again and decide anew. For `if` or `require`, correct the expression: \
-         `has(a.field)` tests a field, and `a != null` a branch that may be skipped.";
+         its `rows`. Or a `read` of events missed its `rows`. Or an `if` or `require` used a \
+         missing field, cost too much, or gave no boolean."
+        "For a key, a scan or a `read`, the data are not as demanded: read again and decide anew. \
+         For `if` or `require`, correct the expression: `has(a.field)` tests a field, and \
+         `a != null` a branch that may be skipped.";
     CONSTRAINT "constraint" 409 "A constraint of the database says no"
         "A unique, foreign key, check or not-null constraint is violated."
         "Handle it as a no of the business.";

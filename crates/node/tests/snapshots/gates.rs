@@ -212,3 +212,62 @@ async fn a_snapshot_only_reads_and_is_not_recorded() {
     let used = begin(&world.node, with("gid", json!("t"))).await;
     assert_eq!(used.unwrap_err().wire().code, "other_content");
 }
+
+#[tokio::test]
+async fn a_branch_that_is_prepared_again_refuses_snapshots_until_it_is_gone() {
+    let mut world = World::new().await;
+    assert_eq!(world.transfer("t-17", "applied").await, wire::State::Committed);
+    world.restart().await;
+    world.b.set(Fault::FailingCommits);
+    world.b.0.send_modify(|state| state.listed = state.prepared.clone());
+    world.b.until(|state| state.refused > 0).await;
+    assert!(world.refusal().await.contains("`t-17`"));
+    world.b.0.send_modify(|state| state.listed.clear());
+    assert_eq!(world.audit().await.unwrap(), [1, 1]);
+}
+
+#[tokio::test]
+async fn a_snapshot_whose_turn_does_not_come_is_busy_and_holds_nobody() {
+    let world = World::new().await;
+    world.b.set(Fault::SlowReading);
+    let audits = Vec::from_iter((0..20).map(|_| world.audit()));
+    world.b.until(|state| state.reading == 2).await;
+    let mut wanted = audit(&["b"]);
+    wanted["timeout_ms"] = json!(200);
+    let problem = wire::Problem::from(begin(&world.node, wanted).await.unwrap_err());
+    assert_eq!((problem.status, &*problem.code), (503, "busy"));
+    assert!(problem.detail.contains("`b`"), "{}", problem.detail);
+    assert_eq!(world.b.0.borrow().reading, 2);
+    world.b.set(Fault::None);
+    for audit in audits {
+        assert_eq!(audit.await.unwrap(), [0, 0]);
+    }
+}
+
+#[tokio::test]
+async fn a_snapshot_that_takes_too_long_names_its_limit() {
+    let world = World::new().await;
+    world.b.set(Fault::SlowReading);
+    let mut wanted = audit(&["b"]);
+    wanted["timeout_ms"] = json!(200);
+    // A slow machine may end it before it reads.
+    let reason = soon(async {
+        loop {
+            if let Ok(answer) = begin(&world.node, wanted.clone()).await {
+                return answer.reason.unwrap();
+            }
+        }
+    });
+    let wire::AbortReason { message, cure, .. } = reason.await;
+    assert!(message.starts_with("`timeout_ms` (200) is over"), "{message}");
+    assert!(cure.unwrap().contains("higher `timeout_ms`"));
+}
+
+#[tokio::test]
+async fn a_cut_that_cannot_be_shared_is_refused_without_asking_the_resource() {
+    let world = World::new().await;
+    let wanted = wire::TakeCut { resources: vec!["b".into()], keep_ms: None, timeout_ms: None };
+    let problem = world.node.transactions().take_cut(wanted).await.unwrap_err();
+    assert_eq!(problem.wire().code, "bad_isolation");
+    assert_eq!(world.b.0.borrow().dropped, 0);
+}

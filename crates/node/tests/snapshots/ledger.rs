@@ -21,6 +21,7 @@ pub enum Fault {
     SlowOpening,
     SlowReading,
     Down,
+    FailingCommits,
     /// Somebody has rolled back what is prepared.
     RolledBack,
 }
@@ -29,6 +30,10 @@ pub enum Fault {
 pub struct State {
     pub fault: Fault,
     pub prepared: Vec<BranchId>,
+    /// What a search finds prepared.
+    pub listed: Vec<BranchId>,
+    /// How many commits have failed.
+    pub refused: usize,
     pub applied: BTreeSet<BranchId>,
     /// How many readers have begun to open, have begun to read, and were dropped.
     pub opening: usize,
@@ -71,6 +76,10 @@ impl Participant for Ledger {
             let fault = self.0.borrow().fault;
             match fault {
                 Fault::Down => return Ack::Unknown("no answer".into()),
+                Fault::FailingCommits => {
+                    self.0.send_modify(|state| state.refused += 1);
+                    return Ack::Unknown("no answer".into());
+                }
                 Fault::RolledBack => return Ack::Heuristic("rolled back".into()),
                 _ => self.0.send_modify(|state| state.applied.extend([branch])),
             }
@@ -82,15 +91,21 @@ impl Participant for Ledger {
         Box::pin(async { Ack::Finished })
     }
 
+    fn readers_max(&self) -> Option<usize> {
+        Some(2)
+    }
+
     fn reader(&self, _: Duration) -> Pending<'_, Result<Box<dyn Reader>, Refusal>> {
         Box::pin(async { Ok(Box::new(Count(self.clone(), 0)) as _) })
     }
 
     fn in_doubt(&self) -> Asked<'_, InDoubt> {
         Box::pin(async {
-            match self.0.borrow().fault {
+            let state = self.0.borrow();
+            let own = state.listed.iter().map(|id| (id.clone(), Default::default())).collect();
+            match state.fault {
                 Fault::Down => Err(Unreachable("no answer".into())),
-                _ => Ok(InDoubt::default()),
+                _ => Ok(InDoubt { own, ..InDoubt::default() }),
             }
         })
     }

@@ -45,6 +45,7 @@ pub(super) struct Sessions {
     work: Arc<Semaphore>,
     reserved: Arc<Semaphore>,
     read: Arc<Semaphore>,
+    pub(super) readers_max: usize,
     /// Most of them at once, without those of readers.
     pub(super) connections_max: usize,
     /// How many of them may work.
@@ -120,6 +121,7 @@ impl Sessions {
             work: Arc::new(Semaphore::new(connections_max - reserved)),
             reserved: Arc::new(Semaphore::new(reserved)),
             read: Arc::new(Semaphore::new(readers_max(connections_max))),
+            readers_max: readers_max(connections_max),
             connections_max,
             work_max: connections_max - reserved,
             server: Mutex::default(),

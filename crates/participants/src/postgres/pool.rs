@@ -43,6 +43,7 @@ pub(super) struct Pool {
     work_max: usize,
     finish: Arc<Semaphore>,
     read: Arc<Semaphore>,
+    pub(super) readers_max: usize,
     scarcity: Arc<Scarcity>,
     /// Notified when a session becomes idle.
     returned: Notify,
@@ -124,6 +125,7 @@ impl Pool {
             work_max: all - reserve(all),
             finish: Arc::new(Semaphore::new(reserve(all))),
             read: Arc::new(Semaphore::new(readers_max(all))),
+            readers_max: readers_max(all),
             scarcity: Arc::default(),
             returned: Notify::new(),
             unshared: OnceCell::new(),

@@ -76,9 +76,10 @@ pub async fn a_reader_neither_writes_nor_locks(bed: &dyn Bed) {
 
 pub async fn readers_have_a_limit_of_their_own(bed: &dyn Bed) {
     let db = bed.participant(2);
-    let (one, _two) = (snapshot(&*db).await, snapshot(&*db).await);
-    let third = db.reader(Duration::from_millis(50)).await.err().expect("there are only two");
-    assert_eq!((third.code.as_str(), third.cause), ("timeout", Cause::Passing));
+    let (one, _others) = (snapshot(&*db).await, [snapshot(&*db).await, snapshot(&*db).await]);
+    assert_eq!(db.readers_max(), Some(3));
+    let fourth = db.reader(Duration::from_millis(50)).await.err().expect("there are only three");
+    assert_eq!((fourth.code.as_str(), fourth.cause), ("timeout", Cause::Passing));
     commit_work(&*db, bed, work([bed.add(1, 1)])).await.unwrap();
     drop(one);
     assert_eq!(first(&mut *snapshot(&*db).await, bed.read(1)).await, Ok(Param::Int(START + 1)));

@@ -44,7 +44,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "32",
         "Most connections to it at once; of a service, most calls: others wait in line. A database \
          or shard gets at least two: one for work, and one to finish branches. A database gets up \
-         to half as many more for snapshots, and at least two. At a broker, 32 times as many \
+         to half as many more for snapshots, and at least three. At a broker, 32 times as many \
          messages may wait for their acknowledgements.",
     ),
     number(

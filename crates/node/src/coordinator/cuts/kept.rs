@@ -17,7 +17,7 @@ use tokio::{
     time::{Duration, Instant, sleep, timeout_at},
 };
 
-use super::{Failed, Part, by, no_snapshot};
+use super::{Admitted, Failed, Part, by, no_snapshot};
 use crate::{
     coordinator::{Coordinator, Transactions},
     problem::{Problem, codes},
@@ -82,7 +82,7 @@ impl Transactions {
             return Err(Problem::new(&codes::WRONG_SHAPE, detail).cure("Name the resources."));
         }
         let part = |name: &String| match rules.resources.contains_key(name) {
-            true => self.coordinator().part(name),
+            true => self.coordinator().part(name).and_then(sharing),
             false => Err(rules.unknown_resource(name)),
         };
         let names: BTreeSet<_> = wanted.resources.iter().collect();
@@ -118,7 +118,7 @@ impl Coordinator {
         let refused = |failed| refusal(&parts, failed);
         let mut readers = self.cut(&parts, deadline).await.map_err(refused)?;
         let mut resources = BTreeMap::new();
-        for (at, reader) in readers.iter_mut().enumerate() {
+        for (at, Admitted { reader, .. }) in readers.iter_mut().enumerate() {
             let shared = by(deadline, reader.share()).await;
             let Shared { snapshot, begin, position } =
                 shared.map_err(|why| refused(Failed::At(at, why)))?;
@@ -139,6 +139,18 @@ impl Coordinator {
         tasks.insert(cut.id.clone(), task);
         Ok(cut)
     }
+}
+
+/// Refuses a resource that cannot share a snapshot, before any writer is held for it.
+fn sharing(part: Part) -> Result<Part, Problem> {
+    if part.resource.can.shares_snapshots {
+        return Ok(part);
+    }
+    let (name, kind) = (&part.resource.name, part.resource.participant.kind());
+    let detail = format!("resource `{name}` ({kind}) cannot share a snapshot");
+    let cure = "Only PostgreSQL and the event store can. Read the others in a transaction with the \
+                isolation `snapshot`.";
+    Err(Problem::new(&codes::BAD_ISOLATION, detail).cure(cure))
 }
 
 fn refusal(parts: &[Part], failed: Failed) -> Problem {

@@ -7,14 +7,13 @@ use handfast_core::{
     transaction::{AckWhen, Answer, Branch, Reason},
     vote::Refusal,
 };
-use handfast_participants::Reader;
 use handfast_wire as wire;
 use tokio::time::{Duration, Instant};
 
-use super::{Failed, Part, by, left};
+use super::{Admitted, Failed, Part, by, left};
 use crate::{
     coordinator::{Begin, Coordinator, Rejected, view},
-    problem::Problem,
+    problem::{Problem, codes},
 };
 
 /// The rows of branches, by their names.
@@ -54,7 +53,10 @@ impl Coordinator {
             Err(reason) => (Answer::Aborted(reason), wire::State::Aborted, Vec::new()),
         };
         let results = results.into_iter().flatten().collect();
-        let answered = view::answered(&begin.gid, answer, AckWhen::Applied)?;
+        let mut answered = view::answered(&begin.gid, answer, AckWhen::Applied)?;
+        if let Some(reason) = &mut answered.reason {
+            explain(reason, begin.timeout_ms, Instant::now() >= deadline);
+        }
         Ok(wire::Transaction { state, results, ..answered })
     }
 
@@ -80,20 +82,39 @@ impl Coordinator {
 
 /// Reads the branches at one resource, one after the other.
 async fn read(
-    mut reader: Box<dyn Reader>,
+    mut admitted: Admitted,
     part: &Part,
     names: &[String],
     deadline: Instant,
 ) -> Result<Results, Reason> {
     let mut results = Vec::new();
     for (at, (work, name)) in part.works.iter().zip(names).enumerate() {
-        let rows = by(deadline, reader.read(at, work, left(deadline))).await;
+        let rows = by(deadline, admitted.reader.read(at, work, left(deadline))).await;
         let rows = rows.map_err(|refusal| reason(name, refusal))?;
         if !rows.is_empty() {
             results.push((name.clone(), rows.into_iter().map(view::result_set).collect()));
         }
     }
     Ok(results)
+}
+
+/// Names the limit that has ended a snapshot. The usual cures ask for a new gid, which a snapshot
+/// never needs.
+fn explain(reason: &mut wire::AbortReason, timeout_ms: u64, is_over: bool) {
+    let is_slow_statement = reason.code == codes::STATEMENT_TIMEOUT.name;
+    reason.cure = if is_over && (is_slow_statement || reason.code == codes::TIMEOUT.name) {
+        reason.message = format!("`timeout_ms` ({timeout_ms}) is over: {}", reason.message);
+        Some("Send it again with a higher `timeout_ms`, or read less.".into())
+    } else if is_slow_statement {
+        reason.message = format!("`statement_timeout_ms` is over: {}", reason.message);
+        let cure = "Send it again with a higher `statement_timeout_ms` in the branch, or a faster \
+                    statement.";
+        Some(cure.into())
+    } else if reason.code == codes::CONDITION_FAILED.name {
+        Some("The data are not as `expect` or `rows` demands. Leave that out to see them.".into())
+    } else {
+        codes::find(&reason.code).map(|code| code.cure.replace(" under a new gid", ""))
+    };
 }
 
 fn reason(branch: &str, refusal: Refusal) -> Reason {

@@ -14,7 +14,7 @@ use std::{
 };
 
 use handfast_core::{
-    id::RunId,
+    id::{BranchId, RunId},
     plan::Kind,
     resource_locks::{Mode, ResourceLocks, Woken},
     transaction::{Activity, Decision, Effect, Fate, Index, Known, Live, Transaction},
@@ -194,6 +194,22 @@ impl Serial {
         held.into_iter().for_each(|(_, name)| table.locks.restore(gid, name));
     }
 
+    /// Gives a committed branch that is prepared again the lock of its database. The branch is the
+    /// holder, because its transaction may have ended.
+    pub(in crate::coordinator) fn lock_for(&self, branch: &BranchId, resource: &str) {
+        let Some(name) = self.name(resource) else { return };
+        self.lock().locks.restore(&holder(branch), Arc::clone(name));
+    }
+
+    /// Releases what [`Serial::lock_for`] has given.
+    pub(in crate::coordinator) fn unlock_for(&self, branch: &BranchId, resource: &str) {
+        if self.name(resource).is_some() {
+            let mut table = self.lock();
+            let woken = table.locks.leave(&holder(branch));
+            table.wake(woken);
+        }
+    }
+
     /// Releases the locks that the transactions of a turn do not need any more. It must come before
     /// their effects leave.
     pub(in crate::coordinator) fn follow(
@@ -359,6 +375,11 @@ impl Serial {
     fn lock(&self) -> MutexGuard<'_, Table> {
         self.table.lock()
     }
+}
+
+/// The name of a branch among the holders. No gid has a blank.
+fn holder(branch: &BranchId) -> Gid {
+    format!("branch {branch}").into()
 }
 
 /// Whether the data at a branch's resource may differ from what was decided. A branch that is only
