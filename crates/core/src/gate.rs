@@ -135,11 +135,6 @@ impl Gate {
     pub fn oldest(&self) -> Option<(RunId, &Arc<str>)> {
         self.commits.first_key_value().map(|((run, _), commit)| (*run, &commit.gid))
     }
-
-    /// Whether a commit of this run is here.
-    pub fn has(&self, run: RunId) -> bool {
-        self.commits.range((run, 0)..=(run, Index::MAX)).next().is_some()
-    }
 }
 
 #[cfg(test)]
