@@ -33,17 +33,17 @@ mod schemas;
 mod snapshots;
 mod subjects;
 
-pub(crate) use self::{
-    heads::Head,
-    participant::{EVENTS, EventStore},
-    work::{BranchWork, checked, hold_streams},
-};
 pub use self::{
     follow::Follower,
     groups::Groups,
     page::{Framing, Page},
     projections::Projections,
     service::{Closed, Events},
+};
+pub(crate) use self::{
+    heads::Head,
+    participant::{EVENTS, EventStore},
+    work::{BranchWork, checked, hold_streams},
 };
 
 #[cfg(test)]
