@@ -1,0 +1,179 @@
+"""The servers of the check, on loopback ports: PostgreSQL, a service, two nodes and Prometheus."""
+
+import json
+import os
+import pwd
+import re
+import secrets
+import shutil
+import socket
+import subprocess
+import threading
+import time
+from collections.abc import Callable
+from contextlib import ExitStack
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from typing import Any
+from urllib.error import HTTPError
+from urllib.request import ProxyHandler, Request, build_opener
+
+Command = list[str | Path]
+
+MONITORING = Path(__file__).resolve().parent.parent
+PATIENCE_SECONDS = 60
+TOKENS = {"monitor": "read", "operator": "operate"}
+NODE = """
+[store]
+url = "{postgres}/store"
+durability = "single"
+# A busy machine must cause no take-over.
+takeover_after_ms = 30000
+
+[resources.bank]
+url = "{postgres}/postgres"
+
+[resources.shop]
+url = "service+http://{service}"
+
+[subscriptions.copies]
+resource = "events"
+from = "order-"
+append = "copies"
+"""
+
+
+def call(method: str, url: str, body: Any = None, token: str = "") -> tuple[int, str]:
+    """The status and body of a response; 0 if there is none."""
+    headers = {"Content-Type": "application/json", "Authorization": f"Bearer {token}"}
+    data = None if body is None else json.dumps(body).encode()
+    request = Request(url, data, headers, method=method)
+    try:
+        with build_opener(ProxyHandler({})).open(request, timeout=PATIENCE_SECONDS) as response:
+            return response.status, response.read().decode()
+    except HTTPError as error:
+        return error.code, error.read().decode()
+    except OSError as error:
+        return 0, str(error)
+
+
+def until_none(find_problems: Callable[[], list[str]], pause: float = 0.1) -> None:
+    """Waits until there are no problems, or exits with those that stay."""
+    deadline = time.monotonic() + PATIENCE_SECONDS
+    while problems := find_problems():
+        if time.monotonic() > deadline:
+            raise SystemExit("\n".join(problems))
+        time.sleep(pause)
+
+
+def free_addresses(count: int) -> list[str]:
+    with ExitStack() as stack:
+        sockets = [
+            stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)
+        ]
+        return [f"127.0.0.1:{one.getsockname()[1]}" for one in sockets]
+
+
+def postgres_programs() -> Path:
+    # Debian keeps them off the PATH.
+    found = shutil.which("initdb") or max(
+        Path("/usr/lib/postgresql").glob("*/*/initdb"), default=""
+    )
+    if not found:
+        raise SystemExit("install PostgreSQL, and put initdb on the PATH")
+    return Path(found).resolve().parent
+
+
+class Service(BaseHTTPRequestHandler):
+    """Does every step."""
+
+    def do_PUT(self) -> None:
+        self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.send_response(204)
+        self.end_headers()
+
+    def log_message(self, format: str, *args: Any) -> None:
+        pass
+
+
+class Servers:
+    """Starts all servers in `directory`. Closing `stack` stops them."""
+
+    def __init__(self, binary: str, directory: Path, stack: ExitStack) -> None:
+        self.directory, self.stack = directory, stack
+        self.processes: dict[str, subprocess.Popen[bytes]] = {}
+        service = ThreadingHTTPServer(("127.0.0.1", 0), Service)
+        threading.Thread(target=service.serve_forever, daemon=True).start()
+        postgres, self.prometheus, self.owner, self.standby = free_addresses(4)
+        self.tokens = {name: secrets.token_hex(32) for name in TOKENS}
+        settings = NODE.format(
+            postgres=f"postgres://postgres@{postgres}", service=f"127.0.0.1:{service.server_port}"
+        )
+        for name, role in TOKENS.items():
+            (directory / f"{name}.token").write_text(self.tokens[name])
+            settings += f'[auth.tokens.{name}]\nrole = "{role}"\ntoken_file = "{name}.token"\n'
+        (directory / "handfast.toml").write_text(settings)
+        # First, because it takes 5 s to notice its targets.
+        self.start_prometheus()
+        self.start_postgres(postgres.split(":")[1])
+        for name, address in (("owner", self.owner), ("standby", self.standby)):
+            self.start(name, [binary, "serve", "--config", "handfast.toml", "--listen", address])
+            self.await_url(name, f"http://{address}/readyz")
+        self.await_url("prometheus", f"http://{self.prometheus}/-/ready")
+
+    def start(self, name: str, command: Command, **options: Any) -> None:
+        # A node takes its settings from variables too.
+        env = {key: value for key, value in os.environ.items() if not key.startswith("HANDFAST_")}
+        with (self.directory / f"{name}.log").open("w") as log:
+            process = subprocess.Popen(
+                command, cwd=self.directory, env=env, stdout=log, stderr=log, **options
+            )
+        self.processes[name] = process
+        self.stack.callback(process.wait)
+        self.stack.callback(process.terminate)
+
+    def await_ready(self, name: str, is_ready: Callable[[], bool]) -> None:
+        def problems() -> list[str]:
+            log = (self.directory / f"{name}.log").read_text()
+            if self.processes[name].poll() is not None:
+                raise SystemExit(f"{name} has exited:\n{log}")
+            return [] if is_ready() else [f"{name} is not ready:\n{log}"]
+
+        until_none(problems)
+
+    def await_url(self, name: str, url: str) -> None:
+        self.await_ready(name, lambda: call("GET", url)[0] == 200)
+
+    def start_postgres(self, port: str) -> None:
+        programs, data = postgres_programs(), self.directory / "postgres"
+        data.mkdir()
+        user: dict[str, Any] = {}
+        # PostgreSQL refuses to run as root.
+        if os.geteuid() == 0:
+            nobody = pwd.getpwnam("nobody")
+            user = {"user": nobody.pw_uid, "group": nobody.pw_gid, "extra_groups": []}
+            self.directory.chmod(0o711)
+            os.chown(data, nobody.pw_uid, nobody.pw_gid)
+        options = ["--no-sync", "--no-locale", "-E", "UTF8", "-A", "trust", "-U", "postgres"]
+        initdb: Command = [programs / "initdb", *options, data]
+        subprocess.run(initdb, check=True, cwd=data, stdout=subprocess.DEVNULL, **user)
+        settings = ["--max_prepared_transactions=64", "--unix_socket_directories="]
+        address = ["-h", "127.0.0.1", "-p", port]
+        self.start("postgres", [programs / "postgres", "-D", data, *address, *settings], **user)
+        ready: Command = [programs / "pg_isready", "--quiet", *address]
+        self.await_ready("postgres", lambda: subprocess.run(ready).returncode == 0)
+        table = "CREATE TABLE account AS SELECT 1 AS id, 0 AS balance"
+        psql: Command = [programs / "psql", "-Xq", "-U", "postgres", *address]
+        subprocess.run([*psql, "-c", "CREATE DATABASE store", "-c", table], check=True)
+
+    def start_prometheus(self) -> None:
+        """With the configuration that users get, but for its targets and intervals."""
+        settings = (MONITORING / "prometheus.yml").read_text()
+        settings = re.sub("targets: .*", f"targets: {[self.owner, self.standby]}", settings)
+        settings = re.sub("_interval: .*", "_interval: 1s", settings)
+        (self.directory / "prometheus.yml").write_text(settings)
+        shutil.copy(MONITORING / "alerts.yml", self.directory)
+        options = ["--config.file=prometheus.yml", "--storage.tsdb.path=prometheus"]
+        self.start(
+            "prometheus", ["prometheus", *options, f"--web.listen-address={self.prometheus}"]
+        )
