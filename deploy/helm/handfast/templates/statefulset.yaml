@@ -1,0 +1,139 @@
+{{- $name := include "handfast.name" . -}}
+{{- $cluster := .Values.store.url -}}
+{{- $scheme := include "handfast.scheme" . | upper -}}
+{{- $image := required "set image: build it from deploy/Dockerfile" .Values.image -}}
+{{- $secret := required "set secretName: a Secret with the tokens" .Values.secretName -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  labels: {{- include "handfast.labels" . | nindent 4 }}
+spec:
+  serviceName: {{ $name }}-nodes
+  podManagementPolicy: Parallel
+  {{- if $cluster }}
+  replicas: {{ int .Values.store.nodes }}
+  # A restarted node has a new address, and name servers commonly keep the old one for 30 s.
+  # The owner must reach it to hand over.
+  minReadySeconds: 35
+  {{- else }}
+  replicas: 1
+  {{- end }}
+  selector:
+    matchLabels: {{- include "handfast.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "handfast.labels" . | nindent 8 }}
+        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+      annotations:
+        # Settings are read only at the start, so a change must replace the pods.
+        checksum/config: {{ sha256sum .Values.config | quote }}
+        {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
+    spec:
+      # An owner may wait `stop_grace_ms` three times: to hand over, to close, and to forward.
+      terminationGracePeriodSeconds: {{ add 20 (div (mul 3 .Values.stopGraceMs) 1000) }}
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
+      {{- range list "imagePullSecrets" "priorityClassName" "nodeSelector" "tolerations" }}
+      {{- if get $.Values . }}
+      {{ . }}: {{- get $.Values . | toYaml | nindent 8 }}
+      {{- end }}
+      {{- end }}
+      {{- if .Values.affinity }}
+      affinity: {{- toYaml .Values.affinity | nindent 8 }}
+      {{- else if $cluster }}
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {{- include "handfast.selector" . | nindent 20 }}
+      {{- end }}
+      containers:
+        - name: handfast
+          image: {{ quote $image }}
+          imagePullPolicy: {{ .Values.imagePullPolicy }}
+          args: {{- include "handfast.arguments" . | nindent 12 }}
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
+          ports:
+            - name: api
+              containerPort: 7400
+          # Ten minutes to read a long log.
+          startupProbe:
+            httpGet: { path: /healthz, port: api, scheme: {{ $scheme }} }
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 300
+          # Not /readyz: a restart mends no store, and a fenced node must wait for an operator.
+          livenessProbe:
+            httpGet: { path: /healthz, port: api, scheme: {{ $scheme }} }
+            periodSeconds: 10
+            timeoutSeconds: 5
+          readinessProbe:
+            httpGet: { path: /readyz, port: api, scheme: {{ $scheme }} }
+            periodSeconds: 2
+            timeoutSeconds: 2
+          {{- if $cluster }}
+          # The Service sends new connections for a moment after the pod was told to stop.
+          lifecycle:
+            preStop:
+              exec:
+                command: [sleep, "5"]
+          {{- end }}
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          volumeMounts:
+            - { name: config, mountPath: /etc/handfast, readOnly: true }
+            - { name: secrets, mountPath: /run/secrets/handfast, readOnly: true }
+            {{- if .Values.tls.secretName }}
+            - { name: tls, mountPath: /run/secrets/tls, readOnly: true }
+            {{- end }}
+            - { name: data, mountPath: /var/lib/handfast }
+            - { name: scratch, mountPath: /tmp }
+      volumes:
+        - name: config
+          configMap:
+            name: {{ $name }}
+        # The files belong to root, and the node reads them through `fsGroup`: 288 is 0440.
+        - name: secrets
+          secret:
+            secretName: {{ quote $secret }}
+            defaultMode: 288
+        {{- with .Values.tls.secretName }}
+        - name: tls
+          secret:
+            secretName: {{ quote . }}
+            defaultMode: 288
+        {{- end }}
+        - name: scratch
+          emptyDir: {}
+        {{- if $cluster }}
+        # Only the working directory: all state is in the store.
+        - name: data
+          emptyDir: {}
+        {{- end }}
+  {{- if not $cluster }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.volume.storageClassName }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ quote .Values.volume.size }}
+  {{- end }}
