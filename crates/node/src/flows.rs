@@ -1,6 +1,6 @@
 //! Flows: follows choreographies in the event store, and acts when an event is missing.
 //!
-//! Each flow has a [`follower`] that gives the store's events to its runs. The runs and the
+//! Each flow has a `follower` that gives the store's events to its runs. The runs and the
 //! follower's position are in one log, which is made when the first flow is applied.
 
 mod action;

@@ -19,7 +19,7 @@ pub struct Cut {
     /// Do not kill the command when the cut expires: connections that have joined it read on.
     #[arg(long)]
     pub outlive: bool,
-    /// The command and its arguments. HANDFAST_SNAPSHOT_<RESOURCE> holds the name of each snapshot,
+    /// The command and its arguments. `HANDFAST_SNAPSHOT_<RESOURCE>` has the name of each snapshot,
     /// or the position of the event store.
     #[arg(last = true, required = true)]
     pub command: Vec<OsString>,
