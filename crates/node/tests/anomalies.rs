@@ -10,8 +10,9 @@ use handfast_node::{
 };
 use handfast_storage::Memory;
 use handfast_wire::{SagaDefinition, State, Transaction};
-use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::json;
+
+use crate::from;
 
 const PAGE: &str = include_str!("../../../docs/concepts/saga-anomalies.md");
 const COMMITTED: &str = "committed";
@@ -23,10 +24,6 @@ fn blocks(language: &str) -> impl Iterator<Item = &'static str> {
 
 fn sagas() -> impl Iterator<Item = SagaDefinition> {
     blocks("yaml").map(|text| handfast_saga::parse(text).unwrap())
-}
-
-fn from<T: DeserializeOwned>(value: Value) -> T {
-    serde_json::from_str(&value.to_string()).unwrap()
 }
 
 /// A node with all sagas, and a schema of its own with the page's tables.

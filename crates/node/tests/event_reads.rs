@@ -6,14 +6,11 @@ use std::{sync::Arc, time::Duration};
 use handfast_node::{Node, Problem, context::Unlimited, coordinator::checks::Trace};
 use handfast_storage::Memory;
 use handfast_wire as wire;
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-const LEVELS: [Option<&str>; 3] = [None, Some("serializable"), Some("snapshot")];
+use crate::from;
 
-fn from<T: DeserializeOwned>(value: Value) -> T {
-    serde_json::from_str(&value.to_string()).unwrap()
-}
+const LEVELS: [Option<&str>; 3] = [None, Some("serializable"), Some("snapshot")];
 
 async fn open() -> Node {
     Node::open(&crate::config(), Arc::new(Memory::new().open())).await.unwrap()

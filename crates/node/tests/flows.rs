@@ -9,9 +9,10 @@ use std::{sync::Arc, time::Duration};
 use handfast_node::{Node, Problem, context::Unlimited};
 use handfast_storage::{Directory, Storage};
 use handfast_wire::{self as wire, FlowState};
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+
+use crate::{found_within, from};
 
 /// No test waits for this.
 const NEVER_MS: u64 = 3_600_000;
@@ -86,7 +87,7 @@ impl World {
     }
 
     async fn append(&self, event: Value) {
-        self.node.events().append(from(&json!({ "events": [event] }))).await.unwrap();
+        self.node.events().append(from(json!({ "events": [event] }))).await.unwrap();
     }
 
     async fn events(&self, prefix: &str) -> Vec<wire::StoredEvent> {
@@ -131,22 +132,10 @@ async fn open(storage: Arc<dyn Storage>) -> Node {
     node
 }
 
-fn from<T: DeserializeOwned>(value: &Value) -> T {
-    serde_json::from_str(&value.to_string()).unwrap()
-}
-
 fn code<T: std::fmt::Debug>(answer: Result<T, Problem>) -> String {
     answer.unwrap_err().wire().code.clone()
 }
 
-async fn until<T>(mut find: impl AsyncFnMut() -> Option<T>) -> T {
-    let found = async {
-        loop {
-            match find().await {
-                Some(found) => return found,
-                None => tokio::time::sleep(Duration::from_millis(10)).await,
-            }
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), found).await.expect("it happens")
+async fn until<T>(find: impl AsyncFnMut() -> Option<T>) -> T {
+    found_within(Duration::from_secs(60), find).await
 }

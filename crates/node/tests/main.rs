@@ -29,6 +29,23 @@ fn directory(dir: &tempfile::TempDir) -> Arc<dyn Storage> {
     Arc::new(Directory::open(dir.path(), None).expect("nobody has the directory"))
 }
 
+/// Goes through text, as a request does.
+fn from<T: serde::de::DeserializeOwned>(json: impl std::fmt::Display) -> T {
+    serde_json::from_str(&json.to_string()).expect("it has this type")
+}
+
+async fn found_within<T>(limit: Duration, mut find: impl AsyncFnMut() -> Option<T>) -> T {
+    let found = async {
+        loop {
+            match find().await {
+                Some(found) => return found,
+                None => tokio::time::sleep(Duration::from_millis(10)).await,
+            }
+        }
+    };
+    tokio::time::timeout(limit, found).await.expect("it happens")
+}
+
 /// A participant that panics when recovery asks it.
 struct Defective;
 

@@ -14,16 +14,12 @@ use handfast_node::{
     coordinator::{OperatorCommand, checks::Trace},
 };
 use handfast_wire::{self as wire, Outcome};
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use self::bank::{Bank, MYSQL, POSTGRES};
+use crate::from;
 
 const RICH: &str = "SELECT count(*) FROM account WHERE balance > 1000";
-
-fn from<T: DeserializeOwned>(value: Value) -> T {
-    serde_json::from_value(value).unwrap()
-}
 
 fn with(mut request: Value, more: Value) -> Value {
     request.as_object_mut().unwrap().extend(from::<serde_json::Map<_, _>>(more));

@@ -29,8 +29,9 @@ use handfast_participants::{
 use handfast_storage::Memory;
 use handfast_wire as wire;
 use parking_lot::Mutex;
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+
+use crate::{found_within, from};
 
 /// A service that keeps the bodies of what it has done, once for each branch.
 #[derive(Default)]
@@ -122,7 +123,7 @@ impl World {
     }
 
     async fn append_event(&self, event: Value) {
-        self.node.events().append(from(&json!({ "events": [event] }))).await.unwrap();
+        self.node.events().append(from(json!({ "events": [event] }))).await.unwrap();
     }
 
     async fn events(&self, prefix: &str) -> Vec<wire::StoredEvent> {
@@ -189,20 +190,8 @@ fn load(settings: &str) -> Result<Config, ConfigError> {
     Config::load(Some(file.path()), std::iter::empty(), &[])
 }
 
-fn from<T: DeserializeOwned>(value: &Value) -> T {
-    serde_json::from_str(&value.to_string()).unwrap()
-}
-
-async fn until<T>(mut find: impl AsyncFnMut() -> Option<T>) -> T {
-    let found = async {
-        loop {
-            match find().await {
-                Some(found) => return found,
-                None => tokio::time::sleep(Duration::from_millis(10)).await,
-            }
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(120), found).await.expect("it happens")
+async fn until<T>(find: impl AsyncFnMut() -> Option<T>) -> T {
+    found_within(Duration::from_secs(120), find).await
 }
 
 #[track_caller]

@@ -196,7 +196,7 @@ async fn after_a_loss_no_run_becomes_overdue_until_an_operator_resumes() {
         world.append(json!({ "stream": "other", "type": "Tick" })).await;
         assert_eq!(world.now("o").await.state, FlowState::Running);
     }
-    world.node.losses().resume(from(&json!({ "reason": "checked" })), "test").await.unwrap();
+    world.node.losses().resume(from(json!({ "reason": "checked" })), "test").await.unwrap();
     world.run("o", |run| run.state == FlowState::Compensated).await;
     until(async || world.settled().await.trouble.is_none().then_some(())).await;
 }

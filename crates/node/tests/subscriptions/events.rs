@@ -121,7 +121,7 @@ async fn a_later_try_is_found_when_the_first_ones_are_forgotten() {
     let world = World::new(ORDERS).await;
     world.apply(1, &[paid()]).await;
     let input = json!({ "o": 1, "n": "one" });
-    let run = from(&json!({ "gid": "o-1:try3", "input": input }));
+    let run = from(json!({ "gid": "o-1:try3", "input": input }));
     world.node.sagas().run("order", run, &Trace::default(), &Unlimited).await.unwrap();
     world.append("a", "Placed", input).await;
     world.append("a", "Paid", json!({ "o": 1 })).await;
@@ -162,13 +162,13 @@ async fn a_changed_subscription_goes_on_where_it_was() {
     assert_each(&world.settled("copy", 1).await, &["no text or number at `data`"]);
     let groups = world.node.groups();
     assert!(groups.delete("copy", "test").await.is_err());
-    assert!(groups.take("copy", from(&json!({ "worker": "w" })), &Unlimited).await.is_err());
+    assert!(groups.take("copy", from(json!({ "worker": "w" })), &Unlimited).await.is_err());
 
     world.restart(&copy("A,B")).await;
     let group = world.group("copy", |it| it.trouble.is_some()).await;
     assert!(group.trouble.unwrap().contains("while messages were parked"));
     world.restart("").await;
-    let skip = from(&json!({ "key": "in-bad", "reason": "test" }));
+    let skip = from(json!({ "key": "in-bad", "reason": "test" }));
     world.node.groups().skip("copy", skip, "test").await.unwrap();
     world.restart(&copy("A")).await;
     world.settled("copy", 0).await;

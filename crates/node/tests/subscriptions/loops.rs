@@ -28,7 +28,7 @@ impl World {
             let taken = groups.take(name, wire::TakeEvents::default(), &Unlimited).await.unwrap();
             positions.extend(taken.events.iter().map(|taken| taken.event.position));
             if let Some(lease) = taken.lease {
-                groups.done(name, from(&json!({ "lease": lease }))).await.unwrap();
+                groups.done(name, from(json!({ "lease": lease }))).await.unwrap();
             }
             let group = groups.show(name, wire::FailingFilter::default()).await.unwrap();
             (group.lag + group.resuming == 0).then_some(())
