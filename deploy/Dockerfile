@@ -11,6 +11,7 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     cargo build --release --locked --package handfast-cli \
     && cp target/release/handfast /usr/local/bin/handfast
 
+# `cargo xtask dist` takes the settings of its image from this stage.
 FROM debian:bookworm-slim
 RUN apt-get update \
     && apt-get install --yes --no-install-recommends curl \

@@ -2,10 +2,12 @@
 //!
 //! `test` runs every suite against real servers, which [`install`] finds or installs and
 //! [`servers`] starts. [`bench`] measures. [`tidy`] and [`audit`] check the project's rules.
-//! `.ci/run` calls them all.
+//! [`dist`] makes the packages. `.ci/run` calls them all.
 
 mod audit;
 mod bench;
+mod dist;
+mod prepare;
 mod repo;
 mod test;
 mod tidy;
@@ -19,6 +21,8 @@ use xtask::{Result, install, process, servers};
 enum Task {
     /// Start private database servers, run every test against them, stop them.
     Test(test::Options),
+    /// Install all servers that the tests need, and a browser; needs micromamba.
+    Prepare,
     /// Start private database servers, print their addresses, wait for Ctrl-C.
     Servers {
         /// Keep their directories and logs.
@@ -27,13 +31,15 @@ enum Task {
         /// Start MySQL and the newest PostgreSQL instead; needs micromamba.
         #[arg(long)]
         newest: bool,
-        /// Start Kafka, RabbitMQ and NATS instead, or the named ones; needs micromamba.
+        /// Start the brokers and the collector instead, or the named ones; needs micromamba and Go.
         #[arg(long, conflicts_with = "newest", num_args = 0..)]
-        #[arg(value_parser = ["kafka", "rabbitmq", "nats"])]
+        #[arg(value_parser = ["kafka", "rabbitmq", "nats", "collector"])]
         brokers: Option<Vec<String>>,
     },
     /// Measure Handfast and its yardsticks side by side, and print a table; --record keeps it.
     Bench(bench::Options),
+    /// Make the tarball, the Debian package, the wheel, the npm packages and the image.
+    Dist(dist::Options),
     /// Check the project's rules that no compiler checks.
     Tidy,
     /// Check licences, banned crates and known advisories of every dependency.
@@ -45,12 +51,14 @@ fn main() -> std::process::ExitCode {
         Task::Test(options) => test::run(&options),
         Task::Servers { keep, brokers: Some(names), .. } => {
             let is_named = |name: &str| names.is_empty() || names.contains(&name.to_lowercase());
-            let kinds = servers::BROKERS.into_iter().filter(|kind| is_named(kind.name));
+            let kinds = servers::OPTIONAL.into_iter().filter(|kind| is_named(kind.name));
             servers::run(keep, servers::Options::of(kinds))
         }
         Task::Servers { keep, newest: true, .. } => servers::run(keep, servers::Options::newest()),
         Task::Servers { keep, .. } => servers::run(keep, servers::Options::default()),
+        Task::Prepare => prepare::run(),
         Task::Bench(options) => bench::run(&options),
+        Task::Dist(options) => dist::run(&options),
         Task::Tidy => tidy::run(),
         Task::Audit => audit::run(),
     };

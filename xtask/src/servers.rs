@@ -3,6 +3,7 @@
 //!
 //! They sync to disk as in production, so what is tested and measured here is durable.
 
+mod collector;
 mod kafka;
 mod kinds;
 mod nats;
@@ -33,8 +34,8 @@ use crate::{
 };
 
 pub use self::{
-    kafka::KAFKA,
-    kinds::{BROKERS, ETCD, Kind, MARIADB, NEWEST, POSTGRES, REDIS, ZOOKEEPER},
+    kafka::{KAFKA, jars as kafka_jars},
+    kinds::{BROKERS, ETCD, Kind, MARIADB, NEWEST, OPTIONAL, POSTGRES, REDIS, ZOOKEEPER},
     nats::NATS,
     patroni::Patroni,
     rabbitmq::RABBITMQ,

@@ -95,7 +95,7 @@ pub const KAFKA: Kind = Kind {
 };
 
 /// Fetches the jars unless they are there, and returns their directory.
-fn jars() -> Result<PathBuf> {
+pub fn jars() -> Result<PathBuf> {
     let root = conda::root()?;
     let jars = root.join(format!("kafka-{VERSION}"));
     if jars.is_dir() {

@@ -4,11 +4,10 @@ use std::process::Command;
 
 use crate::{
     Result,
-    install::{Needs, find_in_path, install},
+    install::{find_in_path, install},
+    prepare::BROWSER,
     repo,
 };
-
-const BROWSER: Needs = Needs { programs: &["chromium"], packages: &["chromium"] };
 
 /// Each script, and the programs that it needs.
 const SCRIPTS: [(&str, &[&str]); 6] = [
@@ -25,7 +24,6 @@ pub const TOGETHER: [&str; 2] = ["sdks/conformance/check", "web/check"];
 
 /// The command of each suite by its name, or the program that is missing for it.
 pub fn all() -> Result<Vec<(&'static str, std::result::Result<Command, &'static str>)>> {
-    // It is large, so elsewhere its suite is left out instead.
     if std::env::var_os("CI").is_some() {
         install(&[BROWSER])?;
     }
