@@ -67,6 +67,7 @@ async fn begin(link: &Link, at: usize, path: &str) -> Result<Backup, Error> {
         Fault::Lost(why) => Error::NoAnswer { url: url(), why },
     };
     let ask = Ask::new(Method::GET, path.into(), None, SILENCE_MAX, Duration::ZERO);
+    let ask = ask.because(link.reason.clone());
     let request = transport.request(at, &ask).map_err(Error::Setup)?;
     let begun = async {
         let response = transport.carrier.send(request).await.map_err(failed)?;

@@ -1,4 +1,4 @@
-//! The state of a cluster, and the hand-over.
+//! The state of a cluster, the hand-over, and reloads.
 
 use std::time::Duration;
 
@@ -8,6 +8,8 @@ use crate::{Error, Handfast, http::Ask, wire::ClusterStatus};
 
 /// The owner first lets running transactions finish.
 const HAND_OVER_WITHIN: Duration = Duration::from_secs(60);
+/// The node waits for the first answers of new resources.
+const RELOAD_WITHIN: Duration = Duration::from_secs(20);
 
 impl Handfast {
     /// The nodes, the owner and the store, as the node that answers sees them. It also answers
@@ -27,6 +29,16 @@ impl Handfast {
         self.link.read("/v1/login".into()).await
     }
 
+    /// Makes the node that answers read its configuration again. Other nodes are not told.
+    ///
+    /// # Errors
+    /// No node answered, or the configuration is wrong (`config_refused`): the running one stays.
+    pub async fn reload_config(&self) -> Result<crate::wire::Reloaded, Error> {
+        let path = "/v1/config:reload".into();
+        let ask = Ask::new(Method::POST, path, None, RELOAD_WITHIN, self.link.timeout);
+        self.link.parsed(self.link.transport.call(&ask).await)
+    }
+
     /// Tells the owner to hand over to a standby, and returns the cluster once it has a new owner.
     ///
     /// # Errors
@@ -35,6 +47,7 @@ impl Handfast {
     pub async fn hand_over(&self) -> Result<ClusterStatus, Error> {
         let path = "/v1/cluster:handover".into();
         let ask = Ask::new(Method::POST, path, None, HAND_OVER_WITHIN, self.link.timeout).once();
+        let ask = ask.because(self.link.reason.clone());
         self.link.parsed(self.link.transport.call(&ask).await)
     }
 }

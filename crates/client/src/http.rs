@@ -37,6 +37,8 @@ pub(crate) struct Transport {
     pub addresses: Addresses,
     /// Marked as sensitive, so that it is not printed.
     authorization: Option<header::HeaderValue>,
+    /// How the token's gids must begin; empty until the node has refused one.
+    pub gid_prefix: parking_lot::Mutex<String>,
 }
 
 /// A request.
@@ -50,6 +52,7 @@ pub(crate) struct Ask {
     patience: Duration,
     is_repeatable: bool,
     traceparent: Option<header::HeaderValue>,
+    reason: Option<header::HeaderValue>,
 }
 
 impl Ask {
@@ -60,11 +63,16 @@ impl Ask {
         attempt: Duration,
         patience: Duration,
     ) -> Self {
-        Self { method, path, body, attempt, patience, is_repeatable: true, traceparent: None }
+        let (traceparent, reason) = (None, None);
+        Self { method, path, body, attempt, patience, is_repeatable: true, traceparent, reason }
     }
 
     pub fn traced(self, traceparent: Option<header::HeaderValue>) -> Self {
         Self { traceparent, ..self }
+    }
+
+    pub fn because(self, reason: Option<header::HeaderValue>) -> Self {
+        Self { reason, ..self }
     }
 
     /// Sends the request again only while it is certain that no node has acted on it.
@@ -115,7 +123,8 @@ impl Transport {
         bases: Vec<String>,
         authorization: Option<header::HeaderValue>,
     ) -> Arc<Self> {
-        Arc::new(Self { carrier, addresses: Addresses::new(bases), authorization })
+        let (addresses, gid_prefix) = (Addresses::new(bases), parking_lot::Mutex::default());
+        Arc::new(Self { carrier, addresses, authorization, gid_prefix })
     }
 
     pub async fn call(self: &Arc<Self>, ask: &Ask) -> Call {
@@ -208,6 +217,9 @@ impl Transport {
         }
         if let Some(value) = &ask.traceparent {
             request = request.header("traceparent", value);
+        }
+        if let Some(value) = &ask.reason {
+            request = request.header(handfast_wire::header::REASON, value);
         }
         if ask.body.is_some() {
             request = request.header(header::CONTENT_TYPE, "application/json");

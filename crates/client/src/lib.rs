@@ -29,6 +29,7 @@
 //! may have happened, the result is an [`Outcome`]. An unknown result is [`Outcome::Unknown`],
 //! never an error.
 
+mod audit;
 mod backoff;
 mod backup;
 pub mod barrier;
@@ -40,6 +41,7 @@ pub mod decider;
 mod event;
 pub mod fence;
 mod flow;
+mod gid;
 mod group;
 mod http;
 #[cfg(feature = "idempotency")]

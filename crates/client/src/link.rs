@@ -93,7 +93,7 @@ impl Builder {
             None => Carrier::Network(pool(self.ca_file)?.into()),
         };
         let transport = Transport::new(carrier, bases, authorization);
-        Ok(Link { transport, timeout: self.timeout, traceparent: None })
+        Ok(Link { transport, timeout: self.timeout, traceparent: None, reason: None })
     }
 }
 
@@ -130,6 +130,7 @@ pub(crate) struct Link {
     pub transport: Arc<Transport>,
     pub timeout: Duration,
     pub traceparent: Option<HeaderValue>,
+    pub reason: Option<HeaderValue>,
 }
 
 impl Link {
@@ -184,7 +185,7 @@ impl Link {
     }
 
     async fn send(&self, ask: Ask) -> Call {
-        self.transport.call(&ask.traced(self.traceparent.clone())).await
+        self.transport.call(&ask.traced(self.traceparent.clone()).because(self.reason.clone())).await
     }
 
     /// The maximum time for one attempt of a request that is answered at once.

@@ -15,11 +15,13 @@ pub mod problem;
 
 pub mod operator;
 pub mod ownership;
+pub mod scope;
 pub mod tasks;
 
 pub mod context;
 mod hold;
 pub mod host;
+mod otlp;
 pub mod peers;
 mod scans;
 mod standalone;
@@ -40,6 +42,7 @@ mod subscriptions;
 
 pub mod flows;
 
+pub mod audit;
 pub mod loss;
 pub mod overview;
 

@@ -57,7 +57,11 @@ const MEANINGS: [(&str, &str); 13] = [
          acknowledged then: rewind its consumer, or publish it again.",
     ),
     ("schemas", "Register those of the lost time again, in the same order."),
-    ("retention", "Rules that were changed in the lost time are as before. Check them now."),
+    (
+        "retention",
+        "Rules that were changed in the lost time are as before. Check them now. The audit trail \
+         lacks the commands of that time.",
+    ),
     (
         "subjects",
         "People who were forgotten after the keys were copied can be read again: forget them \

@@ -1,5 +1,6 @@
 //! The life cycle of a node: open, fail, close.
 
+mod disk;
 mod test_clock;
 
 use std::{sync::Arc, time::Duration};
@@ -11,6 +12,7 @@ use prometheus_client::registry::Registry;
 use tokio::{sync::watch, task::spawn_blocking};
 
 use crate::{
+    audit::Audit,
     config::Config,
     context::Context,
     coordinator::{Coordinator, CoordinatorSettings, StartError, Transactions},
@@ -56,6 +58,7 @@ struct Features {
     overview: Overview,
     subscriptions: Subscriptions,
     flows: Flows,
+    audit: Audit,
     has_test_clock: bool,
 }
 
@@ -210,10 +213,13 @@ impl Node {
         let mut registry = Registry::with_prefix("handfast");
         coordinator.register(&mut registry);
         coordinator.register_cuts(&mut registry);
+        coordinator.register_spans(&mut registry);
+        self.overview().last_reload().register(&mut registry);
         locks.register(&mut registry);
         keys.register(&mut registry);
         self.0.features.subscriptions.register(&mut registry);
         self.0.features.flows.register(&mut registry);
+        disk::register(&**self.storage(), &mut registry).await;
         // What needs the store is left out while it is down.
         let ownership = coordinator.ownership();
         ownership.unless_down(events.register(&mut registry)).await;
@@ -275,6 +281,11 @@ impl Node {
     /// What the node cannot know after a restore or another loss.
     pub fn losses(&self) -> &Losses {
         &self.0.features.losses
+    }
+
+    /// The commands that operators have given.
+    pub fn audit(&self) -> &Audit {
+        &self.0.features.audit
     }
 
     /// Whether everything is well.
@@ -393,6 +404,7 @@ impl Opened {
             overview,
             subscriptions,
             flows,
+            audit: Audit::new(context),
             has_test_clock: config.test_clock,
         })
     }
@@ -426,11 +438,14 @@ impl Opened {
         }
         context.tasks.close().await;
         // Only now: no task may renew a claim, or call a resource without one.
-        if let Some(coordinator) = coordinator {
+        if let Some(coordinator) = &coordinator {
             coordinator.release_resources().await;
         }
         if let Ok(Err(error)) = spawn_blocking(move || context.storage.close()).await {
             tracing::warn!(%error, "the storage was not closed cleanly; nothing is lost");
+        }
+        if let Some(coordinator) = coordinator {
+            coordinator.flush_spans().await;
         }
     }
 }

@@ -4,9 +4,11 @@
 //! passes the [`door`](crate::http::door). Then its handler reads it, calls the node, and answers.
 //! The node checks the request, and whether it may act.
 
+pub(crate) mod audit;
 pub(crate) mod backup;
 mod clock;
 pub(crate) mod cluster;
+pub(crate) mod config;
 mod cuts;
 mod events;
 mod flows;
@@ -86,9 +88,11 @@ const ALL: &[Feature] = &features![
     resources,
     search,
     loss,
+    audit,
     peers,
     backup,
     cluster,
+    config,
     login,
     system
 ];
@@ -96,24 +100,33 @@ const ALL: &[Feature] = &features![
 /// The whole API of a node, for callers on the network. It takes as many requests at once as are
 /// configured, or as the process's limit of open files allows.
 pub fn router(node: &Node, config: &Config) -> App {
-    guarded(node, config, network_auth(config), Room::of(config))
+    let room = Room::of(config);
+    guarded(node, door(config, Auth::of(config), room), routes(), room)
+}
+
+/// As [`router`], with the tokens that `reloader` has at the time of each request.
+pub(crate) fn reloading_router(node: &Node, reloader: &crate::reload::Reloader) -> App {
+    let (config, routes) = (reloader.config(), routes().replace(config::routes_of(reloader)));
+    let room = Room::of(&config);
+    guarded(
+        node,
+        door(&config, Auth::of(&config), room).with_tokens(reloader.tokens()),
+        routes,
+        room,
+    )
 }
 
 /// The whole API of a node, for callers in the same process. They need no token and have every
 /// role, so it must not be served on a port. The configured limits of requests apply.
 pub fn in_process_router(node: &Node, config: &Config) -> App {
-    guarded(node, config, Auth::new(Vec::new(), false), Room::in_process(config))
+    let room = Room::in_process(config);
+    guarded(node, door(config, Auth::new(Vec::new(), false), room), routes(), room)
 }
 
-fn guarded(node: &Node, config: &Config, auth: Auth, room: Room) -> App {
+fn guarded(node: &Node, door: Door, routes: Routes<Api>, room: Room) -> App {
     node.coordinator().limit_queue(room.requests);
-    door(config, auth, room).guard(routes().and(crate::console::routes()), node.clone())
-}
-
-/// Who may call over the network.
-pub(crate) fn network_auth(config: &Config) -> Auth {
-    Auth::new(config.tokens.clone(), !config.allow_remote_without_auth)
-        .with_tls(config.tls.is_some())
+    let routes = audit::recorded(routes, node).and(crate::console::routes());
+    audit::witnessed(door, node).guard(routes, node.clone())
 }
 
 /// A door with the configured limits.
@@ -124,6 +137,11 @@ pub(crate) fn door(config: &Config, auth: Auth, room: Room) -> Door {
 /// Every request that a node answers, with the role that it needs.
 pub fn listed() -> Vec<Listed> {
     routes().listed()
+}
+
+/// Those of [`listed`] that a token with a scope may send.
+pub fn listed_for_scopes() -> Vec<Listed> {
+    routes().only_scoped().listed()
 }
 
 pub(crate) fn routes() -> Routes<Api> {

@@ -3,6 +3,7 @@
 
 mod admission;
 mod api;
+mod audit;
 mod bulk;
 mod calls;
 mod cluster;
@@ -30,6 +31,7 @@ mod ordered;
 mod overview;
 mod ownership;
 mod plans;
+mod prefixes;
 mod protocols;
 mod proxy;
 mod recovery;
@@ -38,6 +40,7 @@ mod requests;
 mod reservations;
 mod sagas;
 mod scans;
+mod scopes;
 mod search;
 mod serve;
 mod service;

@@ -3,6 +3,9 @@
 use http::HeaderMap;
 use percent_encoding::percent_decode_str;
 
+/// The header with the reason of an operator's command, as percent-encoded UTF-8.
+pub const REASON: &str = "handfast-reason";
+
 /// Why headers or names are not a call of Handfast.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]

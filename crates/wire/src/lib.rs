@@ -7,11 +7,13 @@ use serde::{Deserialize, Serialize};
 #[cfg(feature = "openapi")]
 use utoipa::ToSchema;
 
+mod audit;
 #[cfg(feature = "axum")]
 pub mod axum;
 mod backup;
 mod branch;
 mod cluster;
+mod config;
 mod dry_run;
 mod event;
 mod event_store;
@@ -45,9 +47,11 @@ mod transaction;
 mod wait;
 mod work;
 
+pub use audit::*;
 pub use backup::*;
 pub use branch::fields::Branch;
 pub use cluster::*;
+pub use config::*;
 pub use dry_run::*;
 pub use event::*;
 pub use event_store::*;
@@ -287,6 +291,10 @@ pub struct Problem {
     /// The conditions of an append that were not met: all of them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failed_checks: Vec<FailedCheck>,
+    /// The prefixes of the caller's token, if the problem is that a name has none of them. A client
+    /// that made the name itself makes another one that begins with the first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub prefixes: Vec<String>,
 }
 
 /// The answer to a participant that asks for the decision about its branch.

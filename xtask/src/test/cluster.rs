@@ -7,8 +7,9 @@ pub const SWITCH: (&str, &str) = ("HANDFAST_TEST_STORAGE", "postgres");
 /// Tests at a time. Each has two nodes, and all share the connections of one server.
 pub const THREADS: &str = "4";
 
-const MODULES: [&str; 23] = [
+const MODULES: [&str; 24] = [
     "api",
+    "audit",
     "bulk",
     "calls",
     "deadlocks",
@@ -35,6 +36,7 @@ const MODULES: [&str; 23] = [
 
 /// The beginnings of the paths of tests that read or change the files of a data directory.
 const ON_FILES: &[&str] = &[
+    "audit::only_repairs_go_on_while_the_trail_cannot_be_written",
     "events::damage::",
     "events::operate::the_node_gives_the_space_of_deleted_events_back",
     "api::a_damaged_transaction_does_not_stop_the_node",
@@ -61,6 +63,8 @@ const ON_FILES: &[&str] = &[
 const IN_PROCESS: &[&str] = &[
     "api::a_panic_is_answered_as_unknown",
     "api::above_the_limit_requests_are_refused_at_once",
+    // A standby refuses a token by itself.
+    "audit::denials_are_listed_within_bounds_and_a_scope_sees_only_its_own",
     "bulk::all_pages_together_have_every_transaction_once",
     "events::followers::the_places_of_followers_are_limited",
     "events::followers::two_hundred_followers_get_all_events_and_free_their_places",

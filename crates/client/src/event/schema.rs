@@ -50,6 +50,7 @@ impl Handfast {
     async fn send_schema(&self, path: &str, schema: &EventSchema) -> Call {
         let (path, body, patience) = (path.into(), Some(json(schema)), self.link.timeout);
         let ask = Ask::new(Method::POST, path, body, TRY_WITHIN, patience);
+        let ask = ask.because(self.link.reason.clone());
         self.link.transport.call(&ask).await
     }
 }

@@ -1,7 +1,7 @@
 //! Retention rules, and the clock by which events expire.
 //!
-//! Each change of a rule is an event in a small store of its own. If that store is lost, no events
-//! are deleted.
+//! Each change of a rule is an event in a small store, which also has the audit trail. If that store
+//! is lost, no events are deleted.
 
 use std::{
     collections::BTreeMap,
@@ -12,8 +12,7 @@ use std::{
 
 use handfast_events::{
     limits::{self, Invalid},
-    query::Filter,
-    store::{Append, Event},
+    store::{Append, Event, From},
 };
 use handfast_log::{Documents, LogError};
 use handfast_runtime::now_ms;
@@ -26,7 +25,8 @@ use super::side::SideStore;
 use crate::problem::Problem;
 
 const DAMAGED_CURE: &str = "Put back a copy of it, which is `events/retention` in a data \
-                            directory; or remove it, and set the rules again.";
+                            directory; or remove it with its audit trail, and set the rules again.";
+const STREAM: &str = "rules";
 const SET: &str = "Set";
 const REMOVED: &str = "Removed";
 const RULES_MAX: usize = 1_000;
@@ -83,8 +83,10 @@ impl Retention {
     pub(super) fn open(storage: &Arc<dyn Storage>) -> Result<Self, LogError> {
         let store = SideStore { storage: Arc::clone(storage), name: StoreName::Retention };
         let (mut by_target, mut changed_ms, mut after) = (BTreeMap::new(), 0, 0);
-        while let Some(engine) = store.get().filter(|engine| after < engine.last_position()) {
-            let read = engine.read(after, &Filter::default(), RULES_MAX, &mut |event| {
+        let mut last = u64::MAX;
+        while let Some(engine) = store.get().filter(|_| after < last) {
+            let from = after + 1;
+            let read = engine.read_stream(STREAM, From::Up(from), RULES_MAX, &mut |event| {
                 if let Ok(rule) = serde_json::from_slice(event.data)
                     && let Ok(target) = Target::of(&rule)
                 {
@@ -93,11 +95,12 @@ impl Retention {
                         _ => by_target.remove(&target),
                     };
                 }
-                changed_ms = event.at_ms;
+                (changed_ms, after) = (event.at_ms, event.version);
                 ControlFlow::Continue(())
             });
             // Without one of the rules, another one could delete what must stay.
-            after = read.map_err(|error| store.unreadable(error, DAMAGED_CURE))?;
+            let stream = read.map_err(|error| store.unreadable(error, DAMAGED_CURE))?;
+            last = if after < from { after } else { stream.last };
         }
         let documents = storage.documents(Collection::State);
         let saved = documents.get(Collection::RETENTION_CLOCK).ok().flatten();
@@ -145,7 +148,7 @@ impl Retention {
 
     fn record(&self, event_type: &str, rule: &RetentionRule) -> Result<(), Problem> {
         let data = serde_json::to_vec(rule).expect("its keys are texts");
-        let (stream, event_type) = ("rules".into(), event_type.into());
+        let (stream, event_type) = (STREAM.into(), event_type.into());
         let events = vec![Event { stream, event_type, data, ..Event::default() }];
         self.store.append(Append { events, ..Append::default() })?;
         self.changed.notify_one();

@@ -44,6 +44,8 @@ struct Head {
     headers: HeaderMap,
     bound: Bound,
     place: Place,
+    /// The tokens by which it was admitted.
+    auth: Arc<Auth>,
 }
 
 /// A request that can be sent more than once.
@@ -113,6 +115,7 @@ impl Head {
             headers: request.headers().clone(),
             bound: *extensions.get().expect("the door has set it"),
             place: extensions.get::<Place>().expect("the door has set it").clone(),
+            auth: Arc::clone(extensions.get().expect("the door has set it")),
         }
     }
 }
@@ -198,11 +201,13 @@ impl<'a> Relay<'a> {
     /// The request as the door has left it.
     fn for_this_node(&self) -> Request {
         let mut request = self.request().map(Body::from);
-        let auth = Auth::new(self.state.config.tokens.clone(), false);
+        let auth = &self.head.auth;
         if let Ok((caller, role)) = auth.enter(request.headers_mut(), Role::Read) {
+            request.extensions_mut().insert(auth.scope_of(&caller.0));
             request.extensions_mut().insert(caller);
             request.extensions_mut().insert(role);
         }
+        request.extensions_mut().insert(Arc::clone(auth));
         request.extensions_mut().insert(self.head.bound);
         request.extensions_mut().insert(self.head.place.clone());
         request

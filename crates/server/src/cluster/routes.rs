@@ -3,7 +3,7 @@
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use axum::{
-    Router,
+    Extension, Router,
     extract::Request,
     http::{HeaderValue, Method, header},
     middleware::Next,
@@ -18,7 +18,12 @@ use super::{
     state::{Seat, State},
 };
 use crate::{
-    api::{self, cluster, login, system},
+    about,
+    api::{
+        self,
+        audit::{self, Pending},
+        cluster, login, system,
+    },
     console,
     http::{
         Problem,
@@ -27,6 +32,7 @@ use crate::{
         body::Json,
         codes,
         door::{Access, App, Door, REQUEST_ID, Routes},
+        errors::Shown,
     },
 };
 
@@ -48,9 +54,12 @@ pub(super) fn of_standby(state: &Arc<State>, door: Door) -> App {
 /// The API of the owner, and the same without the door.
 pub(super) fn of_owner(state: &Arc<State>, door: Door, node: &Node, epoch: u32) -> (App, Router) {
     let (for_handler, for_door) = (Arc::clone(state), Arc::clone(state));
-    let handover = async move |_: NoQuery| hand_over(&for_handler, epoch).await.map(Json);
+    let handover = async move |Extension(entry), _: NoQuery| {
+        hand_over(&for_handler, epoch, entry).await.map(Json)
+    };
     let routes =
         api::routes().replace(own(state).on(Method::POST, cluster::HANDOVER, Operate, handover));
+    let (routes, door) = (audit::recorded(routes, node), audit::witnessed(door, node));
     let unguarded = routes.unguarded(node.clone());
     let door = door.around(move |id, request, next| {
         Box::pin(relay::at_owner(Arc::clone(&for_door), id.into(), request, next))
@@ -63,12 +72,16 @@ fn own<S: Clone + Send + Sync + 'static>(state: &Arc<State>) -> Routes<S> {
     let [a, b, c] = [(); 3].map(|()| Arc::clone(state));
     Routes::default()
         .on(Method::GET, "/readyz", Access::Everybody, async move || readiness(&a).await)
-        .on(Method::GET, "/metrics", Read, async move || metrics(&b).await)
-        .on(Method::GET, cluster::STATUS, Read, async move || Json(c.status().await))
+        .on(Method::GET, "/metrics", Read, async move |errors: Shown| metrics(&b, errors).await)
+        .scoped(Method::GET, cluster::STATUS, Read, async move || Json(c.status().await))
+        .and(api::config::routes_of(&state.reloader))
 }
 
-async fn metrics(state: &Arc<State>) -> impl IntoResponse + use<> {
-    ([(header::CONTENT_TYPE, system::METRICS_TYPE)], state.metrics().await)
+async fn metrics(state: &Arc<State>, errors: Shown) -> impl IntoResponse + use<> {
+    (
+        [(header::CONTENT_TYPE, system::METRICS_TYPE)],
+        about::metrics(&errors) + &state.metrics().await,
+    )
 }
 
 /// A node stays ready during a take-over, because requests wait for its end.
@@ -95,12 +108,17 @@ async fn readiness(state: &State) -> Result<&'static str, Problem> {
 }
 
 /// Ends this node's epoch, and waits for the next one.
-async fn hand_over(state: &Arc<State>, epoch: u32) -> Result<ClusterStatus, Problem> {
+async fn hand_over(
+    state: &Arc<State>,
+    epoch: u32,
+    entry: Pending,
+) -> Result<ClusterStatus, Problem> {
     if !state.is_handing_over() && state.epoch.load(Relaxed) == epoch {
         let asked = state.has_other().await;
         if !asked.map_err(|why| Problem::new(&codes::STORE_UNAVAILABLE, why))? {
             return Err(Problem::new(&codes::NO_STANDBY, "no other node of the cluster is alive"));
         }
+        entry.accept().await;
         state.ending_epoch.send_modify(|ending| *ending = epoch.max(*ending));
     }
     let is_over = |seat: &Seat| match seat {

@@ -4,20 +4,21 @@
 pub(crate) mod cookie;
 
 use std::{
+    collections::BTreeMap,
     net::{IpAddr, SocketAddr},
     sync::LazyLock,
 };
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
-pub use handfast_node::config::Role;
 use handfast_node::config::Token;
+pub use handfast_node::config::{Role, Scope};
 use sha2::{Digest, Sha256};
 
 use super::{Problem, codes};
 
 /// Marks a request of the console. A page of another origin cannot set it: the browser would ask
 /// first, and is never given leave.
-pub(super) const CONSOLE: HeaderName = HeaderName::from_static("handfast-console");
+pub(crate) const CONSOLE: HeaderName = HeaderName::from_static("handfast-console");
 /// How the browser's page relates to the address that it calls. No script can set it.
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
@@ -74,6 +75,7 @@ impl From<Denied> for Problem {
 #[derive(Clone)]
 pub struct Auth {
     tokens: Vec<Token>,
+    scopes: BTreeMap<String, Scope>,
     /// Without tokens, only requests from this machine are allowed. They must also name this
     /// machine as `Host`, because a browser can be tricked into using another name for it (DNS
     /// rebinding).
@@ -86,12 +88,38 @@ impl Auth {
     /// `local_only` only those from this machine.
     pub fn new(tokens: Vec<Token>, local_only: bool) -> Self {
         let local_only = tokens.is_empty() && local_only;
-        Self { tokens, local_only, is_tls: false }
+        Self { tokens, scopes: BTreeMap::new(), local_only, is_tls: false }
+    }
+
+    /// Limits the tokens with these names to their scopes.
+    pub fn with_scopes(self, scopes: BTreeMap<String, Scope>) -> Self {
+        Self { scopes, ..self }
+    }
+
+    /// The scope of the token with this name.
+    pub fn scope_of(&self, token: &str) -> Scope {
+        self.scopes.get(token).cloned().unwrap_or_default()
     }
 
     /// Says whether the listener uses TLS.
     pub(crate) fn with_tls(self, is_tls: bool) -> Self {
         Self { is_tls, ..self }
+    }
+
+    /// Who may call a node over the network.
+    pub(crate) fn of(config: &handfast_node::Config) -> Self {
+        Self::new(config.tokens.clone(), !config.allow_remote_without_auth)
+            .with_scopes(config.scopes.clone())
+            .with_tls(config.tls.is_some())
+    }
+
+    /// Whether the caller with this name has the same token and rights in `other`.
+    pub(crate) fn treats_alike(&self, other: &Self, name: &str) -> bool {
+        let rights = |auth: &Self| {
+            let token = auth.tokens.iter().find(|token| token.name == name);
+            (auth.has_tokens(), token.map(|it| (it.digest, it.role)), auth.scope_of(name))
+        };
+        rights(self) == rights(other)
     }
 
     pub(crate) fn has_tokens(&self) -> bool {

@@ -8,6 +8,7 @@
 mod app;
 mod place;
 mod routes;
+mod tokens;
 
 use std::{panic::AssertUnwindSafe, sync::Arc, time::Instant};
 
@@ -15,7 +16,7 @@ use axum::{
     Router,
     extract::{Request, State},
     handler::Handler as _,
-    http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header},
+    http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header, request::Parts},
     middleware::{self, Next},
     response::{IntoResponse, Response},
 };
@@ -32,12 +33,15 @@ pub use self::{
 pub(crate) use self::{
     app::Switch,
     place::{Place, Unchanged},
+    routes::Way,
+    tokens::Tokens,
 };
 use super::{
     Problem,
     auth::{Auth, CONSOLE, Role},
     body::Bound,
     codes,
+    errors::{Errors, NO_ROUTE},
     memory::{self, Memory},
     room::Room,
 };
@@ -52,10 +56,17 @@ type Condition = dyn Fn(&str) -> BoxFuture<'static, Result<(), Problem>> + Send 
 /// Calls the handler of a request that is allowed, and gets the request's id.
 type Around = dyn Fn(&str, Request, Next) -> BoxFuture<'static, Response> + Send + Sync;
 
+/// Is told of a request that is refused for its token.
+type Witness = dyn Fn(&Way, &Parts, &Problem) -> BoxFuture<'static, ()> + Send + Sync;
+
+/// The id of a request, as its answer and the log have it.
+#[derive(Clone)]
+pub(crate) struct RequestId(pub String);
+
 /// Decides which requests reach a handler. Clones share their capacity.
 #[derive(Clone)]
 pub struct Door {
-    auth: Arc<Auth>,
+    tokens: Tokens,
     callers: Arc<Semaphore>,
     /// Shards finish transactions. Callers who wait for this must not take the capacity that shards
     /// need for it.
@@ -64,8 +75,10 @@ pub struct Door {
     memory: Arc<Memory>,
     peers_memory: Arc<Memory>,
     body_bytes_max: usize,
+    errors: Arc<Errors>,
     condition: Option<Arc<Condition>>,
     around: Option<Arc<Around>>,
+    witness: Option<Arc<Witness>>,
 }
 
 /// The transaction that a response concerns, if its path does not name it.
@@ -76,7 +89,9 @@ pub(crate) struct Gid(pub String);
 #[derive(Clone)]
 struct Entrance {
     door: Arc<Door>,
-    access: Access,
+    way: Way,
+    /// Whether a token with a scope may enter.
+    is_scoped: bool,
 }
 
 impl Door {
@@ -86,21 +101,28 @@ impl Door {
             .map(|places| Arc::new(Semaphore::new(places)));
         let [memory, peers_memory] = [(); 2].map(|()| Arc::new(Memory::new(memory::DEFAULT_BYTES)));
         Self {
-            auth: Arc::new(auth),
+            tokens: Tokens::new(auth),
             callers,
             peers,
             waiting,
             memory,
             peers_memory,
             body_bytes_max,
+            errors: Arc::default(),
             condition: None,
             around: None,
+            witness: None,
         }
     }
 
     /// Sets the memory budget of the callers' requests.
     pub fn with_memory(self, bytes: usize) -> Self {
         Self { memory: Arc::new(Memory::new(bytes)), ..self }
+    }
+
+    /// Lets the caller exchange the tokens.
+    pub(crate) fn with_tokens(self, tokens: Tokens) -> Self {
+        Self { tokens, ..self }
     }
 
     /// Adds a condition for all requests that need a role.
@@ -119,26 +141,47 @@ impl Door {
         Self { around: Some(Arc::new(around)), ..self }
     }
 
+    /// Tells `witness` of each request that is refused for its token, before it is answered.
+    pub(crate) fn with_witness<F>(self, witness: F) -> Self
+    where
+        F: Fn(&Way, &Parts, &Problem) -> BoxFuture<'static, ()> + Send + Sync + 'static,
+    {
+        Self { witness: Some(Arc::new(witness)), ..self }
+    }
+
+    async fn refuse(&self, way: &Way, request: Request, refused: Problem) -> Response {
+        if let Some(witness) = &self.witness {
+            let told = witness(way, &request.into_parts().0, &refused);
+            told.await;
+        }
+        refused.into_response()
+    }
+
     /// Puts the checks in front of the routes.
     pub fn guard<S: Clone + Send + Sync + 'static>(self, routes: Routes<S>, state: S) -> App {
         let door = Arc::new(self);
-        let entrance = |access| {
+        let entrance = |way, is_scoped| {
             let door = Arc::clone(&door);
-            middleware::from_fn_with_state(Entrance { door, access }, enter)
+            middleware::from_fn_with_state(Entrance { door, way, is_scoped }, enter)
         };
-        let router = routes.into_iter().fold(Router::new(), |router, (path, access, handler)| {
-            router.route(path, handler.route_layer(entrance(access)))
+        let router = routes.into_iter().fold(Router::new(), |router, route| {
+            let entrance = entrance(route.way(), route.is_scoped);
+            router.route(route.path, route.handler.route_layer(entrance))
         });
-        let nowhere = entrance(Access::Role(Role::Read));
+        let nowhere = Way { method: Method::GET, path: NO_ROUTE, access: Role::Read.into() };
+        let nowhere = entrance(nowhere, true);
         let router = router
             .fallback(no_such_route.layer(nowhere.clone()))
             .method_not_allowed_fallback(wrong_method.layer(nowhere));
         App::new(router.with_state(state))
     }
 
-    /// Checks a request: first for free capacity, then for a token with the right role.
-    async fn admit(&self, access: Access, id: &str, mut request: Request, next: Next) -> Response {
-        request.extensions_mut().insert(Arc::clone(&self.auth));
+    /// Checks a request: first for free capacity, then for a token with the right role and scope.
+    async fn admit(&self, at: &Entrance, id: &str, mut request: Request, next: Next) -> Response {
+        let access = at.way.access;
+        self.errors.show_to(at.way.path, &mut request);
+        let tokens = self.tokens.now();
+        request.extensions_mut().insert(Arc::clone(&tokens));
         let (places, memory, body_bytes_max) = match access {
             Access::Everybody => return next.run(request).await,
             // Peers may send as much as the protocol allows, whatever the limit for callers is.
@@ -151,26 +194,35 @@ impl Door {
         };
         // It is kept until the request is answered.
         let place = Place::new(place, Arc::clone(&self.waiting), Arc::clone(memory));
+        request.extensions_mut().insert(RequestId(id.into()));
         let needed = access.role(request.uri().path());
-        match self.auth.enter(request.headers_mut(), needed) {
+        match tokens.enter(request.headers_mut(), needed) {
             Ok((caller, role)) => {
+                let scope = tokens.scope_of(&caller.0);
+                if !at.is_scoped
+                    && let Err(refused) = scope.check_all("this request")
+                {
+                    return self.refuse(&at.way, request, refused).await;
+                }
                 if let Some(condition) = &self.condition
                     && let Err(refused) = condition(request.uri().path()).await
                 {
                     return refused.into_response();
                 }
+                let reader = (request.method() == Method::GET).then(|| caller.0.clone());
                 request.extensions_mut().insert(caller);
                 request.extensions_mut().insert(role);
+                request.extensions_mut().insert(scope);
                 request.extensions_mut().insert(Bound(body_bytes_max));
                 request.extensions_mut().insert(place.clone());
-                let is_get = request.method() == Method::GET;
                 let response = match &self.around {
                     None => next.run(request).await,
                     Some(around) => around(id, request, next).await,
                 };
-                place.charge(response, is_get).await
+                let is_get = reader.is_some();
+                place.charge(self.tokens.while_valid(&tokens, reader, response), is_get).await
             }
-            Err(denied) => Problem::from(denied).into_response(),
+            Err(denied) => self.refuse(&at.way, request, denied.into()).await,
         }
     }
 }
@@ -178,7 +230,6 @@ impl Door {
 /// Gives the request an id, logs its answer, and turns a panic into an answer that says that the
 /// outcome is unknown.
 async fn enter(State(entrance): State<Entrance>, request: Request, next: Next) -> Response {
-    let Entrance { door, access } = entrance;
     let id = request_id(request.headers());
     let (method, uri) = (request.method().clone(), request.uri().clone());
     let is_console = request.headers().contains_key(CONSOLE);
@@ -186,8 +237,8 @@ async fn enter(State(entrance): State<Entrance>, request: Request, next: Next) -
     // At the level `debug`, all lines of a request carry its id and gid.
     let span = tracing::debug_span!("request", %id, gid = tracing::field::Empty);
     let began = Instant::now();
-    let answered = AssertUnwindSafe(door.admit(access, &id, request, next)).catch_unwind();
-    let answered = answered.instrument(span.clone()).await;
+    let answered = AssertUnwindSafe(entrance.door.admit(&entrance, &id, request, next));
+    let answered = answered.catch_unwind().instrument(span.clone()).await;
     let _entered = span.entered();
     let mut response = answered.unwrap_or_else(|_| {
         let why = "a handler panicked; what became of the request is unknown";
@@ -195,6 +246,7 @@ async fn enter(State(entrance): State<Entrance>, request: Request, next: Next) -
         let detail = "the request was cut off by a panic: what became of it is unknown";
         Problem::new(&codes::BUG_HERE, detail).into_response()
     });
+    entrance.door.errors.count(entrance.way.path, &response);
     let status = response.status().as_u16();
     let ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
     let gid = response.extensions_mut().remove().map(|Gid(gid)| gid);

@@ -27,7 +27,7 @@ pub enum Access {
 impl Access {
     /// The role that a request for this path needs. An unknown verb needs the highest role, because
     /// it may be a known one that is encoded differently.
-    pub(super) fn role(self, path: &str) -> Role {
+    pub(crate) fn role(self, path: &str) -> Role {
         match self {
             Self::Everybody => Role::Read,
             Self::Role(role) | Self::Peers(role) => role,
@@ -47,7 +47,31 @@ impl From<Role> for Access {
 }
 
 /// The routes of an API, whose handlers share a state.
-pub struct Routes<S>(Vec<(Method, &'static str, Access, MethodRouter<S, Infallible>)>);
+pub struct Routes<S>(Vec<Route<S>>);
+
+pub(super) struct Route<S> {
+    method: Method,
+    pub path: &'static str,
+    pub access: Access,
+    /// Whether the handler keeps a caller within its scope. If not, the door refuses a token that
+    /// has one.
+    pub is_scoped: bool,
+    pub handler: MethodRouter<S, Infallible>,
+}
+
+/// A route without its handler.
+#[derive(Clone)]
+pub(crate) struct Way {
+    pub method: Method,
+    pub path: &'static str,
+    pub access: Access,
+}
+
+impl<S> Route<S> {
+    pub(super) fn way(&self) -> Way {
+        Way { method: self.method.clone(), path: self.path, access: self.access }
+    }
+}
 
 /// A request that an API accepts, and the role that it needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,19 +91,42 @@ impl<S> Default for Routes<S> {
 }
 
 impl<S: Clone + Send + Sync + 'static> Routes<S> {
-    /// Adds a route.
+    /// Adds a route. A token with a scope may not use it.
     ///
     /// # Panics
     /// The method is not one of the standard methods of HTTP.
     pub fn on<H: Handler<T, S>, T: 'static>(
-        mut self,
+        self,
         method: Method,
         path: &'static str,
         access: impl Into<Access>,
         handler: H,
     ) -> Self {
+        self.add(method, path, access.into(), false, handler)
+    }
+
+    /// Adds a route that a token with a scope may use, too. Its handler takes `Extension<Scope>`,
+    /// and neither does nor shows anything outside it.
+    pub(crate) fn scoped<H: Handler<T, S>, T: 'static>(
+        self,
+        method: Method,
+        path: &'static str,
+        access: impl Into<Access>,
+        handler: H,
+    ) -> Self {
+        self.add(method, path, access.into(), true, handler)
+    }
+
+    fn add<H: Handler<T, S>, T: 'static>(
+        mut self,
+        method: Method,
+        path: &'static str,
+        access: Access,
+        is_scoped: bool,
+        handler: H,
+    ) -> Self {
         let filter = MethodFilter::try_from(method.clone()).expect("a method of HTTP's own");
-        self.0.push((method, path, access.into(), on(filter, handler)));
+        self.0.push(Route { method, path, access, is_scoped, handler: on(filter, handler) });
         self
     }
 
@@ -91,27 +138,35 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
 
     /// Puts other routes in the place of those with the same method and path.
     pub(crate) fn replace(mut self, others: Self) -> Self {
-        self.0.retain(|old| !others.0.iter().any(|new| (&new.0, new.1) == (&old.0, old.1)));
+        let is_same = |a: &Route<S>, b: &Route<S>| a.method == b.method && a.path == b.path;
+        self.0.retain(|old| !others.0.iter().any(|new| is_same(old, new)));
         self.and(others)
     }
 
     /// The same routes with the same access, but all with one handler.
     pub(crate) fn answered_by<H: Handler<T, ()>, T: 'static>(self, handler: H) -> Routes<()> {
-        self.0.into_iter().fold(Routes::default(), |routes, (method, path, access, _)| {
-            routes.on(method, path, access, handler.clone())
+        self.0.into_iter().fold(Routes::default(), |routes, old| {
+            routes.add(old.method, old.path, old.access, old.is_scoped, handler.clone())
         })
+    }
+
+    /// The same routes, each with the handler that `wrap` makes of its own.
+    pub(crate) fn wrapped(self, wrap: impl Fn(Way, MethodRouter<S>) -> MethodRouter<S>) -> Self {
+        let wrapped =
+            |route: Route<S>| Route { handler: wrap(route.way(), route.handler), ..route };
+        Self(self.0.into_iter().map(wrapped).collect())
     }
 
     /// The handlers without any check, for requests that have passed a door already.
     pub(crate) fn unguarded(&self, state: S) -> Router {
-        let routes = self.0.iter().map(|(_, path, _, handler)| (path, handler.clone()));
+        let routes = self.0.iter().map(|route| (route.path, route.handler.clone()));
         let router = routes.fold(Router::new(), |all, (path, handler)| all.route(path, handler));
         router.with_state(state)
     }
 
     /// All requests that the API accepts.
     pub fn listed(&self) -> Vec<Listed> {
-        let listed = self.0.iter().flat_map(|(method, path, access, _)| {
+        let listed = self.0.iter().flat_map(|Route { method, path, access, .. }| {
             // `{*name}` can contain slashes; the documentation has no such thing.
             let path = path.replace("{*", "{");
             let one = |path: String, role| Listed { method: method.clone(), path, role };
@@ -127,9 +182,13 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
         listed.collect()
     }
 
-    pub(super) fn into_iter(
-        self,
-    ) -> impl Iterator<Item = (&'static str, Access, MethodRouter<S, Infallible>)> {
-        self.0.into_iter().map(|(_, path, access, handler)| (path, access, handler))
+    /// Only the routes that a token with a scope may use.
+    pub(crate) fn only_scoped(mut self) -> Self {
+        self.0.retain(|route| route.is_scoped || matches!(route.access, Access::Everybody));
+        self
+    }
+
+    pub(super) fn into_iter(self) -> impl Iterator<Item = Route<S>> {
+        self.0.into_iter()
     }
 }
