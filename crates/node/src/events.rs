@@ -20,6 +20,7 @@ mod recent;
 mod refusal;
 mod retention;
 mod rows;
+mod scope;
 mod search;
 mod service;
 mod side;

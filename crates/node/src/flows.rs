@@ -9,6 +9,7 @@ mod follower;
 mod machine;
 mod open;
 mod runs;
+mod scope;
 mod status;
 
 use std::{
@@ -32,11 +33,12 @@ use crate::{
     hold::Hold,
     problem::{Problem, codes},
     sagas::Definitions,
+    scope::Scope,
 };
 
 /// The flows of a node. Cheap to clone.
 #[derive(Clone)]
-pub struct Flows(Arc<Shared>);
+pub struct Flows(Arc<Shared>, Scope);
 
 struct Shared {
     context: Context,
@@ -64,7 +66,7 @@ impl Flows {
         config: &Config,
         (transactions, sagas, events, groups): (&Transactions, &Definitions, &Events, &Groups),
     ) -> Result<Self, LogError> {
-        let flows = Self(Arc::new(Shared {
+        let shared = Shared {
             context: context.clone(),
             transactions: transactions.clone(),
             sagas: sagas.clone(),
@@ -77,7 +79,8 @@ impl Flows {
             changing: Arc::default(),
             stopping: CancellationToken::new(),
             counts: Family::default(),
-        }));
+        };
+        let flows = Self(Arc::new(shared), Scope::ALL);
         // Before the runs: those without a flow are removed.
         let stored = definitions::load(&*context.storage)?;
         let all: Vec<_> = stored.into_iter().map(|stored| flows.add(stored)).collect();
@@ -129,8 +132,9 @@ impl Flows {
     }
 
     fn find(&self, name: &str) -> Result<Arc<Followed>, Problem> {
+        self.1.check_name("name", name)?;
         let missing = || Problem::new(&codes::NO_SUCH_FLOW, format!("no flow is called {name:?}"));
-        self.get(name).ok_or_else(missing)
+        self.get(name).filter(|flow| self.sees(flow)).ok_or_else(missing)
     }
 
     fn count(&self, flow: &Followed, what: &str) {

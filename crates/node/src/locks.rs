@@ -2,6 +2,7 @@
 
 mod checks;
 mod requests;
+mod scope;
 mod service;
 mod transactions;
 mod view;

@@ -17,6 +17,7 @@ impl Events {
     /// # Errors
     /// The append is wrong, a check fails, or the store could not write.
     pub async fn append(&self, asked: wire::AppendEvents) -> Result<wire::AppendedEvents, Problem> {
+        self.scope().check_appended(&asked)?;
         self.ownership().check().await?;
         if asked.events.is_empty() {
             return Err(Problem::new(&codes::BAD_EVENTS, "`events` has no events"));
@@ -43,7 +44,7 @@ impl Events {
                 Err(refusal) => Err(refused(refusal, &parts)),
             };
         }
-        match self.carry_out(Command::Append(append)).await {
+        match self.append_in_scope(append).await {
             Ok(receipt) => Ok(parts.appended(receipt)),
             Err(refusal) => Err(refused(refusal, &parts)),
         }

@@ -27,6 +27,7 @@ impl Events {
         only_if: wire::ChangeStream,
         by: &str,
     ) -> Result<wire::StreamState, Problem> {
+        self.scope().check_name("stream", name)?;
         self.check_active().await?;
         if name == wire::FORGOTTEN_STREAM {
             return Err(Problem::new(&codes::BAD_EVENTS, "the node itself appends to this stream"));
@@ -72,6 +73,8 @@ async fn change(
     change: Change,
     wire::ChangeStream { expect, fence }: wire::ChangeStream,
 ) -> Result<wire::StreamState, Problem> {
+    events.scope().check_name("stream", change.stream())?;
+    events.scope().check_fence_lock(fence.as_ref())?;
     let (name, what) = (change.stream().to_owned(), format!("{change:?}"));
     let deletes = matches!(change, Change::Cut { .. });
     let expect = expect.map(checks::expect);

@@ -23,6 +23,7 @@ use super::{
 use crate::{
     context::Permit,
     problem::{Problem, codes},
+    scope::Scope,
 };
 
 /// Most followers at once. They are among the requests that wait.
@@ -66,6 +67,7 @@ impl Events {
         permit: &dyn Permit,
     ) -> Result<Follower, Problem> {
         self.check_active().await?;
+        self.scope().ranges(&asked.prefix)?;
         let writer = self.writer(asked.upcast.clone())?;
         let (backwards, before, limit) = (asked.backwards, asked.before, asked.limit);
         let (begin, filter) = checks::filter(asked)?;
@@ -113,7 +115,8 @@ impl Follower {
             if is_behind {
                 // The text that followers share has the latest versions.
                 let recent = Some(self.seat.0.recent()).filter(|_| self.writer.upcast.is_latest());
-                let page = match recent.and_then(|recent| recent.after(self.at, &self.filter)) {
+                let wanted = (&self.filter, self.seat.0.scope());
+                let page = match recent.and_then(|recent| recent.after(self.at, wanted)) {
                     Some(page) => page,
                     None => self.read().await?,
                 };
@@ -141,7 +144,10 @@ impl Follower {
         // It is never closed.
         let _turn = self.seat.0.recent().turns.acquire().await;
         let (at, filter, writer) = (self.at, self.filter.clone(), self.writer.clone());
-        self.seat.0.with_store(move |store| read_page(store, &writer, at, &filter)).await?
+        let read = move |events: &Events, store: &dyn NodeStore| {
+            read_page(store, &writer, at, (&filter, events.scope()))
+        };
+        self.seat.0.blocking(read).await?
     }
 }
 
@@ -149,10 +155,10 @@ fn read_page(
     store: &dyn NodeStore,
     writer: &Writer,
     after: Position,
-    filter: &Filter,
+    (filter, scope): (&Filter, &Scope),
 ) -> Result<Page, Problem> {
     let (mut text, mut ends, mut left_out) = (writer.text(), Vec::new(), None);
-    let last = store.read(after, filter, CHUNK, &mut |event| {
+    let last = scope.read_events(store, (after, filter, CHUNK), &mut |event| {
         let length = text.bytes.len();
         text.event(&event);
         if length > 0 && text.remove_failed(length) {

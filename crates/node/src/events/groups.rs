@@ -8,6 +8,7 @@ mod metrics;
 mod parking;
 mod reader;
 mod requests;
+mod scope;
 mod service;
 mod subscribed;
 mod troubles;

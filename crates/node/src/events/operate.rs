@@ -14,7 +14,22 @@ impl Events {
     /// The node must not act, or is stopping.
     pub async fn retention_rules(&self) -> Result<wire::RetentionRules, Problem> {
         self.check_active().await?;
-        Ok(self.blocking(|events, _| events.retention().rules().list()).await?)
+        Ok(self.shown(self.blocking(|events, _| events.retention().rules().list()).await?))
+    }
+
+    /// The rules that can apply to a stream in the scope.
+    fn shown(&self, mut all: wire::RetentionRules) -> wire::RetentionRules {
+        all.rules.retain(|rule| match (&rule.stream, &rule.prefix) {
+            (_, Some(prefix)) => !self.scope().within(prefix).is_empty(),
+            (stream, None) => stream.as_ref().is_some_and(|name| self.scope().has_name(name)),
+        });
+        all
+    }
+
+    /// Checks that a rule applies to no stream outside the scope.
+    fn check_target(&self, stream: Option<&str>, prefix: Option<&str>) -> Result<(), Problem> {
+        stream.map_or(Ok(()), |stream| self.scope().check_name("stream", stream))?;
+        prefix.map_or(Ok(()), |prefix| self.scope().check_name("prefix", prefix))
     }
 
     /// Adds a retention rule, or replaces that for the same stream or prefix. Returns all rules.
@@ -26,11 +41,12 @@ impl Events {
         rule: wire::RetentionRule,
         by: &str,
     ) -> Result<wire::RetentionRules, Problem> {
+        self.check_target(rule.stream.as_deref(), rule.prefix.as_deref())?;
         self.check_active().await?;
         let what = format!("{rule:?}");
         let rules = self.write(move |events, _| events.retention().set(rule)).await??;
         tracing::info!(what, by, "a retention rule was set");
-        Ok(rules)
+        Ok(self.shown(rules))
     }
 
     /// Removes a retention rule, if it is there. Returns the other rules.
@@ -42,12 +58,13 @@ impl Events {
         asked: wire::RemoveRetention,
         by: &str,
     ) -> Result<wire::RetentionRules, Problem> {
+        self.check_target(asked.stream.as_deref(), asked.prefix.as_deref())?;
         self.check_active().await?;
         let target = Target::new(asked.stream, asked.prefix)?;
         let what = format!("{target:?}");
         let rules = self.write(move |events, _| events.retention().remove(&target)).await??;
         tracing::info!(what, by, "a retention rule was removed");
-        Ok(rules)
+        Ok(self.shown(rules))
     }
 
     /// Sets the newest fencing token that the store knows of a lock.
@@ -59,6 +76,7 @@ impl Events {
         asked: wire::ResetFence,
         by: &str,
     ) -> Result<wire::Fence, Problem> {
+        self.scope().check_name("lock", &asked.lock)?;
         self.check_active().await?;
         let wire::ResetFence { lock, token, reason } = asked;
         check_reason(&reason)?;

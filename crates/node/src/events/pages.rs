@@ -14,7 +14,10 @@ use super::{
     parts::state,
     text::{Text, Writer, field},
 };
-use crate::problem::{Problem, codes};
+use crate::{
+    problem::{Problem, codes},
+    scope::Scope,
+};
 
 /// A page ends after the event with which it has so many bytes.
 const PAGE_BYTES: usize = 1 << 20;
@@ -37,7 +40,7 @@ pub(super) fn all(
     store: &dyn NodeStore,
     writer: &Writer,
     begin: Begin,
-    filter: &Filter,
+    (filter, scope): (&Filter, &Scope),
     limit: usize,
 ) -> Result<Vec<u8>, Problem> {
     // If no event is late enough, those that are appended meanwhile may be too early as well.
@@ -46,7 +49,7 @@ pub(super) fn all(
     let mut page = Page::begin(writer);
     let next = match last.is_some_and(|last| after >= last) {
         true => after,
-        false => store.read(after, filter, limit, &mut |event| page.add(&event))?,
+        false => scope.read_events(store, (after, filter, limit), &mut |event| page.add(&event))?,
     };
     let next = page.left_out.map_or(next, |position| position - 1);
     field("],\"next\":", &next, &mut page.text.bytes);
@@ -58,11 +61,11 @@ pub(super) fn backwards(
     store: &dyn NodeStore,
     writer: &Writer,
     (begin, before): (Begin, Position),
-    filter: &Filter,
+    (filter, scope): (&Filter, &Scope),
     limit: usize,
 ) -> Result<Vec<u8>, Problem> {
     let (range, mut page) = ((position(store, begin)?, before), Page::begin(writer));
-    let read = store.read_backwards(range, filter, limit, &mut |event| page.add(&event));
+    let read = scope.read_backwards(store, (range, filter, limit), &mut |event| page.add(&event));
     let next = read.map_err(|error| match error {
         ReadError::Damaged { after, .. } => {
             Problem::from(error).or_cure(&format!("Backwards, go on with `before={}`.", after + 1))

@@ -26,6 +26,7 @@ impl Events {
         permit: &dyn Permit,
     ) -> Result<Vec<u8>, Problem> {
         self.check_active().await?;
+        self.scope().ranges(&asked.prefix)?;
         if asked.follow {
             return bad_query("`follow` cannot be given when one page is read");
         }
@@ -37,9 +38,10 @@ impl Events {
         if let Some(wait_ms) = wait_ms {
             self.wait(begin, wait_ms, permit).await?;
         }
+        let scope = self.scope().clone();
         self.read_page(move |store| match backwards {
-            true => pages::backwards(store, &writer, range, &filter, limit),
-            false => pages::all(store, &writer, begin, &filter, limit),
+            true => pages::backwards(store, &writer, range, (&filter, &scope), limit),
+            false => pages::all(store, &writer, begin, (&filter, &scope), limit),
         })
         .await?
     }
@@ -69,6 +71,7 @@ impl Events {
         name: String,
         asked: wire::ReadStream,
     ) -> Result<Vec<u8>, Problem> {
+        self.scope().check_name("stream", &name)?;
         self.check_active().await?;
         let (limit, writer) = (checks::limit(asked.limit)?, self.writer(asked.upcast.clone())?);
         self.read_page(move |store| pages::stream(store, &writer, name, asked, limit)).await?
@@ -82,8 +85,17 @@ impl Events {
         self.check_active().await?;
         let wire::StreamFilter { prefix, after, limit } = filter;
         let (after, limit) = (after.unwrap_or_default(), checks::limit(limit)?);
-        let page = self.with_store(move |store| store.streams(&prefix, &after, limit)).await??;
-        let streams = page.streams.into_iter().map(|(name, stream)| parts::state(name, stream));
-        Ok(wire::StreamList { streams: streams.collect(), next: page.next })
+        let read = |prefix: String, limit| {
+            let after = after.clone();
+            async move {
+                let page = self.with_store(move |store| store.streams(&prefix, &after, limit));
+                let page = page.await??;
+                let all = page.streams.into_iter().map(|(name, state)| parts::state(name, state));
+                Ok((Vec::from_iter(all), page.next))
+            }
+        };
+        let page = self.scope().page((&prefix, limit), |it: &wire::StreamState| &it.name, read);
+        let (streams, next) = page.await?;
+        Ok(wire::StreamList { streams, next })
     }
 }

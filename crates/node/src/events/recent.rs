@@ -20,9 +20,10 @@ use tokio::sync::{Semaphore, watch};
 
 use super::{
     page::{Page, Written},
+    scope::forgotten,
     text::Writer,
 };
-use crate::problem::Problem;
+use crate::{problem::Problem, scope::Scope};
 
 /// Most events, and about the most bytes, that are read at once for followers. Each one that does
 /// not read its answer holds so much.
@@ -66,6 +67,8 @@ struct Names {
     stream: Box<str>,
     event_type: Box<str>,
     tags: Vec<Box<str>>,
+    /// The subject that it says is forgotten.
+    subject: Option<String>,
 }
 
 impl Recent {
@@ -171,13 +174,13 @@ impl Recent {
     }
 
     /// The events after a position that pass the filter, if they are kept here.
-    pub(super) fn after(&self, position: Position, filter: &Filter) -> Option<Page> {
+    pub(super) fn after(&self, position: Position, wanted: (&Filter, &Scope)) -> Option<Page> {
         let batch = {
             let batches = &self.kept.lock().batches;
             let index = batches.partition_point(|batch| batch.last <= position);
             Arc::clone(batches.get(index).filter(|batch| batch.after <= position)?)
         };
-        let runs = batch.after(position, filter);
+        let runs = batch.after(position, wanted);
         Some(Page { events: Arc::clone(&batch.written), runs, position: batch.last })
     }
 }
@@ -192,6 +195,7 @@ impl Batch {
                 stream: event.stream.into(),
                 event_type: event.event_type.into(),
                 tags: event.tags.iter().map(|tag| (*tag).into()).collect(),
+                subject: forgotten(&event),
             });
             text.up_to(CHUNK_BYTES)
         };
@@ -200,15 +204,18 @@ impl Batch {
     }
 
     /// The indexes of the events after a position that pass the filter.
-    fn after(&self, position: Position, filter: &Filter) -> Vec<Range<usize>> {
+    fn after(&self, position: Position, (filter, scope): (&Filter, &Scope)) -> Vec<Range<usize>> {
         let rest = self.written.positions().partition_point(|at| *at <= position)..self.names.len();
-        if filter.prefix.is_empty() && filter.query.finds_all() {
+        if filter.prefix.is_empty() && filter.query.finds_all() && scope.prefixes().is_none() {
             return Vec::from_iter(Some(rest).filter(|rest| !rest.is_empty()));
         }
         let mut runs = Vec::<Range<usize>>::new();
         for index in rest {
-            let Names { stream, event_type, tags } = &self.names[index];
-            if stream.starts_with(&filter.prefix) && filter.query.finds(event_type, tags) {
+            let Names { stream, event_type, tags, subject } = &self.names[index];
+            let is_seen =
+                scope.has_name(stream) || subject.as_ref().is_some_and(|it| scope.has_name(it));
+            if is_seen && stream.starts_with(&filter.prefix) && filter.query.finds(event_type, tags)
+            {
                 match runs.last_mut() {
                     Some(run) if run.end == index => run.end += 1,
                     _ => runs.push(index..index + 1),

@@ -20,7 +20,8 @@ impl Events {
     pub async fn list_schemas(&self) -> Result<wire::SchemaList, Problem> {
         self.check_active().await?;
         let all = self.schemas().now();
-        let schemas = all.0.iter().map(|(name, versions)| (name.clone(), versions.last() as u32));
+        let schemas = all.0.iter().filter(|(name, _)| self.scope().has_name(name));
+        let schemas = schemas.map(|(name, versions)| (name.clone(), versions.last() as u32));
         Ok(wire::SchemaList { schemas: schemas.collect() })
     }
 
@@ -29,6 +30,7 @@ impl Events {
     /// # Errors
     /// The type has no schema.
     pub async fn show_schema(&self, event_type: String) -> Result<Declared, Problem> {
+        self.scope().check_name("type", &event_type)?;
         self.check_active().await?;
         let schemas = self.schemas().now();
         let versions = schemas.with(&event_type, 1);

@@ -40,7 +40,8 @@ use super::{
     watcher::Watcher,
 };
 use crate::{
-    context::Context, host::NotAsked, ownership::Ownership, problem::Problem, tasks::Tasks,
+    context::Context, host::NotAsked, ownership::Ownership, problem::Problem, scope::Scope,
+    tasks::Tasks,
 };
 
 /// Most pages that are read at once. Only a page that is complete counts in the memory budget.
@@ -48,7 +49,7 @@ const PAGES_MAX: usize = 16;
 
 /// The event store of a node. Cheap to clone.
 #[derive(Clone)]
-pub struct Events(Arc<Shared>);
+pub struct Events(Arc<Shared>, Scope);
 
 struct Shared {
     /// `None` after the stop.
@@ -151,7 +152,7 @@ impl Events {
         let watcher =
             Watcher::start(context, Arc::clone(&store), writer.clone(), (recent.clone(), woken))?;
         let (appends, events, conflicts) = <(Counter, Counter, Counter)>::default();
-        Ok(Self(Arc::new(Shared {
+        let shared = Shared {
             watcher: Mutex::new(Some(watcher)),
             context: context.clone(),
             owns_context,
@@ -165,7 +166,18 @@ impl Events {
             pages: Arc::new(Semaphore::new(PAGES_MAX)),
             slow_searches: Arc::new(Semaphore::new(1)),
             ending: watch::Sender::new(false),
-        })))
+        };
+        Ok(Self(Arc::new(shared), Scope::ALL))
+    }
+
+    /// The same store for a token: requests outside its scope are refused, and reads show nothing
+    /// outside it.
+    pub fn within(&self, scope: &Scope) -> Self {
+        Self(Arc::clone(&self.0), scope.clone())
+    }
+
+    pub(super) fn scope(&self) -> &Scope {
+        &self.1
     }
 
     /// Announces the subjects that were forgotten just before a crash, and begins to delete expired

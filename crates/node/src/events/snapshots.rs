@@ -15,6 +15,7 @@ impl Events {
     /// # Errors
     /// The stream has none.
     pub async fn read_snapshot(&self, stream: String) -> Result<wire::Snapshot, Problem> {
+        self.scope().check_name("stream", &stream)?;
         self.check_active().await?;
         let found = self.blocking(move |events, store| events.snapshots().read(store, &stream));
         found.await?.ok_or_else(|| Problem::new(&codes::NO_SUCH_SNAPSHOT, "the stream has none"))
@@ -29,6 +30,8 @@ impl Events {
         stream: String,
         snapshot: wire::Snapshot,
     ) -> Result<(), Problem> {
+        self.scope().check_name("stream", &stream)?;
+        snapshot.subjects.iter().try_for_each(|name| self.scope().check_name("subjects", name))?;
         self.check_active().await?;
         self.write(move |events, store| events.snapshots().keep(store, &stream, &snapshot)).await?
     }
@@ -38,6 +41,7 @@ impl Events {
     /// # Errors
     /// It could not be removed.
     pub async fn remove_snapshot(&self, stream: String) -> Result<(), Problem> {
+        self.scope().check_name("stream", &stream)?;
         self.check_active().await?;
         let removed = self.write(move |events, _| events.snapshots().remove(&stream));
         removed.await?.map_err(documents::unwritten)

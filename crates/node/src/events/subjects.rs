@@ -37,6 +37,7 @@ impl Events {
     /// # Errors
     /// It never had a key.
     pub async fn show_subject(&self, name: String) -> Result<wire::Subject, Problem> {
+        self.scope().check_name("name", &name)?;
         self.check_active().await?;
         self.blocking(move |events, _| events.subjects().show(name)).await?
     }
@@ -52,6 +53,7 @@ impl Events {
         asked: wire::ForgetSubject,
         by: &str,
     ) -> Result<wire::Subject, Problem> {
+        self.scope().check_name("name", &name)?;
         self.check_active().await?;
         limits::name("name", &name)?;
         let wire::ForgetSubject { reason, anyway } = asked;

@@ -68,7 +68,7 @@ impl Flows {
                 None => drop(state.failing.remove(&run)),
                 Some(why) => {
                     if state.failing.insert(Arc::clone(&run), why.clone()).as_ref() != Some(why) {
-                        let (flow, gid) = (&flow.name, &action.gid);
+                        let (flow, gid) = (&flow.name, state.stored.gid(&action.gid));
                         tracing::warn!(flow, gid, why, "the action of an overdue run fails");
                     }
                 }
@@ -93,11 +93,12 @@ impl Flows {
         if self.is_on_hold() {
             return Err(line(hold::refusal("the missing event may have come")));
         }
-        let last = self.last_try(&action.gid).await.map_err(line)?;
+        let first = flow.state.lock().stored.gid(&action.gid);
+        let last = self.last_try(&first).await.map_err(line)?;
         let (mut tries, mut is_new) = (last.map_or(1, |(tries, _)| tries), false);
         let mut pause = LOOK_FIRST;
         loop {
-            let gid = gid_of(&action.gid, tries);
+            let gid = gid_of(&first, tries);
             match self.transaction(&gid).await.map_err(line)?.as_ref().map(fate) {
                 None => {
                     if let Some(tried) =

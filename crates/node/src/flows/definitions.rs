@@ -29,6 +29,9 @@ pub(super) struct Stored {
     /// The position after which it began to read.
     pub after: u64,
     pub updated_at_ms: u64,
+    /// It reads only the streams with these prefixes. They never change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prefixes: Option<Vec<String>>,
 }
 
 /// Reads all documents. Blocks.
@@ -64,7 +67,9 @@ impl Flows {
         definition: FlowDefinition,
         how: wire::ApplyFlow,
     ) -> Result<wire::Flow, Problem> {
+        self.1.check_name("name", name)?;
         self.0.context.ownership.check_confirmed().await?;
+        self.check_action(&definition)?;
         self.check(name, &definition)?;
         let after = after(how.start.as_deref(), self.0.events.last_position()?)?;
         let flow = self.change(move |flows| flows.keep(definition, after)).await?;
@@ -128,6 +133,12 @@ impl Flows {
     fn keep(&self, definition: FlowDefinition, after: u64) -> Result<Arc<Followed>, Problem> {
         let (there, updated_at_ms) = (self.get(&definition.flow), now_ms());
         let stored = match &there {
+            Some(flow) if !self.sees(flow) => {
+                let detail =
+                    "`name`: a flow with this name reads or acts outside the token's scope";
+                let cure = "Use another name, or have that flow deleted.";
+                return Err(Problem::new(&codes::OUT_OF_SCOPE, detail).cure(cure));
+            }
             Some(flow) if flow.state.lock().stored.definition == definition => {
                 return Ok(Arc::clone(flow));
             }
@@ -139,7 +150,8 @@ impl Flows {
             None => {
                 // The last bytes of a UUID are random.
                 let id = format!("{:08x}", uuid::Uuid::now_v7().as_u64_pair().1 & 0xffff_ffff);
-                Stored { definition, id, after, updated_at_ms }
+                let prefixes = self.1.prefixes().map(<[_]>::to_vec);
+                Stored { definition, id, after, updated_at_ms, prefixes }
             }
         };
         self.open_runs().map_err(|error| not_written(&error))?;
@@ -182,12 +194,20 @@ impl Flows {
         flow
     }
 
-    /// Tells groups the types whose loops they stop, and brokers the destinations to check.
+    /// Tells groups the types whose loops they stop, brokers the destinations to check, and sagas
+    /// their users.
     fn announce(&self) {
         let mut types = std::collections::BTreeSet::new();
+        let mut sagas = Vec::new();
         for flow in self.all() {
             let rules = flow.state.lock().rules.clone();
-            types.extend(handfast_flow::types(rules.definition()).into_iter().map(String::from));
+            // Types are shared, so a team's flow must not park the events of others.
+            if flow.state.lock().stored.prefixes.is_none() {
+                types
+                    .extend(handfast_flow::types(rules.definition()).into_iter().map(String::from));
+            }
+            let saga = rules.definition().on_overdue.as_ref().and_then(|it| it.run.clone());
+            sagas.extend(saga.map(|saga| (flow.name.clone(), saga)));
             if let Some(branch) = rules.definition().on_overdue.as_ref().and_then(action::delivery)
             {
                 let to = branch.message.and_then(|it| it.to).filter(|to| !to.contains("{{"));
@@ -195,6 +215,7 @@ impl Flows {
             }
         }
         self.0.groups.set_flow_types(types);
+        self.0.sagas.set_users("flow", sagas);
     }
 }
 

@@ -125,11 +125,12 @@ impl Follower {
         // An older copy of the event store uses its positions again.
         read_to = read_to.min(last);
         while read_to < last {
-            let (heads, to) = events.heads(read_to, PAGE).await?;
+            let (mut heads, to) = events.heads(read_to, PAGE).await?;
             if to <= read_to {
                 let detail = format!("the event store has no events after position {read_to}");
                 return Err(Problem::new(&codes::BUSY, detail));
             }
+            heads.retain(|head| self.flow.state.lock().stored.reads(&head.stream));
             self.give(heads).await?;
             self.flows.runs().machines.tell(&self.flow.key, Input::ReadTo(to));
             read_to = to;

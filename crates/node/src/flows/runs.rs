@@ -195,6 +195,7 @@ impl Flows {
             if is_postponed {
                 (action.state, action.error) = ("pending".into(), None);
             }
+            action.gid = flow.state.lock().stored.gid(&action.gid);
             self.add_last_try(action).await;
         }
         Ok(run)

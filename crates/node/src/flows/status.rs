@@ -27,7 +27,7 @@ impl Flows {
     /// The node must not act.
     pub async fn list(&self) -> Result<wire::FlowList, Problem> {
         self.check_counted().await?;
-        let flows = self.all().iter().map(|flow| self.view(flow)).collect::<Result<_, _>>()?;
+        let flows = self.seen().iter().map(|flow| self.view(flow)).collect::<Result<_, _>>()?;
         Ok(wire::FlowList { flows })
     }
 
@@ -88,7 +88,7 @@ impl Flows {
     /// What needs a person.
     pub(crate) fn concerns(&self) -> Vec<wire::Concern> {
         let mut concerns = Vec::new();
-        for flow in self.all() {
+        for flow in self.seen() {
             let state = flow.state.lock();
             let concern = |kind, error: &str, count: usize, examples| wire::Concern {
                 kind,

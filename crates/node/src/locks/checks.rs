@@ -115,15 +115,19 @@ pub(super) struct LeaseId {
 }
 
 impl LeaseId {
-    /// Reads the text that the lease's holder got.
-    pub(super) fn parse(text: &str, secret: u64) -> Result<Self, Problem> {
+    /// The token and the lock that a text names. Anybody can make up such a text.
+    pub(super) fn claimed(text: &str) -> Option<Self> {
         let mut parts = text.split('.');
-        let parsed = parts.next().zip(parts.next()).and_then(|(token, lock)| {
+        parts.next().zip(parts.next()).and_then(|(token, lock)| {
             let lock = String::from_utf8(BASE64.decode(lock).ok()?).ok()?;
             Some(Self { token: token.parse().ok()?, lock: name(&lock).ok()? })
-        });
+        })
+    }
+
+    /// Reads the text that the lease's holder got.
+    pub(super) fn parse(text: &str, secret: u64) -> Result<Self, Problem> {
         let shown = || text.chars().take(64).collect::<String>();
-        parsed.filter(|id| id.text(secret) == text).ok_or_else(|| {
+        Self::claimed(text).filter(|id| id.text(secret) == text).ok_or_else(|| {
             Problem::new(&codes::NO_SUCH_LEASE, format!("{:?} is not a lease", shown()))
         })
     }

@@ -5,6 +5,7 @@ use handfast_wire as wire;
 
 use super::{
     checks::{self, LeaseId},
+    scope,
     service::Locks,
     transactions::Refused,
     view,
@@ -15,6 +16,7 @@ use crate::{
     host::NotAsked,
     operator::needed_reason,
     problem::{Problem, codes},
+    scope::Hide as _,
 };
 
 /// Most leases that one request renews.
@@ -33,6 +35,7 @@ impl Locks {
         wanted: wire::AcquireLock,
         permit: &dyn Permit,
     ) -> Result<wire::Lease, Problem> {
+        self.scope().check_name("name", name)?;
         self.ownership().check().await?;
         let name = checks::name(name)?;
         let (wanted, wait_ms) = checks::acquire(wanted)?;
@@ -57,8 +60,10 @@ impl Locks {
                 ttl_ms: left_ms.unwrap_or_default(),
                 waited_ms,
             }),
-            Answer::Held { place } => Err(Refused::Held(self.held(&name, place).await?).into()),
-            Answer::Deadlock { cycle } => Err(Refused::Deadlock(cycle).into()),
+            Answer::Held { place } => {
+                Err(self.refused(Refused::Held(self.held(&name, place).await?)))
+            }
+            Answer::Deadlock { cycle } => Err(self.refused(Refused::Deadlock(cycle))),
             Answer::OtherRequest => {
                 let detail = "the same `request` was sent before with another `owner` or `mode`";
                 Err(Problem::new(&codes::REQUEST_REUSED, detail))
@@ -67,12 +72,25 @@ impl Locks {
         }
     }
 
+    /// A refusal without the names that are outside the scope.
+    fn refused(&self, why: Refused) -> Problem {
+        let mut problem = Problem::from(why);
+        problem.hide(self.scope());
+        problem
+    }
+
     /// Refuses to grant locks while others may have got them in a time that is lost.
     pub(crate) fn check_hold(&self) -> Result<(), Problem> {
         match self.hold().is_on() {
             true => Err(hold::refusal("another holder may have the lock")),
             false => Ok(()),
         }
+    }
+
+    /// Checks the lock that a lease names, whether the lease is real or not.
+    fn check_lease(&self, field: &str, lease: &str) -> Result<(), Problem> {
+        let claimed = self.scope().prefixes().and_then(|_| LeaseId::claimed(lease));
+        claimed.map_or(Ok(()), |id| self.scope().check_name(field, &id.lock))
     }
 
     /// Renews a lease.
@@ -84,6 +102,7 @@ impl Locks {
         lease: &str,
         wire::RenewLease { ttl_ms }: wire::RenewLease,
     ) -> Result<wire::Lease, Problem> {
+        self.check_lease("lease", lease)?;
         self.ownership().check().await?;
         let LeaseId { token, lock } = LeaseId::parse(lease, self.secret())?;
         let ttl_ms = checks::ttl(ttl_ms)?;
@@ -111,6 +130,7 @@ impl Locks {
             let detail = format!("`leases` has {count} entries; the limit is {RENEWED_MAX}");
             return Err(Problem::new(&codes::WRONG_SHAPE, detail).cure("Send several requests."));
         }
+        leases.iter().try_for_each(|lease| self.check_lease("leases", lease))?;
         let ttl_ms = checks::ttl(ttl_ms)?;
         let (mut done, mut sent) = (wire::RenewedLeases::default(), Vec::new());
         for lease in leases {
@@ -148,6 +168,7 @@ impl Locks {
     /// # Errors
     /// It was lost before, or is not known to be released.
     pub async fn release(&self, lease: &str) -> Result<(), Problem> {
+        self.check_lease("lease", lease)?;
         self.ownership().check().await?;
         let LeaseId { token, lock } = LeaseId::parse(lease, self.secret())?;
         let input = |request, now| Input::Release { request, now, token };
@@ -167,6 +188,7 @@ impl Locks {
         wire::TakeLock { reason, token: only }: wire::TakeLock,
         by: &str,
     ) -> Result<wire::Lock, Problem> {
+        self.scope().check_name("name", name)?;
         self.ownership().check().await?;
         let (lock, reason) = (checks::name(name)?, needed_reason(reason)?);
         let (why, who) = (reason.as_str().into(), by.into());
@@ -190,6 +212,7 @@ impl Locks {
     /// # Errors
     /// The name is wrong, or the state could not be read.
     pub async fn show(&self, name: &str) -> Result<wire::Lock, Problem> {
+        self.scope().check_name("name", name)?;
         self.ownership().check().await?;
         self.state(name).await
     }
@@ -198,7 +221,7 @@ impl Locks {
         let (lock, now) = (checks::name(name)?, self.machines().now());
         let found = self.machines().visit(move |partition| partition.look(&lock)).await?;
         let (saved, live) = found.map_err(|_| NotAsked::Damaged)?.unwrap_or_default();
-        Ok(view::shown(name, &saved, &live, now))
+        Ok(scope::lock(view::shown(name, &saved, &live, now), self.scope()))
     }
 
     /// A page of the locks that are held, by name.
@@ -209,7 +232,17 @@ impl Locks {
         self.ownership().check().await?;
         checks::limit(filter.limit)?;
         let now = self.machines().now();
-        Ok(self.machines().visit(move |partition| view::page(partition, &filter, now)).await?)
+        let read = |prefix, limit| {
+            let part = wire::LockFilter { prefix, limit: Some(limit), ..filter.clone() };
+            async move {
+                let page = self.machines().visit(move |all| view::page(all, &part, now)).await?;
+                Ok((page.locks, page.next))
+            }
+        };
+        let asked = (filter.prefix.as_str(), filter.limit.unwrap_or(view::PAGE));
+        let (locks, next) = self.scope().page(asked, |it: &wire::Lock| &it.name, read).await?;
+        let locks = locks.into_iter().map(|lock| scope::lock(lock, self.scope())).collect();
+        Ok(wire::LockPage { locks, next })
     }
 
     /// Who waits for whom.
@@ -219,10 +252,12 @@ impl Locks {
     pub async fn waits(&self) -> Result<wire::LockWaits, Problem> {
         self.ownership().check().await?;
         let (locks, now) = (self.clone(), self.machines().now());
-        let waits = self
-            .machines()
-            .visit(move |partition| view::waits(partition, locks.waiting().locks(), now));
-        Ok(waits.await?)
+        let waits = self.machines().visit(move |partition| {
+            let mut names = locks.waiting().locks();
+            names.retain(|name| locks.scope().has_name(name));
+            view::waits(partition, names, now)
+        });
+        Ok(scope::waits(waits.await?, self.scope()))
     }
 }
 

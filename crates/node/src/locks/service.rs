@@ -28,6 +28,7 @@ use crate::{
     hold::Hold,
     host::{Answered, Machines, NotAsked, Partition},
     ownership::Ownership,
+    scope::Scope,
     tasks::Tasks,
 };
 
@@ -39,7 +40,7 @@ const LEASES_LAST: Duration = Duration::from_secs(25 * 60 * 60);
 
 /// The locks. Cheap to clone.
 #[derive(Clone)]
-pub struct Locks(Arc<Shared>);
+pub struct Locks(Arc<Shared>, Scope);
 
 struct Shared {
     context: Context,
@@ -90,7 +91,7 @@ impl Locks {
                 (live.now, live.ends, live.timers) = (now, Default::default(), Vec::new());
             })?;
         let partition = &recovered.partition;
-        let locks = Self(Arc::new(Shared {
+        let shared = Shared {
             context: context.clone(),
             is_standalone,
             machines: machines.clone(),
@@ -101,7 +102,8 @@ impl Locks {
             granted: Counter::default(),
             lost: Counter::default(),
             waiting: Gauge::default(),
-        }));
+        };
+        let locks = Self(Arc::new(shared), Scope::ALL);
         // As long as a request must be recognised. Tokens rise all the same when a lock is
         // forgotten, since the clock never goes back.
         let retention = retention.max(Duration::from_micros(REMEMBERED_US));
@@ -118,6 +120,15 @@ impl Locks {
         if self.0.is_standalone {
             self.0.context.close().await;
         }
+    }
+
+    /// The locks that are in a token's scope.
+    pub fn within(&self, scope: &Scope) -> Self {
+        Self(Arc::clone(&self.0), scope.clone())
+    }
+
+    pub(super) fn scope(&self) -> &Scope {
+        &self.1
     }
 
     pub(super) fn ownership(&self) -> &Ownership {

@@ -16,7 +16,7 @@ const QUEUE_MAX: usize = 100;
 const HOLDERS_MAX: usize = 8;
 /// Most waits that are shown.
 const WAITS_MAX: usize = 1_000;
-const PAGE: usize = 100;
+pub(super) const PAGE: usize = 100;
 
 /// One lock, with its queue and history.
 pub(super) fn shown(name: &str, saved: &Saved, live: &Live, now: Now) -> wire::Lock {

@@ -21,6 +21,7 @@ use crate::{
         auth::{
             Caller,
             Role::{Operate, Read, Write},
+            Scope,
         },
         body::{self, Bound, Json},
         codes,
@@ -39,16 +40,16 @@ pub(crate) fn routes() -> Routes<Api> {
     const POST: Method = Method::POST;
     let to_stream = Access::Verb(&[("close", Write), ("cut", Operate), ("delete", Operate)]);
     Routes::default()
-        .on(POST, APPEND, Write, append)
-        .on(GET, "/v1/events", Read, read)
-        .on(GET, "/v1/streams", Read, list)
-        .on(GET, "/v1/streams/{*stream}", Read, read_stream)
-        .on(POST, "/v1/streams/{*stream}", to_stream, tell)
-        .on(POST, "/v1/events:reset-fence", Operate, operate::reset_fence)
+        .scoped(POST, APPEND, Write, append)
+        .scoped(GET, "/v1/events", Read, read)
+        .scoped(GET, "/v1/streams", Read, list)
+        .scoped(GET, "/v1/streams/{*stream}", Read, read_stream)
+        .scoped(POST, "/v1/streams/{*stream}", to_stream, tell)
+        .scoped(POST, "/v1/events:reset-fence", Operate, operate::reset_fence)
         .on(POST, "/v1/events:reset-clock", Operate, operate::reset_clock)
-        .on(GET, "/v1/retention", Read, operate::list_retention)
-        .on(POST, "/v1/retention:set", Operate, operate::set_retention)
-        .on(POST, "/v1/retention:remove", Operate, operate::remove_retention)
+        .scoped(GET, "/v1/retention", Read, operate::list_retention)
+        .scoped(POST, "/v1/retention:set", Operate, operate::set_retention)
+        .scoped(POST, "/v1/retention:remove", Operate, operate::remove_retention)
 }
 
 /// The part of the OpenAPI document for this feature.
@@ -87,12 +88,13 @@ pub(crate) struct Document;
 ))]
 async fn append(
     State(node): State<Api>,
+    Extension(scope): Extension<Scope>,
     _: NoQuery,
     mut request: Request,
 ) -> Result<Json<wire::AppendedEvents>, Problem> {
     let Bound(bound) = request.extensions().get().copied().unwrap_or(Bound(0));
     request.extensions_mut().insert(Bound(bound.max(BODY_BYTES_MAX)));
-    node.events().append(body::json(request).await?).await.map(Json)
+    node.events().within(&scope).append(body::json(request).await?).await.map(Json)
 }
 
 /// Reads the events of all streams, in the order in which they were appended, or backwards.
@@ -108,14 +110,15 @@ async fn append(
 ))]
 async fn read(
     State(node): State<Api>,
+    Extension(scope): Extension<Scope>,
     Extension(place): Extension<Place>,
     headers: HeaderMap,
     Asked(filter): Asked<wire::EventFilter>,
 ) -> Result<Response, Problem> {
     if filter.follow || follow::is_accepted(&headers) {
-        return follow::follow(node.events(), place, &headers, filter).await;
+        return follow::follow(&node.events().within(&scope), place, &headers, filter).await;
     }
-    node.events().read_all(filter, &place).await.map(json)
+    node.events().within(&scope).read_all(filter, &place).await.map(json)
 }
 
 /// An answer that is JSON already.
@@ -134,9 +137,10 @@ fn json(mut text: Vec<u8>) -> Response {
 ))]
 async fn list(
     State(node): State<Api>,
+    Extension(scope): Extension<Scope>,
     Asked(filter): Asked<wire::StreamFilter>,
 ) -> Result<Json<wire::StreamList>, Problem> {
-    node.events().streams(filter).await.map(Json)
+    node.events().within(&scope).streams(filter).await.map(Json)
 }
 
 /// Reads the events of one stream.
@@ -152,24 +156,26 @@ async fn list(
 ))]
 async fn read_stream(
     State(node): State<Api>,
+    Extension(scope): Extension<Scope>,
     PathParam(name): PathParam,
     Asked(asked): Asked<wire::ReadStream>,
 ) -> Result<Response, Problem> {
-    node.events().read_stream(name, asked).await.map(json)
+    node.events().within(&scope).read_stream(name, asked).await.map(json)
 }
 
 /// Passes `POST /v1/streams/{stream}:verb` to the handler of the verb.
 async fn tell(
     State(node): State<Api>,
+    Extension(scope): Extension<Scope>,
     Extension(Caller(by)): Extension<Caller>,
     PathParam(name_and_verb): PathParam,
     _: NoQuery,
     request: Request,
 ) -> Result<Json<wire::StreamState>, Problem> {
     match name_and_verb.rsplit_once(':') {
-        Some((name, "close")) => close(node.events(), &by, name, request).await,
-        Some((name, "cut")) => cut(node.events(), &by, name, request).await,
-        Some((name, "delete")) => delete(node.events(), &by, name, request).await,
+        Some((name, "close")) => close(&node.events().within(&scope), &by, name, request).await,
+        Some((name, "cut")) => cut(&node.events().within(&scope), &by, name, request).await,
+        Some((name, "delete")) => delete(&node.events().within(&scope), &by, name, request).await,
         _ => {
             let detail = "a stream is told `:close`, `:cut` or `:delete`";
             Err(Problem::new(&codes::NO_SUCH_ROUTE, detail))

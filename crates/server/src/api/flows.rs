@@ -15,6 +15,7 @@ use crate::{
         auth::{
             Caller,
             Role::{Operate, Read},
+            Scope,
         },
         body::{self, Json},
         door::Routes,
@@ -25,12 +26,12 @@ use crate::{
 /// The routes, and the roles that they need.
 pub(crate) fn routes() -> Routes<Api> {
     Routes::default()
-        .on(Method::GET, "/v1/flows", Read, list)
-        .on(Method::GET, "/v1/flows/{name}", Read, show)
-        .on(Method::PUT, "/v1/flows/{name}", Operate, apply)
-        .on(Method::DELETE, "/v1/flows/{name}", Operate, delete)
-        .on(Method::GET, "/v1/flows/{name}/runs", Read, list_runs)
-        .on(Method::GET, "/v1/flows/{name}/runs/{correlationid}", Read, show_run)
+        .scoped(Method::GET, "/v1/flows", Read, list)
+        .scoped(Method::GET, "/v1/flows/{name}", Read, show)
+        .scoped(Method::PUT, "/v1/flows/{name}", Operate, apply)
+        .scoped(Method::DELETE, "/v1/flows/{name}", Operate, delete)
+        .scoped(Method::GET, "/v1/flows/{name}/runs", Read, list_runs)
+        .scoped(Method::GET, "/v1/flows/{name}/runs/{correlationid}", Read, show_run)
 }
 
 /// The part of the OpenAPI document for this feature.
@@ -58,12 +59,13 @@ pub(crate) struct Document;
 ))]
 async fn apply(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     PathParam(name): PathParam,
     Asked(how): Asked<wire::ApplyFlow>,
     request: Request,
 ) -> Result<Json<wire::Flow>, Problem> {
     let definition: wire::FlowDefinition = body::json(request).await?;
-    Ok(Json(api.flows().apply(&name, definition, how).await?))
+    Ok(Json(api.flows().within(&scope).apply(&name, definition, how).await?))
 }
 
 /// Lists the flows, sorted by name.
@@ -71,8 +73,12 @@ async fn apply(
     get, path = "/v1/flows", operation_id = "list_flows", tag = "flows",
     responses((status = 200, description = "All of them.", body = wire::FlowList))
 ))]
-async fn list(State(api): State<Api>, _: NoQuery) -> Result<Json<wire::FlowList>, Problem> {
-    Ok(Json(api.flows().list().await?))
+async fn list(
+    State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
+    _: NoQuery,
+) -> Result<Json<wire::FlowList>, Problem> {
+    Ok(Json(api.flows().within(&scope).list().await?))
 }
 
 /// Shows a flow: its definition, how far it has read, and how many runs are open.
@@ -83,10 +89,11 @@ async fn list(State(api): State<Api>, _: NoQuery) -> Result<Json<wire::FlowList>
 ))]
 async fn show(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     PathParam(name): PathParam,
     _: NoQuery,
 ) -> Result<Json<wire::Flow>, Problem> {
-    Ok(Json(api.flows().show(&name).await?))
+    Ok(Json(api.flows().within(&scope).show(&name).await?))
 }
 
 /// Deletes a flow and its runs.
@@ -99,11 +106,12 @@ async fn show(
 ))]
 async fn delete(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     Extension(Caller(by)): Extension<Caller>,
     PathParam(name): PathParam,
     _: NoQuery,
 ) -> Result<StatusCode, Problem> {
-    api.flows().delete(&name, &by).await?;
+    api.flows().within(&scope).delete(&name, &by).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -115,10 +123,11 @@ async fn delete(
 ))]
 async fn list_runs(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     PathParam(name): PathParam,
     Asked(filter): Asked<wire::FlowRunFilter>,
 ) -> Result<Json<wire::FlowRunList>, Problem> {
-    Ok(Json(api.flows().list_runs(&name, filter).await?))
+    Ok(Json(api.flows().within(&scope).list_runs(&name, filter).await?))
 }
 
 /// Shows a run: its events as a graph of causes, and what it waits for.
@@ -133,8 +142,9 @@ async fn list_runs(
 ))]
 async fn show_run(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     PathParam((name, correlationid)): PathParam<(String, String)>,
     _: NoQuery,
 ) -> Result<Json<wire::FlowRun>, Problem> {
-    Ok(Json(api.flows().show_run(&name, &correlationid).await?))
+    Ok(Json(api.flows().within(&scope).show_run(&name, &correlationid).await?))
 }

@@ -17,6 +17,7 @@ use crate::{
         auth::{
             Caller,
             Role::{Operate, Read, Write},
+            Scope,
         },
         body::{self, Json},
         codes,
@@ -37,11 +38,11 @@ pub(crate) fn routes() -> Routes<Api> {
         ("skip", Operate),
     ]);
     Routes::default()
-        .on(Method::GET, "/v1/groups", Read, list)
-        .on(Method::GET, GROUP, Read, show)
-        .on(Method::PUT, GROUP, Write, create)
-        .on(Method::DELETE, GROUP, Operate, delete)
-        .on(Method::POST, GROUP, to_group, tell)
+        .scoped(Method::GET, "/v1/groups", Read, list)
+        .scoped(Method::GET, GROUP, Read, show)
+        .scoped(Method::PUT, GROUP, Write, create)
+        .scoped(Method::DELETE, GROUP, Operate, delete)
+        .scoped(Method::POST, GROUP, to_group, tell)
 }
 
 /// The part of the OpenAPI document for this feature.
@@ -53,6 +54,7 @@ pub(crate) struct Document;
 /// Passes `POST /v1/groups/{group}:verb` to the handler of the verb.
 async fn tell(
     State(node): State<Api>,
+    Extension(scope): Extension<Scope>,
     Extension(Caller(by)): Extension<Caller>,
     Extension(place): Extension<Place>,
     PathParam(name_and_verb): PathParam,
@@ -60,7 +62,7 @@ async fn tell(
     request: Request,
 ) -> Result<Response, Problem> {
     let Some((name, verb)) = name_and_verb.rsplit_once(':') else { return Err(no_such_verb()) };
-    let groups = node.groups();
+    let groups = &node.groups().within(&scope);
     match verb {
         "take" => take(groups, &place, name, request).await,
         "done" => done(groups, name, request).await,
@@ -91,11 +93,13 @@ fn no_such_verb() -> Problem {
 ))]
 async fn create(
     State(node): State<Api>,
+    Extension(scope): Extension<Scope>,
     PathParam(name): PathParam,
     _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
-    let (group, is_new) = node.groups().create(&name, body::json_or_empty(request).await?).await?;
+    let (group, is_new) =
+        node.groups().within(&scope).create(&name, body::json_or_empty(request).await?).await?;
     let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
     Ok((status, Json(group)).into_response())
 }
@@ -108,9 +112,10 @@ async fn create(
 ))]
 async fn list(
     State(node): State<Api>,
+    Extension(scope): Extension<Scope>,
     Asked(filter): Asked<wire::GroupFilter>,
 ) -> Result<Json<wire::GroupPage>, Problem> {
-    node.groups().list(filter).await.map(Json)
+    node.groups().within(&scope).list(filter).await.map(Json)
 }
 
 /// Shows a consumer group, with a page of the keys whose events fail.
@@ -125,10 +130,11 @@ async fn list(
 ))]
 async fn show(
     State(node): State<Api>,
+    Extension(scope): Extension<Scope>,
     PathParam(name): PathParam,
     Asked(filter): Asked<wire::FailingFilter>,
 ) -> Result<Json<wire::ConsumerGroup>, Problem> {
-    node.groups().show(&name, filter).await.map(Json)
+    node.groups().within(&scope).show(&name, filter).await.map(Json)
 }
 
 /// Deletes a consumer group, with its position. The events stay in the store.
@@ -143,11 +149,12 @@ async fn show(
 ))]
 async fn delete(
     State(node): State<Api>,
+    Extension(scope): Extension<Scope>,
     Extension(Caller(by)): Extension<Caller>,
     PathParam(name): PathParam,
     _: NoQuery,
 ) -> Result<StatusCode, Problem> {
-    node.groups().delete(&name, &by).await?;
+    node.groups().within(&scope).delete(&name, &by).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -17,6 +17,7 @@ use crate::http::{
     auth::{
         Caller,
         Role::{Operate, Read, Write},
+        Scope,
     },
     body::{self, Bound, Json},
     codes,
@@ -56,9 +57,9 @@ pub(crate) fn routes<S: HasKeys>() -> Routes<S> {
         ("release", Operate),
     ]);
     Routes::default()
-        .on(GET, "/v1/keys", Read, list::<S>)
-        .on(GET, "/v1/keys/{scope}/{key}", Read, show::<S>)
-        .on(Method::POST, "/v1/keys/{scope}/{key}", to_key, tell::<S>)
+        .scoped(GET, "/v1/keys", Read, list::<S>)
+        .scoped(GET, "/v1/keys/{scope}/{key}", Read, show::<S>)
+        .scoped(Method::POST, "/v1/keys/{scope}/{key}", to_key, tell::<S>)
 }
 
 /// The part of the OpenAPI document for this feature.
@@ -82,10 +83,13 @@ async fn tell<S: HasKeys>(
     State(state): State<S>,
     Extension(by): Extension<Caller>,
     Extension(place): Extension<Place>,
+    Extension(allowed): Extension<Scope>,
     PathParam(Name { scope, key: key_and_verb }): PathParam<Name>,
     _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
+    // The service chooses the scope, and its callers choose the keys.
+    allowed.check_name("scope", &scope)?;
     let keys = state.keys();
     match key_and_verb.rsplit_once(':') {
         Some((key, "begin")) => begin(keys, &place, &scope, key, request).await,
@@ -229,8 +233,10 @@ async fn release(
 ))]
 async fn show<S: HasKeys>(
     State(state): State<S>,
+    Extension(allowed): Extension<Scope>,
     PathParam(Name { scope, key }): PathParam<Name>,
 ) -> Result<Json<wire::IdempotencyKey>, Problem> {
+    allowed.check_name("scope", &scope)?;
     Ok(Json(state.keys().show(&scope, &key).await?))
 }
 
@@ -242,7 +248,13 @@ async fn show<S: HasKeys>(
 ))]
 async fn list<S: HasKeys>(
     State(state): State<S>,
+    Extension(allowed): Extension<Scope>,
     Asked(filter): Asked<wire::KeyFilter>,
 ) -> Result<Json<wire::KeyPage>, Problem> {
-    Ok(Json(state.keys().list(filter).await?))
+    if allowed.within(&filter.scope).is_empty() {
+        allowed.check_name("scope", &filter.scope)?;
+    }
+    let mut page = state.keys().list(filter).await?;
+    page.keys.retain(|key| allowed.has_name(&key.scope));
+    Ok(Json(page))
 }

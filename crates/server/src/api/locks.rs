@@ -7,6 +7,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use handfast_client::wire;
+use handfast_node::locks::Locks;
 
 use super::Api;
 use crate::http::{
@@ -15,6 +16,7 @@ use crate::http::{
     auth::{
         Caller,
         Role::{Operate, Read, Write},
+        Scope,
     },
     body::{self, Json},
     codes,
@@ -28,13 +30,13 @@ pub(crate) fn routes() -> Routes<Api> {
     const POST: Method = Method::POST;
     let to_lock = Access::Verb(&[("acquire", Write), ("release", Operate)]);
     Routes::default()
-        .on(GET, "/v1/locks", Read, list)
-        .on(GET, "/v1/lock-waits", Read, waits)
-        .on(GET, "/v1/locks/{*name}", Read, show)
-        .on(POST, "/v1/locks/{*name}", to_lock, tell)
-        .on(POST, "/v1/leases:renew", Write, renew_many)
-        .on(POST, "/v1/leases/{lease}", Access::Verb(&[("renew", Write)]), renew)
-        .on(Method::DELETE, "/v1/leases/{lease}", Write, release)
+        .scoped(GET, "/v1/locks", Read, list)
+        .scoped(GET, "/v1/lock-waits", Read, waits)
+        .scoped(GET, "/v1/locks/{*name}", Read, show)
+        .scoped(POST, "/v1/locks/{*name}", to_lock, tell)
+        .scoped(POST, "/v1/leases:renew", Write, renew_many)
+        .scoped(POST, "/v1/leases/{lease}", Access::Verb(&[("renew", Write)]), renew)
+        .scoped(Method::DELETE, "/v1/leases/{lease}", Write, release)
 }
 
 /// The part of the OpenAPI document for this feature.
@@ -49,15 +51,17 @@ pub(crate) struct Document;
 /// Passes `POST /v1/locks/{name}:verb` to the handler of the verb.
 async fn tell(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     Extension(by): Extension<Caller>,
     Extension(place): Extension<Place>,
     PathParam(name_and_verb): PathParam,
     _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
+    let locks = &api.locks().within(&scope);
     match name_and_verb.rsplit_once(':') {
-        Some((name, "acquire")) => acquire(&api, &place, name, request).await,
-        Some((name, "release")) => take_away(&api, &by, name, request).await,
+        Some((name, "acquire")) => acquire(locks, &place, name, request).await,
+        Some((name, "release")) => take_away(locks, &by, name, request).await,
         _ => Err(Problem::new(&codes::NO_SUCH_ROUTE, "a lock is told `:acquire` or `:release`")),
     }
 }
@@ -79,13 +83,13 @@ async fn tell(
     )
 ))]
 async fn acquire(
-    api: &Api,
+    locks: &Locks,
     place: &Place,
     name: &str,
     request: Request,
 ) -> Result<Response, Problem> {
     let wanted = body::json_or_empty(request).await?;
-    Ok(Json(api.locks().acquire(name, wanted, place).await?).into_response())
+    Ok(Json(locks.acquire(name, wanted, place).await?).into_response())
 }
 
 /// Renews a lease.
@@ -101,6 +105,7 @@ async fn acquire(
 ))]
 async fn renew(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     PathParam(lease): PathParam,
     _: NoQuery,
     request: Request,
@@ -108,7 +113,7 @@ async fn renew(
     let Some((lease, "renew")) = lease.rsplit_once(':') else {
         return Err(Problem::new(&codes::NO_SUCH_ROUTE, "a lease is told `:renew`"));
     };
-    Ok(Json(api.locks().renew(lease, body::json_or_empty(request).await?).await?))
+    Ok(Json(api.locks().within(&scope).renew(lease, body::json_or_empty(request).await?).await?))
 }
 
 /// Renews several leases at once.
@@ -119,10 +124,11 @@ async fn renew(
 ))]
 async fn renew_many(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     _: NoQuery,
     request: Request,
 ) -> Result<Json<wire::RenewedLeases>, Problem> {
-    Ok(Json(api.locks().renew_many(body::json(request).await?).await?))
+    Ok(Json(api.locks().within(&scope).renew_many(body::json(request).await?).await?))
 }
 
 /// Releases a lease. To release it again does no harm.
@@ -137,10 +143,11 @@ async fn renew_many(
 ))]
 async fn release(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     PathParam(lease): PathParam,
     _: NoQuery,
 ) -> Result<StatusCode, Problem> {
-    api.locks().release(&lease).await?;
+    api.locks().within(&scope).release(&lease).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -157,12 +164,12 @@ async fn release(
     )
 ))]
 async fn take_away(
-    api: &Api,
+    locks: &Locks,
     Caller(by): &Caller,
     name: &str,
     request: Request,
 ) -> Result<Response, Problem> {
-    Ok(Json(api.locks().take_away(name, body::json(request).await?, by).await?).into_response())
+    Ok(Json(locks.take_away(name, body::json(request).await?, by).await?).into_response())
 }
 
 /// Shows a lock: its holders, its queue, and who held it before.
@@ -173,9 +180,10 @@ async fn take_away(
 ))]
 async fn show(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     PathParam(name): PathParam,
 ) -> Result<Json<wire::Lock>, Problem> {
-    Ok(Json(api.locks().show(&name).await?))
+    Ok(Json(api.locks().within(&scope).show(&name).await?))
 }
 
 /// Lists the locks that are held, by name.
@@ -186,9 +194,10 @@ async fn show(
 ))]
 async fn list(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     Asked(filter): Asked<wire::LockFilter>,
 ) -> Result<Json<wire::LockPage>, Problem> {
-    Ok(Json(api.locks().list(filter).await?))
+    Ok(Json(api.locks().within(&scope).list(filter).await?))
 }
 
 /// Shows who waits for whom.
@@ -196,6 +205,9 @@ async fn list(
     get, path = "/v1/lock-waits", tag = "locks",
     responses((status = 200, description = "The requests that wait.", body = wire::LockWaits))
 ))]
-async fn waits(State(api): State<Api>) -> Result<Json<wire::LockWaits>, Problem> {
-    Ok(Json(api.locks().waits().await?))
+async fn waits(
+    State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
+) -> Result<Json<wire::LockWaits>, Problem> {
+    Ok(Json(api.locks().within(&scope).waits().await?))
 }

@@ -1,6 +1,7 @@
 //! The routes for the progress of projections.
 
 use axum::{
+    Extension,
     extract::{Request, State},
     http::{Method, StatusCode},
 };
@@ -11,7 +12,10 @@ use crate::{
     http::{
         Problem,
         asked::NoQuery,
-        auth::Role::{Operate, Read, Write},
+        auth::{
+            Role::{Operate, Read, Write},
+            Scope,
+        },
         body::{self, Json},
         door::Routes,
         path_param::PathParam,
@@ -20,9 +24,9 @@ use crate::{
 
 pub(crate) fn routes() -> Routes<Api> {
     Routes::default()
-        .on(Method::GET, "/v1/projections", Read, list)
-        .on(Method::PUT, "/v1/projections/{name}", Write, report)
-        .on(Method::DELETE, "/v1/projections/{name}", Operate, remove)
+        .scoped(Method::GET, "/v1/projections", Read, list)
+        .scoped(Method::PUT, "/v1/projections/{name}", Write, report)
+        .scoped(Method::DELETE, "/v1/projections/{name}", Operate, remove)
 }
 
 /// The part of the OpenAPI document for this feature.
@@ -36,8 +40,12 @@ pub(crate) struct Document;
     get, path = "/v1/projections", operation_id = "list_projections", tag = "projections",
     responses((status = 200, description = "All of them.", body = wire::ProjectionList))
 ))]
-async fn list(State(node): State<Api>, _: NoQuery) -> Result<Json<wire::ProjectionList>, Problem> {
-    node.projections().list().await.map(Json)
+async fn list(
+    State(node): State<Api>,
+    Extension(scope): Extension<Scope>,
+    _: NoQuery,
+) -> Result<Json<wire::ProjectionList>, Problem> {
+    node.projections().within(&scope).list().await.map(Json)
 }
 
 /// Reports the progress of a projection. A version that is live replaces those before it.
@@ -49,11 +57,12 @@ async fn list(State(node): State<Api>, _: NoQuery) -> Result<Json<wire::Projecti
 ))]
 async fn report(
     State(node): State<Api>,
+    Extension(scope): Extension<Scope>,
     PathParam(name): PathParam,
     _: NoQuery,
     request: Request,
 ) -> Result<StatusCode, Problem> {
-    node.projections().report(name, body::json(request).await?).await?;
+    node.projections().within(&scope).report(name, body::json(request).await?).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -70,9 +79,10 @@ async fn report(
 ))]
 async fn remove(
     State(node): State<Api>,
+    Extension(scope): Extension<Scope>,
     PathParam(name): PathParam,
     _: NoQuery,
 ) -> Result<StatusCode, Problem> {
-    node.projections().remove(&name).await?;
+    node.projections().within(&scope).remove(&name).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -1,6 +1,7 @@
 //! The routes of the schemas of events.
 
 use axum::{
+    Extension,
     extract::{Request, State},
     http::Method,
 };
@@ -12,7 +13,10 @@ use crate::{
     http::{
         Problem,
         asked::NoQuery,
-        auth::Role::{Operate, Read},
+        auth::{
+            Role::{Operate, Read},
+            Scope,
+        },
         body::{self, Json},
         door::Routes,
         path_param::PathParam,
@@ -21,10 +25,10 @@ use crate::{
 
 pub(crate) fn routes() -> Routes<Api> {
     Routes::default()
-        .on(Method::GET, "/v1/schemas", Read, list)
-        .on(Method::POST, "/v1/schemas", Operate, add)
-        .on(Method::POST, "/v1/schemas:check", Read, check)
-        .on(Method::GET, "/v1/schemas/{*type}", Read, show)
+        .scoped(Method::GET, "/v1/schemas", Read, list)
+        .scoped(Method::POST, "/v1/schemas", Operate, add)
+        .scoped(Method::POST, "/v1/schemas:check", Read, check)
+        .scoped(Method::GET, "/v1/schemas/{*type}", Read, show)
 }
 
 /// The part of the OpenAPI document for this feature.
@@ -38,8 +42,12 @@ pub(crate) struct Document;
     get, path = "/v1/schemas", operation_id = "list_schemas", tag = "schemas",
     responses((status = 200, description = "All of them.", body = wire::SchemaList))
 ))]
-async fn list(State(node): State<Api>, _: NoQuery) -> Result<Json<wire::SchemaList>, Problem> {
-    node.events().list_schemas().await.map(Json)
+async fn list(
+    State(node): State<Api>,
+    Extension(scope): Extension<Scope>,
+    _: NoQuery,
+) -> Result<Json<wire::SchemaList>, Problem> {
+    node.events().within(&scope).list_schemas().await.map(Json)
 }
 
 /// Shows all versions of an event type.
@@ -50,10 +58,11 @@ async fn list(State(node): State<Api>, _: NoQuery) -> Result<Json<wire::SchemaLi
 ))]
 async fn show(
     State(node): State<Api>,
+    Extension(scope): Extension<Scope>,
     PathParam(event_type): PathParam,
     _: NoQuery,
 ) -> Result<Json<Declared>, Problem> {
-    node.events().show_schema(event_type).await.map(Json)
+    node.events().within(&scope).show_schema(event_type).await.map(Json)
 }
 
 /// Registers those versions that are new: all of them, or none. The same can be sent again.
@@ -64,10 +73,11 @@ async fn show(
 ))]
 async fn add(
     State(node): State<Api>,
+    Extension(scope): Extension<Scope>,
     _: NoQuery,
     request: Request,
 ) -> Result<Json<wire::AcceptedSchema>, Problem> {
-    node.events().add_schema(body::json(request).await?).await.map(Json)
+    node.events().within(&scope).add_schema(body::json(request).await?).await.map(Json)
 }
 
 /// Checks a schema against the registered versions and stored events, and registers nothing.
@@ -78,8 +88,9 @@ async fn add(
 ))]
 async fn check(
     State(node): State<Api>,
+    Extension(scope): Extension<Scope>,
     _: NoQuery,
     request: Request,
 ) -> Result<Json<wire::AcceptedSchema>, Problem> {
-    node.events().check_schema(body::json(request).await?).await.map(Json)
+    node.events().within(&scope).check_schema(body::json(request).await?).await.map(Json)
 }

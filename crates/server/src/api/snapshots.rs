@@ -1,6 +1,7 @@
 //! The routes of snapshots.
 
 use axum::{
+    Extension,
     extract::{Request, State},
     http::{Method, StatusCode},
 };
@@ -11,7 +12,10 @@ use crate::{
     http::{
         Problem,
         asked::NoQuery,
-        auth::Role::{Read, Write},
+        auth::{
+            Role::{Read, Write},
+            Scope,
+        },
         body::{self, Json},
         door::Routes,
         path_param::PathParam,
@@ -21,9 +25,9 @@ use crate::{
 pub(crate) fn routes() -> Routes<Api> {
     const SNAPSHOT: &str = "/v1/snapshots/{*stream}";
     Routes::default()
-        .on(Method::GET, SNAPSHOT, Read, show)
-        .on(Method::PUT, SNAPSHOT, Write, keep)
-        .on(Method::DELETE, SNAPSHOT, Write, remove)
+        .scoped(Method::GET, SNAPSHOT, Read, show)
+        .scoped(Method::PUT, SNAPSHOT, Write, keep)
+        .scoped(Method::DELETE, SNAPSHOT, Write, remove)
 }
 
 /// The part of the OpenAPI document for this feature.
@@ -40,10 +44,11 @@ pub(crate) struct Document;
 ))]
 async fn show(
     State(node): State<Api>,
+    Extension(scope): Extension<Scope>,
     PathParam(stream): PathParam,
     _: NoQuery,
 ) -> Result<Json<wire::Snapshot>, Problem> {
-    node.events().read_snapshot(stream).await.map(Json)
+    node.events().within(&scope).read_snapshot(stream).await.map(Json)
 }
 
 /// Replaces the snapshot of a stream.
@@ -55,11 +60,12 @@ async fn show(
 ))]
 async fn keep(
     State(node): State<Api>,
+    Extension(scope): Extension<Scope>,
     PathParam(stream): PathParam,
     _: NoQuery,
     request: Request,
 ) -> Result<StatusCode, Problem> {
-    node.events().keep_snapshot(stream, body::json(request).await?).await?;
+    node.events().within(&scope).keep_snapshot(stream, body::json(request).await?).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -71,9 +77,10 @@ async fn keep(
 ))]
 async fn remove(
     State(node): State<Api>,
+    Extension(scope): Extension<Scope>,
     PathParam(stream): PathParam,
     _: NoQuery,
 ) -> Result<StatusCode, Problem> {
-    node.events().remove_snapshot(stream).await?;
+    node.events().within(&scope).remove_snapshot(stream).await?;
     Ok(StatusCode::NO_CONTENT)
 }

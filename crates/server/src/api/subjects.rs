@@ -15,6 +15,7 @@ use crate::{
         auth::{
             Caller,
             Role::{Operate, Read},
+            Scope,
         },
         body::{self, Json},
         codes,
@@ -26,7 +27,7 @@ use crate::{
 pub(crate) fn routes() -> Routes<Api> {
     const SUBJECT: &str = "/v1/subjects/{*name}";
     let to_subject = Access::Verb(&[("forget", Operate)]);
-    Routes::default().on(Method::GET, SUBJECT, Read, show).on(
+    Routes::default().scoped(Method::GET, SUBJECT, Read, show).scoped(
         Method::POST,
         SUBJECT,
         to_subject,
@@ -48,10 +49,11 @@ pub(crate) struct Document;
 ))]
 async fn show(
     State(node): State<Api>,
+    Extension(scope): Extension<Scope>,
     PathParam(name): PathParam,
     _: NoQuery,
 ) -> Result<Json<wire::Subject>, Problem> {
-    node.events().show_subject(name).await.map(Json)
+    node.events().within(&scope).show_subject(name).await.map(Json)
 }
 
 /// Destroys the key of a subject: its personal data in all events reads as `null` from now on.
@@ -66,6 +68,7 @@ async fn show(
 ))]
 async fn forget(
     State(node): State<Api>,
+    Extension(scope): Extension<Scope>,
     Extension(Caller(by)): Extension<Caller>,
     PathParam(name_and_verb): PathParam,
     _: NoQuery,
@@ -74,5 +77,9 @@ async fn forget(
     let Some(name) = name_and_verb.strip_suffix(":forget").map(str::to_owned) else {
         return Err(Problem::new(&codes::NO_SUCH_ROUTE, "a subject is told `:forget`"));
     };
-    node.events().forget_subject(name, body::json(request).await?, &by).await.map(Json)
+    node.events()
+        .within(&scope)
+        .forget_subject(name, body::json(request).await?, &by)
+        .await
+        .map(Json)
 }

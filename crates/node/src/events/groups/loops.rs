@@ -171,8 +171,12 @@ impl Groups {
 
     /// A concern for each group that has parked keys for a loop.
     pub(crate) async fn loop_concerns(&self) -> Result<Vec<wire::Concern>, Problem> {
-        let all = |partition: &mut Partition<Consumers>| {
-            let groups = partition.machines_from("");
+        let scope = self.1.clone();
+        let all = move |partition: &mut Partition<Consumers>| {
+            let groups = partition.machines_from("").filter(|(name, saved, _)| {
+                let mut group = saved.group.iter();
+                scope.has_name(name) && group.all(|it| scope.has_name(&it.settings.prefix))
+            });
             groups.filter_map(|(name, saved, _)| concern(name, saved)).collect()
         };
         Ok(self.0.machines.visit(all).await.map_err(NotAsked::from)?)

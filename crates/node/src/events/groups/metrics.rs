@@ -11,6 +11,7 @@ use super::{
     service::{GROUPS_MAX, Groups, Shared},
     view,
 };
+use crate::scope::Scope;
 
 /// Most groups that have metrics of their own. The others are added up.
 const METRICS_MAX: usize = 100;
@@ -37,10 +38,9 @@ impl Groups {
         let (lag, now_parked) = (Family::<Of, Gauge>::default(), Family::<Of, Gauge>::default());
         let filter = GroupFilter::default();
         let (Ok(last), now) = (self.last(), self.0.machines.now()) else { return };
-        let page = self
-            .0
-            .machines
-            .visit(move |partition| view::page(partition, &filter, GROUPS_MAX, last, now));
+        let page = self.0.machines.visit(move |partition| {
+            view::page(partition, (&filter, &Scope::ALL), GROUPS_MAX, last, now)
+        });
         for (place, group) in page.await.unwrap_or_default().groups.into_iter().enumerate() {
             let of = Of { group: if place < METRICS_MAX { group.name } else { "(others)".into() } };
             let add = |to: &Family<Of, Gauge>, value: u64| {

@@ -11,9 +11,16 @@ use crate::{context::Permit, operator::needed_reason, problem::Problem};
 
 impl Groups {
     /// Checks that the node may act, and the name of a group.
-    async fn admit(&self, name: &str) -> Result<Arc<str>, Problem> {
+    async fn admit_name(&self, name: &str) -> Result<Arc<str>, Problem> {
+        self.1.check_name("group", name)?;
         self.0.events.ownership().check().await?;
         checks::name(name)
+    }
+
+    /// As [`Groups::admit_name`], for a group that must exist.
+    async fn admit(&self, name: &str) -> Result<Arc<str>, Problem> {
+        let name = self.admit_name(name).await?;
+        self.check_streams(&name).await.map(|()| name)
     }
 
     /// Creates a group, unless it is there with the same settings. Returns it, and whether it is
@@ -24,9 +31,10 @@ impl Groups {
     pub async fn create(
         &self,
         name: &str,
-        settings: wire::GroupSettings,
+        mut settings: wire::GroupSettings,
     ) -> Result<(wire::ConsumerGroup, bool), Problem> {
-        let name = self.admit(name).await?;
+        let name = self.admit_name(name).await?;
+        self.narrow(&mut settings)?;
         let is_new = self.add(&name, settings).await?;
         Ok((self.state(&name, wire::FailingFilter::default()).await?, is_new))
     }
@@ -37,6 +45,7 @@ impl Groups {
     /// The filter is wrong.
     pub async fn list(&self, filter: wire::GroupFilter) -> Result<wire::GroupPage, Problem> {
         self.0.events.ownership().check().await?;
+        self.1.ranges(&filter.prefix)?;
         self.page(filter).await
     }
 
@@ -57,6 +66,7 @@ impl Groups {
     /// # Errors
     /// There is no such group.
     pub async fn delete(&self, name: &str, by: &str) -> Result<(), Problem> {
+        self.admit(name).await?;
         self.check_not_reserved(name)?;
         self.remove(name).await?;
         tracing::warn!(group = name, by, "an operator deleted a consumer group");

@@ -32,6 +32,7 @@ use crate::{
     hold::Hold,
     host::{Answered, Machines, NotAsked, Partition},
     problem::{Problem, codes},
+    scope::Scope,
 };
 
 /// Most groups: they are kept in memory.
@@ -43,7 +44,7 @@ const READS_MAX: usize = 8;
 
 /// The consumer groups, with a log of their own. Cheap to clone.
 #[derive(Clone)]
-pub struct Groups(pub(super) Arc<Shared>);
+pub struct Groups(pub(super) Arc<Shared>, pub(super) Scope);
 
 pub(super) struct Shared {
     pub machines: Machines<Consumers, Answer>,
@@ -77,7 +78,7 @@ impl Groups {
                 live.now = now;
                 live.ends.clear();
             })?;
-        let groups = Self(Arc::new(Shared {
+        let shared = Shared {
             machines: machines.clone(),
             events,
             reads: Arc::new(Semaphore::new(READS_MAX)),
@@ -90,7 +91,8 @@ impl Groups {
             leases_over: Counter::default(),
             parked: Counter::default(),
             skipped: Counter::default(),
-        }));
+        };
+        let groups = Self(Arc::new(shared), Scope::ALL);
         let (for_effects, mut armed) = (groups.clone(), HashMap::new());
         let on_effects = move |_: &mut _, effects| for_effects.dispatch(&mut armed, effects);
         machines.start(recovered, RETENTION, on_effects, Input::request);
@@ -192,6 +194,7 @@ impl Groups {
                 return Err(busy);
             }
             let mut events = self.taken(name, lease, events, found).await?;
+            self.check_taken(name, lease, &events).await?;
             if let Some(fewer) = self.stop_loops(name, lease, &mut events).await? {
                 waiting.limit = fewer;
                 continue;
@@ -251,7 +254,8 @@ impl Groups {
             view::add_details(&mut group, saved, live, filter.after.as_deref(), limit, now);
             Some(group)
         });
-        let Some(mut group) = shown.await.map_err(NotAsked::from)? else {
+        let shown = shown.await.map_err(NotAsked::from)?;
+        let Some(mut group) = shown.filter(|it| self.1.has_name(&it.settings.prefix)) else {
             return Err(view::refused(name, Answer::NoSuchGroup));
         };
         (group.trouble, group.subscription) = (self.trouble(&group)?, self.is_reserved(name));
@@ -262,10 +266,11 @@ impl Groups {
     pub(super) async fn page(&self, filter: wire::GroupFilter) -> Result<wire::GroupPage, Problem> {
         let (limit, last) = (checks::limit(filter.limit)?, self.last()?);
         let now = self.0.machines.now();
+        let scope = self.1.clone();
         let page = self
             .0
             .machines
-            .visit(move |partition| view::page(partition, &filter, limit, last, now));
+            .visit(move |partition| view::page(partition, (&filter, &scope), limit, last, now));
         let mut page = page.await.map_err(NotAsked::from)?;
         for group in &mut page.groups {
             group.trouble = self.trouble(group)?;

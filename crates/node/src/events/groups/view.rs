@@ -12,12 +12,13 @@ use handfast_wire as wire;
 use crate::{
     host::Partition,
     problem::{Problem, codes},
+    scope::Scope,
 };
 
 /// A page of groups. `last` is the last position of the event store.
 pub(super) fn page(
     partition: &Partition<Consumers>,
-    wire::GroupFilter { prefix, after, .. }: &wire::GroupFilter,
+    (wire::GroupFilter { prefix, after, .. }, scope): (&wire::GroupFilter, &Scope),
     limit: usize,
     last: Position,
     now: Now,
@@ -27,7 +28,8 @@ pub(super) fn page(
         .machines_from(after.unwrap_or(prefix))
         .filter(|(name, ..)| after != Some(&***name))
         .take_while(|(name, ..)| name.starts_with(prefix.as_str()))
-        .filter_map(|(name, saved, live)| line(name, saved, live, last, now));
+        .filter_map(|(name, saved, live)| line(name, saved, live, last, now))
+        .filter(|group| scope.has_name(&group.name) && scope.has_name(&group.settings.prefix));
     let groups: Vec<_> = found.by_ref().take(limit).collect();
     let next = groups.last().map(|group| group.name.clone());
     wire::GroupPage { next: next.filter(|_| found.next().is_some()), groups }

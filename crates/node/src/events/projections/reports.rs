@@ -20,6 +20,7 @@ use crate::{
     context::Context,
     events::{Closed, Events},
     problem::{Problem, codes},
+    scope::Scope,
 };
 
 const REPORTS_MAX: usize = 1_000;
@@ -58,6 +59,11 @@ impl Projections {
         Self { events, documents, reports: Arc::new(Mutex::new(Reports { all, saved_at_ms: 0 })) }
     }
 
+    /// The projections whose names are in a token's scope.
+    pub fn within(&self, scope: &Scope) -> Self {
+        Self { events: self.events.within(scope), ..self.clone() }
+    }
+
     /// Notes the progress of a projection. A version that is live replaces those before it.
     ///
     /// # Errors
@@ -67,6 +73,7 @@ impl Projections {
         name: String,
         mut progress: ProjectionProgress,
     ) -> Result<(), Problem> {
+        self.events.scope().check_name("name", &name)?;
         self.events.check_active().await?;
         check_name(&name)
             .map_err(|why| Problem::new(&codes::BAD_EVENTS, format!("the name: {why}")))?;
@@ -104,6 +111,7 @@ impl Projections {
     /// # Errors
     /// It is not listed.
     pub async fn remove(&self, name: &str) -> Result<(), Problem> {
+        self.events.scope().check_name("name", name)?;
         self.events.check_active().await?;
         let mut reports = self.reports.lock().await;
         if reports.all.extract_if(.., |report| report.name == name).count() == 0 {
@@ -139,11 +147,14 @@ impl Projections {
     pub(crate) async fn failing(&self) -> Vec<(String, ProjectionProgress)> {
         let reports = self.reports.lock().await;
         let failing = reports.all.iter().filter(|one| one.progress.error.is_some());
+        let failing = failing.filter(|one| self.events.scope().has_name(&one.name));
         failing.map(|one| (one.name.clone(), one.progress.clone())).collect()
     }
 
     async fn states(&self) -> Result<Vec<ProjectionState>, Closed> {
-        let all = self.reports.lock().await.all.clone().into_iter();
+        let mut all = self.reports.lock().await.all.clone();
+        all.retain(|report| self.events.scope().has_name(&report.name));
+        let all = all.into_iter();
         self.events.with_store(|store| all.map(|report| report.state(store)).collect()).await
     }
 

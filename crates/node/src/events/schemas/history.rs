@@ -13,7 +13,10 @@ use super::{
     apply::{json, written_in},
     cancel::Cancel,
 };
-use crate::problem::{Problem, codes};
+use crate::{
+    problem::{Problem, codes},
+    scope::Scope,
+};
 
 /// How many events are tried if the type has a schema already. They all fit their versions, so the
 /// comparison of the versions decides; these only give a real event for the refusal.
@@ -21,11 +24,12 @@ const SAMPLE: u64 = 100_000;
 /// The same in bytes, where an event counts once for each new version.
 const SAMPLE_BYTES: usize = 256 << 20;
 const PAGE: usize = 1_000;
+const FOREIGN: &str = "it cannot read an event of this type outside the token's scope";
 
 /// Checks that the versions after the `known` ones read the stored events that they must read.
-/// Returns how many events were tried. Blocks.
+/// Returns how many events in the scope were tried. Blocks.
 pub(super) fn try_on(
-    store: &dyn NodeStore,
+    (store, scope): (&dyn NodeStore, &Scope),
     event_type: &str,
     versions: &Versions,
     known: usize,
@@ -35,12 +39,17 @@ pub(super) fn try_on(
     let filter = Filter { query: Query { items }, ..Filter::default() };
     let (mut after, mut tried, mut bytes, mut refusal) = (0, 0, 0, None);
     let wants_more = |tried, bytes| known == 0 || (tried < SAMPLE && bytes < SAMPLE_BYTES);
+    let mut own = 0;
     let last = store.last_position();
     while after < last && wants_more(tried, bytes) {
         after = store.read(after, &filter, PAGE, &mut |event| {
             tried += 1;
             bytes += event.data.len() * versions.last().saturating_sub(known);
             refusal = try_one(&event, versions, known).err();
+            match scope.has_name(event.stream) {
+                true => own += 1,
+                false => refusal = refusal.take().map(|_| FOREIGN.into()),
+            }
             match refusal.is_none() && !cancel.is_set() && wants_more(tried, bytes) {
                 true => ControlFlow::Continue(()),
                 false => ControlFlow::Break(()),
@@ -51,7 +60,7 @@ pub(super) fn try_on(
             return Err(Problem::new(&codes::SCHEMA_INCOMPATIBLE, why));
         }
     }
-    Ok(tried)
+    Ok(own)
 }
 
 fn try_one(event: &Recorded<'_>, versions: &Versions, known: usize) -> Result<(), String> {

@@ -30,6 +30,7 @@ use super::{
 use crate::{
     events::{Events, side::SideStore},
     problem::{Problem, codes},
+    scope::Scope,
 };
 
 const DAMAGED_CURE: &str = "Put back a copy of it, which is `events/schemas` in a data directory. \
@@ -123,6 +124,7 @@ pub(super) async fn offer(
     declared: Declared,
     keeps: bool,
 ) -> Result<AcceptedSchema, Problem> {
+    events.scope().check_name("type", &declared.event_type)?;
     limits::name("type", &declared.event_type).map_err(|why| bad(why.to_string()))?;
     let Registry { adding, checking, .. } = events.schemas();
     let turn = Arc::clone(if keeps { adding } else { checking }).lock_owned().await;
@@ -131,7 +133,8 @@ pub(super) async fn offer(
         // The turn lasts until the work has noticed that its caller is gone.
         let (_turn, registry) = (turn, events.schemas());
         let known = registry.now().0.get(&declared.event_type).cloned().unwrap_or_default();
-        let (versions, events_tried) = checked(store, &declared, &known, &cancel)?;
+        let (versions, events_tried) =
+            checked((store, events.scope()), &declared, &known, &cancel)?;
         let (version, new) = (versions.last() as u32, (versions.last() - known.last()) as u32);
         let event_type = declared.event_type;
         registry.check_room(&versions, &known)?;
@@ -147,7 +150,7 @@ pub(super) async fn offer(
 
 /// All versions of a type, and how many stored events were tried with the new ones.
 fn checked(
-    store: &dyn NodeStore,
+    store: (&dyn NodeStore, &Scope),
     declared: &Declared,
     known: &Versions,
     cancel: &Cancel,

@@ -11,7 +11,7 @@ use crate::{
     http::{
         Problem,
         asked::NoQuery,
-        auth::Caller,
+        auth::{Caller, Scope},
         body::{self, Json},
     },
 };
@@ -23,9 +23,10 @@ use crate::{
 ))]
 pub(super) async fn list_retention(
     State(node): State<Api>,
+    Extension(scope): Extension<Scope>,
     _: NoQuery,
 ) -> Result<Json<wire::RetentionRules>, Problem> {
-    node.events().retention_rules().await.map(Json)
+    node.events().within(&scope).retention_rules().await.map(Json)
 }
 
 /// Adds a retention rule, or replaces that for the same stream or prefix.
@@ -39,11 +40,12 @@ pub(super) async fn list_retention(
 ))]
 pub(super) async fn set_retention(
     State(node): State<Api>,
+    Extension(scope): Extension<Scope>,
     Extension(Caller(by)): Extension<Caller>,
     _: NoQuery,
     request: Request,
 ) -> Result<Json<wire::RetentionRules>, Problem> {
-    node.events().set_retention(body::json(request).await?, &by).await.map(Json)
+    node.events().within(&scope).set_retention(body::json(request).await?, &by).await.map(Json)
 }
 
 /// Removes a retention rule, if it is there. A rule with a shorter prefix may apply then.
@@ -54,11 +56,12 @@ pub(super) async fn set_retention(
 ))]
 pub(super) async fn remove_retention(
     State(node): State<Api>,
+    Extension(scope): Extension<Scope>,
     Extension(Caller(by)): Extension<Caller>,
     _: NoQuery,
     request: Request,
 ) -> Result<Json<wire::RetentionRules>, Problem> {
-    node.events().remove_retention(body::json(request).await?, &by).await.map(Json)
+    node.events().within(&scope).remove_retention(body::json(request).await?, &by).await.map(Json)
 }
 
 /// Sets the newest fencing token that the event store knows of a lock.
@@ -71,11 +74,12 @@ pub(super) async fn remove_retention(
 ))]
 pub(super) async fn reset_fence(
     State(node): State<Api>,
+    Extension(scope): Extension<Scope>,
     Extension(Caller(by)): Extension<Caller>,
     _: NoQuery,
     request: Request,
 ) -> Result<Json<wire::Fence>, Problem> {
-    node.events().reset_fence(body::json(request).await?, &by).await.map(Json)
+    node.events().within(&scope).reset_fence(body::json(request).await?, &by).await.map(Json)
 }
 
 /// Lets new events get the time of the machine again, after its clock was ahead.
