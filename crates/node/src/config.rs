@@ -6,16 +6,20 @@
 
 pub mod table;
 
+mod check;
 mod cluster;
 mod hidden;
 mod layers;
 mod named;
 mod role;
+mod scope;
 mod secrets;
+mod source;
 mod subscriptions;
+mod traces;
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fmt,
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
@@ -27,12 +31,16 @@ use handfast_participants::{Settings, Start};
 use self::layers::Layers;
 pub(crate) use self::subscriptions::HELD_PREFIX;
 pub use self::{
+    check::{Checked, Remark, Unusable},
     cluster::{ClusterConfig, StoreConfig},
     hidden::Hidden,
     named::{Resource, Speaks, Token},
     role::Role,
+    scope::Scope,
     secrets::warn_if_open,
+    source::{Digests, Loaded, Source, Stamp},
     subscriptions::{Action, Subscription},
+    traces::Traces,
 };
 
 /// The shortest time for which the answer to an idempotency key can be kept.
@@ -76,10 +84,14 @@ pub struct Config {
     pub log_format: LogFormat,
     /// The lowest level that is written.
     pub log_level: tracing::Level,
+    /// Where spans go; `None` if tracing is off.
+    pub traces: Option<Traces>,
     /// The certificate and key of the listener. Without them, it uses plain HTTP.
     pub tls: Option<TlsFiles>,
     /// The tokens for the API. If there are none, everybody who reaches the API can use it.
     pub tokens: Vec<Token>,
+    /// The scopes of the tokens that have one, by their names.
+    pub scopes: BTreeMap<String, Scope>,
     /// The resources.
     pub resources: Vec<Resource>,
     /// The subscriptions.
@@ -249,12 +261,18 @@ impl Config {
                 .choice("log.level")
                 .and_then(|word| word.parse().ok())
                 .unwrap_or(tracing::Level::INFO),
+            traces: Traces::read(from),
             tls: TlsFiles::read(from, "tls.cert_file", "tls.key_file"),
             tokens: tokens.iter().filter_map(|name| Token::read(from, name)).collect(),
             resources: resources.iter().map(|name| Resource::read(from, name)).collect(),
+            scopes: BTreeMap::new(),
             subscriptions: Vec::new(),
             warnings: Vec::new(),
         };
+        for name in tokens {
+            let scope = Scope::read(from, &name, &config.resources);
+            config.scopes.extend((!scope.is_all()).then_some((name, scope)));
+        }
         config.subscriptions = subscriptions::read(from, &config.resources);
         config
     }
@@ -273,6 +291,10 @@ impl Config {
             let same = self.tokens[..at].iter().find(|other| other.digest == token.digest);
             let Some(Token { name: first, .. }) = same else { continue };
             let name = &token.name;
+            if self.scopes.get(name) != self.scopes.get(first) {
+                let why = format!("the same token as `auth.tokens.{first}`, with another scope");
+                layers.fault(&format!("auth.tokens.{name}.role"), why);
+            }
             layers.warn(format!(
                 "`auth.tokens.{name}` is the same token as `auth.tokens.{first}`: whoever sends it \
                  is taken for `{first}`, with that role"

@@ -3,8 +3,10 @@
 //! Decisions are in the partition's log, and nowhere else. The coordinator holds only the callers
 //! that wait, the calls that run, and the last known state of the resources.
 
+mod adding;
 mod admission;
 mod attempts;
+mod begin;
 mod branches;
 mod bulk;
 mod callers;
@@ -19,11 +21,13 @@ mod dispatch;
 mod dry_run;
 mod filling;
 mod gates;
+mod growing;
 mod hand_over;
 mod health;
 mod inner;
 mod known;
 mod line;
+mod lists;
 mod locking;
 mod loss;
 mod lost;
@@ -39,10 +43,12 @@ mod requests;
 mod rerun;
 mod resource;
 mod runs;
+mod scoped;
 mod search;
 mod serial;
 mod sessions;
 mod signals;
+mod spans;
 mod start;
 mod strays;
 mod stuck_log;
@@ -53,7 +59,6 @@ mod verdicts;
 mod view;
 
 use std::{
-    collections::BTreeMap,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
@@ -68,7 +73,7 @@ use handfast_core::{
     work::Work,
 };
 use handfast_log::{LogError, LogReader};
-use handfast_runtime::{Addressed, Callers, Waiting, stop_point};
+use handfast_runtime::{Addressed, Callers, Waiting};
 use handfast_wire as wire;
 use prometheus_client::registry::Registry;
 
@@ -84,13 +89,14 @@ use deadlocks::Deadlocks;
 use loss::Loss;
 use metrics::Metrics;
 use protocols::Protocols;
-use resource::Resource;
 use runs::Runs;
 
+pub use adding::ResourceChange;
 pub use bulk::BulkCommand;
 pub use handfast_core::transaction::Command;
 pub(crate) use positions::Position;
 pub use requests::{Begin, Present, Rejected, WantedLocks};
+pub use scoped::Scoped;
 pub use sessions::AddedSession;
 pub use start::{CoordinatorSettings, MakeResources, NodeSettings, StartError};
 pub use transactions::{OperatorCommand, Transactions};
@@ -117,7 +123,8 @@ struct Inner {
     watched: gates::Watched,
     serial: serial::Serial,
     sessions: sessions::Watches,
-    resources: BTreeMap<String, Arc<Resource>>,
+    resources: growing::Growing<adding::Resources>,
+    adding: adding::Adding,
     protocols: Protocols,
     reader: Arc<dyn LogReader>,
     servers: reconcile::Servers,
@@ -127,6 +134,7 @@ struct Inner {
     troubles: Arc<troubles::Troubles>,
     locks: Locks,
     metrics: Metrics,
+    spans: spans::Spans,
     loss: Loss,
     tasks: Tasks,
     /// No node closes the tasks, so [`Coordinator::stop`] does.
@@ -140,71 +148,6 @@ struct Inner {
 }
 
 impl Coordinator {
-    /// Runs a transaction. Answers when it is decided or applied, or with outcome `unknown` when
-    /// the wait is over. A request with a known gid and the same content attaches to that
-    /// transaction.
-    ///
-    /// # Errors
-    /// Nothing has happened.
-    pub async fn begin(&self, mut begin: Begin) -> Result<wire::Transaction, Rejected> {
-        let inner = &self.inner;
-        inner.check_takes(&begin)?;
-        let gid: Arc<str> = begin.gid.as_str().into();
-        self.check_resources(&begin.branches)?;
-        let terms = match inner.protocols.agree(begin.decide, &begin.branches, &inner.resources) {
-            Ok(terms) => terms,
-            // A transaction that began when this was possible still has its answer.
-            Err(why) => return self.known(&gid, &begin.fingerprint).await?.ok_or(why),
-        };
-        inner.check_marks(&gid, &begin.branches).await?;
-        let taken = self.take_locks(&gid, begin.is_new, &begin.locks).await?;
-        let entry = inner.unless_handing_over(self.wait_for_turn(&gid, &mut begin).await)?;
-        let run = inner.runs.begin(&gid, Some(&begin)).ok_or(Rejected::Busy)?;
-        entry.begun(run);
-        let branches = begin.branches;
-        let has_rows = branches.iter().any(|branch| !matches!(branch.planned.work, Work::Calls(_)));
-        let mut waiting = inner.callers.wait(Wants::Outcome);
-        let rows = has_rows.then(|| inner.results.collect(run));
-        let names: Vec<String> = branches.iter().map(|branch| branch.name.clone()).collect();
-        let ack = match begin.ack {
-            wire::AckWhen::Decided => AckWhen::Decided,
-            wire::AckWhen::Applied => AckWhen::Applied,
-        };
-        let has_outputs = begin.terms.is_some() || appends(&branches);
-        let protocol = terms.map(|terms| terms.protocol(&inner.cluster, run, &gid, &branches));
-        let input = Input::Begin(handfast_core::transaction::Begin {
-            request: waiting.request,
-            run,
-            fingerprint: begin.fingerprint.clone(),
-            one_phase: has_rows && inner.commits_in_one_phase(&branches),
-            in_order: inner.goes_in_order(&branches),
-            branches,
-            timeout_ms: begin.timeout_ms,
-            ack,
-            hold: begin.hold,
-            protocol,
-            terms: begin.terms,
-        });
-        inner.metrics.begun();
-        stop_point::reach("request_taken");
-        let sent = Addressed { stream: Arc::clone(&gid), input, fresh: begin.is_new };
-        self.submit(sent, run, taken)?;
-        let mut transaction =
-            self.outcome(&gid, &mut waiting, begin.wait_ms, ack, &begin.fingerprint).await?;
-        if has_outputs && transaction.branches.is_empty() {
-            // The outputs of its branches.
-            let view = self.known_view(&gid).await;
-            transaction.branches = view.map(|view| view.branches).unwrap_or_default();
-        }
-        inner.add_outputs(&mut transaction).await;
-        transaction.results = rows.map(|rows| rows.take(&names)).unwrap_or_default();
-        transaction.decide = begin.decide;
-        if transaction.outcome == wire::Outcome::Aborted && !begin.is_new {
-            self.date_abort(&mut transaction, run).await;
-        }
-        Ok(transaction)
-    }
-
     /// The transaction as it is now, if it ever began.
     async fn known(
         &self,
@@ -319,32 +262,6 @@ impl Coordinator {
         &self.inner.cluster
     }
 
-    /// A page of transactions, newest first.
-    ///
-    /// # Errors
-    /// `WrongState` for an invalid filter.
-    pub async fn list(&self, filter: wire::ListFilter) -> Result<wire::TransactionPage, Rejected> {
-        if troubles::is_selected_here(&filter) {
-            return self.list_troubled(filter).await;
-        }
-        let list = view::List::new(filter)?;
-        let (inner, asked) = (Arc::clone(&self.inner), list.clone());
-        let voting = match list.begins_in_memory() {
-            true => self.ask(move |partition| asked.voting(partition, &inner.runs)).await?,
-            false => Vec::new(),
-        };
-        let (inner, asked) = (Arc::clone(&self.inner), list.clone());
-        let mut page = self.read(move |reader| asked.page(reader, &inner.scans, voting)).await?;
-        if page.transactions.iter().any(view::List::is_more_in_memory) {
-            let told = move |partition: &mut _| {
-                list.tell_live(partition, &mut page);
-                page
-            };
-            page = self.ask(told).await?;
-        }
-        Ok(page)
-    }
-
     /// Answers the inquiry of a participant: what was decided for its branch.
     ///
     /// # Errors
@@ -401,7 +318,7 @@ impl Coordinator {
     pub async fn metrics(&self, others: &Registry) -> String {
         let resources = self.resources().await;
         let Inner { metrics, troubles, protocols, .. } = &*self.inner;
-        let open = (self.open_and_stuck().0, troubles.waiting.by_kind());
+        let open = (self.open_and_stuck().0, troubles.mixed(), troubles.waiting.by_kind());
         metrics.text(others, open, protocols.counts(), &resources)
     }
 
@@ -436,6 +353,7 @@ impl Coordinator {
         }
         inner.reader.close();
         inner.driver.stop().await;
+        inner.spans.stop();
         inner.callers.leave_all();
         if inner.owns_tasks {
             inner.tasks.close().await;
@@ -475,9 +393,4 @@ impl Coordinator {
 
 fn is_wait(branch: &Branch) -> bool {
     branch.resource.is_empty() && matches!(branch.planned.work, Work::Calls(_))
-}
-
-/// Whether a branch gets its output when it is committed.
-fn appends(branches: &[Branch]) -> bool {
-    branches.iter().any(|branch| matches!(branch.planned.work, Work::Events(_)))
 }

@@ -4,6 +4,7 @@
 
 mod history;
 mod reading;
+mod reloads;
 mod unknown_keys;
 
 use std::{
@@ -16,6 +17,7 @@ use handfast_runtime::now_ms;
 use handfast_wire::{self as wire, ConcernKind, Verdict};
 use parking_lot::Mutex;
 
+pub use self::reloads::LastReload;
 use self::{
     history::{History, SAMPLE_EVERY},
     reading::Reading,
@@ -29,6 +31,7 @@ use crate::{
     keys::Keys,
     loss::Losses,
     problem::Problem,
+    scope::{Hide, Scope},
 };
 
 /// How long an overview is given to all who ask.
@@ -54,9 +57,10 @@ struct Shared {
     flows: Flows,
     unknown_keys: UnknownKeys,
     started_at_ms: u64,
+    last_reload: Mutex<LastReload>,
     history: Arc<Mutex<History>>,
-    /// The last overview, without samples. The lock is held while the next one is made.
-    last: tokio::sync::Mutex<Option<(Instant, wire::Overview)>>,
+    /// The last overview of each scope, without samples. The lock is held while one is made.
+    last: tokio::sync::Mutex<Vec<(Scope, Instant, wire::Overview)>>,
 }
 
 impl Overview {
@@ -77,9 +81,19 @@ impl Overview {
             flows,
             unknown_keys: UnknownKeys::new(keys),
             started_at_ms: now_ms(),
+            last_reload: Mutex::default(),
             history,
             last: tokio::sync::Mutex::default(),
         }))
+    }
+
+    /// Notes how the last reload of the configuration has ended.
+    pub fn reloaded(&self, last: LastReload) {
+        *self.0.last_reload.lock() = last;
+    }
+
+    pub(crate) fn last_reload(&self) -> LastReload {
+        *self.0.last_reload.lock()
     }
 
     /// The overview, at most a second old.
@@ -87,15 +101,32 @@ impl Overview {
     /// # Errors
     /// The node must not answer, or cannot look now.
     pub async fn show(&self, filter: wire::OverviewFilter) -> Result<wire::Overview, Problem> {
+        self.show_within(filter, &Scope::ALL).await
+    }
+
+    /// The overview of a scope. It lacks the last hour, which is counted only for the whole node.
+    ///
+    /// # Errors
+    /// The node must not answer, or cannot look now.
+    pub async fn show_within(
+        &self,
+        filter: wire::OverviewFilter,
+        scope: &Scope,
+    ) -> Result<wire::Overview, Problem> {
         self.0.coordinator.ownership().check().await?;
         let mut last = self.0.last.lock().await;
-        let overview = match last.as_ref().filter(|(made, _)| made.elapsed() < FRESH) {
-            Some((_, overview)) => overview.clone(),
+        last.retain(|(_, made, _)| made.elapsed() < FRESH);
+        let overview = match last.iter().find(|(of, ..)| of == scope) {
+            Some((.., overview)) => overview.clone(),
             None => {
-                let overview = self.0.make().await?;
-                last.insert((Instant::now(), overview)).1.clone()
+                let overview = self.0.make(scope).await?;
+                last.push((scope.clone(), Instant::now(), overview.clone()));
+                overview
             }
         };
+        if !scope.is_all() {
+            return Ok(overview);
+        }
         let samples = self.0.history.lock().after(filter.after_ms.unwrap_or(0));
         Ok(wire::Overview { samples, ..overview })
     }
@@ -117,24 +148,31 @@ async fn take_samples(coordinator: Coordinator, history: Arc<Mutex<History>>) {
 }
 
 impl Shared {
-    async fn make(&self) -> Result<wire::Overview, Problem> {
+    async fn make(&self, scope: &Scope) -> Result<wire::Overview, Problem> {
         let at_ms = now_ms();
-        let (mut counts, mut concerns) = self.coordinator.census().await?;
-        let resources = self.coordinator.resources_now();
+        let (mut counts, mut concerns, is_whole) = self.coordinator.census_within(scope).await?;
+        let mut resources = self.coordinator.resources_now();
+        resources.retain(|resource| scope.has_resource(&resource.name));
+        resources.iter_mut().for_each(|resource| resource.hide(scope));
         let mut unchecked = self.unchecked(&resources);
+        unchecked.extend((!is_whole).then(|| "transactions: too many are open to count".into()));
+        unchecked.extend(self.last_reload.lock().line());
         concerns.extend(resources.iter().filter_map(of_resource));
-        concerns.extend(of_loss(self.losses.known()));
+        let mut loss = self.losses.known();
+        loss.held.retain(|gid| scope.shows_gid(gid));
+        concerns.extend(of_loss(loss));
         unchecked.extend(self.flows.is_loading().then(|| "flows: their runs are loading".into()));
-        concerns.extend(self.flows.concerns());
-        match self.unknown_keys.get().await {
+        concerns.extend(self.flows.within(scope).concerns());
+        match self.unknown_keys.get(scope).await {
             Ok(keys) => concerns.extend(keys),
             Err(why) => unchecked.push(format!("idempotency keys: {why}")),
         }
-        match self.of_groups().await {
+        match self.of_groups(scope).await {
             Ok(groups) => concerns.extend(groups),
             Err(problem) => unchecked.push(format!("consumer groups: {}", problem.line())),
         }
         let failing = self.projections.failing().await.into_iter();
+        let failing = failing.filter(|(name, _)| scope.has_name(name));
         unchecked.extend(failing.take(CONCERNS_MAX).map(of_projection));
         let verdict = verdict(&concerns, &unchecked);
         let concerns_omitted = keep_worst(&mut concerns);
@@ -143,7 +181,13 @@ impl Shared {
         }
         let reading = Reading::of(&self.coordinator.own_metrics());
         let history = self.history.lock();
-        (counts.committed, counts.aborted) = history.applied(&reading);
+        if scope.is_all() {
+            (counts.committed, counts.aborted) = history.applied(&reading);
+        }
+        let load = |resource| match scope.is_all() {
+            true => history.load(resource, &reading),
+            false => wire::ResourceLoad { resource, calls_per_second: 0.0, latency: None },
+        };
         Ok(wire::Overview {
             at_ms,
             started_at_ms: self.started_at_ms,
@@ -152,7 +196,7 @@ impl Shared {
             concerns,
             concerns_omitted,
             unchecked,
-            resources: resources.into_iter().map(|one| history.load(one, &reading)).collect(),
+            resources: resources.into_iter().map(load).collect(),
             sample_ms: SAMPLE_EVERY.as_secs() * 1_000,
             samples: Vec::new(),
         })
@@ -168,16 +212,20 @@ impl Shared {
         silent.chain(damaged).collect()
     }
 
-    async fn of_groups(&self) -> Result<Vec<wire::Concern>, Problem> {
+    async fn of_groups(&self, scope: &Scope) -> Result<Vec<wire::Concern>, Problem> {
         let all = wire::GroupFilter { limit: Some(GROUPS_MAX), ..wire::GroupFilter::default() };
         let mut concerns = Vec::new();
-        let groups = self.groups.list(all).await?.groups;
+        let groups = self.groups.within(scope).list(all).await?.groups;
         for (name, why) in self.groups.troubled_subscriptions() {
-            if groups.iter().all(|group| group.name != name) {
+            if scope.is_all() && groups.iter().all(|group| group.name != name) {
                 let blocked = concern(ConcernKind::GroupBlocked, &why, 1);
                 concerns.push(wire::Concern { group: Some(name), ..blocked });
             }
         }
+        let mut loops = self.groups.loop_concerns().await?;
+        loops.retain(|it| {
+            scope.is_all() || groups.iter().any(|group| it.group.as_ref() == Some(&group.name))
+        });
         for group in groups {
             let blocked = group.trouble.map(|why| concern(ConcernKind::GroupBlocked, &why, 1));
             let parked = (group.parked > 0).then(|| {
@@ -186,7 +234,7 @@ impl Shared {
             let named = |concern| wire::Concern { group: Some(group.name.clone()), ..concern };
             concerns.extend(blocked.into_iter().chain(parked).map(named));
         }
-        concerns.extend(self.groups.loop_concerns().await?);
+        concerns.extend(loops);
         Ok(concerns)
     }
 

@@ -13,6 +13,8 @@ use handfast_core::{
 use handfast_wire as wire;
 
 use self::codes::Code;
+#[cfg(feature = "response")]
+pub use self::response::Answered;
 use crate::config::table::{self, Kind};
 
 /// A problem that is returned to the caller.
@@ -35,6 +37,7 @@ impl Problem {
             lock: None,
             differs: Vec::new(),
             failed_checks: Vec::new(),
+            prefixes: Vec::new(),
         }))
     }
 
@@ -103,9 +106,19 @@ impl Problem {
         self
     }
 
+    /// Adds the prefixes of the caller's token.
+    pub(crate) fn prefixes(mut self, prefixes: &[String]) -> Self {
+        self.0.prefixes = prefixes.to_vec();
+        self
+    }
+
     /// Its code, status and texts.
     pub fn wire(&self) -> &wire::Problem {
         &self.0
+    }
+
+    pub(crate) fn wire_mut(&mut self) -> &mut wire::Problem {
+        &mut self.0
     }
 
     /// What was wrong, in one line.
@@ -158,6 +171,7 @@ impl Problem {
             lock: None,
             differs: Vec::new(),
             failed_checks: Vec::new(),
+            prefixes: Vec::new(),
         }))
     }
 }

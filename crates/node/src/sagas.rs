@@ -1,7 +1,9 @@
 //! Sagas: stores, shows and runs definitions.
 
 mod counts;
+mod delete;
 mod messages;
+mod scoped;
 mod store;
 mod window;
 
@@ -18,6 +20,7 @@ use crate::{
     host::NotAsked,
     ownership::Ownership,
     problem::{Problem, codes},
+    scope::{Hide, Scope},
 };
 
 /// The maximum number of findings in a problem.
@@ -29,6 +32,8 @@ pub struct Definitions {
     sagas: Arc<Sagas>,
     transactions: Transactions,
     counts: Arc<counts::Counts>,
+    scope: Scope,
+    users: Arc<delete::Users>,
 }
 
 impl Definitions {
@@ -37,7 +42,13 @@ impl Definitions {
         for last in sagas.list().iter().filter_map(|saga| sagas.get(&saga.name, None)) {
             messages::name_destinations(transactions.coordinator(), &last.saga.definition);
         }
-        Self { sagas, transactions, counts: Arc::default() }
+        Self {
+            sagas,
+            transactions,
+            counts: Arc::default(),
+            users: Arc::default(),
+            scope: Scope::ALL,
+        }
     }
 
     /// Checks and stores a version of the saga `name`. If the same definition is stored already,
@@ -55,6 +66,7 @@ impl Definitions {
             let detail = format!("the path says {name:?}, the definition {:?}", definition.name);
             return Err(Problem::new(&codes::BAD_SAGA, detail));
         }
+        self.check_store(&definition)?;
         let this = self.clone();
         let kept = self.aside(move || this.keep(definition), "whether it is kept is not known");
         let kept = self.ownership().unless_down(kept).await.ok_or(NotAsked::Unknown)?;
@@ -81,16 +93,13 @@ impl Definitions {
         if findings.iter().any(|finding| finding.level == wire::FindingLevel::Error) {
             return Err(found(&codes::BAD_SAGA, &findings));
         }
-        self.transactions.rules().check_saga(&definition)?;
+        self.transactions.rules().check_saga(&definition).map_err(|mut problem| {
+            problem.hide(&self.scope);
+            problem
+        })?;
         let saga = wire::Saga { definition, findings, applied_at_ms: now_ms() };
-        self.sagas.keep(saga).map_err(|why| match why {
-            NotKept::VersionTaken => Problem::new(&codes::SAGA_VERSION_TAKEN, why.to_string()),
-            NotKept::TooMuch(why) => Problem::new(&codes::SAGAS_FULL, why),
-            NotKept::Io(error) => {
-                tracing::error!(%error, "a saga was not written");
-                Problem::new(&codes::NOT_WRITTEN, format!("{}", error.kind()))
-            }
-        })
+        let name = saga.definition.name.clone();
+        self.sagas.keep(saga).map_err(|why| self.not_kept(&name, why))
     }
 
     /// All sagas, sorted by name.
@@ -99,7 +108,7 @@ impl Definitions {
     /// The node must not act.
     pub async fn list(&self) -> Result<Vec<wire::SagaLine>, Problem> {
         self.ownership().check_confirmed().await?;
-        Ok(self.sagas.list())
+        Ok(self.sagas.list().into_iter().filter_map(|line| self.shown(line)).collect())
     }
 
     /// A version of a saga; the last one if `version` is `None`.
@@ -119,8 +128,9 @@ impl Definitions {
         self.ownership().check_confirmed().await?;
         self.find(name, None)?;
         let kept = self.sagas.versions(name);
-        let versions: Vec<_> = kept.iter().map(|kept| &kept.saga.definition).collect();
-        Ok(self.counts.runs(self.transactions.coordinator(), name, &versions).await?)
+        let mut versions: Vec<_> = kept.iter().map(|kept| &kept.saga.definition).collect();
+        versions.retain(|version| scoped::has(&self.scope, version));
+        Ok(self.counts.runs(self.transactions.coordinator(), name, &versions, &self.scope).await?)
     }
 
     /// Runs a saga, as [`Transactions::begin`] runs a transaction.
@@ -134,7 +144,7 @@ impl Definitions {
         trace: &Trace,
         permit: &dyn Permit,
     ) -> Result<wire::Transaction, Problem> {
-        self.run_caused(name, wanted, &Caused::default(), trace, permit).await
+        self.scope.hidden(self.run_caused(name, wanted, &Caused::default(), trace, permit).await)
     }
 
     /// As [`Definitions::run`]. The run's messages say what has caused it. That is no part of what
@@ -149,12 +159,17 @@ impl Definitions {
     ) -> Result<wire::Transaction, Problem> {
         self.transactions.check_active().await?;
         let wire::RunSaga { gid, input, version, wait, ack } = wanted;
+        self.scope.check_saga("name", name)?;
+        gid.iter().try_for_each(|gid| self.scope.check_name("gid", gid))?;
         let saga = self.find(name, version);
         if saga.is_err() {
             // With a definition, the log confirms the run.
             self.ownership().confirm().await?;
         }
-        let saga = saga?;
+        let saga = match saga {
+            Ok(saga) => saga,
+            Err(missing) => return Err(self.not_run(name, gid.as_deref(), missing).await),
+        };
         let wanted = match saga.begins_quickly(input.as_ref()) {
             true => saga.begin(gid, input),
             false => {
@@ -164,14 +179,18 @@ impl Definitions {
             }
         };
         let wanted = wanted.map_err(|findings| found(&codes::BAD_INPUT, &findings))?;
-        let wanted = wire::BeginTransaction { wait, ack, ..wanted };
+        self.check_names(&saga.saga.definition, &wanted)?;
+        let is_new = wanted.gid.is_none();
+        let gid = Some(wanted.gid.unwrap_or_else(|| self.scope.new_gid()));
+        let wanted = wire::BeginTransaction { gid, wait, ack, ..wanted };
         let mut begin = self.transactions.checked_begin(wanted, trace, permit)?;
+        begin.is_new = is_new;
         if let Some(terms) = &mut begin.terms {
             let wire::SagaDefinition { name, version, .. } = &saga.saga.definition;
             terms.saga = Some(format!("{name}@{version}"));
         }
         caused.pass_on(&saga.saga.definition, &mut begin);
-        self.transactions.run(begin).await
+        self.transactions.run_under(begin, trace).await
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {
@@ -183,11 +202,10 @@ impl Definitions {
     }
 
     fn find(&self, name: &str, version: Option<u32>) -> Result<Arc<Kept>, Problem> {
-        self.sagas.get(name, version).ok_or_else(|| {
-            let version = version.map(|version| format!(" in version {version}"));
-            let detail = format!("no saga is called {name:?}{}", version.unwrap_or_default());
-            Problem::new(&codes::NO_SUCH_SAGA, detail)
-        })
+        self.scope.check_saga("name", name)?;
+        let kept = self.sagas.get(name, version);
+        let kept = kept.filter(|kept| scoped::has(&self.scope, &kept.saga.definition));
+        kept.ok_or_else(|| no_such_saga(name, version))
     }
 
     /// As [`Sagas::aside`], as work that the node waits for when it closes.
@@ -206,6 +224,12 @@ impl Definitions {
             false => Problem::new(&codes::BUG_HERE, if_panicked),
         })
     }
+}
+
+fn no_such_saga(name: &str, version: Option<u32>) -> Problem {
+    let version = version.map(|version| format!(" in version {version}"));
+    let detail = format!("no saga is called {name:?}{}", version.unwrap_or_default());
+    Problem::new(&codes::NO_SUCH_SAGA, detail)
 }
 
 /// A problem that contains one sentence for each finding.

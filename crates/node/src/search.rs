@@ -6,16 +6,25 @@ use handfast_wire::{self as wire, Found, Searched};
 
 use crate::{
     Node, Problem,
-    problem::codes::{BAD_LOCK, BAD_QUERY},
+    problem::codes::{BAD_LOCK, BAD_QUERY, OUT_OF_SCOPE},
+    scope::Scope,
 };
 
 const TEXT_BYTES_MAX: usize = 1024;
 /// Most results of each kind that begin with the text, and most transactions of a trace.
 const FOUND_MAX: usize = 10;
 const TRACED_MAX: usize = 100;
+/// Most keys that are read for a token with prefixes.
+const KEYS_MAX: usize = 500;
 
 /// The result of the search in one place.
 type Part = Result<Searched, Problem>;
+
+/// A search for a token with this scope.
+struct Search<'a> {
+    node: &'a Node,
+    scope: &'a Scope,
+}
 
 impl Node {
     /// Finds what has this id or name, and what has a name that begins with it. A place that cannot
@@ -24,13 +33,27 @@ impl Node {
     /// # Errors
     /// The text is empty or too long, or the node must not act.
     pub async fn search(&self, text: &str) -> Result<Searched, Problem> {
+        self.search_within(text, &Scope::ALL).await
+    }
+
+    /// As [`Node::search`], and finds nothing outside the scope.
+    ///
+    /// # Errors
+    /// The text is empty or too long, or the node must not act.
+    pub async fn search_within(&self, text: &str, scope: &Scope) -> Result<Searched, Problem> {
+        Search { node: self, scope }.all(text).await
+    }
+}
+
+impl Search<'_> {
+    async fn all(&self, text: &str) -> Part {
         let text = text.trim();
         if !(1..=TEXT_BYTES_MAX).contains(&text.len()) {
             let detail =
                 format!("`q` has {} bytes; the range is 1 to {TEXT_BYTES_MAX}", text.len());
             return Err(Problem::new(&BAD_QUERY, detail).cure("Give one id or name."));
         }
-        self.transactions().check_active().await?;
+        self.node.transactions().check_active().await?;
         let ids = join(self.by_id(text), self.by_trace(text));
         let named = join5(
             self.gids(text),
@@ -55,7 +78,7 @@ impl Node {
 
     /// The transactions with this gid, branch id or message id.
     async fn by_id(&self, text: &str) -> Part {
-        let (coordinator, mut part) = (self.coordinator(), Searched::default());
+        let (coordinator, mut part) = (self.node.coordinator(), Searched::default());
         if coordinator.has(text).await? {
             part.found.push(found("transaction", text, "gid"));
         }
@@ -70,13 +93,25 @@ impl Node {
         {
             part.found.push(found("transaction", gid, "message id"));
         }
+        part.found = self.own(part.found).await?;
         Ok(part)
+    }
+
+    /// Those of these transactions that are in scope.
+    async fn own(&self, found: Vec<Found>) -> Result<Vec<Found>, Problem> {
+        let (transactions, mut own) = (self.node.transactions().within(self.scope), Vec::new());
+        for one in found {
+            if transactions.has(&one.name).await? {
+                own.push(one);
+            }
+        }
+        Ok(own)
     }
 
     async fn by_trace(&self, text: &str) -> Part {
         let mut part = Searched::default();
         let Some(id) = trace_id_in(text) else { return Ok(part) };
-        let traced = self.coordinator().traced(id, TRACED_MAX + 1).await?;
+        let traced = self.node.coordinator().traced(id, TRACED_MAX + 1).await?;
         if traced.gids.len() > TRACED_MAX {
             part.incomplete.push(format!("The trace has more than {TRACED_MAX} transactions."));
         }
@@ -84,7 +119,8 @@ impl Node {
             part.incomplete.push(not_all("transactions were searched for the trace id"));
         }
         let gids = traced.gids.iter().take(TRACED_MAX);
-        part.found.extend(gids.map(|gid| found("transaction", gid, "trace id")));
+        part.found =
+            self.own(gids.map(|gid| found("transaction", gid, "trace id")).collect()).await?;
         Ok(part)
     }
 
@@ -94,7 +130,7 @@ impl Node {
         }
         let limit = u32::try_from(FOUND_MAX + 1).ok();
         let filter = wire::ListFilter { prefix: Some(text.into()), limit, ..Default::default() };
-        let page = self.coordinator().list(filter).await?;
+        let page = self.node.coordinator().list_within(filter, self.scope).await?;
         let gids = page.transactions.into_iter().map(|line| line.gid);
         let mut part = named("transaction", text, gids, page.next.is_some());
         part.found.retain(|it| it.name != text);
@@ -105,9 +141,13 @@ impl Node {
     async fn lock_names(&self, text: &str) -> Part {
         let limit = Some(FOUND_MAX + 1);
         let filter = wire::LockFilter { prefix: text.into(), limit, ..Default::default() };
-        let held = self.locks().list(filter).await?.locks.into_iter().map(|lock| lock.name);
+        let locks = self.node.locks().within(self.scope);
+        let held = locks.list(filter).await?.locks.into_iter().map(|lock| lock.name);
         let mut part = named("lock", text, held, false);
-        match self.locks().show(text).await {
+        if !self.scope.has_name(text) {
+            return Ok(part);
+        }
+        match locks.show(text).await {
             Ok(lock) if !lock.history.is_empty() => part.found.push(found("lock", text, "name")),
             Err(problem) if problem.wire().code != BAD_LOCK.name => return Err(problem),
             _ => {}
@@ -120,9 +160,13 @@ impl Node {
         // A key is stored with a space and its scope after it. Asking for the space first keeps
         // newer keys that only begin with the text from hiding the key itself.
         for (prefix, is_exact) in [(format!("{text} "), true), (text.into(), false)] {
-            let limit = Some(FOUND_MAX + 1);
-            let page = self.keys().list(wire::KeyFilter { prefix, limit, ..Default::default() });
-            let page = page.await?;
+            // The keys of others are sorted out afterwards, so they need room on the page.
+            let limit =
+                Some(if self.scope.prefixes().is_some() { KEYS_MAX } else { FOUND_MAX + 1 });
+            let page =
+                self.node.keys().list(wire::KeyFilter { prefix, limit, ..Default::default() });
+            let mut page = page.await?;
+            page.keys.retain(|it| self.scope.has_name(&it.scope));
             part.incomplete.extend(left_out("key", page.keys.len(), page.next.is_some()));
             let keys = page.keys.into_iter().take(FOUND_MAX);
             let fits = |it: &wire::IdempotencyKey| match is_exact {
@@ -141,14 +185,14 @@ impl Node {
     async fn stream_names(&self, text: &str) -> Part {
         let filter =
             wire::StreamFilter { prefix: text.into(), after: None, limit: Some(FOUND_MAX + 1) };
-        let page = self.events().streams(filter).await?;
+        let page = self.node.events().within(self.scope).streams(filter).await?;
         Ok(named("stream", text, page.streams.into_iter().map(|it| it.name), page.next.is_some()))
     }
 
     async fn group_names(&self, text: &str) -> Part {
         let filter =
             wire::GroupFilter { prefix: text.into(), after: None, limit: Some(FOUND_MAX + 1) };
-        let page = self.groups().list(filter).await?;
+        let page = self.node.groups().within(self.scope).list(filter).await?;
         Ok(named("group", text, page.groups.into_iter().map(|it| it.name), page.next.is_some()))
     }
 
@@ -156,11 +200,13 @@ impl Node {
     async fn saga_names(&self, text: &str) -> Part {
         let name = text.split_once('@').filter(|(_, version)| version.parse::<u32>().is_ok());
         let name = name.map_or(text, |(name, _)| name);
-        Ok(named("saga", name, self.sagas().list().await?.into_iter().map(|it| it.name), false))
+        let sagas = self.node.sagas().within(self.scope).list().await?;
+        Ok(named("saga", name, sagas.into_iter().map(|it| it.name), false))
     }
 
     fn resource_names(&self, text: &str) -> Searched {
-        named("resource", text, self.coordinator().resource_names(), false)
+        let names = self.node.coordinator().resource_names();
+        named("resource", text, names.filter(|name| self.scope.has_resource(name)), false)
     }
 }
 
@@ -168,10 +214,15 @@ impl Node {
 fn together<const N: usize>(parts: [(&str, Part); N]) -> Searched {
     let mut all = Searched::default();
     for (place, part) in parts {
-        let part = part.unwrap_or_else(|problem| Searched {
-            found: Vec::new(),
-            incomplete: vec![format!("{place} were not searched: {}.", problem.line())],
-        });
+        let part = match part {
+            Ok(part) => part,
+            // No name in the scope begins with the text.
+            Err(problem) if problem.wire().code == OUT_OF_SCOPE.name => continue,
+            Err(problem) => Searched {
+                found: Vec::new(),
+                incomplete: vec![format!("{place} were not searched: {}.", problem.line())],
+            },
+        };
         all.incomplete.extend(part.incomplete);
         for new in part.found {
             let is_same =

@@ -14,7 +14,7 @@ use handfast_storage::Directory;
 
 #[cfg(feature = "openapi")]
 pub use crate::api::document;
-pub use crate::api::{DOCUMENT, listed};
+pub use crate::api::{DOCUMENT, listed, listed_for_scopes};
 use crate::{
     api,
     http::door::{App, Door},

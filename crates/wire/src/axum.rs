@@ -74,6 +74,7 @@ pub fn problem(status: u16, code: &str, title: &str, detail: &str, cure: &str) -
         lock: None,
         differs: Vec::new(),
         failed_checks: Vec::new(),
+        prefixes: Vec::new(),
     };
     let body = serde_json::to_vec(&problem).expect("a problem has string keys only");
     response(status, "application/problem+json", body)

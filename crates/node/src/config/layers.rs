@@ -25,6 +25,8 @@ const OTHERS: [&str; 9] = [
 ];
 const OTHERS_PREFIX: &str = "HANDFAST_TEST_";
 const PREFIX: &str = "HANDFAST_";
+/// The ends of the keys whose value may be a list.
+const LISTS: [&str; 4] = [".types", ".resources", ".sagas", ".prefixes"];
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// A value as it was given.
@@ -92,6 +94,19 @@ impl Layers {
         if self.faults.is_empty() { Ok(self.warnings) } else { Err(ConfigError(self.faults)) }
     }
 
+    pub(super) fn faults(&self) -> &[Fault] {
+        &self.faults
+    }
+
+    pub(super) fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
+    /// Where a value came from, as a fault says it.
+    pub(super) fn origin(&self, key: &str) -> String {
+        self.given.get(key).map_or(&Origin::Default, |given| &given.origin).to_string()
+    }
+
     /// Adds a warning about something that works, but may not be intended.
     pub(super) fn warn(&mut self, what: String) {
         self.warnings.push(what);
@@ -106,6 +121,11 @@ impl Layers {
         names.sort();
         names.dedup();
         names
+    }
+
+    /// The keys and values that come from the user.
+    pub(super) fn given(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.given.iter().map(|(key, given)| (key.as_str(), given.text.as_str()))
     }
 
     /// Whether the value comes from the user, and is not the default.
@@ -247,8 +267,11 @@ impl Layers {
                 }
                 toml::Value::String(text) => Some(text),
                 toml::Value::Integer(number) => Some(number.to_string()),
+                toml::Value::Float(share) if key == "traces.ratio" => Some(share.to_string()),
                 toml::Value::Boolean(switch) => Some(switch.to_string()),
-                toml::Value::Array(items) if key.ends_with(".types") => joined(&items),
+                toml::Value::Array(items) if LISTS.iter().any(|it| key.ends_with(it)) => {
+                    joined(&items)
+                }
                 _ => None,
             };
             let origin = Origin::File(place.into());

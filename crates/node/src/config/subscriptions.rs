@@ -13,7 +13,7 @@ use super::{Resource, layers::Layers};
 use crate::nearest::nearest;
 
 /// The resource that is the event store.
-const EVENTS: &str = "events";
+pub(super) const EVENTS: &str = "events";
 /// How the streams of all held messages begin. No subscription to the event store sees them.
 pub(crate) const HELD_PREFIX: &str = "handfast-held:";
 /// Leaves room in a gid for a hash and the number of a try.

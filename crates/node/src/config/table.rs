@@ -5,6 +5,7 @@
 
 mod resources;
 mod subscriptions;
+mod traces;
 
 use handfast_core::limits::{BRANCHES_MAX, NAME_BYTES_MAX};
 
@@ -105,7 +106,7 @@ const fn number(
 /// Every setting, in the order of the reference page.
 pub const SETTINGS: &[Setting] = &joined::<{ count(PARTS) }>(PARTS);
 
-const PARTS: &[&[Setting]] = &[OF_NODE, resources::SETTINGS, subscriptions::SETTINGS];
+const PARTS: &[&[Setting]] = &[OF_NODE, traces::SETTINGS, resources::SETTINGS, subscriptions::SETTINGS];
 
 const fn count(parts: &[&[Setting]]) -> usize {
     match parts {
@@ -387,6 +388,26 @@ const OF_NODE: &[Setting] = &[
         "auth.tokens.<name>.sha256",
         "64 hexadecimal digits",
         "The token's SHA-256, so that the token itself is nowhere on this machine.",
+    ),
+    text(
+        "auth.tokens.<name>.resources",
+        "a list of up to 256 names, or names separated by commas",
+        "",
+        "The resources that its requests may name. Without it: all, but none if it has `sagas`. \
+         See [Share a node between teams](how-to/share.md).",
+    ),
+    text(
+        "auth.tokens.<name>.sagas",
+        "a list of up to 256 names, or names separated by commas",
+        "",
+        "The stored sagas that it may see and run. Without it: those that use only its resources.",
+    ),
+    text(
+        "auth.tokens.<name>.prefixes",
+        "a list of 1 to 256 prefixes, or prefixes separated by commas",
+        "",
+        "Its gids, locks, keys, streams, groups and other names begin with one of these. Without \
+         it: all names.",
     ),
 ];
 

@@ -3,10 +3,11 @@
 use futures_util::{StreamExt, stream};
 use handfast_wire as wire;
 
-use super::{Command, Transactions, checks, commands::check_outcome, transactions::bad_query};
+use super::{Command, Scoped, Transactions, checks, commands::check_outcome};
 use crate::{
     operator::{self, needed_reason},
     problem::{Problem, codes},
+    scope::Scope,
 };
 
 /// The maximum number of transactions that get the command at the same time.
@@ -43,10 +44,18 @@ impl Transactions {
     /// # Errors
     /// Nothing has happened.
     pub async fn bulk(&self, command: BulkCommand, by: &str) -> Result<wire::BulkDone, Problem> {
-        self.check_active().await?;
-        let (page, bulk) = command.checked()?;
-        run(self, by, page, bulk).await
+        give(self.within(&Scope::ALL), command, by).await
     }
+}
+
+pub(super) async fn give(
+    to: Scoped<'_>,
+    command: BulkCommand,
+    by: &str,
+) -> Result<wire::BulkDone, Problem> {
+    to.all.check_active().await?;
+    let (page, bulk) = command.checked()?;
+    run(to, by, page, bulk).await
 }
 
 impl BulkCommand {
@@ -149,27 +158,22 @@ impl Bulk {
     }
 }
 
-async fn run(
-    transactions: &Transactions,
-    by: &str,
-    page: Page,
-    bulk: Bulk,
-) -> Result<wire::BulkDone, Problem> {
+async fn run(to: Scoped<'_>, by: &str, page: Page, bulk: Bulk) -> Result<wire::BulkDone, Problem> {
     let Page { filter, reason, dry_run } = page;
-    transactions.check_limit(filter.limit)?;
+    to.all.check_limit(filter.limit)?;
     let wire::ListFilter { state, resource, saga, prefix, error, .. } = &filter;
     let texts = [state, resource, saga, prefix, error];
     if texts.into_iter().flatten().all(String::is_empty) && filter.waiting != Some(true) {
         return Err(Problem::new(&codes::NO_FILTER, "the filter is empty, and means all of them"));
     }
-    let page = transactions.coordinator().list(filter).await.map_err(bad_query)?;
+    let page = to.list(filter).await?;
     let (bulk, why) = (&bulk, (reason.as_str(), by));
     let mut done = wire::BulkDone { dry_run, next: page.next, ..wire::BulkDone::default() };
     let is_done = |line: &wire::TransactionLine| bulk.is_done(line.state);
     let (already, lines): (Vec<_>, Vec<_>) = page.transactions.into_iter().partition(is_done);
     done.already = already.into_iter().map(|line| line.gid).collect();
     let results = lines.into_iter().map(|line| async move {
-        let result = run_one(transactions, why, &line.gid, bulk, dry_run).await;
+        let result = run_one(to, why, &line.gid, bulk, dry_run).await;
         (line.gid, result)
     });
     let mut results = stream::iter(results).buffered(AT_ONCE);
@@ -188,13 +192,14 @@ async fn run(
 /// Gives one transaction its commands, or in a dry run checks whether it would accept them. Returns
 /// the first warning. If one branch refuses, the others still get their commands.
 async fn run_one(
-    transactions: &Transactions,
+    to: Scoped<'_>,
     why: (&str, &str),
     gid: &str,
     bulk: &Bulk,
     dry_run: bool,
 ) -> Result<Option<String>, Problem> {
-    let (mut refused, mut warning) = (None, None);
+    to.check_told(gid, matches!(bulk, Bulk::Rerun { .. })).await?;
+    let (transactions, mut refused, mut warning) = (to.all, None, None);
     for command in bulk.commands(transactions, gid).await? {
         let result = match dry_run {
             true => {

@@ -103,7 +103,7 @@ impl Transactions {
 
     /// The name of the branch with this id. An id of another run names none, though its gid may be
     /// the same.
-    fn named(&self, known: &Known, id: &str) -> Option<String> {
+    pub(super) fn named(&self, known: &Known, id: &str) -> Option<String> {
         let BranchId { cluster, run, index } = BranchId::parse(id)?;
         let is_its = cluster == *self.coordinator().cluster() && first(run) == first(known.run);
         Some(known.branches.get(usize::from(index)).filter(|_| is_its)?.name.clone())
@@ -148,7 +148,7 @@ impl Transactions {
 
 impl Coordinator {
     /// What the log says of a transaction.
-    async fn recorded(&self, gid: &str) -> Result<Option<Known>, Rejected> {
+    pub(super) async fn recorded(&self, gid: &str) -> Result<Option<Known>, Rejected> {
         Ok(self.look(gid).await?.and_then(|(saved, _)| saved.known))
     }
 }

@@ -9,7 +9,7 @@ use handfast_wire::{self as wire, ConcernKind};
 use tokio::sync::watch;
 
 use super::{EXAMPLES, concern};
-use crate::keys::Keys;
+use crate::{keys::Keys, scope::Scope};
 
 /// Counting ends with the page on which this many are reached.
 const COUNT_MAX: usize = 1_000;
@@ -24,7 +24,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(300);
 /// How long a caller waits for a count, before it takes the one before.
 const WAIT: Duration = Duration::from_millis(200);
 
-/// The keys if there are any, or why they are not counted.
+/// The keys if there are any, all as examples; or why they are not counted.
 type Counted = Result<Option<wire::Concern>, String>;
 
 struct Last {
@@ -71,12 +71,25 @@ impl UnknownKeys {
         Self { keys, last: watch::Sender::new(first) }
     }
 
-    pub async fn get(&self) -> Counted {
+    /// The keys whose own scope has a prefix of `scope`.
+    pub async fn get(&self, scope: &Scope) -> Counted {
         if self.start_if_due() {
             let mut last = self.last.subscribe();
             let _ = tokio::time::timeout(WAIT, last.wait_for(|last| !last.is_counting)).await;
         }
-        self.last.borrow().shown(self.keys.last_unknown())
+        let Some(mut own) = self.last.borrow().shown(self.keys.last_unknown())? else {
+            return Ok(None);
+        };
+        let oldest = own.examples.first().cloned();
+        own.examples.retain(|name| name.split_once('/').is_some_and(|(of, _)| scope.has_name(of)));
+        own.oldest_at_ms = own.oldest_at_ms.filter(|_| own.examples.first() == oldest.as_ref());
+        own.count = own.examples.len() as u64;
+        own.examples.truncate(EXAMPLES);
+        match own.count {
+            0 if own.at_least => Err("there are too many to count".into()),
+            0 => Ok(None),
+            _ => Ok(Some(own)),
+        }
     }
 
     fn start_if_due(&self) -> bool {
@@ -115,7 +128,7 @@ async fn count(keys: &Keys) -> Counted {
     Ok(found.last().map(|oldest| wire::Concern {
         at_least: after.is_some(),
         oldest_at_ms: Some(oldest.changed_at_ms),
-        examples: found.iter().rev().take(EXAMPLES).map(name).collect(),
+        examples: found.iter().rev().map(name).collect(),
         ..concern(ConcernKind::UnknownKeys, error, found.len() as u64)
     }))
 }

@@ -13,6 +13,7 @@ mod keys;
 mod loss;
 mod page;
 mod passing;
+mod scopes;
 mod sessions;
 mod store;
 mod waits;
@@ -26,6 +27,7 @@ pub use isolation::*;
 pub use keys::*;
 pub use loss::*;
 pub use page::markdown;
+pub use scopes::*;
 pub use sessions::*;
 pub use store::*;
 pub use waits::*;
@@ -48,7 +50,7 @@ use codes;
 
 /// All codes, in the order of the page.
 pub fn all() -> impl Iterator<Item = &'static Code> {
-    let of_transactions = [GENERAL, OF_WAITS, OF_SESSIONS, OF_ISOLATION, OF_LOSS];
+    let of_transactions = [GENERAL, OF_SCOPES, OF_WAITS, OF_SESSIONS, OF_ISOLATION, OF_LOSS];
     let of_others = [OF_KEYS, OF_EVENTS, OF_GROUPS, OF_FLOWS, OF_FORWARDING, OF_STORE];
     of_transactions.into_iter().chain(of_others).flatten()
 }
@@ -324,8 +326,8 @@ codes! {
     SAGAS_FULL "sagas_full" 409 "No more sagas are kept"
         "The definition has more than 256 KiB; or all that are kept would have more than 16 MiB, \
          1,000 versions, or 250,000 parts of schemas."
-        "Shorten it; or remove files of old versions from `sagas` in the data directory while the \
-         node is stopped.";
+        "Shorten it; or delete unused sagas with `handfast saga rm`; or remove files of old \
+         versions from `sagas` in the data directory while the node is stopped.";
     SERVICE_REFUSED "service_refused" 409 "A service refused"
         "A service answered a step or reservation with 409 or 422; `body` is what it said."
         "Handle it as a no of the business.";

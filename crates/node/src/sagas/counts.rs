@@ -12,7 +12,10 @@ use handfast_wire as wire;
 use parking_lot::Mutex;
 
 use super::window::{How, Window};
-use crate::coordinator::{Coordinator, Position, Rejected, WaitingRuns};
+use crate::{
+    coordinator::{Coordinator, Position, Rejected, WaitingRuns},
+    scope::{Hide, Scope},
+};
 
 /// How long a count is used.
 const FRESH: Duration = Duration::from_secs(1);
@@ -60,10 +63,17 @@ impl Counts {
         coordinator: &Coordinator,
         name: &str,
         versions: &[&wire::SagaDefinition],
+        scope: &Scope,
     ) -> Result<wire::SagaRuns, Rejected> {
-        let open = self.open.get(|_| async {
-            Ok(Open::of(coordinator.positions().await?, coordinator.waiting_runs()))
-        });
+        let open = async {
+            if scope.prefixes().is_some() {
+                return Open::within(coordinator, name, versions, scope).await.map(Arc::new);
+            }
+            let all = self.open.get(|_| async {
+                Ok(Open::of(coordinator.positions().await?, coordinator.waiting_runs()))
+            });
+            all.await
+        };
         let shared = Arc::clone(self.windows.lock().entry(name.into()).or_default());
         let window = shared.get(|before| {
             let name = name.to_owned();
@@ -72,7 +82,17 @@ impl Counts {
                 window.look(reader, &name).map(|()| window)
             })
         });
-        let (open, window) = tokio::try_join!(open, window)?;
+        let (open, mut window) = tokio::try_join!(open, window)?;
+        if !scope.is_all() {
+            let runs = &mut Arc::make_mut(&mut window).runs;
+            let is_shown = |version| versions.iter().any(|one| one.version == version);
+            runs.retain(|run| scope.has_name(&run.gid) && is_shown(run.version));
+            for run in runs {
+                if let How::Aborted(cause) = &mut run.how {
+                    cause.message.hide(scope);
+                }
+            }
+        }
         Ok(wire::SagaRuns {
             name: name.into(),
             counted_at_ms: open.at_ms,
@@ -83,6 +103,38 @@ impl Counts {
 }
 
 impl Open {
+    /// The runs of one saga whose gids are in a scope. The shared counts of those that only wait
+    /// know no gids, so these are listed.
+    async fn within(
+        coordinator: &Coordinator,
+        name: &str,
+        versions: &[&wire::SagaDefinition],
+        scope: &Scope,
+    ) -> Result<Self, Rejected> {
+        let mut positions = coordinator.positions().await?;
+        positions.retain(|(gid, _)| scope.has_name(gid));
+        let mut open = Self::of(positions, Vec::new());
+        let (saga, waiting) = (Some(name.into()), Some(true));
+        let filter = wire::ListFilter { saga, waiting, ..wire::ListFilter::default() };
+        let (lines, _) = coordinator.lines_within(filter, scope).await?;
+        for definition in versions {
+            let saga = format!("{name}@{}", definition.version);
+            let runs = open.versions.entry(saga.as_str().into()).or_default();
+            runs.branches.resize_with(definition.branches.len(), Default::default);
+            for line in lines.iter().filter(|line| line.saga.as_ref() == Some(&saga)) {
+                runs.open += 1;
+                runs.waiting += 1;
+                for (runs, branch) in runs.branches.iter_mut().zip(&definition.branches) {
+                    if line.waiting.iter().any(|it| it.branch.as_ref() == Some(&branch.name)) {
+                        runs.waiting.count += 1;
+                        add_example(&mut runs.waiting, &line.gid);
+                    }
+                }
+            }
+        }
+        Ok(open)
+    }
+
     fn of(positions: Vec<(Arc<str>, Position)>, waiting: Vec<WaitingRuns>) -> Self {
         let mut versions: HashMap<_, wire::VersionRuns> = HashMap::new();
         for (gid, Position { saga, undoes, at_work, stuck, waiting }) in positions {

@@ -22,7 +22,7 @@ pub(crate) const HANDOVER: &str = "/v1/cluster:handover";
 
 /// The routes, and the roles that they need.
 pub(crate) fn routes() -> Routes<Api> {
-    let routes = Routes::default().on(Method::GET, STATUS, Read, status);
+    let routes = Routes::default().scoped(Method::GET, STATUS, Read, status);
     routes.on(Method::POST, HANDOVER, Operate, handover)
 }
 

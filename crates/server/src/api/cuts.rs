@@ -1,6 +1,7 @@
 //! Consistent cuts, which applications read in their own connections.
 
 use axum::{
+    Extension,
     extract::{Request, State},
     http::{Method, StatusCode},
 };
@@ -11,7 +12,7 @@ use crate::{
     http::{
         Problem,
         asked::NoQuery,
-        auth::Role::Write,
+        auth::{Role::Write, Scope},
         body::{self, Json},
         door::Routes,
         path_param::PathParam,
@@ -20,8 +21,8 @@ use crate::{
 
 /// The routes, and the roles that they need. A cut holds writers for a moment, so it is no read.
 pub(crate) fn routes() -> Routes<Api> {
-    let routes = Routes::default().on(Method::POST, "/v1/cuts", Write, take_cut);
-    routes.on(Method::DELETE, "/v1/cuts/{id}", Write, release_cut)
+    let routes = Routes::default().scoped(Method::POST, "/v1/cuts", Write, take_cut);
+    routes.scoped(Method::DELETE, "/v1/cuts/{id}", Write, release_cut)
 }
 
 /// The part of the OpenAPI document for this feature.
@@ -41,11 +42,12 @@ pub(crate) struct Document;
 ))]
 async fn take_cut(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     _: NoQuery,
     request: Request,
 ) -> Result<(StatusCode, Json<wire::Cut>), Problem> {
     let wanted: wire::TakeCut = body::json(request).await?;
-    Ok((StatusCode::CREATED, Json(api.transactions().take_cut(wanted).await?)))
+    Ok((StatusCode::CREATED, Json(api.transactions().within(&scope).take_cut(wanted).await?)))
 }
 
 /// Releases a cut. Connections that have joined it keep their snapshot.
@@ -56,9 +58,10 @@ async fn take_cut(
 ))]
 async fn release_cut(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     PathParam(id): PathParam,
     _: NoQuery,
 ) -> Result<StatusCode, Problem> {
-    api.transactions().release_cut(&id).await?;
+    api.transactions().within(&scope).release_cut(&id).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -26,7 +26,7 @@ const BODY_BYTES_MAX: usize = 8 << 10;
 /// The routes, and the roles that they need.
 pub(crate) fn routes<S: Clone + Send + Sync + 'static>() -> Routes<S> {
     Routes::default()
-        .on(Method::GET, PATH, Role::Read, identity)
+        .scoped(Method::GET, PATH, Role::Read, identity)
         .on(Method::POST, PATH, Access::Everybody, log_in)
         .on(Method::DELETE, PATH, Access::Everybody, log_out)
 }
@@ -37,7 +37,7 @@ pub(crate) fn routes<S: Clone + Send + Sync + 'static>() -> Routes<S> {
 #[openapi(paths(identity, log_in, log_out))]
 pub(crate) struct Document;
 
-/// The name and role of the caller.
+/// The name, role and scope of the caller.
 #[cfg_attr(feature = "openapi", utoipa::path(
     get, path = "/v1/login", tag = "node",
     responses((status = 200, description = "The caller.", body = wire::Identity))
@@ -47,7 +47,7 @@ async fn identity(
     Extension(Caller(name)): Extension<Caller>,
     Extension(role): Extension<Role>,
 ) -> Response {
-    answer(auth.has_tokens().then_some(name), role)
+    answer(&auth, auth.has_tokens().then_some(name), role)
 }
 
 /// Logs a browser in for 12 hours.
@@ -73,7 +73,7 @@ async fn log_in(
             .cure(r#"Send {"token": "…"}."#)
     })?;
     if !auth.has_tokens() {
-        return Ok(answer(None, Role::Operate));
+        return Ok(answer(&auth, None, Role::Operate));
     }
     let refused = |detail: &str, cure| Problem::new(&codes::UNAUTHORIZED, detail).cure(cure);
     if secret.len() > cookie::TOKEN_BYTES_MAX {
@@ -84,7 +84,7 @@ async fn log_in(
         refused("the node does not know this token", "Use one of the tokens in `auth.tokens`.")
     })?;
     let cookie = [(header::SET_COOKIE, cookie::set(&auth, &headers, token, secret.as_bytes()))];
-    Ok((cookie, answer(Some(token.name.clone()), token.role)).into_response())
+    Ok((cookie, answer(&auth, Some(token.name.clone()), token.role)).into_response())
 }
 
 /// Logs a browser out: tells it to forget its cookie.
@@ -106,9 +106,10 @@ async fn log_out(
     Ok((StatusCode::NO_CONTENT, cookie).into_response())
 }
 
-fn answer(name: Option<String>, role: Role) -> Response {
+fn answer(auth: &Auth, name: Option<String>, role: Role) -> Response {
     let mut identity = wire::Identity::default();
     identity.tokens = name.is_some();
+    identity.scope = name.as_ref().and_then(|name| auth.scope_of(name).lists().cloned());
     identity.name = name;
     identity.role = role.name().into();
     ([(header::CACHE_CONTROL, "no-store")], Json(identity)).into_response()

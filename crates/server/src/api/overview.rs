@@ -1,16 +1,22 @@
 //! Whether everything is well.
 
-use axum::{extract::State, http::Method};
+use axum::{Extension, extract::State, http::Method};
 use handfast_client::wire;
 
 use crate::{
     api::Api,
-    http::{Problem, asked::Asked, auth::Role::Read, body::Json, door::Routes},
+    http::{
+        Problem,
+        asked::Asked,
+        auth::{Role::Read, Scope},
+        body::Json,
+        door::Routes,
+    },
 };
 
 /// The routes, and the roles that they need.
 pub(crate) fn routes() -> Routes<Api> {
-    Routes::default().on(Method::GET, "/v1/overview", Read, overview)
+    Routes::default().scoped(Method::GET, "/v1/overview", Read, overview)
 }
 
 /// The part of the OpenAPI document for this feature.
@@ -29,7 +35,8 @@ pub(crate) struct Document;
 ))]
 async fn overview(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     Asked(filter): Asked<wire::OverviewFilter>,
 ) -> Result<Json<wire::Overview>, Problem> {
-    Ok(Json(api.overview().show(filter).await?))
+    Ok(Json(api.overview().show_within(filter, &scope).await?))
 }

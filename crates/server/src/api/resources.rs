@@ -1,6 +1,7 @@
 //! Resources: their state, their checks, and the comparison of their data with the log.
 
 use axum::{
+    Extension,
     extract::{Request, State},
     http::Method,
     response::{IntoResponse, Response},
@@ -13,7 +14,10 @@ use crate::{
     http::{
         Problem,
         asked::NoQuery,
-        auth::Role::{Operate, Read},
+        auth::{
+            Role::{Operate, Read},
+            Scope,
+        },
         body::{self, Json},
         codes,
         door::{Access, Routes},
@@ -23,7 +27,7 @@ use crate::{
 
 /// The routes, and the roles that they need.
 pub(crate) fn routes() -> Routes<Api> {
-    Routes::default().on(Method::GET, "/v1/resources", Read, resources).on(
+    Routes::default().scoped(Method::GET, "/v1/resources", Read, resources).scoped(
         Method::POST,
         "/v1/resources/{name}",
         Access::Verb(&[("check", Operate), ("reconcile", Operate)]),
@@ -50,20 +54,25 @@ struct Findings {
     get, path = "/v1/resources", tag = "resources",
     responses((status = 200, description = "All of them.", body = Vec<wire::Resource>))
 ))]
-async fn resources(State(api): State<Api>) -> Json<Vec<wire::Resource>> {
-    Json(api.transactions().resources().await)
+async fn resources(
+    State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
+) -> Json<Vec<wire::Resource>> {
+    Json(api.transactions().within(&scope).resources().await)
 }
 
 /// Passes `POST /v1/resources/{name}:verb` to the handler of the verb.
 async fn tell_resource(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     PathParam(name_and_verb): PathParam,
     _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
     match name_and_verb.rsplit_once(':') {
-        Some((name, "check")) => check(&api, name).await.map(IntoResponse::into_response),
+        Some((name, "check")) => check(&api, &scope, name).await.map(IntoResponse::into_response),
         Some((name, "reconcile")) => {
+            scope.check_all("comparing a resource with the log")?;
             reconcile(&api, name, request).await.map(IntoResponse::into_response)
         }
         _ => {
@@ -76,7 +85,7 @@ async fn tell_resource(
 /// Compares one page of the transactions that ended at a resource with its data, the newest first.
 ///
 /// If the work of a committed branch is lost, or that of an aborted one is there, its transaction
-/// becomes mixed. With `dry_run`, nothing is recorded.
+/// becomes mixed. With `dry_run`, nothing is recorded. A token with a scope may not ask for this.
 #[cfg_attr(feature = "openapi", utoipa::path(
     post, path = "/v1/resources/{name}:reconcile", tag = "resources",
     params(("name" = String, Path, description = "The resource's name.")),
@@ -98,6 +107,6 @@ async fn reconcile(
     params(("name" = String, Path, description = "The resource's name.")),
     responses((status = 200, description = "What was found.", body = Findings))
 ))]
-async fn check(api: &Api, name: &str) -> Result<Json<Findings>, Problem> {
-    Ok(Json(Findings { findings: api.transactions().check_resource(name).await? }))
+async fn check(api: &Api, scope: &Scope, name: &str) -> Result<Json<Findings>, Problem> {
+    Ok(Json(Findings { findings: api.transactions().within(scope).check_resource(name).await? }))
 }

@@ -7,7 +7,7 @@ use axum::{
     response::Response,
 };
 use handfast_client::wire;
-use handfast_node::coordinator::checks::Trace;
+use handfast_node::{coordinator::checks::Trace, sagas::Definitions};
 use serde::Deserialize;
 
 use crate::{
@@ -15,7 +15,11 @@ use crate::{
     http::{
         Problem,
         asked::{Asked, NoQuery},
-        auth::Role::{Operate, Read, Write},
+        auth::{
+            Caller,
+            Role::{Operate, Read, Write},
+            Scope,
+        },
         body::{self, Json},
         codes,
         door::{Access, Place, Routes},
@@ -26,17 +30,18 @@ use crate::{
 /// The routes, and the roles that they need.
 pub(crate) fn routes() -> Routes<Api> {
     Routes::default()
-        .on(Method::GET, "/v1/sagas", Read, list)
-        .on(Method::GET, "/v1/sagas/{name}", Read, show)
-        .on(Method::GET, "/v1/sagas/{name}/runs", Read, runs)
-        .on(Method::PUT, "/v1/sagas/{name}", Operate, apply)
-        .on(Method::POST, "/v1/sagas/{name}", Access::Verb(&[("run", Write)]), tell)
+        .on(Method::DELETE, "/v1/sagas/{name}", Operate, delete)
+        .scoped(Method::GET, "/v1/sagas", Read, list)
+        .scoped(Method::GET, "/v1/sagas/{name}", Read, show)
+        .scoped(Method::GET, "/v1/sagas/{name}/runs", Read, runs)
+        .scoped(Method::PUT, "/v1/sagas/{name}", Operate, apply)
+        .scoped(Method::POST, "/v1/sagas/{name}", Access::Verb(&[("run", Write)]), tell)
 }
 
 /// The part of the OpenAPI document for this feature.
 #[cfg(feature = "openapi")]
 #[derive(utoipa::OpenApi)]
-#[openapi(paths(apply, list, show, runs, run))]
+#[openapi(paths(apply, delete, list, show, runs, run))]
 pub(crate) struct Document;
 
 /// Selects a version.
@@ -65,12 +70,47 @@ struct Which {
 ))]
 async fn apply(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     PathParam(name): PathParam,
     _: NoQuery,
     request: Request,
 ) -> Result<Json<wire::Saga>, Problem> {
     let definition: wire::SagaDefinition = body::json(request).await?;
-    Ok(Json(api.sagas().apply(&name, definition).await?))
+    Ok(Json(api.sagas().within(&scope).apply(&name, definition).await?))
+}
+
+/// Selects a dry run.
+#[derive(Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+struct Deletion {
+    /// Only check, and show what would be deleted.
+    #[serde(default)]
+    dry_run: bool,
+}
+
+/// Deletes all versions of a saga.
+///
+/// Its runs go on and stay readable. If the name is applied again, it needs a higher version.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    delete, path = "/v1/sagas/{name}", operation_id = "delete_saga", tag = "sagas",
+    params(("name" = String, Path, description = "The saga's name."), Deletion),
+    responses(
+        (status = 200, description = "The deleted versions.", body = wire::SagaLine),
+        (status = 409, description = "A subscription or a flow names the saga.",
+            body = wire::Problem, content_type = "application/problem+json"),
+    )
+))]
+async fn delete(
+    State(api): State<Api>,
+    Extension(Caller(by)): Extension<Caller>,
+    PathParam(name): PathParam,
+    Asked(Deletion { dry_run }): Asked<Deletion>,
+) -> Result<Json<wire::SagaLine>, Problem> {
+    Ok(Json(match dry_run {
+        true => api.sagas().dry_delete(&name).await?,
+        false => api.sagas().delete(&name, &by).await?,
+    }))
 }
 
 /// Lists the sagas, sorted by name.
@@ -78,8 +118,11 @@ async fn apply(
     get, path = "/v1/sagas", operation_id = "list_sagas", tag = "sagas",
     responses((status = 200, description = "All of them.", body = Vec<wire::SagaLine>))
 ))]
-async fn list(State(api): State<Api>) -> Result<Json<Vec<wire::SagaLine>>, Problem> {
-    Ok(Json(api.sagas().list().await?))
+async fn list(
+    State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
+) -> Result<Json<Vec<wire::SagaLine>>, Problem> {
+    Ok(Json(api.sagas().within(&scope).list().await?))
 }
 
 /// Shows a version of a saga.
@@ -90,10 +133,11 @@ async fn list(State(api): State<Api>) -> Result<Json<Vec<wire::SagaLine>>, Probl
 ))]
 async fn show(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     PathParam(name): PathParam,
     Asked(Which { version }): Asked<Which>,
 ) -> Result<Json<wire::Saga>, Problem> {
-    Ok(Json(api.sagas().show(&name, version).await?))
+    Ok(Json(api.sagas().within(&scope).show(&name, version).await?))
 }
 
 /// Counts the runs of a saga: the open ones at each branch, and where the last ones failed.
@@ -106,22 +150,24 @@ async fn show(
 ))]
 async fn runs(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     PathParam(name): PathParam,
     _: NoQuery,
 ) -> Result<Json<wire::SagaRuns>, Problem> {
-    Ok(Json(api.sagas().runs(&name).await?))
+    Ok(Json(api.sagas().within(&scope).runs(&name).await?))
 }
 
 /// Passes `POST /v1/sagas/{name}:run` to the handler of the verb.
 async fn tell(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     Extension(place): Extension<Place>,
     PathParam(name_and_verb): PathParam,
     _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
     match name_and_verb.rsplit_once(':') {
-        Some((name, "run")) => run(&api, &place, name, request).await,
+        Some((name, "run")) => run(&api.sagas().within(&scope), &place, name, request).await,
         _ => Err(Problem::new(&codes::NO_SUCH_ROUTE, "a saga is told `:run`")),
     }
 }
@@ -140,9 +186,14 @@ async fn tell(
             body = wire::Problem, content_type = "application/problem+json"),
     )
 ))]
-async fn run(api: &Api, place: &Place, name: &str, request: Request) -> Result<Response, Problem> {
+async fn run(
+    sagas: &Definitions,
+    place: &Place,
+    name: &str,
+    request: Request,
+) -> Result<Response, Problem> {
     let trace = Trace::of(request.headers());
     let wanted: wire::RunSaga = body::json_or_empty(request).await?;
     let gid = wanted.gid.clone();
-    Ok(begun(api.sagas().run(name, wanted, &trace, place).await, gid))
+    Ok(begun(sagas.run(name, wanted, &trace, place).await, gid))
 }

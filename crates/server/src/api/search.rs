@@ -1,16 +1,22 @@
 //! The search for an id from a log.
 
-use axum::{extract::State, http::Method};
+use axum::{Extension, extract::State, http::Method};
 use handfast_client::wire;
 
 use crate::{
     api::Api,
-    http::{Problem, asked::Asked, auth::Role::Read, body::Json, door::Routes},
+    http::{
+        Problem,
+        asked::Asked,
+        auth::{Role::Read, Scope},
+        body::Json,
+        door::Routes,
+    },
 };
 
 /// The routes, and the roles that they need.
 pub(crate) fn routes() -> Routes<Api> {
-    Routes::default().on(Method::GET, "/v1/search", Read, search)
+    Routes::default().scoped(Method::GET, "/v1/search", Read, search)
 }
 
 /// The part of the OpenAPI document for this feature.
@@ -31,7 +37,8 @@ pub(crate) struct Document;
 ))]
 async fn search(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     Asked(wire::Search { q }): Asked<wire::Search>,
 ) -> Result<Json<wire::Searched>, Problem> {
-    Ok(Json(api.search(&q).await?))
+    Ok(Json(api.search_within(&q, &scope).await?))
 }

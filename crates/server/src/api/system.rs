@@ -10,12 +10,14 @@ use axum::{
 use tokio::time::timeout;
 
 use crate::{
+    about,
     api::Api,
     http::{
         Problem,
         auth::Role::Read,
         codes,
         door::{Access, Routes},
+        errors::Shown,
     },
 };
 
@@ -38,8 +40,8 @@ pub(crate) fn routes() -> Routes<Api> {
 /// The routes whose answers need no node.
 pub(crate) fn fixed<S: Clone + Send + Sync + 'static>() -> Routes<S> {
     Routes::default()
-        .on(Method::GET, "/openapi.json", Read, openapi)
-        .on(Method::GET, "/docs/errors.md", Read, errors)
+        .scoped(Method::GET, "/openapi.json", Read, openapi)
+        .scoped(Method::GET, "/docs/errors.md", Read, errors)
         .on(Method::GET, "/healthz", Access::Everybody, healthz)
 }
 
@@ -111,6 +113,6 @@ pub(crate) async fn readiness(api: &Api) -> Result<(), Problem> {
     responses((status = 200, description = "Samples.", body = String,
         content_type = "application/openmetrics-text; version=1.0.0; charset=utf-8"))
 ))]
-async fn metrics(State(api): State<Api>) -> impl IntoResponse {
-    ([(header::CONTENT_TYPE, METRICS_TYPE)], api.metrics().await)
+async fn metrics(State(api): State<Api>, errors: Shown) -> impl IntoResponse {
+    ([(header::CONTENT_TYPE, METRICS_TYPE)], about::metrics(&errors) + &api.metrics().await)
 }

@@ -11,7 +11,7 @@ use axum::{
 };
 use handfast_client::wire::{self, Outcome};
 use handfast_core::id::check_name;
-use handfast_node::coordinator::{AddedSession, OperatorCommand, checks::Trace};
+use handfast_node::coordinator::{AddedSession, OperatorCommand, Scoped, checks::Trace};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -22,6 +22,7 @@ use crate::{
         auth::{
             Caller,
             Role::{self, Operate, Read, Write},
+            Scope,
         },
         body::{self, Json},
         codes,
@@ -49,17 +50,17 @@ pub(crate) fn routes() -> Routes<Api> {
     const GET: Method = Method::GET;
     const POST: Method = Method::POST;
     Routes::default()
-        .on(GET, "/v1/transactions", Read, list)
-        .on(POST, "/v1/transactions", Write, begin)
-        .on(GET, "/v1/transactions/{gid}", Read, show)
-        .on(POST, "/v1/transactions/{gid}/branches", Write, add)
-        .on(POST, "/v1/transactions/{gid}", Access::Verb(VERBS), tell)
-        .on(POST, "/v1/transactions:commit", Operate, bulk::commit)
-        .on(POST, "/v1/transactions:abort", Operate, bulk::abort)
-        .on(POST, "/v1/transactions:retry", Operate, bulk::retry)
-        .on(POST, "/v1/transactions:edit", Operate, bulk::edit)
-        .on(POST, "/v1/transactions:resolve", Operate, bulk::resolve)
-        .on(POST, "/v1/transactions:rerun", Operate, bulk::rerun)
+        .scoped(GET, "/v1/transactions", Read, list)
+        .scoped(POST, "/v1/transactions", Write, begin)
+        .scoped(GET, "/v1/transactions/{gid}", Read, show)
+        .scoped(POST, "/v1/transactions/{gid}/branches", Write, add)
+        .scoped(POST, "/v1/transactions/{gid}", Access::Verb(VERBS), tell)
+        .scoped(POST, "/v1/transactions:commit", Operate, bulk::commit)
+        .scoped(POST, "/v1/transactions:abort", Operate, bulk::abort)
+        .scoped(POST, "/v1/transactions:retry", Operate, bulk::retry)
+        .scoped(POST, "/v1/transactions:edit", Operate, bulk::edit)
+        .scoped(POST, "/v1/transactions:resolve", Operate, bulk::resolve)
+        .scoped(POST, "/v1/transactions:rerun", Operate, bulk::rerun)
 }
 
 /// The part of the OpenAPI document for this feature.
@@ -113,6 +114,7 @@ pub(crate) struct Document;
 ))]
 async fn begin(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     Extension(place): Extension<Place>,
     _: NoQuery,
     request: Request,
@@ -120,7 +122,7 @@ async fn begin(
     let trace = Trace::of(request.headers());
     let wanted: wire::BeginTransaction = body::json(request).await?;
     let gid = wanted.gid.clone();
-    Ok(begun(api.transactions().begin(wanted, &trace, &place).await, gid))
+    Ok(begun(api.transactions().within(&scope).begin(wanted, &trace, &place).await, gid))
 }
 
 /// The response to a request that begins a transaction, and gave it the name `gid`. If it is no
@@ -148,9 +150,10 @@ pub(super) fn begun(began: Result<wire::Transaction, Problem>, gid: Option<Strin
 ))]
 async fn list(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     Asked(filter): Asked<wire::ListFilter>,
 ) -> Result<Json<wire::TransactionPage>, Problem> {
-    Ok(Json(api.transactions().list(filter).await?))
+    Ok(Json(api.transactions().within(&scope).list(filter).await?))
 }
 
 /// Shows the current state of a transaction, with its timeline.
@@ -163,13 +166,11 @@ async fn list(
 ))]
 async fn show(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     Extension(role): Extension<Role>,
     PathParam(gid): PathParam,
 ) -> Result<Json<wire::Transaction>, Problem> {
-    Ok(Json(match role >= Operate {
-        true => api.transactions().show_with_values(&gid).await?,
-        false => api.transactions().show(&gid).await?,
-    }))
+    Ok(Json(api.transactions().within(&scope).show(&gid, role >= Operate).await?))
 }
 
 /// Adds a branch to an open transaction.
@@ -195,21 +196,21 @@ async fn show(
 ))]
 async fn add(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     PathParam(gid): PathParam,
     Extension(place): Extension<Place>,
     _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
+    scope.check_name("gid", &gid)?;
     let branch = NewBranch::read(request).await?;
-    if matches!(branch, NewBranch::Session(_)) {
-        api.transactions().make_room(&gid, &place).await?;
-    }
+    let own = api.transactions().within(&scope);
     let added = match branch {
-        NewBranch::Branch(branch) => match api.transactions().add(&gid, *branch).await? {
+        NewBranch::Branch(branch) => match own.add(&gid, *branch).await? {
             (true, known) => AddedBranch::Transaction(Box::new(known)),
             (false, known) => return Ok(outcome(known)),
         },
-        NewBranch::Session(branch) => match api.transactions().add_session(&gid, branch).await? {
+        NewBranch::Session(branch) => match own.add_session(&gid, branch, &place).await? {
             AddedSession::Ready(session) => AddedBranch::Session(session),
             AddedSession::NotTaken(known) => return Ok(outcome(*known)),
         },
@@ -254,7 +255,7 @@ enum AddedBranch {
 
 /// The transaction and the options of a command, as its address and query say.
 struct ToOne<'a> {
-    api: &'a Api,
+    transactions: Scoped<'a>,
     by: &'a Caller,
     gid: &'a str,
     dry_run: bool,
@@ -266,6 +267,7 @@ struct ToOne<'a> {
 /// only the last one separates it from the verb.
 async fn tell(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     Extension(by): Extension<Caller>,
     PathParam(gid_and_verb): PathParam,
     Asked(how): Asked<How>,
@@ -279,7 +281,9 @@ async fn tell(
     }
     let (dry_run, anyway) = (how.is_dry(None)?, how.is_anyway(verb)?);
     let fresh_key = how.is_fresh(verb)?;
-    let to = ToOne { api: &api, by: &by, gid, dry_run, anyway, fresh_key };
+    scope.check_name("gid", gid)?;
+    let transactions = api.transactions().within(&scope);
+    let to = ToOne { transactions, by: &by, gid, dry_run, anyway, fresh_key };
     match verb {
         "commit" => commit(to, request).await,
         "abort" => abort(to, request).await,
@@ -303,8 +307,7 @@ impl ToOne<'_> {
         command: OperatorCommand,
         then: fn(wire::Transaction) -> Response,
     ) -> Result<Response, Problem> {
-        let Self { api, by, gid, dry_run, .. } = self;
-        let transactions = api.transactions();
+        let Self { transactions, by, gid, dry_run, .. } = self;
         Ok(match dry_run {
             true => Json(transactions.dry_run(gid, command, &by.0).await?).into_response(),
             false => then(transactions.command(gid, command, &by.0).await?),
@@ -328,7 +331,7 @@ async fn commit(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     let place = body.extensions().get::<Place>().cloned();
     let command = OperatorCommand::Commit(body::json_or_empty(body).await?);
     if let Some(place) = &place {
-        to.api.transactions().make_room(to.gid, place).await?;
+        to.transactions.make_room(to.gid, place).await?;
     }
     to.give(command, outcome).await
 }

@@ -30,9 +30,12 @@ pub fn markdown() -> String {
         let _ = writeln!(page, "| `{name}` | {default} | {allowed} | {} |", setting.doc);
     }
     page.push_str(ROLES);
-    for Listed { method, path, role } in features::listed() {
+    let for_scopes = features::listed_for_scopes();
+    for listed in features::listed() {
+        let scoped = if for_scopes.contains(&listed) { "" } else { ", without a scope" };
+        let Listed { method, path, role } = listed;
         let role = role.map_or("–".into(), |role| format!("`{}`", role.name()));
-        let _ = writeln!(page, "| `{method} {path}` | {role} |");
+        let _ = writeln!(page, "| `{method} {path}` | {role}{scoped} |");
     }
     page
 }
@@ -85,7 +88,9 @@ As a flag, any setting is `--set key=value`.
 A secret is read from a file, without the line ends behind it, or from a variable.
 The files of resources (`secret_file`, `signing_secret_file`) are read again when they change, so \
 that a password can be changed without a restart: new connections and calls use the new one.
-Everything else is read once, at the start.
-A file with a secret that other users can read is logged, with the line that mends it.
+Tokens, the certificate, headers and new resources are [reloaded](reference/node.md#reloading); \
+everything else is read once, at the start.
+A file with a secret that other users can read is logged, with the line that mends it, unless \
+Kubernetes, Compose or systemd has mounted it, or root shares it with a group only.
 A token has at least 16 characters.
 ";

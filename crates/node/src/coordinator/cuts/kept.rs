@@ -19,8 +19,9 @@ use tokio::{
 
 use super::{Admitted, Failed, Part, by, no_snapshot};
 use crate::{
-    coordinator::{Coordinator, Transactions},
+    coordinator::{Coordinator, Scoped, Transactions},
     problem::{Problem, codes},
+    scope::{Hide, Scope},
 };
 
 /// How long a cut is kept if the request does not say it, and at most.
@@ -32,7 +33,8 @@ const KEPT_MAX: usize = 2;
 /// The kept cuts. Each one's readers belong to a task, so that they end with the node.
 #[derive(Default)]
 pub(super) struct Kept {
-    tasks: Mutex<HashMap<String, AbortHandle>>,
+    /// By id, each with its resources.
+    tasks: Mutex<HashMap<String, (AbortHandle, Vec<String>)>>,
     /// By resource.
     room: Mutex<BTreeMap<String, Arc<Semaphore>>>,
 }
@@ -65,6 +67,10 @@ impl Transactions {
     /// The request is wrong, a resource cannot share a snapshot, or no cut is possible now. Nothing
     /// is kept.
     pub async fn take_cut(&self, wanted: wire::TakeCut) -> Result<wire::Cut, Problem> {
+        self.take_cut_as(Scope::ALL.new_gid(), wanted).await
+    }
+
+    async fn take_cut_as(&self, id: String, wanted: wire::TakeCut) -> Result<wire::Cut, Problem> {
         self.check_active().await?;
         let rules = self.rules();
         let timeout_ms = rules.timeout("timeout_ms", wanted.timeout_ms)?;
@@ -87,7 +93,7 @@ impl Transactions {
         };
         let names: BTreeSet<_> = wanted.resources.iter().collect();
         let parts = names.into_iter().map(part).collect::<Result<_, _>>()?;
-        self.coordinator().keep_cut(parts, Instant::now() + timeout, keep_ms).await
+        self.coordinator().keep_cut(id, parts, Instant::now() + timeout, keep_ms).await
     }
 
     /// Releases a cut, if it is still kept.
@@ -95,9 +101,35 @@ impl Transactions {
     /// # Errors
     /// The node must not act.
     pub async fn release_cut(&self, id: &str) -> Result<(), Problem> {
-        let inner = &self.coordinator().inner;
+        self.within(&Scope::ALL).release_cut(id).await
+    }
+}
+
+impl Scoped<'_> {
+    /// As [`Transactions::take_cut`]. The cut's id begins with the first prefix.
+    ///
+    /// # Errors
+    /// Nothing is kept.
+    pub async fn take_cut(self, wanted: wire::TakeCut) -> Result<wire::Cut, Problem> {
+        wanted.resources.iter().try_for_each(|it| self.scope.check_resource("resources", it))?;
+        let mut cut = self.all.take_cut_as(self.scope.new_gid(), wanted).await;
+        cut.as_mut().err().into_iter().for_each(|problem| problem.hide(self.scope));
+        cut
+    }
+
+    /// As [`Transactions::release_cut`]. A cut of other resources is like one that is not kept.
+    ///
+    /// # Errors
+    /// The id is outside the scope, or the node must not act.
+    pub async fn release_cut(self, id: &str) -> Result<(), Problem> {
+        self.scope.check_name("id", id)?;
+        let inner = &self.all.coordinator().inner;
         inner.ownership.check_for_open_work().await?;
-        if let Some(task) = inner.cuts.kept.tasks.lock().remove(id) {
+        let mut tasks = inner.cuts.kept.tasks.lock();
+        let is_own = |at: &[String]| self.scope.has_resources(at.iter().map(String::as_str));
+        if tasks.get(id).is_some_and(|(_, resources)| is_own(resources))
+            && let Some((task, _)) = tasks.remove(id)
+        {
             task.abort();
         }
         Ok(())
@@ -107,6 +139,7 @@ impl Transactions {
 impl Coordinator {
     async fn keep_cut(
         &self,
+        id: String,
         parts: Arc<[Part]>,
         deadline: Instant,
         keep_ms: u64,
@@ -125,7 +158,6 @@ impl Coordinator {
             let name = parts[at].resource.name.clone();
             resources.insert(name, wire::CutResource { snapshot, begin, position });
         }
-        let id = uuid::Uuid::now_v7().to_string();
         let cut = wire::Cut { id: id.clone(), expires_at_ms: now_ms() + keep_ms, resources };
         let inner = Arc::clone(&self.inner);
         // The lock is held over spawn and insert, so that the task cannot remove its entry before
@@ -136,7 +168,7 @@ impl Coordinator {
             sleep(Duration::from_millis(keep_ms)).await;
             inner.cuts.kept.tasks.lock().remove(&id);
         });
-        tasks.insert(cut.id.clone(), task);
+        tasks.insert(cut.id.clone(), (task, cut.resources.keys().cloned().collect()));
         Ok(cut)
     }
 }

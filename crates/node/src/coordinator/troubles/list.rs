@@ -11,7 +11,10 @@ use handfast_log::{LogError, LogReader};
 use handfast_wire::{self as wire, ConcernKind};
 
 use super::{Shape, Trouble, Troubles, of_branch, pattern};
-use crate::coordinator::{Coordinator, Rejected, view};
+use crate::{
+    coordinator::{Coordinator, Rejected, view},
+    scope::Scope,
+};
 
 /// Most lines on a page, and the default.
 const LINES_MAX: usize = 500;
@@ -72,12 +75,13 @@ impl Wanted {
 
 impl Troubles {
     /// The transactions of a page, and one more if there is one.
-    fn select(&self, wanted: &Wanted) -> Vec<(RunId, Arc<str>)> {
+    fn select(&self, wanted: &Wanted, scope: &Scope) -> Vec<(RunId, Arc<str>)> {
         let prefix = wanted.filter.prefix.as_deref().unwrap_or_default();
         let found = self.entries().into_iter().filter(|(gid, entry)| {
             wanted.after.is_none_or(|after| entry.run < after)
                 && wanted.fits(&entry.shape)
                 && (prefix.is_empty() || gid.starts_with(prefix))
+                && scope.has_name(gid)
         });
         let mut found: Vec<_> = found.map(|(gid, entry)| (Reverse(entry.run), gid)).collect();
         if found.len() > wanted.limit {
@@ -94,15 +98,21 @@ impl Coordinator {
     pub(in crate::coordinator) async fn list_troubled(
         &self,
         filter: wire::ListFilter,
+        scope: Scope,
     ) -> Result<wire::TransactionPage, Rejected> {
         let (wanted, inner) = (Wanted::new(filter)?, Arc::clone(&self.inner));
         let page = self.read(move |reader| {
-            let mut found = inner.troubles.select(&wanted);
+            let mut found = inner.troubles.select(&wanted, &scope);
             let has_more = found.len() > wanted.limit;
             found.truncate(wanted.limit);
             let next = found.last().filter(|_| has_more).map(|(run, _)| run.to_string());
             let lines = found.iter().filter_map(|(_, gid)| line(reader, gid).transpose());
-            Ok(wire::TransactionPage { transactions: lines.collect::<Result<_, _>>()?, next })
+            let mut transactions: Vec<_> = lines.collect::<Result<_, _>>()?;
+            transactions.retain(|it| {
+                let resources = it.resources.iter().map(String::as_str);
+                scope.has_transaction(&it.gid, it.saga.as_deref(), resources)
+            });
+            Ok(wire::TransactionPage { transactions, next })
         });
         let (mut page, all) = (page.await?, view::List::new(wire::ListFilter::default())?);
         let told = move |partition: &mut _| {

@@ -1,6 +1,9 @@
 //! How many transactions are in each state, and which of them have the same trouble.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+};
 
 use handfast_core::transaction::{Known, Transaction};
 use handfast_wire::{self as wire, ConcernKind};
@@ -9,6 +12,7 @@ use super::{AT_ONCE, Entry, Shape, Trouble, Troubles, WaitingRuns, state};
 use crate::{
     coordinator::{Coordinator, Rejected},
     host::Partition,
+    scope::{Hide, Scope},
 };
 
 /// How many transactions a concern names.
@@ -75,6 +79,14 @@ impl Troubles {
         groups.into_iter().map(concern).collect()
     }
 
+    /// How many transactions have a branch against the decision that nobody has resolved.
+    pub(in crate::coordinator) fn mixed(&self) -> u64 {
+        let is_mixed =
+            |shape: &Shape| shape.troubles.iter().any(|it| it.kind == ConcernKind::Mixed);
+        let table = self.table.lock();
+        table.shapes.iter().filter(|(shape, _)| is_mixed(shape)).map(|(_, them)| them.count).sum()
+    }
+
     /// A recent answer for a trouble of a shape, if a transaction still has that shape.
     fn answer(&self, (shape, at): (&Shape, usize)) -> Option<String> {
         self.table.lock().shapes.get(shape)?.answers.get(at).cloned()
@@ -103,7 +115,7 @@ impl Troubles {
 impl Coordinator {
     /// The open transactions by their state, and grouped by their troubles. Work goes on meanwhile,
     /// so one that changes may be counted twice or not at all.
-    pub(crate) async fn census(&self) -> Result<(wire::StateCounts, Vec<wire::Concern>), Rejected> {
+    async fn census(&self) -> Result<(wire::StateCounts, Vec<wire::Concern>), Rejected> {
         let (inner, mut next) = (Arc::clone(&self.inner), Some(Arc::<str>::from("")));
         // After a start, the partition evicts machines before it answers.
         self.ask(|_| ()).await?;
@@ -122,6 +134,46 @@ impl Coordinator {
         }
         counts.waiting = self.inner.troubles.waiting.count();
         Ok((counts, concerns))
+    }
+
+    /// As [`Coordinator::census`], for a scope, and whether all of it was counted. Only a list can
+    /// tell what is in scope, so this counts a list.
+    pub(crate) async fn census_within(
+        &self,
+        scope: &Scope,
+    ) -> Result<(wire::StateCounts, Vec<wire::Concern>, bool), Rejected> {
+        if scope.is_all() {
+            return self.census().await.map(|(counts, concerns)| (counts, concerns, true));
+        }
+        let open = |waiting| {
+            let (state, waiting) = (Some("open".into()), Some(waiting));
+            self.lines_within(wire::ListFilter { state, waiting, ..Default::default() }, scope)
+        };
+        let ((busy, is_whole), (waiting, _)) = tokio::try_join!(open(false), open(true))?;
+        let (inner, scope) = (Arc::clone(&self.inner), scope.clone());
+        let counted = self.inner.tasks.blocking(move || {
+            let gids: HashSet<&str> = busy.iter().map(|line| line.gid.as_str()).collect();
+            let mut entries = inner.troubles.entries();
+            entries.retain(|(gid, _)| match scope.resources() {
+                Some(_) => gids.contains(&**gid),
+                None => scope.has_name(gid),
+            });
+            let all = counts(entries.iter().map(|(_, entry)| (&*entry.shape, 1)));
+            let (stuck, retrying, waiting) = (all.stuck, all.retrying, waiting.len() as u64);
+            let mut counts = wire::StateCounts { stuck, retrying, waiting, ..Default::default() };
+            for line in &busy {
+                let state = serde_json::to_value(line.state).unwrap_or_default();
+                add(&mut counts, state.as_str().unwrap_or_default(), 1);
+            }
+            let mut concerns = inner.troubles.concerns(&entries);
+            for concern in &mut concerns {
+                // The recent answer may be that of another team's transaction; its pattern is not.
+                concern.error = concern.filter.iter().flat_map(|it| it.error.clone()).collect();
+                concern.error.hide(&scope);
+            }
+            (counts, concerns, is_whole)
+        });
+        counted.await.ok_or(Rejected::Stopping)
     }
 
     /// How many transactions are open and do more than wait, and how many wait for an operator.

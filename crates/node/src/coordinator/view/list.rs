@@ -9,16 +9,18 @@ use handfast_core::{
     id::RunId,
     transaction::{Live, Transaction, Voting},
 };
-use handfast_log::{ListQuery, LogError, LogReader, Position};
+use handfast_log::{ListQuery, LogError, LogReader, Page, Position};
 use handfast_runtime::now_ms;
 use handfast_wire as wire;
 
 use super::{Rejected, WAITING, rules, state, stuck, voting_state};
-use crate::{coordinator::runs::Runs, host::Partition, scans::Scans};
+use crate::{coordinator::runs::Runs, host::Partition, scans::Scans, scope::Scope};
 
 /// Most lines on a page, and the default.
 const LINES_MAX: usize = 500;
 const LINES: usize = 50;
+/// Most pages of the log that are read for one page of a scope.
+const SIFTED_MAX: usize = 20;
 
 /// The query for one page.
 #[derive(Clone)]
@@ -28,6 +30,7 @@ pub(in crate::coordinator) struct List {
     limit: usize,
     /// The query to the log; `None` if only memory knows the wanted state.
     log: Option<ListQuery>,
+    scope: Scope,
 }
 
 /// The end of the previous page.
@@ -65,7 +68,55 @@ impl List {
             },
             ..query
         });
-        Ok(Self { filter, after, limit, log })
+        Ok(Self { filter, after, limit, log, scope: Scope::ALL })
+    }
+
+    /// Only the transactions of a scope. The log selects by what its prefixes have in common.
+    pub(in crate::coordinator) fn within(mut self, scope: &Scope) -> Self {
+        if scope.prefixes().is_some() {
+            let prefixes = scope.within(self.filter.prefix.as_deref().unwrap_or_default());
+            let common = prefixes.first().zip(prefixes.last()).map(|(first, last)| {
+                let same = first.chars().zip(last.chars()).take_while(|(a, b)| a == b);
+                same.map(|(one, _)| one).collect::<String>()
+            });
+            self.log = self.log.zip(common).map(|(query, common)| ListQuery {
+                prefix: Some(common).filter(|common| !common.is_empty()),
+                ..query
+            });
+        }
+        Self { scope: scope.clone(), ..self }
+    }
+
+    /// A page of the log's lines that are in scope. It is short if many others come first.
+    fn sift(
+        &self,
+        reader: &dyn LogReader,
+        scans: &Scans,
+        mut query: ListQuery,
+    ) -> Result<Page, LogError> {
+        if self.scope.is_all() {
+            return scans.page(reader, &query);
+        }
+        let (limit, mut lines) = (query.limit, Vec::new());
+        for _ in 0..SIFTED_MAX {
+            let page = scans.page(reader, &query)?;
+            let is_short = page.lines.len() < query.limit;
+            lines.extend(page.lines.into_iter().filter(|line| {
+                let words = || line.label.split(' ');
+                let saga = words().find_map(|word| word.strip_prefix(SAGA));
+                let resources = words().filter(|word| !word.starts_with('!'));
+                self.scope.has_transaction(&line.name, saga, resources)
+            }));
+            if lines.len() > limit {
+                lines.truncate(limit);
+                return Ok(Page { next: lines.last().map(|line| line.last_position), lines });
+            }
+            (query.before, query.limit) = (page.next, LINES_MAX);
+            if page.next.is_none() || is_short || lines.len() == limit {
+                break;
+            }
+        }
+        Ok(Page { lines, next: query.before })
     }
 
     /// Whether the page may contain lines that only memory knows.
@@ -118,7 +169,9 @@ impl List {
         };
         let prefix_fits = prefix.as_ref().is_none_or(|prefix| gid.starts_with(prefix.as_str()));
         let work_fits = resource.as_ref().is_none_or(is_at) && saga.as_ref().is_none_or(is_of);
-        state_fits && is_later && prefix_fits && work_fits
+        let resources = voting.branches.iter().map(|voter| voter.resource.as_str());
+        let is_in = self.scope.has_transaction(gid, saga_of(voting).map(String::as_str), resources);
+        state_fits && is_later && prefix_fits && work_fits && is_in
     }
 
     /// A page of what memory and log know.
@@ -144,7 +197,7 @@ impl List {
             Some(_) if is_full => last,
             Some(query) => {
                 let limit = self.limit - transactions.len();
-                let recorded = scans.page(reader, &ListQuery { limit, ..query.clone() })?;
+                let recorded = self.sift(reader, scans, ListQuery { limit, ..query.clone() })?;
                 let lines = recorded.lines.into_iter();
                 transactions.extend(lines.map(|line| recorded_line(reader, line)));
                 recorded.next.map(|position| position.to_string())

@@ -13,7 +13,7 @@ use crate::{
     http::{
         Problem,
         asked::{Asked, How},
-        auth::Caller,
+        auth::{Caller, Scope},
         body::{self, Json},
     },
 };
@@ -36,13 +36,14 @@ impl IntoResponse for Told {
 ))]
 pub(super) async fn commit(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     Extension(by): Extension<Caller>,
     Asked(how): Asked<How>,
     request: Request,
 ) -> Result<Told, Problem> {
     let mut wanted: wire::Bulk = body::json(request).await?;
     wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
-    Ok(Told(api.transactions().bulk(BulkCommand::Commit(wanted), &by.0).await?))
+    Ok(Told(api.transactions().within(&scope).bulk(BulkCommand::Commit(wanted), &by.0).await?))
 }
 
 /// Aborts the transactions of one page that are not decided.
@@ -53,13 +54,14 @@ pub(super) async fn commit(
 ))]
 pub(super) async fn abort(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     Extension(by): Extension<Caller>,
     Asked(how): Asked<How>,
     request: Request,
 ) -> Result<Told, Problem> {
     let mut wanted: wire::Bulk = body::json(request).await?;
     wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
-    Ok(Told(api.transactions().bulk(BulkCommand::Abort(wanted), &by.0).await?))
+    Ok(Told(api.transactions().within(&scope).bulk(BulkCommand::Abort(wanted), &by.0).await?))
 }
 
 /// Tries the waiting branches of one page of transactions again now.
@@ -70,13 +72,14 @@ pub(super) async fn abort(
 ))]
 pub(super) async fn retry(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     Extension(by): Extension<Caller>,
     Asked(how): Asked<How>,
     request: Request,
 ) -> Result<Told, Problem> {
     let mut wanted: wire::Bulk = body::json(request).await?;
     wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
-    Ok(Told(api.transactions().bulk(BulkCommand::Retry(wanted), &by.0).await?))
+    Ok(Told(api.transactions().within(&scope).bulk(BulkCommand::Retry(wanted), &by.0).await?))
 }
 
 /// Gives a branch the same new calls in each transaction of one page, and tries it again.
@@ -89,13 +92,14 @@ pub(super) async fn retry(
 ))]
 pub(super) async fn edit(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     Extension(by): Extension<Caller>,
     Asked(how): Asked<How>,
     request: Request,
 ) -> Result<Told, Problem> {
     let mut wanted: wire::BulkEdit = body::json(request).await?;
     wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
-    Ok(Told(api.transactions().bulk(BulkCommand::Edit(wanted.into()), &by.0).await?))
+    Ok(Told(api.transactions().within(&scope).bulk(BulkCommand::Edit(wanted.into()), &by.0).await?))
 }
 
 /// Declares how branches ended that need an operator, in each transaction of one page.
@@ -111,13 +115,14 @@ pub(super) async fn edit(
 ))]
 pub(super) async fn resolve(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     Extension(by): Extension<Caller>,
     Asked(how): Asked<How>,
     request: Request,
 ) -> Result<Told, Problem> {
     let mut wanted: wire::BulkResolve = body::json(request).await?;
     wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
-    Ok(Told(api.transactions().bulk(BulkCommand::Resolve(wanted), &by.0).await?))
+    Ok(Told(api.transactions().within(&scope).bulk(BulkCommand::Resolve(wanted), &by.0).await?))
 }
 
 /// Repeats the work of branches that their databases have lost, in each transaction of one page.
@@ -131,13 +136,14 @@ pub(super) async fn resolve(
 ))]
 pub(super) async fn rerun(
     State(api): State<Api>,
+    Extension(scope): Extension<Scope>,
     Extension(by): Extension<Caller>,
     Asked(how): Asked<How>,
     request: Request,
 ) -> Result<Told, Problem> {
     let mut wanted: wire::Bulk = body::json(request).await?;
     wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
-    Ok(Told(api.transactions().bulk(BulkCommand::Rerun(wanted), &by.0).await?))
+    Ok(Told(api.transactions().within(&scope).bulk(BulkCommand::Rerun(wanted), &by.0).await?))
 }
 
 /// Whether this is a dry run. The other parameters are only for commands to one transaction.

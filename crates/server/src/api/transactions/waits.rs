@@ -30,7 +30,7 @@ use crate::http::{
 ))]
 pub(super) async fn signal(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     let signal: wire::SendSignal = body::json(body).await?;
-    Ok(Json(to.api.transactions().signal(to.gid, signal, &to.by.0).await?).into_response())
+    Ok(Json(to.transactions.signal(to.gid, signal, &to.by.0).await?).into_response())
 }
 
 /// Reports the result of a call that a service has accepted with 202.
@@ -49,7 +49,7 @@ pub(super) async fn signal(to: ToOne<'_>, body: Request) -> Result<Response, Pro
 ))]
 pub(super) async fn reply(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     let reply: wire::SendReply = body::json(body).await?;
-    Ok(Json(to.api.transactions().reply(to.gid, reply, &to.by.0).await?).into_response())
+    Ok(Json(to.transactions.reply(to.gid, reply, &to.by.0).await?).into_response())
 }
 
 /// Cancels a delayed delivery that cannot have left yet, before or after the decision.
@@ -65,5 +65,5 @@ pub(super) async fn reply(to: ToOne<'_>, body: Request) -> Result<Response, Prob
 ))]
 pub(super) async fn cancel(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     let cancel: wire::CancelDelivery = body::json(body).await?;
-    Ok(Json(to.api.transactions().cancel(to.gid, cancel, &to.by.0).await?).into_response())
+    Ok(Json(to.transactions.cancel(to.gid, cancel, &to.by.0).await?).into_response())
 }
