@@ -130,3 +130,12 @@ it("a definition shows its level and what it reads", async ({ stage, open, sees 
   await sees("serializable");
   await sees("read account-…, types Opened, rows 0");
 });
+
+it("an operator deletes a saga", { role: "operate" }, async ({ page, open, sees, stage }) => {
+  await stage.api("PUT /v1/sagas/old", { ...PARCEL, name: "old" });
+  await open("/sagas/old");
+  await page.getByRole("button", { name: "Delete" }).click();
+  await sees("These versions are deleted: 1.");
+  await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
+  await sees("The saga old is deleted.");
+});

@@ -53,6 +53,28 @@ impl Sagas {
         self.handfast.link.read(format!("/v1/sagas/{}{version}", escape(name))).await
     }
 
+    /// Deletes all versions of a saga, and returns them. Its runs go on and stay readable. If the
+    /// name is applied again, it needs a higher version.
+    ///
+    /// # Errors
+    /// [`Error::NotFound`]: there is no such saga. [`Error::BadRequest`]: a subscription or a flow
+    /// names it. If the node did not answer, the saga may or may not be deleted.
+    pub async fn delete(&self, name: &str) -> Result<SagaLine, Error> {
+        let (link, path) = (&self.handfast.link, format!("/v1/sagas/{}", escape(name)));
+        // A second attempt could delete a version that somebody has applied in between.
+        link.parsed(link.call_once(Method::DELETE, path, None, link.timeout).await)
+    }
+
+    /// The versions that [`Sagas::delete`] would delete. Nothing changes.
+    ///
+    /// # Errors
+    /// As for [`Sagas::delete`].
+    pub async fn dry_delete(&self, name: &str) -> Result<SagaLine, Error> {
+        let (link, path) =
+            (&self.handfast.link, format!("/v1/sagas/{}?dry_run=true", escape(name)));
+        link.parsed(link.call(Method::DELETE, path, None, link.timeout).await)
+    }
+
     /// How many runs are at each branch now, and where the last ones failed. The counts may be a
     /// second old.
     ///
@@ -76,11 +98,12 @@ impl Sagas {
         run: &RunSaga,
         patience: Duration,
     ) -> Result<Outcome, Error> {
-        let mut run = run.clone();
-        let gid = run.gid.get_or_insert_with(|| uuid::Uuid::now_v7().to_string()).clone();
         let path = format!("/v1/sagas/{}:run", escape(name));
-        let link = &self.handfast.link;
-        let call = link.call_within(Method::POST, path, Some(json(&run)), patience).await;
+        let send = |gid| {
+            let body = Some(json(&RunSaga { gid: Some(gid), ..run.clone() }));
+            self.handfast.link.call_within(Method::POST, path.clone(), body, patience)
+        };
+        let (gid, call) = self.handfast.send_named(run.gid.as_deref(), false, send).await;
         self.handfast.outcome_of(&gid, call)
     }
 

@@ -60,6 +60,11 @@ impl Subscriptions {
         let (coordinator, counts) = (transactions.coordinator(), Counts::default());
         let mut tasks = Vec::new();
         groups.set_repeats_max(config.loops_repeats_max);
+        let users = config.subscriptions.iter().filter_map(|settings| match &settings.action {
+            Action::Run { saga, .. } => Some((settings.name.clone(), saga.clone())),
+            _ => None,
+        });
+        sagas.set_users("subscription", users.collect());
         for settings in &config.subscriptions {
             groups.reserve(&settings.name, true);
             let subscriber = Arc::new(Subscriber {

@@ -111,6 +111,14 @@ def test_a_saga_runs_and_can_be_waited_for(hf):
         hf.wait("other")
 
 
+def test_a_deleted_saga_does_not_run(hf):
+    steps = Branches().step("book", "shop", "POST /book")
+    hf.apply_saga({"name": "old", "version": 1, "branches": list(steps)})
+    hf.delete_saga("old")
+    with pytest.raises(NotFound):
+        hf.run_saga("old")
+
+
 def test_the_current_span_reaches_the_service(hf, recorder):
     span = trace.NonRecordingSpan(trace.SpanContext(0xABC, 1, is_remote=False))
     with trace.use_span(span):

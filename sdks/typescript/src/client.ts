@@ -1,5 +1,6 @@
 /** The client of a node. */
 
+import { type AuditOptions, entries } from "./audit.js";
 import { type Snapshot, type SnapshotOptions, runSnapshot } from "./cut.js";
 import type { ConnectionOf, Pool } from "./database.js";
 import { Events } from "./events/events.js";
@@ -95,9 +96,27 @@ export class Handfast {
   }
 
   /** Stores a saga's definition. Storing the same one again changes nothing. */
-  async defineSaga(definition: wire.SagaDefinition): Promise<wire.Saga> {
+  async defineSaga(
+    definition: wire.SagaDefinition,
+    { reason }: { reason?: string } = {},
+  ): Promise<wire.Saga> {
     const body = { ...definition, branches: definition.branches.map(exactBranch) };
-    return this.transport.request("PUT", `/v1/sagas/${escape(definition.name)}`, { body });
+    return this.transport.request("PUT", `/v1/sagas/${escape(definition.name)}`, { body, reason });
+  }
+
+  /** The commands that operators have given, the newest first. It reads a page at a time. */
+  audit(options: AuditOptions = {}): AsyncGenerator<wire.AuditEntry, void> {
+    return entries(this.transport, options);
+  }
+
+  /**
+   * Deletes all versions of a saga. Its runs go on, and its versions are not used again.
+   *
+   * @throws UnknownError if it may be deleted.
+   */
+  async deleteSaga(name: string): Promise<void> {
+    // A second attempt could delete a version that somebody has applied in between.
+    await this.transport.request("DELETE", `/v1/sagas/${escape(name)}`, { once: true });
   }
 
   /** Runs a stored saga. The same gid with the same input is the same transaction. */

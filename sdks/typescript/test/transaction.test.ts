@@ -34,6 +34,8 @@ test("a saga runs with its input", async () => {
   assert.deepEqual(service.paths((await hf.saga("trip", { input: { to: "x" } })).gid), ["/x"]);
   await assert.rejects(hf.saga("trip", { input: { to: "refuse" } }), AbortedError);
   await assert.rejects(hf.saga("none"), { name: "ProblemError", status: 404 });
+  await hf.deleteSaga("trip");
+  await assert.rejects(hf.saga("trip"), { name: "ProblemError", status: 404 });
 });
 
 test("a block uses outputs, and runs once", async () => {

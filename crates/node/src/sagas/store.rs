@@ -1,6 +1,10 @@
 //! Stores the definitions of sagas: one document for each version.
 //!
 //! A version is written once and never changed. It exists once its document is durable.
+//!
+//! A saga is deleted by one more document, its tombstone, which has its highest version. The
+//! versions up to that one exist no more, even if a crash left their documents, and their numbers
+//! are not used again: `order@1` in a run always means the same definition.
 
 use std::{
     collections::BTreeMap,
@@ -16,6 +20,7 @@ use handfast_saga::Schema;
 use handfast_storage::{Collection, Directory, Part, Storage as _};
 use handfast_wire::{BeginTransaction, Saga, SagaFinding, SagaLine};
 use parking_lot::{Mutex, MutexGuard};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value as Json;
 use tokio::{sync::Semaphore, time::timeout};
 
@@ -27,6 +32,10 @@ pub const BYTES_MAX: usize = 256 * 1024;
 const BYTES_OF_ALL_MAX: usize = 16 * 1024 * 1024;
 /// The maximum number of parts of all schemas together. Each schema is compiled for its first run.
 const PARTS_OF_ALL_MAX: usize = 250_000;
+/// The maximum number of names that were ever deleted.
+const TOMBSTONES_MAX: usize = 10_000;
+/// The end of a tombstone's name. That of a version has digits there.
+const TOMBSTONE: &str = ".deleted.json";
 /// The maximum wait for a turn in [`Sagas::aside`].
 const TURN: Duration = Duration::from_secs(5);
 
@@ -74,11 +83,19 @@ impl Kept {
 /// The versions of a saga.
 type Versions = BTreeMap<u32, Arc<Kept>>;
 
+/// The document of a deleted saga.
+#[derive(Serialize, Deserialize)]
+struct Tombstone {
+    highest_version: u32,
+}
+
 /// All stored sagas.
 pub struct Sagas {
     documents: Arc<dyn Documents>,
     kept: Mutex<BTreeMap<String, Versions>>,
-    /// Locked while a version is added, so that others need not wait for the disk.
+    /// The highest deleted version of each name.
+    deleted: Mutex<BTreeMap<String, u32>>,
+    /// Locked while a document is written, so that others need not wait for the disk.
     adding: Mutex<()>,
     heavy: Arc<Semaphore>,
 }
@@ -95,7 +112,7 @@ pub enum NotDone {
 /// Why a saga is not stored.
 #[derive(Debug, thiserror::Error)]
 pub enum NotKept {
-    /// The version exists with other content.
+    /// The version exists with other content, or was deleted.
     #[error("this version is there already, with another content")]
     VersionTaken,
     /// There are too many definitions, or this one is too long.
@@ -125,11 +142,16 @@ impl Sagas {
     /// A document could not be read, or its content is wrong.
     pub fn load(documents: Arc<dyn Documents>) -> io::Result<Self> {
         let mut kept = BTreeMap::<String, Versions>::new();
-        let mut after = String::new();
+        let (mut deleted, mut after) = (BTreeMap::new(), String::new());
         loop {
             let names = documents.names(&after, VERSIONS_MAX).map_err(io_error)?;
             // Other names are what an interrupted write of an earlier release has left.
             for name in names.iter().filter(|name| name.ends_with(".json")) {
+                if let Some(saga) = name.strip_suffix(TOMBSTONE) {
+                    let Tombstone { highest_version } = parse(&*documents, name)?.0;
+                    deleted.insert(saga.to_owned(), highest_version);
+                    continue;
+                }
                 let one = read(&*documents, name)?;
                 let definition = &one.saga.definition;
                 kept.entry(definition.name.clone()).or_default().insert(definition.version, one);
@@ -139,8 +161,12 @@ impl Sagas {
                 None => break,
             }
         }
-        let heavy = Arc::new(Semaphore::new(1));
-        Ok(Self { documents, kept: Mutex::new(kept), adding: Mutex::new(()), heavy })
+        for (name, versions) in &mut kept {
+            versions.retain(|version, _| Some(version) > deleted.get(name));
+        }
+        kept.retain(|_, versions| !versions.is_empty());
+        let (heavy, deleted) = (Arc::new(Semaphore::new(1)), Mutex::new(deleted));
+        Ok(Self { documents, kept: Mutex::new(kept), deleted, adding: Mutex::new(()), heavy })
     }
 
     /// Runs work that may take long, depending on input from outside. It runs outside of the
@@ -184,6 +210,9 @@ impl Sagas {
                 false => Err(NotKept::VersionTaken),
             };
         }
+        if self.highest_deleted(&name) >= Some(version) {
+            return Err(NotKept::VersionTaken);
+        }
         let text = serde_json::to_string_pretty(&saga).expect("text keys only");
         let document = document_name(&saga);
         let saga = Kept::new(saga, text.len());
@@ -191,6 +220,36 @@ impl Sagas {
         self.documents.put(&document, text.as_bytes()).map_err(io_error)?;
         self.lock().entry(name).or_default().insert(version, Arc::clone(&saga));
         Ok(saga)
+    }
+
+    /// Deletes all versions of a saga durably, and returns them; `None` if it has none. Blocks.
+    ///
+    /// # Errors
+    /// It is not deleted. After [`NotKept::Io`], it may be.
+    pub(super) fn delete(&self, name: &str) -> Result<Option<SagaLine>, NotKept> {
+        let _adding = self.adding.lock();
+        let versions = self.versions(name);
+        let Some(last) = versions.last() else { return Ok(None) };
+        if self.highest_deleted(name).is_none() && self.deleted.lock().len() >= TOMBSTONES_MAX {
+            let why = format!("{TOMBSTONES_MAX} sagas were deleted, which is the limit");
+            return Err(NotKept::TooMuch(why));
+        }
+        let (line, highest_version) = (self.line(name), last.saga.definition.version);
+        let text = serde_json::to_vec(&Tombstone { highest_version }).expect("text keys only");
+        self.documents.put(&format!("{name}{TOMBSTONE}"), &text).map_err(io_error)?;
+        self.deleted.lock().insert(name.into(), highest_version);
+        self.lock().remove(name);
+        for kept in &versions {
+            if let Err(error) = self.documents.remove(&document_name(&kept.saga)) {
+                tracing::warn!(%error, saga = name, "the document of a deleted version is left");
+            }
+        }
+        Ok(line)
+    }
+
+    /// The highest version of a saga that was deleted.
+    pub(super) fn highest_deleted(&self, name: &str) -> Option<u32> {
+        self.deleted.lock().get(name).copied()
     }
 
     /// Checks whether a definition can be stored in addition to the others.
@@ -233,16 +292,11 @@ impl Sagas {
 
     /// All sagas, sorted by name.
     pub fn list(&self) -> Vec<SagaLine> {
-        let line = |(name, versions): (&String, &Versions)| {
-            let (_, last) = versions.last_key_value()?;
-            Some(SagaLine {
-                name: name.clone(),
-                versions: versions.keys().copied().collect(),
-                description: last.saga.definition.description.clone(),
-                applied_at_ms: last.saga.applied_at_ms,
-            })
-        };
         self.lock().iter().filter_map(line).collect()
+    }
+
+    pub(super) fn line(&self, name: &str) -> Option<SagaLine> {
+        self.lock().get_key_value(name).and_then(line)
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Versions>> {
@@ -250,14 +304,33 @@ impl Sagas {
     }
 }
 
+fn line((name, versions): (&String, &Versions)) -> Option<SagaLine> {
+    let (_, last) = versions.last_key_value()?;
+    Some(SagaLine {
+        name: name.clone(),
+        versions: versions.keys().copied().collect(),
+        description: last.saga.definition.description.clone(),
+        applied_at_ms: last.saga.applied_at_ms,
+    })
+}
+
 fn read(documents: &dyn Documents, name: &str) -> io::Result<Arc<Kept>> {
-    let odd = |why: &str| io::Error::other(format!("sagas/{name}: {why}"));
-    let text = documents.get(name).map_err(io_error)?.ok_or_else(|| odd("it is gone"))?;
-    let saga: Saga = serde_json::from_slice(&text).map_err(|error| odd(&error.to_string()))?;
+    let (saga, bytes) = parse(documents, name)?;
     if name != document_name(&saga) {
-        return Err(odd("it holds another saga or version"));
+        return Err(damaged(name, "it holds another saga or version"));
     }
-    Ok(Kept::new(saga, text.len()))
+    Ok(Kept::new(saga, bytes))
+}
+
+/// The content of a document, and its length.
+fn parse<T: DeserializeOwned>(documents: &dyn Documents, name: &str) -> io::Result<(T, usize)> {
+    let text = documents.get(name).map_err(io_error)?.ok_or_else(|| damaged(name, "it is gone"))?;
+    let parsed = serde_json::from_slice(&text).map_err(|error| damaged(name, &error.to_string()));
+    Ok((parsed?, text.len()))
+}
+
+fn damaged(document: &str, why: &str) -> io::Error {
+    io::Error::other(format!("sagas/{document}: {why}"))
 }
 
 /// Keeps the kind of the cause, such as a full disk, because callers are told only that.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, cast
 
@@ -12,6 +12,7 @@ from ._io import AsyncIo, BlockingIo, block
 from ._link import Link, addresses, millis, present, tls
 from ._open import Open
 from ._outbox import OpenOutbox
+from .audit import AuditEntry, async_entries, entries
 from .cut import AsyncSnapshot, Snapshot
 from .flows import AsyncFlows, Flows
 from .lock import AsyncLock, Lock
@@ -129,9 +130,15 @@ class Handfast:
         flow = outcome.submit(self._link, branches, traceparent, **fields)
         return outcome.committed(self._link, block(flow))
 
-    def apply_saga(self, definition: wire.SagaDefinition) -> wire.Saga:
+    def apply_saga(
+        self, definition: wire.SagaDefinition, *, reason: str | None = None
+    ) -> wire.Saga:
         """Stores a saga's definition. Applying the same one again changes nothing."""
-        return block(outcome.apply_saga(self._link, definition))
+        return block(outcome.apply_saga(self._link, definition, reason))
+
+    def delete_saga(self, name: str) -> None:
+        """Deletes all versions of a saga. Its runs go on, and its versions are not used again."""
+        block(outcome.delete_saga(self._link, name))
 
     def run_saga(
         self,
@@ -241,6 +248,10 @@ class Handfast:
         """The flows that the node follows."""
         return Flows(self._link)
 
+    def audit(self, **filters: str | int) -> Iterator[AuditEntry]:
+        """The commands of operators, the newest first, by the filters of `GET /v1/audit`."""
+        return entries(self._link, filters)
+
     def close(self) -> None:
         """Closes the connections."""
         block(self._link.io.close())
@@ -319,9 +330,15 @@ class AsyncHandfast:
         flow = outcome.submit(self._link, branches, traceparent, **fields)
         return outcome.committed(self._link, await flow)
 
-    async def apply_saga(self, definition: wire.SagaDefinition) -> wire.Saga:
+    async def apply_saga(
+        self, definition: wire.SagaDefinition, *, reason: str | None = None
+    ) -> wire.Saga:
         """As `Handfast.apply_saga`."""
-        return await outcome.apply_saga(self._link, definition)
+        return await outcome.apply_saga(self._link, definition, reason)
+
+    async def delete_saga(self, name: str) -> None:
+        """As `Handfast.delete_saga`."""
+        await outcome.delete_saga(self._link, name)
 
     async def run_saga(
         self,
@@ -425,6 +442,10 @@ class AsyncHandfast:
     def flows(self) -> AsyncFlows:
         """The flows that the node follows."""
         return AsyncFlows(self._link)
+
+    def audit(self, **filters: str | int) -> AsyncIterator[AuditEntry]:
+        """As `Handfast.audit`."""
+        return async_entries(self._link, filters)
 
     async def close(self) -> None:
         """Closes the connections."""

@@ -13,6 +13,7 @@ from typing import Any, cast
 from . import json, wire
 from ._io import Answer, Backoff
 from ._link import Call, Link, escape, present
+from .audit import because
 from .branches import exact, refuse_rounded
 from .errors import Aborted, Busy, NotHandfast, Unknown, Unreachable
 
@@ -64,8 +65,28 @@ def output_of(view: wire.BranchView) -> Any:
     return json.loads(view["output_json"]) if "output_json" in view else view.get("output")
 
 
-def gid_or_new(gid: str | None) -> str:
-    return str(uuid.uuid4()) if gid is None else gid
+def gid_or_new(link: Link, gid: str | None) -> str:
+    return link.gid_prefix + str(uuid.uuid4()) if gid is None else gid
+
+
+async def begin(
+    link: Link, path: str, body: dict[str, Any], is_made: bool, **options: Any
+) -> tuple[str, Call]:
+    """Sends a request that starts a transaction, and returns its gid and the call.
+
+    A gid that the client has made gets the token's prefix, if the node refuses it without.
+    """
+    gid, call = body["gid"], await link.call("POST", path, body, **options)
+    last = call.last
+    if not is_made or call.may_have_acted or not isinstance(last, Answer) or last.status != 403:
+        return gid, call
+    problem = last.problem()
+    prefixes = problem.get("prefixes") if problem and problem["code"] == "out_of_scope" else None
+    if not prefixes or gid.startswith(tuple(prefixes)):
+        return gid, call
+    link.gid_prefix = prefixes[0]
+    gid = gid_or_new(link, None)
+    return gid, await link.call("POST", path, {**body, "gid": gid}, **options)
 
 
 def path_of(gid: str) -> str:
@@ -158,7 +179,7 @@ async def submit(
 ) -> wire.Transaction:
     fields = present(**fields)
     refuse_rounded(fields.get("input"), "input")
-    gid, sent = gid_or_new(fields.get("gid")), [exact(branch) for branch in branches]
+    gid, sent = gid_or_new(link, fields.get("gid")), [exact(branch) for branch in branches]
     work = fields.get("timeout_ms", VOTES_MS) / 1000 + sum(map(step_time, sent))
     if fields.get("wait") == "none":
         work = 0
@@ -166,7 +187,8 @@ async def submit(
     body = {**fields, "gid": gid, "branches": sent}
     # A snapshot read is not recorded, so there is nothing to ask for later.
     headers, reads = trace(traceparent), fields.get("isolation") == "snapshot"
-    call = await link.call("POST", "/v1/transactions", body, headers=headers, own=own, reads=reads)
+    path, is_made = "/v1/transactions", "gid" not in fields
+    gid, call = await begin(link, path, body, is_made, headers=headers, own=own, reads=reads)
     return seen_in(link, gid, call)
 
 
@@ -174,12 +196,18 @@ async def run_saga(
     link: Link, name: str, within: float, traceparent: str | None, **fields: Any
 ) -> wire.Transaction:
     refuse_rounded(fields["input"], "input")
-    gid = gid_or_new(fields["gid"])
+    gid, is_made = gid_or_new(link, fields["gid"]), fields["gid"] is None
     body, path = {**present(**fields), "gid": gid}, f"/v1/sagas/{escape(name)}:run"
-    call = await link.call("POST", path, body, headers=trace(traceparent), own=within)
+    gid, call = await begin(link, path, body, is_made, headers=trace(traceparent), own=within)
     return seen_in(link, gid, call)
 
 
-async def apply_saga(link: Link, definition: wire.SagaDefinition) -> wire.Saga:
+async def delete_saga(link: Link, name: str) -> None:
+    # A second attempt could delete a version that somebody has applied in between.
+    await link.json("DELETE", f"/v1/sagas/{escape(name)}", once=True)
+
+
+async def apply_saga(link: Link, definition: wire.SagaDefinition, reason: str | None) -> wire.Saga:
     body = {**definition, "branches": [exact(branch) for branch in definition["branches"]]}
-    return cast(wire.Saga, await link.json("PUT", f"/v1/sagas/{escape(definition['name'])}", body))
+    path = f"/v1/sagas/{escape(definition['name'])}"
+    return cast(wire.Saga, await link.json("PUT", path, body, headers=because(reason)))

@@ -1,8 +1,10 @@
 /** One saga: its runs, its definition, and a form that starts it. */
+import { ActionButton } from "../../actions";
 import { path, type Saga, type SagaRuns, useCan, useLive } from "../../api";
 import { href, setQuery, useRoute } from "../../router";
 import { Card, Loaded, PageHeader, Segments } from "../../ui";
 import { Definition } from "./Definition";
+import { deletion } from "./deletion";
 import { Runs } from "./Runs";
 import "./saga.css";
 import { Start } from "./Start";
@@ -76,6 +78,7 @@ function OneSaga({ name }: { name: string }) {
                 runs={runs.data}
               />
               <Segments label="View" value={tab} options={tabs} onChange={show} />
+              <ActionButton label="Delete" action={deletion(name)} small={false} />
             </>
           )
         }

@@ -13,7 +13,7 @@ codes! {
         "Read from the beginning, with `after=0`.";
     NO_SUCH_SCHEMA "no_such_schema" 404 "No such schema"
         "The event type has no schema, or not this version."
-        "Register it with `handfast schema add`; `handfast schema ls` lists those that are there.";
+        "Register it with `handfast schema apply`; `handfast schema ls` lists the schemas.";
     NO_SUCH_SUBJECT "no_such_subject" 404 "No such subject"
         "The node has no key for a subject of this name, and has never destroyed one."
         "Use the name that events have in `personal`.";

@@ -14,6 +14,9 @@ codes! {
     BAD_FLOW "bad_flow" 422 "The flow cannot be followed"
         "Its definition has errors; the message lists them. Nothing is stored."
         "Mend it; `handfast flow lint` explains each finding.";
+    SAGA_IN_USE "saga_in_use" 409 "The saga is in use"
+        "A saga cannot be deleted while a flow or a subscription names it."
+        "Change or remove that flow or subscription first.";
     FLOWS_FULL "flows_full" 422 "There are too many flows"
         "A node follows at most 100 flows. Nothing is stored."
         "Delete flows that have no use.";
