@@ -1,13 +1,19 @@
 //! The command line.
 
+mod audit;
 mod backup;
+mod barrier;
 mod cluster;
+mod common;
+mod config;
 mod cut;
 #[cfg(feature = "demos")]
 mod demo;
 mod flow;
 mod group;
+mod help;
 mod import;
+mod init;
 mod key;
 mod lock;
 mod loss;
@@ -20,21 +26,28 @@ mod schema;
 mod service;
 mod stream;
 mod subject;
+#[cfg(test)]
+mod tests;
 mod time;
 mod tx;
 
-use std::{path::PathBuf, time::SystemTime};
+use std::{ffi::OsString, path::PathBuf, time::SystemTime};
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
-use self::time::since;
+use self::time::{duration, positive_duration, since};
 pub use self::{
+    audit::Audit,
     backup::{Backup, BackupCommand, Restore},
+    barrier::{Barrier, BarrierCommand, Database, Prune},
     cluster::{Cluster, ClusterCommand, Store, StoreAt, StoreCommand},
+    common::{Confirm, Destroy, Limit, Reason, Wait, WaitFor},
+    config::{Config, ConfigCommand},
     cut::Cut,
     flow::{Flow, FlowCommand},
-    group::{Group, GroupCommand},
+    group::{CreateGroup, Group, GroupCommand},
     import::{CsvOptions, Decimal, Import, Times},
+    init::Init,
     key::{Key, KeyCommand, OneKey},
     lock::{Guarded, Lock, LockCommand, RunLocked},
     loss::{Loss, LossCommand},
@@ -45,7 +58,7 @@ pub use self::{
     service::{CheckCommand, CheckKey, CheckService, Checks},
     stream::{Append, Change, Retain, Stream, StreamCommand, Which},
     subject::{Subject, SubjectCommand},
-    tx::{Edit, Level, Reply, Told, Tx, TxCommand, Wait, Whom},
+    tx::{Edit, Level, Reply, Told, Tx, TxCommand, Whom},
 };
 #[cfg(feature = "demos")]
 pub use self::{
@@ -59,9 +72,9 @@ use crate::exit::{Exit, Failure};
 #[command(name = "handfast", version = env!("HANDFAST_VERSION"))]
 #[command(max_term_width = 100, subcommand_required = true)]
 #[command(after_help = "Exit codes: 0 done, 1 aborted or no, 2 wrong request, 3 outcome unknown, \
-                        4 node not reachable, 5 denied, 6 not found, 70 bug. See docs/cli.md.")]
+                        4 node not reachable, 5 denied, 6 not found, 70 bug.")]
 pub struct Cli {
-    /// What to do.
+    /// The command.
     #[command(subcommand)]
     pub command: Command,
     /// Print results as JSON on stdout.
@@ -69,70 +82,107 @@ pub struct Cli {
     pub json: bool,
 }
 
+impl Cli {
+    /// All commands, as the help shows them.
+    pub fn tree() -> clap::Command {
+        help::grouped(Self::command())
+    }
+
+    /// Parses a command line, which begins with the program's name.
+    pub fn read(words: &[OsString]) -> Result<Self, clap::Error> {
+        let parse =
+            |words: &[OsString]| Self::from_arg_matches(&Self::tree().try_get_matches_from(words)?);
+        parse(&common::join_wait(words)).or_else(|error| {
+            // The word after `--wait` may be a saga or a file whose name looks like a duration.
+            let is_named = |cli: &Self| matches!(cli.command, Command::Saga(_) | Command::Tx(_));
+            parse(words).ok().filter(is_named).ok_or(error)
+        })
+    }
+}
+
 #[derive(Subcommand)]
 pub enum Command {
     /// Run a node: the coordinator and its API.
     Serve(Serve),
+    /// Write a configuration, and print the SQL that prepares its databases.
+    Init(Init),
+    /// Check the configuration of a node, or reload it.
+    Config(Config),
     /// Run a shard: a key-value store that takes part in transactions.
     Shard(Shard),
-    /// Move money between two banks while processes are killed, then check that none of it is lost;
-    /// or send orders through services, or increment a number under a lock.
+    /// Watch transfers, orders or locks survive while processes are killed.
+    ///
+    /// Without a command, it moves money between two banks, and then checks that none is lost.
     #[cfg(feature = "demos")]
     Demo(Demos),
-    /// Show whether everything is well, and what needs a person. Exits with 1 unless all is well.
+    /// Show whether everything is well, and what needs attention.
+    ///
+    /// Exits with 1 unless everything is well.
     Status(Node),
     /// Begin and inspect transactions, and resolve those that are stuck.
     Tx(Tx),
-    /// Run a command that reads one consistent cut of several databases, such as pg_dump. Exits
-    /// with the command's status; 124 if the cut expired, 125 if it was not taken.
+    /// Run a command, such as pg_dump, on one consistent cut of several databases.
+    ///
+    /// Exits with the command's status; 124 if the cut expired, 125 if it was not taken.
     Cut(Cut),
-    /// Find what an id from a log belongs to: a transaction, lock, key, stream, group or saga.
+    /// Find a transaction, lock, key, stream, group or saga by an id or a name.
     Search(Search),
-    /// Check, store, draw and run saga definitions.
+    /// List the commands that operators have given: who, when, what and why.
+    Audit(Audit),
+    /// Check, store, draw, run and delete saga definitions.
     Saga(Saga),
     /// Run a command under a distributed lock, and inspect locks.
     Lock(Lock),
-    /// Run a proxy before an HTTP service: requests with the same idempotency key are done once.
+    /// Run a proxy that adds idempotency keys to an HTTP service.
     Proxy(Proxy),
     /// Inspect idempotency keys, and release those that are stuck.
     Key(Key),
     /// Append, read, follow, import and export events, and close or delete their streams.
     Stream(Stream),
-    /// Inspect consumer groups, and have events tried again that failed.
+    /// Create, inspect and delete consumer groups, and retry failed events.
     Group(Group),
-    /// Follow choreographies: check and store flows, and show which event a run is missing.
+    /// Check and store flows, and show which event a run is missing.
     Flow(Flow),
     /// Check and register the schemas of events.
     Schema(Schema),
-    /// Show how far read models are behind the events.
+    /// Show how far read models lag behind the events.
     Projection(Projection),
-    /// Forget the personal data of a person in all events.
+    /// Erase a person's data from all events.
     Subject(Subject),
     /// List and check the databases, services and shards that take part.
     Resource(Resource),
-    /// After a restore or another loss: list what the node cannot know, and let it resume.
+    /// List what is unknown after a restore or another data loss, and resume work.
     Loss(Loss),
-    /// Show the nodes of a cluster, and let its owner hand over.
+    /// Show the nodes of a cluster, and make a standby the owner.
     Cluster(Cluster),
-    /// Print the SQL for the store of a cluster.
+    /// Print the SQL that creates a cluster's tables.
     Store(Store),
     /// Write a consistent backup of a node or a proxy, check one, or move a stopped node.
     Backup(Backup),
-    /// Make a node's storage from a backup or a move.
+    /// Create a node's storage from a backup or a move.
     Restore(Restore),
-    /// Simulate: run larger models at random, with faults of every kind.
+    /// Simulate large random models with faults of every kind.
     #[cfg(feature = "demos")]
     Sim(Sim),
-    /// Check every schedule of a small model; or test a service.
+    /// Test a service, or check every schedule of a small model.
     #[cfg_attr(not(feature = "demos"), command(about = "Test a service"))]
     Check(Checks),
-    /// Show how commit protocols behave and what they cost: experiments in virtual time, with a
-    /// report.
+    /// Compare the behaviour and cost of commit protocols in virtual time.
     #[cfg(feature = "demos")]
     Lab(Lab),
-    /// Print the SQL for the barrier, which protects a service from repeated, late and reordered
-    /// calls.
+    /// Create and prune the table that protects a service from repeated and late calls.
     Barrier(Barrier),
+    /// Print a script that completes commands and flags in a shell.
+    Completions {
+        /// The shell.
+        shell: clap_complete::Shell,
+    },
+    /// Write a manual page for each command.
+    #[command(hide = true)]
+    Man {
+        /// The directory for the pages. It is created if needed.
+        dir: PathBuf,
+    },
 }
 
 #[derive(Args)]
@@ -151,8 +201,8 @@ pub struct Serve {
     /// The data directory.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// Instead of it, the PostgreSQL of a cluster: postgres://user@host/database. Nodes with the
-    /// same store take over from each other.
+    /// The PostgreSQL of a cluster, instead of a data directory: postgres://user@host/database.
+    /// Nodes with the same store take over from each other.
     #[arg(long, value_name = "URL")]
     pub store: Option<String>,
     /// The address to listen on.
@@ -161,7 +211,7 @@ pub struct Serve {
     /// A database, service or shard that takes part; repeatable.
     #[arg(long, value_name = "NAME=URL")]
     pub resource: Vec<Pair>,
-    /// Lets callers move the clock of transactions forward. For tests only.
+    /// Let callers move the clock of transactions forward. For tests only.
     #[arg(long)]
     pub test_clock: bool,
     /// Any setting, such as transaction.timeout_ms=3000; repeatable.
@@ -213,13 +263,16 @@ pub struct Shard {
 pub struct Node {
     /// The node's address; for a cluster, those of its nodes with commas between them.
     #[arg(long, global = true, value_name = "URL", env = "HANDFAST_SERVER")]
+    #[arg(help_heading = "Connection")]
     #[arg(default_value = "http://127.0.0.1:7400")]
     pub server: String,
     /// A file with the token; HANDFAST_TOKEN can hold the token itself.
     #[arg(long, global = true, value_name = "FILE", env = "HANDFAST_TOKEN_FILE")]
+    #[arg(help_heading = "Connection")]
     pub token_file: Option<PathBuf>,
     /// A PEM file of the certificate authorities to trust, instead of the public ones.
     #[arg(long, global = true, value_name = "FILE", env = "HANDFAST_CA_FILE")]
+    #[arg(help_heading = "Connection")]
     pub ca_file: Option<PathBuf>,
 }
 
@@ -239,46 +292,24 @@ pub enum ResourceCommand {
     Check {
         /// The resources; all of them by default.
         names: Vec<String>,
+        #[command(flatten)]
+        reason: Reason,
     },
-    /// After a fail-over or a restore, find the branches that a database has lost though they
-    /// committed, or has though they were aborted. Their transactions become mixed.
+    /// After a fail-over or a restore, find committed branches that a database has lost, and
+    /// aborted branches that it contains. Their transactions become mixed.
     Reconcile {
         /// The resource's name.
         name: String,
-        /// Compare only what changed since then: a time, such as 2026-11-21T14:40:00Z, or how long
-        /// ago, such as 2h.
+        /// Compare only changes since this time, such as 2026-11-21T14:40:00Z, or 2h for two hours
+        /// ago.
         #[arg(long, value_name = "TIME", value_parser = since)]
         since: Option<SystemTime>,
         /// Only list the differences.
         #[arg(long)]
         dry_run: bool,
+        #[command(flatten)]
+        reason: Reason,
     },
-}
-
-#[derive(Args)]
-pub struct Barrier {
-    #[command(subcommand)]
-    pub command: BarrierCommand,
-}
-
-#[derive(Subcommand)]
-pub enum BarrierCommand {
-    /// Print the SQL that creates the barrier's table if it does not exist.
-    Schema {
-        /// The service's database.
-        #[arg(long = "for", value_name = "DATABASE")]
-        database: Database,
-    },
-}
-
-#[derive(Clone, Copy, ValueEnum)]
-pub enum Database {
-    #[value(alias = "postgresql")]
-    Postgres,
-    /// MySQL or MariaDB.
-    #[value(alias = "mariadb")]
-    Mysql,
-    Sqlite,
 }
 
 /// `name=value`. It is split later and not by the parser, because the parser's error messages

@@ -1,18 +1,22 @@
 //! The commands. Each has a file.
 
+pub mod audit;
 pub mod backup;
 pub mod barrier;
 #[cfg(feature = "demos")]
 pub mod check;
 pub mod check_service;
 pub mod cluster;
+pub mod config;
 mod confirm;
 pub mod cut;
 #[cfg(feature = "demos")]
 pub mod demo;
 mod file;
 pub mod flow;
+pub mod generate;
 pub mod group;
+pub mod init;
 mod job;
 pub mod key;
 #[cfg(feature = "demos")]
@@ -65,7 +69,8 @@ fn client(node: &Node) -> Result<Handfast, Failure> {
     if let Some(file) = &node.ca_file {
         builder = builder.ca_file(file);
     }
-    Ok(builder.build()?)
+    // Even without a text, this tells the audit trail that a person gives the command.
+    Ok(builder.build()?.because(""))
 }
 
 fn token(file: &Path) -> Result<String, Failure> {

@@ -7,8 +7,6 @@ mod output;
 
 use std::{panic::AssertUnwindSafe, process::ExitCode};
 
-use clap::Parser as _;
-
 use crate::{
     args::{CheckCommand, Checks, Cli, Command},
     exit::{Exit, Failure},
@@ -21,7 +19,7 @@ use crate::{
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let cli = match Cli::try_parse() {
+    let cli = match Cli::read(&Vec::from_iter(std::env::args_os())) {
         Ok(cli) => cli,
         Err(e) => {
             let _ = e.print();
@@ -49,12 +47,15 @@ fn run(command: Command, output: &Output) -> Result<Exit, Failure> {
     runtime.block_on(async {
         match command {
             Command::Serve(args) => cmd::serve::run(args).await,
+            Command::Config(args) => cmd::config::run(args, output).await,
+            Command::Init(args) => cmd::init::run(args, output),
             Command::Shard(args) => cmd::shard::run(args).await,
             #[cfg(feature = "demos")]
             Command::Demo(args) => cmd::demo::run(args, output).await,
             Command::Status(args) => cmd::status::run(args, output).await,
             Command::Tx(args) => cmd::tx::run(args, output).await,
             Command::Cut(args) => cmd::cut::run(args, output).await,
+            Command::Audit(args) => cmd::audit::run(args, output).await,
             Command::Search(args) => cmd::search::run(args, output).await,
             Command::Saga(args) => cmd::saga::run(args, output).await,
             Command::Lock(args) => cmd::lock::run(args, output).await,
@@ -85,7 +86,9 @@ fn run(command: Command, output: &Output) -> Result<Exit, Failure> {
             Command::Lab(args) => cmd::lab::run(args, output),
             #[cfg(not(feature = "demos"))]
             Command::Check(_) => unreachable!("clap wants what to check"),
-            Command::Barrier(args) => cmd::barrier::run(args, output),
+            Command::Barrier(args) => cmd::barrier::run(args, output).await,
+            Command::Completions { shell } => Ok(cmd::generate::completions(shell, output)),
+            Command::Man { dir } => cmd::generate::man(&dir),
         }
     })
 }

@@ -2,15 +2,19 @@
 #![allow(clippy::unwrap_used)]
 
 mod backup;
+mod barrier;
+mod config_check;
 mod cut;
 mod demo;
 mod demo_cluster;
 mod demo_locks;
 mod demo_saga;
+mod destroy;
 mod flow;
 mod group;
 mod import;
 mod import_files;
+mod init;
 mod key;
 #[cfg(feature = "kill-points")]
 mod kill;
@@ -18,6 +22,7 @@ mod live;
 mod lock;
 mod lost;
 mod manual;
+mod monitoring;
 mod node;
 mod projection;
 mod proof;

@@ -194,3 +194,29 @@ fn who_names_no_transaction_is_told_of_filters_too() {
         assert!(err.contains("GID|--state <STATE>|--resource <NAME>"), "{err}");
     }
 }
+
+#[test]
+fn completions_and_manual_pages_know_the_commands() {
+    let (code, out, _) = run(&["completions", "bash"]);
+    assert!(code == 0 && out.contains("--older-than"), "{code}");
+    let dir = tempfile::tempdir().unwrap();
+    let pages = dir.path().join("man1");
+    assert_eq!(run(&["man", pages.to_str().unwrap()]).0, 0);
+    let page = std::fs::read_to_string(pages.join("handfast-saga-rm.1")).unwrap();
+    assert!(page.contains(r"\-\-dry\-run"), "{page}");
+    assert!(pages.join("handfast.1").exists());
+}
+
+#[test]
+fn a_busy_port_is_reported_with_its_own_flag() {
+    let busy = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let (busy, dir) = (busy.local_addr().unwrap().to_string(), tempfile::tempdir().unwrap());
+    let proxy =
+        ["proxy", "--upstream", "http://127.0.0.1:1", "--data-dir", dir.path().to_str().unwrap()];
+    for (flag, other) in [("--admin", "--listen"), ("--listen", "--admin")] {
+        let (code, _, err) = run(&[&proxy[..], &[flag, &busy, other, "127.0.0.1:0"]].concat());
+        assert!(code == 1 && err.contains(flag) && !err.contains(other), "{code} {err}");
+    }
+    let (code, _, err) = run(&["demo", "--listen", &busy]);
+    assert!(code == 1 && err.contains("--listen"), "{code} {err}");
+}

@@ -74,7 +74,7 @@ pub use self::{
     call::{BadCall, Call, CallKind, LOCAL},
     later::{Accepted, accept},
     record::Row,
-    schema::{Dialect, schema},
+    schema::{Dialect, prune_statement, schema},
 };
 
 /// The maximum length of an answer, in bytes.

@@ -1,5 +1,6 @@
-//! Reads a whole table of a database, for an import.
+//! Uses a table outside of any branch: for an import, or to prune it.
 
+use mysql_async::prelude::Queryable as _;
 use serde_json::Value;
 use tokio::sync::mpsc::Sender;
 
@@ -15,6 +16,67 @@ pub async fn read(settings: &Settings, table: &str, rows: &Sender<String>) -> Re
         "postgres" | "postgresql" => postgres::table::read(settings, table, rows).await,
         "mysql" | "mariadb" => mysql::table::read(settings, table, rows).await,
         _ => Err("only PostgreSQL, MariaDB, MySQL and SQLite have tables".into()),
+    }
+}
+
+/// A connection on which each statement commits by itself. Errors have no secrets.
+pub struct Connection(Open);
+
+enum Open {
+    Postgres(postgres::table::Plain),
+    Mysql(mysql_async::Conn),
+}
+
+impl Connection {
+    /// Connects to a database.
+    ///
+    /// # Errors
+    /// Why there is no connection.
+    pub async fn open(settings: &Settings) -> Result<Self, String> {
+        Ok(Self(match settings.url.split("://").next().unwrap_or_default() {
+            "postgres" | "postgresql" => {
+                Open::Postgres(postgres::table::Plain::open(settings).await?)
+            }
+            "mysql" | "mariadb" => Open::Mysql(mysql::table::connect(settings).await?),
+            _ => return Err("only PostgreSQL, MariaDB, MySQL and SQLite have tables".into()),
+        }))
+    }
+
+    /// Whether the database is PostgreSQL, and not MySQL or MariaDB.
+    pub fn is_postgres(&self) -> bool {
+        matches!(self.0, Open::Postgres(_))
+    }
+
+    /// Runs a query that returns one integer.
+    ///
+    /// # Errors
+    /// The error of the database.
+    pub async fn integer(&mut self, query: &str) -> Result<i64, String> {
+        match &mut self.0 {
+            Open::Postgres(plain) => plain.integer(query).await,
+            Open::Mysql(conn) => {
+                let row = conn
+                    .query_first::<mysql_async::Row, _>(query)
+                    .await
+                    .map_err(|error| error.to_string())?;
+                row.and_then(|row| row.get_opt(0)?.ok())
+                    .ok_or_else(|| "the query returned no integer".into())
+            }
+        }
+    }
+
+    /// Runs a statement with two parameters, and returns the number of changed rows.
+    ///
+    /// # Errors
+    /// The error of the database. If the connection broke, the statement may have committed.
+    pub async fn execute(&mut self, statement: &str, params: (i64, i64)) -> Result<u64, String> {
+        match &mut self.0 {
+            Open::Postgres(plain) => plain.execute(statement, params).await,
+            Open::Mysql(conn) => {
+                conn.exec_drop(statement, params).await.map_err(|error| error.to_string())?;
+                Ok(conn.affected_rows())
+            }
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand};
 
-use super::{Node, StoreAt};
+use super::{Node, Reason, StoreAt};
 
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
@@ -35,6 +35,8 @@ pub struct Backup {
     pub moves: bool,
     #[command(flatten)]
     pub node: Node,
+    #[command(flatten)]
+    pub reason: Reason,
 }
 
 #[derive(Subcommand)]
@@ -52,7 +54,7 @@ pub enum BackupCommand {
 pub struct Restore {
     /// The backup; `-` is stdin.
     pub file: PathBuf,
-    /// The data directory to make. It must be new or empty, or hold an unfinished restore.
+    /// The data directory to create. It must be new or empty, or hold an unfinished restore.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
     #[command(flatten)]
@@ -66,7 +68,7 @@ pub struct Restore {
     /// Restore no keys of subjects: events with personal data cannot be read.
     #[arg(long, conflicts_with = "keys_file")]
     pub without_keys: bool,
-    /// The file is a move, and no node has run from it or from a copy of it: go on without a loss.
+    /// The file is a move, and no node has run from it or from a copy: continue without a loss.
     #[arg(long = "move")]
     pub moves: bool,
     /// The file is a move, but a node may have run from it: treat the time since as a loss.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::{Node, Pair};
+use super::{Node, Pair, Reason};
 
 #[derive(Args)]
 pub struct Cluster {
@@ -20,7 +20,7 @@ pub enum ClusterCommand {
     /// cannot be written.
     Status,
     /// Make a standby the owner. Requests wait meanwhile, and the old owner becomes a standby.
-    Handover,
+    Handover(Reason),
 }
 
 #[derive(Args)]
@@ -45,7 +45,7 @@ pub struct StoreAt {
     /// The store of a cluster: postgres://user@host/database.
     #[arg(id = "store", long = "store", value_name = "URL")]
     pub url: Option<String>,
-    /// A node's TOML file of settings. Those of the store are read from it.
+    /// A node's TOML file of settings. The store's settings are read from it.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// A setting of the store, such as store.durability=single; repeatable.

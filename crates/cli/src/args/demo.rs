@@ -19,8 +19,9 @@ pub struct Demos {
     /// Print the address of the node's console, and run slowly until Ctrl-C, so that you can watch.
     #[arg(long, conflicts_with_all = ["transfers", "kills", "decide"])]
     pub console: bool,
-    /// The loopback address of the console, such as 127.0.0.1:7400. Default: a free port.
-    #[arg(long, value_name = "ADDRESS", requires = "console")]
+    /// The loopback address of the node and its console, such as 127.0.0.1:7400. Default: a free
+    /// port.
+    #[arg(long, value_name = "ADDRESS:PORT", conflicts_with = "decide")]
     pub listen: Option<SocketAddr>,
 }
 
@@ -63,7 +64,7 @@ pub struct Demo {
     #[arg(long, value_name = "NAME=URL")]
     pub resource: Vec<Pair>,
     /// The commit protocol. With any other than `log`, the demo runs two nodes and kills one of
-    /// them for good. Then it repeats the transfers with `log`, to compare. Each run has half of
+    /// them permanently. Then it repeats the transfers with `log`, to compare. Each run has half of
     /// the transfers.
     #[arg(long, default_value = "log", conflicts_with = "resource")]
     pub decide: Decide,

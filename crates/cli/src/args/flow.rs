@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use clap::{
     Args, Subcommand,
-    builder::{PossibleValuesParser, RangedU64ValueParser, TypedValueParser},
+    builder::{PossibleValuesParser, TypedValueParser},
 };
 use handfast_client::wire::{FlowState, GroupStart};
 
-use super::Node;
+use super::{Destroy, Limit, Node, Reason};
 
 #[derive(Args)]
 pub struct Flow {
@@ -38,18 +38,19 @@ pub enum FlowCommand {
         #[arg(long, value_name = "POSITION", num_args = 0..=1, value_parser = start)]
         #[arg(default_missing_value = "start")]
         start: Option<GroupStart>,
+        #[command(flatten)]
+        reason: Reason,
     },
     /// List the flows, or the runs of one flow.
+    #[command(mut_arg("limit", |arg| arg.requires("name")))]
     Ls {
         /// The flow whose runs to list.
         name: Option<String>,
         /// Only runs in this state.
         #[arg(long, requires = "name", value_parser = state())]
         state: Option<FlowState>,
-        /// Most runs to list.
-        #[arg(long, value_name = "N", default_value_t = 100, requires = "name")]
-        #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..))]
-        limit: usize,
+        #[command(flatten)]
+        limit: Limit,
     },
     /// Show a flow, or one run: its events as a tree of causes, and which event is missing.
     Show {
@@ -62,19 +63,16 @@ pub enum FlowCommand {
         mermaid: bool,
     },
     /// Delete a flow, with its runs. The events stay in the store.
+    #[command(alias = "delete")]
     Rm {
         /// The flow's name.
         name: String,
-        /// Only show what would be deleted.
-        #[arg(long, conflicts_with = "yes")]
-        dry_run: bool,
-        /// Do not ask for confirmation.
-        #[arg(long, short)]
-        yes: bool,
+        #[command(flatten)]
+        destroy: Destroy,
     },
 }
 
-fn start(text: &str) -> Result<GroupStart, &'static str> {
+pub(super) fn start(text: &str) -> Result<GroupStart, &'static str> {
     match (text, text.parse()) {
         ("start", _) => Ok(GroupStart::Start),
         ("end", _) => Ok(GroupStart::End),
@@ -85,6 +83,6 @@ fn start(text: &str) -> Result<GroupStart, &'static str> {
 
 fn state() -> impl TypedValueParser<Value = FlowState> {
     PossibleValuesParser::new(FlowState::ALL.map(FlowState::name)).try_map(|name| {
-        FlowState::ALL.into_iter().find(|state| state.name() == name).ok_or("it is no state")
+        FlowState::ALL.into_iter().find(|state| state.name() == name).ok_or("it is not a state")
     })
 }

@@ -30,7 +30,7 @@ pub struct Import {
     /// A tag of each row, such as 'country:{country}'; repeatable.
     #[arg(long = "tag", value_name = "PATTERN", requires = "stream")]
     pub tags: Vec<String>,
-    /// Columns with personal data, such as name,email. They are sealed.
+    /// Columns with personal data, such as name,email. They are encrypted.
     #[arg(long, value_name = "COLUMNS", value_delimiter = ',', requires = "stream")]
     pub personal: Vec<String>,
     /// The subject of the personal data; by default, the name of the stream.
@@ -53,7 +53,7 @@ pub struct Times {
     /// The column with the time of the event.
     #[arg(long, value_name = "COLUMN", requires = "stream")]
     pub time: Option<String>,
-    /// How it is written, such as '%m/%d/%Y %H:%M'; or seconds or milliseconds, since 1970.
+    /// Its format, such as '%m/%d/%Y %H:%M'; or seconds or milliseconds, since 1970.
     #[arg(long, value_name = "FORMAT", requires = "time")]
     pub time_format: Option<String>,
     /// The zone of times that have none: UTC, or an offset such as +01:00.
@@ -63,9 +63,9 @@ pub struct Times {
 }
 
 #[derive(Args, Default, PartialEq)]
-#[command(next_help_heading = "CSV, where it cannot be recognised")]
+#[command(next_help_heading = "CSV format, if it is not detected")]
 pub struct CsvOptions {
-    /// What separates the cells: one character, or tab.
+    /// The separator of cells: one character, or tab.
     #[arg(long, value_name = "CHARACTER", value_parser = delimiter)]
     pub delimiter: Option<char>,
     /// The decimal mark. The other one then separates thousands.
@@ -77,7 +77,7 @@ pub struct CsvOptions {
     /// The names of all columns, for a file without a header, or in place of --header-line's.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub columns: Vec<String>,
-    /// Columns that are texts, even if they look like numbers, such as zip,phone.
+    /// Columns that are text, even if they look like numbers, such as zip,phone.
     #[arg(long, value_name = "COLUMNS", value_delimiter = ',')]
     pub text: Vec<String>,
     /// Columns that are numbers, even if they look like codes.

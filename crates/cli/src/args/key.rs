@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand, ValueEnum};
 use handfast_client::wire::KeyState;
 
-use super::Node;
+use super::{Confirm, Limit, Node};
 
 #[derive(Args)]
 pub struct Key {
@@ -15,7 +15,7 @@ pub struct Key {
 
 #[derive(Subcommand)]
 pub enum KeyCommand {
-    /// List idempotency keys, the last changed first.
+    /// List idempotency keys, most recently changed first.
     Ls {
         /// Only keys that begin with this.
         #[arg(default_value = "")]
@@ -26,24 +26,24 @@ pub enum KeyCommand {
         /// Only keys in this state.
         #[arg(long)]
         state: Option<State>,
-        /// Most keys to list.
-        #[arg(long, value_name = "N", default_value_t = 100)]
-        #[arg(value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..))]
-        limit: usize,
+        #[command(flatten)]
+        limit: Limit,
     },
-    /// Show one key: who runs its request, what happens next, and the answer.
+    /// Show one key: the state of its request, the next step, and the stored response.
     Show(OneKey),
-    /// Take a key away from its run, so that its request runs again when it is sent again. The run
-    /// can no longer end it.
+    /// Release a key, so that its request runs again when it is repeated. The current run can no
+    /// longer store a response.
     Release {
         #[command(flatten)]
         key: OneKey,
-        /// Why; kept in the key's history.
-        #[arg(long)]
+        /// The reason; kept in the key's history.
+        #[arg(long, value_name = "TEXT")]
         reason: String,
         /// Only if this is still the last run; `show` prints its number.
         #[arg(long, value_name = "RUN")]
         only: Option<u32>,
+        #[command(flatten)]
+        confirm: Confirm,
     },
 }
 
@@ -62,11 +62,11 @@ pub enum State {
     Running,
     /// The request is done.
     Done,
-    /// The request has failed for good.
+    /// The request has failed permanently.
     Failed,
     /// The request is not done, and runs when it is sent again.
     Retry,
-    /// It is not known what became of the request.
+    /// The outcome of the request is unknown.
     Unknown,
 }
 

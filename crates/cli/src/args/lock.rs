@@ -2,10 +2,10 @@
 
 use std::{ffi::OsString, time::Duration};
 
-use clap::{Args, Subcommand, ValueEnum, builder::ArgPredicate};
+use clap::{Args, Subcommand, ValueEnum};
 use handfast_client::wire::{LockMode, Permits};
 
-use super::Node;
+use super::{Confirm, Limit, Node, Wait, common::unlimited, duration};
 
 #[derive(Args)]
 pub struct Lock {
@@ -21,72 +21,74 @@ pub enum LockCommand {
     /// lost, 125 if it was not acquired.
     Run(RunLocked),
     /// List the locks that are held.
+    #[command(mut_arg("limit", unlimited))]
     Ls {
         /// Only locks whose names begin with this.
         #[arg(default_value = "")]
         prefix: String,
-        /// Only locks that somebody waits for.
+        /// Only locks that have waiters.
         #[arg(long)]
         contended: bool,
+        #[command(flatten)]
+        limit: Limit,
     },
-    /// Show one lock: its holders, its queue, and who held it before.
+    /// Show one lock: its holders, its queue, and its earlier holders.
     Show {
         /// The lock's name.
         name: String,
     },
-    /// Show who waits for whom.
+    /// Show each waiter, with the holders that block it.
     Waits,
-    /// Take a lock away from those who hold it now.
+    /// Release a lock by force, for all its current holders.
     Release {
         /// The lock's name.
         name: String,
-        /// Why; kept in the lock's history.
-        #[arg(long)]
+        /// The reason; kept in the lock's history.
+        #[arg(long, value_name = "TEXT")]
         reason: String,
         /// Only if the holder with this token still has the lock; `show` prints the token.
         #[arg(long, value_name = "TOKEN")]
         only: Option<u64>,
+        #[command(flatten)]
+        confirm: Confirm,
     },
-    /// Print the guard that refuses writes of earlier holders of a lock: what to install in a
-    /// database, and what to run there.
+    /// Print the guard that makes a database refuse writes from earlier holders of a lock: its
+    /// setup, and the statement for each write.
     Guard {
-        /// Where the holders of the lock write.
+        /// The database to which the holders write.
         #[arg(long = "for", value_name = "SYSTEM")]
         system: Guarded,
     },
 }
 
 #[derive(Args)]
+#[command(mut_arg("wait", |arg| arg.help(
+    "How long to wait while others hold the lock: 10m by default, 0s for not at all"
+)))]
 pub struct RunLocked {
     /// The lock's name.
     pub name: String,
     /// How long the lock stays taken if this process dies.
-    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = time)]
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration)]
     pub ttl: Duration,
-    /// How long to wait while others hold the lock; 0s for not at all.
-    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = time)]
-    #[arg(default_value_if("min_hold", ArgPredicate::IsPresent, "0s"))]
-    pub wait: Duration,
+    #[command(flatten)]
+    pub wait: Wait,
     /// The exit status if others hold the lock. Other failures to acquire it still give 125.
     #[arg(short = 'E', long, value_name = "STATUS")]
     pub conflict_exit_code: Option<u8>,
     /// Hold the lock for at least this time, even if the command ends earlier, so that a job that
     /// starts on several hosts runs once. Makes 0s the default of --wait.
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub min_hold: Option<Duration>,
     /// `exclusive`, `shared`, or permits such as `1/5`: one of five.
     #[arg(long, default_value = "exclusive", value_parser = mode)]
     pub mode: LockMode,
-    /// Who holds the lock, for people and to find deadlocks; by default the host and this process.
+    /// The holder's name, for lists and deadlock detection; by default the host and this process.
     #[arg(long)]
     pub owner: Option<String>,
     /// The command and its arguments. HANDFAST_FENCE holds the fencing token.
     #[arg(last = true, required = true)]
     pub command: Vec<OsString>,
-}
-
-pub(super) fn time(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text).map_err(|_| "give a time, such as 30s or 5m".into())
 }
 
 fn mode(text: &str) -> Result<LockMode, String> {

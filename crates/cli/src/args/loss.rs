@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use super::{Node, tx::Ended};
+use super::{Confirm, Node, tx::Ended};
 
 #[derive(Args)]
 pub struct Loss {
@@ -14,27 +14,29 @@ pub struct Loss {
 
 #[derive(Subcommand)]
 pub enum LossCommand {
-    /// List what the node cannot know. Exits with 1 while something waits for an operator.
+    /// List the data that may be lost. Exits with 1 while an operator must act.
     Status,
     /// Commit or roll back the prepared branches of a run whose decision may be lost, at all
     /// resources. Exits with 1 if some may be left.
     End {
         /// The id of any branch of the run, from `loss status`.
         branch: String,
-        /// How they must end.
+        /// The outcome for all branches of the run.
         #[arg(long)]
         outcome: Ended,
-        /// What you have checked, for the node's log.
-        #[arg(long)]
+        /// The reason, with the checks that you made; kept in the node's log.
+        #[arg(long, value_name = "TEXT")]
         reason: String,
-        /// Also if a resource does not answer, and also against evidence of a commit.
+        /// Proceed even if a resource does not respond, or there is evidence of a commit.
         #[arg(long)]
         anyway: bool,
+        #[command(flatten)]
+        confirm: Confirm,
     },
     /// End the hold: grant locks, and run new idempotency keys and transactions again.
     Resume {
-        /// What you have checked, for the node's log.
-        #[arg(long)]
+        /// The reason, with the checks that you made; kept in the node's log.
+        #[arg(long, value_name = "TEXT")]
         reason: String,
     },
 }

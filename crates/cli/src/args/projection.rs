@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use super::Node;
+use super::{Destroy, Node};
 
 #[derive(Args)]
 pub struct Projection {
@@ -14,11 +14,14 @@ pub struct Projection {
 
 #[derive(Subcommand)]
 pub enum ProjectionCommand {
-    /// List projections: their position, how far they are behind, and why they fail.
+    /// List projections: their position, lag and last error.
     Ls,
-    /// Remove a projection that runs no more from the list. Its tables stay.
+    /// Remove a stopped projection from the list. Its tables stay.
+    #[command(alias = "delete")]
     Rm {
         /// The projection.
         name: String,
+        #[command(flatten)]
+        destroy: Destroy,
     },
 }

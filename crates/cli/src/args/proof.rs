@@ -1,19 +1,25 @@
 //! The command lines of `sim`, `check` and `lab`.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, FromArgMatches as _, ValueEnum};
+
+use super::{duration, positive_duration};
 
 #[derive(Args)]
 pub struct Sim {
     /// The seed of the first model; the next model has the next number. Random by default.
     #[arg(long)]
     pub seed: Option<u64>,
-    /// Stop after this many steps. Without --minutes, the default is a million.
+    /// Stop after this many steps. Without --duration, the default is a million.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     pub steps: Option<u64>,
-    /// Stop after this many minutes.
-    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=10_080))]
+    /// Stop after this long, such as 10m.
+    #[arg(long, value_name = "DURATION", value_parser = positive_duration)]
+    pub duration: Option<Duration>,
+    /// The earlier spelling of --duration.
+    #[arg(long, hide = true, conflicts_with = "duration")]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=10_080))]
     pub minutes: Option<u64>,
     /// Number of Handfast processes in each model: one or two coordinate, the others are shards.
     /// Databases are not counted. Random by default, at most 7.
@@ -28,7 +34,8 @@ pub struct Sim {
     pub isolation: bool,
     /// Run the schedule in this file again, and report what it violates. The file is the output of
     /// a failed `sim`, or was written by `check --save`.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "steps", "minutes", "nodes"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "steps", "nodes"])]
+    #[arg(conflicts_with_all = ["duration", "minutes"])]
     pub replay: Option<PathBuf>,
 }
 
@@ -70,7 +77,7 @@ pub struct Check {
     #[arg(long)]
     pub ballots: Option<u16>,
     /// Paxos commit: with 2 or more, how many processes lead, at once or one after the other. The
-    /// first is the coordinator; the others are members that take it for dead, even while it lives.
+    /// first is the coordinator; the others are members that suspect it, even while it runs.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=6))]
     pub leaders: u16,
     /// Three-phase and Paxos commit: dead processes start again. Without it, the others must finish
@@ -86,8 +93,12 @@ pub struct Check {
     /// Stop after this many different states.
     #[arg(long, default_value_t = 20_000_000)]
     pub states: usize,
-    /// Stop after this many minutes.
-    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=10_080))]
+    /// Stop after this long, such as 10m.
+    #[arg(long, value_name = "DURATION", value_parser = positive_duration)]
+    pub duration: Option<Duration>,
+    /// The earlier spelling of --duration.
+    #[arg(long, hide = true, conflicts_with = "duration")]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=10_080))]
     pub minutes: Option<u64>,
     /// With `published`: also check the largest model, with 1.3 million states.
     #[arg(long)]
@@ -100,8 +111,8 @@ pub enum What {
     TwoPhase,
     /// Two-phase commit over Handfast's shards, which ask for the decision when they are in doubt.
     Shards,
-    /// Three-phase commit. It can split a transaction if a living process is taken for dead, as is
-    /// known of this protocol.
+    /// Three-phase commit. It can split a transaction if a running process is believed to have
+    /// crashed, which is a known weakness of this protocol.
     ThreePhase,
     /// Paxos commit.
     Paxos,
@@ -115,7 +126,19 @@ pub enum What {
     Published,
 }
 
+impl Sim {
+    /// How long it may run.
+    pub fn time_limit(&self) -> Option<Duration> {
+        self.duration.or(self.minutes.map(|minutes| Duration::from_secs(60 * minutes)))
+    }
+}
+
 impl Check {
+    /// How long it may run.
+    pub fn time_limit(&self) -> Option<Duration> {
+        self.duration.or(self.minutes.map(|minutes| Duration::from_secs(60 * minutes)))
+    }
+
     /// The arguments if only `what` is given.
     pub fn absent(what: What) -> Self {
         let command = Self::augment_args(clap::Command::new("check"));
@@ -135,19 +158,25 @@ pub struct Lab {
     /// The experiments to run; all of them by default.
     pub experiments: Vec<String>,
     /// The directory for the report: a page, and a picture for each experiment.
-    #[arg(long, value_name = "DIR", default_value = "./handfast-lab")]
-    pub out: PathBuf,
+    #[arg(long, short, alias = "out", value_name = "DIR", default_value = "./handfast-lab")]
+    pub output: PathBuf,
     /// Seed of all random numbers; the same seed gives the same numbers.
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
-    /// How often each random trial is made.
+    /// The number of repetitions of each random trial.
     #[arg(long, default_value_t = 10_000)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
     pub trials: u32,
-    /// Average time of a message there and back.
-    #[arg(long, value_name = "MS", default_value_t = 5.0)]
-    pub round_trip_ms: f64,
-    /// Average time of a sync.
-    #[arg(long, value_name = "MS", default_value_t = 1.0)]
-    pub sync_ms: f64,
+    /// The average round-trip time of a message.
+    #[arg(long, value_name = "DURATION", default_value = "5ms", value_parser = duration)]
+    pub round_trip: Duration,
+    /// The earlier spelling of --round-trip.
+    #[arg(long, hide = true, conflicts_with = "round_trip")]
+    pub round_trip_ms: Option<f64>,
+    /// The average time of a disk sync.
+    #[arg(long, value_name = "DURATION", default_value = "1ms", value_parser = duration)]
+    pub sync: Duration,
+    /// The earlier spelling of --sync.
+    #[arg(long, hide = true, conflicts_with = "sync")]
+    pub sync_ms: Option<f64>,
 }

@@ -12,8 +12,8 @@ Try it with any HTTP service on port 8080:
   curl -i http://127.0.0.1:8081/orders -d item=7 -H 'Idempotency-Key: 5e1b'
   curl -i http://127.0.0.1:8081/orders -d item=7 -H 'Idempotency-Key: 5e1b'
 
-The service gets one order. The second answer is the first one again, with
-`Idempotency-Replayed: true`. docs/proxy.md explains the rest.")]
+The service gets one order. The second response is the first one again, with
+`Idempotency-Replayed: true`. docs/reference/proxy.md explains the rest.")]
 pub struct Proxy {
     /// The address of the service, such as http://127.0.0.1:8080.
     #[arg(long, value_name = "URL")]
@@ -21,11 +21,11 @@ pub struct Proxy {
     /// The address to listen on.
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:8081")]
     pub listen: String,
-    /// The directory of the keys, with the answers: ./handfast-keys by default. Each proxy needs
+    /// The directory of the keys, with the responses: ./handfast-keys by default. Each proxy needs
     /// its own. Large requests wait there, too; with --server, in the system's temporary directory.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// A TOML file: which requests need a key, who sends them, and what makes two of them the same.
+    /// A TOML file of rules: the requests that need a key, and how to compare callers and requests.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// Keep the keys at this node instead, so that several proxies of one service can share them.

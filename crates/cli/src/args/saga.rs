@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::Node;
+use super::{Destroy, Node, Reason, Wait};
 
 #[derive(Args)]
 pub struct Saga {
@@ -20,10 +20,12 @@ pub enum SagaCommand {
     Apply {
         /// YAML or JSON; `-` for stdin.
         file: PathBuf,
+        #[command(flatten)]
+        reason: Reason,
     },
     /// List the sagas that the node has stored.
     Ls,
-    /// Show one saga: its branches, their order, and the findings of lint.
+    /// Show one saga: its branches, their order, and its warnings.
     Show {
         /// The saga's name.
         name: String,
@@ -44,7 +46,18 @@ pub enum SagaCommand {
         #[arg(long)]
         strict: bool,
     },
-    /// Run a saga.
+    /// Delete all versions of a saga. Its runs go on and stay readable.
+    #[command(alias = "delete")]
+    Rm {
+        /// The saga's name.
+        name: String,
+        #[command(flatten)]
+        destroy: Destroy,
+    },
+    /// Start a saga. With --wait, also wait for its outcome.
+    #[command(mut_arg("wait", |arg| arg.help(
+        "Wait for the outcome, for at most this long; 1m without a duration"
+    )))]
     Run {
         /// The saga's name.
         name: String,
@@ -58,11 +71,8 @@ pub enum SagaCommand {
         /// The version; by default the last.
         #[arg(long)]
         version: Option<u32>,
-        /// Wait for the outcome, for at most this many seconds; 60 without a number.
-        #[arg(long, value_name = "SECONDS", num_args = 0..=1, require_equals = true)]
-        #[arg(default_missing_value = "60")]
-        #[arg(value_parser = clap::value_parser!(u64).range(1..=86_400))]
-        wait: Option<u64>,
+        #[command(flatten)]
+        wait: Wait,
     },
     /// Draw a definition, or one transaction, as SVG.
     Graph {
@@ -76,7 +86,7 @@ pub enum SagaCommand {
         #[arg(long, value_name = "GID", conflicts_with = "what")]
         tx: Option<String>,
         /// The file to write; stdout by default.
-        #[arg(long, short, value_name = "FILE")]
-        out: Option<PathBuf>,
+        #[arg(long, short, alias = "out", value_name = "FILE")]
+        output: Option<PathBuf>,
     },
 }

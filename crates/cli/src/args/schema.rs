@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::Node;
+use super::{Node, Reason};
 
 #[derive(Args)]
 pub struct Schema {
@@ -17,10 +17,13 @@ pub struct Schema {
 #[derive(Subcommand)]
 pub enum SchemaCommand {
     /// Register the new versions in files, if they are compatible.
-    Add {
+    #[command(alias = "add")]
+    Apply {
         /// JSON or YAML, each with all versions of one event type; `-` for stdin.
         #[arg(required = true, value_name = "FILE")]
         files: Vec<PathBuf>,
+        #[command(flatten)]
+        reason: Reason,
     },
     /// Check files against the node's versions and events, and register nothing. Exits with 1 if
     /// one is not compatible.
@@ -34,7 +37,7 @@ pub enum SchemaCommand {
     },
     /// List the event types that have a schema.
     Ls,
-    /// Print all versions of an event type, as `add` takes them.
+    /// Print all versions of an event type, as `apply` takes them.
     Show {
         /// The event type.
         #[arg(value_name = "TYPE")]

@@ -1,8 +1,10 @@
 //! The command line of `check`, for a model or a service.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
+
+use super::positive_duration;
 
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
@@ -56,8 +58,8 @@ pub struct CheckService {
     /// The body of undo or cancel: JSON.
     #[arg(long, value_name = "JSON")]
     pub undo_body: Option<String>,
-    /// The call that returns the state that do and undo change, such as "GET /rooms/7". Its answer
-    /// must be the same before do and after undo.
+    /// The call that returns the state that do and undo change, such as "GET /rooms/7". Its
+    /// response must be the same before do and after undo.
     #[arg(long, value_name = "GET /PATH")]
     pub state: Option<String>,
     /// 404 or 410 to undo or cancel means that there is nothing to undo.
@@ -72,10 +74,13 @@ pub struct CheckService {
     /// The name of an environment variable with that secret, instead of a file.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["key", "signing_secret_file"])]
     pub signing_secret_env: Option<String>,
-    /// Longest time for one call.
-    #[arg(long, value_name = "MS", default_value_t = 10_000)]
+    /// The timeout of one call.
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = positive_duration)]
+    pub timeout: Duration,
+    /// The earlier spelling of --timeout.
+    #[arg(long, hide = true, conflicts_with = "timeout")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=600_000))]
-    pub call_ms: u64,
+    pub call_ms: Option<u64>,
 }
 
 /// What only `--key` can have. Flags that conflict with it do so with these, too, because clap lets
@@ -86,7 +91,7 @@ pub struct CheckKey {
     /// or text of --body is changed.
     #[arg(long, value_name = "JSON", requires = "key", conflicts_with_all = ["act", "attempt"])]
     pub other_body: Option<String>,
-    /// A file with the bearer token of another caller, whose keys are others.
+    /// A file with the bearer token of another caller, whose keys must be separate.
     #[arg(long, value_name = "FILE", requires_all = ["key", "token_file"])]
     #[arg(conflicts_with_all = ["act", "attempt"])]
     pub other_token_file: Option<PathBuf>,

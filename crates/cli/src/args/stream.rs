@@ -9,7 +9,11 @@ use clap::{Args, Subcommand};
 use handfast_client::wire::{Expect, Fence, Upcast};
 use serde_json::Value;
 
-use super::{Import, Node, since};
+use super::{
+    Destroy, Import, Limit, Node,
+    common::{or_zero, unlimited},
+    duration, since,
+};
 
 #[derive(Args)]
 pub struct Stream {
@@ -29,14 +33,13 @@ pub enum StreamCommand {
         /// Only streams whose names come after this one.
         #[arg(long, value_name = "STREAM")]
         after: Option<String>,
-        /// Most streams to list.
-        #[arg(long, value_name = "N", default_value_t = 100)]
-        #[arg(value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..))]
-        limit: usize,
+        #[command(flatten)]
+        limit: Limit,
     },
     /// Append an event, or all events of a file.
     Append(Append),
     /// Print the events of a stream, or of all streams.
+    #[command(mut_arg("limit", |arg| or_zero(unlimited(arg))))]
     Read {
         #[command(flatten)]
         which: Which,
@@ -50,15 +53,14 @@ pub enum StreamCommand {
         /// With --backwards: only events before this position.
         #[arg(long, value_name = "POSITION", requires = "backwards", conflicts_with = "from")]
         before: Option<u64>,
-        /// Most events to print; all by default.
-        #[arg(long, value_name = "N")]
-        limit: Option<usize>,
+        #[command(flatten)]
+        limit: Limit,
     },
-    /// Print events as they are appended, until Ctrl-C. Connects again if the node was away.
+    /// Print events as they are appended, until Ctrl-C. Reconnects if the connection breaks.
     Watch(Which),
-    /// Begin new streams from a table, or a CSV or JSON file. After a failure, run it again.
+    /// Create streams from a table, or a CSV or JSON file. After a failure, run it again.
     Import(Import),
-    /// Write the events that are there now as JSON Lines, as `import` takes them.
+    /// Write the current events as JSON Lines, in the format of `import`.
     Export {
         #[command(flatten)]
         which: Which,
@@ -66,38 +68,39 @@ pub enum StreamCommand {
         #[arg(long, short, value_name = "FILE")]
         output: Option<PathBuf>,
     },
-    /// Close a stream: it takes no events from now on. Cannot be undone.
+    /// Close a stream: it accepts no more events. Cannot be undone.
     Close(Change),
     /// Delete the events of a stream before a version. Cannot be undone.
     Cut {
         #[command(flatten)]
         change: Change,
-        /// The first version that stays.
+        /// The first version to keep.
         #[arg(long, value_name = "VERSION")]
         before: u64,
     },
     /// Delete all events of a stream. Cannot be undone.
-    Delete(Change),
+    #[command(alias = "delete")]
+    Rm(Change),
     /// Delete events by age or count from now on, in one stream or all with a prefix.
     Retain(Retain),
     /// List the retention rules.
     Retention,
-    /// Lower the newest token that the event store knows of a lock, after a wrong one was used.
+    /// Lower a lock's fencing token in the event store, after a wrong token was used.
     ResetFence {
         /// The lock.
         lock: String,
-        /// The lowest token that passes: that of the present holder. With 0, all tokens pass until
+        /// The lowest token to accept: the current holder's. With 0, all tokens are accepted until
         /// the next fenced write.
         #[arg(long, default_value_t = 0)]
         token: u64,
-        /// Why, for the node's log.
-        #[arg(long)]
+        /// The reason; kept in the node's log.
+        #[arg(long, value_name = "TEXT")]
         reason: String,
     },
-    /// Give new events the time of the node's machine again, after its clock was ahead.
+    /// Reset the event store's clock to the system clock, after it was ahead.
     ResetClock {
-        /// Why, for the node's log.
-        #[arg(long)]
+        /// The reason; kept in the node's log.
+        #[arg(long, value_name = "TEXT")]
         reason: String,
     },
 }
@@ -111,10 +114,10 @@ pub struct Retain {
     /// All streams that begin with this, unless a more specific rule applies to them.
     #[arg(long, conflicts_with = "stream")]
     pub prefix: Option<String>,
-    /// Delete events that were appended longer ago, such as 30d or 12h.
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration, group = "rule")]
+    /// Delete events that are older than this, such as 30d or 12h.
+    #[arg(long, value_name = "DURATION", value_parser = duration, group = "rule")]
     pub max_age: Option<Duration>,
-    /// Keep only so many of the newest events of each stream.
+    /// Keep only this many of the newest events of each stream.
     #[arg(long, value_name = "N", group = "rule")]
     pub max_count: Option<u64>,
     /// Keep all events, whatever the rules of shorter prefixes say.
@@ -123,6 +126,8 @@ pub struct Retain {
     /// Remove the rule.
     #[arg(long, group = "rule", conflicts_with_all = ["max_age", "max_count", "forever"])]
     pub remove: bool,
+    #[command(flatten)]
+    pub destroy: Destroy,
 }
 
 /// What a version of a stream does not go with.
@@ -160,7 +165,7 @@ pub struct Append {
     /// The stream.
     #[arg(required_unless_present = "file")]
     pub stream: Option<String>,
-    /// What has happened, such as OrderPaid.
+    /// The type of the event, such as OrderPaid.
     #[arg(value_name = "TYPE", required_unless_present = "file")]
     pub event_type: Option<String>,
     /// The data.
@@ -169,25 +174,25 @@ pub struct Append {
     /// Data about the event itself, such as who caused it.
     #[arg(long, value_name = "JSON|@FILE")]
     pub metadata: Option<String>,
-    /// Personal data by subject, such as {"customer-7": {"name": "Ada"}}. It is sealed.
+    /// Personal data by subject, such as {"customer-7": {"name": "Ada"}}. It is encrypted.
     #[arg(long, value_name = "JSON|@FILE", conflicts_with = "file")]
     pub personal: Option<String>,
     /// The version of the type's schema that the data is written in; the latest by default.
     #[arg(long, value_name = "VERSION", conflicts_with = "file")]
     pub schema_version: Option<u32>,
-    /// When it happened, such as 2019-03-01T14:30:00+01:00, if that was before now.
+    /// The time of a past event, such as 2019-03-01T14:30:00+01:00.
     #[arg(long, value_name = "RFC3339", conflicts_with = "file")]
     pub time: Option<String>,
-    /// What the event is about, such as customer:7; repeatable.
+    /// A tag, such as customer:7; repeatable.
     #[arg(long = "tag", value_name = "TAG")]
     pub tags: Vec<String>,
-    /// A name that no other event has. The same command with the same id appends once.
+    /// A unique id. If the command is repeated with the same id, it appends only once.
     #[arg(long)]
     pub id: Option<String>,
-    /// How the stream must be: none, exists, any, or the version of its last event.
+    /// The expected state of the stream: none, exists, any, or the version of its last event.
     #[arg(long, value_name = "STATE", value_parser = expect)]
     pub expect: Option<Expect>,
-    /// Only if no newer token of this lock was used here. In `handfast lock run`, give
+    /// Fail if the store has seen a newer token of this lock. In `handfast lock run`, give
     /// "$HANDFAST_LOCK=$HANDFAST_FENCE".
     #[arg(long, value_name = "LOCK=TOKEN", value_parser = fence)]
     pub fence: Option<Fence>,
@@ -199,7 +204,7 @@ pub struct Append {
     /// each event once, however often it is repeated.
     #[arg(long, value_name = "PREFIX", requires = "file")]
     pub ids: Option<String>,
-    /// Most events in one append, which is done as a whole or not at all.
+    /// The maximum number of events in one atomic append.
     #[arg(long, value_name = "N", requires = "file", default_value_t = 1_000)]
     #[arg(value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..=1_000))]
     pub batch: usize,
@@ -209,12 +214,14 @@ pub struct Append {
 pub struct Change {
     /// The stream.
     pub stream: String,
-    /// Only if the stream is so: exists, or the version of its last event.
+    /// The expected state of the stream: exists, or the version of its last event.
     #[arg(long, value_name = "STATE", value_parser = expect)]
     pub expect: Option<Expect>,
-    /// Only if no newer token of this lock was used here.
+    /// Fail if the store has seen a newer token of this lock.
     #[arg(long, value_name = "LOCK=TOKEN", value_parser = fence)]
     pub fence: Option<Fence>,
+    #[command(flatten)]
+    pub destroy: Destroy,
 }
 
 fn fence(text: &str) -> Result<Fence, &'static str> {

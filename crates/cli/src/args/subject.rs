@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use super::Node;
+use super::{Confirm, Node};
 
 #[derive(Args)]
 pub struct Subject {
@@ -23,11 +23,13 @@ pub enum SubjectCommand {
     Forget {
         /// The subject, as events name it in `personal`.
         name: String,
-        /// Why, such as the number of the request. It is kept: write no personal data.
-        #[arg(long)]
+        /// The reason, such as a ticket number. It is stored, so leave out personal data.
+        #[arg(long, value_name = "TEXT")]
         reason: String,
-        /// Also if the node has no key for it, because the key was lost.
+        /// Mark the subject as forgotten even if its key was lost.
         #[arg(long)]
         anyway: bool,
+        #[command(flatten)]
+        confirm: Confirm,
     },
 }

@@ -1,8 +1,25 @@
-//! Times on the command line.
+//! Times and durations on the command line.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chrono::{DateTime, NaiveDate, NaiveDateTime, NaiveTime};
+
+/// A century. A deadline that is much further away would overflow the clock.
+const DURATION_MAX: Duration = Duration::from_secs(36_525 * 86_400);
+
+/// Reads a duration.
+pub(super) fn duration(text: &str) -> Result<Duration, String> {
+    let read = humantime::parse_duration(text);
+    let read =
+        read.map_err(|_| "give a duration with its unit, such as 500ms, 30s, 5m, 2h or 7d")?;
+    Ok(read.min(DURATION_MAX))
+}
+
+/// Reads a duration of at least a millisecond.
+pub(super) fn positive_duration(text: &str) -> Result<Duration, String> {
+    let read = Some(duration(text)?).filter(|read| read.as_millis() > 0);
+    read.ok_or_else(|| "give at least 1ms".into())
+}
 
 /// Reads a time, or how long ago.
 pub(super) fn since(text: &str) -> Result<SystemTime, String> {

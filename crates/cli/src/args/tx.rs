@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
-use clap::{ArgGroup, Args, Subcommand, ValueEnum};
+use clap::{Arg, ArgGroup, Args, Subcommand, ValueEnum};
 use handfast_client::wire::{ListFilter, Outcome, TransactionIsolation};
 
-use super::Node;
+use super::{Limit, Node, Reason, Wait};
 
 #[derive(Args)]
 pub struct Tx {
@@ -18,17 +18,14 @@ pub struct Tx {
 #[derive(Subcommand)]
 pub enum TxCommand {
     /// List transactions, newest first.
+    #[command(mut_arg("limit", |arg| arg.default_value("50")))]
     Ls {
         #[command(flatten)]
         filter: Filter,
-        /// List at most this many.
-        #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
-        limit: u32,
-        /// List all of them.
-        #[arg(long, conflicts_with = "limit")]
-        all: bool,
+        #[command(flatten)]
+        limit: Limit,
     },
-    /// Show one transaction: its branches, what happened, what happens next.
+    /// Show one transaction: its branches, its history, and the next step.
     Show {
         /// The transaction's name.
         gid: String,
@@ -37,16 +34,19 @@ pub enum TxCommand {
         graph: Option<PathBuf>,
     },
     /// Begin a transaction, and show its outcome.
+    #[command(mut_arg("wait", |arg| arg.help(
+        "Wait for the outcome, for at most this long; 0s for not at all. Without a duration, as \
+         long as the node allows"
+    )))]
     Begin {
         /// The body of POST /v1/transactions, as YAML or JSON; `-` for stdin.
         file: PathBuf,
         /// The transaction's name, instead of the one in the file.
         #[arg(long)]
         gid: Option<String>,
-        /// Whether to wait for the outcome.
-        #[arg(long)]
-        wait: Option<Wait>,
-        /// How it is isolated from others, across its resources; instead of the level in the file.
+        #[command(flatten)]
+        wait: Wait,
+        /// The isolation level across its resources, instead of the level in the file.
         #[arg(long, value_name = "LEVEL")]
         isolation: Option<Level>,
     },
@@ -63,41 +63,45 @@ pub enum TxCommand {
         gid: String,
         /// The signal's name.
         name: String,
-        /// Its data, which become the output of the wait.
+        /// Its data, which becomes the output of the wait.
         #[arg(long, value_name = "JSON|@FILE", allow_hyphen_values = true)]
         data: Option<String>,
+        #[command(flatten)]
+        reason: Reason,
     },
-    /// Report the result of a step whose service answers later. A repeat counts once.
+    /// Report the result of a step whose service responds later. A repeat counts once.
     Reply(Reply),
-    /// Cancel a delayed delivery that has not left.
+    /// Cancel a delayed delivery that has not been sent.
     Cancel {
         /// The transaction's name.
         gid: String,
         /// The delivery's name.
         branch: String,
+        #[command(flatten)]
+        reason: Reason,
     },
     /// Commit a transaction that is held or open; or all that match a filter.
     Commit(Told),
     /// Abort a transaction that is not decided; or all that match a filter.
     Abort(Told),
-    /// Try again now, without waiting for the next attempt: one branch, a whole transaction, or all
+    /// Retry now, without waiting for the next attempt: one branch, a whole transaction, or all
     /// that match a filter.
     Retry {
         #[command(flatten)]
         told: Told,
         /// Only this branch.
         branch: Option<String>,
-        /// Send the call with a new idempotency key, for a service that repeats an old error. What
-        /// the service did under the old key may be done again.
+        /// Send the call with a new idempotency key, for a service that repeats an old error. Work
+        /// that the service did under the old key may be done again.
         #[arg(long, requires = "branch")]
         fresh_key: bool,
     },
-    /// Replace the calls of a branch, and try it again. A changed call has a new idempotency key.
+    /// Replace the calls of a branch, and retry it. A changed call has a new idempotency key.
     /// With a filter, edit the same branch of all matching transactions.
     Edit(Edit),
-    /// Run branches again, unchanged, that a database has lost in a fail-over or a restore: one
-    /// branch, all of a transaction, or all that match a filter. A branch that is there after all
-    /// is not done twice.
+    /// Rerun branches that a database has lost in a fail-over or a restore: one branch, all of a
+    /// transaction, or all that match a filter. A branch that was not lost does not run twice.
+    #[command(mut_arg("yes", only_with_filter))]
     Rerun {
         #[command(flatten)]
         whom: Whom,
@@ -105,7 +109,7 @@ pub enum TxCommand {
         #[arg(conflicts_with_all = MANY)]
         branch: Option<String>,
         /// The reason; kept in the log.
-        #[arg(long)]
+        #[arg(long, value_name = "TEXT")]
         reason: String,
     },
     /// Declare how a branch ended, as you saw it at the participant. With a filter, declare it for
@@ -124,12 +128,12 @@ pub enum TxCommand {
         seen: Seen,
         /// Declare it even if the branch can still end by itself, because its resource is only
         /// down. When the resource answers again, the branch is ended as you declared. If it had
-        /// ended the other way before, the transaction is mixed, and is shown so: what you
-        /// corrected by hand is then done twice.
+        /// ended the other way before, the transaction becomes mixed, and your manual
+        /// correction is a duplicate.
         #[arg(long, requires = "gid")]
         anyway: bool,
         /// How you know the outcome; kept in the log.
-        #[arg(long)]
+        #[arg(long, value_name = "TEXT")]
         reason: String,
     },
 }
@@ -150,8 +154,8 @@ pub struct Reply {
     #[arg(long, value_name = "JSON|@FILE", allow_hyphen_values = true)]
     #[arg(conflicts_with_all = ["undo", "refused"])]
     pub output: Option<String>,
-    /// Why the service refuses.
-    #[arg(long, requires = "refused")]
+    /// The reason for the service's refusal.
+    #[arg(long, value_name = "TEXT", requires = "refused")]
     pub reason: Option<String>,
 }
 
@@ -194,35 +198,42 @@ fn one_or_many() -> ArgGroup {
     ArgGroup::new("one_or_many").arg("gid").args(MANY).required(true).multiple(true)
 }
 
+/// Changes `--yes` for a command that asks only before it changes many transactions.
+fn only_with_filter(yes: Arg) -> Arg {
+    yes.conflicts_with("gid").help("With a filter: do not ask for confirmation")
+}
+
 /// The transactions that a command applies to: one, or all that match a filter.
 #[derive(Args)]
 #[command(group = one_or_many())]
 pub struct Whom {
     /// The transaction's name. For many transactions, give filters instead: --state, --resource,
     /// --saga, --prefix, --error, --waiting.
-    #[arg(conflicts_with_all = MANY, conflicts_with = "yes")]
+    #[arg(conflicts_with_all = MANY)]
     pub gid: Option<String>,
     #[command(flatten)]
     pub filter: Filter,
-    /// Only show what the command would do.
+    /// Show what the command would do, and change nothing.
     #[arg(long)]
     pub dry_run: bool,
-    /// With a filter: do not ask for confirmation.
-    #[arg(long, conflicts_with = "dry_run")]
+    /// Do not ask for confirmation.
+    #[arg(long, short, conflicts_with = "dry_run")]
     pub yes: bool,
 }
 
 /// The arguments of a command that needs only a reason.
 #[derive(Args)]
+#[command(mut_arg("yes", only_with_filter))]
 pub struct Told {
     #[command(flatten)]
     pub whom: Whom,
     /// The reason; kept in the log.
-    #[arg(long, default_value = "")]
+    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     pub reason: String,
 }
 
 #[derive(Args)]
+#[command(mut_arg("yes", only_with_filter))]
 pub struct Edit {
     #[command(flatten)]
     pub whom: Whom,
@@ -259,7 +270,7 @@ pub struct Edit {
     #[arg(long, value_name = "FILE", conflicts_with_all = ["branch", "in_each", "act"])]
     pub branch_file: Option<PathBuf>,
     /// The reason; kept in the log.
-    #[arg(long)]
+    #[arg(long, value_name = "TEXT")]
     pub reason: String,
 }
 
@@ -267,13 +278,13 @@ pub struct Edit {
 #[derive(Args)]
 #[group(required = true, multiple = false)]
 pub struct Seen {
-    /// How the branch ended there.
+    /// The outcome of the branch at the participant.
     #[arg(long)]
     outcome: Option<Ended>,
-    /// The step is done there; the delivery has arrived.
+    /// The step is done, or the delivery has arrived.
     #[arg(long)]
     done: bool,
-    /// The step is not done there, or is undone; the delivery is not to be made.
+    /// The step is not done or is undone, or the delivery must not be sent.
     #[arg(long)]
     undone: bool,
 }
@@ -291,9 +302,9 @@ impl Seen {
 
 #[derive(Clone, Copy, ValueEnum)]
 pub enum Ended {
-    /// It is committed there.
+    /// Committed.
     Committed,
-    /// It is rolled back there.
+    /// Rolled back.
     Aborted,
 }
 
@@ -306,19 +317,11 @@ impl From<Ended> for Outcome {
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum Wait {
-    /// Until the outcome is known, or the node stops waiting.
-    Outcome,
-    /// Not at all.
-    None,
-}
-
 #[derive(Clone, Copy, ValueEnum)]
 pub enum Level {
-    /// It only reads, and sees every other transaction wholly or not at all.
+    /// Read only, and see each other transaction completely or not at all.
     Snapshot,
-    /// The transactions that ask for this have the effect of running one by one.
+    /// Transactions at this level behave as if they ran one after another.
     Serializable,
 }
 

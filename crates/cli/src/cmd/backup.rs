@@ -63,7 +63,8 @@ fn write(file: &Path, args: &Backup, output: &Output) -> Result<(), Failure> {
             copy(|| Ok(Reader::new(cut()?, storage.location())?), file, args, &bar)
         })?,
         None => {
-            let (hf, wanted) = (client(&args.node)?, BackupQuery { only_keys: args.only_keys });
+            let hf = client(&args.node)?.because(&args.reason);
+            let wanted = BackupQuery { only_keys: args.only_keys };
             let open = || Ok(Reader::new(Download::begin(&hf, &wanted)?, "the node's backup")?);
             copy(open, file, args, &bar)?
         }

@@ -1,4 +1,6 @@
-//! `handfast barrier`: the SQL for services that use the barrier.
+//! `handfast barrier`: the table of services that use the barrier.
+
+mod prune;
 
 use handfast_client::barrier::{Dialect, schema};
 
@@ -8,8 +10,11 @@ use crate::{
     output::Output,
 };
 
-pub fn run(args: Barrier, output: &Output) -> Result<Exit, Failure> {
-    let BarrierCommand::Schema { database } = args.command;
+pub async fn run(args: Barrier, output: &Output) -> Result<Exit, Failure> {
+    let database = match args.command {
+        BarrierCommand::Schema { database } => database,
+        BarrierCommand::Prune(args) => return prune::run(args, output).await,
+    };
     let dialect = match database {
         Database::Postgres => Dialect::Postgres,
         Database::Mysql => Dialect::Mysql,

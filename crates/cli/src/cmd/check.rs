@@ -45,7 +45,7 @@ pub fn run(args: Check, output: &Output) -> Result<Exit, Failure> {
     let options = Options { states_max: args.states, settles: true };
     let covers = world::covers(&setup);
     let saved = args.save.as_deref().map(Saved::open).transpose()?;
-    let mut ticker = Ticker::of_walk(output, args.minutes)?;
+    let mut ticker = Ticker::of_walk(output, args.time_limit())?;
     output.talk(&format!("checking: {covers}"));
     let watch = |progress: &Progress| ticker.tick(|| how_far(progress));
     let run = if args.refines { check::run_refining } else { check::run };

@@ -117,7 +117,7 @@ enum Tested {
 
 fn client(args: &CheckService, token_file: Option<&Path>) -> Result<Services, Failure> {
     let services = Services::new()?.at(SERVICE, &args.url)?;
-    let mut services = services.within(Duration::from_millis(args.call_ms));
+    let mut services = services.within(args.call_ms.map_or(args.timeout, Duration::from_millis));
     if let Some(secret) = signing_secret(args)? {
         services = services.signing_secret(secret);
     }

@@ -18,7 +18,8 @@ pub async fn run(args: Cluster, output: &Output) -> Result<Exit, Failure> {
     let hf = client(&args.node)?;
     let status = match args.command {
         ClusterCommand::Status => hf.cluster().await?,
-        ClusterCommand::Handover => {
+        ClusterCommand::Handover(reason) => {
+            let hf = hf.because(&reason);
             let again = "see `handfast cluster status`; the same command would hand over again";
             hf.with_timeout(PATIENCE).hand_over().await.map_err(|error| {
                 let mut failure = Failure::of_change(error, "the owner has handed over", again);

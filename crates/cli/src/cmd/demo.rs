@@ -19,7 +19,7 @@ mod takeover;
 mod teller;
 mod world;
 
-use std::{pin::Pin, sync::Arc, time::Instant};
+use std::{net::SocketAddr, pin::Pin, sync::Arc, time::Instant};
 
 use handfast_example_kit::Screen;
 use tokio::{
@@ -42,7 +42,7 @@ use crate::{
 pub async fn run(args: Demos, output: &Output) -> Result<Exit, Failure> {
     match args.part {
         None if args.console => console::run(args.bank, args.listen, output).await,
-        None => bank(args.bank, output).await,
+        None => bank(args.bank, args.listen, output).await,
         Some(DemoPart::Cluster(args)) => cluster(args, output).await,
         Some(DemoPart::Saga(args)) => saga::run(args, output).await,
         Some(DemoPart::Service(args)) => saga::service(args).await,
@@ -51,13 +51,15 @@ pub async fn run(args: Demos, output: &Output) -> Result<Exit, Failure> {
     }
 }
 
-async fn bank(args: Demo, output: &Output) -> Result<Exit, Failure> {
+async fn bank(args: Demo, listen: Option<SocketAddr>, output: &Output) -> Result<Exit, Failure> {
+    listen.map_or(Ok(()), console::check_address)?;
     let resources = resources(&args.resource)?;
     // Listen from now on, so that a signal during the start also removes what was started.
     let mut stop = std::pin::pin!(super::stop_signal()?);
     let mut one = async |plan: Plan| {
         let screen = Arc::new(Screen::new("transfers", plan.transfers.len()));
-        let nodes = if plan.has_two_nodes { Nodes::Two } else { Nodes::One };
+        let nodes =
+            if plan.has_two_nodes { Nodes::Two } else { listen.map_or(Nodes::One, Nodes::OneAt) };
         let started = World::start(nodes, &resources, &screen).await;
         let world = started.map_err(|why| Failure::new(Exit::No, why))?;
         run_once(world, &Arc::new(plan), &screen, args.keep, output, stop.as_mut()).await

@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use super::{client, confirm, file, saga};
 use crate::{
-    args::{Flow, FlowCommand},
+    args::{Confirm, Flow, FlowCommand},
     exit::{Exit, Failure},
     output::{Output, now_ms},
 };
@@ -27,15 +27,17 @@ pub async fn run(Flow { node, command }: Flow, output: &Output) -> Result<Exit, 
     let flows = || client(&node).map(|hf| hf.flows());
     match command {
         FlowCommand::Lint { files, strict } => return lint(&files, strict, output),
-        FlowCommand::Apply { file, start } => apply(&flows()?, &file, start, output).await?,
+        FlowCommand::Apply { file, start, reason } => {
+            apply(&client(&node)?.because(&reason).flows(), &file, start, output).await?;
+        }
         FlowCommand::Ls { name: None, .. } => {
             output.data(&FlowList { flows: flows()?.list().await? }, page::list);
         }
         FlowCommand::Ls { name: Some(name), state, limit } => {
-            let runs = runs(&flows()?, &name, state, limit).await?;
+            let runs = runs(&flows()?, &name, state, limit.most()).await?;
             output.data(&runs, |runs| page::runs(&runs.runs, state, now_ms()));
             if runs.next.is_some() {
-                output.talk("there may be more runs: raise --limit");
+                output.talk("there may be more runs: raise --limit, or use --all");
             }
         }
         FlowCommand::Show { name, correlationid: None, mermaid } => {
@@ -52,8 +54,9 @@ pub async fn run(Flow { node, command }: Flow, output: &Output) -> Result<Exit, 
                 false => output.data(&run, |run| run::text(run, now_ms())),
             }
         }
-        FlowCommand::Rm { name, dry_run, yes } => {
-            remove(&flows()?, &name, dry_run, yes, output).await?;
+        FlowCommand::Rm { name, destroy } => {
+            let flows = client(&node)?.because(&destroy.reason).flows();
+            remove(&flows, &name, destroy.confirm, output).await?;
         }
     }
     Ok(Exit::Ok)
@@ -147,8 +150,7 @@ async fn runs(
 async fn remove(
     flows: &Flows,
     name: &str,
-    dry_run: bool,
-    yes: bool,
+    Confirm { dry_run, yes }: Confirm,
     output: &Output,
 ) -> Result<(), Failure> {
     if !yes {

@@ -7,7 +7,7 @@ use handfast_client::{
     wire::{KeyFilter, KeyPage, ReleaseKey},
 };
 
-use super::client;
+use super::{client, confirm};
 use crate::{
     args::{Key, KeyCommand, OneKey},
     exit::{Exit, Failure},
@@ -23,14 +23,21 @@ pub async fn run(Key { node, command }: Key, output: &Output) -> Result<Exit, Fa
         KeyCommand::Ls { prefix, scope, state, limit } => {
             let state = state.map(Into::into);
             let filter = KeyFilter { prefix, scope, state, ..KeyFilter::default() };
-            output.data(&list(&hf, filter, limit).await?, page::list);
+            output.data(&list(&hf, filter, limit.most()).await?, page::list);
         }
         KeyCommand::Show(one) => {
             let (scope, key) = find(&hf, one).await?;
             output.data(&hf.get_key(&scope, &key).await?, page::key);
         }
-        KeyCommand::Release { key, reason, only } => {
+        KeyCommand::Release { key, reason, only, confirm } => {
             let (scope, key) = find(&hf, key).await?;
+            let plan = async {
+                let found = hf.get_key(&scope, &key).await?;
+                Ok((found, format!("release the key {key}, so that its request can run again")))
+            };
+            if !confirm::proceeds(confirm, plan, output).await? {
+                return Ok(Exit::Ok);
+            }
             let release = ReleaseKey { reason, attempt: only };
             let failed = |error| Failure::of_change(error, "it is released", "handfast key show");
             output.data(&hf.release_key(&scope, &key, &release).await.map_err(failed)?, page::key);

@@ -30,11 +30,11 @@ pub fn run(args: Lab, output: &Output) -> Result<Exit, Failure> {
             experiments.push(run(&options));
         }
     }
-    write(&args.out, &experiments).map_err(|e| {
-        Failure::new(Exit::No, format!("failed to write to {}: {e}", args.out.display()))
+    write(&args.output, &experiments).map_err(|e| {
+        Failure::new(Exit::No, format!("failed to write to {}: {e}", args.output.display()))
     })?;
     output.data(&experiments, |experiments| text(experiments));
-    output.talk(&format!("the report is {}", args.out.join("index.html").display()));
+    output.talk(&format!("the report is {}", args.output.join("index.html").display()));
     Ok(Exit::Ok)
 }
 
@@ -42,15 +42,20 @@ fn options(args: &Lab) -> Result<Options, Failure> {
     let us = |flag: &str, ms: f64, allowed: RangeInclusive<f64>| match allowed.contains(&ms) {
         true => Ok((ms * 1_000.0).round() as u64),
         false => {
-            let what = format!("{flag} must be {} to {}", allowed.start(), allowed.end());
+            let what = format!("{flag} must be {}ms to {}ms", allowed.start(), allowed.end());
             Err(Failure::new(Exit::Usage, what))
         }
     };
+    let ms = |duration: std::time::Duration| duration.as_micros() as f64 / 1_000.0;
     Ok(Options {
         seed: args.seed,
         trials: args.trials as usize,
-        round_trip_us: us("--round-trip-ms", args.round_trip_ms, ROUND_TRIP_MS)?,
-        sync_us: us("--sync-ms", args.sync_ms, SYNC_MS)?,
+        round_trip_us: us(
+            "--round-trip",
+            args.round_trip_ms.unwrap_or(ms(args.round_trip)),
+            ROUND_TRIP_MS,
+        )?,
+        sync_us: us("--sync", args.sync_ms.unwrap_or(ms(args.sync)), SYNC_MS)?,
     })
 }
 

@@ -2,9 +2,12 @@
 
 use std::{collections::BTreeSet, fmt::Write as _, time::Duration};
 
-use handfast_client::wire::{self, LostBranch};
+use handfast_client::{
+    Handfast,
+    wire::{self, LostBranch},
+};
 
-use super::client;
+use super::{client, confirm};
 use crate::{
     args::{Loss, LossCommand},
     exit::{Exit, Failure},
@@ -24,8 +27,11 @@ pub async fn run(args: Loss, output: &Output) -> Result<Exit, Failure> {
             let waits = is_prepared || !loss.on_hold.is_empty() || !loss.held.is_empty();
             Ok(if waits { Exit::No } else { Exit::Ok })
         }
-        LossCommand::End { branch, outcome, reason, anyway } => {
+        LossCommand::End { branch, outcome, reason, anyway, confirm } => {
             let wanted = wire::EndBranches { branch, outcome: outcome.into(), reason, anyway };
+            if !confirm::proceeds(confirm, plan_end(&hf, &wanted), output).await? {
+                return Ok(Exit::Ok);
+            }
             let result = hf.end_branches(&wanted).await?;
             let commits = wanted.outcome == wire::Outcome::Committed;
             let verb = if commits { "committed" } else { "rolled back" };
@@ -47,6 +53,22 @@ pub async fn run(args: Loss, output: &Output) -> Result<Exit, Failure> {
             Ok(Exit::Ok)
         }
     }
+}
+
+async fn plan_end(
+    hf: &Handfast,
+    wanted: &wire::EndBranches,
+) -> Result<(Vec<LostBranch>, String), Failure> {
+    let mut branches = hf.loss().await?.branches;
+    branches.retain(|branch| !branch.committed && run_of(&branch.id) == run_of(&wanted.branch));
+    let verb = if wanted.outcome == wire::Outcome::Committed { "commit" } else { "roll back" };
+    let action = format!("{verb} the prepared branches of this run ({} found)", branches.len());
+    Ok((branches, action))
+}
+
+/// The part of a branch's id that all branches of its run share.
+fn run_of(id: &str) -> Option<&str> {
+    id.rsplit_once('_').map(|(run, _)| run)
 }
 
 fn text(loss: &wire::Loss) -> String {
@@ -104,7 +126,7 @@ fn branches(all: &[LostBranch]) -> String {
     text += "\nOne command ends all branches of a run:\n";
     let mut runs = BTreeSet::new();
     for LostBranch { id, committed_sibling, .. } in prepared {
-        if runs.insert(id.rsplit_once('_').map(|(run, _)| run)) {
+        if runs.insert(run_of(id)) {
             let outcome = if committed_sibling.is_some() { "committed" } else { "…" };
             let id = clean(id);
             let _ = writeln!(text, "  handfast loss end {id} --outcome {outcome} --reason …");

@@ -2,7 +2,7 @@
 
 use handfast_client::wire::{ProjectionList, ProjectionProgress, ProjectionState};
 
-use super::client;
+use super::{client, confirm};
 use crate::{
     args::{Projection, ProjectionCommand},
     exit::{Exit, Failure},
@@ -19,9 +19,17 @@ pub async fn run(
     let hf = client(&node)?;
     match command {
         ProjectionCommand::Ls => output.data(&hf.list_projections().await?, list),
-        ProjectionCommand::Rm { name } => {
-            hf.remove_projection(&name).await?;
-            output.talk(&format!("{name} is removed from the list; its tables stay"));
+        ProjectionCommand::Rm { name, destroy } => {
+            let plan = async {
+                let mut list = hf.list_projections().await?;
+                list.projections.retain(|projection| projection.name == name);
+                let versions = list.projections.len();
+                Ok((list, format!("remove {name} from the list ({versions} versions)")))
+            };
+            if confirm::proceeds(destroy.confirm, plan, output).await? {
+                hf.because(&destroy.reason).remove_projection(&name).await?;
+                output.talk(&format!("{name} is removed from the list; its tables stay"));
+            }
         }
     }
     Ok(Exit::Ok)

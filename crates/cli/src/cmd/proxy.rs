@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use handfast_server::{
     config::warn_if_open,
+    http::listen::ListenError,
     proxy::{KeysAt, Proxy, ProxyConfig, ProxyError, Settings},
 };
 
@@ -36,7 +37,13 @@ pub async fn run(args: args::Proxy) -> Result<Exit, Failure> {
         settings: settings.map_err(|why| Failure::new(Exit::Usage, why))?.unwrap_or_default(),
     };
     let stop = super::stop_signal()?;
+    let admin = config.admin;
     let failed = |error| match error {
+        // The listener does not know which flag its address came from.
+        ProxyError::Listen(ListenError::Bind { address, .. }) if address == admin => {
+            let why = error.to_string().replace("--listen", "--admin");
+            Failure::new(Exit::No, format!("failed to serve: {why}"))
+        }
         ProxyError::Config(why) => Failure::new(Exit::Usage, why),
         error => Failure::new(Exit::No, format!("failed to serve: {error}")),
     };

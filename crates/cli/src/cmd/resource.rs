@@ -30,13 +30,13 @@ pub async fn run(args: Resource, output: &Output) -> Result<Exit, Failure> {
             output.data(&hf.resources().await?, |resources| lines(resources));
             Ok(Exit::Ok)
         }
-        ResourceCommand::Check { mut names } => {
+        ResourceCommand::Check { mut names, reason } => {
             if names.is_empty() {
                 names = hf.resources().await?.into_iter().map(|r| r.name).collect();
             }
             // Check all of them at the same time, and wait for each as long as the node does, so
             // that one that hangs does not hide the others.
-            let hf = hf.with_timeout(CHECKED_WITHIN);
+            let hf = hf.because(&reason).with_timeout(CHECKED_WITHIN);
             let asked = names.into_iter().map(|name| {
                 let hf = hf.clone();
                 tokio::spawn(async move { (hf.check(&name).await, name) })
@@ -51,8 +51,8 @@ pub async fn run(args: Resource, output: &Output) -> Result<Exit, Failure> {
             let bad = |finding: &Finding| finding.level == FindingLevel::Error;
             Ok(if found.values().flatten().any(bad) { Exit::No } else { Exit::Ok })
         }
-        ResourceCommand::Reconcile { name, since, dry_run } => {
-            let hf = hf.with_timeout(PATIENCE);
+        ResourceCommand::Reconcile { name, since, dry_run, reason } => {
+            let hf = hf.because(&reason).with_timeout(PATIENCE);
             let since = since.map(|at| at.duration_since(UNIX_EPOCH).unwrap_or_default());
             let since_ms = since.and_then(|since| since.as_millis().try_into().ok());
             let page = Reconcile { since_ms, after: None, dry_run };

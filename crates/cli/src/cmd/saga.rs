@@ -10,22 +10,25 @@ use std::{
 
 use handfast_client::{
     Handfast, Outcome,
-    wire::{FindingLevel, RunSaga, SagaDefinition, SagaFinding, Wait},
+    wire::{FindingLevel, RunSaga, SagaDefinition, SagaFinding, SagaLine, Wait},
 };
 use handfast_saga::Unreadable;
 use serde_json::Value;
 
-use super::{client, file, tx};
+use super::{client, confirm, file, tx};
 use crate::{
-    args::{Saga, SagaCommand},
+    args::{Destroy, Saga, SagaCommand},
     exit::{Exit, Failure},
     output::{Output, now_ms},
 };
 
+/// The duration of `--wait` alone.
+const WAIT: Duration = Duration::from_secs(60);
+
 pub async fn run(args: Saga, output: &Output) -> Result<Exit, Failure> {
     let hf = || client(&args.node);
     match args.command {
-        SagaCommand::Apply { file } => apply(&hf()?, &file, output).await,
+        SagaCommand::Apply { file, reason } => apply(&hf()?.because(&reason), &file, output).await,
         SagaCommand::Ls => {
             output.data(&hf()?.sagas().list().await?, |sagas| page::lines(sagas, now_ms()));
             Ok(Exit::Ok)
@@ -39,6 +42,7 @@ pub async fn run(args: Saga, output: &Output) -> Result<Exit, Failure> {
             output.data(&hf()?.sagas().runs(&name).await?, status::text);
             Ok(Exit::Ok)
         }
+        SagaCommand::Rm { name, destroy } => delete(&hf()?, &name, &destroy, output).await,
         SagaCommand::Lint { file, strict } => lint(&file, strict, output),
         SagaCommand::Run { name, input, gid, version, wait } => {
             let given = input.map(|input| file::given_object("--input", &input)).transpose()?;
@@ -48,9 +52,9 @@ pub async fn run(args: Saga, output: &Output) -> Result<Exit, Failure> {
                 given => given.map(|(input, _)| input),
             };
             let run = RunSaga { gid, input, version, ..RunSaga::default() };
-            begin(&hf, &name, run, wait.map(Duration::from_secs), output).await
+            begin(&hf, &name, run, wait.or(WAIT).filter(|wait| !wait.is_zero()), output).await
         }
-        SagaCommand::Graph { what, version, tx, out } => {
+        SagaCommand::Graph { what, version, tx, output: out } => {
             let svg = match (tx, what) {
                 (Some(gid), _) => handfast_saga::graph_of(&hf()?.get(&gid).await?),
                 (None, Some(what)) => {
@@ -89,6 +93,29 @@ async fn apply(hf: &Handfast, file: &Path, output: &Output) -> Result<Exit, Fail
     }
     let saga = hf.sagas().apply(&definition).await?;
     output.data(&saga, page::applied);
+    Ok(Exit::Ok)
+}
+
+async fn delete(
+    hf: &Handfast,
+    name: &str,
+    destroy: &Destroy,
+    output: &Output,
+) -> Result<Exit, Failure> {
+    let versions =
+        |saga: &SagaLine| Vec::from_iter(saga.versions.iter().map(u32::to_string)).join(", ");
+    let plan = async {
+        let saga = hf.sagas().dry_delete(name).await?;
+        let action = format!("delete the saga {name} (versions: {})", versions(&saga));
+        Ok((saga, action))
+    };
+    if confirm::proceeds(destroy.confirm, plan, output).await? {
+        let failed = |error| Failure::of_change(error, "the saga was deleted", "handfast saga ls");
+        let saga = hf.because(&destroy.reason).sagas().delete(name).await.map_err(failed)?;
+        output.data(&saga, |saga| {
+            format!("the saga {name} is deleted (versions: {}); its runs go on", versions(saga))
+        });
+    }
     Ok(Exit::Ok)
 }
 
@@ -149,7 +176,7 @@ async fn begin(
     let Some(within) = wait else {
         run.wait = Some(Wait::None);
         let outcome = hf.sagas().run(name, &run, Duration::ZERO).await?;
-        return Ok(tx::tell_taken(hf, outcome, output).await);
+        return Ok(tx::tell_started(hf, outcome, output).await);
     };
     let deadline = Instant::now() + within;
     let mut outcome = hf.sagas().run(name, &run, within).await?;
@@ -170,5 +197,5 @@ fn is_file(what: &str) -> bool {
 fn cannot_run(errors: &[SagaFinding]) -> Failure {
     let what = format!("the saga cannot run\n{}", page::findings(errors).trim_end());
     let failure = Failure::new(Exit::Usage, what);
-    failure.cure("docs/sagas.md explains what is in [brackets]")
+    failure.cure("docs/reference/sagas.md explains what is in [brackets]")
 }

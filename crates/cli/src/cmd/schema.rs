@@ -15,7 +15,8 @@ use crate::{
 pub async fn run(Schema { node, command }: Schema, output: &Output) -> Result<Exit, Failure> {
     let hf = client(&node)?;
     match command {
-        SchemaCommand::Add { files } => {
+        SchemaCommand::Apply { files, reason } => {
+            let hf = hf.because(&reason);
             let add = async |declared: Declared| {
                 let added = hf.add_schema(&sent(&declared)).await;
                 added.map_err(|why| Failure::of_change(why, "it is registered", "the same command"))

@@ -15,7 +15,7 @@ use crate::{
     output::Output,
 };
 
-/// The default number of steps, if no minutes are given either.
+/// The default number of steps, if no duration is given either.
 const STEPS: u64 = 1_000_000;
 
 pub fn run(args: Sim, output: &Output) -> Result<Exit, Failure> {
@@ -23,20 +23,20 @@ pub fn run(args: Sim, output: &Output) -> Result<Exit, Failure> {
         return replay(file, output);
     }
     let seed = args.seed.unwrap_or_else(by_chance);
-    let steps = match (args.steps, args.minutes) {
+    let steps = match (args.steps, args.time_limit()) {
         (Some(steps), _) => steps,
         (None, Some(_)) => u64::MAX,
         (None, None) => STEPS,
     };
-    let mut ticker = Ticker::of_walk(output, args.minutes)?;
+    let mut ticker = Ticker::of_walk(output, args.time_limit())?;
     output.talk(&format!("seed {seed} (the same seed repeats the run)"));
     let Ran { worlds, steps: taken, reached, failure } = match args.cluster {
         true => run_cluster(seed, steps, &mut ticker),
         false if args.isolation => run_isolation(seed, steps, &mut ticker),
         false => run_protocols(seed, steps, args.nodes, &mut ticker),
     };
-    // With minutes and no steps, it is finished when the time is over.
-    let wanted = args.steps.or(args.minutes.is_none().then_some(STEPS));
+    // With a duration and no steps, it is finished when the time is over.
+    let wanted = args.steps.or(args.time_limit().is_none().then_some(STEPS));
     let is_finished = !ticker.is_stopped() && wanted.is_none_or(|wanted| taken >= wanted);
     let seconds = ticker.finish();
     let report = Report { seed, worlds, steps: taken, seconds, reached, is_finished, failure };
@@ -133,7 +133,7 @@ struct Report {
     seconds: f64,
     /// The situations that were reached.
     reached: Vec<&'static str>,
-    /// Whether it did all that was asked for: its steps, or its minutes if no steps were given.
+    /// Whether it did all that was asked for: its steps, or its duration if no steps were given.
     #[serde(rename = "finished")]
     is_finished: bool,
     /// What is violated, the seed of that model, and the schedule.

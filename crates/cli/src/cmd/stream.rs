@@ -1,13 +1,14 @@
 //! `handfast stream`: events and their streams.
 
 mod append;
+mod change;
 mod export;
 mod import;
 mod lines;
 mod operate;
 mod page;
 mod row;
-mod table;
+pub(super) mod table;
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -15,14 +16,14 @@ use futures_util::TryStreamExt as _;
 use handfast_client::{
     Events, Handfast,
     wire::{
-        ChangeStream, CutStream, EventFilter, ReadStream, ResetClock, ResetFence, StoredEvent,
-        StreamFilter, StreamList,
+        EventFilter, ReadStream, ResetClock, ResetFence, StoredEvent, StreamFilter, StreamList,
     },
 };
 
+use self::change::Kind;
 use super::client;
 use crate::{
-    args::{Change, Stream, StreamCommand, Which},
+    args::{Stream, StreamCommand, Which},
     exit::{Exit, Failure},
     output::Output,
 };
@@ -36,17 +37,16 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 pub async fn run(Stream { node, command }: Stream, output: &Output) -> Result<Exit, Failure> {
     let hf = client(&node)?;
-    let failed = |error| Failure::of_change(error, "the stream was changed", "handfast stream ls");
     match command {
         StreamCommand::Ls { prefix, after, limit } => {
-            list(&hf, StreamFilter { prefix, after, limit: None }, limit, output).await?;
+            list(&hf, StreamFilter { prefix, after, limit: None }, limit.most(), output).await?;
         }
         StreamCommand::Append(append) => return append::run(&hf, append, output).await,
         StreamCommand::Read { which, from, backwards, before, limit } => {
-            let page = Some(PAGE.min(limit.unwrap_or(PAGE)));
+            let page = Some(PAGE.min(limit.most()));
             let filter = EventFilter { limit: page, backwards, before, ..which.filter() };
             let events = read(&hf, &which, from, filter).await?;
-            print(events, &which, limit, output).await?;
+            print(events, &which, Some(limit.most()), output).await?;
         }
         StreamCommand::Watch(which) => watch(&hf, &which, output).await?,
         StreamCommand::Import(import) => {
@@ -56,18 +56,11 @@ pub async fn run(Stream { node, command }: Stream, output: &Output) -> Result<Ex
             let (count, last) = export::run(&hf.with_timeout(PATIENCE), &which, file).await?;
             output.talk(&format!("{count} events exported, up to position {last}"));
         }
-        StreamCommand::Close(Change { stream, expect, fence }) => {
-            let closed = hf.close_stream(&stream, &ChangeStream { expect, fence }).await;
-            output.data(&closed.map_err(failed)?, page::stream);
+        StreamCommand::Close(change) => change::run(&hf, Kind::Close, change, output).await?,
+        StreamCommand::Cut { change, before } => {
+            change::run(&hf, Kind::Cut { before }, change, output).await?;
         }
-        StreamCommand::Cut { change: Change { stream, expect, fence }, before } => {
-            let cut = hf.cut_stream(&stream, &CutStream { before, expect, fence }).await;
-            output.data(&cut.map_err(failed)?, page::stream);
-        }
-        StreamCommand::Delete(Change { stream, expect, fence }) => {
-            let deleted = hf.delete_stream(&stream, &ChangeStream { expect, fence }).await;
-            output.data(&deleted.map_err(failed)?, page::stream);
-        }
+        StreamCommand::Rm(change) => change::run(&hf, Kind::Delete, change, output).await?,
         StreamCommand::Retain(rule) => operate::retain(&hf, rule, output).await?,
         StreamCommand::Retention => output.data(&hf.retention().await?, operate::rules),
         StreamCommand::ResetFence { lock, token, reason } => {

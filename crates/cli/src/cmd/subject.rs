@@ -1,8 +1,11 @@
 //! `handfast subject`: persons whose data is in events.
 
-use handfast_client::wire::{self, ForgetSubject};
+use handfast_client::{
+    Error,
+    wire::{self, ForgetSubject},
+};
 
-use super::client;
+use super::{client, confirm};
 use crate::{
     args::{Subject, SubjectCommand},
     exit::{Exit, Failure},
@@ -13,7 +16,17 @@ pub async fn run(Subject { node, command }: Subject, output: &Output) -> Result<
     let hf = client(&node)?;
     let subject = match command {
         SubjectCommand::Show { name } => hf.subject(&name).await?,
-        SubjectCommand::Forget { name, reason, anyway } => {
+        SubjectCommand::Forget { name, reason, anyway, confirm } => {
+            let plan = async {
+                let subject = match hf.subject(&name).await {
+                    Err(Error::NotFound(_)) if anyway => None,
+                    subject => Some(subject?),
+                };
+                Ok((subject, format!("make the personal data of {name} unreadable for ever")))
+            };
+            if !confirm::proceeds(confirm, plan, output).await? {
+                return Ok(Exit::Ok);
+            }
             let forgotten = hf.forget(&name, &ForgetSubject { reason, anyway }).await;
             forgotten
                 .map_err(|why| Failure::of_change(why, "it is forgotten", "the same command"))?

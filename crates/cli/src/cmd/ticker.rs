@@ -41,21 +41,23 @@ impl<'a> Ticker<'a> {
         Self { output, bar, begun: now, said: now, end: None, stopped, broke_off: false }
     }
 
-    /// For a check or a simulation. It stops after this many minutes, if given, or after SIGINT or
+    /// For a check or a simulation. It stops after this time, if given, or after SIGINT or
     /// SIGTERM, and then reports what it has seen.
     #[cfg(feature = "demos")]
-    pub fn of_walk(output: &'a Output, minutes: Option<u64>) -> Result<Self, crate::exit::Failure> {
+    pub fn of_walk(
+        output: &'a Output,
+        end: Option<Duration>,
+    ) -> Result<Self, crate::exit::Failure> {
         let (signal, stopped) = (super::stop_signal()?, Arc::<AtomicBool>::default());
         let told = Arc::clone(&stopped);
         tokio::spawn(async move {
             signal.await;
             told.store(true, Ordering::Relaxed);
         });
-        let end = minutes.map(|minutes| Duration::from_secs(60 * minutes));
         Ok(Self { end, stopped, ..Self::new(output) })
     }
 
-    /// Shows the progress, if it is time to. Breaks when the minutes are over or a signal came.
+    /// Shows the progress, if it is time to. Breaks when the time is over or a signal came.
     pub fn tick(&mut self, how_far: impl FnOnce() -> String) -> ControlFlow<()> {
         match &self.bar {
             Some(bar) => {

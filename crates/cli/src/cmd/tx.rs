@@ -1,22 +1,21 @@
 //! `handfast tx`: transactions, for operators.
 
+mod begin;
 mod dry_run;
 mod many;
 mod show;
 mod waits;
 mod word;
 
-use std::path::Path;
-
 use handfast_client::{
     Handfast, NotDone, Outcome, Unknown,
-    wire::{self, BeginTransaction, Branch, ListFilter, StuckAt, TransactionLine, TransactionPage},
+    wire::{self, Branch, ListFilter, StuckAt, TransactionLine, TransactionPage},
 };
 
 use self::word::Word;
-use super::{client, file, saga};
+use super::{client, confirm, file, saga};
 use crate::{
-    args::{Level, Told, Tx, TxCommand, Wait},
+    args::{Confirm, Told, Tx, TxCommand},
     exit::{Exit, Failure},
     output::{Output, now_ms, relative, table},
 };
@@ -26,8 +25,8 @@ const PAGE: u32 = 500;
 pub async fn run(args: Tx, output: &Output) -> Result<Exit, Failure> {
     let hf = client(&args.node)?;
     let (word, whom, reason) = match args.command {
-        TxCommand::Ls { filter, limit, all } => {
-            return list(&hf, filter.into(), if all { None } else { Some(limit) }, output).await;
+        TxCommand::Ls { filter, limit } => {
+            return list(&hf, filter.into(), limit.most().try_into().ok(), output).await;
         }
         TxCommand::Show { gid, graph } => {
             let transaction = hf.get(&gid).await?;
@@ -38,15 +37,16 @@ pub async fn run(args: Tx, output: &Output) -> Result<Exit, Failure> {
             return Ok(Exit::Ok);
         }
         TxCommand::Begin { file, gid, wait, isolation } => {
-            return begin(&hf, &request(&file, gid, wait, isolation)?, output).await;
+            return begin::run(&hf, begin::request(&file, gid, isolation)?, wait, output).await;
         }
         TxCommand::Add { gid, file } => return add(&hf, &gid, file::parsed(&file)?, output).await,
-        TxCommand::Signal { gid, name, data } => {
+        TxCommand::Signal { gid, name, data, reason } => {
+            let hf = hf.because(&reason);
             return waits::signal(&hf, (&gid, &name), data.as_deref(), output).await;
         }
         TxCommand::Reply(reply) => return waits::reply(&hf, reply, output).await,
-        TxCommand::Cancel { gid, branch } => {
-            return waits::cancel(&hf, (&gid, &branch), output).await;
+        TxCommand::Cancel { gid, branch, reason } => {
+            return waits::cancel(&hf.because(&reason), (&gid, &branch), output).await;
         }
         TxCommand::Commit(Told { whom, reason }) => (Word::Commit, whom, reason),
         TxCommand::Abort(Told { whom, reason }) => (Word::Abort, whom, reason),
@@ -60,6 +60,14 @@ pub async fn run(args: Tx, output: &Output) -> Result<Exit, Failure> {
         TxCommand::Rerun { whom, branch, reason } => (Word::Rerun { branch }, whom, reason),
         TxCommand::Resolve { whom, branch, in_each, seen, anyway, reason } => {
             let (branch, outcome) = (branch.or(in_each), seen.outcome());
+            if let (Some(gid), Some(branch)) = (&whom.gid, &branch) {
+                // The node makes the dry run.
+                let confirm = Confirm { dry_run: false, yes: whom.yes || whom.dry_run };
+                let end = if outcome == wire::Outcome::Committed { "done" } else { "undone" };
+                let plan =
+                    async { Ok(((), format!("declare the branch {branch} of {gid} {end}"))) };
+                confirm::proceeds(confirm, plan, output).await?;
+            }
             (Word::Resolve { branch, outcome, anyway }, whom, reason)
         }
     };
@@ -85,40 +93,6 @@ async fn list(
 
 fn show(transaction: &wire::Transaction, output: &Output) {
     output.data(transaction, |t| show::page(t, now_ms()));
-}
-
-/// The request in the file, with the flags in place of its fields.
-fn request(
-    file: &Path,
-    gid: Option<String>,
-    wait: Option<Wait>,
-    isolation: Option<Level>,
-) -> Result<BeginTransaction, Failure> {
-    let mut begin: BeginTransaction = file::parsed(file)?;
-    begin.gid = gid.or(begin.gid);
-    begin.wait = match wait {
-        Some(Wait::Outcome) => Some(wire::Wait::Outcome),
-        Some(Wait::None) => Some(wire::Wait::None),
-        None => begin.wait,
-    };
-    begin.isolation = isolation.map(Into::into).or(begin.isolation);
-    Ok(begin)
-}
-
-async fn begin(hf: &Handfast, begin: &BeginTransaction, output: &Output) -> Result<Exit, Failure> {
-    let outcome = hf.begin(begin).await?;
-    // A snapshot read is not recorded: its answer is all that there is.
-    if begin.isolation == Some(wire::TransactionIsolation::Snapshot)
-        && let Some(answered) = outcome.transaction()
-    {
-        output.data(answered, show::snapshot);
-        return Ok(if outcome.is_committed() { Exit::Ok } else { Exit::No });
-    }
-    let is_held = matches!(&outcome, Outcome::Unknown(unknown) if unknown.is_held());
-    Ok(match is_held || begin.open || begin.wait == Some(wire::Wait::None) {
-        true => tell_taken(hf, outcome, output).await,
-        false => tell(hf, outcome, output, Exit::Ok, Exit::No).await,
-    })
 }
 
 async fn add(hf: &Handfast, gid: &str, branch: Branch, output: &Output) -> Result<Exit, Failure> {
@@ -203,9 +177,25 @@ fn stuck(stuck_at: &[StuckAt]) -> [String; 2] {
     [name, show::shortened(last_answer.clone())]
 }
 
+/// As [`tell_taken`], and says so if the outcome is still open, because the exit code is 0.
+pub(super) async fn tell_started(hf: &Handfast, outcome: Outcome, output: &Output) -> Exit {
+    let Outcome::Unknown(Unknown { transaction: Some(taken), .. }) = &outcome else {
+        return tell_taken(hf, outcome, output).await;
+    };
+    output.data(taken, |taken| {
+        format!(
+            "{}\n\nIt has started. This command has not waited for the outcome: see `handfast tx \
+             show {}`, or use --wait.",
+            show::page(taken, now_ms()).trim_end(),
+            taken.gid
+        )
+    });
+    Exit::Ok
+}
+
 /// Shows a transaction whose outcome the user does not wait for. It is a success that the node has
 /// accepted it.
-pub(super) async fn tell_taken(hf: &Handfast, outcome: Outcome, output: &Output) -> Exit {
+async fn tell_taken(hf: &Handfast, outcome: Outcome, output: &Output) -> Exit {
     if let Outcome::Unknown(Unknown { transaction: Some(taken), .. }) = &outcome {
         show(taken, output);
         return Exit::Ok;

@@ -1,4 +1,4 @@
-//! `lock run` and `flow rm` at a terminal.
+//! `lock run` and destructive commands at a terminal.
 #![allow(unsafe_code, reason = "the standard library has no pseudo-terminals")]
 
 use std::{
@@ -105,5 +105,29 @@ fn flow_rm_asks_before_it_deletes() {
         session.types(answer);
         session.shows(status);
         assert_eq!(node.run(&["flow", "show", "order"]).0, shown);
+    }
+}
+
+#[test]
+fn stream_rm_and_group_rm_ask_unless_told_not_to() {
+    let node = Node::start();
+    let state = || node.run(&["stream", "read", "s"]).1 + &node.run(&["group", "ls"]).1;
+    for (make, remove, gone) in [
+        (&["stream", "append", "s", "Paid"][..], "stream rm s", "Paid"),
+        (&["group", "create", "billing"], "group rm billing", "billing"),
+    ] {
+        for (flags, answer, status) in
+            [("", "\n", 2), ("", "y\n", 0), ("-y", "", 0), ("2>/dev/null", "", 0)]
+        {
+            assert_eq!(node.run(make).0, 0);
+            let mut session =
+                Session::start(&node, &format!("\"$0\" {remove} {flags}; echo status $?."));
+            if !answer.is_empty() {
+                session.shows("? [y/N] ");
+                session.types(answer);
+            }
+            session.shows(&format!("status {status}."));
+            assert_eq!(state().contains(gone), status == 2, "{remove} {flags}");
+        }
     }
 }

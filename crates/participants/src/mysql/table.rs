@@ -1,7 +1,7 @@
-//! The rows of a table as JSON.
+//! The rows of a table as JSON, and statements outside of any branch.
 
 use handfast_core::work::Param;
-use mysql_async::{Column, Row, consts::ColumnType, prelude::Queryable as _};
+use mysql_async::{Column, Conn, Row, consts::ColumnType, prelude::Queryable as _};
 use serde_json::{Value, from_str};
 use tokio::sync::mpsc::Sender;
 
@@ -44,6 +44,17 @@ pub(crate) async fn read(
         }
     }
     Ok(())
+}
+
+/// A connection on which each statement commits by itself. With READ COMMITTED, a `DELETE` locks no
+/// gaps, so it does not block the inserts of others.
+pub(crate) async fn connect(settings: &Settings) -> Result<Conn, String> {
+    let mut conn = Address::new(settings)?.connect().await.map_err(|refusal| refusal.message)?;
+    for setting in ["SET autocommit = 1", "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED"]
+    {
+        conn.query_drop(setting).await.map_err(|error| error.to_string())?;
+    }
+    Ok(conn)
 }
 
 fn json(column: &Column, value: Param) -> String {

@@ -1,12 +1,12 @@
-//! The rows of a table as JSON.
+//! The rows of a table as JSON, and statements outside of any branch.
 
 use std::pin::pin;
 
 use futures_util::TryStreamExt as _;
 use tokio::sync::mpsc::Sender;
-use tokio_postgres::error::SqlState;
+use tokio_postgres::{error::SqlState, types::Type};
 
-use super::connect::Connector;
+use super::connect::{Connection, Connector};
 use crate::{Settings, refusal::with_causes, table::quoted};
 
 /// The same row must always give the same text, with all digits, and the query may run for hours.
@@ -38,4 +38,25 @@ pub(crate) async fn read(
         ),
         _ => with_causes(&error),
     })
+}
+
+/// A connection outside of any branch.
+pub(crate) struct Plain(Connection);
+
+impl Plain {
+    pub(crate) async fn open(settings: &Settings) -> Result<Self, String> {
+        let connection = Connector::new(settings)?.connect().await;
+        connection.map(Self).map_err(|fault| fault.message().to_string())
+    }
+
+    pub(crate) async fn integer(&self, query: &str) -> Result<i64, String> {
+        let row = self.0.client.query_typed_one(query, &[]).await;
+        row.and_then(|row| row.try_get(0)).map_err(|error| with_causes(&error))
+    }
+
+    pub(crate) async fn execute(&self, statement: &str, (a, b): (i64, i64)) -> Result<u64, String> {
+        let done =
+            self.0.client.execute_typed(statement, &[(&a, Type::INT8), (&b, Type::INT8)]).await;
+        done.map_err(|error| with_causes(&error))
+    }
 }

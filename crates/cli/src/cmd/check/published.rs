@@ -27,7 +27,7 @@ struct Row {
 
 pub fn run(args: &Check, output: &Output) -> Result<Exit, Failure> {
     let mut rows: Vec<Row> = Vec::new();
-    let mut ticker = Ticker::of_walk(output, args.minutes)?;
+    let mut ticker = Ticker::of_walk(output, args.time_limit())?;
     output.talk("checking published models");
     for case in CASES.iter().filter(|case| args.all || !case.is_long) {
         let begun = Instant::now();

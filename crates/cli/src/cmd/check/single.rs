@@ -24,7 +24,7 @@ where
     C: Subject<Message: Display, Deed: Display>,
 {
     let options = Options { states_max: args.states, settles: false };
-    let mut ticker = Ticker::of_walk(output, args.minutes)?;
+    let mut ticker = Ticker::of_walk(output, args.time_limit())?;
     let mut reports = Vec::new();
     output.talk(&format!("checking {}", args.what));
     for (name, case) in cases {

@@ -68,7 +68,7 @@ pub async fn run(args: Demo, listen: Option<SocketAddr>, output: &Output) -> Res
     Ok(if holds { Exit::Ok } else { Exit::No })
 }
 
-fn check_address(listen: SocketAddr) -> Result<(), Failure> {
+pub fn check_address(listen: SocketAddr) -> Result<(), Failure> {
     if !listen.ip().is_loopback() {
         let why = "--listen must be a loopback address, because the demo's node has no tokens";
         return Err(Failure::new(Exit::Usage, why).cure("--listen 127.0.0.1:7400"));

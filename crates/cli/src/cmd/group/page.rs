@@ -27,7 +27,7 @@ pub fn list(page: &GroupPage) -> String {
     let head = ["GROUP", "STATE", "POSITION", "BEHIND", "WORKERS", "PARKED KEYS"];
     let mut text = table(&head, &rows.collect::<Vec<_>>());
     if page.next.is_some() {
-        text.push_str("and more; see --limit\n");
+        text.push_str("and more; see --limit and --all\n");
     }
     text
 }
@@ -66,7 +66,7 @@ pub fn group(group: &ConsumerGroup) -> String {
         let _ = write!(text, "\n{}", table(&head, &rows.collect::<Vec<_>>()));
     }
     if group.next.is_some() {
-        text.push_str("and more; see --limit\n");
+        text.push_str("and more; see --limit and --all\n");
     }
     if !group.skipped.is_empty() {
         let rows = group.skipped.iter().map(|SkippedEvent { key, position, why, at_ms }| {

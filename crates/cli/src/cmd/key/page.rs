@@ -22,7 +22,7 @@ pub fn list(page: &KeyPage) -> String {
     });
     let mut text = table(&["KEY", "SCOPE", "STATE", "SINCE"], &rows.collect::<Vec<_>>());
     if page.next.is_some() {
-        text.push_str("and more; see --limit, --scope and --state\n");
+        text.push_str("and more; see --all, --limit, --scope and --state\n");
     }
     text
 }

@@ -21,6 +21,8 @@ pub async fn run(hf: &Handfast, args: RunLocked, output: &Output) -> Result<Exit
 
 async fn held(hf: &Handfast, args: RunLocked, output: &Output) -> Result<u8, Failure> {
     let RunLocked { name, ttl, wait, conflict_exit_code, min_hold, mode, owner, command } = args;
+    let usual = std::time::Duration::from_secs(600);
+    let wait = wait.or(usual).or(min_hold.is_none().then_some(usual)).unwrap_or_default();
     let mut lock = hf.lock(&name).ttl(ttl).wait(wait).mode(mode);
     if let Some(owner) = owner {
         lock = lock.owner(owner);

@@ -9,19 +9,45 @@ use handfast_client::{
 
 use crate::{
     args::Retain,
+    cmd::confirm,
     exit::Failure,
     output::{Output, clean, span, table, utc},
 };
 
 pub async fn retain(hf: &Handfast, retain: Retain, output: &Output) -> Result<(), Failure> {
-    let Retain { stream, prefix, max_age, max_count, remove, .. } = retain;
+    let Retain { stream, prefix, max_age, max_count, remove, destroy, .. } = retain;
     let max_age_ms = max_age.map(|age| age.as_millis().try_into().unwrap_or(u64::MAX));
+    let rule = RetentionRule { stream, prefix, max_age_ms, max_count };
+    let plan = async { Ok((&rule, describe(&rule, remove))) };
+    if !confirm::proceeds(destroy.confirm, plan, output).await? {
+        return Ok(());
+    }
+    let hf = hf.because(&destroy.reason);
     let changed = match remove {
-        true => hf.remove_retention(&RemoveRetention { stream, prefix }).await,
-        false => hf.set_retention(&RetentionRule { stream, prefix, max_age_ms, max_count }).await,
+        true => {
+            let RetentionRule { stream, prefix, .. } = rule;
+            hf.remove_retention(&RemoveRetention { stream, prefix }).await
+        }
+        false => hf.set_retention(&rule).await,
     };
     output.data(&changed.map_err(|error| failed(error, "the rule was changed"))?, rules);
     Ok(())
+}
+
+/// The effect of setting or removing a rule.
+fn describe(rule: &RetentionRule, remove: bool) -> String {
+    let streams = match (&rule.stream, rule.prefix.as_deref().unwrap_or_default()) {
+        (Some(stream), _) => format!("the stream {stream}"),
+        (None, "") => "ALL streams".into(),
+        (None, prefix) => format!("the streams {prefix}*"),
+    };
+    let age = rule.max_age_ms.map(|ms| format!("older than {}", span(ms)));
+    let count = rule.max_count.map(|count| format!("not among the newest {count}"));
+    match Vec::from_iter(age.into_iter().chain(count)).join(" or ") {
+        _ if remove => format!("remove the rule for {streams}, so that broader rules apply"),
+        limits if limits.is_empty() => format!("keep all events of {streams}"),
+        limits => format!("delete the events of {streams} that are {limits}, now and in future"),
+    }
 }
 
 pub fn rules(RetentionRules { rules }: &RetentionRules) -> String {

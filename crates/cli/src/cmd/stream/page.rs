@@ -16,7 +16,7 @@ pub fn list(page: &StreamList) -> String {
     });
     let mut text = table(&["STREAM", "FIRST", "LAST", "STATE"], &rows.collect::<Vec<_>>());
     if page.next.is_some() {
-        text.push_str("and more; see --limit\n");
+        text.push_str("and more; see --limit and --all\n");
     }
     text
 }

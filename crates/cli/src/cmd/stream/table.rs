@@ -28,7 +28,7 @@ impl Table {
         let (to, rows) = mpsc::channel(PAGE);
         let from = from.trim_start_matches("sqlite://").trim_start_matches("sqlite:");
         let reader = if config.is_some() || from.contains("://") {
-            let settings = settings(from, config)?;
+            let settings = settings(from, config)?.ok_or("--from names no resource in --config")?;
             tokio::spawn(async move { table::read(&settings, &name, &to).await })
         } else if Path::new(from).is_file() {
             let file = from.to_owned();
@@ -51,8 +51,9 @@ impl Table {
     }
 }
 
-/// An address follows the same rules as that of a node's resource.
-fn settings(from: &str, config: Option<&Path>) -> Result<Settings, String> {
+/// An address follows the same rules as that of a node's resource. `None` if `from` is a name
+/// that `config` lacks.
+pub fn settings(from: &str, config: Option<&Path>) -> Result<Option<Settings>, String> {
     let (name, flags) = match from.contains("://") {
         true => ("from", vec![("resources.from.url".to_owned(), from.to_owned())]),
         false => (from, Vec::new()),
@@ -60,8 +61,7 @@ fn settings(from: &str, config: Option<&Path>) -> Result<Settings, String> {
     let config = Config::load_with_store(config, crate::cmd::settings(), &flags);
     let cluster = Cluster::new("import").expect("it is a name");
     let all = config.map_err(|error| error.to_string())?.0.resources(&cluster, Start::default());
-    let found = all.into_iter().find(|settings| settings.name == name);
-    found.ok_or_else(|| "--from names no resource in --config".into())
+    Ok(all.into_iter().find(|settings| settings.name == name))
 }
 
 fn sqlite(file: &str, name: &str, to: &Sender<String>) -> Result<(), Box<dyn Error>> {
