@@ -13,6 +13,9 @@ use super::{
     layers::{Layers, read_text},
 };
 
+/// Where containers and systemd put secrets.
+const MOUNTED: [&str; 2] = ["/run/secrets", "/run/credentials"];
+
 /// The secret in a file or variable. `None` if there is none; if that is an error, it is recorded.
 pub(super) fn read(from: &mut Layers, file_key: &str, variable_key: &str) -> Option<Secret> {
     let (key, secret) = match (from.text(file_key), from.text(variable_key)) {
@@ -67,10 +70,23 @@ pub fn warn_if_open(file: &Path) {
 
 /// What is wrong with a file's permissions, and the command that corrects it.
 fn open_to_others(file: &Path) -> Option<String> {
-    let mode = fs::metadata(file).ok()?.mode();
+    let found = fs::metadata(file).ok()?;
+    let is_open = is_open(&file.canonicalize().ok()?, found.mode(), (found.uid(), found.gid()));
     let file = file.display();
     let cure = format!("chmod 600 '{file}'");
-    (mode & 0o044 != 0).then(|| format!("{file} can be read by other users: {cure}"))
+    is_open.then(|| format!("{file} can be read by other users: {cure}"))
+}
+
+/// `file` is a path without links.
+fn is_open(file: &Path, mode: u32, (owner, group): (u32, u32)) -> bool {
+    // The platform limits who sees these, and their modes are not the node's to change. Kubernetes
+    // keeps the files of a volume in a directory whose name begins with two dots.
+    let folder = file.parent().and_then(Path::file_name).unwrap_or_default();
+    let is_mounted = MOUNTED.iter().any(|place| file.starts_with(place))
+        || folder.as_encoded_bytes().starts_with(b"..");
+    // So root hands a secret to a service that must not change it.
+    let is_handed = owner == 0 && (group != 0 || mode & 0o222 == 0);
+    !is_mounted && (mode & 0o004 != 0 || mode & 0o040 != 0 && !is_handed)
 }
 
 /// Reads lines of `name: value`, from the setting or from a file. They are never printed.
@@ -101,4 +117,27 @@ pub(super) fn read_headers(from: &mut Layers, key: &str, file_key: &str) -> Vec<
         }
     }
     headers
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn secrets_that_a_platform_or_root_hands_over_are_not_open() {
+        for (file, mode, owners, expected) in [
+            ("/run/secrets/app.token", 0o644, (1000, 1000), false),
+            ("/run/credentials/handfast.service/token", 0o440, (0, 0), false),
+            ("/keys/..2026_01_01_10_00_00.123/token", 0o644, (0, 0), false),
+            ("/etc/handfast/token", 0o440, (0, 0), false),
+            ("/etc/handfast/token", 0o640, (0, 998), false),
+            ("/etc/handfast/token", 0o600, (1000, 1000), false),
+            ("/etc/handfast/token", 0o444, (0, 998), true),
+            ("/etc/handfast/token", 0o640, (0, 0), true),
+            ("/home/ada/token", 0o440, (1000, 100), true),
+            ("/run/secrets-of-mine/token", 0o644, (1000, 100), true),
+        ] {
+            assert_eq!(is_open(Path::new(file), mode, owners), expected, "{file} {mode:o}");
+        }
+    }
 }
