@@ -20,6 +20,7 @@ mod outlives;
 mod process;
 mod protocol;
 mod proxy;
+mod reload;
 mod services;
 mod sessions;
 mod stops;

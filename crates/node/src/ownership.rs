@@ -175,9 +175,12 @@ impl Ownership {
         let _ = self.0.subscribe().wait_for(is_reached).await;
     }
 
-    /// Notes that every resource was asked for a claim once; `keepers` of them keep claims.
+    /// Notes that every resource was asked for a claim once; `keepers` more keep claims.
     pub(crate) fn all_asked(&self, keepers: usize) {
-        self.0.send_modify(|standing| (standing.is_asked, standing.keepers) = (true, keepers));
+        self.0.send_modify(|standing| {
+            standing.is_asked = true;
+            standing.keepers += keepers;
+        });
     }
 
     /// Ends the waits for the first claims, because the node is stopping.

@@ -293,6 +293,15 @@ pub trait Participant: Send + Sync {
     /// Checks whether this system can take part, and whether something would harm it.
     fn check(&self) -> Pending<'_, Vec<Finding>>;
 
+    /// Replaces the [headers](ServiceSettings::headers) that later calls to a service carry.
+    ///
+    /// # Errors
+    /// What is wrong with them, without secrets. The old ones stay.
+    fn set_headers(&self, headers: &[(String, String)]) -> Result<(), String> {
+        let _ = headers;
+        Ok(())
+    }
+
     /// Ends its tasks, closes its connections and gives up the claim, so that another node can
     /// have it at once. What is prepared stays so; what is only held is rolled back. Later calls
     /// reach nobody.

@@ -21,6 +21,7 @@ use handfast_core::{
     work::Work,
 };
 use hyper::{HeaderMap, StatusCode};
+use parking_lot::RwLock;
 
 use self::{
     answer::Question,
@@ -120,7 +121,7 @@ pub(crate) fn open(settings: Settings) -> Result<Arc<dyn Participant>, String> {
     let signer = |secret| FromSecret::new(secret, Signer::new);
     let service = Service {
         caller: Caller::of(&settings, tls.clone(), settings.connections_max)?,
-        headers: headers(&service.headers, is_reserved)?,
+        headers: RwLock::new(headers(&service.headers, is_reserved)?),
         signer: service.signing_secret.clone().map(signer).transpose()?,
         prober: Caller::of(&settings, tls, 1)?,
         health_path: service.health_path.clone(),
@@ -136,7 +137,7 @@ pub(crate) fn open(settings: Settings) -> Result<Arc<dyn Participant>, String> {
 struct Service {
     caller: Caller,
     /// The resource's own, which are sent with every request.
-    headers: HeaderMap,
+    headers: RwLock<HeaderMap>,
     signer: Option<FromSecret<Signer>>,
     /// With a connection of its own: a service that is busy is not away.
     prober: Caller,
@@ -183,6 +184,11 @@ impl Participant for Service {
 
     fn check(&self) -> Pending<'_, Vec<Finding>> {
         Box::pin(self.findings())
+    }
+
+    fn set_headers(&self, new: &[(String, String)]) -> Result<(), String> {
+        *self.headers.write() = headers(new, is_reserved)?;
+        Ok(())
     }
 
     fn close(&self) -> Pending<'_, ()> {

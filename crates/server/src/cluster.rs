@@ -13,14 +13,13 @@ mod status;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use handfast_core::id::Cluster;
 use handfast_log::LogError;
 use handfast_node::{
     Config, StartError,
     config::{ClusterConfig, Hidden, StoreConfig},
 };
-use handfast_participants::{Secret, Start, http::host_name, tls};
-use handfast_postgres::{Member, StoreSettings};
+use handfast_participants::{Secret, http::host_name, tls};
+use handfast_postgres::{Member, Store, StoreSettings};
 use tokio::{
     sync::oneshot,
     time::{sleep, timeout},
@@ -33,6 +32,7 @@ use crate::{
         room::Room,
     },
     prepare_process,
+    reload::{Reloader, check_resources},
 };
 
 /// How long a leaving node keeps its connections after it has closed its port. Those in use end
@@ -95,14 +95,29 @@ pub async fn serve(
     cluster: ClusterConfig,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), ClusterError> {
+    serve_reloading(Reloader::fixed(config), cluster, shutdown).await
+}
+
+/// As [`serve`], with a configuration that is reloaded when its files change, in every role.
+///
+/// # Errors
+/// The node did not start, or cannot go on.
+pub async fn serve_reloading(
+    reloader: Reloader,
+    cluster: ClusterConfig,
+    shutdown: impl Future<Output = ()>,
+) -> Result<(), ClusterError> {
     prepare_process();
+    let config = reloader.config();
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
     let room = Room::in_cluster(&config);
     room.warn(config.limits.connections_max);
     let listener = Listener::take(config.listen, room, Patience::default(), config.tls.as_ref());
-    serve_on(listener.await?, config, cluster, shutdown).await
+    let mut listener = listener.await?;
+    reloader.adopt(&mut listener);
+    reloader.watching(serve_with(listener, reloader.clone(), cluster, shutdown)).await
 }
 
 /// As [`serve`], on a listener that the caller has bound, so that it knows the port.
@@ -115,15 +130,26 @@ pub async fn serve_on(
     cluster: ClusterConfig,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), ClusterError> {
+    serve_with(listener, Reloader::fixed(config), cluster, shutdown).await
+}
+
+async fn serve_with(
+    listener: Listener,
+    reloader: Reloader,
+    cluster: ClusterConfig,
+    shutdown: impl Future<Output = ()>,
+) -> Result<(), ClusterError> {
+    let config = reloader.config();
     let settings = store_settings(&cluster.store);
     let tls = tls::trusting(cluster.ca_file.as_deref())
         .map_err(|problem| ClusterError::Setting { key: "tls.ca_file", problem })?;
-    check_resources(&config)?;
+    check_resources(&config).map_err(StartError::Resource)?;
+    crate::about::log_start(config.cluster.as_ref(), &Store::check_settings(&settings)?);
     let me = member(&cluster, &listener)?;
     let url = format!("{}://{}", listener.scheme(), listener.address());
     crate::console::announce(&url);
     tracing::info!(%url, advertise = me.address, node = me.name, "listening");
-    let state = Arc::new(State::new(me, config, &settings, tls));
+    let state = Arc::new(State::new(me, reloader, &settings, tls));
     let life = Life::new(Arc::clone(&state));
     let signal = async {
         shutdown.await;
@@ -165,22 +191,6 @@ async fn run(
     ended
 }
 
-/// Finds wrong settings of resources now, and not when the cluster depends on this node. Opening a
-/// resource reads its files, but neither connects nor claims.
-fn check_resources(config: &Config) -> Result<(), StartError> {
-    // The store, which knows the name, may be down.
-    let cluster = config.cluster.clone().unwrap_or_else(|| Cluster::new("any").expect("a name"));
-    let all = config.resources.iter().zip(config.resources(&cluster, Start::default()));
-    for (resource, settings) in all {
-        let checked = match resource.is_broker() {
-            true => handfast_node::check_broker(settings),
-            false => handfast_participants::open(settings).map(drop),
-        };
-        checked.map_err(StartError::Resource)?;
-    }
-    Ok(())
-}
-
 /// What other nodes are told about this one.
 fn member(cluster: &ClusterConfig, listener: &Listener) -> Result<Member, ClusterError> {
     let address = match &cluster.advertise {
@@ -193,7 +203,7 @@ fn member(cluster: &ClusterConfig, listener: &Listener) -> Result<Member, Cluste
 }
 
 /// The host and port at which other machines reach a bound address.
-fn place(bound: SocketAddr, host: &str) -> Result<String, ClusterError> {
+pub(crate) fn place(bound: SocketAddr, host: &str) -> Result<String, ClusterError> {
     if !bound.ip().is_unspecified() {
         return Ok(bound.to_string());
     }

@@ -2,13 +2,16 @@
 //!
 //! The node itself is [`handfast_node`]. This crate reads a request, calls the node, and answers.
 
+mod about;
 mod api;
+mod check;
 pub mod cluster;
 mod console;
 pub mod features;
 pub mod http;
 pub mod logging;
 pub mod proxy;
+mod reload;
 mod serve;
 pub mod shard;
 
@@ -24,6 +27,11 @@ pub mod transactions;
 pub use handfast_runtime::stop_point;
 
 pub use self::{
+    about::set_commit,
     api::{in_process_router, router},
-    serve::{ServeError, ServeNodeError, prepare_process, serve, serve_node, serve_on},
+    check::check,
+    reload::Reloader,
+    serve::{
+        ServeError, ServeNodeError, prepare_process, serve, serve_node, serve_on, serve_reloading,
+    },
 };

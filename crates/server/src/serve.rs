@@ -4,15 +4,17 @@ use std::{future::ready, sync::Arc, time::Duration};
 
 use handfast_log::LogError;
 use handfast_node::{Config, Node, StartError};
-use handfast_storage::Directory;
+use handfast_storage::{Directory, Storage as _};
 use tokio::sync::oneshot;
 
 use crate::{
     api,
     http::{
+        door::App,
         listen::{ListenError, Listener},
         room,
     },
+    reload::Reloader,
 };
 
 /// Why a node did not start, or ended with an error.
@@ -51,18 +53,36 @@ pub enum ServeNodeError {
 /// # Errors
 /// The node did not start, and nothing has happened; or its log failed.
 pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result<(), ServeError> {
+    serve_reloading(Reloader::fixed(config), shutdown).await
+}
+
+/// As [`serve`], with a configuration that is reloaded when its files change.
+///
+/// # Errors
+/// As for [`serve`].
+pub async fn serve_reloading(
+    reloader: Reloader,
+    shutdown: impl Future<Output = ()>,
+) -> Result<(), ServeError> {
     prepare_process();
+    let config = reloader.config();
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
     // First, so that a node that cannot listen changes nothing.
-    let listener = Listener::bind(&config).await?;
+    let mut listener = Listener::bind(&config).await?;
+    reloader.adopt(&mut listener);
     let storage = Directory::open(&config.data_dir, config.cluster.clone());
     let storage = Arc::new(storage.map_err(StartError::from)?);
+    crate::about::log_start(Some(storage.cluster()), &storage.location());
     let (report, failure) = oneshot::channel();
     let node = Node::start(&config, storage, Vec::new(), |error| drop(report.send(error)))?;
     let failure = async { failure.await.ok() };
-    run(listener, &node, &config, shutdown, failure).await.map_err(ServeError::Log)
+    reloader.attach(&node, &config);
+    let app = api::reloading_router(&node, &reloader);
+    let ended = reloader.watching(run(listener, app, &node, &config, shutdown, failure)).await;
+    reloader.detach();
+    ended.map_err(ServeError::Log)
 }
 
 /// Changes what the whole process shares: raises its limit of open files, and installs a provider
@@ -96,17 +116,18 @@ pub async fn serve_on(
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), ServeNodeError> {
     let failure = async { Some(node.failed().await) };
-    run(listener, &node, config, shutdown, failure).await.map_err(ServeNodeError::Failed)
+    let app = api::router(&node, config);
+    run(listener, app, &node, config, shutdown, failure).await.map_err(ServeNodeError::Failed)
 }
 
 async fn run<E>(
     listener: Listener,
+    app: App,
     node: &Node,
     config: &Config,
     shutdown: impl Future<Output = ()>,
     failure: impl Future<Output = Option<E>>,
 ) -> Result<(), E> {
-    let app = api::router(node, config);
     let url = format!("{}://{}", listener.scheme(), listener.address());
     crate::console::announce(&url);
     tracing::info!(%url, "listening");

@@ -109,7 +109,12 @@ async fn every_request_is_refused_while_another_node_is_at_work() {
             continue;
         }
         let answer = second.send(request(&document, &method, &path)).await;
-        let wanted = if ALWAYS_SERVED.contains(&&*path) { (200, "") } else { (503, "not_alone") };
+        let wanted = match &*path {
+            // Tokens must be revoked at a fenced node, too. This one has no files.
+            "/v1/config:reload" => (409, "config_refused"),
+            path if ALWAYS_SERVED.contains(&path) => (200, ""),
+            _ => (503, "not_alone"),
+        };
         if (answer.status.as_u16(), answer.code()) != wanted {
             wrong.push(format!("{method} {path}: {} {}", answer.status, answer.body["detail"]));
         }

@@ -3,16 +3,20 @@
 use std::fmt::Display;
 
 use handfast_server::{
+    Reloader,
     cluster::{self, ClusterError},
-    config::Config,
+    config::Source,
+    serve_reloading,
 };
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{
     args::Serve,
     exit::{Exit, Failure},
 };
 
-pub async fn run(args: Serve) -> Result<Exit, Failure> {
+/// The settings that the command line gives.
+pub fn flags(args: Serve) -> Result<Vec<(String, String)>, Failure> {
     let mut flags = Vec::new();
     if args.test_clock {
         flags.push(("test_clock".into(), "true".into()));
@@ -31,19 +35,41 @@ pub async fn run(args: Serve) -> Result<Exit, Failure> {
     for setting in args.set {
         flags.push(setting.parts("--set")?);
     }
-    let (config, cluster) =
-        Config::load_with_store(args.config.as_deref(), super::settings(), &flags)
-            .map_err(|e| Failure::new(Exit::Usage, e.to_string()))?;
-    handfast_server::logging::start(&config);
+    Ok(flags)
+}
+
+pub async fn run(args: Serve) -> Result<Exit, Failure> {
+    handfast_server::set_commit(env!("BUILT_FROM"));
+    let file = args.config.clone();
+    let flags = flags(args)?;
+    let source = Source::new(file, super::settings(), flags);
+    let loaded = source.load().map_err(|e| Failure::new(Exit::Usage, e.to_string()))?;
+    handfast_server::logging::start(&loaded.config);
+    let cluster = loaded.cluster.clone();
+    let reloader = Reloader::new(source, loaded);
+    reload_on_hangup(reloader.clone())?;
     let stop = super::stop_signal()?;
     let failed =
         |exit, error: &dyn Display| Failure::new(exit, format!("failed to serve: {error}"));
     match cluster {
-        None => handfast_server::serve(config, stop).await.map_err(|e| failed(Exit::No, &e))?,
-        Some(cluster) => cluster::serve(config, cluster, stop).await.map_err(|e| match e {
-            ClusterError::Setting { .. } => failed(Exit::Usage, &e),
-            _ => failed(Exit::No, &e),
-        })?,
+        None => serve_reloading(reloader, stop).await.map_err(|e| failed(Exit::No, &e))?,
+        Some(cluster) => {
+            cluster::serve_reloading(reloader, cluster, stop).await.map_err(|e| match e {
+                ClusterError::Setting { .. } => failed(Exit::Usage, &e),
+                _ => failed(Exit::No, &e),
+            })?
+        }
     }
     Ok(Exit::Ok)
+}
+
+fn reload_on_hangup(reloader: Reloader) -> Result<(), Failure> {
+    let mut hangups = signal(SignalKind::hangup())
+        .map_err(|e| Failure::new(Exit::No, format!("failed to listen for signals: {e}")))?;
+    tokio::spawn(async move {
+        while hangups.recv().await.is_some() {
+            reloader.reload_by("SIGHUP").await;
+        }
+    });
+    Ok(())
 }

@@ -66,15 +66,20 @@ impl Config {
         flags: &[(String, String)],
     ) -> Result<(Self, Option<ClusterConfig>), ConfigError> {
         let mut layers = Layers::collect(file, env, flags);
-        let config = Self::read(&mut layers);
-        config.check_together(&mut layers);
-        let cluster = ClusterConfig::read(&mut layers, &config);
+        let (config, cluster) = Self::read_with_store(&mut layers);
         layers.finish().map(|warnings| (Self { warnings, ..config }, cluster))
+    }
+
+    pub(super) fn read_with_store(layers: &mut Layers) -> (Self, Option<ClusterConfig>) {
+        let config = Self::read(layers);
+        config.check_together(layers);
+        let cluster = ClusterConfig::read(layers, &config);
+        (config, cluster)
     }
 }
 
 impl ClusterConfig {
-    fn read(from: &mut Layers, config: &Config) -> Option<Self> {
+    pub(super) fn read(from: &mut Layers, config: &Config) -> Option<Self> {
         if !from.is_given("store.url") {
             refuse(from, "given without `store.url`");
             return None;

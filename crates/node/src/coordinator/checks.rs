@@ -66,18 +66,23 @@ pub struct Rules {
 impl Rules {
     /// The rules in a configuration, for a node of this cluster.
     pub fn new(config: &Config, cluster: &Cluster) -> Self {
-        // A configured resource of this name hides the node's own.
-        let mut resources = BTreeMap::from([(EVENTS.into(), Speaks::Events)]);
-        resources.extend(config.resources.iter().map(|r| (r.name.clone(), r.speaks)));
-        let brokers = config.resources.iter().filter(|resource| resource.is_broker());
-        Self {
+        let mut rules = Self {
             limits: config.limits,
             timeout_ms: config.timeout_ms,
             timeout_ms_max: config.timeout_ms_max,
-            resources,
+            // A configured resource of this name hides the node's own.
+            resources: BTreeMap::from([(EVENTS.into(), Speaks::Events)]),
             cluster: cluster.clone(),
-            brokers: brokers.map(|one| (one.name.clone(), one.replies.is_some())).collect(),
-        }
+            brokers: BTreeMap::new(),
+        };
+        rules.add_resources(&config.resources);
+        rules
+    }
+
+    pub(super) fn add_resources(&mut self, resources: &[crate::config::Resource]) {
+        self.resources.extend(resources.iter().map(|one| (one.name.clone(), one.speaks)));
+        let brokers = resources.iter().filter(|resource| resource.is_broker());
+        self.brokers.extend(brokers.map(|one| (one.name.clone(), one.replies.is_some())));
     }
 
     /// Converts the request to the types of the core, and checks everything that can be checked

@@ -6,13 +6,13 @@ use futures_util::future::join_all;
 
 use super::{Inner, resource::Resource};
 
-/// Claims every resource, and goes on renewing the claims. Returns when this node may act: at once
+/// Claims resources, and goes on renewing the claims. Returns when this node may act: at once
 /// if no other session has a claim; never if another node is at work.
-pub(super) async fn settle(inner: &Arc<Inner>) {
-    join_all(inner.resources.values().map(|resource| resource.claim())).await;
-    let keepers = inner.resources.values().filter(|resource| resource.can.keeps_claims);
+pub(super) async fn settle(inner: &Arc<Inner>, resources: &[Arc<Resource>]) {
+    join_all(resources.iter().map(|resource| resource.claim())).await;
+    let keepers = resources.iter().filter(|resource| resource.can.keeps_claims);
     inner.ownership.all_asked(keepers.count());
-    for resource in inner.resources.values() {
+    for resource in resources {
         inner.tasks.spawn(keep(Arc::clone(inner), Arc::clone(resource)));
     }
     inner.ownership.until_active().await;

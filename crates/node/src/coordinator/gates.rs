@@ -15,6 +15,7 @@ use std::{
 use handfast_core::{
     gate::{self, Key, Ticket, Turn},
     id::BranchId,
+    plan::Kind,
     transaction::{Activity, Decision, Effect, Fate, Index, Known, Live, Saved, Transaction},
     vote::Ack,
 };
@@ -314,6 +315,23 @@ impl Inner {
         };
         for (key, resource) in self.watched.take(gid, has_ended) {
             resource.gate.leave(key);
+        }
+    }
+
+    /// Registers a branch whose resource was added after its transaction was loaded.
+    pub(super) fn enter_late(&self, gid: &Arc<str>, known: &Known, live: &Live, at: Index) {
+        self.enter_untold(gid, known, live);
+        let commits = known.decision == Some(Decision::Commit) && known.kind(at) == Kind::Prepare;
+        if commits
+            && is_owed(known, live, at)
+            && let Some(resource) = self.resources.get(&known.branches[usize::from(at)].resource)
+        {
+            let key = (known.run, at);
+            resource.gate.change(|state| {
+                state.enter(key, gid);
+                state.doubt(key);
+            });
+            self.watched.add(gid, key, resource);
         }
     }
 

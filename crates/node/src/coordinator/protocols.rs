@@ -23,6 +23,7 @@ use handfast_wire::Decide;
 
 use super::{
     Inner, Rejected,
+    growing::Growing,
     resource::{Resource, Speaks},
 };
 use crate::{
@@ -37,34 +38,50 @@ const CHECK_WITHIN: Duration = Duration::from_secs(5);
 
 /// The shards that this node sends messages to, and the acceptors among them.
 pub(super) struct Protocols {
-    outboxes: BTreeMap<String, Outbox>,
-    /// Connections to ask the shards which peers they know.
-    callers: BTreeMap<String, Caller>,
+    shards: Growing<BTreeMap<String, Arc<Shard>>>,
     /// The configured acceptors. If there are none, the first resources with peers are used.
     acceptors: Vec<String>,
     strangers: Strangers,
 }
 
+/// The ways to one shard.
+pub(super) struct Shard {
+    outbox: Outbox,
+    /// To ask it which peers it knows.
+    caller: Caller,
+}
+
+impl Shard {
+    /// Prepares to send messages to a resource; `None` if it takes none.
+    pub(super) fn open(settings: &Settings, tasks: &Tasks) -> Result<Option<Self>, String> {
+        if !settings.url.starts_with("http") {
+            return Ok(None);
+        }
+        let outbox = Outbox::start(tasks, settings.name.clone(), http::caller(settings, 1)?);
+        Ok(Some(Self { outbox, caller: http::caller(settings, 1)? }))
+    }
+}
+
 impl Protocols {
-    pub(super) fn new(acceptors: Vec<String>) -> Self {
-        let (outboxes, callers) = (BTreeMap::new(), BTreeMap::new());
-        Self { outboxes, callers, acceptors, strangers: Strangers::default() }
+    pub(super) fn new(
+        acceptors: Vec<String>,
+        of: &[Settings],
+        tasks: &Tasks,
+    ) -> Result<Self, String> {
+        let mut shards = BTreeMap::new();
+        for one in of {
+            shards.extend(Shard::open(one, tasks)?.map(|it| (one.name.clone(), Arc::new(it))));
+        }
+        Ok(Self { shards: Growing::new(shards), acceptors, strangers: Strangers::default() })
     }
 
-    /// Prepares to send messages to a resource, if it may take any.
-    pub(super) fn add(&mut self, settings: &Settings, tasks: &Tasks) -> Result<(), String> {
-        if settings.url.starts_with("http") {
-            let name = settings.name.clone();
-            let outbox = Outbox::start(tasks, name.clone(), http::caller(settings, 1)?);
-            self.outboxes.insert(name.clone(), outbox);
-            self.callers.insert(name, http::caller(settings, 1)?);
-        }
-        Ok(())
+    pub(super) fn add(&self, shards: Vec<(String, Arc<Shard>)>) {
+        self.shards.grow(|all| all.extend(shards));
     }
 
     /// Closes the connections on which shards are asked.
     pub(super) async fn close(&self) {
-        join_all(self.callers.values().map(Caller::close)).await;
+        join_all(self.shards.values().map(|shard| shard.caller.close())).await;
     }
 
     /// Algorithm and acceptors for these branches; `None` if the node's log decides alone.
@@ -136,7 +153,7 @@ impl Protocols {
         resources: &BTreeMap<String, Arc<Resource>>,
     ) -> Option<Finding> {
         let answer =
-            self.callers.get(name)?.call(Method::GET, "/v1/check", Vec::new(), CHECK_WITHIN);
+            self.shards.get(name)?.caller.call(Method::GET, "/v1/check", Vec::new(), CHECK_WITHIN);
         let (_, body) = answer.await.ok()?;
         let knows = serde_json::from_slice::<Check>(&body).ok()?.knows?;
         let speaks = |one: &&Arc<Resource>| matches!(one.speaks_with_peers(), Speaks::Yes);
@@ -163,7 +180,7 @@ impl Protocols {
 
     /// How many messages the shards took, and how many were dropped here.
     pub(super) fn counts(&self) -> (u64, u64) {
-        let all = self.outboxes.values();
+        let all = self.shards.values().map(|shard| &shard.outbox);
         let counts = all.map(|outbox| (outbox.sent(), outbox.dropped()));
         let strangers = self.strangers.messages();
         counts.fold((0, strangers), |(sent, lost), more| (sent + more.0, lost + more.1))
@@ -219,8 +236,8 @@ impl Inner {
             }
             // Another node may be at work. The message is lost, which the protocols allow.
             Peer::Shard(name) if self.ownership.why_kept_off(name).is_some() => {}
-            Peer::Shard(name) => match self.protocols.outboxes.get(name) {
-                Some(outbox) => outbox.put(message),
+            Peer::Shard(name) => match self.protocols.shards.get(name) {
+                Some(shard) => shard.outbox.put(message),
                 None => self.protocols.strangers.dropped(format!("no resource is called `{name}`")),
             },
             Peer::Coordinator => {

@@ -39,20 +39,28 @@ const FINISHED_AT_ONCE: usize = 64;
 /// A decision, and of each branch its proof and whether it is a session.
 type Told = (Decision, Vec<(Proof, bool)>);
 
-/// Claims the resources and lets effects leave. Then searches all resources, now and every
-/// `interval`, each on its own.
-pub(super) async fn run(inner: Arc<Inner>, interval: Duration) {
-    claims::settle(&inner).await;
+/// Claims the resources and lets effects leave. Then searches all resources, now and
+/// regularly, each on its own.
+pub(super) async fn run(inner: Arc<Inner>) {
+    // None is added before this node may act.
+    let resources = Vec::from_iter(inner.resources.values().cloned());
+    claims::settle(&inner, &resources).await;
     inner.allow_effects();
-    let first_searches = inner.resources.values().map(|resource| {
-        let (for_task, resource) = (Arc::clone(&inner), Arc::clone(resource));
+    begin_searches(&inner, &resources).await;
+    inner.ready.store(true, Ordering::Release);
+}
+
+/// Returns after the first search of each resource.
+pub(super) async fn begin_searches(inner: &Arc<Inner>, of: &[Arc<Resource>]) {
+    let interval = inner.adding.search_every;
+    let first_searches = of.iter().map(|resource| {
+        let (for_task, resource) = (Arc::clone(inner), Arc::clone(resource));
         inner.in_task(async move {
             search(&for_task, &resource).await;
             for_task.tasks.spawn(keep_searching(Arc::clone(&for_task), resource, interval));
         })
     });
     join_all(first_searches).await;
-    inner.ready.store(true, Ordering::Release);
 }
 
 async fn keep_searching(inner: Arc<Inner>, resource: Arc<Resource>, interval: Duration) {

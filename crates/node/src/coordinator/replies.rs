@@ -33,16 +33,16 @@ struct Replies {
 impl Transactions {
     /// Starts the consumers, which end with the node's tasks.
     pub(crate) fn consume_replies(&self) {
+        self.coordinator().inner.resources.keys().for_each(|name| self.consume_replies_of(name));
+    }
+
+    pub(super) fn consume_replies_of(&self, resource: &str) {
         let inner = &self.coordinator().inner;
-        for resource in inner.resources.keys() {
-            let Some(publisher) = inner.publisher(resource) else { continue };
-            let Some(from) = publisher.replies.clone() else { continue };
-            let (transactions, publisher) = (self.clone(), Arc::clone(publisher));
-            let resource = resource.clone();
-            inner
-                .tasks
-                .spawn(Replies { transactions, resource, publisher, from, pause: PAUSE }.run());
-        }
+        let Some(publisher) = inner.publisher(resource) else { return };
+        let Some(from) = publisher.replies.clone() else { return };
+        let (transactions, publisher) = (self.clone(), Arc::clone(publisher));
+        let resource = resource.to_owned();
+        inner.tasks.spawn(Replies { transactions, resource, publisher, from, pause: PAUSE }.run());
     }
 }
 

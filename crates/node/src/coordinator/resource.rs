@@ -52,6 +52,8 @@ pub(super) type Place = u16;
 
 pub(super) struct Resource {
     pub(super) name: String,
+    /// It stays when others are added. `None` if there are too many.
+    pub(super) place: Option<Place>,
     pub(super) participant: Arc<dyn Participant>,
     /// What its participant can do.
     pub(super) can: Capabilities,
@@ -152,8 +154,7 @@ impl Drop for Calling<'_> {
 
 impl Inner {
     pub(super) fn place_of(&self, resource: &str) -> Option<Place> {
-        let place = self.resources.keys().position(|name| name == resource)?;
-        place.try_into().ok()
+        self.resources.get(resource)?.place
     }
 }
 
@@ -180,6 +181,7 @@ impl Resource {
         let readers = participant.readers_max().map(tokio::sync::Semaphore::new).map(Arc::new);
         Self {
             name,
+            place: None,
             readers,
             participant,
             can,

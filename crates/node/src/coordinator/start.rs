@@ -20,25 +20,29 @@ use handfast_storage::{Collection, LogName, OpenError, Part, Restored};
 
 use super::{
     Coordinator, Inner,
+    adding::{Adding, Resources, Unlisted},
     admission::Admission,
     callers,
     callers::Results,
     deadlocks::Deadlocks,
-    dispatch, gates, health, locking,
+    dispatch, gates,
+    growing::Growing,
+    health, locking,
     loss::Loss,
     lost,
     metrics::Metrics,
     ordered,
     protocols::Protocols,
     reconcile, recovery,
-    resource::{Receiver, Resource},
+    resource::Receiver,
     runs::Runs,
     serial::Serial,
-    sessions, strays,
+    sessions,
+    spans::Spans,
+    strays,
     troubles::Troubles,
 };
 use crate::{
-    brokers::{MESSAGES_PER_CONNECTION, Publisher},
     config::Config,
     context::Context,
     events::{EVENTS, EventStore, Events},
@@ -184,6 +188,7 @@ struct Parts {
     retention: Duration,
     tasks: Tasks,
     owns_tasks: bool,
+    spans: Spans,
     ownership: Ownership,
 }
 
@@ -205,6 +210,7 @@ impl Coordinator {
         let brokers = config.resources.iter().filter(|resource| resource.is_broker());
         Self::from_parts(Parts {
             hold: Some(hold),
+            spans: Spans::open(config, context, &*log)?,
             brokers: brokers.map(|one| (one.name.clone(), one.replies.clone())).collect(),
             configured: config.resources(log.cluster(), start_of(&*log)),
             log,
@@ -233,6 +239,7 @@ impl Coordinator {
             configured: (settings.resources)(log.cluster(), start_of(&*log)),
             log,
             hold: None,
+            spans: Spans::default(),
             brokers: Brokers::new(),
             locks: settings.locks,
             events: settings.events,
@@ -253,12 +260,12 @@ impl Coordinator {
         let (cluster, reader, metrics) = (log.cluster().clone(), log.reader(), Metrics::new());
         let loss = Loss::new(log.accepted_loss(), log.held()?, parts.hold);
         let runs = Runs::new(log.epoch(), parts.open_max, parts.waiting_max, Clock::default());
-        let mut protocols = Protocols::new(parts.paxos_acceptors);
-        for one in &configured {
-            protocols.add(one, &tasks).map_err(StartError::Resource)?;
-        }
+        let protocols = Protocols::new(parts.paxos_acceptors, &configured, &tasks);
+        let protocols = protocols.map_err(StartError::Resource)?;
+        let adding = Adding::new(start_of(&*log), parts.recovery_interval);
         let (store, configured) = ((parts.events, cluster.clone()), (configured, parts.brokers));
-        let resources = open_resources(store, configured, parts.given, &metrics, &ownership)?;
+        let given = (parts.given, &adding.claimant);
+        let resources = open_resources(store, configured, given, &metrics, &ownership)?;
         let (mut recovered, found) = recover(log, (&runs, &locks, &loss), &tasks, &metrics)?;
         let decided_at = ordered::decided_at(&mut recovered.partition)?;
         let troubles = Troubles::watch(&mut recovered.partition);
@@ -276,7 +283,8 @@ impl Coordinator {
             watched: gates::Watched::default(),
             serial: Serial::new(&resources, &recovered.partition),
             sessions: sessions::Watches::default(),
-            resources,
+            resources: Growing::new(resources),
+            adding,
             protocols,
             reader,
             servers: reconcile::Servers::new(),
@@ -286,6 +294,7 @@ impl Coordinator {
             troubles,
             locks,
             metrics,
+            spans: parts.spans,
             loss,
             tasks,
             owns_tasks: parts.owns_tasks,
@@ -302,7 +311,7 @@ impl Coordinator {
         recovered.start(&inner.callers, on_effects, on_refused);
         let on_pruned = move |old| for_pruned.loss.kept_after(old);
         host::keep_pruned(&inner.tasks, inner.driver.clone(), parts.retention, on_pruned);
-        inner.tasks.spawn(recovery::run(Arc::clone(&inner), parts.recovery_interval));
+        inner.tasks.spawn(recovery::run(Arc::clone(&inner)));
         inner.tasks.spawn(sleep::load(Arc::clone(&inner), found.later));
         Ok(Self { inner })
     }
@@ -342,31 +351,18 @@ fn recover(
 fn open_resources(
     (events, cluster): (Events, Cluster),
     (configured, mut brokers): (Vec<Settings>, Brokers),
-    given: Vec<(String, Arc<dyn Participant>)>,
+    (given, claimant): (Vec<(String, Arc<dyn Participant>)>, &Claimant),
     metrics: &Metrics,
     ownership: &Ownership,
-) -> Result<BTreeMap<String, Arc<Resource>>, StartError> {
-    let mut resources = BTreeMap::new();
-    let mut add = |name: String, participant: Arc<dyn Participant>, calls, receiver| {
-        let mut resource =
-            Resource::new(name.clone(), participant, calls, metrics, ownership.clone());
-        resource.receiver = receiver;
-        gates::share(&mut resource, &resources);
-        resources.insert(name, Arc::new(resource)).is_some()
-    };
-    let store = Arc::new(EventStore::new(events.clone(), cluster));
-    add(EVENTS.into(), store, STORE_CALLS, Some(Receiver::Store(events)));
-    let claimant = Claimant::new();
+) -> Result<Resources, StartError> {
+    let mut resources = Resources::new();
+    let mut add = |one: Unlisted| one.enter(&mut resources, metrics, ownership);
+    let participant = Arc::new(EventStore::new(events.clone(), cluster));
+    let receiver = Some(Receiver::Store(events));
+    add(Unlisted { name: EVENTS.into(), participant, calls: STORE_CALLS, receiver });
     for one in configured {
-        let (name, calls) = (one.name.clone(), (one.connections_max, one.statement_timeout));
-        let hides = if let Some(replies) = brokers.remove(&name) {
-            let publisher = Arc::new(Publisher::open(one, replies).map_err(StartError::Resource)?);
-            let calls = (calls.0 * MESSAGES_PER_CONNECTION, calls.1);
-            add(name, Arc::clone(&publisher) as _, calls, Some(Receiver::Broker(publisher)))
-        } else {
-            let participant = handfast_participants::open_as(one, &claimant);
-            add(name, participant.map_err(StartError::Resource)?, calls, None)
-        };
+        let broker = brokers.remove(&one.name);
+        let hides = add(Unlisted::open(one, broker, claimant).map_err(StartError::Resource)?);
         if hides {
             tracing::warn!(
                 "the configured resource `{EVENTS}` hides the event store of this node: no \
@@ -379,7 +375,7 @@ fn open_resources(
             StartError::Resource(format!("a participant cannot be called {name:?}: {why}"))
         };
         check_name(&name).map_err(|why| refuse(&why.to_string()))?;
-        if add(name.clone(), participant, GIVEN_CALLS, None) {
+        if add(Unlisted { name: name.clone(), participant, calls: GIVEN_CALLS, receiver: None }) {
             return Err(refuse("another resource has this name"));
         }
     }

@@ -11,6 +11,7 @@ use handfast_wire::{self as wire, fence::Dialect};
 use super::{
     AddedSession, Command, Coordinator, Rejected,
     checks::{self, Rules, Trace},
+    growing::Growing,
     publishing::publishes,
 };
 use crate::{
@@ -29,7 +30,7 @@ use crate::{
 #[derive(Clone)]
 pub struct Transactions {
     coordinator: Coordinator,
-    rules: Arc<Rules>,
+    rules: Arc<Growing<Rules>>,
 }
 
 /// A command to one transaction.
@@ -64,10 +65,15 @@ impl Transactions {
     pub fn new(config: &Config, coordinator: Coordinator) -> Self {
         let mut rules = Rules::new(config, coordinator.cluster());
         // The participants that the caller made are not in the configuration.
-        for (name, resource) in &coordinator.inner.resources {
+        for (name, resource) in coordinator.inner.resources.iter() {
             rules.resources.entry(name.clone()).or_insert_with(|| speaks(resource.can));
         }
-        Self { coordinator, rules: Arc::new(rules) }
+        Self { coordinator, rules: Arc::new(Growing::new(rules)) }
+    }
+
+    /// Lets requests name these resources, too.
+    pub(super) fn allow(&self, resources: &[crate::config::Resource]) {
+        self.rules.grow(|rules| rules.add_resources(resources));
     }
 
     /// Runs a transaction. `trace` is the caller's trace context.
@@ -82,12 +88,16 @@ impl Transactions {
     ) -> Result<wire::Transaction, Problem> {
         self.check_active().await?;
         let begin = self.checked_begin(wanted, trace, permit)?;
-        self.run(begin).await
+        self.run_under(begin, trace).await
     }
 
     /// Runs a transaction that is checked, unless its times have passed, its messages cannot be
     /// published, or the node is on hold.
-    pub(crate) async fn run(&self, begin: super::Begin) -> Result<wire::Transaction, Problem> {
+    pub(crate) async fn run_under(
+        &self,
+        begin: super::Begin,
+        trace: &Trace,
+    ) -> Result<wire::Transaction, Problem> {
         if begin.isolation == Some(wire::TransactionIsolation::Snapshot) {
             return Box::pin(self.coordinator.read_snapshot(begin)).await;
         }
@@ -101,7 +111,7 @@ impl Transactions {
             // Boxed, because every request holds this future, and few come here.
             Box::pin(self.coordinator.check_hold(&begin)).await?;
         }
-        Ok(self.coordinator.begin(begin).await?)
+        Ok(self.coordinator.begin_under(begin, trace).await?)
     }
 
     /// Refuses a new transaction whose times have passed, or that finds no room to wait. A repeated
@@ -390,7 +400,7 @@ pub(super) fn bad_query(rejected: Rejected) -> Problem {
 }
 
 /// What the branches of a participant contain.
-fn speaks(can: Capabilities) -> Speaks {
+pub(super) fn speaks(can: Capabilities) -> Speaks {
     match can {
         Capabilities { takes_calls: true, .. } => Speaks::Service,
         Capabilities { runs_sql: true, converts_texts: true, .. } => Speaks::Sql(Dialect::Postgres),

@@ -85,7 +85,8 @@ impl Service {
     }
 
     async fn ask(&self, method: Method, path: &str) -> Result<Answer, CallError> {
-        let request = self.prober.request(method, path, self.headers.clone(), Vec::new());
+        let headers = self.headers.read().clone();
+        let request = self.prober.request(method, path, headers, Vec::new());
         let request = request.map_err(CallError::NotSent)?;
         self.prober.send(request, ANSWER_BYTES_MAX, self.probe_timeout).await
     }

@@ -50,9 +50,10 @@ impl Service {
         let keep = call.call.headers.iter().position(|(name, _)| name == KEEP);
         let keep = keep.map(|place| call.call.headers.remove(place).1);
         let (method, mut headers) = checked(&call.call, &call.call.path)?;
-        headers.reserve(self.headers.len() + OUR_HEADERS);
+        let configured = self.headers.read().clone();
+        headers.reserve(configured.len() + OUR_HEADERS);
         // Configured headers win over those of the transaction's caller.
-        headers.extend(self.headers.clone());
+        headers.extend(configured);
         let (branch, verb) = (call.branch.to_string(), call.verb.name());
         headers.insert(KEY, value(idempotency_key(&branch, call.verb, call.call.key))?);
         headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));

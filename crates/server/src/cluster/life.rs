@@ -8,7 +8,7 @@ use std::{
 };
 
 use handfast_log::LogError;
-use handfast_node::{Node, StartError};
+use handfast_node::{Config, Node, StartError};
 use handfast_postgres::{Observation, Owned, Store, StoreSettings, WATCH_EVERY};
 use handfast_storage::{OpenError, Storage as _};
 use parking_lot::Mutex;
@@ -26,6 +26,7 @@ use super::{
 use crate::{
     api,
     http::{
+        auth::Auth,
         door::{App, Door, Switch},
         room::Room,
     },
@@ -50,7 +51,8 @@ pub(super) struct Life {
 impl Life {
     pub fn new(state: Arc<State>) -> Self {
         let config = &state.config;
-        let door = api::door(config, api::network_auth(config), Room::in_cluster(config));
+        let door = api::door(config, Auth::of(config), Room::in_cluster(config));
+        let door = door.with_tokens(state.reloader.tokens());
         let standby = routes::of_standby(&state, door.clone());
         let switch = Switch::new(&standby);
         Self { state, door, standby, switch, silence: Mutex::default() }
@@ -220,7 +222,8 @@ impl Life {
         let (state, epoch) = (&self.state, owned.epoch());
         state.epoch.store(epoch, Relaxed);
         self.seat(Seat::Opening, Duration::ZERO);
-        let node = match self.open(Arc::new(owned)).await {
+        let config = state.reloader.config();
+        let node = match self.open(&config, Arc::new(owned)).await {
             Ok(node) => node,
             Err(error) => {
                 self.step_down();
@@ -231,6 +234,7 @@ impl Life {
                 return Ok(());
             }
         };
+        state.reloader.attach(&node, &config);
         node.coordinator().limit_queue(Room::in_cluster(&state.config).requests);
         let (app, unguarded) = routes::of_owner(state, self.door.clone(), &node, epoch);
         self.switch.set(&app);
@@ -259,8 +263,8 @@ impl Life {
     }
 
     /// Opens the node. If that fails, the storage is closed, and so released.
-    async fn open(&self, owned: Arc<Owned>) -> Result<Node, StartError> {
-        let mut opening = pin!(Node::open(&self.state.config, owned.clone()));
+    async fn open(&self, config: &Config, owned: Arc<Owned>) -> Result<Node, StartError> {
+        let mut opening = pin!(Node::open(config, owned.clone()));
         let stuck = async {
             self.state.leaving().await;
             while owned.availability().is_ok() {
@@ -276,6 +280,7 @@ impl Life {
 
     /// Requests wait for the next owner from now on.
     fn step_down(&self) {
+        self.state.reloader.detach();
         self.state.store_contact.lock().succeed();
         if self.state.node().is_some() {
             self.state.owner_contact.lock().succeed();

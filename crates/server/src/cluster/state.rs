@@ -17,6 +17,7 @@ use rustls::ClientConfig;
 use tokio::sync::{Notify, watch};
 
 use super::{contact::Contact, owner::Owner};
+use crate::reload::Reloader;
 
 /// The time that a standby gets to start, after it may take over.
 const START_WITHIN: Duration = Duration::from_millis(3_500);
@@ -37,7 +38,9 @@ pub(super) enum Seat {
 
 pub(super) struct State {
     pub me: Member,
-    pub config: Config,
+    /// That of the start, for the settings that no reload changes.
+    pub config: Arc<Config>,
+    pub reloader: Reloader,
     pub takeover_after: Duration,
     pub needs_replication: bool,
     /// For other nodes.
@@ -62,13 +65,14 @@ pub(super) struct State {
 }
 
 impl State {
-    pub fn new(me: Member, config: Config, store: &StoreSettings, tls: ClientConfig) -> Self {
+    pub fn new(me: Member, reloader: Reloader, store: &StoreSettings, tls: ClientConfig) -> Self {
         // The first requests wait for the first connection.
         let mut store_contact = Contact::default();
         store_contact.succeed();
         Self {
             me,
-            config,
+            config: reloader.config(),
+            reloader,
             takeover_after: store.takeover_after,
             needs_replication: !store.accept_unreplicated,
             tls,

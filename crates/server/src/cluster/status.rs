@@ -99,6 +99,9 @@ impl State {
         let help = "Requests that this node has sent to the owner; each attempt counts";
         registry.register("cluster_forwarded", help, self.forwarded.clone());
         register(&status, &mut registry);
+        if of_node.is_none() {
+            self.reloader.last().register(&mut registry);
+        }
         let mut text = String::new();
         encode_registry(&mut text, &registry).expect("a string takes all");
         text + of_node.as_deref().unwrap_or("# EOF\n")

@@ -3,6 +3,7 @@
 //!
 //! Handshakes and requests run in tasks of their own, so that a slow client does not delay others.
 
+mod certificate;
 mod connections;
 mod interim;
 mod stopping;
@@ -21,11 +22,6 @@ use axum::{Router, extract::ConnectInfo};
 use handfast_node::config::{Config, TlsFiles};
 use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use rustls::{
-    ServerConfig,
-    crypto::ring,
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
-};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
@@ -34,10 +30,14 @@ use tokio_rustls::TlsAcceptor;
 use tower::ServiceExt as _;
 
 pub use self::connections::{Connections, Patience};
-pub(crate) use self::interim::Interim;
 use self::{
+    certificate::Watched,
     connections::{Connection, Place, Stopping},
     stream::{Body, Sent, Stream},
+};
+pub(crate) use self::{
+    certificate::{Certificate, acceptor, next_change},
+    interim::Interim,
 };
 use super::{Problem, codes, door::App, room::Room};
 
@@ -93,7 +93,9 @@ fn bind_fault(address: &SocketAddr, fault: &io::Error) -> String {
 pub struct Listener {
     socket: TcpListener,
     address: SocketAddr,
-    tls: Option<TlsAcceptor>,
+    tls: Option<Certificate>,
+    /// `None` if somebody else exchanges the certificate.
+    watched: Option<Watched>,
     connections: Connections,
 }
 
@@ -118,13 +120,21 @@ impl Listener {
         patience: Patience,
         tls: Option<&TlsFiles>,
     ) -> Result<Self, ListenError> {
-        let tls = tls.map(acceptor).transpose()?;
+        let (tls, watched) = tls.map(Certificate::read).transpose()?.unzip();
         let bound = TcpListener::bind(address).await.and_then(|socket| {
             let address = socket.local_addr()?;
             Ok((socket, address))
         });
         let (socket, address) = bound.map_err(|source| ListenError::Bind { address, source })?;
-        Ok(Self { socket, address, tls, connections: Connections::new(room.connections, patience) })
+        let connections = Connections::new(room.connections, patience);
+        Ok(Self { socket, address, tls, watched, connections })
+    }
+
+    /// Leaves it to the caller to exchange the certificate. Otherwise the listener watches its
+    /// files.
+    pub(crate) fn take_certificate(&mut self) -> Option<Certificate> {
+        self.watched = None;
+        self.tls.clone()
     }
 
     /// The bound address, with its real port.
@@ -139,7 +149,12 @@ impl Listener {
 
     /// Serves until `shutdown`. Then it accepts no more connections, and returns those that are
     /// still in use.
-    pub async fn serve(self, app: App, shutdown: impl Future<Output = ()>) -> Connections {
+    pub async fn serve(mut self, app: App, shutdown: impl Future<Output = ()>) -> Connections {
+        // Its task ends when it is dropped.
+        let mut following = tokio::task::JoinSet::new();
+        if let Some((certificate, watched)) = self.tls.clone().zip(self.watched.take()) {
+            following.spawn(certificate.follow(watched));
+        }
         let mut shutdown = std::pin::pin!(shutdown);
         loop {
             let accepted = tokio::select! {
@@ -164,7 +179,7 @@ impl Listener {
     /// This is not a part of [`serve`](Self::serve), because generic functions are compiled in the
     /// crate that calls them, and the command line is not compiled for speed.
     fn spawn(&self, stream: TcpStream, place: Place, app: &App) {
-        let (tls, app) = (self.tls.clone(), app.clone());
+        let (tls, app) = (self.tls.as_ref().map(Certificate::now), app.clone());
         tokio::spawn(serve_connection(stream, tls, app, self.connections.stopping(), place));
     }
 
@@ -278,21 +293,4 @@ where
     if let Err(error) = ended {
         tracing::debug!(%error, "a connection ended early");
     }
-}
-
-fn acceptor(files: &TlsFiles) -> Result<TlsAcceptor, ListenError> {
-    let wrong = |what: &str, why: String| ListenError::Certificate(format!("{what}: {why}"));
-    let chain = CertificateDer::pem_file_iter(&files.cert)
-        .and_then(Iterator::collect::<Result<Vec<_>, _>>)
-        .map_err(|e| wrong("certificate", e.to_string()))?;
-    let key = PrivateKeyDer::from_pem_file(&files.key).map_err(|e| wrong("key", e.to_string()))?;
-    // The provider is given here, so that it does not matter which one the process has installed.
-    let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .expect("ring supports the default versions")
-        .with_no_client_auth()
-        .with_single_cert(chain, key)
-        .map_err(|e| wrong("both together", e.to_string()))?;
-    config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    Ok(TlsAcceptor::from(Arc::new(config)))
 }

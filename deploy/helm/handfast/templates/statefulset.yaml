@@ -27,7 +27,7 @@ spec:
         {{- include "handfast.labels" . | nindent 8 }}
         {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
       annotations:
-        # Settings are read only at the start, so a change must replace the pods.
+        # Most settings are read only at the start, so a change must replace the pods.
         checksum/config: {{ sha256sum .Values.config | quote }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:

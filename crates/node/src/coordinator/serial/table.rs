@@ -27,7 +27,7 @@ use tokio::{sync::watch, time::timeout_at};
 
 use super::{Asking, metrics::LockMetrics};
 use crate::{
-    coordinator::{branches::refusal, callers::first, resource::Resource},
+    coordinator::{branches::refusal, callers::first, growing::Growing, resource::Resource},
     host::Partition,
     problem::codes,
 };
@@ -39,7 +39,7 @@ type Gid = Arc<str>;
 /// The locks of a node's databases.
 pub(in crate::coordinator) struct Serial {
     /// The lock of each resource that needs one.
-    names: BTreeMap<String, Name>,
+    names: Growing<BTreeMap<String, Name>>,
     table: Mutex<Table>,
     /// False only if the table is empty, so that other transactions need not lock it. It is set on
     /// the partition's thread, before any effect that the new member must see.
@@ -140,23 +140,34 @@ impl Table {
     }
 }
 
+/// Adds the resources that need a lock and have none. A lock never changes its name.
+fn name_locks(names: &mut BTreeMap<String, Name>, resources: &BTreeMap<String, Arc<Resource>>) {
+    for one in resources.values().filter(|one| one.can.needs_resource_lock) {
+        let database = one.participant.database();
+        let is_same = |name: &str| resources[name].participant.database() == database;
+        let same = names.iter().find(|(name, _)| database.is_some() && is_same(name));
+        let lock = same.map_or_else(|| one.name.as_str().into(), |(_, lock)| Arc::clone(lock));
+        names.entry(one.name.clone()).or_insert(lock);
+    }
+}
+
 impl Serial {
     /// The locks of these resources, with the holders that the log knows.
     pub(in crate::coordinator) fn new(
         resources: &BTreeMap<String, Arc<Resource>>,
         partition: &Partition<Transaction>,
     ) -> Self {
-        let locked = || resources.values().filter(|one| one.can.needs_resource_lock);
-        let names = locked().map(|one| {
-            let database = one.participant.database();
-            let same =
-                locked().find(|it| database.is_some() && it.participant.database() == database);
-            (one.name.clone(), same.unwrap_or(one).name.as_str().into())
-        });
+        let mut names = BTreeMap::new();
+        name_locks(&mut names, resources);
         let (table, is_used, metrics) = Default::default();
-        let serial = Self { names: names.collect(), table, is_used, metrics };
+        let serial = Self { names: Growing::new(names), table, is_used, metrics };
         partition.machines().for_each(|(gid, ..)| serial.restore(partition, gid, None));
         serial
+    }
+
+    /// Gives the new ones among these resources their locks.
+    pub(in crate::coordinator) fn add(&self, resources: &BTreeMap<String, Arc<Resource>>) {
+        self.names.grow(|names| name_locks(names, resources));
     }
 
     /// The lock of a resource, if it needs one.

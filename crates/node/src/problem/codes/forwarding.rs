@@ -14,6 +14,10 @@ codes! {
          happened."
         "Send the same request again after the time in `Retry-After`. If this lasts, see \
          `handfast cluster status`, and whether the nodes reach each other at their `advertise`.";
+    CONFIG_REFUSED "config_refused" 409 "The configuration was not reloaded"
+        "The files are wrong, or this node was not started from files. Nothing has changed: the \
+         configuration from before goes on running."
+        "Correct what `detail` names. The node then reloads by itself.";
     NO_STANDBY "no_standby" 409 "No node could take over"
         "The cluster has no living standby, or the node runs on a data directory. Nothing has \
          happened."
