@@ -64,6 +64,16 @@ impl Store {
         Self::of(Database::new(&settings)?)
     }
 
+    /// Checks the settings and the files that they name, without connecting. Returns the
+    /// [location](Store::location).
+    ///
+    /// # Errors
+    /// No store can be used with them.
+    pub fn check_settings(settings: &StoreSettings) -> Result<String, LogError> {
+        let database = Database::new(settings)?;
+        outer_key::OuterKeys::read(&database).map(|_| database.location().into())
+    }
+
     fn of(database: Database) -> Result<Self, LogError> {
         let meta = schema::prepare(&database)?;
         state::check(&database, &meta.state, meta.detail.as_deref())?;
