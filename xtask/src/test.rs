@@ -39,7 +39,7 @@ const WHAT: [&str; 3] = ["--workspace", "--features", "handfast-cli/kill-points"
 /// The suites of the second round, and which of their tests run in it.
 const SECOND_ROUND: [(&str, &[&str]); 2] = [
     ("handfast-participants tests", &["mysql::", "postgres::", "waits::"]),
-    ("handfast-cli tests", &["start::"]),
+    ("handfast-cli tests", &["start::", "init::servers::"]),
 ];
 /// The suite that only computes. It gets the processor time that the others leave.
 const BESIDE: &str = "handfast-sim tests";

@@ -1,0 +1,45 @@
+//! The arguments of `handfast init`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use super::Pair;
+
+#[derive(Args)]
+pub struct Init {
+    /// The configuration to write. Tokens, passwords and SQL go into files beside it.
+    #[arg(short, long, value_name = "FILE", default_value = "handfast.toml")]
+    pub output: PathBuf,
+    /// A database, service, broker or shard that takes part; repeatable. The address of a database
+    /// names the user to create: postgres://handfast@host/bank, or mariadb:// or mysql://.
+    #[arg(long, value_name = "NAME=URL")]
+    pub resource: Vec<Pair>,
+    /// A table that transactions may read and change in the database NAME; repeatable.
+    #[arg(long, value_name = "NAME=TABLE")]
+    pub table: Vec<Pair>,
+    /// The data directory; by default handfast-data beside the configuration.
+    #[arg(long, value_name = "DIR", conflicts_with = "store")]
+    pub data_dir: Option<PathBuf>,
+    /// Instead of it, the PostgreSQL of a cluster, with the user and database to create.
+    #[arg(long, value_name = "URL")]
+    pub store: Option<String>,
+    /// The name of the cluster, such as production; by default the first start chooses one.
+    #[arg(long, value_name = "NAME")]
+    pub cluster: Option<String>,
+    /// The address to listen on.
+    #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:7400")]
+    pub listen: String,
+    /// The certificate and its chain, in PEM. The node then speaks HTTPS.
+    #[arg(long, value_name = "FILE", requires = "tls_key_file")]
+    pub tls_cert_file: Option<PathBuf>,
+    /// The private key of the certificate, in PEM.
+    #[arg(long, value_name = "FILE", requires = "tls_cert_file")]
+    pub tls_key_file: Option<PathBuf>,
+    /// From where MariaDB and MySQL let the new users log in, such as 10.0.0.%.
+    #[arg(long, value_name = "HOST", default_value = "%")]
+    pub node_host: String,
+    /// Replace the configuration and the SQL. Tokens, passwords and keys are never replaced.
+    #[arg(long)]
+    pub force: bool,
+}
