@@ -11,9 +11,11 @@ fn main() {
     println!("cargo::rerun-if-env-changed={GIVEN}");
     let commit = std::env::var(GIVEN).ok().or_else(checked_out).unwrap_or_default();
     let version = env!("CARGO_PKG_VERSION");
-    match commit.lines().next().map(str::trim) {
-        None | Some("") => println!("cargo::rustc-env=HANDFAST_VERSION={version}"),
-        Some(commit) => println!("cargo::rustc-env=HANDFAST_VERSION={version} ({commit})"),
+    let commit = commit.lines().next().unwrap_or_default().trim();
+    println!("cargo::rustc-env=BUILT_FROM={commit}");
+    match commit {
+        "" => println!("cargo::rustc-env=HANDFAST_VERSION={version}"),
+        commit => println!("cargo::rustc-env=HANDFAST_VERSION={version} ({commit})"),
     }
 }
 

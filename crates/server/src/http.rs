@@ -10,6 +10,7 @@ pub mod room;
 
 pub(crate) mod asked;
 pub(crate) mod body;
+pub(crate) mod errors;
 mod memory;
 pub(crate) mod path_param;
 

@@ -1,6 +1,6 @@
 //! The contract of a storage, and the names of its parts.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, path::Path, sync::Arc};
 
 use handfast_core::id::Cluster;
 use handfast_events::NodeStore;
@@ -19,6 +19,11 @@ pub trait Storage: Send + Sync {
 
     /// The cluster that it belongs to.
     fn cluster(&self) -> &Cluster;
+
+    /// The directory of its files, if they are on this machine.
+    fn directory(&self) -> Option<&Path> {
+        None
+    }
 
     /// Hands out a log. Its taker closes it. A log that is [made on
     /// demand](LogName::is_made_on_demand) is made now if it is not there.

@@ -219,6 +219,10 @@ fn open_listed_log(
 }
 
 impl Storage for Directory {
+    fn directory(&self) -> Option<&Path> {
+        Some(&self.path)
+    }
+
     fn location(&self) -> String {
         self.path.display().to_string()
     }

@@ -1,5 +1,7 @@
 //! Metrics for Prometheus.
 
+mod sagas;
+
 use std::{fmt::Write as _, sync::OnceLock, time::Duration};
 
 use handfast_core::{plan::Verb, transaction::Answer, vote::Reply};
@@ -26,6 +28,7 @@ pub(super) struct Metrics {
     took: Family<Took, Histogram, fn() -> Histogram>,
     calls: Family<Called, Histogram, fn() -> Histogram>,
     replies: Family<Replied, Counter>,
+    pub(super) sagas: sagas::Sagas,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -203,7 +206,21 @@ impl Metrics {
             "Transactions that were not continued at the start, because their records are damaged",
             damaged.clone(),
         );
-        Self { registry, begun, again, answered, heuristic, orphans, damaged, took, calls, replies }
+        let sagas = sagas::Sagas::new();
+        sagas.register(&mut registry);
+        Self {
+            registry,
+            begun,
+            again,
+            answered,
+            heuristic,
+            orphans,
+            damaged,
+            took,
+            calls,
+            replies,
+            sagas,
+        }
     }
 
     pub(super) fn begun(&self) {
@@ -300,7 +317,7 @@ impl Metrics {
     pub(super) fn text(
         &self,
         others: &Registry,
-        (open, waiting): (u64, [(&str, u64); 3]),
+        (open, mixed, waiting): (u64, u64, [(&str, u64); 3]),
         messages: (u64, u64),
         resources: &[wire::Resource],
     ) -> String {
@@ -308,6 +325,8 @@ impl Metrics {
         let _ = encode_registry(&mut text, others);
         gauge(&mut text, "transactions_open", "Unfinished transactions that do more than wait");
         let _ = writeln!(text, "handfast_transactions_open {open}");
+        gauge(&mut text, "transactions_mixed", "Mixed transactions that nobody has acknowledged");
+        let _ = writeln!(text, "handfast_transactions_mixed {mixed}");
         gauge(&mut text, "transactions_waiting", "Transactions that only wait, and for what");
         for (kind, count) in waiting {
             let _ = writeln!(text, "handfast_transactions_waiting{{for=\"{kind}\"}} {count}");

@@ -5,10 +5,15 @@ use http::{HeaderValue, StatusCode, header};
 
 use super::Problem;
 
+/// The extension of a response that was made from a problem: its code.
+#[derive(Clone, Debug)]
+pub struct Answered(pub String);
+
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.0.status).unwrap_or(StatusCode::CONFLICT);
         let mut response = (status, self.json()).into_response();
+        response.extensions_mut().insert(Answered(self.0.code.clone()));
         let headers = response.headers_mut();
         let problem = HeaderValue::from_static("application/problem+json");
         headers.insert(header::CONTENT_TYPE, problem);
