@@ -22,6 +22,49 @@ groups:
           summary: "No job whose name begins with handfast has a target"
           runbook: docs/how-to/runbook.md#a-node-cannot-be-scraped
 
+      - alert: HandfastRequestsFail
+        expr: |
+          sum without (route, status) (
+            rate(handfast_http_errors_total{status=~"5..", route!="/readyz"}[2m])
+          ) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps answering with {{ $labels.code }}"
+          runbook: docs/how-to/runbook.md#requests-fail
+
+      - alert: HandfastDiskLow
+        expr: handfast_disk_free_bytes / handfast_disk_size_bytes < 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is nearly full"
+          runbook: docs/how-to/runbook.md#the-disk-is-nearly-full
+
+      - alert: HandfastReloadFailed
+        expr: handfast_config_reload_failed == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has refused its new configuration"
+          runbook: docs/how-to/runbook.md#a-configuration-is-not-in-use
+
+      - alert: HandfastRestartNeeded
+        expr: handfast_config_restart_needed > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Changed settings of {{ $labels.instance }} wait for a restart"
+          runbook: docs/how-to/runbook.md#a-configuration-is-not-in-use
+
+      - alert: HandfastVersionsDiffer
+        expr: count by (job) (count by (job, version) (handfast_build_info)) > 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The nodes of {{ $labels.job }} run different versions"
+          runbook: docs/how-to/runbook.md#versions-differ
+
   - name: handfast-transactions
     rules:
       - alert: HandfastResourceDown
@@ -57,6 +100,15 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A branch ended against the decision, so data is wrong"
+          runbook: docs/how-to/runbook.md#mixed
+
+      # It takes over where HandfastMixed ends.
+      - alert: HandfastMixedUnresolved
+        expr: handfast_transactions_mixed > 0
+        for: 1h
+        labels: {severity: critical}
+        annotations:
+          summary: "Mixed transactions still wait for an operator"
           runbook: docs/how-to/runbook.md#mixed
 
       - alert: HandfastDamaged

@@ -107,6 +107,8 @@ def dashboard_problems(prometheus: Prometheus, dashboard: Any) -> list[str]:
 def alert_problems(prometheus: Prometheus, expected: set[str]) -> list[str]:
     """Pending alerts count, so that nobody waits for their `for`."""
     active = {alert["labels"]["alertname"] for alert in prometheus.get("alerts")["alerts"]}
+    # The disk is that of whoever runs this.
+    active.discard("HandfastDiskLow")
     return [] if active == expected else [f"expected the alerts {expected}, but found {active}"]
 
 
@@ -122,7 +124,7 @@ def check(servers: Servers) -> None:
         until_none(lambda: [] if prometheus.scraped(name) else [f"there is no {name}"])
 
     # All is well, except that the store has no replica and some of the work is refused.
-    expected = {"HandfastStoreNotReplicated", "HandfastOverloaded"}
+    expected = {"HandfastStoreNotReplicated", "HandfastOverloaded", "HandfastRequestsFail"}
 
     def after_more_work() -> list[str]:
         work.more()

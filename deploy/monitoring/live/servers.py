@@ -1,4 +1,4 @@
-"""The servers of the check, on loopback ports: PostgreSQL, a service, two nodes and Prometheus."""
+"""The servers of the check, on loopback ports: PostgreSQL, a service, nodes and Prometheus."""
 
 import json
 import os
@@ -104,20 +104,27 @@ class Servers:
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
         service = ThreadingHTTPServer(("127.0.0.1", 0), Service)
         threading.Thread(target=service.serve_forever, daemon=True).start()
-        postgres, self.prometheus, self.owner, self.standby = free_addresses(4)
+        postgres, self.prometheus, self.owner, self.standby, self.single = free_addresses(5)
         self.tokens = {name: secrets.token_hex(32) for name in TOKENS}
         settings = NODE.format(
             postgres=f"postgres://postgres@{postgres}", service=f"127.0.0.1:{service.server_port}"
         )
+        tokens = ""
         for name, role in TOKENS.items():
             (directory / f"{name}.token").write_text(self.tokens[name])
-            settings += f'[auth.tokens.{name}]\nrole = "{role}"\ntoken_file = "{name}.token"\n'
-        (directory / "handfast.toml").write_text(settings)
+            tokens += f'[auth.tokens.{name}]\nrole = "{role}"\ntoken_file = "{name}.token"\n'
+        (directory / "cluster.toml").write_text(settings + tokens)
+        # Only a node on a data directory has the metrics of its disk.
+        (directory / "single.toml").write_text(tokens)
         # First, because it takes 5 s to notice its targets.
         self.start_prometheus()
         self.start_postgres(postgres.split(":")[1])
-        for name, address in (("owner", self.owner), ("standby", self.standby)):
-            self.start(name, [binary, "serve", "--config", "handfast.toml", "--listen", address])
+        for name, file, address in (
+            ("owner", "cluster.toml", self.owner),
+            ("standby", "cluster.toml", self.standby),
+            ("single", "single.toml", self.single),
+        ):
+            self.start(name, [binary, "serve", "--config", file, "--listen", address])
             self.await_url(name, f"http://{address}/readyz")
         self.await_url("prometheus", f"http://{self.prometheus}/-/ready")
 
@@ -169,7 +176,8 @@ class Servers:
     def start_prometheus(self) -> None:
         """With the configuration that users get, but for its targets and intervals."""
         settings = (MONITORING / "prometheus.yml").read_text()
-        settings = re.sub("targets: .*", f"targets: {[self.owner, self.standby]}", settings)
+        targets = [self.owner, self.standby, self.single]
+        settings = re.sub("targets: .*", f"targets: {targets}", settings)
         settings = re.sub("_interval: .*", "_interval: 1s", settings)
         (self.directory / "prometheus.yml").write_text(settings)
         shutil.copy(MONITORING / "alerts.yml", self.directory)

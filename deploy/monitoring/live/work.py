@@ -8,6 +8,7 @@ from typing import Any
 from servers import Servers, call
 
 ADD = ["UPDATE account SET balance = balance + 1 WHERE id = $1", [1], {"rows": 1}]
+STEP = {"name": "book", "resource": "shop", "kind": "step", "do": "PUT /bookings"}
 FLOW = {
     "flow": "order",
     "start": "Ordered",
@@ -22,6 +23,7 @@ class Work:
     def __init__(self, servers: Servers) -> None:
         self.servers, self.round = servers, 0
         self.send("PUT", "flows/order", FLOW)
+        self.send("PUT", "sagas/trip", {"name": "trip", "version": 1, "branches": [STEP]})
 
     def send(self, method: str, path: str, body: Any, may_fail: bool = False) -> Any:
         url = f"http://{self.servers.standby}/v1/{path}"
@@ -63,8 +65,8 @@ class Work:
         name = f"order-{self.round}"
         self.contend("row", ADD)
         self.contend("table", ["UPDATE account SET balance = 0"], isolation="serializable")
-        step = {"name": "book", "resource": "shop", "kind": "step", "do": "PUT /bookings"}
-        self.send("POST", "transactions", {"gid": name, "branches": [step]})
+        self.send("POST", "sagas/trip:run", {"gid": name})
+        call("GET", f"http://{self.servers.standby}/v1/locks", token="unknown")
         cut = self.send("POST", "cuts", {"resources": ["bank"]})
         self.send("DELETE", f"cuts/{cut['id']}", None)
         self.send("POST", f"locks/{name}:acquire", {"ttl_ms": 600_000})

@@ -112,3 +112,18 @@ tests:
               summary: Transactions keep being refused while they wait for a row
               runbook: docs/how-to/runbook.md#transactions-are-refused-as-busy
       - {alertname: HandfastOverloaded, eval_time: 25m, exp_alerts: []}
+
+  - interval: 1m
+    input_series:
+      - series: handfast_transactions_mixed{job="handfast", instance="a"}
+        values: 0x4 1x64 0x3
+    alert_rule_test:
+      - {alertname: HandfastMixedUnresolved, eval_time: 64m, exp_alerts: []}
+      - alertname: HandfastMixedUnresolved
+        eval_time: 65m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: handfast, instance: a}
+            exp_annotations:
+              summary: Mixed transactions still wait for an operator
+              runbook: docs/how-to/runbook.md#mixed
+      - {alertname: HandfastMixedUnresolved, eval_time: 71m, exp_alerts: []}
