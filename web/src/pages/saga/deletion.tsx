@@ -24,6 +24,8 @@ export function deletion(name: string): Action {
       const headers = { "Handfast-Reason": encodeURIComponent(reason) };
       await request("DELETE", address, { headers });
       navigate(href("sagas"), { replace: true });
+      // Every page reads again after an action. The page of this saga must be gone by then.
+      await new Promise((resolve) => setTimeout(resolve));
       return `The saga ${name} is deleted.`;
     },
     command: (reason) => words("saga rm", [name], { reason }),
