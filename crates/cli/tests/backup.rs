@@ -1,5 +1,6 @@
 //! `backup`, `backup verify` and `restore` with real nodes.
 
+mod audit;
 #[cfg(feature = "kill-points")]
 mod kills;
 mod store;

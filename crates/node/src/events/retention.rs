@@ -1,7 +1,7 @@
 //! Retention rules, and the clock by which events expire.
 //!
-//! Each change of a rule is an event in a small store, which also has the audit trail. If that store
-//! is lost, no events are deleted.
+//! Each change of a rule is an event in a small store, which also has the audit trail. If that
+//! store is lost, no events are deleted.
 
 use std::{
     collections::BTreeMap,
