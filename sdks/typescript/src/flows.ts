@@ -24,9 +24,9 @@ export class Flows {
    */
   async apply(
     definition: wire.FlowDefinition,
-    { start }: { start?: "start" | "end" | number } = {},
+    { start, reason }: { start?: "start" | "end" | number; reason?: string } = {},
   ): Promise<wire.Flow> {
-    const options = { body: definition, query: { start } };
+    const options = { body: definition, query: { start }, reason };
     return this.transport.request("PUT", pathOf(definition.flow), options);
   }
 
@@ -45,9 +45,9 @@ export class Flows {
    *
    * @throws UnknownError if it may be deleted.
    */
-  async delete(name: string): Promise<void> {
+  async delete(name: string, { reason }: { reason?: string } = {}): Promise<void> {
     // A second attempt could delete a flow that somebody has applied in between.
-    await this.transport.request("DELETE", pathOf(name), { once: true });
+    await this.transport.request("DELETE", pathOf(name), { once: true, reason });
   }
 
   /** The runs of a flow. It reads a page at a time. */

@@ -1,5 +1,6 @@
 /** The client of Handfast. */
 
+export type { AuditOptions } from "./audit.js";
 export { Handfast, type SagaOptions } from "./client.js";
 export type { Snapshot, SnapshotOptions } from "./cut.js";
 export {

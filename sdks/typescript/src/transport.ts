@@ -46,6 +46,8 @@ export interface CallOptions extends Trace {
   body?: unknown;
   /** Fields that are `undefined` are left out. */
   query?: Record<string, string | number | bigint | boolean | undefined | null>;
+  /** Why a command is given, for the audit trail. */
+  reason?: string;
   /** Repeats the request only while it is certain that no node has acted on it. */
   once?: boolean;
   /** The time that the node itself may need before it answers. */
@@ -141,6 +143,8 @@ function failed(error: unknown): Attempt {
 export class Transport {
   readonly addresses: Addresses;
   readonly timeoutMs: number;
+  /** How the gids begin that the client makes; empty until the node has refused one. */
+  gidPrefix = "";
   readonly #options: ClientOptions;
 
   constructor(urls: string | readonly string[], options: ClientOptions = {}) {
@@ -221,6 +225,7 @@ export class Transport {
     const trace = options.traceparent === undefined ? this.#options.trace?.() : options;
     if (this.#options.token) headers.set("authorization", `Bearer ${this.#options.token}`);
     if (options.body !== undefined) headers.set("content-type", "application/json");
+    if (options.reason) headers.set("handfast-reason", encodeURIComponent(options.reason));
     if (trace?.traceparent) headers.set("traceparent", trace.traceparent);
     if (trace?.traceparent && trace.tracestate) headers.set("tracestate", trace.tracestate);
     return headers;

@@ -121,6 +121,46 @@ export type Asking = {
   resource: string;
 };
 
+/** One command in the audit trail. */
+export type AuditEntry = {
+  /** The names, numbers and flags of the request; never its SQL, calls, headers or data. */
+  arguments?: Record<string, string>;
+  /** When it was given, in milliseconds since 1970. */
+  at_ms: number;
+  /** The name of the token, or `anonymous` if the node has no tokens. */
+  by: string;
+  /** The code of the error, if the answer was one. */
+  code?: string;
+  /** The method and the route, such as `POST /v1/transactions/{gid}:resolve`. */
+  command: string;
+  /** Its place in the trail. Later entries have higher numbers, with gaps. */
+  id: number;
+  /** Why: the `reason` of the body, or else the header `Handfast-Reason`. */
+  reason?: string;
+  /** The `X-Request-Id` of the answer, which the node's log has too. */
+  request_id?: string;
+  /** What came of it. */
+  result: AuditResult;
+  /** The transactions that accepted a bulk command. */
+  taken?: Array<string>;
+  /** What the path names, such as the gid. */
+  target?: string;
+};
+
+/** A page of the audit trail. */
+export type AuditPage = {
+  /** The entries, the newest first. */
+  entries: Array<AuditEntry>;
+  /**
+   * The value of `after` for the next page; absent on the last one. A page that is short, or
+   * empty, may have it too.
+   */
+  next?: string;
+};
+
+/** What came of a command. */
+export type AuditResult = "done" | "accepted" | "refused" | "unknown";
+
 /** The reason of a `:commit` or `:abort`. */
 export type Because = {
   /** Why the command is given. The reason of an abort is kept with the transaction. */
@@ -1271,6 +1311,8 @@ export type Identity = {
   name?: string;
   /** `read`, `write` or `operate`. Each includes those before it. */
   role: string;
+  /** What the token is limited to; absent if it may name and see everything. */
+  scope?: Scope;
   /** Whether the node has tokens. If not, every caller has the role `operate`. */
   tokens: boolean;
 };
@@ -1758,6 +1800,11 @@ export type Problem = {
   failed_checks?: Array<FailedCheck>;
   /** Who holds the lock, if the problem is that it is held. */
   lock?: LockHeld;
+  /**
+   * The prefixes of the caller's token, if the problem is that a name has none of them. A client
+   * that made the name itself makes another one that begins with the first.
+   */
+  prefixes?: Array<string>;
   /** Whether the same request may succeed later. */
   retryable?: boolean;
   /** The HTTP status. */
@@ -1912,6 +1959,24 @@ export type ReleaseKey = {
   attempt?: number;
   /** Why; kept in the key's history. */
   reason?: string;
+};
+
+/**
+ * What a reload has done. The lists name settings, such as `auth.tokens.app`, `tls` or
+ * `resources.bank`, and never their values.
+ */
+export type Reloaded = {
+  /** What this reload has changed. Empty if the node had noticed the changes before. */
+  applied: Array<string>;
+  /** What differs from the running configuration, and takes effect only at a restart. */
+  restart_needed: Array<string>;
+  /**
+   * New resources that requests cannot name yet, because their claim or the search for their
+   * orphans goes on.
+   */
+  starting: Array<string>;
+  /** Settings that work, but may not be intended. */
+  warnings: Array<string>;
 };
 
 /** Removes the retention rule of a `stream` or a `prefix`. */
@@ -2330,6 +2395,19 @@ export type SchemaVersion = {
    * `{"rename": {"field": "/sum", "to": "amount"}}`.
    */
   upcast?: Array<RawJson>;
+};
+
+/** The lists that limit a token, as they are configured. */
+export type Scope = {
+  /**
+   * Its gids, locks, keys, streams, groups and other names begin with one of these. If absent:
+   * all names.
+   */
+  prefixes?: Array<string>;
+  /** The resources that its requests may name. If absent: all, but none if there are `sagas`. */
+  resources?: Array<string>;
+  /** The stored sagas that it may see and run. If absent: those that use only its resources. */
+  sagas?: Array<string>;
 };
 
 /** The result of a search. */

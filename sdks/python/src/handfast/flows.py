@@ -10,6 +10,7 @@ from typing import Literal, TypedDict, cast
 
 from ._io import block
 from ._link import Link, escape
+from .audit import because
 from .wire import Message, SagaFinding
 
 FlowState = Literal["running", "completed", "compensated", "overdue", "looping"]
@@ -131,12 +132,14 @@ class Flows:
     def __init__(self, link: Link) -> None:
         self._flows = AsyncFlows(link)
 
-    def apply(self, definition: FlowDefinition, *, start: Start | None = None) -> Flow:
+    def apply(
+        self, definition: FlowDefinition, *, start: Start | None = None, reason: str | None = None
+    ) -> Flow:
         """Stores a definition. This is safe to repeat, and runs that have begun keep theirs.
 
         A new flow reads the events that are appended from now on, or those from `start` on.
         """
-        return block(self._flows.apply(definition, start=start))
+        return block(self._flows.apply(definition, start=start, reason=reason))
 
     def list(self) -> list[Flow]:
         """All flows, sorted by name."""
@@ -146,9 +149,9 @@ class Flows:
         """One flow, with the counts of its open runs. Raises `NotFound`."""
         return block(self._flows.get(name))
 
-    def delete(self, name: str) -> None:
+    def delete(self, name: str, *, reason: str | None = None) -> None:
         """Deletes a flow, with its runs. The events stay in the store."""
-        block(self._flows.delete(name))
+        block(self._flows.delete(name, reason=reason))
 
     def runs(
         self, name: str, *, state: FlowState | None = None, page_size: int = 100
@@ -172,10 +175,13 @@ class AsyncFlows:
     def __init__(self, link: Link) -> None:
         self._link = link
 
-    async def apply(self, definition: FlowDefinition, *, start: Start | None = None) -> Flow:
+    async def apply(
+        self, definition: FlowDefinition, *, start: Start | None = None, reason: str | None = None
+    ) -> Flow:
         """As `Flows.apply`."""
         path = _path(definition["flow"])
-        return cast(Flow, await self._link.json("PUT", path, definition, query={"start": start}))
+        options = {"query": {"start": start}, "headers": because(reason)}
+        return cast(Flow, await self._link.json("PUT", path, definition, **options))
 
     async def list(self) -> list[Flow]:
         """As `Flows.list`."""
@@ -185,10 +191,10 @@ class AsyncFlows:
         """As `Flows.get`."""
         return cast(Flow, await self._link.json("GET", _path(name)))
 
-    async def delete(self, name: str) -> None:
+    async def delete(self, name: str, *, reason: str | None = None) -> None:
         """As `Flows.delete`."""
         # A second attempt could delete a flow that somebody has applied in between.
-        await self._link.json("DELETE", _path(name), once=True)
+        await self._link.json("DELETE", _path(name), once=True, headers=because(reason))
 
     async def runs(
         self, name: str, *, state: FlowState | None = None, page_size: int = 100
