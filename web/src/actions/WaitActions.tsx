@@ -2,7 +2,15 @@
 
 import { useState } from "preact/hooks";
 
-import { type BranchView, path, post, type Receipt, type Transaction, useCan } from "../api";
+import {
+  type BranchView,
+  path,
+  post,
+  postBecause,
+  type Receipt,
+  type Transaction,
+  useCan,
+} from "../api";
 import { parseExact } from "../api/json";
 import { Button, Field, Notice } from "../ui";
 import { type Action, messageOf, waitingFor } from "./action";
@@ -75,12 +83,12 @@ function cancelling({ transaction: { gid }, branch: { name }, onDone }: Props): 
     title: `Cancel the delivery ${name} of ${gid}`,
     confirm: "Cancel the delivery",
     danger: true,
-    reason: "none",
+    reason: "optional",
     onDone,
-    command: () => words("tx cancel", [gid, name]),
+    command: (reason) => words("tx cancel", [gid, name], { reason }),
     preview: () => Promise.resolve({ body, warning: "This cannot be taken back." }),
-    async run() {
-      await post(path`v1/transactions/${gid}:cancel`, { branch: name });
+    async run(reason) {
+      await postBecause(reason, path`v1/transactions/${gid}:cancel`, { branch: name });
       return `${name} is cancelled, and has not left.`;
     },
   };

@@ -105,6 +105,12 @@ export function get<T>(address: string, query?: Query): Promise<T> {
   return request<T>("GET", withQuery(address, query));
 }
 
+/** Sends a command whose body has no place for its reason. */
+export function postBecause<T>(reason: string, address: string, body: unknown): Promise<T> {
+  const headers = { "Handfast-Reason": encodeURIComponent(reason) };
+  return request<T>("POST", address, { body, headers });
+}
+
 /** Sends a change. */
 export function post<T>(address: string, body: unknown = {}, query?: Query): Promise<T> {
   return request<T>("POST", withQuery(address, query), { body });

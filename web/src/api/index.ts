@@ -1,4 +1,4 @@
-export { ApiError, get, path, post, type Query, request, withQuery } from "./client";
+export { ApiError, get, path, post, postBecause, type Query, request, withQuery } from "./client";
 export { Decimal, parseExact, parseJson, stringifyJson } from "./json";
 export { type Live, refreshAll, useLive } from "./live";
 export { type Role, useCan, useRole } from "./login";

@@ -14,6 +14,7 @@ const SECTIONS: { section: string; label: string; icon: IconName; under?: string
   { section: "groups", label: "Groups", icon: "fork" },
   { section: "flows", label: "Flows", icon: "causes" },
   { section: "projections", label: "Projections", icon: "table" },
+  { section: "audit", label: "Audit trail", icon: "person", under: "Operators" },
 ];
 
 /** The product's sign and name. */
@@ -65,6 +66,11 @@ function Who({ viewer }: { viewer: Viewer }) {
         <div>
           <span class="truncate">{viewer.name ?? "No login needed"}</span>
           <span class="muted small">Role: {viewer.role}</span>
+          {Object.entries(viewer.scope ?? {}).map(([list, names]) => (
+            <span key={list} class="muted small truncate" title={names.join(", ")}>
+              Only {list}: {names.join(", ") || "none"}
+            </span>
+          ))}
         </div>
         {viewer.tokens && (
           <Button

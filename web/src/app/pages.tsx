@@ -1,5 +1,6 @@
 /** Which page an address shows. */
 import type { ComponentChildren } from "preact";
+import { AuditTrailPage } from "../pages/audit";
 import { FlowsPage } from "../pages/flows";
 import { GroupsPage } from "../pages/groups";
 import { KeysPage } from "../pages/keys";
@@ -38,6 +39,8 @@ export function pageOf({ section, name }: Route): ComponentChildren {
       return <FlowsPage />;
     case "projections":
       return <ProjectionsPage />;
+    case "audit":
+      return <AuditTrailPage />;
     case "search":
       return <SearchPage />;
     default:

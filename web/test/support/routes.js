@@ -13,5 +13,6 @@ export const PAGES = {
   "/groups": "newsletter",
   "/groups/billing": "no tax rate",
   "/projections": "revenue",
+  "/audit": "PUT /v1/sagas/order",
   "/search?q=order-100": "order-1003",
 };

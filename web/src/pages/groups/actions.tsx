@@ -6,6 +6,7 @@ import {
   get,
   path,
   post,
+  postBecause,
   refreshAll,
   type RetriedKeys,
 } from "../../api";
@@ -60,8 +61,9 @@ export function Retry({ group, of }: { group: string; of?: string }) {
     const loops = keys.some(({ reason }) => reason.startsWith(LOOP));
     return { body, warning: loops ? "An event of a loop is passed on, once." : undefined };
   };
-  const run = async () => {
-    const { keys } = await post<RetriedKeys>(path`v1/groups/${group}:retry`, { key: of });
+  const run = async (reason: string) => {
+    const address = path`v1/groups/${group}:retry`;
+    const { keys } = await postBecause<RetriedKeys>(reason, address, { key: of });
     return keys === 0
       ? "No key was waiting for a retry."
       : `The events of ${plural(keys, "key")} are tried again.`;
@@ -73,10 +75,15 @@ export function Retry({ group, of }: { group: string; of?: string }) {
       action={{
         title: of === undefined ? `Retry all keys of ${group}` : `Retry ${of}`,
         confirm: "Retry",
-        reason: "none",
+        reason: "optional",
         preview,
         run,
-        command: () => command("retry", of === undefined ? [group] : [group, of]),
+        command: (reason) =>
+          command(
+            "retry",
+            of === undefined ? [group] : [group, of],
+            reason ? [`--reason=${reason}`] : [],
+          ),
         onDone: refreshAll,
       }}
     />
