@@ -8,6 +8,7 @@ mod publishing;
 mod serializable;
 mod snapshots;
 mod subscriptions;
+mod traces;
 
 use std::{sync::Arc, time::Duration};
 

@@ -19,6 +19,9 @@ tokens:
 #     [resources.bank]
 #     url = "postgres://handfast@db1.internal/bank"
 #     secret_file = "/run/secrets/handfast/bank.password"
+#
+#     [traces]
+#     endpoint = "http://otel-collector.monitoring.svc:4318"
 config: ""
 
 # With `url`, the nodes are a cluster on this PostgreSQL (docs/how-to/cluster.md), and have no

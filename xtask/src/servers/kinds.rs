@@ -11,7 +11,7 @@ use std::{
 
 use rustix::process::Signal;
 
-use super::{KAFKA, NATS, RABBITMQ, free_port, user::User};
+use super::{KAFKA, NATS, RABBITMQ, collector::COLLECTOR, free_port, user::User};
 use crate::{
     Result,
     conda::Conda,
@@ -19,11 +19,14 @@ use crate::{
     process::output,
 };
 
-/// Every kind that tests use, but the [`BROKERS`]. Another needs an entry here, and nothing else.
+/// Every kind that tests use, but the [`OPTIONAL`]. Another needs an entry here, and nothing else.
 pub const KINDS: [&Kind; 6] = [&POSTGRES, &MARIADB, &REDIS, &ZOOKEEPER, &ETCD, &HANDFAST];
 
-/// The message brokers. A test that needs one has its name, in lower case, in its path.
+/// The message brokers.
 pub const BROKERS: [&Kind; 3] = [&KAFKA, &RABBITMQ, &NATS];
+
+/// Kinds that only CI must have. A test that needs one has its name, in lower case, in its path.
+pub const OPTIONAL: [&Kind; 4] = [&KAFKA, &RABBITMQ, &NATS, &COLLECTOR];
 
 /// The kinds that take the places of [`POSTGRES`] and [`MARIADB`] in the second round of the tests.
 pub const NEWEST: [&Kind; 2] = [&NEWEST_POSTGRES, &MYSQL];

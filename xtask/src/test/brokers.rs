@@ -1,28 +1,28 @@
-//! Which brokers a run needs, and how the tests of a missing one are left out.
+//! Which brokers and collector a run needs, and how the tests of a missing one are left out.
 
 use super::{Suite, tests_of};
 use crate::{
     Result,
-    servers::{BROKERS, Kind},
+    servers::{Kind, OPTIONAL},
 };
 
-/// The word in the path of every test that needs this server; `None` if it is no broker.
+/// The word in the path of every test that needs this server; `None` if it is not optional.
 pub fn word(kind: &Kind) -> Option<String> {
-    BROKERS.iter().any(|broker| broker.name == kind.name).then(|| kind.name.to_lowercase())
+    OPTIONAL.iter().any(|optional| optional.name == kind.name).then(|| kind.name.to_lowercase())
 }
 
-/// The brokers for the tests that match the filter. A script does not list its tests, so it gets
-/// all of them.
+/// The optional servers for the tests that match the filter. A script does not list its tests, so
+/// it gets all of them.
 pub fn wanted(suites: &[Suite], filter: Option<&str>) -> Result<Vec<&'static Kind>> {
     let Some(filter) = filter.filter(|_| suites.iter().all(is_test_binary)) else {
-        return Ok(BROKERS.into());
+        return Ok(OPTIONAL.into());
     };
     let mut tests = Vec::new();
     for suite in suites {
         tests.extend(tests_of(&suite.command)?.into_iter().filter(|test| test.contains(filter)));
     }
     let is_named = |word: String| tests.iter().any(|test| test.contains(&word));
-    Ok(BROKERS.into_iter().filter(|kind| word(kind).is_some_and(is_named)).collect())
+    Ok(OPTIONAL.into_iter().filter(|kind| word(kind).is_some_and(is_named)).collect())
 }
 
 /// Leaves out the tests that have one of these words in their path.

@@ -19,7 +19,9 @@ use handfast_participants::{Branch, Prepared};
 use handfast_runtime::stop_point;
 use tokio::{sync::oneshot, task::AbortHandle};
 
-use super::{Inner, filling::Filling, metrics, rerun, resource::Resource, serial::Start};
+use super::{
+    Inner, filling::Filling, metrics, rerun, resource::Resource, serial::Start, spans::AttemptSpan,
+};
 
 /// Most time for one call that tells a branch the decision.
 const TELL_WITHIN: Duration = Duration::from_secs(10);
@@ -102,7 +104,7 @@ impl Call {
             return Prepared { vote, rows: Vec::new() };
         }
         let kind = if one_phase { metrics::Call::Hold } else { metrics::Call::Prepare };
-        let asked = self.ask(resource, kind);
+        let mut asked = self.ask(resource, kind);
         stop_point::reach(format_args!("before_prepare.{}", self.branch));
         let id = self.inner.branch_id(self.run, self.branch);
         let branch = Branch { id, gid: Arc::clone(&self.gid) };
@@ -121,6 +123,7 @@ impl Call {
             Vote::Yes(_) | Vote::ReadOnly => None,
             Vote::No(refusal) | Vote::Lost(refusal) => Some(refusal.message.as_str()),
         };
+        asked.span.voted(&prepared.vote);
         asked.answered(fault);
         prepared
     }
@@ -206,7 +209,8 @@ impl Call {
     /// Records a call until it is answered, for metrics and timelines.
     fn ask<'a>(&'a self, resource: &'a Resource, kind: metrics::Call) -> Asked<'a> {
         self.inner.runs.asked(self.run, self.branch, kind);
-        Asked { call: self, kind, calling: resource.calling(kind) }
+        let span = self.inner.spans.attempt((self.run, self.branch), kind, resource);
+        Asked { call: self, kind, calling: resource.calling(kind), span }
     }
 
     fn resource(&self) -> Option<Arc<Resource>> {
@@ -245,11 +249,12 @@ pub(super) fn refusal(code: &str, message: &str) -> Refusal {
     Refusal { code: code.into(), message: message.into(), cause: Cause::Passing }
 }
 
-/// A running call, for metrics and timelines.
+/// A running call, for metrics, timelines and traces.
 struct Asked<'a> {
     call: &'a Call,
     kind: metrics::Call,
     calling: super::resource::Calling<'a>,
+    span: AttemptSpan,
 }
 
 impl Asked<'_> {
@@ -258,7 +263,8 @@ impl Asked<'_> {
         inner.runs.answered(*run, *branch, self.kind, self.calling.took(), fault);
     }
 
-    fn acked(self, ack: &Ack) {
+    fn acked(mut self, ack: &Ack) {
+        self.span.acked(ack);
         match ack {
             Ack::Finished => self.answered(None),
             Ack::InProgress(_) => self.answered(Some("in progress")),

@@ -18,7 +18,10 @@ use handfast_core::{
 use handfast_participants::Branch;
 use handfast_runtime::stop_point;
 
-use super::{Inner, filling::Filling, line::Line, metrics::Call, ordered, resource::Resource};
+use super::{
+    Inner, filling::Filling, line::Line, metrics::Call, ordered, resource::Resource,
+    spans::AttemptSpan,
+};
 use crate::{brokers::ORDER_KEY, template::PUBLISH};
 
 /// A call to make.
@@ -126,7 +129,9 @@ impl Asked<'_> {
         self.inner.runs.asked(*run, *branch, kind);
         let calling = resource.calling(kind);
         stop_point::reach(format_args!("before_{}.{branch}", kind.name()));
-        let reply = self.send(resource, call, left).await;
+        let mut span = self.inner.spans.attempt((*run, *branch), kind, resource);
+        let reply = self.send(resource, call, left, &mut span).await;
+        span.replied(reply.as_ref());
         stop_point::reach(format_args!("after_{}.{branch}", kind.name()));
         let fault = reply.as_ref().and_then(fault);
         self.inner.runs.answered(*run, *branch, kind, calling.took(), fault.as_deref());
@@ -142,7 +147,13 @@ impl Asked<'_> {
         reply
     }
 
-    async fn send(&self, resource: &Resource, call: plan::Call, within: Duration) -> Option<Reply> {
+    async fn send(
+        &self,
+        resource: &Resource,
+        call: plan::Call,
+        within: Duration,
+        span: &mut AttemptSpan,
+    ) -> Option<Reply> {
         let Request { gid, run, branch, verb, filling, .. } = &self.request;
         let (id, terms) = (self.inner.branch_id(*run, *branch), (within, self.inner.runs.epoch));
         if let Some(sql) = call.sql {
@@ -150,6 +161,7 @@ impl Asked<'_> {
             return Some(resource.participant.run_step(step).await);
         }
         let mut call = filling.service_call(gid, id, *verb, call, terms);
+        span.pass_on(&mut call);
         call.call.headers.extend(filling.keep_header(*verb, || self.inner.now_ms()));
         if let Some(key) = self.request.lane().filter(|_| call.call.method == PUBLISH) {
             call.call.headers.push((ORDER_KEY.into(), key.into()));

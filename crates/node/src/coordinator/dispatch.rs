@@ -66,6 +66,7 @@ pub(super) fn dispatcher(
             });
         }
         inner.serial.follow(partition, &effects);
+        inner.follow_spans(partition, &effects);
         let (prepares, checks, stuck_log) = (&prepares, &checks, &mut stuck_log);
         let (told, commands, held) = (None, Vec::new(), inner.enter_gates(partition, &effects));
         let mut turn = Turn { inner, prepares, checks, partition, stuck_log, told, commands, held };
@@ -344,8 +345,13 @@ impl Turn<'_> {
         for armed in open.timers() {
             self.inner.driver.disarm(armed);
         }
-        let Some(took) = open.is_measured().then(|| open.took()) else { return };
-        let metrics = &self.inner.metrics;
+        let (metrics, took) = (&self.inner.metrics, open.is_measured().then(|| open.took()));
+        let known = self.partition.machine(gid).and_then(|(saved, _)| saved.known.as_ref());
+        // A repeated request has a run of its own.
+        if let Some(known) = known.filter(|known| known.run == run) {
+            metrics.sagas.ended(known, took);
+        }
+        let Some(took) = took else { return };
         // If no branch had to be told, the transaction ended with its decision.
         let decided = open.decided();
         if let Some(outcome) = decided.or_else(|| self.outcome(gid)) {

@@ -122,6 +122,7 @@ impl Inner {
     /// Forgets a run that has ended, or never began.
     pub(super) fn forget(&self, run: RunId) -> Option<Open> {
         let open = self.runs.remove(run);
+        self.spans.forget(run);
         if open.as_ref().is_none_or(Open::may_queue) {
             self.admission.closed(run);
             self.sessions.end(run);

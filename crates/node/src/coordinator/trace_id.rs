@@ -17,9 +17,15 @@ use handfast_core::{
 /// The flag says "sampled" although nothing has decided that: the usual samplers follow the parent,
 /// and would otherwise record nothing of the trace.
 pub(super) fn traceparent(gid: &str, BranchId { cluster, run, .. }: &BranchId) -> String {
-    let [high, low, parent] = [0_u8, 1, 2].map(|part| hashed(part, cluster.as_str(), *run, gid));
+    let (trace, parent) = made(cluster.as_str(), *run, gid);
+    format!("00-{trace:032x}-{parent:016x}-01")
+}
+
+/// The trace id that is made for a run, and the id of its transaction's span.
+pub(super) fn made(cluster: &str, run: RunId, gid: &str) -> (u128, u64) {
+    let [high, low, span] = [0_u8, 1, 2].map(|part| hashed(part, cluster, run, gid));
     // An id of zeros is invalid.
-    format!("00-{high:016x}{:016x}-{:016x}-01", low.max(1), parent.max(1))
+    (u128::from(high) << 64 | u128::from(low.max(1)), span.max(1))
 }
 
 fn hashed(part: u8, cluster: &str, run: RunId, gid: &str) -> u64 {

@@ -126,7 +126,7 @@ impl Inner {
         let is_long = until_ms > self.now_ms().saturating_add(SLEEP_MS_MIN);
         let may_sleep = is_long && !has_caller;
         (may_sleep && !self.loss.holds(gid, known.run)).then_some(())?;
-        self.runs.fall_asleep(known.run, until_ms)
+        self.runs.fall_asleep(known.run, until_ms).inspect(|_| self.spans.forget(known.run))
     }
 
     /// Runs `job` on the partition's thread after the next turn. Waits for room in its queue.
