@@ -22,7 +22,7 @@ pub struct Ran<T, E> {
 
 pub(crate) async fn run<T, E>(
     handfast: Handfast,
-    mut begin: BeginTransaction,
+    (mut begin, is_made): (BeginTransaction, bool),
     block: impl AsyncFnOnce(&Open) -> Result<T, E>,
 ) -> Result<Ran<T, E>, Error> {
     if begin.ask.is_some() {
@@ -30,7 +30,7 @@ pub(crate) async fn run<T, E>(
         return Err(Error::Setup(why.into()));
     }
     (begin.open, begin.owner) = (true, Some(Uuid::now_v7().to_string()));
-    let (gid, call) = handfast.send_begin(&begin).await;
+    let (gid, call) = handfast.send_begin(&begin, is_made).await;
     // An error would say that nothing can happen, so from here on it becomes an unknown outcome.
     let unknown = |error: Error| Outcome::Unknown(handfast.unknown(&gid, error.to_string()));
     let skipped = |outcome| Ok(Ran { outcome, returned: None });

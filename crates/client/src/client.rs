@@ -96,7 +96,7 @@ impl Handfast {
     /// A transaction with a gid chosen by the caller. The same gid with the same content is the
     /// same transaction, also after a crash of the client or the node.
     pub fn transaction(&self, gid: impl Into<String>) -> Transaction {
-        Transaction::new(self.clone(), gid.into())
+        Transaction::new(self.clone(), gid.into(), false)
     }
 
     /// A two-phase message. Add deliveries and the service to [`ask`](Transaction::ask), then call
@@ -105,9 +105,10 @@ impl Handfast {
         self.transaction(gid)
     }
 
-    /// A transaction with a new gid.
+    /// A transaction with a new gid. If the token has prefixes, the gid gets the first one, at the
+    /// latest when it is run: take it from the outcome.
     pub fn new_transaction(&self) -> Transaction {
-        self.transaction(uuid::Uuid::now_v7().to_string())
+        Transaction::new(self.clone(), self.new_gid(), true)
     }
 
     /// The current state of a transaction, with its branches and timeline.
@@ -197,7 +198,16 @@ impl Handfast {
     /// # Errors
     /// The transaction did not start, so nothing of it can happen.
     pub async fn begin(&self, begin: &BeginTransaction) -> Result<Outcome, Error> {
-        let (gid, mut call) = self.send_begin(begin).await;
+        self.begin_as(begin, false).await
+    }
+
+    /// `is_made` tells whether the client has made the gid.
+    pub(crate) async fn begin_as(
+        &self,
+        begin: &BeginTransaction,
+        is_made: bool,
+    ) -> Result<Outcome, Error> {
+        let (gid, mut call) = self.send_begin(begin, is_made).await;
         let problem = || call.last.as_ref().ok()?.problem();
         let is_snapshot = begin.isolation == Some(wire::TransactionIsolation::Snapshot);
         if is_snapshot && problem().is_none_or(|problem| problem.transaction.is_none()) {
@@ -209,15 +219,17 @@ impl Handfast {
     }
 
     /// Returns the gid, and the node's answer.
-    pub(crate) async fn send_begin(&self, begin: &BeginTransaction) -> (String, Call) {
-        let mut begin = begin.clone();
-        let gid = begin.gid.get_or_insert_with(|| uuid::Uuid::now_v7().to_string()).clone();
-        let path = "/v1/transactions".into();
-        let call = self
-            .link
-            .call_within(Method::POST, path, Some(json(&begin)), until_decided(&begin))
-            .await;
-        (gid, call)
+    pub(crate) async fn send_begin(
+        &self,
+        begin: &BeginTransaction,
+        is_made: bool,
+    ) -> (String, Call) {
+        let send = |gid| {
+            let body = Some(json(&BeginTransaction { gid: Some(gid), ..begin.clone() }));
+            let path = "/v1/transactions".into();
+            self.link.call_within(Method::POST, path, body, until_decided(begin))
+        };
+        self.send_named(begin.gid.as_deref(), is_made, send).await
     }
 
     /// Turns the answer to a call that may have changed a transaction into a result. It is an error

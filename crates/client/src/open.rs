@@ -55,8 +55,9 @@ impl Open {
     pub(crate) async fn begin(
         handfast: Handfast,
         begin: &BeginTransaction,
+        is_made: bool,
     ) -> Result<Self, NotDone> {
-        let outcome = handfast.begin(begin).await?;
+        let outcome = handfast.begin_as(begin, is_made).await?;
         Self::of(handfast, begin, outcome)
     }
 

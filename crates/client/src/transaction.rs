@@ -21,12 +21,14 @@ use crate::{
 pub struct Transaction {
     handfast: Handfast,
     begin: BeginTransaction,
+    /// Whether the client has made the gid.
+    is_made: bool,
 }
 
 impl Transaction {
-    pub(crate) fn new(handfast: Handfast, gid: String) -> Self {
+    pub(crate) fn new(handfast: Handfast, gid: String, is_made: bool) -> Self {
         let begin = BeginTransaction { gid: Some(gid), ..BeginTransaction::default() };
-        Self { handfast, begin }
+        Self { handfast, begin, is_made }
     }
 
     /// The gid of the transaction.
@@ -209,7 +211,7 @@ impl Transaction {
     /// # Errors
     /// The transaction did not start, so nothing of it can happen.
     pub async fn run(self) -> Result<Outcome, Error> {
-        self.handfast.begin(&self.begin).await
+        self.handfast.begin_as(&self.begin, self.is_made).await
     }
 
     /// As [`run`](Self::run), but returns as soon as the node has the transaction. The outcome is
@@ -232,7 +234,7 @@ impl Transaction {
     /// The transaction is not open. [`NotDone`] says why.
     pub async fn open(mut self) -> Result<Open, NotDone> {
         self.begin.open = true;
-        Open::begin(self.handfast, &self.begin).await
+        Open::begin(self.handfast, &self.begin, self.is_made).await
     }
 
     /// Opens the transaction, runs `block` in it, and commits if the block returns `Ok`; otherwise
@@ -250,7 +252,7 @@ impl Transaction {
         self,
         block: impl AsyncFnOnce(&Open) -> Result<T, E>,
     ) -> Result<Ran<T, E>, Error> {
-        crate::block::run(self.handfast, self.begin, block).await
+        crate::block::run(self.handfast, (self.begin, self.is_made), block).await
     }
 
     /// Prepares a two-phase message. Its deliveries are made if and only if the local transaction

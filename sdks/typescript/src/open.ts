@@ -17,12 +17,11 @@ import {
   decisionMs,
   exactBranch,
   exactRequest,
+  sendNamed,
   stepMs,
 } from "./request.js";
 import type { Call, Transport } from "./transport.js";
 import type * as wire from "./wire.js";
-
-type Request = wire.BeginTransaction & { gid: string };
 
 /** Whether the branch is as far as its caller waits for: a step is done, another one is added. */
 function reached(seen: Outcome, { name, kind }: wire.Branch): wire.BranchView | undefined {
@@ -36,8 +35,9 @@ function reached(seen: Outcome, { name, kind }: wire.Branch): wire.BranchView | 
 
 /** An open transaction that only this run works on. */
 export class Open {
-  readonly gid: string;
-  readonly #request: Request;
+  /** Known after {@link begin}. */
+  gid = "";
+  readonly #request: wire.BeginTransaction;
 
   constructor(
     private readonly transport: Transport,
@@ -46,12 +46,14 @@ export class Open {
   ) {
     // With its own owner, a retry of this run is the same request, and another run is refused.
     this.#request = exactRequest({ ...request, open: true, owner: crypto.randomUUID() });
-    this.gid = this.#request.gid;
   }
 
   /** Opens the transaction. If another run has, waits for that run, and returns its commit. */
   async begin(): Promise<Finished<never> | undefined> {
-    const call = await this.#post("/v1/transactions", this.#request, decisionMs(this.#request));
+    const { gid, call } = await sendNamed(this.transport, this.#request.gid, (named) =>
+      this.#post("/v1/transactions", { ...this.#request, gid: named }, decisionMs(this.#request)),
+    );
+    this.gid = gid;
     const isTaken = call.answer?.problem?.code === "other_content";
     const seen = isTaken ? await this.poll() : outcomeOf(this.transport, this.gid, call);
     if (!isTaken && seen.outcome === "unknown" && seen.transaction) return undefined;

@@ -2,7 +2,7 @@
 
 import { Decimal, fitsNumber } from "./json.js";
 import { type Outcome, outcomeOf, pollBegun } from "./outcome.js";
-import type { Trace, Transport } from "./transport.js";
+import type { Call, Trace, Transport } from "./transport.js";
 import type * as wire from "./wire.js";
 
 /** The node's defaults. */
@@ -76,28 +76,50 @@ export function exactBranch(branch: wire.Branch): wire.Branch {
   return sent;
 }
 
-/** The request as it is sent. It has its gid before the first attempt. */
-export function exactRequest<T extends wire.BeginTransaction>(request: T): T & { gid: string } {
+/** The request as it is sent. */
+export function exactRequest<T extends wire.BeginTransaction>(request: T): T {
   refuseRounding(request.input, "input");
-  const gid = request.gid ?? crypto.randomUUID();
-  return { ...request, gid, branches: request.branches?.map(exactBranch) };
+  return { ...request, branches: request.branches?.map(exactBranch) };
+}
+
+/**
+ * Sends a request that starts a transaction. Without a gid it gets one before the first attempt, and
+ * another with the token's prefix if the node refuses that.
+ */
+export async function sendNamed(
+  transport: Transport,
+  given: string | null | undefined,
+  send: (gid: string) => Promise<Call>,
+): Promise<{ gid: string; call: Call }> {
+  const first = given ?? transport.gidPrefix + crypto.randomUUID();
+  const call = await send(first);
+  const problem = call.answer?.problem;
+  const isRefused = first !== given && !call.mayHaveArrived && problem?.code === "out_of_scope";
+  const prefixes = isRefused ? (problem.prefixes ?? []) : [];
+  const [prefix] = prefixes;
+  if (!prefix || prefixes.some((one) => first.startsWith(one))) return { gid: first, call };
+  transport.gidPrefix = prefix;
+  const gid = prefix + crypto.randomUUID();
+  return { gid, call: await send(gid) };
 }
 
 /** Sends a request that starts a transaction, and waits for its outcome unless told not to. */
 export async function submit(
   transport: Transport,
   path: string,
-  body: wire.BeginTransaction & { gid: string },
+  body: wire.BeginTransaction,
   options: RunOptions & { ownMs: number },
 ): Promise<Outcome> {
   const end = performance.now() + options.ownMs + (options.timeoutMs ?? transport.timeoutMs);
-  const call = await transport.call("POST", path, { ...options, body });
+  const { gid, call } = await sendNamed(transport, body.gid, (named) =>
+    transport.call("POST", path, { ...options, body: { ...body, gid: named } }),
+  );
   // A snapshot read is not recorded: without its response it has failed, as a GET has.
   if (body.isolation === "snapshot" && !call.answer?.problem?.transaction) {
     transport.result(call, "GET");
   }
-  const seen = outcomeOf(transport, body.gid, call);
+  const seen = outcomeOf(transport, gid, call);
   const waits = body.wait !== "none" && !body.hold && !body.open;
   if (seen.outcome !== "unknown" || !seen.transaction || !waits) return seen;
-  return pollBegun(transport, body.gid, { timeoutMs: Math.max(0, end - performance.now()) });
+  return pollBegun(transport, gid, { timeoutMs: Math.max(0, end - performance.now()) });
 }

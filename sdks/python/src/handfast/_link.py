@@ -115,6 +115,8 @@ class Link:
         self.bases = bases
         self.timeout = timeout
         self.at = 0
+        # How the token's gids must begin; empty until the node has refused one.
+        self.gid_prefix = ""
         self._headers = {"user-agent": "handfast-python/0.3.0"}
         if token is not None:
             token = token.strip()

@@ -16,6 +16,7 @@ from .errors import Aborted, AlreadyCommitted, HandfastError, Unknown
 from .outcome import (
     VOTES_MS,
     Committed,
+    begin,
     gid_or_new,
     lock_time,
     output_of,
@@ -35,17 +36,20 @@ class Open:
 
     def __init__(self, link: Link, gid: str | None, traceparent: str | None, **fields: Any) -> None:
         self.link = link
-        self.gid = gid_or_new(gid)
+        self.gid, self._is_made = gid_or_new(link, gid), gid is None
         self.outcome: wire.Outcome = "unknown"
         self.result: Committed | None = None
         self._traceparent = traceparent
         self._fields = present(**fields)
-        self._path = path_of(self.gid)
         self._was_entered = self._is_open = False
         self._aborted: Aborted | None = None
         # Branches that the node may or may not have: committing would do an unknown amount.
         self._doubtful: set[str] = set()
         self._locals: dict[str, Local] = {}
+
+    @property
+    def _path(self) -> str:
+        return path_of(self.gid)
 
     async def enter(self) -> None:
         if self._was_entered:
@@ -55,7 +59,8 @@ class Open:
         # The owner tells a repeat of this request from another run under the same gid.
         body = {**self._fields, "gid": self.gid, "open": True, "owner": uuid.uuid4().hex}
         headers, own = trace(self._traceparent), lock_time(self._fields)
-        call = await self.link.call("POST", "/v1/transactions", body, headers=headers, own=own)
+        path = "/v1/transactions"
+        self.gid, call = await begin(self.link, path, body, self._is_made, headers=headers, own=own)
         problem = call.last.problem() if isinstance(call.last, Answer) else None
         if problem and problem["code"] == "other_content":
             self._note((await self._outcome()).transaction)

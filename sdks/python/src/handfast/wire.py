@@ -442,6 +442,7 @@ class Problem(_Problem, total=False):
     differs: list[str]
     failed_checks: list[FailedCheck]
     lock: LockHeld
+    prefixes: list[str]
     retryable: bool
     transaction: Transaction
 
