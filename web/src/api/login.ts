@@ -13,6 +13,8 @@ export interface Viewer {
   role: Role;
   /** Whether the node asks for tokens at all. */
   tokens: boolean;
+  /** What the token is limited to. */
+  scope?: { resources?: string[]; sagas?: string[]; prefixes?: string[] };
 }
 
 /** `viewer` is `null` if nobody is logged in, and absent until the node has said. */
@@ -50,6 +52,11 @@ export async function logOut(): Promise<void> {
 /** The viewer's role. */
 export function useRole(): Role {
   return useStore(session).viewer?.role ?? "read";
+}
+
+/** The viewer's scope, if the token has one. */
+export function useScope(): Viewer["scope"] {
+  return useStore(session).viewer?.scope;
 }
 
 /** Whether the viewer has this role or a higher one. */

@@ -18,6 +18,7 @@ export function LockLink({ name }: { name: string }) {
 
 export function Owner({ of }: { of: { owner: string; transaction?: boolean } }) {
   if (!of.transaction) return <span class="mono">{of.owner}</span>;
+  if (of.owner === "(hidden)") return <span class="muted">a transaction outside your scope</span>;
   return (
     <span>
       <span class="muted">transaction </span>

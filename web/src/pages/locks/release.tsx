@@ -8,6 +8,8 @@ import { Owners } from "./parts";
 /** Whether the holder is a transaction that the node knows, and that has not ended. */
 async function isOpenTransaction({ owner, transaction }: LockHolder): Promise<boolean> {
   if (!transaction) return false;
+  // It is outside the scope of the token, and may be open.
+  if (owner === "(hidden)") return true;
   try {
     const { state } = await get<Transaction>(path`v1/transactions/${owner}`);
     return state !== "committed" && state !== "aborted";

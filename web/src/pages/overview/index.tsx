@@ -1,5 +1,6 @@
 /** Is everything well? What needs a person comes first. */
 import { type ClusterStatus, useLive } from "../../api";
+import { useScope } from "../../api/login";
 import { Loaded, PageHeader } from "../../ui";
 import { Charts } from "./Charts";
 import { Concerns } from "./Concerns";
@@ -13,7 +14,9 @@ import "./overview.css";
 /** The first page. The nodes are shown also while the store is down, and no overview comes. */
 export function OverviewPage() {
   const live = useOverview();
-  const cluster = useLive<ClusterStatus>("v1/cluster", undefined, { everyMs: 5000 });
+  // The nodes are outside every scope.
+  const nodes = useScope() ? null : "v1/cluster";
+  const cluster = useLive<ClusterStatus>(nodes, undefined, { everyMs: 5000 });
   return (
     <>
       <PageHeader title="Overview" />

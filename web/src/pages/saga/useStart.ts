@@ -1,6 +1,7 @@
 /** Starts a run at most once: every attempt has the same gid, and the same content. */
 import { useRef, useState } from "preact/hooks";
 import { type ApiError, path, post, type SagaDefinition } from "../../api";
+import { useScope } from "../../api/login";
 import { setQuery, useRoute } from "../../router";
 
 /**
@@ -25,15 +26,17 @@ export interface Starter {
 }
 
 /** `crypto.randomUUID` is missing on pages that came over plain HTTP. */
-function newGid(saga: string): string {
+function newGid(saga: string, prefix = ""): string {
+  const start = (saga.startsWith(prefix) ? saga : prefix + saga).slice(0, 43);
   const bytes = Array.from(crypto.getRandomValues(new Uint8Array(10)));
-  return `${saga.slice(0, 43)}-${bytes.map((byte) => byte.toString(16).padStart(2, "0")).join("")}`;
+  return `${start}-${bytes.map((byte) => byte.toString(16).padStart(2, "0")).join("")}`;
 }
 
 /** Once it is sent, the gid is in the address, so that loading the page again keeps it. */
 export function useStart({ name, version }: SagaDefinition): Starter {
   const { query } = useRoute();
-  const [gid, setGid] = useState(() => query.gid ?? newGid(name));
+  const prefix = useScope()?.prefixes?.[0];
+  const [gid, setGid] = useState(() => query.gid ?? newGid(name, prefix));
   const [attempt, setAttempt] = useState<Attempt>({ stage: query.gid ? "kept" : "new" });
   const sent = useRef({ inFlight: false, mayHaveBegun: false }).current;
   const send = async (input: unknown) => {
@@ -62,7 +65,7 @@ export function useStart({ name, version }: SagaDefinition): Starter {
   };
   const reset = () => {
     sent.mayHaveBegun = false;
-    setGid(newGid(name));
+    setGid(newGid(name, prefix));
     setAttempt({ stage: "new" });
     setQuery({ gid: "" });
   };
