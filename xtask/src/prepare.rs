@@ -4,7 +4,8 @@
 use xtask::{
     Result,
     install::{Needs, install},
-    servers::{self, BROKERS, NEWEST, Patroni},
+    process::Interrupt,
+    servers::{self, NEWEST, OPTIONAL, Patroni, Servers},
 };
 
 /// It is large, so `test` installs it only in CI, and elsewhere leaves its suite out.
@@ -13,11 +14,14 @@ pub const BROWSER: Needs = Needs { programs: &["chromium"], packages: &["chromiu
 /// Runs the task.
 pub fn run() -> Result<()> {
     let mut kinds = servers::Options::default().kinds;
-    kinds.extend(BROKERS.into_iter().chain(NEWEST));
+    kinds.extend(OPTIONAL.into_iter().chain(NEWEST));
     let needs = kinds.iter().map(|kind| kind.needs).chain([Patroni::NEEDS, BROWSER]);
     install(&needs.collect::<Vec<_>>())?;
     for conda in kinds.iter().filter_map(|kind| kind.conda) {
         conda.install()?;
     }
-    servers::kafka_jars().map(drop)
+    servers::kafka_jars()?;
+    // It is built at its first start.
+    let collector = kinds.into_iter().filter(|kind| kind.name == "Collector");
+    Servers::start(&servers::Options::of(collector), &Interrupt::default()).map(drop)
 }
