@@ -134,7 +134,7 @@ mod tests {
             ("/etc/handfast/token", 0o600, (1000, 1000), false),
             ("/etc/handfast/token", 0o444, (0, 998), true),
             ("/etc/handfast/token", 0o640, (0, 0), true),
-            ("/home/ada/token", 0o440, (1000, 100), true),
+            ("/srv/app/token", 0o440, (1000, 100), true),
             ("/run/secrets-of-mine/token", 0o644, (1000, 100), true),
         ] {
             assert_eq!(is_open(Path::new(file), mode, owners), expected, "{file} {mode:o}");

@@ -31,7 +31,7 @@ impl Tokens {
         self.0.current.load_full()
     }
 
-    /// Checks all later requests by `auth`, and ends the answers to tokens that it treats otherwise.
+    /// Checks later requests by `auth`, and ends the answers to tokens that it treats otherwise.
     pub fn replace(&self, auth: Auth) {
         self.0.current.store(Arc::new(auth));
         self.0.replaced.notify_waiters();
