@@ -106,7 +106,8 @@ const fn number(
 /// Every setting, in the order of the reference page.
 pub const SETTINGS: &[Setting] = &joined::<{ count(PARTS) }>(PARTS);
 
-const PARTS: &[&[Setting]] = &[OF_NODE, traces::SETTINGS, resources::SETTINGS, subscriptions::SETTINGS];
+const PARTS: &[&[Setting]] =
+    &[OF_NODE, traces::SETTINGS, resources::SETTINGS, subscriptions::SETTINGS];
 
 const fn count(parts: &[&[Setting]]) -> usize {
     match parts {
