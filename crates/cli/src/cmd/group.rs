@@ -27,7 +27,7 @@ pub async fn run(Group { node, command }: Group, output: &Output) -> Result<Exit
     let failed = |error| Failure::of_change(error, "the group was changed", "handfast group show");
     match command {
         GroupCommand::Create(wanted) => {
-            let created = hf.group(&wanted.group.clone()).create(&settings(wanted)).await;
+            let created = hf.group(wanted.group.clone()).create(&settings(wanted)).await;
             output.data(&created.map_err(failed)?, page::group);
         }
         GroupCommand::Ls { prefix, limit } => {

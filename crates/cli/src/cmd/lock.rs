@@ -54,7 +54,7 @@ pub async fn run(Lock { node, command }: Lock, output: &Output) -> Result<Exit, 
 async fn list(hf: &Handfast, mut filter: LockFilter, most: usize) -> Result<LockPage, Failure> {
     let mut all = LockPage::default();
     loop {
-        filter.limit = (most - all.locks.len()).min(1_000).try_into().ok();
+        filter.limit = Some((most - all.locks.len()).min(1_000));
         let page = hf.list_locks(&filter).await?;
         all.locks.extend(page.locks);
         (all.next, filter.after) = (page.next.clone(), page.next);
