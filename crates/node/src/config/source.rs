@@ -45,7 +45,10 @@ pub struct Digests(BTreeMap<String, [u8; 32]>);
 
 /// Differs after a file was written, replaced or removed, or a link to it was turned.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct Stamp(Vec<Option<(u64, u64, u64, [i64; 4])>>);
+pub struct Stamp(Vec<Option<OfFile>>);
+
+/// Device, inode, length, and the times of the last changes.
+type OfFile = (u64, u64, u64, [i64; 4]);
 
 impl Source {
     /// The arguments are those of [`Config::load_with_store`].

@@ -264,8 +264,8 @@ impl Coordinator {
         let protocols = protocols.map_err(StartError::Resource)?;
         let adding = Adding::new(start_of(&*log), parts.recovery_interval);
         let (store, configured) = ((parts.events, cluster.clone()), (configured, parts.brokers));
-        let given = (parts.given, &adding.claimant);
-        let resources = open_resources(store, configured, given, &metrics, &ownership)?;
+        let (given, claimant) = (parts.given, &adding.claimant);
+        let resources = open_resources(store, configured, given, claimant, &metrics, &ownership)?;
         let (mut recovered, found) = recover(log, (&runs, &locks, &loss), &tasks, &metrics)?;
         let decided_at = ordered::decided_at(&mut recovered.partition)?;
         let troubles = Troubles::watch(&mut recovered.partition);
@@ -351,7 +351,8 @@ fn recover(
 fn open_resources(
     (events, cluster): (Events, Cluster),
     (configured, mut brokers): (Vec<Settings>, Brokers),
-    (given, claimant): (Vec<(String, Arc<dyn Participant>)>, &Claimant),
+    given: Vec<(String, Arc<dyn Participant>)>,
+    claimant: &Claimant,
     metrics: &Metrics,
     ownership: &Ownership,
 ) -> Result<Resources, StartError> {

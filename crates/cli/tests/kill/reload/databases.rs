@@ -148,7 +148,7 @@ async fn what_an_earlier_start_left_at_a_new_database_counts_before_its_first_us
     let torn = read(0).await;
     assert!(!torn.as_ref().is_ok_and(Outcome::is_committed), "{torn:?}");
     let is_read = async || read(1).await.ok().filter(Outcome::is_committed);
-    until(async || is_read().await.ok_or("no snapshot".into())).await.unwrap();
+    until(async || is_read().await.map(drop).ok_or("no snapshot".into())).await.unwrap();
     assert_eq!(databases.gids("a", "%").await, ["before_commit.1"]);
 }
 
