@@ -99,6 +99,8 @@ fn transactions_whose_events_are_lost_become_mixed() {
     assert_eq!(site.api.begin(&order("later")).0, 200);
     assert_eq!(site.run(&["resource", "reconcile", "events"]).0, 0);
     site.kill();
+    // As the manual says: it has the audit trail.
+    fs::rename(events.join("retention"), old.join("retention")).unwrap();
     fs::remove_dir_all(&events).unwrap();
     fs::rename(&old, &events).unwrap();
     assert!(site.refusal("data").contains("the part `events`"));

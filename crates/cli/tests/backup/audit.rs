@@ -51,7 +51,7 @@ fn a_backup_and_a_move_have_the_trail() {
 
     world.ok("restore file --data-dir c");
     let node = world.serve("c");
-    world.ok(&format!("loss resume --reason looked --yes {}", node.flag()));
+    world.ok(&format!("loss resume --reason looked {}", node.flag()));
     let after_loss = ["done POST /v1/loss:resume", "unknown GET /v1/backup", set];
     assert_eq!(trail(&world, &node), after_loss);
 }

@@ -3,10 +3,6 @@ use handfast_storage::Memory;
 
 use super::*;
 
-fn store() -> Arc<dyn NodeStore> {
-    Memory::new().open().make_store(STORE).unwrap()
-}
-
 /// Appends so many commands at a time, and returns the position of the first one.
 fn add(store: &dyn NodeStore, stream: &str, count: usize, at_ms: u64) -> Position {
     let entry = AuditEntry { by: "ops".into(), at_ms, ..AuditEntry::default() };
@@ -25,7 +21,8 @@ fn first(store: &dyn NodeStore, stream: &str) -> u64 {
 
 #[test]
 fn commands_go_by_age_alone_and_denials_by_number() {
-    let store = store();
+    let storage = Memory::new().open();
+    let store = storage.make_store(STORE).unwrap();
     for stream in [COMMANDS, DENIALS] {
         add(&*store, stream, 100, 1_000);
     }
@@ -48,7 +45,8 @@ fn commands_go_by_age_alone_and_denials_by_number() {
 
 #[test]
 fn pages_have_each_entry_once_with_a_result_that_came_much_later() {
-    let store = store();
+    let storage = Memory::new().open();
+    let store = storage.make_store(STORE).unwrap();
     let early = add(&*store, COMMANDS, 1_000, 1_000);
     add(&*store, DENIALS, 200, 2_000);
     let done = Ending { result: AuditResult::Done, ..Ending::default() };
