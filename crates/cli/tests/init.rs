@@ -50,16 +50,16 @@ fn nothing_is_replaced_unasked_and_secrets_never() {
     let (settings, token) = (read("handfast.toml"), read("app.token"));
     let resource = "--resource=a=mariadb://u:one@127.0.0.1:1/bank";
     let (code, out, err) = init(&[resource]);
-    assert!(code == 2 && out.is_empty() && err.contains("--force"), "{err}");
+    assert!(code == 2 && out.is_empty() && err.contains("--overwrite"), "{err}");
     assert!(read("handfast.toml") == settings && !directory.path().join("a.password").exists());
 
-    let (code, out, err) = init(&[resource, "--force", "--json"]);
+    let (code, out, err) = init(&[resource, "--overwrite", "--json"]);
     assert_eq!(code, 0, "{err}");
     let made: Value = serde_json::from_str(&out).unwrap();
     assert_eq!(made["kept"][0], "app.token");
     assert_eq!(made["databases"][0]["sql"], read("a.sql"));
     assert!(read("app.token") == token && read("handfast.toml").contains("[resources.a]"));
-    let (code, _, err) = init(&["--resource=a=mariadb://u:two@127.0.0.1:1/bank", "--force"]);
+    let (code, _, err) = init(&["--resource=a=mariadb://u:two@127.0.0.1:1/bank", "--overwrite"]);
     assert!(code == 2 && err.contains("another password") && read("a.password") == "one\n");
 }
 

@@ -41,5 +41,5 @@ pub struct Init {
     pub node_host: String,
     /// Replace the configuration and the SQL. Tokens, passwords and keys are never replaced.
     #[arg(long)]
-    pub force: bool,
+    pub overwrite: bool,
 }

@@ -43,7 +43,7 @@ struct Script {
 }
 
 pub fn run(args: Init, output: &Output) -> Result<Exit, Failure> {
-    let (config, force) = (args.output.clone(), args.force);
+    let (config, force) = (args.output.clone(), args.overwrite);
     let plan = Plan::of(args)?;
     let scripts = plan.places.iter().filter_map(|place| script(&plan, place).transpose());
     let databases: Vec<Script> = scripts.collect::<Result<_, _>>()?;

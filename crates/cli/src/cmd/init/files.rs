@@ -51,7 +51,7 @@ pub fn write(
         }
         if is_there(file) && !force {
             let message = format!("{} is there already; nothing was written", file.display());
-            return Err(wrong(message).cure("choose another --output, or replace it with --force"));
+            return Err(wrong(message).cure("choose another --output, or add --overwrite"));
         }
     }
     let (new, kept): (Vec<&Secret>, Vec<_>) = secrets.iter().partition(|secret| secret.is_new);
