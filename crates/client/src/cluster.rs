@@ -39,6 +39,18 @@ impl Handfast {
         self.link.parsed(self.link.transport.call(&ask).await)
     }
 
+    /// Spreads transactions and idempotency keys over all nodes, and returns the cluster once they
+    /// have their shares. This cannot be undone. A cluster that is spread stays as it is.
+    ///
+    /// # Errors
+    /// A living node is too old for it, or the node did not confirm it.
+    pub async fn spread(&self) -> Result<ClusterStatus, Error> {
+        let path = "/v1/cluster:spread".into();
+        let ask = Ask::new(Method::POST, path, None, HAND_OVER_WITHIN, self.link.timeout);
+        let ask = ask.because(self.link.reason.clone());
+        self.link.parsed(self.link.transport.call(&ask).await)
+    }
+
     /// Tells the owner to hand over to a standby, and returns the cluster once it has a new owner.
     ///
     /// # Errors

@@ -25,6 +25,10 @@ pub struct ClusterStatus {
     /// The store. Absent for a node on a data directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<StoreHealth>,
+    /// How many of the 256 blocks of transactions and keys no node holds. Absent unless the cluster
+    /// is spread.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub free_blocks: Option<u32>,
 }
 
 /// What a node does in its cluster.
@@ -33,9 +37,9 @@ pub struct ClusterStatus {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum NodeRole {
-    /// It does all the work.
+    /// It does all the work that is not spread over the nodes.
     Owner,
-    /// It forwards requests, and can take over.
+    /// It forwards the owner's requests, and can take over.
     #[default]
     Standby,
     /// The store has not heard of it for some time.
@@ -70,6 +74,24 @@ pub struct ClusterNode {
     pub format_max: u32,
     /// How long the store has not heard of it.
     pub silent_ms: u64,
+    /// Its part of the transactions and keys, if the cluster is spread.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub share: Option<NodeShare>,
+}
+
+/// The transactions and idempotency keys that one node of a spread cluster runs.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct NodeShare {
+    /// From 1 to 64.
+    pub number: u8,
+    /// The epoch in the ids of the branches that it begins.
+    pub epoch: u32,
+    /// How many of the 256 blocks it holds.
+    pub blocks: u32,
+    /// Whether its node is stopping, and gives all blocks away.
+    pub is_leaving: bool,
 }
 
 /// The store of a cluster.
