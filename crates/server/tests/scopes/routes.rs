@@ -133,8 +133,12 @@ async fn no_route_shows_or_changes_what_another_team_has() {
             body(&line, &lease).unwrap_or(if method == "GET" { Json::Null } else { json!({}) });
         let answer = teams.send("shop", &(filled(&line, &lease) + query), sent).await;
         let is_refused = (answer.status.as_u16(), answer.code()) == (403, "out_of_scope");
-        // The documents of the API speak of a bank, too.
-        let is_silent = !path.starts_with("/v1/") || !answer.body.to_string().contains("bank");
+        let is_silent = match &**path {
+            // It has the token's own refused commands, with the names that these had.
+            "/v1/audit" => !answer.body.to_string().contains("root"),
+            // The documents of the API speak of a bank, too.
+            _ => !path.starts_with("/v1/") || !answer.body.to_string().contains("bank"),
+        };
         let is_right = match path.contains('{') || !for_scopes.contains(&listed) {
             true => is_refused,
             false if method == "GET" => answer.status.is_success() && is_silent,
