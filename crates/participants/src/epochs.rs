@@ -37,6 +37,13 @@ pub enum EpochClaim {
     Session(String),
 }
 
+impl EpochClaim {
+    /// As one sees it who claims nothing.
+    pub(crate) fn of(kept: Vec<Epoch>) -> Self {
+        if kept.is_empty() { Self::Ours } else { Self::Others(kept) }
+    }
+}
+
 impl Epoch {
     /// Reads the text in a marker table.
     pub(crate) fn parse(text: &str) -> Option<Self> {

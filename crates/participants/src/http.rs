@@ -56,15 +56,13 @@ pub(crate) fn open(
     claimant: &Claimant,
 ) -> Result<Arc<dyn Participant>, String> {
     let tls = tls::client_config(&settings, None)?;
-    // Prepares that wait for a lock must leave connections for the commit that frees it.
     let connections = settings.connections_max.max(2);
-    let prepares_max = connections - (connections / 4).max(1);
     let caller = Caller::of(&settings, tls.clone(), connections)?;
     let readers = Readers::new(Caller::of(&settings, tls.clone(), READERS_MAX)?);
     // One connection for the claim that is held, and one to renew it.
     let claimer = Claimer::new(Caller::of(&settings, tls, 2)?, &settings.cluster, claimant);
     let (within, cluster) = (settings.statement_timeout, settings.cluster);
-    Ok(Arc::new(Http { caller, claimer, readers, within, cluster, prepares_max }))
+    Ok(Arc::new(Http { caller, claimer, readers, within, cluster, connections }))
 }
 
 /// Calls the service, with at most so many connections.
@@ -84,7 +82,20 @@ struct Http {
     /// Most time of a call that has no limit of its own.
     within: Duration,
     cluster: Cluster,
-    prepares_max: usize,
+    /// Most at once, while this node works alone.
+    connections: usize,
+}
+
+impl crate::Sharing for Http {
+    fn know_epochs(&self, _: u32) {}
+
+    fn read_claim(&self) -> Asked<'_, EpochClaim> {
+        Box::pin(self.claimer.read_epoch())
+    }
+
+    fn limit_connections(&self, most: usize) {
+        self.caller.places.limit(most.clamp(2, self.connections));
+    }
 }
 
 impl Http {
@@ -122,7 +133,9 @@ impl Participant for Http {
     }
 
     fn capacity(&self) -> Option<Capacity> {
-        Some(Capacity { branches: self.prepares_max, keeps_connections: false })
+        // Prepares that wait for a lock must leave connections for the commit that frees it.
+        let all = self.caller.places.most();
+        Some(Capacity { branches: all - (all / 4).max(1), keeps_connections: false })
     }
 
     fn prepare(&self, branch: Branch, work: Work, within: Duration) -> Pending<'_, Prepared> {
@@ -171,6 +184,10 @@ impl Participant for Http {
         Box::pin(self.claimer.claim_epoch(wire::EpochWanted { epoch, replaces }))
     }
 
+    fn sharing(&self) -> Option<&dyn crate::Sharing> {
+        Some(self)
+    }
+
     fn close(&self) -> Pending<'_, ()> {
         Box::pin(async {
             self.caller.close().await;
@@ -190,7 +207,8 @@ impl Participant for Http {
                     Finding::new(Level::Error, "protocol", said, "update the service")
                 }
                 Err(Unreachable(why)) => {
-                    let cure = "check the address, the token, and that the service runs";
+                    let cure = "check the address, the token, and that the service runs. A plain \
+                                service, which is no shard, needs `service+http://`";
                     Finding::new(Level::Error, "unreachable", why, cure)
                 }
             }]

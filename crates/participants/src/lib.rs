@@ -22,6 +22,7 @@ mod secret;
 pub mod service;
 mod session;
 mod settings;
+mod sharing;
 mod sql;
 mod step;
 pub mod table;
@@ -51,6 +52,7 @@ pub use secret::Secret;
 pub use service::{Absent, LaterReply, ServiceCall, ServiceSettings};
 pub use session::{Preparer, SessionSql};
 pub use settings::{Settings, TlsMode, open, open_as};
+pub use sharing::Sharing;
 pub use step::{IsOpen, SqlStep};
 pub use trial::try_branch;
 
@@ -279,6 +281,11 @@ pub trait Participant: Send + Sync {
     fn claim_epoch(&self, ours: Epoch, replaces: Vec<Epoch>) -> Asked<'_, EpochClaim> {
         let _ = (ours, replaces);
         Box::pin(async { Ok(EpochClaim::Ours) })
+    }
+
+    /// How it works beside other nodes of its cluster; `None` if it need not know of them.
+    fn sharing(&self) -> Option<&dyn Sharing> {
+        None
     }
 
     /// Which branches and sessions wait for locks of which others. Asked repeatedly while a prepare

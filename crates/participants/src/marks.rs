@@ -17,6 +17,7 @@
 
 use std::{
     fmt,
+    sync::atomic::{AtomicU32, Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
@@ -114,6 +115,33 @@ impl Start {
 impl fmt::Display for Start {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}_{:016x}", self.number, self.log)
+    }
+}
+
+/// This start, and the later ones that its log knows because they work beside it.
+pub(crate) struct Starts {
+    pub(crate) own: Start,
+    /// 0 while this node works alone.
+    last: AtomicU32,
+}
+
+impl Starts {
+    pub(crate) fn new(own: Start) -> Self {
+        Self { own, last: AtomicU32::new(0) }
+    }
+
+    /// See [`crate::Sharing::know_epochs`].
+    pub(crate) fn know(&self, last: u32) {
+        self.last.fetch_max(last.max(1), Relaxed);
+    }
+
+    pub(crate) fn is_alone(&self) -> bool {
+        self.last.load(Relaxed) == 0
+    }
+
+    /// The newest start that is known.
+    pub(crate) fn last(&self) -> Start {
+        Start { number: self.own.number.max(self.last.load(Relaxed)), ..self.own }
     }
 }
 

@@ -274,6 +274,10 @@ impl Participant for Mysql {
         }))
     }
 
+    fn sharing(&self) -> Option<&dyn crate::Sharing> {
+        Some(self)
+    }
+
     fn waits(&self) -> Asked<'_, Vec<Wait>> {
         Box::pin(async move {
             let active = [self.branches.active(), self.working.all()].concat();

@@ -262,6 +262,10 @@ impl Participant for Postgres {
         }))
     }
 
+    fn sharing(&self) -> Option<&dyn crate::Sharing> {
+        Some(self)
+    }
+
     fn waits(&self) -> Asked<'_, Vec<Wait>> {
         Box::pin(self.ask(async |session: &Session| session.waits().await))
     }

@@ -101,8 +101,7 @@ pub(crate) struct Steps {
     /// The table's full name, once it is found fit.
     table: Mutex<Option<Arc<str>>>,
     cluster: Cluster,
-    /// The number of this start of the node.
-    start: u32,
+    pub(crate) starts: crate::marks::Starts,
     /// Most time of commands of ours, with the connection they may need.
     own_timeout: Duration,
 }
@@ -112,7 +111,7 @@ impl Steps {
         Self {
             table: Mutex::default(),
             cluster: settings.cluster.clone(),
-            start: settings.start.number,
+            starts: crate::marks::Starts::new(settings.start),
             own_timeout: settings.connect_timeout + settings.statement_timeout,
         }
     }

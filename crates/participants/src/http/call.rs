@@ -13,13 +13,10 @@ use hyper::{
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::connect::HttpConnector;
 use rustls::ClientConfig;
-use tokio::{
-    sync::Semaphore,
-    time::{Instant, timeout_at},
-};
+use tokio::time::{Instant, timeout_at};
 
 use super::{content::decompressed, pool::Pool};
-use crate::{Secret, Settings, secret::FromSecret};
+use crate::{Secret, Settings, secret::FromSecret, sharing::Permits};
 
 /// Longest body, of a request and of an answer.
 pub const BODY_BYTES_MAX: usize = 1024 * 1024;
@@ -33,7 +30,7 @@ pub struct Caller {
     /// What every path starts with; without a `/` at its end.
     base_path: String,
     authorization: Option<FromSecret<HeaderValue>>,
-    places: Semaphore,
+    pub(super) places: Permits,
 }
 
 /// How to call.
@@ -122,7 +119,7 @@ impl Caller {
         let bearer = |token| FromSecret::new(token, bearer);
         let authorization = settings.token.map(bearer).transpose()?;
         let pool = Pool::new(base, settings.tls, settings.connect_timeout, IDLE_TIMEOUT);
-        let places = Semaphore::new(settings.connections_max);
+        let places = Permits::new(settings.connections_max);
         Ok(Self { pool, host, base_path, authorization, places })
     }
 

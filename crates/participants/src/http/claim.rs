@@ -126,8 +126,17 @@ impl Claimer {
     /// Claims the service by epoch. That needs no open request, and is never given up.
     pub(super) async fn claim_epoch(&self, wanted: EpochWanted) -> Result<EpochClaim, Unreachable> {
         let body = serde_json::to_vec(&wanted).expect("numbers are JSON");
+        self.ask_epoch(Method::POST, body).await
+    }
+
+    /// See [`crate::Sharing::read_claim`].
+    pub(super) async fn read_epoch(&self) -> Result<EpochClaim, Unreachable> {
+        self.ask_epoch(Method::GET, Vec::new()).await
+    }
+
+    async fn ask_epoch(&self, method: Method, body: Vec<u8>) -> Result<EpochClaim, Unreachable> {
         let path = format!("{}/epoch", self.0.path);
-        let answer = self.0.caller.call(Method::POST, &path, body, ANSWERED_WITHIN).await;
+        let answer = self.0.caller.call(method, &path, body, ANSWERED_WITHIN).await;
         let (status, body) = answer.map_err(|error| Unreachable(bounded(error.to_string())))?;
         match status {
             StatusCode::OK => Ok(match read(&body).map_err(Unreachable)? {

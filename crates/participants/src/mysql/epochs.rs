@@ -11,13 +11,13 @@ use mysql_async::Row;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    errors,
+    Mysql, errors,
     marker::{Marker, batch},
     sessions::{Session, Stopped},
     xa,
 };
 use crate::{
-    Epoch, EpochClaim, Settings,
+    Asked, Epoch, EpochClaim, Settings, Sharing,
     epochs::{ENDED_PAUSE, ENDED_WITHIN},
 };
 
@@ -73,6 +73,9 @@ impl Owners {
         if !others.is_empty() {
             return Ok(EpochClaim::Others(others));
         }
+        if !marker.start.is_alone() {
+            return Ok(EpochClaim::Ours);
+        }
         let replaced = replaces.iter().map(|one| one.number).filter(|one| *one < ours.number);
         let earlier = (ours.number.saturating_sub(EARLIER_MAX)..ours.number).chain(replaced);
         unless_refused(self.end_sessions(session, earlier.collect()).await)?;
@@ -93,6 +96,36 @@ impl Owners {
             sleep(ENDED_PAUSE).await;
         }
         Ok(())
+    }
+}
+
+impl Sharing for Mysql {
+    fn know_epochs(&self, last: u32) {
+        self.owners.has_epoch.store(true, Relaxed);
+        self.marker.start.know(last);
+        self.steps.starts.know(last);
+    }
+
+    fn read_claim(&self) -> Asked<'_, EpochClaim> {
+        Box::pin(self.ask(async |session: &mut Session| {
+            Ok(match self.claimer.holder(session).await? {
+                Some(holder) => EpochClaim::Session(holder),
+                None => EpochClaim::of(self.marker.epochs(session).await?),
+            })
+        }))
+    }
+
+    fn limit_connections(&self, most: usize) {
+        self.sessions.limit(most);
+    }
+
+    fn end_sessions(&self, epochs: Vec<u32>, _: Vec<BranchId>) -> Asked<'_, ()> {
+        if epochs.is_empty() {
+            return Box::pin(async { Ok(()) });
+        }
+        Box::pin(self.ask(async move |session: &mut Session| {
+            unless_refused(self.owners.end_sessions(session, epochs).await)
+        }))
     }
 }
 

@@ -24,8 +24,8 @@ use super::{
     xa,
 };
 use crate::{
-    Branch, Settings, Start,
-    marks::{self, KEPT_HOURS, PRUNE_TIMEOUT},
+    Branch, Settings,
+    marks::{self, KEPT_HOURS, PRUNE_TIMEOUT, Starts},
     refusal::{self, refusal},
 };
 
@@ -43,7 +43,7 @@ pub(super) struct Marker {
     /// Its name as in the settings, without the database: a restored one may be called otherwise.
     pub(super) table: String,
     pub(super) cluster: Cluster,
-    start: Start,
+    pub(super) start: Starts,
     form: Mutex<Form>,
     /// Whether the cluster's birth, and this start, are noted there.
     is_noted: AtomicBool,
@@ -89,7 +89,7 @@ impl Marker {
             name: format!("`{}`.`{table}`", database.replace('`', "``")),
             table,
             cluster: settings.cluster.clone(),
-            start: settings.start,
+            start: Starts::new(settings.start),
             form: Mutex::new(Form::Unknown),
             is_noted: AtomicBool::new(false),
             is_start_new: AtomicBool::new(false),
@@ -126,7 +126,7 @@ impl Marker {
         }
         // A table of the first released form may be full of marks: it is as old as the oldest.
         let (table, birth) = (&self.name, marks::birth(&self.cluster));
-        let start = format!("start_{}_{}", self.cluster, self.start);
+        let start = format!("start_{}_{}", self.cluster, self.start.own);
         let text = format!(
             "INSERT IGNORE INTO {table} (branch, at) SELECT '{birth}', at FROM {table} \
              WHERE {} ORDER BY at LIMIT 1; \
@@ -148,8 +148,8 @@ impl Marker {
     /// The start that has worked here last, if our log does not know it.
     pub(super) async fn later_start(&self, session: &mut Session) -> Result<Option<u32>, Stopped> {
         let starts = self.starts(session).await?;
-        let unknown = starts.iter().filter_map(|start| self.start.unknown(start)).max();
-        Ok(unknown.max(self.start.before(&self.epochs(session).await?)))
+        let unknown = starts.iter().filter_map(|start| self.start.last().unknown(start)).max();
+        Ok(unknown.max(self.start.last().before(&self.epochs(session).await?)))
     }
 
     /// Whether a start may have worked here of which our log knows nothing. It would have deleted
@@ -158,10 +158,10 @@ impl Marker {
         &self,
         session: &mut Session,
     ) -> Result<bool, Stopped> {
-        let (starts, ours) = (self.starts(session).await?, self.start.to_string());
+        let (starts, ours) = (self.starts(session).await?, self.start.own.to_string());
         let is_known = |start: &String| match *start == ours {
             true => self.is_start_new.load(Relaxed),
-            false => self.start.unknown(start).is_none(),
+            false => self.start.last().unknown(start).is_none(),
         };
         let was_used = !starts.is_empty() || self.is_noted.load(Relaxed);
         Ok(was_used && !starts.iter().any(is_known))
@@ -173,7 +173,7 @@ impl Marker {
         let names = self.select(session, &self.is_start()).await?.unwrap_or_default();
         let starts = names.iter().filter_map(|name| name.strip_prefix(&prefix));
         let starts: Vec<String> = starts.map(Into::into).collect();
-        self.is_start_new.fetch_or(!starts.contains(&self.start.to_string()), Relaxed);
+        self.is_start_new.fetch_or(!starts.contains(&self.start.own.to_string()), Relaxed);
         Ok(starts)
     }
 

@@ -16,7 +16,7 @@ use handfast_core::{id::BranchId, vote::Refusal};
 use mysql_async::{Conn, Error, Row, prelude::Queryable};
 use parking_lot::Mutex;
 use tokio::{
-    sync::{Notify, OwnedSemaphorePermit, Semaphore},
+    sync::{Notify, OwnedSemaphorePermit},
     time::{Instant, timeout},
 };
 
@@ -25,7 +25,7 @@ use super::{
     errors::{self, FULL},
     xa,
 };
-use crate::{Capacity, Settings, background::Background, reader::readers_max};
+use crate::{Capacity, Settings, background::Background, reader::readers_max, sharing::Permits};
 
 /// An idle session older than this is not trusted any more: something between may have cut it.
 const IDLE_MAX: Duration = Duration::from_secs(300);
@@ -42,14 +42,12 @@ pub(super) struct Sessions {
     pub(super) address: Address,
     pub(super) background: Background,
     idle: Mutex<Vec<Idle>>,
-    work: Arc<Semaphore>,
-    reserved: Arc<Semaphore>,
-    read: Arc<Semaphore>,
+    work: Permits,
+    reserved: Permits,
+    read: Permits,
     pub(super) readers_max: usize,
     /// Most of them at once, without those of readers.
     pub(super) connections_max: usize,
-    /// How many of them may work.
-    work_max: usize,
     /// The properties of the server at the last connect.
     server: Mutex<Option<Server>>,
     /// The server of the newest connection. Sessions on other servers are not used again, and the
@@ -113,17 +111,16 @@ impl Sessions {
     /// Checks the settings; does not connect.
     pub(super) fn new(settings: &Settings) -> Result<Arc<Self>, String> {
         let connections_max = settings.connections_max.max(2);
-        let reserved = (connections_max / 4).clamp(1, RESERVED_MAX);
+        let reserved = reserve(connections_max);
         Ok(Arc::new(Self {
             address: Address::new(settings)?,
             background: Background::default(),
             idle: Mutex::default(),
-            work: Arc::new(Semaphore::new(connections_max - reserved)),
-            reserved: Arc::new(Semaphore::new(reserved)),
-            read: Arc::new(Semaphore::new(readers_max(connections_max))),
+            work: Permits::new(connections_max - reserved),
+            reserved: Permits::new(reserved),
+            read: Permits::new(readers_max(connections_max)),
             readers_max: readers_max(connections_max),
             connections_max,
-            work_max: connections_max - reserved,
             server: Mutex::default(),
             newest_server: Mutex::default(),
             used: AtomicUsize::new(0),
@@ -135,23 +132,23 @@ impl Sessions {
 
     /// A session for the work of a branch. Waits for a permit.
     pub(super) async fn work(self: &Arc<Self>) -> Result<Session, Refusal> {
-        let permit = self.work.clone().acquire_owned().await;
-        self.session(permit.expect("the semaphore is never closed"), false).await
+        let permit = self.work.acquire().await;
+        self.session(permit, false).await
     }
 
     /// A session to read a snapshot. It takes no permit from branches.
     pub(super) async fn read(self: &Arc<Self>) -> Result<Session, Refusal> {
-        let permit = self.read.clone().acquire_owned().await;
-        self.session(permit.expect("the semaphore is never closed"), false).await
+        let permit = self.read.acquire().await;
+        self.session(permit, false).await
     }
 
     /// A session for finishing, looking and ending others: work cannot take all of them.
     pub(super) async fn finish(self: &Arc<Self>) -> Result<Session, Refusal> {
         let permit = tokio::select! {
-            permit = self.reserved.clone().acquire_owned() => permit,
-            permit = self.work.clone().acquire_owned() => permit,
+            permit = self.reserved.acquire() => permit,
+            permit = self.work.acquire() => permit,
         };
-        self.session(permit.expect("the semaphore is never closed"), true).await
+        self.session(permit, true).await
     }
 
     /// As [`Sessions::finish`], but certain to be alive.
@@ -167,11 +164,11 @@ impl Sessions {
 
     /// As [`Sessions::finish`], but newly connected.
     pub(super) async fn fresh(self: &Arc<Self>) -> Result<Session, Refusal> {
-        let permit = self.reserved.clone().acquire_owned().await;
+        let permit = self.reserved.acquire().await;
         // It takes the place of an idle one among those that are allowed.
         drop(self.idle.lock().pop());
         let connected = self.connect().await?;
-        Ok(self.begin(connected, permit.expect("the semaphore is never closed"), false))
+        Ok(self.begin(connected, permit, false))
     }
 
     /// Closes all idle sessions: one of them turned out to be dead.
@@ -193,7 +190,17 @@ impl Sessions {
         let server = *self.server.lock();
         let given = server.map_or(usize::MAX, |server| server.connections);
         let keeps_connections = server.is_some_and(|server| !server.detaches);
-        Capacity { branches: self.work_max.min(given).max(1), keeps_connections }
+        Capacity { branches: self.work.most().min(given).max(1), keeps_connections }
+    }
+
+    /// See [`crate::Sharing::limit_connections`].
+    pub(super) fn limit(&self, most: usize) {
+        let all = most.clamp(2, self.connections_max);
+        self.work.limit(all - reserve(all));
+        self.reserved.limit(reserve(all));
+        let mut idle = self.idle.lock();
+        let surplus = (idle.len() + self.used.load(Relaxed)).saturating_sub(all).min(idle.len());
+        idle.drain(..surplus);
     }
 
     /// An idle session, a new one, or, where the server gives no more, the next that is free.
@@ -273,6 +280,11 @@ impl Sessions {
             permit,
         }
     }
+}
+
+/// How many of so many connections are for finishing only.
+fn reserve(all: usize) -> usize {
+    (all / 4).clamp(1, RESERVED_MAX)
 }
 
 /// Counts one that waits, for as long as it does.

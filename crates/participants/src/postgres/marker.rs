@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     Branch, Start,
-    marks::{self, KEPT_HOURS, PROVES_HOURS, PRUNE_TIMEOUT, WITNESS_LASTS},
+    marks::{self, KEPT_HOURS, PROVES_HOURS, PRUNE_TIMEOUT, Starts, WITNESS_LASTS},
 };
 
 /// How many pages of the table one step of the pruning looks at.
@@ -32,7 +32,7 @@ pub(super) struct Marks {
     /// As in the settings: a name, or a schema and a name.
     table: String,
     pub(super) cluster: Cluster,
-    start: Start,
+    pub(super) starts: Starts,
     /// Whether this start is noted in the table.
     is_start_noted: AtomicBool,
     /// The mark that was last seen to be committed.
@@ -71,7 +71,7 @@ impl Marks {
         Ok(Self {
             table: table.into(),
             cluster,
-            start,
+            starts: Starts::new(start),
             is_start_noted: AtomicBool::new(false),
             witness: Mutex::default(),
             earlier: Mutex::default(),
@@ -185,7 +185,7 @@ impl Session {
         let marks = &self.shared.marks;
         let Ok(table) = &self.table else { return Ok(()) };
         if !marks.is_start_noted.load(Relaxed) && self.takes_writes().await? {
-            let (key, start) = (start_key(&marks.cluster), marks.start);
+            let (key, start) = (start_key(&marks.cluster), marks.starts.own);
             let row = format!(
                 "DELETE FROM {table} WHERE branch = '{key}'; INSERT INTO {table} (branch, gid) \
                  VALUES ('{key}', '{start}') ON CONFLICT DO NOTHING"
@@ -202,8 +202,9 @@ impl Session {
         let key = start_key(&marks.cluster);
         let look = format!("SELECT gid FROM {table} WHERE branch = '{key}'");
         let answers = self.client().simple_query(&look).await?;
-        let starts = rows(&answers).filter_map(|row| marks.start.unknown(row.get(0)?)).max();
-        Ok(starts.max(marks.start.before(&self.epochs().await?)))
+        let last = marks.starts.last();
+        let starts = rows(&answers).filter_map(|row| last.unknown(row.get(0)?)).max();
+        Ok(starts.max(last.before(&self.epochs().await?)))
     }
 
     /// Makes sure that a branch which begins now, and is to be held, finds a witness: a mark that

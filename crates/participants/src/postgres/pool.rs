@@ -13,7 +13,7 @@ use std::{
 use futures_util::{FutureExt, future::ready};
 use parking_lot::Mutex;
 use tokio::{
-    sync::{Notify, OnceCell, OwnedSemaphorePermit, Semaphore},
+    sync::{Notify, OnceCell, OwnedSemaphorePermit},
     time::timeout,
 };
 
@@ -23,7 +23,7 @@ use super::{
     marker::Marks,
     session::{Cleaning, Session},
 };
-use crate::{Settings, background::Background, reader::readers_max};
+use crate::{Settings, background::Background, reader::readers_max, sharing::Permits};
 
 /// Fewest connections: one for work, one for finishing.
 const CONNECTIONS_MIN: usize = 2;
@@ -39,10 +39,9 @@ pub(super) struct Pool {
     pub(super) background: Background,
     /// In the order of their return.
     idle: Mutex<VecDeque<Idle>>,
-    work: Arc<Semaphore>,
-    work_max: usize,
-    finish: Arc<Semaphore>,
-    read: Arc<Semaphore>,
+    work: Permits,
+    finish: Permits,
+    read: Permits,
     pub(super) readers_max: usize,
     scarcity: Arc<Scarcity>,
     /// Notified when a session becomes idle.
@@ -121,10 +120,9 @@ impl Pool {
             connector: Connector::new(settings)?,
             background: Background::default(),
             idle: Mutex::default(),
-            work: Arc::new(Semaphore::new(all - reserve(all))),
-            work_max: all - reserve(all),
-            finish: Arc::new(Semaphore::new(reserve(all))),
-            read: Arc::new(Semaphore::new(readers_max(all))),
+            work: Permits::new(all - reserve(all)),
+            finish: Permits::new(reserve(all)),
+            read: Permits::new(readers_max(all)),
             readers_max: readers_max(all),
             scarcity: Arc::default(),
             returned: Notify::new(),
@@ -135,13 +133,23 @@ impl Pool {
 
     /// How many sessions can work on branches at once.
     pub(super) fn capacity(&self) -> usize {
-        self.scarcity.state.lock().room().min(self.work_max)
+        self.scarcity.state.lock().room().min(self.work.most())
+    }
+
+    /// See [`crate::Sharing::limit_connections`].
+    pub(super) fn limit(&self, most: usize) {
+        let all = most.max(CONNECTIONS_MIN);
+        self.work.limit(all - reserve(all));
+        self.finish.limit(reserve(all));
+        let mut idle = self.idle.lock();
+        let surplus = (Arc::strong_count(&self.open) - 1).saturating_sub(all).min(idle.len());
+        idle.drain(..surplus);
     }
 
     /// A session to work on a branch; waits for a permit as long as the caller does.
     pub(super) async fn work(&self) -> Result<Lease, Fault> {
         loop {
-            let permit = acquire(&self.work).await;
+            let permit = self.work.acquire().await;
             let working = Scarcity::admit(&self.scarcity).await;
             match self.lease(permit, Some(working)).await {
                 Err(fault) if fault.state() == FULL => self.returned().await,
@@ -155,8 +163,8 @@ impl Pool {
         loop {
             let permit = tokio::select! {
                 biased;
-                permit = acquire(&self.finish) => permit,
-                permit = acquire(&self.work) => permit,
+                permit = self.finish.acquire() => permit,
+                permit = self.work.acquire() => permit,
             };
             match self.lease(permit, None).await {
                 Err(fault) if fault.state() == FULL => self.returned().await,
@@ -167,7 +175,7 @@ impl Pool {
 
     /// A session to read a snapshot.
     pub(super) async fn read(&self) -> Result<Lease, Fault> {
-        self.lease(acquire(&self.read).await, None).await
+        self.lease(self.read.acquire().await, None).await
     }
 
     /// Returns when a session may have become idle, or the server may take another one. The permit
@@ -293,8 +301,4 @@ impl Drop for Working {
 /// How many of so many connections are for finishing only.
 fn reserve(all: usize) -> usize {
     (all / 4).max(1)
-}
-
-async fn acquire(permits: &Arc<Semaphore>) -> OwnedSemaphorePermit {
-    permits.clone().acquire_owned().await.expect("the pool never closes its semaphores")
 }

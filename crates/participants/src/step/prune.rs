@@ -33,7 +33,8 @@ pub(crate) async fn prune<D: Database>(db: &D, is_open: IsOpen) -> Result<(), Re
         let marks: Vec<_> = rows.iter().filter_map(read).collect();
         let (mut ended, mut reopened, mut gone) = (Vec::new(), Vec::new(), Vec::new());
         // Of the runs of a later start, this one knows nothing.
-        let is_known = |id: &BranchId| id.cluster == steps.cluster && id.run.epoch <= steps.start;
+        let last = steps.starts.last().number;
+        let is_known = |id: &BranchId| id.cluster == steps.cluster && id.run.epoch <= last;
         for (ended_s, id) in marks.iter().filter(|(_, id)| is_known(id)) {
             match (is_open(id.run), *ended_s == 0) {
                 (true, true) => {}

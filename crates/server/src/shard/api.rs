@@ -54,6 +54,7 @@ pub(super) fn routes() -> Routes<Arc<Shared>> {
         .on(POST, "/v1/claims/{cluster}", Write, claims::claim)
         .on(POST, "/v1/claims/{cluster}/release", Write, claims::release)
         .on(POST, "/v1/claims/{cluster}/epoch", Write, claims::claim_epoch)
+        .on(GET, "/v1/claims/{cluster}/epoch", Read, claims::read_epoch)
         .on(POST, "/v1/messages", Access::Peers(Operate), messages)
         .on(GET, "/v1/peers", Read, peers)
         .on(GET, "/v1/check", Read, check)

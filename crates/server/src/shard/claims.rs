@@ -104,11 +104,25 @@ pub(super) async fn claim_epoch(
     Ok(Json(shared.claims.take_epoch(&cluster, &wanted)?))
 }
 
+/// Tells who has claimed this shard, to a node that works beside the owner.
+pub(super) async fn read_epoch(
+    State(shared): State<Arc<Shared>>,
+    PathParam(cluster): PathParam,
+) -> Answered<EpochAnswer> {
+    let epoch = shared.claims.epochs.lock().get(&*cluster).map(|(epoch, _)| *epoch);
+    Ok(Json(EpochAnswer { holder: shared.claims.holder(&cluster), epoch }))
+}
+
 impl Claims {
+    fn holder(&self, cluster: &str) -> Option<String> {
+        let claims = self.claims.lock();
+        Some(claims.get(cluster).filter(|claim| claim.until > Instant::now())?.session.clone())
+    }
+
     fn take_epoch(&self, cluster: &str, wanted: &EpochWanted) -> Result<EpochAnswer, Problem> {
         let now = Instant::now();
-        if let Some(claim) = self.claims.lock().get(cluster).filter(|claim| claim.until > now) {
-            return Ok(EpochAnswer { holder: Some(claim.session.clone()), epoch: None });
+        if let holder @ Some(_) = self.holder(cluster) {
+            return Ok(EpochAnswer { holder, epoch: None });
         }
         let mut epochs = self.epochs.lock();
         let kept = epochs.get(cluster).map(|(epoch, _)| *epoch);
