@@ -59,6 +59,15 @@ impl<B: Ord> Listed<B> {
         let (later, branches): (BTreeMap<B, RunId>, _) = suspects.partition(|(_, run)| *run > last);
         Suspects { later: later.into_keys().next(), branches }
     }
+
+    /// A, where several shares work at once: keeps the branches of runs that can get no first
+    /// record any more, and that this searcher answers for. That is, for a share, its own runs that
+    /// are not active; for the owner, those of epochs that have ended. That must be known before T
+    /// is read.
+    pub fn suspects_among(mut self, is_left: impl Fn(RunId) -> bool) -> Suspects<B> {
+        self.0.retain(|_, run| is_left(*run));
+        Suspects { later: None, branches: self.0 }
+    }
 }
 
 impl<B: Ord> Suspects<B> {

@@ -5,7 +5,10 @@ use alloc::{
     vec::Vec,
 };
 
-use crate::id::{BranchId, Cluster};
+use crate::{
+    id::{BranchId, Cluster},
+    share::share_of,
+};
 
 /// Most branches that are remembered individually.
 pub const FINISHED_MAX: usize = 100_000;
@@ -17,11 +20,14 @@ pub const CLUSTERS_MAX: usize = 256;
 /// The floor of a cluster is the latest run that was pruned. A branch that is not known here, and
 /// has a run at or below the floor, may have been pruned. When [`CLUSTERS_MAX`] clusters have a
 /// floor, branches of all other clusters count as below it.
+///
+/// Each share of a cluster has its own floor, because the shares give out runs side by side: the
+/// newest run of one may be below a pruned run of another.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct History<V> {
     of: BTreeMap<BranchId, V>,
     oldest_first: VecDeque<BranchId>,
-    floors: BTreeMap<Cluster, BranchId>,
+    floors: BTreeMap<Cluster, BTreeMap<u8, BranchId>>,
 }
 
 impl<V> Default for History<V> {
@@ -39,7 +45,9 @@ impl<V> History<V> {
     /// Whether a branch that is not known here may have been pruned.
     pub fn may_be_forgotten(&self, branch: &BranchId) -> bool {
         match self.floors.get(&branch.cluster) {
-            Some(floor) => branch.run <= floor.run,
+            Some(floors) => {
+                floors.get(&share_of(branch.run)).is_some_and(|floor| branch.run <= floor.run)
+            }
             None => self.floors.len() >= CLUSTERS_MAX,
         }
     }
@@ -59,9 +67,9 @@ impl<V> History<V> {
         self.oldest_first.iter().map(|branch| (branch, &self.of[branch]))
     }
 
-    /// For each cluster, the latest run that was forgotten.
+    /// For each cluster and share, the latest run that was forgotten.
     pub(super) fn floors(&self) -> Vec<BranchId> {
-        self.floors.values().cloned().collect()
+        self.floors.values().flat_map(BTreeMap::values).cloned().collect()
     }
 
     pub(super) fn get_mut(&mut self, branch: &BranchId) -> Option<&mut V> {
@@ -83,14 +91,13 @@ impl<V> History<V> {
     }
 
     pub(super) fn raise_floor(&mut self, pruned: BranchId) {
-        let is_full = self.floors.len() >= CLUSTERS_MAX;
-        match self.floors.get_mut(&pruned.cluster) {
-            Some(floor) if floor.run < pruned.run => *floor = pruned,
-            Some(_) => {}
-            None if is_full => {}
-            None => {
-                self.floors.insert(pruned.cluster.clone(), pruned);
-            }
+        if self.floors.len() >= CLUSTERS_MAX && !self.floors.contains_key(&pruned.cluster) {
+            return;
+        }
+        let floors = self.floors.entry(pruned.cluster.clone()).or_default();
+        let share = share_of(pruned.run);
+        if floors.get(&share).is_none_or(|floor| floor.run < pruned.run) {
+            floors.insert(share, pruned);
         }
     }
 }

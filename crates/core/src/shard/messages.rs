@@ -165,12 +165,12 @@ pub struct Snapshot {
     pub prepared: BTreeMap<BranchId, Prepared>,
     /// Finished branches that are remembered, oldest first.
     pub finished: Vec<(BranchId, End)>,
-    /// For each cluster, the latest run that was forgotten.
+    /// For each cluster and share, the latest run that was forgotten.
     pub floors: Vec<BranchId>,
     /// Paxos: the promises as acceptor, by run, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub acceptors: Vec<(BranchId, Acceptor)>,
-    /// For each cluster, the latest run with forgotten promises.
+    /// For each cluster and share, the latest run with forgotten promises.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub acceptor_floors: Vec<BranchId>,
 }

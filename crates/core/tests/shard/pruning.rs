@@ -42,6 +42,21 @@ fn another_cluster_is_not_below_the_floor() {
 }
 
 #[test]
+fn each_share_has_its_own_floor() {
+    let of = |share, epoch| {
+        let run = RunId { epoch, number: handfast_core::share::first_run(share) + 1 };
+        BranchId { run, ..branch(1) }
+    };
+    let Some(Record::Snapshot(mut snapshot)) = Shard::snapshot(&Saved::default()) else { panic!() };
+    snapshot.floors = vec![of(0, 2), of(1, 9), of(2, 4)];
+    let saved = replay(&[Record::Snapshot(snapshot.clone())]);
+    for (share, epoch, is_below) in [(0, 2, true), (1, 8, true), (2, 5, false), (3, 3, false)] {
+        assert_eq!(saved.finished.may_be_forgotten(&of(share, epoch)), is_below, "{share}");
+    }
+    assert_eq!(Shard::snapshot(&saved), Some(Record::Snapshot(snapshot)));
+}
+
+#[test]
 fn a_snapshot_rebuilds_everything() {
     let mut saved = shard_that_has_forgotten();
     prepare(&mut saved, branch(FINISHED_MAX as u64 + 9));
