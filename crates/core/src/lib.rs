@@ -20,6 +20,7 @@ pub mod orphans;
 pub mod protocol;
 pub mod resource_locks;
 pub mod shard;
+pub mod share;
 pub mod transaction;
 
 pub mod gate;

@@ -9,4 +9,5 @@ mod following;
 mod opening;
 mod reader;
 mod running;
+mod shares;
 mod transfer;

@@ -6,7 +6,7 @@ use handfast_core::id::Cluster;
 use handfast_events::NodeStore;
 use handfast_log::{Documents, LogError, LogReader, NodeLog};
 
-use crate::Moved;
+use crate::{Moved, Spread};
 
 /// Everything that a node stores.
 ///
@@ -72,6 +72,11 @@ pub trait Storage: Send + Sync {
     /// The owners' epochs, if nodes take this storage over from each other while the old owner may
     /// still run. Does not block.
     fn epochs(&self) -> Option<Arc<dyn Epochs>> {
+        None
+    }
+
+    /// Who holds what, if transactions and keys are divided among nodes. Does not block.
+    fn spread(&self) -> Option<Arc<dyn Spread>> {
         None
     }
 

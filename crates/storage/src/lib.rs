@@ -16,6 +16,7 @@ mod files;
 mod memory;
 mod moved;
 mod parts;
+mod spread;
 mod target;
 
 pub use contract::{
@@ -25,4 +26,5 @@ pub use directory::Directory;
 pub use memory::{InMemory, Memory};
 pub use moved::Moved;
 pub use parts::Parts;
+pub use spread::Spread;
 pub use target::{DirectoryTarget, Restored, Target};
