@@ -16,7 +16,10 @@ use std::{
 };
 
 use futures_channel::oneshot;
-use handfast_core::machine::Machine;
+use handfast_core::{
+    machine::Machine,
+    share::{Blocks, block},
+};
 use handfast_log::{Log, LogError};
 
 pub use crate::timers::{Armed, CROWD, CROWDED_EVERY, TIMERS_PER_TURN};
@@ -181,8 +184,48 @@ impl<M: Machine, L: Log + Send + 'static> Driver<M, L> {
     ) -> Result<T, NotTaken> {
         let (sender, result) = oneshot::channel();
         // If the caller no longer waits, the result is dropped.
-        self.add(Box::new(move |partition| drop(sender.send(job(partition)))))?;
+        self.add(Box::new(move |partition| {
+            drop(sender.send(job(partition)));
+            Ok(None)
+        }))?;
         result.await.map_err(|_| NotTaken::Stopped)
+    }
+
+    /// As [`Driver::ask`], for a job that adopts blocks or gives them up. It is never refused for
+    /// lack of room. Its turn is committed before any later job or input, but may not be yet on
+    /// return. Its error stops the driver, as that of a turn does.
+    ///
+    /// # Errors
+    /// The driver has stopped.
+    pub async fn change<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&mut Partition<M, L>) -> Result<(T, Staged<M>), LogError> + Send + 'static,
+    ) -> Result<T, NotTaken> {
+        let (sender, result) = oneshot::channel();
+        {
+            let mut queues = self.0.lock();
+            if queues.stopping {
+                return Err(NotTaken::Stopped);
+            }
+            queues.jobs.push_back(Box::new(move |partition| {
+                let (done, staged) = job(partition)?;
+                drop(sender.send(done));
+                Ok(Some(staged))
+            }));
+            self.0.tell(queues);
+        }
+        result.await.map_err(|_| NotTaken::Stopped)
+    }
+
+    /// The blocks for which inputs wait.
+    pub fn blocks_with_inputs(&self) -> Blocks {
+        let queues = self.0.lock();
+        queues.answers.iter().chain(&queues.requests).map(|input| block(&input.stream)).collect()
+    }
+
+    /// Disarms all timers of the streams in these blocks.
+    pub fn disarm_blocks(&self, blocks: Blocks) {
+        self.0.lock().timers.retain(|stream| !blocks.holds(stream));
     }
 
     fn add(&self, job: Job<M, L>) -> Result<(), NotTaken> {

@@ -9,17 +9,19 @@ use std::{
 
 use futures_channel::oneshot;
 use handfast_core::machine::Machine;
+use handfast_log::LogError;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::{
     clock::Clock,
     driver::{NotTaken, REQUESTS_MAX, TURN_MAX},
-    partition::{Addressed, Partition},
+    partition::{Addressed, Partition, Staged},
     timers::{Armed, Kind, Moment, Timers},
 };
 
-/// Runs on the partition's thread between two turns.
-pub(crate) type Job<M, L> = Box<dyn FnOnce(&mut Partition<M, L>) + Send>;
+/// Runs on the partition's thread between two turns. It may make a turn of its own.
+pub(crate) type Job<M, L> =
+    Box<dyn FnOnce(&mut Partition<M, L>) -> Result<Option<Staged<M>>, LogError> + Send>;
 
 /// Shared by the partition's thread and all that send to it.
 pub(crate) struct Inbox<M: Machine, L> {

@@ -22,4 +22,6 @@ mod worker;
 pub use callers::{Callers, Waiting};
 pub use clock::Clock;
 pub use driver::{Armed, Driver, NotTaken, Starter, TURN_MAX, now_ms};
-pub use partition::{Addressed, Effects, OnChange, OnEvict, OnWake, Partition, Refused, Staged};
+pub use partition::{
+    Addressed, Effects, GivenUp, OnChange, OnEvict, OnWake, Partition, Refused, Staged,
+};

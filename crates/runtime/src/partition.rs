@@ -20,12 +20,16 @@
 
 use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 
-use handfast_core::machine::{Machine, Output};
+use handfast_core::{
+    machine::{Machine, Output},
+    share::Blocks,
+};
 use handfast_log::{Batch, Entry, Log, LogError, log::FirstPages};
 
-pub use self::length::SNAPSHOT_FACTOR;
 use self::slot::Slot;
+pub use self::{blocks::GivenUp, length::SNAPSHOT_FACTOR};
 
+mod blocks;
 mod length;
 mod opening;
 mod slot;
@@ -46,6 +50,7 @@ const FIRST_PAGE: usize = 64;
 #[derive(Clone)]
 pub struct Partition<M: Machine, L> {
     log: L,
+    blocks: Blocks,
     /// Machines with work left, and those that would lose something in a crash.
     machines: BTreeMap<Arc<str>, Box<Slot<M>>>,
     /// Evicted machines: the state that the log does not hold. None of them is in `machines`.
@@ -101,7 +106,8 @@ pub struct Addressed<M: Machine> {
     pub fresh: bool,
 }
 
-/// An input that was not taken, because its machine's records in the log are damaged.
+/// An input that was not taken, because its machine's records in the log are damaged, or
+/// [its block is not here](Refused::is_elsewhere).
 pub struct Refused<M: Machine> {
     /// The input.
     pub input: Addressed<M>,
@@ -155,8 +161,8 @@ impl<M: Machine, L: Log> Partition<M, L> {
         inputs: impl IntoIterator<Item = Addressed<M>>,
     ) -> Result<Staged<M>, LogError> {
         self.check()?;
-        let inputs: Vec<_> = inputs.into_iter().collect();
-        let mut staged = Staged::default();
+        let mut inputs: Vec<_> = inputs.into_iter().collect();
+        let mut staged = Staged { refused: self.refuse_others(&mut inputs), ..Staged::default() };
         // Everything that can fail because of the log comes before the first step.
         let Absent { found, damaged } = self.read_absent(&inputs)?;
         for (stream, mut slot) in found {
@@ -287,9 +293,9 @@ impl<M: Machine, L: Log> Partition<M, L> {
     /// existed.
     ///
     /// # Errors
-    /// Its stream could not be read; nothing was changed.
+    /// Its stream could not be read, or its block is not here; nothing was changed.
     pub fn look(&mut self, stream: &str) -> Result<Option<State<M>>, LogError> {
-        self.check()?;
+        self.check_holds(stream)?;
         match self.machines.get(stream) {
             Some(slot) => Ok(Some((slot.saved.clone(), slot.live.clone()))),
             None => Ok(self.read(stream)?.map(|slot| {
@@ -449,6 +455,11 @@ impl<M: Machine, L: Log> Partition<M, L> {
         for stream in self.unwritten.drain(..) {
             let slot = self.machines.get_mut(&stream).expect("unwritten records keep it here");
             batch.push(slot.change(Arc::clone(&stream))?);
+            if let Some(lanes) = self.log.lanes()
+                && let Some(queued) = M::queued(&slot.saved)
+            {
+                lanes.set(&stream, queued);
+            }
             self.touched.push(stream);
         }
         self.log.append(&batch, now_ms)?;

@@ -132,6 +132,12 @@ impl<T> Timers<T> {
         self.by_kind[armed.kind() as usize].remove(&armed);
     }
 
+    pub fn retain(&mut self, stays: impl Fn(&str) -> bool) {
+        for timers in &mut self.by_kind {
+            timers.retain(|_, (stream, _)| stays(stream));
+        }
+    }
+
     /// Whether the time of a pause, or a time of day, has come.
     pub fn has_due(&self, clock: &Clock) -> bool {
         let moment = Moment { now: Instant::now(), clock, is_crowded: false };

@@ -97,7 +97,10 @@ where
                         false => self.turn(inputs, !jobs.is_empty())?,
                     }
                     for job in jobs {
-                        job(&mut self.partition);
+                        // At once, because the next job must not see what is not durable.
+                        if let Some(staged) = job(&mut self.partition)? {
+                            self.commit(staged, false)?;
+                        }
                     }
                 }
                 Next::Flush => {

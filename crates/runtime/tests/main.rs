@@ -3,6 +3,7 @@
 
 mod counter;
 
+mod blocks;
 mod callers;
 mod driver;
 mod ending;

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use handfast_core::machine::{Machine, Output};
+use handfast_core::{
+    machine::{Machine, Output},
+    share::Blocks,
+};
 use handfast_log::{Log, LogError};
 
 use super::{FIRST_PAGE, Partition, Staged, slot::Slot};
@@ -43,6 +46,7 @@ impl<M: Machine, L: Log> Partition<M, L> {
     ) -> Result<(Self, Staged<M>, Vec<LogError>), LogError> {
         let mut partition = Self {
             log,
+            blocks: Blocks::ALL,
             machines: BTreeMap::new(),
             evicted: BTreeMap::new(),
             unwritten: Vec::new(),
@@ -55,18 +59,27 @@ impl<M: Machine, L: Log> Partition<M, L> {
             on_evict: None,
             on_wake: None,
         };
+        let (staged, damaged) = partition.load(open)?;
+        Ok((partition, staged, damaged))
+    }
+
+    /// Replays streams that are not in memory, and restarts their machines.
+    pub(super) fn load(
+        &mut self,
+        open: &[Arc<str>],
+    ) -> Result<(Staged<M>, Vec<LogError>), LogError> {
         let (mut staged, mut damaged) = (Staged::default(), Vec::new());
         for streams in open.chunks(OPEN_AT_ONCE) {
-            for (stream, page) in streams.iter().zip(partition.first_pages(streams)?) {
-                match page.and_then(|page| partition.replay(stream, page, FIRST_PAGE)) {
-                    Ok(Some(slot)) => partition.restart(Arc::clone(stream), slot, &mut staged)?,
+            for (stream, page) in streams.iter().zip(self.first_pages(streams)?) {
+                match page.and_then(|page| self.replay(stream, page, FIRST_PAGE)) {
+                    Ok(Some(slot)) => self.restart(Arc::clone(stream), slot, &mut staged)?,
                     Ok(None) => {}
                     Err(error @ LogError::DamagedStream { .. }) => damaged.push(error),
                     Err(error) => return Err(error),
                 }
             }
         }
-        Ok((partition, staged, damaged))
+        Ok((staged, damaged))
     }
 
     /// Restarts a machine after its replay.
