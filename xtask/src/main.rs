@@ -2,13 +2,14 @@
 //!
 //! `test` runs every suite against real servers, which [`install`] finds or installs and
 //! [`servers`] starts. [`bench`] measures. [`tidy`] and [`audit`] check the project's rules.
-//! [`dist`] makes the packages. `.ci/run` calls them all.
+//! [`soak`] tests a cluster under faults. [`dist`] makes the packages. `.ci/run` calls them all.
 
 mod audit;
 mod bench;
 mod dist;
 mod prepare;
 mod repo;
+mod soak;
 mod test;
 mod tidy;
 mod yardsticks;
@@ -38,6 +39,8 @@ enum Task {
     },
     /// Measure Handfast and its yardsticks side by side, and print a table; --record keeps it.
     Bench(bench::Options),
+    /// Run a cluster under load and random faults, and check all that it has said and done.
+    Soak(soak::Options),
     /// Make the tarball, the Debian package, the wheel, the npm packages and the image.
     Dist(dist::Options),
     /// Check the project's rules that no compiler checks.
@@ -58,6 +61,7 @@ fn main() -> std::process::ExitCode {
         Task::Servers { keep, .. } => servers::run(keep, servers::Options::default()),
         Task::Prepare => prepare::run(),
         Task::Bench(options) => bench::run(&options),
+        Task::Soak(options) => soak::run(&options),
         Task::Dist(options) => dist::run(&options),
         Task::Tidy => tidy::run(),
         Task::Audit => audit::run(),

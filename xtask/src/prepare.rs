@@ -8,6 +8,8 @@ use xtask::{
     servers::{self, NEWEST, OPTIONAL, Patroni, Servers},
 };
 
+use crate::soak;
+
 /// It is large, so `test` installs it only in CI, and elsewhere leaves its suite out.
 pub const BROWSER: Needs = Needs { programs: &["chromium"], packages: &["chromium"] };
 
@@ -15,7 +17,7 @@ pub const BROWSER: Needs = Needs { programs: &["chromium"], packages: &["chromiu
 pub fn run() -> Result<()> {
     let mut kinds = servers::Options::default().kinds;
     kinds.extend(OPTIONAL.into_iter().chain(NEWEST));
-    let needs = kinds.iter().map(|kind| kind.needs).chain([Patroni::NEEDS, BROWSER]);
+    let needs = kinds.iter().map(|kind| kind.needs).chain([Patroni::NEEDS, BROWSER, soak::NEEDS]);
     install(&needs.collect::<Vec<_>>())?;
     for conda in kinds.iter().filter_map(|kind| kind.conda) {
         conda.install()?;

@@ -9,6 +9,7 @@ mod kinds;
 mod nats;
 mod patroni;
 mod rabbitmq;
+mod standby;
 mod user;
 
 use std::{
