@@ -5,6 +5,7 @@ use std::{cmp::Ordering, sync::Arc};
 use handfast_log::LogError;
 use handfast_storage::{Part, Restored, Storage, StoreName};
 use handfast_wire as wire;
+use serde::{Deserialize, Serialize};
 
 use crate::{
     context::Context,
@@ -14,9 +15,11 @@ use crate::{
     hold::Hold,
     keys::Keys,
     locks::Locks,
+    members::Call,
     operator::needed_reason,
     peers::parse_branch,
     problem::{Problem, codes},
+    share::Share,
 };
 
 /// What the loss of each part means, and what to do.
@@ -76,6 +79,23 @@ const MEANINGS: [(&str, &str); 13] = [
     ),
 ];
 
+/// Ends the holds of a share.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Resume {}
+
+impl Call for Resume {
+    const NAME: &'static str = "resume";
+    const MAY_REPEAT: bool = true;
+    type Answer = ();
+}
+
+impl Resume {
+    pub(crate) fn at(share: &Share) -> Result<(), Problem> {
+        share.coordinator().hold().into_iter().chain([share.keys().hold()]).for_each(Hold::end);
+        Ok(())
+    }
+}
+
 /// What a node has lost. Cheap to clone.
 #[derive(Clone)]
 pub struct Losses {
@@ -124,6 +144,7 @@ impl Losses {
     /// The node must not answer, or its log cannot be read.
     pub async fn status(&self) -> Result<wire::Loss, Problem> {
         self.context.ownership.check().await?;
+        self.coordinator.read_held().await?;
         let mut loss = self.known();
         self.coordinator.add_lost(&mut loss).await?;
         Ok(loss)
@@ -140,6 +161,7 @@ impl Losses {
         let end = move || Hold::end_all(&*losses.context.storage, &losses.holds());
         let ended = self.context.tasks.blocking(end).await.unwrap_or(Err(LogError::Broken));
         ended.map_err(|error| Problem::new(&codes::NOT_WRITTEN, error.to_string()))?;
+        self.resume_shares().await?;
         tracing::warn!(reason, by, "an operator let the node resume after a loss");
         self.status().await
     }
@@ -159,6 +181,17 @@ impl Losses {
         let (branch, commits) = (parse_branch(&branch)?, checks::seen(outcome)?);
         let signed = format!("{} (by {by})", needed_reason(reason)?);
         self.coordinator.end_lost(branch, (commits, anyway), signed).await
+    }
+
+    /// A share that joins later reads from the store that the hold has ended.
+    async fn resume_shares(&self) -> Result<(), Problem> {
+        let Some(members) = self.context.ownership.members() else { return Ok(()) };
+        let map = self.context.ownership.confirmed_map().await?;
+        let answers = members.call_all(&map, Resume {}).await;
+        answers.into_iter().collect::<Result<(), _>>().map_err(|why| {
+            let detail = format!("a node may still be on hold: {}", why.line());
+            Problem::new(&codes::NOT_WRITTEN, detail).cure("Repeat the command.")
+        })
     }
 
     fn holds(&self) -> Vec<&Hold> {

@@ -1,14 +1,17 @@
 //! Claims the resources, and renews the claims. [`crate::ownership`] says what follows from them.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use futures_util::future::join_all;
 
-use super::{Inner, resource::Resource};
+use super::{Inner, recovery, resource::Resource};
 
 /// Claims resources, and goes on renewing the claims. Returns when this node may act: at once
 /// if no other session has a claim; never if another node is at work.
 pub(super) async fn settle(inner: &Arc<Inner>, resources: &[Arc<Resource>]) {
+    for resource in resources {
+        resource.take_part(inner);
+    }
     join_all(resources.iter().map(|resource| resource.claim())).await;
     let keepers = resources.iter().filter(|resource| resource.can.keeps_claims);
     inner.ownership.all_asked(keepers.count());
@@ -25,5 +28,7 @@ async fn keep(inner: Arc<Inner>, resource: Arc<Resource>) {
             // So the node knows that a resource is down before a call needs it.
             resource.suspect(&inner);
         }
+        resource.take_part(&inner);
+        recovery::end_sessions(&inner, &resource, BTreeSet::new()).await;
     }
 }

@@ -1,9 +1,12 @@
 //! The health of the resources: which branches are in doubt there and since when, and what keeps a
 //! resource from taking part.
 
+pub(super) mod shares;
+pub(super) mod steps;
+
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use handfast_core::id::{BranchId, RunId};
+use handfast_core::id::BranchId;
 use handfast_participants::{Finding, InDoubt, Level, try_branch};
 use handfast_runtime::now_ms;
 use handfast_wire as wire;
@@ -92,27 +95,17 @@ pub(super) fn searched(inner: &Arc<Inner>, resource: &Arc<Resource>, found: &InD
     let is_own = resource.participant.capabilities() == EventStore::CAPABILITIES;
     let own = (is_own && resource.name == EVENTS).then_some("this start");
     reconcile::after_change(inner, resource, found.server.as_deref().or(own));
-    if inner.health.searched(&resource.name, found) {
+    let is_check_due = inner.health.searched(&resource.name, found);
+    if inner.members().is_some_and(|members| members.is_share()) {
+        // The owner does the rest once for all.
+        return;
+    }
+    if is_check_due {
         let (tasks, inner, resource) = (&inner.tasks, Arc::clone(inner), Arc::clone(resource));
         tasks.spawn(async move { drop(check(&inner, &resource).await) });
     }
     if resource.can.takes_sql_steps && inner.health.is_pruning_due(&resource.name) {
-        inner.tasks.spawn(prune_steps(Arc::clone(inner), Arc::clone(resource)));
-    }
-}
-
-/// Removes the marks of SQL steps whose runs have ended.
-async fn prune_steps(inner: Arc<Inner>, resource: Arc<Resource>) {
-    // A damaged transaction is not among the open runs, and its marks show what it has done.
-    if inner.metrics.damaged_count() > 0 || inner.ownership.confirm().await.is_err() {
-        return;
-    }
-    // The log cannot say that a run has ended if it is a successor's, or from before a recent loss.
-    let is_open = Arc::new(move |run: RunId| {
-        run.epoch > inner.runs.epoch || inner.loss.may_lack(run) || inner.runs.gid(run).is_some()
-    });
-    if let Err(fault) = resource.participant.prune_steps(is_open).await {
-        tracing::warn!(resource = resource.name, %fault, "the marks of SQL steps were not pruned");
+        inner.tasks.spawn(steps::prune(Arc::clone(inner), Arc::clone(resource)));
     }
 }
 
@@ -122,6 +115,7 @@ async fn check(inner: &Inner, resource: &Resource) -> Vec<Finding> {
         let mut findings = resource.participant.check().await;
         findings.extend(inner.strangers.finding(inner, resource).await);
         findings.extend(inner.strays.finding(&resource.name));
+        findings.extend(shares::findings(inner, resource).await);
         findings.extend(lost::finding(inner, resource).await);
         findings.extend(protocols.check(&resource.name, cluster, resources).await);
         findings
@@ -180,7 +174,8 @@ impl Coordinator {
     /// All resources.
     pub async fn resources(&self) -> Vec<wire::Resource> {
         // The count below walks over all open transactions, of which millions may be waiting.
-        if self.inner.troubles.waiting.count() > 0 {
+        // It would also include those of other nodes.
+        if self.inner.members().is_some() || self.inner.troubles.waiting.count() > 0 {
             return self.resources_now();
         }
         let stuck = self.read(|reader| reader.count_open("!stuck@")).await.ok();

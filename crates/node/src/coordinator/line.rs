@@ -11,24 +11,40 @@ use super::{Inner, calls::Waiting, resource::Resource};
 
 /// The queue of one resource. Bounded by the number of transactions that may be open.
 pub(super) struct Line {
-    running_max: usize,
     line: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
     running: usize,
+    running_max: usize,
     waiting: VecDeque<Waiting>,
 }
 
 impl Line {
     pub(super) fn new(running_max: usize) -> Self {
-        Self { running_max, line: Mutex::default() }
+        Self { line: Mutex::new(State { running_max, ..State::default() }) }
     }
 
     /// Makes a call now, or as soon as another one has ended.
     pub(super) fn call(inner: &Arc<Inner>, resource: &Arc<Resource>, request: Waiting) {
         let Some(request) = resource.line.enter(request) else { return };
+        Self::run(inner, resource, request);
+    }
+
+    /// Changes how many calls may run. Those that run go on.
+    pub(super) fn limit(inner: &Arc<Inner>, resource: &Arc<Resource>, running_max: usize) {
+        let mut line = resource.line.lock();
+        let room = running_max.saturating_sub(line.running).min(line.waiting.len());
+        let starting = Vec::from_iter(line.waiting.drain(..room));
+        (line.running, line.running_max) = (line.running + room, running_max);
+        drop(line);
+        for request in starting {
+            Self::run(inner, resource, request);
+        }
+    }
+
+    fn run(inner: &Arc<Inner>, resource: &Arc<Resource>, request: Waiting) {
         let (tasks, inner, resource) = (&inner.tasks, Arc::clone(inner), Arc::clone(resource));
         tasks.spawn(async move {
             let mut next = Some(request);
@@ -48,12 +64,13 @@ impl Line {
 
     /// Whether a new call would have to wait.
     pub(super) fn is_full(&self) -> bool {
-        self.running() >= self.running_max
+        let line = self.lock();
+        line.running >= line.running_max
     }
 
     fn enter(&self, request: Waiting) -> Option<Waiting> {
         let mut line = self.lock();
-        if line.running >= self.running_max {
+        if line.running >= line.running_max {
             line.waiting.push_back(request);
             return None;
         }
@@ -64,7 +81,7 @@ impl Line {
     /// Ends a call. Returns the next one, if one waits.
     fn leave(&self) -> Option<Waiting> {
         let mut line = self.lock();
-        let next = line.waiting.pop_front();
+        let next = if line.running > line.running_max { None } else { line.waiting.pop_front() };
         if next.is_none() {
             line.running -= 1;
             // Frees the memory that a burst needed.

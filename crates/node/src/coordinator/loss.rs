@@ -95,6 +95,14 @@ impl Loss {
         self.lock().contains_key(gid)
     }
 
+    /// Replaces what is held in these blocks, because another share may have let it continue.
+    pub(super) fn hold_only(&self, blocks: handfast_core::share::Blocks, held: Vec<String>) {
+        let mut all = self.lock();
+        all.retain(|gid, _| !blocks.holds(gid));
+        let held = held.into_iter().filter(|gid| blocks.holds(gid));
+        all.extend(held.map(|gid| (Arc::from(gid), PutOff::new())));
+    }
+
     /// Keeps a timer that would abort a held run until the run may continue. Returns whether it
     /// did. An abort would not undo the steps that began in the lost part.
     pub(super) fn puts_off(&self, gid: &str, run: RunId, timer: Timer, at_ms: u64) -> bool {
@@ -173,7 +181,21 @@ fn check_timeouts(known: &Known, at_ms: u64) -> Result<(), Rejected> {
     )))
 }
 
+/// Keeps the owner's list of held transactions up to date, until the shares have released all.
+pub(super) async fn follow_held(inner: Arc<Inner>) {
+    let is_owner = inner.members().is_some_and(|members| !members.is_share());
+    while is_owner && !inner.is_stopping() && !inner.loss.lock().is_empty() {
+        tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+        drop(inner.read_held().await);
+    }
+}
+
 impl Coordinator {
+    /// See [`Inner::read_held`].
+    pub(crate) async fn read_held(&self) -> Result<(), Rejected> {
+        self.inner.read_held().await
+    }
+
     pub(crate) fn hold(&self) -> Option<&Hold> {
         self.inner.loss.hold.as_ref()
     }
@@ -185,7 +207,9 @@ impl Coordinator {
 
     /// Whether [`Coordinator::check_hold`] has anything to check.
     pub(super) fn is_on_hold(&self) -> bool {
-        self.hold().is_some_and(Hold::is_on) || self.inner.locks.hold().is_on()
+        self.hold().is_some_and(Hold::is_on)
+            || self.inner.locks.as_ref().is_some_and(|locks| locks.hold().is_on())
+            || self.inner.may_owner_be_on_hold()
     }
 
     /// Refuses a new transaction that wants locks which are on hold, or that may have run in the
@@ -206,11 +230,25 @@ impl Coordinator {
             inner.check_marks(&begin.gid.as_str().into(), &begin.branches).await?;
             return Err(hold::refusal("a transaction with this gid may have run before"));
         }
-        if begin.locks.names.is_empty() { Ok(()) } else { inner.locks.check_hold() }
+        match &inner.locks {
+            _ if begin.locks.names.is_empty() => Ok(()),
+            Some(locks) => locks.check_hold(),
+            None => inner.check_hold_at_owner().await,
+        }
     }
 }
 
 impl Inner {
+    /// At the owner of shares, reads again which transactions are held: their holders release them.
+    pub(super) async fn read_held(&self) -> Result<(), Rejected> {
+        if self.members().is_none_or(|members| members.is_share()) || self.loss.lock().is_empty() {
+            return Ok(());
+        }
+        let held = self.ownership.unless_down(self.ask(|partition| partition.log().held())).await;
+        self.loss.hold_only(handfast_core::share::Blocks::ALL, held.ok_or(Rejected::Busy)???);
+        Ok(())
+    }
+
     /// Lets a transaction from before the loss continue, because of an operator command. A command
     /// about a branch that does not exist changes nothing here; it is refused later.
     pub(super) async fn release(&self, gid: &str, branch: Option<&str>) -> Result<(), Rejected> {

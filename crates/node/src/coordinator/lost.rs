@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::{Coordinator, Inner, Rejected, recovery::gid_of, resource::Resource};
+use crate::members::Members;
 
 /// Most entries of one list.
 pub(super) const LISTED_MAX: usize = 1_000;
@@ -193,6 +194,7 @@ async fn unclear(
     inner: &Inner,
     prepared: Vec<(BranchId, Option<u64>)>,
 ) -> Result<Vec<(BranchId, Option<String>)>, Rejected> {
+    inner.read_held().await?;
     let mut unclear = Vec::new();
     for (id, _) in prepared {
         if inner.loss.is_before(id.run) {
@@ -237,6 +239,9 @@ struct AtStart {
 impl Strangers {
     /// Handles the result of a search. A branch of a living node has ended by the second one.
     pub(super) async fn searched(&self, inner: &Inner, resource: &Arc<Resource>, found: &InDoubt) {
+        if inner.members().is_some_and(Members::is_share) {
+            return;
+        }
         let name = &resource.name;
         let is_due = self.0.lock().get(name).map(|known| !known.is_logged);
         match is_due {

@@ -20,14 +20,18 @@ use handfast_participants::{
 };
 use handfast_runtime::{Addressed, NotTaken};
 use handfast_wire::Decide;
+use serde::{Deserialize, Serialize};
 
 use super::{
-    Inner, Rejected,
+    Coordinator, Inner, Rejected,
     growing::Growing,
+    holders::call_holders,
     resource::{Resource, Speaks},
 };
 use crate::{
+    members::Call,
     peers::{Incoming, Outbox, Strangers},
+    problem::Problem,
     tasks::Tasks,
 };
 
@@ -35,6 +39,28 @@ use crate::{
 const ACCEPTORS: usize = 2;
 /// Most time to ask a shard which peers and clusters it knows.
 const CHECK_WITHIN: Duration = Duration::from_secs(5);
+/// Most time to pass messages on to other nodes. A shard sends its next ones only after that.
+const PASS_WITHIN: Duration = Duration::from_millis(500);
+
+/// Messages of shards, for the holder of their gids.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct PeerMessages {
+    messages: Vec<Message>,
+}
+
+impl Call for PeerMessages {
+    const NAME: &'static str = "peer-messages";
+    const MAY_REPEAT: bool = true;
+    type Answer = usize;
+}
+
+impl Coordinator {
+    pub(crate) async fn peer_messages(&self, passed: PeerMessages) -> Result<usize, Problem> {
+        self.inner.ownership.check_for_open_work().await?;
+        self.inner.check_holds(passed.messages.iter().map(|message| &*message.protocol.gid))?;
+        Ok(self.inner.take_messages(passed.messages).map_err(Rejected::from)?)
+    }
+}
 
 /// The shards that this node sends messages to, and the acceptors among them.
 pub(super) struct Protocols {
@@ -248,13 +274,23 @@ impl Inner {
 
     /// Takes messages of shards and returns how many. Those for which there is no room are lost;
     /// the shards send them again.
-    pub(super) fn receive(&self, messages: &Incoming) -> Result<usize, NotTaken> {
+    pub(super) async fn receive(&self, messages: &Incoming) -> Result<usize, NotTaken> {
+        let messages = messages.understood(&self.protocols.strangers);
+        let Some(members) = self.members() else { return self.take_messages(messages) };
+        let call = |messages| PeerMessages { messages };
+        let passed = call_holders(members, messages, |message| &message.protocol.gid, call);
+        let answers = tokio::time::timeout(PASS_WITHIN, passed).await.unwrap_or_default();
+        Ok(answers.into_iter().flatten().sum())
+    }
+
+    fn take_messages(&self, messages: Vec<Message>) -> Result<usize, NotTaken> {
+        let known = self.members().map_or(0, |members| members.spread.map().last_epoch);
         let mut taken = 0;
-        for message in messages.understood(&self.protocols.strangers) {
+        for message in messages {
             let protocol = &message.protocol;
             let is_mine = protocol.is_sound()
                 && protocol.cluster == self.cluster
-                && protocol.run.epoch <= self.runs.epoch
+                && protocol.run.epoch <= self.runs.epoch.max(known)
                 && message.content.to(protocol) == Some(Peer::Coordinator);
             if !is_mine {
                 self.protocols.strangers.dropped("a message is not for this node".into());

@@ -6,6 +6,8 @@
 //! It starts with the newest transaction and goes back until nothing is missing on a page, because
 //! a loss always affects the newest ones.
 
+pub(super) mod shares;
+
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use handfast_core::{
@@ -18,6 +20,7 @@ use handfast_participants::Mark;
 use handfast_runtime::{TURN_MAX, now_ms};
 use handfast_wire as wire;
 use parking_lot::{Mutex, MutexGuard};
+use serde::{Deserialize, Serialize};
 
 use super::{Coordinator, Inner, Rejected, resource::Resource};
 
@@ -46,6 +49,8 @@ struct Server {
     /// When it last answered this process.
     seen_at_ms: Option<u64>,
     is_compared: bool,
+    /// Its last comparison has found all that it lost, unless it came before this time.
+    covers_from_ms: u64,
 }
 
 impl Servers {
@@ -72,9 +77,26 @@ impl Servers {
         if let Some(last) = self.lock().get_mut(resource) {
             last.is_compared = false;
             if let Some(server) = server {
+                let since_ms = last.seen_at_ms.unwrap_or(self.started_at_ms);
+                last.covers_from_ms = if last.name.is_some() { 0 } else { since_ms };
                 (last.name, last.seen_at_ms) = (Some(server.into()), Some(now_ms()));
             }
         }
+    }
+
+    fn has_seen_one(&self, resource: &str) -> bool {
+        self.lock().get(resource).is_some_and(|last| last.name.is_some())
+    }
+
+    /// Whether this server's data were compared back to a time. If not, a later search does that.
+    fn compare_back_to(&self, resource: &str, server: &str, seen_at_ms: u64) -> bool {
+        let mut all = self.lock();
+        let last = all.get_mut(resource).filter(|last| last.name.as_deref() == Some(server));
+        let Some(last) = last.filter(|last| !last.is_compared) else { return false };
+        if last.covers_from_ms > seen_at_ms {
+            (last.name, last.seen_at_ms) = (None, Some(seen_at_ms));
+        }
+        last.name.is_some()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Server>> {
@@ -89,6 +111,10 @@ pub(super) fn after_change(inner: &Arc<Inner>, resource: &Arc<Resource>, server:
     let Some(seen_at_ms) = inner.servers.changed(&resource.name, server) else { return };
     let tasks = &inner.tasks;
     let (inner, resource, server) = (Arc::clone(inner), Arc::clone(resource), server.to_owned());
+    if inner.members().is_some_and(|members| members.is_share()) {
+        tasks.spawn(shares::report(inner, resource.name.clone(), server, seen_at_ms));
+        return;
+    }
     tasks.spawn(async move {
         let name = &resource.name;
         let compared = newest(&inner, &resource, seen_at_ms).await;
@@ -161,7 +187,8 @@ struct Compared {
 }
 
 /// A branch that is finished, as far as the node knows.
-struct Ended {
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Ended {
     gid: String,
     run: RunId,
     branch: Index,
@@ -169,6 +196,15 @@ struct Ended {
     proof: Proof,
     committed: bool,
     at_ms: u64,
+}
+
+/// How a branch has ended, by the data of its resource.
+#[derive(Clone, Serialize, Deserialize)]
+struct Difference {
+    gid: String,
+    run: RunId,
+    branch: Index,
+    committed: bool,
 }
 
 /// A transaction of a page.
@@ -232,19 +268,14 @@ async fn compare(
         }
     };
     let untold = marks.iter().filter(|mark| **mark == Mark::Unknown).count() as u64;
-    let mut found = Vec::new();
+    let (mut found, mut differences) = (Vec::new(), Vec::new());
     for (one, mark) in ended.iter().zip(&marks) {
-        let (committed, detail) = match mark {
-            Mark::Present if !one.committed => (true, "its mark is in the database's data"),
-            Mark::Missing if one.committed => {
-                (false, "its mark is missing: the database's data are without it")
-            }
-            _ => continue,
-        };
-        if !query.is_dry {
-            let (run, branch, detail) = (one.run, one.branch, detail.into());
-            inner.send(&Arc::from(&*one.gid), Input::Seen { run, branch, committed, detail });
+        let committed = *mark == Mark::Present;
+        if *mark == Mark::Unknown || committed == one.committed {
+            continue;
         }
+        let (gid, run, branch) = (one.gid.clone(), one.run, one.branch);
+        differences.push(Difference { gid, run, branch, committed });
         found.push(wire::Differing {
             gid: one.gid.clone(),
             branch: one.name.clone(),
@@ -253,11 +284,24 @@ async fn compare(
         });
     }
     if !query.is_dry && !found.is_empty() {
-        // Waits until the partition has taken the inputs, so that a list of mixed transactions
-        // shows them.
-        inner.ask(|_| ()).await?;
+        match inner.members() {
+            Some(members) => shares::tell(members, differences).await?,
+            None => record(inner, &differences).await?,
+        }
     }
     Ok(Compared { asked: marks.len() as u64, untold, found, changed_ms, next })
+}
+
+/// Returns when the partition has taken them, so that a list of mixed transactions shows them.
+async fn record(inner: &Inner, differences: &[Difference]) -> Result<(), Rejected> {
+    for Difference { gid, run, branch, committed } in differences.iter().cloned() {
+        let detail = match committed {
+            true => "its mark is in the database's data",
+            false => "its mark is missing: the database's data are without it",
+        };
+        inner.send(&gid.into(), Input::Seen { run, branch, committed, detail: detail.into() });
+    }
+    inner.ask(|_| ()).await
 }
 
 /// The transactions of a page, and where the next one begins.
@@ -302,16 +346,29 @@ async fn ended(
             ended_of(known, &Live::default(), resource, (&line.gid, line.at_ms))
         }));
     }
-    let mut open = open.into_iter().peekable();
-    while open.peek().is_some() {
-        let some: Vec<_> = open.by_ref().take(TURN_MAX).collect();
-        let name = resource.to_owned();
+    let open: Vec<_> = open.into_iter().map(|line| (line.gid, line.at_ms)).collect();
+    all.extend(match inner.members() {
+        Some(members) => shares::ended(members, resource, open).await?,
+        None => ended_in_memory(inner, resource, &open).await?,
+    });
+    Ok(all)
+}
+
+/// The same for open transactions, each with the time of its last change.
+async fn ended_in_memory(
+    inner: &Inner,
+    resource: &str,
+    open: &[(String, u64)],
+) -> Result<Vec<Ended>, Rejected> {
+    let mut all = Vec::new();
+    for some in open.chunks(TURN_MAX) {
+        let (some, name) = (some.to_vec(), resource.to_owned());
         let found = inner.ask(move |partition| {
             let mut found = Vec::new();
-            for line in some {
-                let Ok(Some((saved, live))) = partition.look(&line.gid) else { continue };
+            for (gid, at_ms) in some {
+                let Ok(Some((saved, live))) = partition.look(&gid) else { continue };
                 let Some(known) = &saved.known else { continue };
-                found.extend(ended_of(known, &live, &name, (&line.gid, line.at_ms)));
+                found.extend(ended_of(known, &live, &name, (&gid, at_ms)));
             }
             found
         });

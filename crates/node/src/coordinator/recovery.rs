@@ -6,6 +6,8 @@
 //!
 //! [`handfast_core::orphans`] defines what an orphan is, and in which order to look.
 
+mod ended;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, atomic::Ordering},
@@ -27,6 +29,7 @@ use handfast_log::{Entry, LogError};
 use handfast_participants::InDoubt;
 use handfast_runtime::TURN_MAX;
 
+pub(super) use self::ended::{Ended, Reach, end_sessions, lives};
 use super::{Inner, Rejected, claims, health, metrics::Call, resource::Resource};
 
 /// Time between the searches right after the start. A prepare that the dead node sent may arrive at
@@ -46,6 +49,8 @@ pub(super) async fn run(inner: Arc<Inner>) {
     let resources = Vec::from_iter(inner.resources.values().cloned());
     claims::settle(&inner, &resources).await;
     inner.allow_effects();
+    inner.tasks.spawn(ended::watch(Arc::clone(&inner)));
+    inner.tasks.spawn(super::loss::follow_held(Arc::clone(&inner)));
     begin_searches(&inner, &resources).await;
     inner.ready.store(true, Ordering::Release);
 }
@@ -53,14 +58,17 @@ pub(super) async fn run(inner: Arc<Inner>) {
 /// Returns after the first search of each resource.
 pub(super) async fn begin_searches(inner: &Arc<Inner>, of: &[Arc<Resource>]) {
     let interval = inner.adding.search_every;
-    let first_searches = of.iter().map(|resource| {
+    let first_searches = of.iter().filter_map(|resource| {
+        let is_awaited = !resource.is_at_owner();
         let (for_task, resource) = (Arc::clone(inner), Arc::clone(resource));
-        inner.in_task(async move {
+        let searched = inner.in_task(async move {
+            end_sessions(&for_task, &resource, BTreeSet::new()).await;
             search(&for_task, &resource).await;
             for_task.tasks.spawn(keep_searching(Arc::clone(&for_task), resource, interval));
-        })
+        });
+        is_awaited.then_some(searched)
     });
-    join_all(first_searches).await;
+    join_all(Vec::from_iter(first_searches)).await;
 }
 
 async fn keep_searching(inner: Arc<Inner>, resource: Arc<Resource>, interval: Duration) {
@@ -83,29 +91,21 @@ pub(super) async fn search(inner: &Arc<Inner>, resource: &Arc<Resource>) {
         return;
     }
     forget_gone(inner, resource, failed, &prepared);
-    inner.strays.take_out(inner, resource, &mut prepared).await;
+    let Ok(reach) = Reach::of(inner, &prepared).await else { return };
+    inner.strays.take_out(inner, (resource, &reach), &mut prepared).await;
     health::searched(inner, resource, &prepared);
     inner.strangers.searched(inner, resource, &prepared).await;
     let listed = Listed::new(prepared.own.into_iter().map(|(branch, _)| {
         let run = branch.run;
         (branch, run)
     }));
-    let brought_back = brought_back(inner, &listed).await;
-    let last = inner.runs.last();
-    let suspects = listed.suspects(last, |run| inner.runs.gid(run).is_some());
-    if let Some(branch) = suspects.later() {
-        if inner.ownership.confirm().await.is_err() {
-            // It may be the branch of a successor.
-            return;
-        }
-        let name = &resource.name;
-        return inner.ownership.fence(&format!(
-            "branch {branch} is prepared at resource `{name}`, and this node, at its start \
-             {}, never began it. If its data is an old backup, see \"A lost log\" in \
-             docs/how-to/recover.md",
-            last.epoch
-        ));
+    let is_active = |run| inner.runs.gid(run).is_some();
+    let later = listed.iter().find(|(_, run)| reach.is_ahead(*run) && !is_active(*run));
+    if let Some(branch) = later.map(|(branch, _)| branch.clone()) {
+        return fence(inner, resource, &branch).await;
     }
+    let brought_back = brought_back(inner, &listed).await;
+    let suspects = listed.suspects_among(|run| reach.has(run) && !is_active(run));
     if suspects.is_empty() && brought_back.is_empty() {
         return;
     }
@@ -130,6 +130,19 @@ pub(super) async fn search(inner: &Arc<Inner>, resource: &Arc<Resource>) {
         // The resource still shows the numbers from before, so scan again.
         let _ = resource.scan().await;
     }
+}
+
+/// Fences this node because a node has prepared a branch that no node of this log has begun.
+async fn fence(inner: &Inner, resource: &Resource, branch: &BranchId) {
+    if inner.ownership.confirm().await.is_err() {
+        // It may be the branch of a successor.
+        return;
+    }
+    inner.ownership.fence(&format!(
+        "branch {branch} is prepared at resource `{}`, and this node, at its start {}, never began \
+         it. If its data is an old backup, see \"A lost log\" in docs/how-to/recover.md",
+        resource.name, inner.runs.epoch
+    ));
 }
 
 /// Stops waiting for those of the `failed` commits whose branches are not prepared any more.
@@ -261,7 +274,7 @@ pub(super) async fn gid_of(inner: &Inner, run: RunId) -> Result<Option<Arc<str>>
         return Ok(Some(gid));
     }
     // Never begun: no need to search.
-    if run.epoch > inner.runs.epoch {
+    if run.epoch > inner.runs.epoch && inner.members().is_none() {
         return Ok(None);
     }
     let found = inner.read(move |reader| reader.marked(&Known::mark(run))).await?;
@@ -286,6 +299,11 @@ async fn decided(
         Ok(recorded)
     });
     let told = |run, entries: Result<Vec<Entry>, LogError>| {
+        // Its holder finishes it, and knows what a cut or a loss holds back.
+        let is_open = |entries| known(entries).is_none_or(|known| !known.finished);
+        if inner.members().is_some() && entries.as_deref().is_ok_and(is_open) {
+            return None;
+        }
         let told = entries.ok().and_then(|entries| decision(run, &entries));
         if told.is_none() {
             tracing::warn!(%run, "its branches are left alone: the log tells no decision");
@@ -294,6 +312,15 @@ async fn decided(
     };
     let recorded = recorded.await?.into_iter();
     Ok(recorded.map(|(run, entries)| (run, told(run, entries))).collect())
+}
+
+/// What all records of a transaction say; `None` if there are none, or one cannot be read.
+pub(super) fn known(entries: &[Entry]) -> Option<Known> {
+    let mut saved = Saved::default();
+    for entry in entries {
+        saved.apply(&serde_json::from_str(&entry.body).ok()?);
+    }
+    saved.known
 }
 
 /// The decision about a run, and the proofs of its branches.

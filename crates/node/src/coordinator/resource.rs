@@ -5,6 +5,9 @@
 //! until a probe succeeds. So one dead database delays only its own transactions, and costs no
 //! timeouts.
 
+mod claim;
+mod part;
+
 use std::{
     sync::{
         Arc,
@@ -14,9 +17,7 @@ use std::{
 };
 
 use handfast_core::{transaction::Input, vote::Reply};
-use handfast_participants::{
-    Capabilities, Claim, Epoch, EpochClaim, InDoubt, Participant, Pending, Unreachable,
-};
+use handfast_participants::{Capabilities, InDoubt, Participant, Pending, Unreachable};
 use handfast_runtime::{TURN_MAX, now_ms};
 use handfast_wire as wire;
 use parking_lot::{Mutex, MutexGuard};
@@ -44,8 +45,6 @@ const ORDERLY: Duration = Duration::from_secs(2);
 const STALE_AFTER: Duration = Duration::from_secs(12);
 /// A scan does not renew a claim that is younger than this.
 const CLAIM_FRESH: Duration = Duration::from_secs(1);
-/// Most attempts of one claim by epoch. Each but the last finds epochs that it may replace.
-const EPOCH_TRIES: usize = 4;
 
 /// The index of a resource among all of them. It takes less memory than the name.
 pub(super) type Place = u16;
@@ -78,12 +77,15 @@ pub(super) struct Resource {
     /// Held during a claim, so that only one claim runs at a time.
     claiming: tokio::sync::Mutex<()>,
     seen: Mutex<Seen>,
+    whole: part::Whole,
 }
 
 /// What is asked before the decision whether it would take a message.
 pub(super) enum Receiver {
     Broker(Arc<Publisher>),
     Store(Events),
+    /// The event store, as a share reaches it.
+    RemoteStore(crate::events::RemoteStore),
 }
 
 /// The last known state.
@@ -92,6 +94,8 @@ struct Seen {
     scanned_at_ms: Option<u64>,
     /// When it was last claimed with success.
     claimed: Option<Instant>,
+    /// At a share: the number and the id of each claim that the store was found to know.
+    owners: Vec<(u32, u64)>,
     is_down: bool,
     last_fault: Option<String>,
     prepared: u64,
@@ -170,6 +174,8 @@ impl Resource {
         ownership: Ownership,
     ) -> Self {
         let can = participant.capabilities();
+        let branches = participant.capacity().map_or(usize::MAX, |capacity| capacity.branches);
+        let whole = part::Whole::new(calls_max, branches);
         let (calls_max, call_within) = match participant.capacity() {
             // Its statements have timeouts of their own.
             Some(capacity) if can.takes_sql_steps => {
@@ -197,6 +203,7 @@ impl Resource {
             ownership,
             claiming: tokio::sync::Mutex::default(),
             seen: Mutex::default(),
+            whole,
         }
     }
 
@@ -204,6 +211,12 @@ impl Resource {
     pub(super) fn calling(&self, call: Call) -> Calling<'_> {
         self.calls.fetch_add(1, Ordering::Relaxed);
         Calling { calls: &self.calls, times: self.times.of(call), since: Instant::now() }
+    }
+
+    /// Counts a call that another node times, until the returned value is dropped.
+    pub(super) fn working(&self) -> Calling<'_> {
+        self.calls.fetch_add(1, Ordering::Relaxed);
+        Calling { calls: &self.calls, times: None, since: Instant::now() }
     }
 
     /// Whether a branch is being prepared or finished there. SQL steps do not count.
@@ -271,67 +284,6 @@ impl Resource {
     fn lacks_claim(&self) -> bool {
         let lacks = |seen: &Seen| !seen.is_down && !seen.is_claimed(STALE_AFTER);
         lacks(&self.seen()) && self.ownership.why_kept_off(&self.name).is_none()
-    }
-
-    /// Claims it for this node, or renews the claim.
-    pub(super) async fn claim(&self) -> Result<(), Unreachable> {
-        self.claim_now(&self.claiming.lock().await).await
-    }
-
-    async fn claim_now(&self, _one: &tokio::sync::MutexGuard<'_, ()>) -> Result<(), Unreachable> {
-        let since = Instant::now();
-        let was_ours = self.seen().claimed.is_some();
-        let claim = match self.ownership.epoch() {
-            None => within(self.participant.claim()).await?,
-            Some(epoch) => self.claim_epoch(epoch, was_ours).await?,
-        };
-        let is_ours = claim == Claim::Ours;
-        // A service has nothing to report here, and need not answer before its first call.
-        let is_first = is_ours && !was_ours && !self.can.takes_calls;
-        if is_first || self.ownership.is_news(&self.name, &claim) {
-            let found = self.check_start().await?;
-            self.ownership.told(&self.name, claim, found.server, was_ours);
-        }
-        if is_ours {
-            self.seen().claimed = Some(since);
-        }
-        Ok(())
-    }
-
-    /// Fences the node if a start has worked here that its log does not know.
-    async fn check_start(&self) -> Result<InDoubt, Unreachable> {
-        let found = within(self.participant.in_doubt()).await?;
-        if let Some(later) = found.later {
-            // It may be that of a successor.
-            self.ownership.confirm().await.map_err(|problem| Unreachable(problem.line()))?;
-            self.ownership.lacks_log(&self.name, later);
-        }
-        Ok(found)
-    }
-
-    /// Replaces the epochs of earlier owners, which also ends their work here.
-    async fn claim_epoch(&self, ours: Epoch, was_ours: bool) -> Result<Claim, Unreachable> {
-        if !was_ours && self.can.keeps_claims {
-            // First, because a node with a wrong store must leave no trace.
-            self.check_start().await?;
-        }
-        let mut replaces = Vec::new();
-        for _ in 0..EPOCH_TRIES {
-            if self.ownership.is_fenced() {
-                break;
-            }
-            match within(self.participant.claim_epoch(ours, replaces.clone())).await? {
-                EpochClaim::Ours => return Ok(Claim::Ours),
-                EpochClaim::Session(holder) => return Ok(Claim::Others(holder)),
-                EpochClaim::Others(others) => {
-                    for other in others {
-                        self.ownership.check_earlier(&self.name, other).await?;
-                        replaces.push(other);
-                    }
-                }
-            }
-        }
-        Err(Unreachable("it is claimed by another owner".into()))
     }
 
     /// Whether it can take part in a commit protocol. While a resource is down, its last known

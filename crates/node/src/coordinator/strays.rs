@@ -15,7 +15,7 @@ use handfast_participants::{Finding, InDoubt, Level, Preparer, Unreachable};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use super::{Inner, resource::Resource};
+use super::{Inner, recovery::Reach, resource::Resource};
 
 /// Most time for a resource to tell who prepared a branch.
 const WITHIN: Duration = Duration::from_secs(5);
@@ -30,8 +30,13 @@ pub(super) struct Strays(Mutex<BTreeMap<String, BTreeSet<BranchId>>>);
 
 impl Strays {
     /// Takes the strays out of what was found prepared. The branches of a second node stay in.
-    pub(super) async fn take_out(&self, inner: &Inner, resource: &Resource, found: &mut InDoubt) {
-        let (name, last) = (&resource.name, inner.runs.last());
+    pub(super) async fn take_out(
+        &self,
+        inner: &Inner,
+        (resource, reach): (&Resource, &Reach),
+        found: &mut InDoubt,
+    ) {
+        let name = &resource.name;
         let before = self.0.lock().get(name).cloned().unwrap_or_default();
         let mut strays = Vec::new();
         for (id, age_ms) in std::mem::take(&mut found.own) {
@@ -39,7 +44,7 @@ impl Strays {
                 found.own.push((id, age_ms));
             } else if before.contains(&id) {
                 strays.push(id);
-            } else if id.run <= last {
+            } else if !reach.is_ahead(id.run) {
                 found.own.push((id, age_ms));
             } else {
                 match preparer(resource, id.clone()).await {
@@ -73,16 +78,15 @@ impl Strays {
         let all = self.0.lock();
         let strays = all.get(resource)?;
         let (count, first) = (strays.len(), strays.first()?);
-        Some(Finding {
-            level: Level::Warning,
-            code: "stray_branches",
-            message: format!(
-                "others have prepared transactions under ids of this cluster, which keep their \
-                 locks: {count}, such as {first}"
-            ),
-            cure: CURE.into(),
-        })
+        Some(warning(format!(
+            "others have prepared transactions under ids of this cluster, which keep their \
+             locks: {count}, such as {first}"
+        )))
     }
+}
+
+pub(super) fn warning(message: String) -> Finding {
+    Finding { level: Level::Warning, code: "stray_branches", message, cure: CURE.into() }
 }
 
 async fn preparer(resource: &Resource, id: BranchId) -> Result<Preparer, Unreachable> {

@@ -6,6 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use handfast_core::share::Map;
 use handfast_log::LogError;
 use handfast_participants::{Epoch, Unreachable};
 use handfast_storage::{Epochs, Storage};
@@ -13,6 +14,7 @@ use tokio::{sync::Mutex, task::spawn_blocking, time::sleep};
 
 use super::Ownership;
 use crate::{
+    members::{Members, Transport},
     problem::{Problem, codes},
     tasks::Tasks,
 };
@@ -25,16 +27,26 @@ const PATIENCE: Duration = Duration::from_millis(500);
 pub(super) struct Store {
     storage: Arc<dyn Storage>,
     epochs: Option<Arc<dyn Epochs>>,
+    members: Option<Members>,
     /// When the last confirmation began that succeeded. Locked while one runs.
     confirmed: Mutex<Option<Instant>>,
 }
 
 impl Ownership {
-    /// For the node that has opened this storage.
-    pub(crate) fn of(storage: &Arc<dyn Storage>) -> Self {
+    /// For the node or share that has opened this storage. One that is spread needs the way to
+    /// the other nodes.
+    pub(crate) fn among(storage: &Arc<dyn Storage>, transport: Option<Arc<dyn Transport>>) -> Self {
         let (epochs, confirmed) = (storage.epochs(), Mutex::default());
-        let store = Store { storage: Arc::clone(storage), epochs, confirmed };
+        let members = storage.spread().zip(transport);
+        let holding = Arc::default();
+        let members = members.map(|(spread, transport)| Members { spread, transport, holding });
+        let store = Store { storage: Arc::clone(storage), epochs, members, confirmed };
         Self(Arc::default(), Some(Arc::new(store)))
+    }
+
+    /// The other nodes, if transactions and keys are spread over them.
+    pub fn members(&self) -> Option<&Members> {
+        self.1.as_ref()?.members.as_ref()
     }
 
     /// This node's epoch, if other nodes can take over while it runs.
@@ -135,12 +147,12 @@ impl Ownership {
     }
 
     /// Checks that this node may replace an epoch that a resource keeps. A later one deposes it,
-    /// and one that its store lacks fences it.
+    /// and one that its store lacks fences it. A share replaces none, and works under any owner.
     pub(crate) async fn check_earlier(&self, name: &str, other: Epoch) -> Result<(), Unreachable> {
         let epochs = self.1.as_ref().and_then(|store| store.epochs.clone());
         let Some((epochs, ours)) = epochs.zip(self.epoch()) else { return Ok(()) };
         let Epoch { number, id, progress } = other;
-        let is_earlier = number < ours.number;
+        let is_earlier = number < ours.number || self.members().is_some_and(Members::is_share);
         let is_known = self.ask(move || {
             Ok(epochs.knows(number, id)?
                 && (!is_earlier || epochs.has_reached(number, progress)?))
@@ -159,6 +171,13 @@ impl Ownership {
             }
         }
         Err(Unreachable(format!("it was claimed by another owner, with epoch {number}")))
+    }
+
+    /// A map that is at least as new as this call, and can no longer be lost.
+    pub(crate) async fn confirmed_map(&self) -> Result<Arc<Map>, Problem> {
+        let spread = Arc::clone(&self.members().ok_or_else(no_answer)?.spread);
+        let map = self.unless_down(self.ask(move || spread.confirmed_map())).await;
+        map.unwrap_or_else(|| Err(no_answer()))
     }
 
     /// Waits for something that needs the store. `None` if the store is not available, and stays

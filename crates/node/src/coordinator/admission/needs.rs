@@ -95,8 +95,15 @@ pub(super) fn connections<'a>(
         let Some((capacity, resource)) = capacity.zip(inner.place_of(name)) else { continue };
         let (capacity, is_kept) = (capacity.branches, capacity.keeps_connections);
         all.push(Connection { branch, resource, capacity, is_kept });
-        if is_kept && all.iter().filter(|one| one.resource == resource).count() > capacity {
-            return Err(too_many(name, capacity));
+        let here = all.iter().filter(|one| one.resource == resource).count();
+        if is_kept && here > 1 {
+            let room = inner.resources[name].make_room(here);
+            if here > room {
+                return Err(too_many(name, room));
+            }
+            all.iter_mut()
+                .filter(|one| one.resource == resource)
+                .for_each(|one| one.capacity = room);
         }
     }
     all.sort_unstable_by_key(|one| one.resource);

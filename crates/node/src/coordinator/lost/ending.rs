@@ -16,7 +16,10 @@ use handfast_wire as wire;
 use super::{at, committed_of, preparing};
 use crate::{
     coordinator::{
-        Coordinator, Inner, Rejected, branches::within, metrics::Call, recovery::gid_of,
+        Coordinator, Inner, Rejected,
+        branches::within,
+        metrics::Call,
+        recovery::{gid_of, known},
         resource::Resource,
     },
     problem::{Problem, codes},
@@ -65,6 +68,7 @@ impl Coordinator {
     /// Whether the log has a decision to commit the run. Refuses a run that the node ends itself.
     async fn logged_commit(&self, branch: &BranchId) -> Result<bool, Problem> {
         let inner = &self.inner;
+        inner.read_held().await?;
         let gid = gid_of(inner, branch.run).await?;
         if branch.cluster != inner.cluster || !inner.loss.is_unclear(gid.as_deref(), branch.run) {
             let detail = format!("the log of this node has lost no decision about {branch}");
@@ -72,7 +76,10 @@ impl Coordinator {
             return Err(Problem::new(&codes::WRONG_STATE, detail).cure(cure));
         }
         let Some(gid) = gid else { return Ok(false) };
-        let known = self.look(&gid).await?.and_then(|(saved, _)| saved.known);
+        let known = match inner.members() {
+            Some(_) => known(&self.read(move |reader| reader.stream(&gid)).await?),
+            None => self.look(&gid).await?.and_then(|(saved, _)| saved.known),
+        };
         Ok(known.is_some_and(|known| known.decision == Some(Decision::Commit)))
     }
 }
