@@ -22,8 +22,8 @@ pub struct Options {
     /// `saga-systems` is the first part of saga alone, and `in-flight` the last. The parts of
     /// contention are `contention/postgres`, `/mariadb`, `/shards`, `/locks`, `/functions`,
     /// `/sagas` and `/overload`; those of cluster are `cluster/idle`, `/kill`, `/kill-sagas`,
-    /// `/handover` and `/sagas`. `console`, `console/postgres`, `waiting`, `isolation` and
-    /// `brokers` (or `brokers/kafka`, `/rabbitmq`, `/nats`) run only if they are named.
+    /// `/handover`, `/sagas` and `/scale`. `console`, `console/postgres`, `waiting`, `isolation`
+    /// and `brokers` (or `brokers/kafka`, `/rabbitmq`, `/nats`) run only if they are named.
     only: Vec<String>,
     /// Rounds of each measurement; the median counts.
     #[arg(long, default_value_t = 3)]
@@ -34,6 +34,9 @@ pub struct Options {
     /// How long `cluster/idle` watches, in seconds.
     #[arg(long)]
     idle_seconds: Option<u64>,
+    /// The sagas a second that each node gets in `cluster/scale`.
+    #[arg(long)]
+    scale_rate: Option<u32>,
     /// The numbers of sagas that wait in `waiting`, with commas between them.
     #[arg(long)]
     waiting: Option<String>,
@@ -79,6 +82,7 @@ pub fn run(options: &Options) -> Result<()> {
     bench.args(["--rounds", &options.rounds.to_string()]);
     bench.args(["--seconds", &options.seconds.to_string()]);
     bench.args(options.idle_seconds.map(|seconds| format!("--idle-seconds={seconds}")));
+    bench.args(options.scale_rate.map(|rate| format!("--scale-rate={rate}")));
     bench.args(options.waiting.as_ref().map(|sagas| format!("--waiting={sagas}")));
     bench.args(options.waiting_timers.map(|timers| format!("--waiting-timers={timers}")));
     bench.args(options.backlog.as_ref().map(|messages| format!("--backlog={messages}")));

@@ -1,10 +1,11 @@
-//! A cluster of three nodes with default settings, over a store with a synchronous standby.
+//! A cluster with default settings, over a store with a synchronous standby.
 
 mod bank;
 mod idle;
 mod nodes;
 mod owner;
 mod sagas;
+mod scale;
 mod store;
 
 use std::time::{Duration, Instant};
@@ -18,13 +19,13 @@ const WITHIN: Duration = Duration::from_secs(60);
 /// Runs the parts that are wanted. It must run on a thread that lives as long as it does, because
 /// its servers end with that thread.
 pub async fn run(args: &Args) -> Result<Vec<Line>> {
-    const PARTS: [&str; 5] = ["idle", "kill", "kill-sagas", "handover", "sagas"];
+    const PARTS: [&str; 6] = ["idle", "kill", "kill-sagas", "handover", "sagas", "scale"];
     let named: Vec<_> = args.only.iter().filter_map(|one| one.strip_prefix("cluster/")).collect();
     if let Some(odd) = named.iter().find(|part| !PARTS.contains(part)) {
         return Err(format!("cluster has no part `{odd}`, but {}", PARTS.join(", ")).into());
     }
     let is_all = named.is_empty() || args.only.iter().any(|one| one == "cluster");
-    let store = store::Store::start().await?;
+    let store = store::Store::start()?;
     let mut lines = Vec::new();
     // `idle` is first, so that the servers have no work left from the others.
     for part in PARTS.into_iter().filter(|part| is_all || named.contains(part)) {
@@ -34,10 +35,11 @@ pub async fn run(args: &Args) -> Result<Vec<Line>> {
             "kill" => owner::kill(args, &store, 0).await,
             "kill-sagas" => owner::kill(args, &store, 10_000).await,
             "handover" => owner::hand_over(args, &store).await,
+            "scale" => scale::run(args, &store).await,
             _ => sagas::run(args, &store).await,
         };
         lines.extend(measured.map_err(|error| format!("cluster/{part}: {error}"))?);
-        store.check_standby().await?;
+        store.check_standby()?;
     }
     Ok(lines)
 }

@@ -44,8 +44,8 @@ struct Args {
     /// `saga-systems` is the first part of saga alone, and `in-flight` the last. The parts of
     /// contention are `contention/postgres`, `/mariadb`, `/shards`, `/locks`, `/functions`,
     /// `/sagas` and `/overload`; those of cluster are `cluster/idle`, `/kill`, `/kill-sagas`,
-    /// `/handover` and `/sagas`. `console`, `console/postgres`, `waiting`, `isolation` and
-    /// `brokers` (or `brokers/kafka`, `/rabbitmq`, `/nats`) run only if they are named.
+    /// `/handover`, `/sagas` and `/scale`. `console`, `console/postgres`, `waiting`, `isolation`
+    /// and `brokers` (or `brokers/kafka`, `/rabbitmq`, `/nats`) run only if they are named.
     only: Vec<String>,
     /// The binary to measure.
     #[arg(long)]
@@ -112,6 +112,9 @@ struct Args {
     /// old heartbeats, which come every 16 s.
     #[arg(long, default_value_t = 54)]
     idle_seconds: u64,
+    /// The sagas a second that each node gets in `cluster/scale`.
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    scale_rate: u32,
     /// Rounds of each measurement; the median counts.
     #[arg(long, default_value_t = 3)]
     rounds: usize,

@@ -83,7 +83,7 @@ async fn peaks(client: &Client, during: Duration) -> Result<[f64; 4]> {
 
 /// The processor time of these servers and of their processes, also of those that have ended,
 /// without that of the session that measures.
-fn cpu_seconds(servers: &[u32], own: u32) -> Result<f64> {
+pub fn cpu_seconds(servers: &[u32], own: u32) -> Result<f64> {
     let mut seconds = 0.0;
     for entry in std::fs::read_dir("/proc")? {
         let Ok(id) = entry?.file_name().to_string_lossy().parse() else { continue };

@@ -1,4 +1,4 @@
-//! The three nodes.
+//! The nodes.
 
 use std::{path::PathBuf, process::Command, time::Instant};
 
@@ -10,7 +10,7 @@ use crate::{
     node::{Process, free_port},
 };
 
-/// Three nodes over a database of their own.
+/// Nodes over a database of their own.
 pub struct Nodes {
     /// Their processes.
     pub all: Vec<Process>,
@@ -21,12 +21,22 @@ pub struct Nodes {
 }
 
 impl Nodes {
-    /// Starts them over an empty store. Each resource is `NAME=URL`.
+    /// Starts three over an empty store. Each resource is `NAME=URL`.
     pub async fn start(args: &Args, store: &Store, resources: &[String]) -> Result<Self> {
+        Self::start_with(args, store, resources, 3).await
+    }
+
+    /// The same with any number of nodes.
+    pub async fn start_with(
+        args: &Args,
+        store: &Store,
+        resources: &[String],
+        count: usize,
+    ) -> Result<Self> {
         let flags = resources.iter().map(|one| format!("--resource={one}")).collect();
         let store = store.empty_database().await?;
         let mut nodes = Self { all: Vec::new(), store, binary: args.binary.clone(), flags };
-        for _ in 0..3 {
+        for _ in 0..count {
             nodes.add(free_port()?).await?;
         }
         Ok(nodes)
@@ -38,6 +48,23 @@ impl Nodes {
         program.args(["serve", "--store", &self.store, "--listen", &format!("127.0.0.1:{port}")]);
         self.all.push(Process::ready(program.args(&self.flags), port).await?);
         Ok(())
+    }
+
+    /// Spreads the work, and waits until the nodes have even shares.
+    pub async fn spread(&self) -> Result<()> {
+        let client = Handfast::builder(&self.all[self.find(NodeRole::Owner).await?].url).build()?;
+        client.spread().await?;
+        let since = Instant::now();
+        loop {
+            let status = client.cluster().await?;
+            let shares = status.nodes.iter().filter_map(|node| node.share.as_ref());
+            let blocks: Vec<_> = shares.map(|share| share.blocks).collect();
+            let is_even = blocks.iter().all(|one| blocks.iter().all(|other| *one <= other + 1));
+            if status.free_blocks == Some(0) && blocks.len() == self.all.len() && is_even {
+                return Ok(());
+            }
+            look_again(since, "the nodes do not get even shares").await?;
+        }
     }
 
     /// Waits for a node with this role, and returns its index.
