@@ -5,6 +5,7 @@
 
 mod adding;
 mod admission;
+mod at_holder;
 mod attempts;
 mod begin;
 mod branches;
@@ -19,19 +20,24 @@ mod cuts;
 mod deadlocks;
 mod dispatch;
 mod dry_run;
+mod event_store;
 mod filling;
 mod gates;
 mod growing;
 mod hand_over;
 mod health;
+mod holders;
 mod inner;
+mod inquiries;
 mod known;
+mod lanes;
 mod line;
 mod lists;
 mod locking;
 mod loss;
 mod lost;
 mod metrics;
+mod moves;
 mod ordered;
 mod positions;
 mod protocols;
@@ -52,6 +58,7 @@ mod spans;
 mod start;
 mod strays;
 mod stuck_log;
+mod survey;
 mod trace_id;
 mod transactions;
 mod troubles;
@@ -68,12 +75,12 @@ use std::{
 
 use futures_util::{FutureExt as _, future::join_all};
 use handfast_core::{
-    id::{BranchId, Cluster},
-    transaction::{AckWhen, Answer, Branch, Input, Live, Saved, Transaction},
+    id::Cluster,
+    transaction::{AckWhen, Answer, Branch, Live, Saved, Transaction},
     work::Work,
 };
 use handfast_log::{LogError, LogReader};
-use handfast_runtime::{Addressed, Callers, Waiting};
+use handfast_runtime::{Callers, Waiting};
 use handfast_wire as wire;
 use prometheus_client::registry::Registry;
 
@@ -92,13 +99,23 @@ use protocols::Protocols;
 use runs::Runs;
 
 pub use adding::ResourceChange;
+pub(crate) use at_holder::{Said, Show, Tell, ask_holder, said};
 pub use bulk::BulkCommand;
+pub(crate) use cuts::{CutStep, ReadSnapshot};
+pub(crate) use deadlocks::{GiveWay, ReportWaits};
 pub use handfast_core::transaction::Command;
+pub(crate) use health::{shares::SeenResources, steps::OpenRuns};
+pub(crate) use inquiries::Inquire;
 pub(crate) use positions::Position;
+pub(crate) use protocols::PeerMessages;
+pub(crate) use reconcile::shares::{Differences, EndedBranches, ServerChanged};
 pub use requests::{Begin, Present, Rejected, WantedLocks};
 pub use scoped::Scoped;
+pub(crate) use lanes::WakeLanes;
+pub(crate) use serial::{AskLocks, KeepLocks, PollLocks};
 pub use sessions::AddedSession;
 pub use start::{CoordinatorSettings, MakeResources, NodeSettings, StartError};
+pub(crate) use survey::Survey;
 pub use transactions::{OperatorCommand, Transactions};
 pub(crate) use troubles::WaitingRuns;
 pub(crate) use view::reason_in_brief;
@@ -116,12 +133,14 @@ struct Inner {
     callers: Callers<Wants, Answered>,
     results: Results,
     runs: Runs,
+    moves: moves::Moves,
     scans: crate::scans::Scans,
     admission: Admission,
     deadlocks: Deadlocks,
     cuts: cuts::Cuts,
     watched: gates::Watched,
     serial: serial::Serial,
+    lanes: lanes::Lanes,
     sessions: sessions::Watches,
     resources: growing::Growing<adding::Resources>,
     adding: adding::Adding,
@@ -131,8 +150,11 @@ struct Inner {
     health: health::Health,
     strangers: lost::Strangers,
     strays: strays::Strays,
+    ended: recovery::Ended,
     troubles: Arc<troubles::Troubles>,
-    locks: Locks,
+    /// `None` at a share: they are at the owner.
+    locks: Option<Locks>,
+    owners_locks: locking::OwnersLocks,
     metrics: Metrics,
     spans: spans::Spans,
     loss: Loss,
@@ -253,6 +275,7 @@ impl Coordinator {
         let name = gid.to_owned();
         let entries = self.read(move |reader| reader.stream(&name)).await?;
         let mut shown = shown.with_timeline(&entries);
+        self.inner.check_locks(&mut shown).await;
         self.inner.add_outputs(&mut shown).await;
         Ok(shown)
     }
@@ -260,39 +283,6 @@ impl Coordinator {
     /// The cluster's name.
     pub fn cluster(&self) -> &Cluster {
         &self.inner.cluster
-    }
-
-    /// Answers the inquiry of a participant: what was decided for its branch.
-    ///
-    /// # Errors
-    /// Not known now; ask again.
-    pub async fn inquire(&self, branch: BranchId) -> Result<wire::Inquiry, Rejected> {
-        if branch.cluster != self.inner.cluster {
-            return Err(Rejected::NoSuchTransaction);
-        }
-        let run = branch.run;
-        let gid = recovery::gid_of(&self.inner, run).await?;
-        if self.inner.loss.is_unclear(gid.as_deref(), run) {
-            return Err(Rejected::DecisionLost);
-        }
-        let Some(gid) = gid else {
-            // The run is not open, and nothing was decided: presumed abort. An inquiry about a
-            // later epoch than ours is for a successor, or else a mistake of the participant.
-            self.inner.ownership.confirm().await.map_err(|_| Rejected::Stopping)?;
-            let ours = run.epoch <= self.inner.runs.epoch;
-            return if ours { Ok(wire::Inquiry::Abort) } else { Err(Rejected::NoSuchTransaction) };
-        };
-        let waiting = self.inner.callers.wait(Wants::Outcome);
-        let input = Input::Inquired { request: waiting.request, run };
-        self.inner.driver.try_send(Addressed { stream: gid, input, fresh: false })?;
-        let told = self.inner.ownership.unless_down(waiting).await.flatten();
-        match told.ok_or(Rejected::Stopping)??.answer {
-            Answer::InquiryCommit if !self.inner.is_commit_held((run, branch.index)) => {
-                Ok(wire::Inquiry::Commit)
-            }
-            Answer::InquiryAbort => Ok(wire::Inquiry::Abort),
-            _ => Ok(wire::Inquiry::Pending),
-        }
     }
 
     /// True once every resource was searched for orphans, or the search was tried. False while the
@@ -371,7 +361,9 @@ impl Coordinator {
 
     async fn look(&self, gid: &str) -> Result<Option<(Saved, Live)>, Rejected> {
         let gid = gid.to_owned();
-        self.ask(move |partition| partition.look(&gid)).await?.map_err(Rejected::from)
+        let inner = Arc::clone(&self.inner);
+        let looked = self.ask(move |partition| inner.holds(&gid).then(|| partition.look(&gid)));
+        looked.await?.ok_or(Rejected::Stopping)?.map_err(Rejected::from)
     }
 
     async fn ask<T: Send + 'static>(

@@ -8,7 +8,7 @@ mod pruning;
 
 use std::sync::Arc;
 
-use handfast_core::machine::Machine;
+use handfast_core::{machine::Machine, share::Blocks};
 use handfast_log::{Log as _, LogError, NodeLog};
 use handfast_runtime::{Callers, Clock, Effects, NotTaken, Refused, Staged, Starter};
 
@@ -59,6 +59,12 @@ impl<M: Machine> Recovered<M> {
         Ok(Self { partition, damaged, staged, driver, starter, tasks: tasks.clone() })
     }
 
+    /// If transactions and keys are spread, their partitions begin without blocks.
+    pub(crate) fn begin_without_blocks(&mut self, of: &Ownership) -> Result<(), LogError> {
+        let Some(members) = of.members() else { return Ok(()) };
+        self.partition.give_up(Blocks::ALL, members.spread.now_ms()).map(drop)
+    }
+
     /// The partition's driver. Inputs wait in it until the start.
     pub fn driver(&self) -> Driver<M> {
         self.driver.clone()
@@ -82,6 +88,12 @@ impl<M: Machine> Recovered<M> {
         };
         self.starter.start((self.partition, self.staged), on_effects, on_refused, on_broken);
     }
+}
+
+/// The time of day for a partition. The nodes of a storage that is spread all follow its clock.
+pub(crate) fn clock_of(ownership: &Ownership) -> Clock {
+    let spread = ownership.members().map(|members| Arc::clone(&members.spread));
+    spread.map_or_else(Clock::default, |spread| Clock::reading(move || spread.now_ms()))
 }
 
 /// As [`Driver::ask`], for a job that only reads. It does not wait for a store that is down: the

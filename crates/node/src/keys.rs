@@ -2,6 +2,8 @@
 
 mod checks;
 mod error;
+mod moves;
+mod names;
 mod requests;
 mod secret;
 mod service;
@@ -10,5 +12,6 @@ mod view;
 pub use self::{
     checks::{HEADERS_BYTES_MAX, RESPONSE_BYTES_MAX, check_scope},
     error::KeyError,
+    names::KeyBlocks,
     service::Keys,
 };

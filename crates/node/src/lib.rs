@@ -13,12 +13,15 @@ pub mod config;
 
 pub mod problem;
 
+mod holding;
+pub mod members;
 pub mod operator;
 pub mod ownership;
 pub mod scope;
 pub mod tasks;
 
 pub mod context;
+mod gather;
 mod hold;
 pub mod host;
 mod otlp;
@@ -46,8 +49,12 @@ pub mod audit;
 pub mod loss;
 pub mod overview;
 
+mod life;
 mod node;
 mod search;
+mod share;
+
+mod calls;
 
 pub use self::{
     brokers::check_broker,
@@ -55,4 +62,5 @@ pub use self::{
     coordinator::StartError,
     node::{Node, Participants},
     problem::Problem,
+    share::Share,
 };

@@ -1,4 +1,4 @@
-//! The life cycle of a node: open, fail, close.
+//! A node: its features, and how they are opened.
 
 mod disk;
 mod test_clock;
@@ -9,23 +9,24 @@ use handfast_log::LogError;
 use handfast_participants::Participant;
 use handfast_storage::{Collection, Restored, Storage};
 use prometheus_client::registry::Registry;
-use tokio::{sync::watch, task::spawn_blocking};
 
 use crate::{
     audit::Audit,
+    calls,
     config::Config,
     context::Context,
     coordinator::{Coordinator, CoordinatorSettings, StartError, Transactions},
     events::{Events, groups::Groups, projections::Projections},
     flows::Flows,
     keys::Keys,
+    life::{Opened, Running},
     locks::Locks,
     loss::Losses,
+    members::Transport,
     overview::Overview,
-    ownership::Ownership,
+    problem::Problem,
     sagas::{Definitions, Sagas},
     subscriptions::Subscriptions,
-    tasks::Tasks,
 };
 
 /// Participants that the caller has made, each with its name as a resource.
@@ -36,13 +37,7 @@ pub type Participants = Vec<(String, Arc<dyn Participant>)>;
 /// It ends when it is [closed](Node::close), when a log fails or a task panics, or when its last
 /// clone is dropped. Its handles refuse all requests from then on.
 #[derive(Clone)]
-pub struct Node(Arc<Shared>);
-
-struct Shared {
-    features: Features,
-    life: watch::Sender<Life>,
-    closes_on_drop: bool,
-}
+pub struct Node(Arc<Running<Features>>);
 
 struct Features {
     context: Context,
@@ -60,26 +55,6 @@ struct Features {
     flows: Flows,
     audit: Audit,
     has_test_clock: bool,
-}
-
-#[derive(Default)]
-struct Life {
-    /// Set when the node must end: how long waiting callers may take.
-    grace: Option<Duration>,
-    failure: Option<Arc<LogError>>,
-    is_closed: bool,
-}
-
-/// All that must be stopped, as far as it was opened.
-struct Opened {
-    context: Context,
-    coordinator: Option<Coordinator>,
-    locks: Option<Locks>,
-    keys: Option<Keys>,
-    events: Option<Events>,
-    groups: Option<Groups>,
-    subscriptions: Option<Subscriptions>,
-    flows: Option<Flows>,
 }
 
 impl Node {
@@ -101,16 +76,22 @@ impl Node {
         storage: Arc<dyn Storage>,
         participants: Participants,
     ) -> Result<Self, StartError> {
-        let (config, life) = (config.clone(), watch::Sender::default());
-        let for_open = life.clone();
-        let open = move || Self::new(&config, storage, participants, for_open, None);
-        let opened = spawn_blocking(open).await.unwrap_or_else(|error| {
-            Err(LogError::Panicked { place: "the start", message: error.to_string() }.into())
-        });
-        if opened.is_err() {
-            closed(&life).await;
-        }
-        opened
+        let open = |opened: &mut _, config: &_| Features::open(opened, config, participants);
+        Ok(Self(Running::open(config, storage, None, open).await?))
+    }
+
+    /// As [`Node::open`], for the owner of a storage that is spread. It holds no transaction and no
+    /// key, and reaches those who do through `transport`.
+    ///
+    /// # Errors
+    /// As for [`Node::open`].
+    pub async fn open_spread(
+        config: &Config,
+        storage: Arc<dyn Storage>,
+        transport: Arc<dyn Transport>,
+    ) -> Result<Self, StartError> {
+        let open = |opened: &mut _, config: &_| Features::open(opened, config, Vec::new());
+        Ok(Self(Running::open(config, storage, Some(transport), open).await?))
     }
 
     /// As [`Node::open_with`], for callers that cannot wait asynchronously. Blocks, and must run
@@ -125,56 +106,23 @@ impl Node {
         participants: Participants,
         on_failure: impl FnOnce(LogError) + Send + 'static,
     ) -> Result<Self, StartError> {
-        let on_failure = Some(Box::new(on_failure) as _);
-        Self::new(config, storage, participants, watch::Sender::default(), on_failure)
+        let open = |opened: &mut _, config: &_| Features::open(opened, config, participants);
+        Ok(Self(Running::start(config, storage, Box::new(on_failure), open)?))
     }
 
-    fn new(
-        config: &Config,
-        storage: Arc<dyn Storage>,
-        participants: Participants,
-        life: watch::Sender<Life>,
-        on_failure: Option<Box<dyn FnOnce(LogError) + Send>>,
-    ) -> Result<Self, StartError> {
-        let closes_on_drop = on_failure.is_none();
-        let grace = Duration::from_millis(config.stop_grace_ms);
-        let (for_failure, location) = (life.clone(), storage.location());
-        let ownership = Ownership::of(&storage);
-        let for_deposed = ownership.clone();
-        let tasks = Tasks::new(move |error| {
-            let error = for_deposed.cause_of(error);
-            // Callers may finish only if the other parts can still be trusted.
-            let is_lost = matches!(error, LogError::Deposed { .. } | LogError::Panicked { .. });
-            let error = match on_failure {
-                Some(on_failure) => {
-                    let cause = error.to_string();
-                    on_failure(error);
-                    LogError::Unavailable { location, cause }
-                }
-                None => error,
-            };
-            for_failure.send_modify(|life| {
-                life.failure = Some(Arc::new(error));
-                life.grace.get_or_insert(if is_lost { Duration::ZERO } else { grace });
-            });
-        });
-        if ownership.has_epochs() {
-            tasks.spawn(ownership.clone().watch(tasks.clone()));
-        }
-        let context = Context { storage, tasks, ownership };
-        let mut ending = Ending { opened: Some(Opened::new(context)), life: life.clone() };
-        let opened = ending.opened.as_mut().expect("it was just set");
-        let features = opened.open(config, participants)?;
-        ending.watch();
-        Ok(Self(Arc::new(Shared { features, life, closes_on_drop })))
+    /// Answers a call of another node, or of this node's share.
+    ///
+    /// # Errors
+    /// The problem that the caller gets.
+    pub async fn answer(&self, name: &str, body: &[u8]) -> Result<Vec<u8>, Problem> {
+        calls::at_owner(self, name, body).await
     }
 
     /// Refuses new requests, waits up to `grace` for the callers that wait, ends all tasks and
     /// threads, gives up the claims, and closes the storage. What is unfinished continues at the
     /// next opening. May be repeated; the node goes on closing if this future is dropped.
     pub async fn close(&self, grace: Duration) {
-        end(&self.0.life, grace);
-        closed(&self.0.life).await;
+        self.0.close(grace).await;
     }
 
     /// Closes the node so that another one can go on without a failed request. New work is refused
@@ -190,9 +138,7 @@ impl Node {
     /// Waits until a log has failed or a task has panicked. The node then closes by itself. The
     /// outcome of unanswered requests is known only after the next opening.
     pub async fn failed(&self) -> Arc<LogError> {
-        let mut life = self.0.life.subscribe();
-        let failed = life.wait_for(|life| life.failure.is_some()).await;
-        failed.ok().and_then(|life| life.failure.clone()).expect("this node has the sender")
+        self.0.failed().await
     }
 
     /// Whether the node has recovered and accepts transactions.
@@ -294,79 +240,23 @@ impl Node {
     }
 }
 
-impl Drop for Shared {
-    fn drop(&mut self) {
-        if self.closes_on_drop {
-            end(&self.life, Duration::ZERO);
-        }
-    }
-}
-
-fn end(life: &watch::Sender<Life>, grace: Duration) {
-    life.send_modify(|life| life.grace = life.grace.or(Some(grace)));
-}
-
-async fn closed(life: &watch::Sender<Life>) {
-    // The error cannot happen while there is a sender.
-    let _ = life.subscribe().wait_for(|life| life.is_closed).await;
-}
-
-/// Closes what was opened when the node must end, or at once if the opening fails or panics.
-struct Ending {
-    opened: Option<Opened>,
-    life: watch::Sender<Life>,
-}
-
-impl Ending {
-    fn watch(&mut self) {
-        let (Some(opened), life) = (self.opened.take(), self.life.clone()) else { return };
-        // Not one of the node's tasks, because it joins them.
-        tokio::spawn(async move {
-            let mut told = life.subscribe();
-            let grace = told.wait_for(|life| life.grace.is_some()).await.map(|life| life.grace);
-            let grace = grace.ok().flatten().unwrap_or_default();
-            let ownership = opened.context.ownership.clone();
-            tokio::select! {
-                () = opened.close(grace) => {}
-                () = ownership.give_up_after(grace) => {}
-            }
-            drop(ownership);
-            life.send_modify(|life| life.is_closed = true);
-        });
-    }
-}
-
-impl Drop for Ending {
-    fn drop(&mut self) {
-        if self.opened.is_some() {
-            end(&self.life, Duration::ZERO);
-            self.watch();
-        }
-    }
-}
-
-impl Opened {
-    fn new(context: Context) -> Self {
-        let (coordinator, locks, keys, events, groups, subscriptions, flows) = Default::default();
-        Self { context, coordinator, locks, keys, events, groups, subscriptions, flows }
-    }
-
+impl Features {
     fn open(
-        &mut self,
+        opened: &mut Opened,
         config: &Config,
         participants: Participants,
-    ) -> Result<Features, StartError> {
-        let (context, ms) = (&self.context, Duration::from_millis);
+    ) -> Result<Self, StartError> {
+        let (context, ms) = (&opened.context, Duration::from_millis);
         let sagas = Arc::new(Sagas::load(context.storage.documents(Collection::Sagas))?);
         let restored = Restored::of(&*context.storage)?;
         let locks = Locks::open(context, ms(config.retention_ms)).map_err(StartError::Locks)?;
-        self.locks = Some(locks.clone());
+        opened.locks = Some(locks.clone());
         let keys = Keys::open(context, ms(config.keys_retention_ms)).map_err(StartError::Keys)?;
-        self.keys = Some(keys.clone());
+        opened.keys = Some(keys.clone());
         let events = Events::open(context).map_err(StartError::Events)?;
-        self.events = Some(events.clone());
+        opened.events = Some(events.clone());
         let groups = Groups::open(context, events.clone()).map_err(StartError::Groups)?;
-        self.groups = Some(groups.clone());
+        opened.groups = Some(groups.clone());
         let projections = Projections::open(context, events.clone());
         let settings = CoordinatorSettings {
             config,
@@ -375,22 +265,22 @@ impl Opened {
             participants,
         };
         let coordinator = Coordinator::open(context, settings)?;
-        self.coordinator = Some(coordinator.clone());
+        opened.coordinator = Some(coordinator.clone());
         events.begin_maintenance();
         let transactions = Transactions::new(config, coordinator.clone());
         transactions.consume_replies();
         let sagas = Definitions::new(sagas, transactions.clone());
         let used = (&transactions, &sagas, &events, &groups);
         let flows = Flows::open(context, config, used).map_err(StartError::flows)?;
-        self.flows = Some(flows.clone());
+        opened.flows = Some(flows.clone());
         let held = (locks.clone(), keys.clone(), groups.clone(), flows.clone());
         let losses = Losses::open(context, coordinator.clone(), held, restored);
         let watched = (keys.clone(), groups.clone(), projections.clone(), losses.clone());
         let overview = Overview::open(context, coordinator.clone(), watched, flows.clone());
         let subscriptions = Subscriptions::open(context, config, used);
-        self.subscriptions = Some(subscriptions.clone());
+        opened.subscriptions = Some(subscriptions.clone());
         test_clock::warn_of(config);
-        Ok(Features {
+        Ok(Self {
             context: context.clone(),
             coordinator,
             transactions,
@@ -407,45 +297,5 @@ impl Opened {
             audit: Audit::new(context),
             has_test_clock: config.test_clock,
         })
-    }
-
-    async fn close(self, grace: Duration) {
-        let Self { context, coordinator, locks, keys, events, groups, subscriptions, flows } = self;
-        flows.iter().for_each(Flows::end_followers);
-        subscriptions.iter().for_each(Subscriptions::stop);
-        if let Some(events) = &events {
-            // They never end by themselves.
-            events.end_followers();
-        }
-        // First, because transactions release their locks when they end.
-        if let Some(coordinator) = &coordinator {
-            coordinator.stop(grace).await;
-        }
-        if let Some(flows) = flows {
-            flows.stop().await;
-        }
-        if let Some(groups) = groups {
-            groups.stop().await;
-        }
-        if let Some(locks) = locks {
-            locks.stop().await;
-        }
-        if let Some(keys) = keys {
-            keys.stop().await;
-        }
-        if let Some(events) = events {
-            events.stop().await;
-        }
-        context.tasks.close().await;
-        // Only now: no task may renew a claim, or call a resource without one.
-        if let Some(coordinator) = &coordinator {
-            coordinator.release_resources().await;
-        }
-        if let Ok(Err(error)) = spawn_blocking(move || context.storage.close()).await {
-            tracing::warn!(%error, "the storage was not closed cleanly; nothing is lost");
-        }
-        if let Some(coordinator) = coordinator {
-            coordinator.flush_spans().await;
-        }
     }
 }

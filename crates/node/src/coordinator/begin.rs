@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use handfast_core::{
-    transaction::{AckWhen, Branch, Input},
+    machine::{Machine as _, Output},
+    transaction::{AckWhen, Branch, Input, Live, Saved, Transaction},
     work::Work,
 };
 use handfast_runtime::{Addressed, stop_point};
@@ -40,6 +41,9 @@ impl Coordinator {
         inner.check_marks(&gid, &begin.branches).await?;
         let taken = self.take_locks(&gid, begin.is_new, &begin.locks).await?;
         let entry = inner.unless_handing_over(self.wait_for_turn(&gid, &mut begin).await)?;
+        // Its block may have begun to leave while it waited.
+        let under_way = inner.under_way(&gid);
+        inner.takes_new(&gid).then_some(()).ok_or(Rejected::Stopping)?;
         let run = inner.runs.begin(&gid, Some(&begin)).ok_or(Rejected::Busy)?;
         entry.begun(run);
         inner.spans.begun(run, &begin, trace, began);
@@ -68,12 +72,11 @@ impl Coordinator {
         stop_point::reach("request_taken");
         let sent = Addressed { stream: Arc::clone(&gid), input, fresh: begin.is_new };
         self.submit(sent, run, taken)?;
+        drop(under_way);
         let mut transaction =
             self.outcome(&gid, &mut waiting, begin.wait_ms, ack, &begin.fingerprint).await?;
         if has_outputs && transaction.branches.is_empty() {
-            // The outputs of its branches.
-            let view = self.known_view(&gid).await;
-            transaction.branches = view.map(|view| view.branches).unwrap_or_default();
+            transaction.branches = self.with_outputs(&gid).await.unwrap_or_default();
         }
         inner.add_outputs(&mut transaction).await;
         transaction.results = rows.map(|rows| rows.take(&names)).unwrap_or_default();
@@ -82,6 +85,21 @@ impl Coordinator {
             self.date_abort(&mut transaction, run).await;
         }
         Ok(transaction)
+    }
+
+    /// The branches of a transaction. If it has moved since its answer, they are read from the log.
+    async fn with_outputs(&self, gid: &Arc<str>) -> Option<Vec<wire::BranchView>> {
+        if let Some(view) = self.known_view(gid).await {
+            return Some(view.branches);
+        }
+        self.inner.members()?;
+        let (name, mut saved) = (Arc::clone(gid), Saved::default());
+        for entry in self.read(move |reader| reader.stream(&name)).await.ok()? {
+            Transaction::apply(&mut saved, &serde_json::from_str(&entry.body).ok()?);
+        }
+        let mut live = Live::default();
+        Transaction::restart(&saved, &mut live, &mut Output::new());
+        Some(self.inner.view(gid, &saved, &live)?.branches)
     }
 }
 

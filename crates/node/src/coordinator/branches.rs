@@ -35,6 +35,7 @@ pub(super) struct Call {
     pub(super) resource: String,
     /// The values that its work may use, if there is a plan.
     pub(super) filling: Option<Filling>,
+    pub(super) _under_way: Option<super::moves::UnderWay>,
 }
 
 /// The task of a prepare.

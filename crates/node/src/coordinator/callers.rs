@@ -104,10 +104,13 @@ impl Drop for Collected {
     }
 }
 
-/// Answers requests about transactions with damaged records.
+/// Answers requests about transactions with damaged records, or in blocks that are not here.
 pub(super) fn refuse(inner: &Inner, refused: Vec<Refused<Transaction>>) {
-    for Refused { input, why } in refused {
-        tracing::error!(gid = &*input.stream, why, "a transaction's records are damaged");
+    for refused in refused {
+        let (is_elsewhere, Refused { input, why }) = (refused.is_elsewhere(), refused);
+        if !is_elsewhere {
+            tracing::error!(gid = &*input.stream, why, "a transaction's records are damaged");
+        }
         let request = match input.input {
             Input::Begin(begin) => {
                 inner.forget(begin.run);
@@ -128,7 +131,8 @@ pub(super) fn refuse(inner: &Inner, refused: Vec<Refused<Transaction>>) {
             | Input::Fired(_)
             | Input::Received { .. } => continue,
         };
-        inner.callers.answer(request, Err(Rejected::Damaged));
+        let rejected = if is_elsewhere { Rejected::Stopping } else { Rejected::Damaged };
+        inner.callers.answer(request, Err(rejected));
     }
 }
 

@@ -39,6 +39,7 @@ pub(super) struct Request {
 pub(super) fn call(inner: &Arc<Inner>, resource: &Arc<Resource>, request: Request) {
     let key = request.lane().map(str::to_owned);
     let request = match &key {
+        Some(key) if inner.members().is_some() => inner.lanes.enter(resource, key, request),
         Some(key) => resource.ordered.enter(key, request),
         None => Some(request),
     };
@@ -77,12 +78,18 @@ impl Request {
 /// A request that waits until it may run.
 pub(super) struct Waiting {
     request: Request,
-    since: Instant,
+    pub(super) since: Instant,
 }
 
 impl Waiting {
+    pub(super) fn gid(&self) -> &str {
+        &self.request.gid
+    }
+
     pub(super) async fn run(self, inner: &Arc<Inner>, resource: &Arc<Resource>) {
-        let Self { request, since } = self;
+        let Some((Self { request, since }, _under_way)) = inner.unless_moving(resource, self) else {
+            return;
+        };
         let mut asked = Asked { inner, resource: Some(resource), request, since, answered: false };
         match asked.call(resource).await {
             Some(reply) => asked.answer(reply),

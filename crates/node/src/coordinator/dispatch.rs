@@ -18,7 +18,7 @@ use handfast_core::{
     vote::{Ack, Proof},
 };
 use handfast_log::Position;
-use handfast_runtime::{Effects, now_ms, stop_point};
+use handfast_runtime::{Effects, stop_point};
 use parking_lot::Mutex;
 use tokio::{runtime::Handle, sync::oneshot};
 
@@ -65,6 +65,7 @@ pub(super) fn dispatcher(
                 _ => None,
             });
         }
+        stuck_log.follow(partition.blocks(), |run| inner.runs.gid(run).is_some());
         inner.serial.follow(partition, &effects);
         inner.follow_spans(partition, &effects);
         let (prepares, checks, stuck_log) = (&prepares, &checks, &mut stuck_log);
@@ -270,7 +271,8 @@ impl Turn<'_> {
         context: Option<CallContext>,
     ) -> Call {
         let filling = context.map(|context| Filling::new(self.partition, &gid, context));
-        Call { inner: Arc::clone(self.inner), gid, run, branch, resource, filling }
+        let (inner, under_way) = (Arc::clone(self.inner), self.inner.under_way(&gid));
+        Call { inner, gid, run, branch, resource, filling, _under_way: under_way }
     }
 
     fn call(
@@ -311,7 +313,8 @@ impl Turn<'_> {
         let filling = Filling::new(self.partition, &gid, context);
         let is_delayed = filling.rules(branch).is_some_and(|rules| rules.time.is_some());
         let key = filling.calls(branch).and_then(ordered::key).filter(|_| !is_delayed);
-        let queued_at = key.and_then(|key| {
+        // At a share, the place was written with the record.
+        let queued_at = key.filter(|_| self.inner.members().is_none()).and_then(|key| {
             let known = self.partition.machine(&gid)?.0.known.as_ref()?;
             let name = &known.branches.get(usize::from(branch))?.resource;
             let resource = self.inner.resources.get(name)?;
@@ -327,14 +330,14 @@ impl Turn<'_> {
         let machine = self.partition.machine(gid);
         let is_open = machine
             .is_some_and(|(saved, live)| live.voting.is_some() || Transaction::is_open(saved));
-        if is_open || self.inner.locks.held_by(gid).is_empty() {
+        if is_open || self.inner.locks_of(gid).is_empty() {
             return;
         }
         // Its end may not be on disk yet. After a crash it would go on without its locks.
-        if let Err(error) = self.partition.flush(now_ms()) {
+        if let Err(error) = self.partition.flush(self.inner.now_ms()) {
             return tracing::error!(%error, gid, "its locks are kept until the next start");
         }
-        self.inner.locks.ended(gid);
+        self.inner.release_locks(gid);
     }
 
     fn close(&mut self, gid: &Arc<str>, run: RunId) {

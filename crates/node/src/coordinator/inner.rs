@@ -18,12 +18,16 @@ use super::{
     runs::Open,
     view,
 };
-use crate::host::Partition;
+use crate::{host::Partition, members::Members};
 
 impl super::Coordinator {
     /// The time for all that a transaction sees, in ms since 1970. It follows the test clock.
     pub fn now_ms(&self) -> u64 {
         self.inner.now_ms()
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.inner.is_stopping()
     }
 }
 
@@ -37,9 +41,29 @@ impl Inner {
         self.driver.clock().now_ms()
     }
 
+    /// The other nodes, if transactions are spread over them.
+    pub(super) fn members(&self) -> Option<&Members> {
+        self.ownership.members()
+    }
+
+    /// Whether this coordinator answers for a gid. The owner of a spread storage holds none.
+    pub(super) fn holds(&self, gid: &str) -> bool {
+        self.members().is_none_or(|members| members.holding.holds(gid))
+    }
+
+    /// The blocks whose open transactions are all in memory here.
+    pub(super) fn held_blocks(&self) -> handfast_core::share::Blocks {
+        self.members().map_or(handfast_core::share::Blocks::ALL, |members| members.holding.blocks())
+    }
+
+    /// Whether a transaction may begin here under a gid.
+    pub(super) fn takes_new(&self, gid: &str) -> bool {
+        self.members().is_none_or(|members| members.holding.takes_new(gid))
+    }
+
     /// Refuses a transaction that must not get a machine.
     pub(super) fn check_takes(&self, begin: &Begin) -> Result<(), Rejected> {
-        if self.is_stopping() {
+        if self.is_stopping() || !self.takes_new(&begin.gid) {
             return Err(Rejected::Stopping);
         }
         if begin.isolation == Some(wire::TransactionIsolation::Snapshot) {
@@ -72,7 +96,7 @@ impl Inner {
             // The lost part of the log may hold a later decision.
             view.outcome = wire::Outcome::Unknown;
         }
-        view.locks = self.locks.held_by(gid);
+        view.locks = self.locks_of(gid);
         self.add_waits(&mut view, saved, live);
         Some(view)
     }
@@ -80,6 +104,7 @@ impl Inner {
     /// Adds the outputs that only the participants know: the places of appended events. This waits
     /// for their commit, so that the caller's next append cannot come before them.
     pub(super) async fn add_outputs(&self, view: &mut wire::Transaction) {
+        self.wait_for_release(view).await;
         if view.outcome != wire::Outcome::Committed {
             return;
         }

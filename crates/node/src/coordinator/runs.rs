@@ -7,9 +7,10 @@ mod asleep;
 
 use std::{
     collections::{BTreeMap, HashMap},
+    ops::Bound,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -17,6 +18,7 @@ use std::{
 use foldhash::fast::RandomState;
 use handfast_core::{
     id::RunId,
+    share::{Blocks, first_run},
     transaction::{Index, Timer},
 };
 use handfast_runtime::{Armed, Clock};
@@ -31,6 +33,7 @@ use super::{
     resource::Place,
     serial::is_serializable,
 };
+use crate::{host, ownership::Ownership};
 
 /// Open runs. Bounded: with `open_max` of them that never waited, a new one is refused.
 pub(super) struct Runs {
@@ -40,8 +43,9 @@ pub(super) struct Runs {
     open_max: usize,
     waiting_max: usize,
     pub(super) clock: Clock,
-    /// Whether all that slept at the start have their timers.
-    pub(super) are_loaded: AtomicBool,
+    /// How many loads of sleeping runs have not armed all timers yet: that of the start, and those
+    /// of blocks that were taken.
+    pub(super) loading: AtomicUsize,
     table: Mutex<Table>,
 }
 
@@ -186,9 +190,11 @@ impl Open {
 }
 
 impl Runs {
-    pub(super) fn new(epoch: u32, open_max: usize, waiting_max: usize, clock: Clock) -> Self {
-        let (last, are_loaded, table) = Default::default();
-        Self { epoch, last, open_max, waiting_max, clock, are_loaded, table }
+    pub(super) fn new(epoch: u32, (open_max, waiting_max): (usize, usize), of: &Ownership) -> Self {
+        let share = of.members().and_then(|members| members.spread.share()).unwrap_or(0);
+        let last = AtomicU64::new(first_run(share) / RunId::RESERVED);
+        let (clock, (loading, table)) = (host::clock_of(of), Default::default());
+        Self { epoch, last, open_max, waiting_max, clock, loading, table }
     }
 
     /// Creates a run, for a request or for the node itself; `None` if too many are open.
@@ -362,9 +368,42 @@ impl Runs {
         (left_ms > 0).then(|| self.clock.now_ms() + left_ms)
     }
 
+    /// Whether a run is at work here that another start or share has worked on.
+    pub(super) fn is_taken_over(&self, run: RunId) -> bool {
+        self.lock().awake.get(&run).is_some_and(|open| !open.is_ours)
+    }
+
+    /// The lowest of the open runs after one, in rising order.
+    pub(super) fn open_after(&self, after: Option<RunId>, most: usize) -> Vec<RunId> {
+        let (table, from) = (self.lock(), after.map_or(Bound::Unbounded, Bound::Excluded));
+        let asleep = table.asleep.range((from, Bound::Unbounded)).map(|(run, _)| run).take(most);
+        let awake = table.awake.keys().filter(|run| Some(**run) > after);
+        let mut runs = Vec::from_iter(awake.chain(asleep).copied());
+        drop(table);
+        runs.sort_unstable();
+        runs.truncate(most);
+        runs
+    }
+
     /// Forgets a run.
     pub(super) fn remove(&self, run: RunId) -> Option<Open> {
         self.lock().remove(run)
+    }
+
+    /// Forgets the runs of these blocks, and returns them. The node's own have no gid, and stay.
+    pub(super) fn remove_blocks(&self, blocks: Blocks) -> Vec<(RunId, Arc<str>)> {
+        let Table { awake, waited, asleep, unread } = &mut *self.lock();
+        let mut gone = Vec::new();
+        let goes = |gid: &str| !gid.is_empty() && blocks.holds(gid);
+        for (run, open) in awake.extract_if(|_, open| goes(&open.gid)) {
+            *waited -= usize::from(open.has_waited);
+            gone.push((run, open.gid));
+        }
+        for (run, sleeper) in asleep.extract_if(.., |_, sleeper| goes(&sleeper.gid)) {
+            *unread -= usize::from(!sleeper.is_read);
+            gone.push((run, sleeper.gid));
+        }
+        gone
     }
 
     /// The open runs, but for those that are not read yet: they would be taken for running ones.

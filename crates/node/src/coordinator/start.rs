@@ -1,6 +1,6 @@
 //! Starts a node.
 
-mod sleep;
+pub(super) mod sleep;
 
 use std::{
     collections::BTreeMap,
@@ -11,11 +11,12 @@ use std::{
 
 use handfast_core::{
     id::{Cluster, check_name},
+    share::Blocks,
     transaction::Transaction,
 };
 use handfast_log::{LogError, NodeLog, Sqlite};
 use handfast_participants::{Claimant, Participant, Settings, Start};
-use handfast_runtime::{Callers, Clock};
+use handfast_runtime::Callers;
 use handfast_storage::{Collection, LogName, OpenError, Part, Restored};
 
 use super::{
@@ -34,7 +35,6 @@ use super::{
     ordered,
     protocols::Protocols,
     reconcile, recovery,
-    resource::Receiver,
     runs::Runs,
     serial::Serial,
     sessions,
@@ -45,7 +45,7 @@ use super::{
 use crate::{
     config::Config,
     context::Context,
-    events::{EVENTS, EventStore, Events},
+    events::{EVENTS, Events},
     hold::Hold,
     host::{self, Recovered},
     locks::Locks,
@@ -56,8 +56,6 @@ use crate::{
 /// For a service whose participant the caller made: how many calls run at once, and how long each
 /// may take. The same as the defaults of a configured one.
 const GIVEN_CALLS: (usize, Duration) = (32, Duration::from_secs(10));
-/// The same for deliveries to the event store, which share its syncs.
-const STORE_CALLS: (usize, Duration) = (256, Duration::from_secs(10));
 /// The default of `waiting_max`, for settings that do not have it.
 const WAITING_MAX: usize = 2_000_000;
 
@@ -176,8 +174,9 @@ type Brokers = BTreeMap<String, Option<String>>;
 struct Parts {
     log: Box<dyn NodeLog>,
     hold: Option<Hold>,
-    locks: Locks,
-    events: Events,
+    /// `None` at a share, as are the events.
+    locks: Option<Locks>,
+    events: Option<Events>,
     configured: Vec<Settings>,
     brokers: Brokers,
     given: Vec<(String, Arc<dyn Participant>)>,
@@ -200,6 +199,21 @@ impl Coordinator {
     /// It did not start; nothing has happened.
     pub fn open(context: &Context, settings: CoordinatorSettings) -> Result<Self, StartError> {
         let CoordinatorSettings { config, locks, events, participants } = settings;
+        Self::open_with(context, config, Some((locks, events)), participants)
+    }
+
+    /// As [`Coordinator::open`], for a share. It begins without blocks.
+    pub(crate) fn open_share(context: &Context, config: &Config) -> Result<Self, StartError> {
+        Self::open_with(context, config, None, Vec::new())
+    }
+
+    fn open_with(
+        context: &Context,
+        config: &Config,
+        of_owner: Option<(Locks, Events)>,
+        participants: Vec<(String, Arc<dyn Participant>)>,
+    ) -> Result<Self, StartError> {
+        let (locks, events) = of_owner.unzip();
         let log = context.storage.take_log(LogName::Transactions)?;
         let retention = Duration::from_millis(config.retention_ms);
         let hold = Hold::of(&*context.storage, LogName::Transactions, &*log, retention)?;
@@ -241,8 +255,8 @@ impl Coordinator {
             hold: None,
             spans: Spans::default(),
             brokers: Brokers::new(),
-            locks: settings.locks,
-            events: settings.events,
+            locks: Some(settings.locks),
+            events: Some(settings.events),
             given: Vec::new(),
             paxos_acceptors: settings.paxos_acceptors,
             recovery_interval: settings.recovery_interval,
@@ -259,24 +273,29 @@ impl Coordinator {
         let Parts { log, locks, configured, tasks, ownership, .. } = parts;
         let (cluster, reader, metrics) = (log.cluster().clone(), log.reader(), Metrics::new());
         let loss = Loss::new(log.accepted_loss(), log.held()?, parts.hold);
-        let runs = Runs::new(log.epoch(), parts.open_max, parts.waiting_max, Clock::default());
+        let runs = Runs::new(log.epoch(), (parts.open_max, parts.waiting_max), &ownership);
         let protocols = Protocols::new(parts.paxos_acceptors, &configured, &tasks);
         let protocols = protocols.map_err(StartError::Resource)?;
         let adding = Adding::new(start_of(&*log), parts.recovery_interval);
         let (store, configured) = ((parts.events, cluster.clone()), (configured, parts.brokers));
         let (given, claimant) = (parts.given, &adding.claimant);
         let resources = open_resources(store, configured, given, claimant, &metrics, &ownership)?;
-        let (mut recovered, found) = recover(log, (&runs, &locks, &loss), &tasks, &metrics)?;
+        // Where transactions are spread, none of them is open in this log.
+        let released = locks.as_ref().filter(|_| ownership.members().is_none());
+        let (mut recovered, found) = recover(log, (&runs, released, &loss), &tasks, &metrics)?;
+        recovered.begin_without_blocks(&ownership)?;
         let decided_at = ordered::decided_at(&mut recovered.partition)?;
-        let troubles = Troubles::watch(&mut recovered.partition);
-        found.date(&runs, &troubles);
+        let troubles = Troubles::watch(&mut recovered.partition, ownership.members());
+        found.date(Blocks::ALL, &runs, &troubles);
         let inner = Arc::new(Inner {
             driver: recovered.driver(),
             cluster,
             callers: Callers::default(),
             results: Results::default(),
             runs,
-            scans: crate::scans::Scans::default(),
+            moves: super::moves::Moves::default(),
+            lanes: super::lanes::Lanes::default(),
+            scans: crate::scans::Scans::new(ownership.members().is_some()),
             admission: Admission::default(),
             deadlocks: Deadlocks::default(),
             cuts: super::cuts::Cuts::default(),
@@ -291,8 +310,10 @@ impl Coordinator {
             health: health::Health::default(),
             strangers: lost::Strangers::default(),
             strays: strays::Strays::default(),
+            ended: recovery::Ended::default(),
             troubles,
             locks,
+            owners_locks: locking::OwnersLocks::default(),
             metrics,
             spans: parts.spans,
             loss,
@@ -304,6 +325,8 @@ impl Coordinator {
             ready: AtomicBool::new(false),
         });
         sleep::watch(&inner, &mut recovered.partition);
+        super::serial::connect(&inner);
+        super::lanes::watch(&inner, &mut recovered.partition);
         gates::watch(&inner, &mut recovered.partition);
         let (for_refused, for_pruned) = (Arc::clone(&inner), Arc::clone(&inner));
         let on_effects = dispatch::dispatcher(Arc::clone(&inner), decided_at);
@@ -327,18 +350,17 @@ fn start_of(log: &dyn NodeLog) -> Start {
 /// One with damaged records is reported and does not continue.
 fn recover(
     mut log: Box<dyn NodeLog>,
-    (runs, locks, loss): (&Runs, &Locks, &Loss),
+    (runs, locks, loss): (&Runs, Option<&Locks>, &Loss),
     tasks: &Tasks,
     metrics: &Metrics,
 ) -> Result<(Recovered<Transaction>, sleep::Found), LogError> {
-    let mut found = sleep::Found::read(&mut *log, runs, loss)?;
+    let mut found = sleep::Found::read(|visit| log.visit_open(visit), runs, loss)?;
     let first = found.take_first();
     let recovered = Recovered::<Transaction>::open_only(log, &first, runs.clock.clone(), tasks)?;
-    locking::release_ended(locks, first.iter().chain(&found.later), loss);
-    for error in &recovered.damaged {
-        tracing::error!(%error, "a transaction does not go on, since its records are damaged");
-        metrics.damaged();
+    if let Some(locks) = locks {
+        locking::release_ended(locks, first.iter().chain(&found.later), loss);
     }
+    sleep::report(&recovered.damaged, metrics);
     for (gid, saved, _) in recovered.partition.machines() {
         if let Some(known) = &saved.known {
             runs.insert(known.run, Arc::clone(gid));
@@ -349,7 +371,7 @@ fn recover(
 
 /// Opens the configured resources, and adds the event store and the caller's participants.
 fn open_resources(
-    (events, cluster): (Events, Cluster),
+    (events, cluster): (Option<Events>, Cluster),
     (configured, mut brokers): (Vec<Settings>, Brokers),
     given: Vec<(String, Arc<dyn Participant>)>,
     claimant: &Claimant,
@@ -358,9 +380,9 @@ fn open_resources(
 ) -> Result<Resources, StartError> {
     let mut resources = Resources::new();
     let mut add = |one: Unlisted| one.enter(&mut resources, metrics, ownership);
-    let participant = Arc::new(EventStore::new(events.clone(), cluster));
-    let receiver = Some(Receiver::Store(events));
-    add(Unlisted { name: EVENTS.into(), participant, calls: STORE_CALLS, receiver });
+    if let Some(store) = super::event_store::resource(events, cluster, ownership) {
+        add(store);
+    }
     for one in configured {
         let broker = brokers.remove(&one.name);
         let hides = add(Unlisted::open(one, broker, claimant).map_err(StartError::Resource)?);

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 
 use handfast_core::{
     id::RunId,
+    share::Blocks,
     transaction::{Fate, Index, Known},
 };
 
 /// The stuck branches that were logged. There are no more of them than branches of open runs.
 #[derive(Default)]
-pub(super) struct StuckLog(BTreeSet<(RunId, Index)>);
+pub(super) struct StuckLog(BTreeSet<(RunId, Index)>, Blocks);
 
 impl StuckLog {
     /// Must be called when a branch is to be retried. Warns if the branch is stuck and this was not
@@ -36,6 +37,13 @@ impl StuckLog {
                 self.0.remove(&(run, branch));
                 None
             }
+        }
+    }
+
+    /// Forgets the runs that have moved away, if the blocks have changed since the last call.
+    pub(super) fn follow(&mut self, blocks: Blocks, is_here: impl Fn(RunId) -> bool) {
+        if std::mem::replace(&mut self.1, blocks) != blocks {
+            self.0.retain(|(run, _)| is_here(*run));
         }
     }
 

@@ -45,7 +45,9 @@ impl Checks {
             return check.answer(inner);
         }
         let (places, for_task) = (Arc::clone(&self.0), Arc::clone(inner));
+        let under_way = inner.under_way(&check.gid);
         inner.tasks.spawn(async move {
+            let _under_way = under_way;
             let _place = places.acquire().await;
             let inner = Arc::clone(&for_task);
             for_task.tasks.blocking(move || check.answer(&inner)).await;

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use handfast_core::time::Now;
 use handfast_log::{LogError, NodeLog};
+use handfast_storage::Spread;
 use serde::de::DeserializeOwned;
 
 /// Fencing tokens of the last moments before a stop may be a little higher than the last record's.
@@ -38,6 +39,13 @@ impl Clock {
         // A whole millisecond, so that both clocks tick at once.
         let first = wall_us().max(last + MARGIN_US).next_multiple_of(1_000);
         Ok(Self { started: Instant::now(), before: log.open_before()?, first })
+    }
+
+    /// The clock of a share. The cluster's time is never below that of a record, so it needs no
+    /// margin.
+    pub(super) fn of_share(log: &dyn NodeLog, spread: &dyn Spread) -> Result<Self, LogError> {
+        let (before, first) = (log.open_before()?, spread.now_ms().saturating_mul(1_000));
+        Ok(Self { started: Instant::now(), before, first })
     }
 
     pub(super) fn now(&self) -> Now {

@@ -9,9 +9,9 @@ use std::{
     time::Duration,
 };
 
-use handfast_core::{id::RequestId, machine::Machine, time::Now};
+use handfast_core::{id::RequestId, machine::Machine, share::Blocks, time::Now};
 use handfast_log::{LogError, NodeLog};
-use handfast_runtime::{Addressed, Armed, Callers, Effects, NotTaken, Waiting};
+use handfast_runtime::{Addressed, Armed, Callers, Effects, NotTaken, Staged, Waiting};
 
 use super::{Driver, Partition, Recovered, clock::Clock, keep_pruned};
 use crate::context::Context;
@@ -84,15 +84,16 @@ impl<M: Machine, A: Send + 'static> Machines<M, A> {
         stamp: impl Fn(&M::Record) -> u64,
         forget_ends: fn(&mut M::Live, Now),
     ) -> Result<(Self, Recovered<M>), LogError> {
-        let clock = Clock::after(&mut *log, stamp)?;
-        let timers = handfast_runtime::Clock::default();
+        let clock = match context.ownership.members().filter(|members| members.is_share()) {
+            Some(members) => Clock::of_share(&*log, &*members.spread)?,
+            None => Clock::after(&mut *log, stamp)?,
+        };
+        let timers = super::clock_of(&context.ownership);
         let mut recovered = Recovered::open_only(log, open, timers, &context.tasks)?;
         if context.ownership.has_epochs() {
             recovered.partition.on_stall(STALL, move |live| forget_ends(live, clock.now()));
         }
-        for error in &recovered.damaged {
-            tracing::error!(%error, "a name cannot be used, since its records are damaged");
-        }
+        report(&recovered.damaged);
         let machines = Self(Arc::new(Shared {
             driver: recovered.driver(),
             callers: Callers::default(),
@@ -124,10 +125,15 @@ impl<M: Machine, A: Send + 'static> Machines<M, A> {
             },
             move |refused| {
                 for refused in refused {
-                    let (name, why) = (&*refused.input.stream, refused.why);
-                    tracing::error!(name, why, "the records of this name are damaged");
+                    let not_asked = if refused.is_elsewhere() {
+                        NotTaken::Stopped.into()
+                    } else {
+                        let (name, why) = (&*refused.input.stream, refused.why);
+                        tracing::error!(name, why, "the records of this name are damaged");
+                        NotAsked::Damaged
+                    };
                     if let Some(request) = request(&refused.input.input) {
-                        for_refused.answer(request, Err(NotAsked::Damaged));
+                        for_refused.answer(request, Err(not_asked));
                     }
                 }
             },
@@ -248,9 +254,34 @@ impl<M: Machine, A: Send + 'static> Machines<M, A> {
         super::ask(&self.0.context.ownership, &self.0.driver, job).await
     }
 
+    /// Serves more blocks, and loads these of their machines.
+    pub(crate) async fn adopt(&self, blocks: Blocks, open: Vec<Arc<str>>) -> Result<(), NotTaken> {
+        let adopt = move |partition: &mut Partition<M>| {
+            partition.adopt(blocks, &open).map(|(staged, damaged)| (damaged, staged))
+        };
+        self.0.driver.change(adopt).await.map(|damaged| report(&damaged))
+    }
+
+    /// Writes and forgets the machines of these blocks, and their timers. Returns the live states.
+    pub(crate) async fn give_up(&self, blocks: Blocks) -> Result<Vec<M::Live>, NotTaken> {
+        let driver = self.0.driver.clone();
+        let give_up = move |partition: &mut Partition<M>| {
+            let given_up = partition.give_up(blocks, driver.clock().now_ms())?;
+            driver.disarm_blocks(blocks);
+            Ok((given_up.live, Staged::default()))
+        };
+        self.0.driver.change(give_up).await
+    }
+
     /// Answers a request, if its caller still waits.
     pub fn answer(&self, request: RequestId, answer: Answered<A>) {
         self.0.callers.answer(request, answer);
+    }
+}
+
+fn report(damaged: &[LogError]) {
+    for error in damaged {
+        tracing::error!(%error, "a name cannot be used, since its records are damaged");
     }
 }
 

@@ -224,7 +224,10 @@ impl Keys {
     async fn find(&self, scope: &str, key: &str) -> Result<(IdempotencyKey, Begin), KeyError> {
         let (name, now) = (checks::name(scope, key)?, self.0.machines.now());
         let found = Arc::clone(&name);
-        let found = self.0.machines.visit(move |partition| partition.look(&found)).await??;
+        let found = self.0.machines.visit(move |partition| {
+            partition.blocks().holds(&found).then(|| partition.look(&found))
+        });
+        let found = found.await?.ok_or(KeyError::Stopped)??;
         let shown = found.and_then(|(saved, live)| {
             let begun = saved.runs.last()?.begin.clone();
             Some((view::shown(&name, saved, &live, now)?, begun))

@@ -34,6 +34,8 @@ pub(super) struct Shared {
     pub reader: Arc<dyn LogReader>,
     pub scans: crate::scans::Scans,
     pub secret: Secret,
+    /// The timer of each key.
+    pub armed: Mutex<HashMap<Arc<str>, Armed>>,
     hold: Hold,
     /// How long the answer to a request is kept at most, and by default.
     pub retention_ms: u64,
@@ -78,16 +80,18 @@ impl Keys {
         let (reader, secret) = (log.reader(), Secret::new(log.secret()?));
         let hold = Hold::of(&*context.storage, LogName::Keys, &*log, retention)?;
         let hold = if is_standalone { hold.without_operator() } else { hold };
-        let (machines, recovered) =
+        let (machines, mut recovered) =
             Machines::<Key, _>::open(log, context, Record::at, |live, now| {
                 (live.now, live.lease_end) = (now, None);
             })?;
+        recovered.begin_without_blocks(&context.ownership)?;
         let keys = Self(Arc::new(Shared {
             context: context.clone(),
             is_standalone,
             machines: machines.clone(),
             reader,
             secret,
+            armed: Mutex::default(),
             hold,
             retention_ms: u64::try_from(retention.as_millis()).unwrap_or(u64::MAX),
             runs: Counter::default(),
@@ -95,10 +99,10 @@ impl Keys {
             reused: Counter::default(),
             leases_over: Counter::default(),
             last_unknown: Mutex::default(),
-            scans: crate::scans::Scans::default(),
+            scans: crate::scans::Scans::new(context.storage.spread().is_some()),
         }));
-        let (for_effects, mut armed) = (keys.clone(), HashMap::new());
-        let on_effects = move |_: &mut _, effects| for_effects.dispatch(&mut armed, effects);
+        let for_effects = keys.clone();
+        let on_effects = move |_: &mut _, effects| for_effects.dispatch(effects);
         machines.start(recovered, retention, on_effects, Input::request);
         Ok(keys)
     }
@@ -127,6 +131,12 @@ impl Keys {
         *self.0.last_unknown.lock()
     }
 
+    /// Takes a share's word for [`Keys::last_unknown`].
+    pub(crate) fn note_unknown(&self, at: Instant) {
+        let mut last = self.0.last_unknown.lock();
+        *last = (*last).max(Some(at));
+    }
+
     /// Adds the metrics.
     pub fn register(&self, metrics: &mut Registry) {
         let Shared { runs, replays, reused, leases_over, .. } = &*self.0;
@@ -141,9 +151,9 @@ impl Keys {
         }
     }
 
-    /// Carries out the effects of a turn. Runs on the partition's thread. `armed` holds the timer
-    /// of each key.
-    fn dispatch(&self, armed: &mut HashMap<Arc<str>, Armed>, effects: Effects<Key>) {
+    /// Carries out the effects of a turn. Runs on the partition's thread.
+    fn dispatch(&self, effects: Effects<Key>) {
+        let mut armed = self.0.armed.lock();
         let Shared { machines, runs, replays, reused, leases_over, .. } = &*self.0;
         let note_unknown = || *self.0.last_unknown.lock() = Some(Instant::now());
         for (name, effect) in effects {

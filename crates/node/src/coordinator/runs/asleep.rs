@@ -12,7 +12,7 @@ pub(super) struct Sleeper {
     pub(super) gid: Arc<str>,
     /// Its earliest timer. The restart that wakes it arms the others again.
     timer: Option<Armed>,
-    is_read: bool,
+    pub(super) is_read: bool,
     is_measured: bool,
     may_queue: bool,
     pub(super) decided: Option<Outcome>,

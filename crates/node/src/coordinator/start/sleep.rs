@@ -10,13 +10,16 @@ use std::{
 
 use handfast_core::{
     id::RunId,
+    share::Blocks,
     transaction::{Input, Known, Live, Timer, Transaction},
 };
-use handfast_log::{Line, LogError, NodeLog};
+use handfast_log::{Line, LogError};
 use handfast_runtime::{Armed, NotTaken};
 
 use crate::{
-    coordinator::{Coordinator, Inner, Rejected, loss::Loss, runs::Runs, troubles::Troubles},
+    coordinator::{
+        Coordinator, Inner, Rejected, loss::Loss, metrics::Metrics, runs::Runs, troubles::Troubles,
+    },
     host::Partition,
 };
 
@@ -32,18 +35,23 @@ const AGAIN: Duration = Duration::from_millis(5);
 const NUDGE: Timer = Timer::Deadline(RunId { epoch: 0, number: 0 });
 
 /// The open transactions of a log.
-pub(super) struct Found {
+pub(in crate::coordinator) struct Found {
     /// Those to load now.
     pub(super) first: Vec<Line>,
     /// The gids of those that sleep, the latest to wake first.
-    pub(super) later: Vec<Arc<str>>,
+    pub(in crate::coordinator) later: Vec<Arc<str>>,
 }
 
 impl Found {
-    /// Reads the labels, and adds the runs that sleep to `runs`.
-    pub(super) fn read(log: &mut dyn NodeLog, runs: &Runs, loss: &Loss) -> Result<Self, LogError> {
+    /// Reads the labels, and adds the runs that sleep to `runs`. [`load`] must follow.
+    pub(in crate::coordinator) fn read(
+        visit_open: impl FnOnce(&mut dyn FnMut(Line)) -> Result<(), LogError>,
+        runs: &Runs,
+        loss: &Loss,
+    ) -> Result<Self, LogError> {
+        runs.loading.fetch_add(1, Ordering::AcqRel);
         let (mut first, mut asleep) = (Vec::new(), Vec::new());
-        log.visit_open(&mut |line| match (run_of(&line), asleep_until(&line)) {
+        visit_open(&mut |line| match (run_of(&line), asleep_until(&line)) {
             (Some(run), Some(until_ms)) if !loss.holds(&line.name, run) => {
                 asleep.push((until_ms, run, Arc::<str>::from(line.name)));
             }
@@ -56,20 +64,28 @@ impl Found {
     }
 
     /// The streams to load before the node is ready.
-    pub(super) fn take_first(&mut self) -> Vec<Arc<str>> {
+    pub(in crate::coordinator) fn take_first(&mut self) -> Vec<Arc<str>> {
         let soonest = self.later.drain(self.later.len().saturating_sub(LOADED_FIRST)..).rev();
         self.first.iter().map(|line| Arc::from(&*line.name)).chain(soonest).collect()
     }
 
     /// Restores since when transactions of an earlier process fail, and are in doubt.
-    pub(super) fn date(&self, runs: &Runs, troubles: &Troubles) {
-        for line in &self.first {
+    pub(in crate::coordinator) fn date(&self, of: Blocks, runs: &Runs, troubles: &Troubles) {
+        for line in self.first.iter().filter(|line| of.holds(&line.name)) {
             troubles.date(&line.name, line.changed_at_ms);
             let is_decided = matches!(&*line.state, "deciding" | "committing" | "aborting");
             if let Some(run) = run_of(line).filter(|_| is_decided) {
                 runs.began(run, line.changed_at_ms);
             }
         }
+    }
+}
+
+/// Reports the transactions that were not loaded.
+pub(in crate::coordinator) fn report(damaged: &[LogError], metrics: &Metrics) {
+    for error in damaged {
+        tracing::error!(%error, "a transaction does not go on, since its records are damaged");
+        metrics.damaged();
     }
 }
 
@@ -104,7 +120,7 @@ pub(super) fn watch(inner: &Arc<Inner>, partition: &mut Partition<Transaction>) 
 }
 
 /// Wakes each run once, the earliest first: that arms its timer, and counts it.
-pub(super) async fn load(inner: Arc<Inner>, mut gids: Vec<Arc<str>>) {
+pub(in crate::coordinator) async fn load(inner: Arc<Inner>, mut gids: Vec<Arc<str>>) {
     while !gids.is_empty() {
         for gid in gids.drain(gids.len().saturating_sub(LOADED_AT_ONCE)..).rev() {
             inner.send(&gid, Input::Fired(NUDGE));
@@ -113,7 +129,7 @@ pub(super) async fn load(inner: Arc<Inner>, mut gids: Vec<Arc<str>>) {
             return;
         }
     }
-    inner.runs.are_loaded.store(true, Ordering::Release);
+    inner.runs.loading.fetch_sub(1, Ordering::AcqRel);
 }
 
 impl Inner {
@@ -153,7 +169,7 @@ impl Coordinator {
         inner.driver.skip(ms);
         let for_job = Arc::clone(inner);
         let is_done =
-            move || for_job.runs.are_loaded.load(Ordering::Acquire) && !for_job.driver.has_due();
+            move || for_job.runs.loading.load(Ordering::Acquire) == 0 && !for_job.driver.has_due();
         while !inner.after_turn(is_done.clone()).await? {
             tokio::time::sleep(AGAIN).await;
         }

@@ -1,0 +1,72 @@
+//! Which blocks a share answers for.
+
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+
+use handfast_core::share::{BLOCKS, Blocks, block};
+
+/// How far a block has come to this share, or has gone from it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    /// Nothing of it is in memory.
+    Away,
+    /// It was taken, and its open streams are being read.
+    Loading,
+    /// All requests are taken.
+    Served,
+    /// Open work goes on, and new work is refused.
+    Draining,
+}
+
+/// The phase of each block. At the owner, all are away.
+pub(crate) struct Holding {
+    phases: [AtomicU8; BLOCKS],
+    departures: [AtomicU64; BLOCKS],
+}
+
+impl Default for Holding {
+    fn default() -> Self {
+        Self {
+            phases: [const { AtomicU8::new(Phase::Away as u8) }; BLOCKS],
+            departures: [const { AtomicU64::new(0) }; BLOCKS],
+        }
+    }
+}
+
+impl Holding {
+    pub(crate) fn phase(&self, block: u8) -> Phase {
+        let all = [Phase::Away, Phase::Loading, Phase::Served, Phase::Draining];
+        all[usize::from(self.phases[usize::from(block)].load(Ordering::SeqCst))]
+    }
+
+    pub(crate) fn set(&self, blocks: Blocks, phase: Phase) {
+        for block in blocks.iter().map(usize::from) {
+            self.phases[block].store(phase as u8, Ordering::SeqCst);
+            self.departures[block].fetch_add(u64::from(phase == Phase::Away), Ordering::SeqCst);
+        }
+    }
+
+    /// How often a block has left.
+    pub(crate) fn departures(&self, block: u8) -> u64 {
+        self.departures[usize::from(block)].load(Ordering::SeqCst)
+    }
+
+    /// Whether memory has all open streams of a block.
+    pub(crate) fn has(&self, block: u8) -> bool {
+        matches!(self.phase(block), Phase::Served | Phase::Draining)
+    }
+
+    /// All blocks that it [has](Holding::has).
+    pub(crate) fn blocks(&self) -> Blocks {
+        Blocks::ALL.iter().filter(|block| self.has(*block)).collect()
+    }
+
+    /// Whether this share answers for a name.
+    pub(crate) fn holds(&self, name: &str) -> bool {
+        self.has(block(name))
+    }
+
+    /// Whether new work may begin under a name.
+    pub(crate) fn takes_new(&self, name: &str) -> bool {
+        self.phase(block(name)) == Phase::Served
+    }
+}
