@@ -7,6 +7,7 @@
 mod list;
 #[cfg(test)]
 mod tests;
+mod trail;
 mod trim;
 
 use std::{
@@ -22,6 +23,8 @@ use handfast_wire::{AuditEntry, AuditFilter, AuditPage, AuditResult};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+pub use self::trail::Trail;
+pub(crate) use self::trail::WriteAudit;
 use crate::{
     config::Scope,
     context::Context,

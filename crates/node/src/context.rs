@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use handfast_storage::Storage;
 
-use crate::{ownership::Ownership, problem::Problem, tasks::Tasks};
+use crate::{config::Scope, ownership::Ownership, problem::Problem, tasks::Tasks};
 
 /// The parts of a node that its features share. Cheap to clone.
 #[derive(Clone)]
@@ -18,8 +18,22 @@ pub struct Context {
     pub ownership: Ownership,
 }
 
+/// A gid that a node has made for a request without one, to find the node that runs it.
+#[derive(Clone, Debug)]
+pub struct MadeGid {
+    /// The gid.
+    pub gid: String,
+    /// Whether no earlier attempt of the request has begun its transaction.
+    pub is_new: bool,
+}
+
 /// A request's share of the capacity of the server that took it.
 pub trait Permit: Send + Sync {
+    /// The gid for a request that begins a transaction and names none, if it is made already.
+    fn made_gid(&self) -> Option<MadeGid> {
+        None
+    }
+
     /// Gives the request's place to others, because it will wait for other callers.
     ///
     /// # Errors
@@ -50,3 +64,13 @@ pub trait Permit: Send + Sync {
 pub struct Unlimited;
 
 impl Permit for Unlimited {}
+
+/// Gives a request a gid if it has none. Returns whether no earlier transaction can have its gid.
+pub(crate) fn fill_gid(gid: &mut Option<String>, scope: &Scope, permit: &dyn Permit) -> bool {
+    if gid.is_some() {
+        return false;
+    }
+    let made = permit.made_gid().unwrap_or_else(|| MadeGid { gid: scope.new_gid(), is_new: true });
+    *gid = Some(made.gid);
+    made.is_new
+}

@@ -18,6 +18,7 @@ mod locks;
 pub(crate) mod login;
 mod loss;
 mod overview;
+mod part;
 mod peers;
 mod projections;
 mod resources;
@@ -31,6 +32,7 @@ mod transactions;
 
 use handfast_node::{Node, config::Config};
 
+pub(crate) use self::part::Part;
 pub use self::system::DOCUMENT;
 use crate::http::{
     auth::Auth,
@@ -125,7 +127,7 @@ pub fn in_process_router(node: &Node, config: &Config) -> App {
 
 fn guarded(node: &Node, door: Door, routes: Routes<Api>, room: Room) -> App {
     node.coordinator().limit_queue(room.requests);
-    let routes = audit::recorded(routes, node).and(crate::console::routes());
+    let routes = audit::recorded(routes, &Part::Node(node.clone())).and(crate::console::routes());
     audit::witnessed(door, node).guard(routes, node.clone())
 }
 
@@ -146,6 +148,11 @@ pub fn listed_for_scopes() -> Vec<Listed> {
 
 pub(crate) fn routes() -> Routes<Api> {
     ALL.iter().fold(Routes::default(), |all, feature| all.and((feature.routes)()))
+}
+
+/// The routes that a share of a spread cluster answers.
+pub(crate) fn of_share() -> Routes<Part> {
+    transactions::of_one().and(sagas::of_run()).and(keys::routes())
 }
 
 /// Generates the OpenAPI document.

@@ -1,15 +1,24 @@
 //! Serves a node of a cluster. Its port stays open while its role changes.
 //!
-//! `life` watches the store, takes over and hands over. It tells `state` who the owner is, and
-//! `relay` gets each request there. docs/internals/cluster.md has the reasons.
+//! `life` watches the store, takes over and hands over, and `share` keeps the node's share of a
+//! spread cluster. They tell `state` who does what. `relay` gets each request there, and `calls`
+//! each call of a node. docs/internals/cluster.md has the reasons.
 
+mod aim;
+mod calls;
+mod commands;
 mod contact;
+mod exposition;
+mod holders;
 mod life;
-mod owner;
+mod peer;
 mod relay;
+mod repeat;
 mod routes;
+mod share;
 mod state;
 mod status;
+mod subject;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -154,7 +163,7 @@ async fn serve_with(
     let signal = async {
         shutdown.await;
         tracing::info!("stopping");
-        state.leave();
+        state.stop();
         std::future::pending().await
     };
     tokio::select! {

@@ -7,13 +7,14 @@ mod plan;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use futures_util::future::join_all;
 use handfast_client::wire::{AuditEntry, AuditResult, Reloaded};
 use handfast_core::id::Cluster;
 use handfast_node::{
-    Config, Node,
+    Config, Node, Share,
     audit::Ending,
     config::{Digests, Loaded, Source, Stamp},
-    coordinator::ResourceChange,
+    coordinator::{ResourceChange, Transactions},
     overview::LastReload,
 };
 use handfast_participants::Start;
@@ -54,6 +55,8 @@ struct Running {
     config: Arc<Config>,
     /// `None` at a standby.
     node: Option<Node>,
+    /// `None` unless the cluster is spread.
+    share: Option<Share>,
     certificate: Option<Certificate>,
     /// The files as they were last read, with success or not.
     stamp: Stamp,
@@ -74,7 +77,8 @@ impl Reloader {
     fn of(source: Option<Source>, config: Config, digests: Digests, stamp: Stamp) -> Self {
         let (tokens, config) = (Tokens::new(Auth::of(&config)), Arc::new(config));
         let last = LastReload::default();
-        let running = Mutex::new(Running { config, node: None, certificate: None, stamp, last });
+        let running = Running { config, node: None, share: None, certificate: None, stamp, last };
+        let running = Mutex::new(running);
         let (digests, starting) = (Mutex::new(digests), watch::Sender::default());
         Self(Arc::new(Shared { source, tokens, digests, running, starting }))
     }
@@ -104,12 +108,18 @@ impl Reloader {
         let mut running = self.0.running.lock();
         node.overview().reloaded(running.last);
         running.node = Some(node.clone());
-        if !Arc::ptr_eq(opened_with, &running.config) {
-            match node.transactions().change_resources(&running.config) {
-                Ok(change) => drop(change.apply()),
-                Err(why) => running.note(Err(&why)),
-            }
-        }
+        running.catch_up(node.transactions(), opened_with);
+    }
+
+    /// As [`Reloader::attach`], for the node's share.
+    pub(crate) fn attach_share(&self, share: &Share, opened_with: &Arc<Config>) {
+        let mut running = self.0.running.lock();
+        running.share = Some(share.clone());
+        running.catch_up(share.transactions(), opened_with);
+    }
+
+    pub(crate) fn detach_share(&self) {
+        self.0.running.lock().share = None;
     }
 
     pub(crate) fn detach(&self) {
@@ -192,15 +202,18 @@ impl Shared {
         let tls = plan.config.tls.as_ref().filter(|_| plan.has_new_certificate());
         let tls = tls.map(acceptor).transpose().map_err(|error| error.to_string())?;
         let mut running = self.running.lock();
-        let change =
-            running.node.as_ref().map(|it| it.transactions().change_resources(&plan.config));
-        let change = change.transpose()?;
+        let parts = running.node.iter().map(Node::transactions);
+        let parts = parts.chain(running.share.iter().map(Share::transactions));
+        let changes = parts.map(|part| part.change_resources(&plan.config));
+        let changes = changes.collect::<Result<Vec<_>, _>>()?;
 
         self.tokens.replace(Auth::of(&plan.config));
         if let Some((certificate, tls)) = running.certificate.as_ref().zip(tls) {
             certificate.replace(tls);
         }
-        change.into_iter().for_each(|change| self.start(change, plan.new_resources.clone()));
+        if !changes.is_empty() {
+            self.start(changes, plan.new_resources.clone());
+        }
         plan.keys.iter().for_each(|key| digests.take(key, &loaded.digests));
         for warning in plan.config.warnings.iter().filter(|it| !old.warnings.contains(it)) {
             tracing::warn!("{warning}");
@@ -213,8 +226,9 @@ impl Shared {
         Ok(reloaded)
     }
 
-    fn start(&self, change: ResourceChange, names: BTreeSet<String>) {
-        let (started, starting) = (change.apply(), self.starting.clone());
+    fn start(&self, changes: Vec<ResourceChange>, names: BTreeSet<String>) {
+        let started = join_all(changes.into_iter().map(ResourceChange::apply));
+        let starting = self.starting.clone();
         starting.send_modify(|all| all.extend(names.iter().cloned()));
         tokio::spawn(async move {
             started.await;
@@ -224,6 +238,15 @@ impl Shared {
 }
 
 impl Running {
+    fn catch_up(&mut self, part: &Transactions, opened_with: &Arc<Config>) {
+        if !Arc::ptr_eq(opened_with, &self.config) {
+            match part.change_resources(&self.config) {
+                Ok(change) => drop(change.apply()),
+                Err(why) => self.note(Err(&why)),
+            }
+        }
+    }
+
     fn note(&mut self, ended: Result<&Reloaded, &str>) {
         self.last.has_failed = ended.is_err();
         match ended {

@@ -63,7 +63,7 @@ async fn every_route_of_operators_is_listed_and_no_other() {
         let is_of_operator = role == Some(Role::Operate) && path != "/v1/messages";
         let is_shared = path.starts_with("/v1/transactions/{gid}:") || path.ends_with(":close");
         // A pair must keep its owner, and its standby reloads by itself.
-        if ["/v1/cluster:handover", "/v1/config:reload"].contains(&&*path) && pair::is_wanted() {
+        if (path.starts_with("/v1/cluster:") || path == "/v1/config:reload") && pair::is_wanted() {
             continue;
         }
         let (command, reason) = (format!("{method} {path}"), format!("why{number}"));

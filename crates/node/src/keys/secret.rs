@@ -12,6 +12,7 @@ const HASH_BYTES: usize = 12;
 pub(super) const CALLER_BYTES: usize = 1 + HASH_BYTES / 3 * 4;
 
 /// The secret of the log, by which callers and owners are hashed.
+#[derive(Clone)]
 pub(super) struct Secret(Hmac<Sha256>);
 
 impl Secret {

@@ -1,5 +1,5 @@
 //! The cluster's routes, as a node on a data directory answers them. A node with a store replaces
-//! both handlers.
+//! their handlers.
 
 use axum::{extract::State, http::Method};
 use handfast_client::wire;
@@ -19,17 +19,18 @@ use crate::{
 
 pub(crate) const STATUS: &str = "/v1/cluster";
 pub(crate) const HANDOVER: &str = "/v1/cluster:handover";
+pub(crate) const SPREAD: &str = "/v1/cluster:spread";
 
 /// The routes, and the roles that they need.
 pub(crate) fn routes() -> Routes<Api> {
     let routes = Routes::default().scoped(Method::GET, STATUS, Read, status);
-    routes.on(Method::POST, HANDOVER, Operate, handover)
+    routes.on(Method::POST, HANDOVER, Operate, handover).on(Method::POST, SPREAD, Operate, spread)
 }
 
 /// The part of the OpenAPI document for this feature.
 #[cfg(feature = "openapi")]
 #[derive(utoipa::OpenApi)]
-#[openapi(paths(status, handover))]
+#[openapi(paths(status, handover, spread))]
 pub(crate) struct Document;
 
 /// The nodes, the owner and the store, as this node sees them.
@@ -59,5 +60,20 @@ async fn status(State(api): State<Api>) -> Json<wire::ClusterStatus> {
 async fn handover(State(api): State<Api>, _: NoQuery) -> Result<(), Problem> {
     api.coordinator().ownership().check().await?;
     Err(Problem::new(&codes::NO_STANDBY, "this node runs on a data directory, and has no standby")
+        .cure("Move it into a store first: see docs/how-to/cluster.md."))
+}
+
+/// Spreads transactions and idempotency keys over all nodes.
+///
+/// Requests wait meanwhile. It changes the format of the store, and cannot be undone. A cluster
+/// that is spread stays as it is.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    post, path = "/v1/cluster:spread", operation_id = "cluster_spread", tag = "node",
+    responses((status = 200, body = wire::ClusterStatus,
+        description = "The cluster once its nodes have their shares, or after the wait for that."))
+))]
+async fn spread(State(api): State<Api>, _: NoQuery) -> Result<(), Problem> {
+    api.coordinator().ownership().check().await?;
+    Err(Problem::new(&codes::NOT_SPREAD, "this node runs on a data directory")
         .cure("Move it into a store first: see docs/how-to/cluster.md."))
 }

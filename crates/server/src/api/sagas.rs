@@ -2,7 +2,7 @@
 
 use axum::{
     Extension,
-    extract::{Request, State},
+    extract::{FromRef, Request, State},
     http::Method,
     response::Response,
 };
@@ -11,7 +11,7 @@ use handfast_node::{coordinator::checks::Trace, sagas::Definitions};
 use serde::Deserialize;
 
 use crate::{
-    api::{Api, transactions::begun},
+    api::{Api, Part, transactions::begun},
     http::{
         Problem,
         asked::{Asked, NoQuery},
@@ -29,13 +29,21 @@ use crate::{
 
 /// The routes, and the roles that they need.
 pub(crate) fn routes() -> Routes<Api> {
-    Routes::default()
+    of_run()
         .on(Method::DELETE, "/v1/sagas/{name}", Operate, delete)
         .scoped(Method::GET, "/v1/sagas", Read, list)
         .scoped(Method::GET, "/v1/sagas/{name}", Read, show)
         .scoped(Method::GET, "/v1/sagas/{name}/runs", Read, runs)
         .scoped(Method::PUT, "/v1/sagas/{name}", Operate, apply)
-        .scoped(Method::POST, "/v1/sagas/{name}", Access::Verb(&[("run", Write)]), tell)
+}
+
+/// The one that begins a transaction.
+pub(super) fn of_run<S: Clone + Send + Sync + 'static>() -> Routes<S>
+where
+    Part: FromRef<S>,
+{
+    let run = Access::Verb(&[("run", Write)]);
+    Routes::default().scoped(Method::POST, "/v1/sagas/{name}", run, tell)
 }
 
 /// The part of the OpenAPI document for this feature.
@@ -159,7 +167,7 @@ async fn runs(
 
 /// Passes `POST /v1/sagas/{name}:run` to the handler of the verb.
 async fn tell(
-    State(api): State<Api>,
+    State(api): State<Part>,
     Extension(scope): Extension<Scope>,
     Extension(place): Extension<Place>,
     PathParam(name_and_verb): PathParam,

@@ -7,6 +7,7 @@ use axum::{
     http::{Method, header},
     response::IntoResponse,
 };
+use handfast_node::coordinator::Coordinator;
 use tokio::time::timeout;
 
 use crate::{
@@ -90,18 +91,19 @@ async fn healthz() -> &'static str {
     )
 ))]
 async fn readyz(State(api): State<Api>) -> Result<&'static str, Problem> {
-    readiness(&api).await.map(|()| READY)
+    readiness(api.coordinator()).await.map(|()| READY)
 }
 
 /// Checks that a node is ready.
-pub(crate) async fn readiness(api: &Api) -> Result<(), Problem> {
-    if api.is_ready() {
+pub(crate) async fn readiness(coordinator: &Coordinator) -> Result<(), Problem> {
+    if coordinator.is_ready() {
         return Ok(());
     }
-    api.coordinator().ownership().check_available()?;
+    let ownership = coordinator.ownership();
+    ownership.check_available()?;
     // Right after the start, the reason depends on resources, which may be down. This answer does
     // not wait for them.
-    Err(match timeout(REASON_WAIT, api.why_inactive()).await.ok().flatten() {
+    Err(match timeout(REASON_WAIT, ownership.why_inactive()).await.ok().flatten() {
         Some(why) => Problem::new(&codes::NOT_ALONE, why),
         None => Problem::new(&codes::NOT_READY, "recovery goes on, or the node is stopping"),
     })

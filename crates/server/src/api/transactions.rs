@@ -5,7 +5,7 @@ mod waits;
 
 use axum::{
     Extension,
-    extract::{Request, State},
+    extract::{FromRef, Request, State},
     http::Method,
     response::{IntoResponse, Response},
 };
@@ -15,7 +15,7 @@ use handfast_node::coordinator::{AddedSession, OperatorCommand, Scoped, checks::
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    api::Api,
+    api::{Api, Part},
     http::{
         Problem,
         asked::{Asked, How, NoQuery},
@@ -47,20 +47,27 @@ const VERBS: &[(&str, Role)] = &[
 
 /// The routes, and the roles that they need.
 pub(crate) fn routes() -> Routes<Api> {
-    const GET: Method = Method::GET;
     const POST: Method = Method::POST;
-    Routes::default()
-        .scoped(GET, "/v1/transactions", Read, list)
-        .scoped(POST, "/v1/transactions", Write, begin)
-        .scoped(GET, "/v1/transactions/{gid}", Read, show)
-        .scoped(POST, "/v1/transactions/{gid}/branches", Write, add)
-        .scoped(POST, "/v1/transactions/{gid}", Access::Verb(VERBS), tell)
+    of_one()
+        .scoped(Method::GET, "/v1/transactions", Read, list)
         .scoped(POST, "/v1/transactions:commit", Operate, bulk::commit)
         .scoped(POST, "/v1/transactions:abort", Operate, bulk::abort)
         .scoped(POST, "/v1/transactions:retry", Operate, bulk::retry)
         .scoped(POST, "/v1/transactions:edit", Operate, bulk::edit)
         .scoped(POST, "/v1/transactions:resolve", Operate, bulk::resolve)
         .scoped(POST, "/v1/transactions:rerun", Operate, bulk::rerun)
+}
+
+/// Those that are about one transaction.
+pub(super) fn of_one<S: Clone + Send + Sync + 'static>() -> Routes<S>
+where
+    Part: FromRef<S>,
+{
+    Routes::default()
+        .scoped(Method::POST, "/v1/transactions", Write, begin)
+        .scoped(Method::GET, "/v1/transactions/{gid}", Read, show)
+        .scoped(Method::POST, "/v1/transactions/{gid}/branches", Write, add)
+        .scoped(Method::POST, "/v1/transactions/{gid}", Access::Verb(VERBS), tell)
 }
 
 /// The part of the OpenAPI document for this feature.
@@ -113,7 +120,7 @@ pub(crate) struct Document;
     )
 ))]
 async fn begin(
-    State(api): State<Api>,
+    State(api): State<Part>,
     Extension(scope): Extension<Scope>,
     Extension(place): Extension<Place>,
     _: NoQuery,
@@ -165,7 +172,7 @@ async fn list(
     responses((status = 200, description = "What is known.", body = wire::Transaction))
 ))]
 async fn show(
-    State(api): State<Api>,
+    State(api): State<Part>,
     Extension(scope): Extension<Scope>,
     Extension(role): Extension<Role>,
     PathParam(gid): PathParam,
@@ -195,7 +202,7 @@ async fn show(
     )
 ))]
 async fn add(
-    State(api): State<Api>,
+    State(api): State<Part>,
     Extension(scope): Extension<Scope>,
     PathParam(gid): PathParam,
     Extension(place): Extension<Place>,
@@ -266,7 +273,7 @@ struct ToOne<'a> {
 /// Passes `POST /v1/transactions/{gid}:verb` to the handler of the verb. A gid can contain colons;
 /// only the last one separates it from the verb.
 async fn tell(
-    State(api): State<Api>,
+    State(api): State<Part>,
     Extension(scope): Extension<Scope>,
     Extension(by): Extension<Caller>,
     PathParam(gid_and_verb): PathParam,

@@ -8,9 +8,9 @@ use std::{
 };
 
 use handfast_log::LogError;
-use handfast_node::{Config, Node, StartError};
+use handfast_node::{Node, StartError};
 use handfast_postgres::{Observation, Owned, Store, StoreSettings, WATCH_EVERY};
-use handfast_storage::{OpenError, Storage as _};
+use handfast_storage::{OpenError, Storage};
 use parking_lot::Mutex;
 use tokio::{
     task::spawn_blocking,
@@ -19,12 +19,13 @@ use tokio::{
 
 use super::{
     ClusterError,
-    owner::Owner,
-    routes,
+    calls::{Calls, Token},
+    peer::Peer,
+    routes, share,
     state::{Seat, State},
 };
 use crate::{
-    api,
+    api::{self, Part},
     http::{
         auth::Auth,
         door::{App, Door, Switch},
@@ -67,13 +68,26 @@ impl Life {
     pub async fn run(&self, settings: StoreSettings) -> Result<(), ClusterError> {
         let store = tokio::select! {
             store = self.connect(settings) => store.inspect_err(|_| self.state.close())?,
-            () = self.state.leaving() => {
+            () = self.state.stopping() => {
                 self.state.close();
                 return Ok(());
             }
         };
-        let ended = self.take_turns(&store).await;
-        self.state.leave();
+        let turns = async {
+            let ended = self.take_turns(&store).await;
+            if ended.is_err() {
+                self.state.stop();
+                self.following(self.state.leaving()).await;
+            }
+            ended
+        };
+        let shares = async {
+            let ended = share::run(&self.state, &store).await;
+            self.state.leave();
+            ended
+        };
+        let (turns, shares) = tokio::join!(turns, shares);
+        let ended = turns.and(shares);
         leave(&store).await;
         if ended.is_ok() {
             let _ = timeout(self.state.patience(), self.until_succeeded(&store)).await;
@@ -118,7 +132,7 @@ impl Life {
                 never = interrupt => never,
             };
             match self.noted(taken)?.flatten() {
-                Some(owned) => self.own(owned).await?,
+                Some(owned) => self.own(store, owned).await?,
                 None => sleep(HURRIED).await,
             }
         }
@@ -157,6 +171,39 @@ impl Life {
         tokio::select! { done = work => done, never = follow => never }
     }
 
+    /// Awaits the owner's `work`, and keeps track of the shares meanwhile. If the store cannot be
+    /// used any more, the owner learns that by itself.
+    async fn following_shares<T>(&self, store: &Store, work: impl Future<Output = T>) -> T {
+        let follow = async {
+            while self.state.is_spread() {
+                let _ = self.watch(store).await;
+                self.pause().await;
+            }
+            pending().await
+        };
+        tokio::select! { done = work => done, never = follow => never }
+    }
+
+    /// Asks the store who does what. Follows the shares, and ends those that are silent.
+    async fn watch(&self, store: &Store) -> Result<Observation, LogError> {
+        let seen = call(store, Store::watch).await?;
+        let Some(holders) = &seen.holders else { return Ok(seen) };
+        if self.state.token.get().is_none() {
+            let secret = call(store, Store::node_secret).await?;
+            self.state.token.get_or_init(|| Token::new(secret));
+        }
+        self.state.follow(holders);
+        for silent in seen.silent.iter().cloned() {
+            let epoch = silent.epoch;
+            if call(store, move |store| store.end_share(&silent)).await? {
+                let node = holders.members.get(&epoch).map(|member| &*member.name);
+                tracing::warn!(node, epoch, "a silent share is ended; the others take its blocks");
+                self.state.hurry.notify_one();
+            }
+        }
+        Ok(seen)
+    }
+
     async fn pause(&self) {
         sleep(HURRIED).await;
         let _ = timeout(WATCH_EVERY.saturating_sub(HURRIED), self.state.hurry.notified()).await;
@@ -164,7 +211,7 @@ impl Life {
 
     /// Asks the store who the owner is, and sends requests there. `None` if the store is down.
     async fn look(&self, store: &Store) -> Result<Option<Observation>, LogError> {
-        let seen = call(store, Store::watch).await;
+        let seen = self.watch(store).await;
         let blind_for = self.state.store_contact.lock().silent_for();
         let Some(seen) = self.noted(seen)? else { return Ok(None) };
         let state = &self.state;
@@ -179,7 +226,7 @@ impl Life {
         if !is_known {
             let reached = owner.and_then(|owner| {
                 tracing::info!(owner = owner.name, epoch = seen.epoch, "this node is a standby");
-                Owner::reach(owner.clone(), seen.epoch, &state.tls, &state.owner_contact)
+                Peer::of_owner(owner.clone(), seen.epoch, &state.tls, &state.owner_contact)
             });
             self.seat(reached.map_or(Seat::Vacant, Seat::Elsewhere), blind_for);
         }
@@ -190,7 +237,7 @@ impl Life {
     /// Changes where requests go. An owner that was silent will not answer those that are with it.
     /// One that has handed over is answering them.
     fn seat(&self, seat: Seat, blind_for: Duration) {
-        if let Seat::Elsewhere(old) = self.state.seat.send_replace(seat) {
+        if let Seat::Elsewhere(old) = self.state.seat_owner(seat) {
             let silence = self.silence.lock().saturating_add(blind_for);
             let was_silent = silence >= self.state.takeover_after * 3 / 4;
             old.give_up(if was_silent { Duration::ZERO } else { self.state.patience() });
@@ -218,12 +265,11 @@ impl Life {
     }
 
     /// Is the owner for one epoch.
-    async fn own(&self, owned: Owned) -> Result<(), ClusterError> {
-        let (state, epoch) = (&self.state, owned.epoch());
+    async fn own(&self, store: &Store, owned: Owned) -> Result<(), ClusterError> {
+        let (state, epoch, owned) = (&self.state, owned.epoch(), Arc::new(owned));
         state.epoch.store(epoch, Relaxed);
         self.seat(Seat::Opening, Duration::ZERO);
-        let config = state.reloader.config();
-        let node = match self.open(&config, Arc::new(owned)).await {
+        let node = match self.following_shares(store, self.open(&owned)).await {
             Ok(node) => node,
             Err(error) => {
                 self.step_down();
@@ -234,26 +280,31 @@ impl Life {
                 return Ok(());
             }
         };
-        state.reloader.attach(&node, &config);
-        node.coordinator().limit_queue(Room::in_cluster(&state.config).requests);
-        let (app, unguarded) = routes::of_owner(state, self.door.clone(), &node, epoch);
-        self.switch.set(&app);
-        state.seat.send_replace(Seat::Here(node.clone(), unguarded));
-        state.takeovers.inc();
-        tracing::info!(epoch, "this node is the owner");
         let mut endings = state.ending_epoch.subscribe();
-        let failure = tokio::select! {
-            biased;
-            error = node.failed() => Some(error),
-            () = state.leaving() => None,
-            _ = endings.wait_for(|ending| *ending >= epoch) => None,
-        };
+        let failure = self.following_shares(store, async {
+            tokio::select! {
+                biased;
+                error = node.failed() => Some(error),
+                () = state.leaving() => None,
+                _ = endings.wait_for(|ending| *ending >= epoch) => None,
+            }
+        });
+        let failure = failure.await;
+        let spreading = state.spreading.lock().take();
+        let spreading = spreading.filter(|it| it.epoch == epoch && failure.is_none());
+        if spreading.is_some() {
+            owned.keep_at_close();
+        }
         if failure.is_none() {
             tracing::info!(epoch, "handing over");
-            node.hand_over(state.grace()).await;
+            self.following_shares(store, node.hand_over(state.grace())).await;
         }
         self.step_down();
         self.following(node.close(state.grace())).await;
+        if let Some(spreading) = spreading {
+            tracing::info!("spreading transactions and keys over all nodes");
+            drop(spreading.done.send(call(store, Store::spread).await));
+        }
         match failure {
             Some(error) if !may_pass(&error) => return Err(ClusterError::Failed(error)),
             Some(error) => tracing::warn!(%error, epoch, "this node is no longer the owner"),
@@ -262,20 +313,28 @@ impl Life {
         Ok(())
     }
 
-    /// Opens the node. If that fails, the storage is closed, and so released.
-    async fn open(&self, config: &Config, owned: Arc<Owned>) -> Result<Node, StartError> {
-        let mut opening = pin!(Node::open(config, owned.clone()));
-        let stuck = async {
-            self.state.leaving().await;
-            while owned.availability().is_ok() {
-                sleep(WATCH_EVERY).await;
+    /// Opens the node, and sends requests to it. If that fails, the storage is closed, and so
+    /// released.
+    async fn open(&self, owned: &Arc<Owned>) -> Result<Node, StartError> {
+        let (state, epoch, config) = (&self.state, owned.epoch(), self.state.reloader.config());
+        let opening = async {
+            match owned.spread() {
+                None => Node::open(&config, owned.clone()).await,
+                Some(_) => {
+                    let calls = Arc::new(Calls(Arc::clone(state)));
+                    Node::open_spread(&config, owned.clone(), calls).await
+                }
             }
         };
-        tokio::select! {
-            opened = &mut opening => return opened,
-            () = stuck => owned.interrupt(),
-        }
-        opening.await
+        let node = unless_stuck(state, &**owned, opening).await?;
+        state.reloader.attach(&node, &config);
+        node.coordinator().limit_queue(Room::in_cluster(&state.config).requests);
+        let (app, unguarded) = routes::of_owner(state, self.door.clone(), &node, epoch);
+        self.switch.set(&app);
+        state.seat_owner(Seat::Here(Part::Node(node.clone()), unguarded));
+        state.takeovers.inc();
+        tracing::info!(epoch, "this node is the owner");
+        Ok(node)
     }
 
     /// Requests wait for the next owner from now on.
@@ -285,18 +344,38 @@ impl Life {
         if self.state.node().is_some() {
             self.state.owner_contact.lock().succeed();
         }
-        self.state.seat.send_replace(Seat::Vacant);
+        self.state.seat_owner(Seat::Vacant);
         self.switch.set(&self.standby);
     }
 }
 
-/// Whether the node can go on as a standby after this error.
-fn may_pass(error: &LogError) -> bool {
+/// Awaits an opening, and makes it fail if the node must end while the store is down.
+pub(super) async fn unless_stuck<T>(
+    state: &State,
+    storage: &dyn Storage,
+    opening: impl Future<Output = T>,
+) -> T {
+    let mut opening = pin!(opening);
+    let stuck = async {
+        state.stopping().await;
+        while storage.availability().is_ok() {
+            sleep(WATCH_EVERY).await;
+        }
+    };
+    tokio::select! {
+        opened = &mut opening => return opened,
+        () = stuck => storage.interrupt(),
+    }
+    opening.await
+}
+
+/// Whether the node can go on after this error, and wait for another epoch.
+pub(super) fn may_pass(error: &LogError) -> bool {
     matches!(error, LogError::Deposed { .. } | LogError::Unavailable { .. })
 }
 
 /// The error of the storage that has ended a start.
-fn cause(error: &StartError) -> Option<&LogError> {
+pub(super) fn cause(error: &StartError) -> Option<&LogError> {
     use StartError::{Events, Groups, Keys, Locks, Log, Resource, Sagas};
     match error {
         Log(error) | Locks(error) | Keys(error) | Events(error) | Groups(error) => Some(error),
@@ -314,7 +393,7 @@ async fn leave(store: &Store) {
     let _ = timeout(LEAVE_WITHIN, spawn_blocking(move || store.leave())).await;
 }
 
-async fn call<T: Send + 'static>(
+pub(super) async fn call<T: Send + 'static>(
     store: &Store,
     call: impl FnOnce(&Store) -> Result<T, LogError> + Send + 'static,
 ) -> Result<T, LogError> {

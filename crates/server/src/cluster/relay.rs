@@ -1,10 +1,12 @@
-//! Gets a request to the owner, wherever that is or will be.
+//! Gets a request to the owner, or to the holder of its name, wherever that is or will be.
 //!
-//! A request is sent again only if it is certain that nothing has happened, or if it is a read.
+//! A request is sent again only if it is certain that nothing has happened, if it is a read, or if
+//! it is known to attach to the transaction that it has begun.
 
-use std::{mem, sync::Arc, time::Duration};
+use std::{mem, sync::Arc};
 
 use axum::{
+    Router,
     body::{Body, Bytes, HttpBody as _},
     extract::Request,
     http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header},
@@ -12,30 +14,33 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use handfast_client::wire;
-use handfast_node::context::Permit as _;
+use handfast_node::{context::Permit as _, members::To};
 use handfast_participants::http::CallError;
 use http_body_util::BodyExt as _;
-use tokio::time::{Instant, timeout};
+use parking_lot::Mutex;
+use tokio::time::timeout;
 use tower::ServiceExt as _;
 
 use super::{
-    owner::{HOP, Owner},
+    aim::{self, Aim},
+    peer::{HOP, Peer},
+    repeat::{Cause, Refusal, SLOW, until_taken},
     state::{Seat, State},
+    subject::{Named, Sent, Subject},
 };
-use crate::http::{
-    Problem,
-    auth::{Auth, Role},
-    body::{self, Bound},
-    codes,
-    door::{Place, REQUEST_ID},
+use crate::{
+    api::Part,
+    http::{
+        Problem,
+        auth::{Auth, Caller, Role},
+        body::{self, Bound},
+        codes,
+        door::{Declared, Place, REQUEST_ID},
+    },
 };
 
-/// The first and the longest pause between two attempts at the same owner.
-const PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(100)];
-/// A request that takes longer probably waits for other callers, such as for a lock.
-const SLOW: Duration = Duration::from_secs(1);
-/// How much longer than `limits.wait_ms_max` the owner may take for an answer.
-const ANSWER_SLACK: Duration = Duration::from_secs(60);
+/// How often one request follows its transaction to another share. Then it is answered with 202.
+const MOVES_MAX: usize = 8;
 
 /// A request that has passed the door, without its body.
 struct Head {
@@ -46,6 +51,8 @@ struct Head {
     place: Place,
     /// The tokens by which it was admitted.
     auth: Arc<Auth>,
+    caller: (Caller, Role),
+    subject: Option<Subject>,
 }
 
 /// A request that can be sent more than once.
@@ -53,26 +60,12 @@ struct Relay<'a> {
     state: &'a State,
     head: Head,
     body: Bytes,
-}
-
-/// Why an attempt has done nothing.
-struct Refusal {
-    answer: Response,
-    cause: Cause,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Cause {
-    /// The owner is starting.
-    Starting,
-    /// The owner is handing over.
-    Stopping,
-    /// There is no owner, or none that can be reached or can act.
-    Away,
+    is_forwarded: bool,
+    aim: Mutex<Option<Aim>>,
 }
 
 /// Serves a request at the owner itself. If the node has just stopped being the owner, or is not
-/// ready yet, the request goes on like one at a standby.
+/// ready yet, or if the request is for a share, it goes on like one at a standby.
 pub(super) async fn at_owner(
     state: Arc<State>,
     id: String,
@@ -80,24 +73,23 @@ pub(super) async fn at_owner(
     next: Next,
 ) -> Response {
     let head = Head::of(&request);
+    if head.subject.is_some() && state.is_spread() {
+        return Box::pin(Relay::run(&state, head.with_id(id), request.into_body(), None)).await;
+    }
     head.place.keep_body(mem::take(request.body_mut()));
     let response = next.run(request).await;
     match head.place.take_body().filter(|_| response.status() == StatusCode::SERVICE_UNAVAILABLE) {
         // In a box, because few requests come here.
-        Some(body) => Box::pin(again(&state, id, head, body, response)).await,
+        Some(body) => Box::pin(again(&state, head.with_id(id), body, response)).await,
         None => response,
     }
 }
 
-async fn again(state: &State, id: String, mut head: Head, body: Body, first: Response) -> Response {
-    let refusal = match judged(first).await {
-        Ok(response) => return response,
-        Err(refusal) => refusal,
-    };
-    if let Ok(id) = HeaderValue::try_from(id) {
-        head.headers.insert(REQUEST_ID, id);
+async fn again(state: &State, head: Head, body: Body, first: Response) -> Response {
+    match judged(first).await {
+        Ok(response) => response,
+        Err(refusal) => Relay::run(state, head, body, Some(refusal)).await,
     }
-    Relay::run(state, head, body, Some(refusal)).await
 }
 
 /// Serves a request at a standby.
@@ -108,23 +100,37 @@ pub(super) async fn at_standby(state: Arc<State>, request: Request) -> Response 
 
 impl Head {
     fn of(request: &Request) -> Self {
-        let extensions = request.extensions();
+        fn set<T: Clone + Send + Sync + 'static>(request: &Request) -> T {
+            request.extensions().get::<T>().expect("the door has set it").clone()
+        }
         Self {
             method: request.method().clone(),
             uri: request.uri().clone(),
             headers: request.headers().clone(),
-            bound: *extensions.get().expect("the door has set it"),
-            place: extensions.get::<Place>().expect("the door has set it").clone(),
-            auth: Arc::clone(extensions.get().expect("the door has set it")),
+            bound: set(request),
+            place: set(request),
+            auth: set(request),
+            caller: (set(request), set(request)),
+            subject: Subject::of(request.method(), set::<Declared>(request).0),
         }
+    }
+
+    fn with_id(mut self, id: String) -> Self {
+        if let Ok(id) = HeaderValue::try_from(id) {
+            self.headers.insert(REQUEST_ID, id);
+        }
+        self
     }
 }
 
 impl<'a> Relay<'a> {
     async fn run(state: &'a State, head: Head, body: Body, first: Option<Refusal>) -> Response {
         let bound = crate::api::body_bound(head.uri.path(), head.bound);
+        let is_forwarded = head.headers.contains_key(HOP);
         let mut response = match body::as_sent(body, bound, &head.place).await {
-            Ok(body) => Self { state, head, body }.answer(first).await,
+            Ok(body) => {
+                Self { state, head, body, is_forwarded, aim: Mutex::default() }.answer(first).await
+            }
             Err(problem) => problem.into_response(),
         };
         if state.ends_connections() {
@@ -133,61 +139,74 @@ impl<'a> Relay<'a> {
         response
     }
 
-    async fn answer(&self, mut first: Option<Refusal>) -> Response {
-        let (state, mut seats) = (self.state, self.state.seat.subscribe());
-        let is_forwarded = self.head.headers.contains_key(HOP);
-        let (mut pause, mut waited, mut patience) = (PAUSES[0], Duration::ZERO, state.patience());
-        loop {
-            let (seat, began) = (seats.borrow_and_update().clone(), Instant::now());
-            let tried = match first.take() {
-                Some(refusal) => Err(refusal),
-                None => self.attempt(seat, is_forwarded).await,
-            };
-            let Refusal { answer, cause } = match tried {
-                Ok(response) => return response,
-                Err(refusal) => refusal,
-            };
-            // The node that has forwarded it waits, and knows better for whom.
-            if is_forwarded && cause != Cause::Starting {
-                return answer;
+    async fn answer(&self, first: Option<Refusal>) -> Response {
+        let mut answer = until_taken(self.state, self.is_forwarded, first, || self.attempt()).await;
+        let mut moves = 0;
+        while !self.is_forwarded && aim::take_moved(&mut answer) && moves < MOVES_MAX {
+            moves += 1;
+            // In a box, because few requests come here.
+            answer = Box::pin(self.attach_again(answer)).await;
+        }
+        answer
+    }
+
+    /// The same request with the same gid waits for the same transaction. If it is refused, the
+    /// first answer stays, since a refusal would say that nothing has happened.
+    async fn attach_again(&self, first: Response) -> Response {
+        let second = until_taken(self.state, false, None, || self.attempt()).await;
+        if second.status().is_success() {
+            return second;
+        }
+        match with_problem(second).await {
+            (second, Some(wire::Problem { transaction: Some(known), .. }))
+                if known.outcome == wire::Outcome::Aborted =>
+            {
+                second
             }
-            if let Some(why) = state.why_no_store() {
-                return Problem::new(&codes::STORE_UNAVAILABLE, why).into_response();
-            }
-            if cause == Cause::Stopping {
-                patience = state.patience() + state.grace();
-            }
-            // A long attempt was at work, and has not waited for an owner. But an owner that is not
-            // ready has waited itself before it says so.
-            waited += began.elapsed().min(if cause == Cause::Starting { patience } else { SLOW });
-            if waited >= patience {
-                return answer;
-            }
-            state.hurry.notify_one();
-            let began = Instant::now();
-            pause = match timeout(pause, seats.changed()).await {
-                Ok(_) => PAUSES[0],
-                Err(_) => PAUSES[1].min(pause * 2),
-            };
-            waited += began.elapsed();
+            _ => first,
         }
     }
 
-    async fn attempt(&self, seat: Seat, is_forwarded: bool) -> Result<Response, Refusal> {
+    async fn attempt(&self) -> Result<Response, Refusal> {
+        let Some(subject) = self.head.subject.filter(|_| self.state.is_spread()) else {
+            return self.send(self.state.seat_of(To::Owner), None).await;
+        };
+        if self.is_forwarded {
+            // The share itself refuses a name that it does not hold.
+            let made = self.state.token.get().and_then(|it| aim::made_gid(&self.head.headers, it));
+            let aim = Aim { block: 0, made };
+            return self.send(self.state.own_seat(To::Holder(0)), Some(&aim)).await;
+        }
+        let known = self.aim.lock().take();
+        let aim = known.or_else(|| self.first_aim(subject)).ok_or_else(|| {
+            Refusal::new(Cause::Starting, "this node has not opened its share yet")
+        })?;
+        *self.aim.lock() = Some(aim.again());
+        self.send(self.state.seat_of(To::Holder(aim.block)), Some(&aim)).await
+    }
+
+    fn first_aim(&self, subject: Subject) -> Option<Aim> {
+        let Head { uri, headers, bound, auth, caller: (Caller(caller), _), .. } = &self.head;
+        let sent = Sent { path: uri.path(), headers, body: &self.body, bound: *bound };
+        match subject.block(&sent, self.state.key_blocks.get()) {
+            Named::Block(block) => Some(Aim { block, made: None }),
+            Named::NoGid => Some(Aim::at_new(auth.scope_of(caller).new_gid())),
+            Named::NotYet => None,
+        }
+    }
+
+    async fn send(&self, seat: Seat, aim: Option<&Aim>) -> Result<Response, Refusal> {
         let (cause, why) = match seat {
-            Seat::Here(_, router) => {
-                let Ok(response) = router.oneshot(self.for_this_node()).await;
-                return judged(response).await;
-            }
+            Seat::Here(part, router) => return judged(self.serve(&part, router, aim).await).await,
             Seat::Opening => (Cause::Starting, "this node is taking over"),
             Seat::Closed => {
                 return Ok(Problem::new(&codes::STOPPING, "the node is stopping").into_response());
             }
-            _ if is_forwarded => (Cause::Away, "it was forwarded to a standby"),
-            Seat::Elsewhere(owner) => return self.forward(&owner).await,
+            _ if self.is_forwarded => (Cause::Away, "it was forwarded to a standby"),
+            Seat::Elsewhere(peer) => return self.forward(&peer, aim).await,
             Seat::Vacant => (Cause::Away, "no node has taken over"),
         };
-        Err(Refusal::new(cause, why.into()))
+        Err(Refusal::new(cause, why))
     }
 
     fn request(&self) -> Request<Bytes> {
@@ -198,32 +217,38 @@ impl<'a> Relay<'a> {
         request
     }
 
-    /// The request as the door has left it.
-    fn for_this_node(&self) -> Request {
+    /// Gives a part of this node the request as the door has left it.
+    async fn serve(&self, part: &Part, router: Router, aim: Option<&Aim>) -> Response {
+        let Head { bound, place, auth, caller: (caller, role), .. } = &self.head;
         let mut request = self.request().map(Body::from);
-        let auth = &self.head.auth;
-        if let Ok((caller, role)) = auth.enter(request.headers_mut(), Role::Read) {
-            request.extensions_mut().insert(auth.scope_of(&caller.0));
-            request.extensions_mut().insert(caller);
-            request.extensions_mut().insert(role);
+        let extensions = request.extensions_mut();
+        extensions.insert(auth.scope_of(&caller.0));
+        extensions.insert(caller.clone());
+        extensions.insert(*role);
+        extensions.insert(Arc::clone(auth));
+        extensions.insert(*bound);
+        extensions.insert(place.clone());
+        place.set_gid(aim.and_then(|aim| aim.made.clone()));
+        let Ok(mut response) = router.oneshot(request).await;
+        if let Part::Share(share) = part {
+            aim::mark_moved(&mut response, share);
         }
-        request.extensions_mut().insert(Arc::clone(auth));
-        request.extensions_mut().insert(self.head.bound);
-        request.extensions_mut().insert(self.head.place.clone());
-        request
+        response
     }
 
-    async fn forward(&self, owner: &Arc<Owner>) -> Result<Response, Refusal> {
-        let ending = &self.state.ends_connections;
-        let mut sent = std::pin::pin!(owner.send(self.request(), &self.head.place, ending));
+    async fn forward(&self, peer: &Arc<Peer>, aim: Option<&Aim>) -> Result<Response, Refusal> {
+        let (mut request, ending) = (self.request(), &self.state.ends_connections);
+        if let Some((aim, token)) = aim.zip(self.state.token.get()) {
+            aim.write(request.headers_mut(), token);
+        }
+        let mut sent = std::pin::pin!(peer.send(request, &self.head.place, ending));
         let sent = match timeout(SLOW, &mut sent).await {
             Ok(sent) => sent,
             Err(_) => {
                 // As at the owner, those who wait for a lock must leave room for its release.
                 let _ = self.head.place.wait();
-                let most = Duration::from_millis(self.state.config.limits.wait_ms_max);
                 let late = |_| Err(CallError::NoAnswer("no answer in time".into()));
-                timeout(most + ANSWER_SLACK, sent).await.unwrap_or_else(late)
+                timeout(self.state.answer_within(), sent).await.unwrap_or_else(late)
             }
         };
         let (result, answer) = match sent {
@@ -232,13 +257,13 @@ impl<'a> Relay<'a> {
                 (if answer.is_ok() { "answered" } else { "refused" }, answer)
             }
             Err(fault @ CallError::NotSent(_)) => {
-                ("not_sent", Err(Refusal::new(Cause::Away, owner.describe(&fault))))
+                ("not_sent", Err(Refusal::new(Cause::Away, peer.describe(&fault))))
             }
             Err(fault) if self.head.method.is_safe() => {
-                ("lost", Err(Refusal::new(Cause::Away, owner.describe(&fault))))
+                ("lost", Err(Refusal::new(Cause::Away, peer.describe(&fault))))
             }
             Err(fault) => {
-                let detail = format!("no answer came from {}", owner.describe(&fault));
+                let detail = format!("no answer came from {}", peer.describe(&fault));
                 ("lost", Ok(Problem::new(&codes::UNKNOWN, detail).into_response()))
             }
         };
@@ -247,27 +272,25 @@ impl<'a> Relay<'a> {
     }
 }
 
-impl Refusal {
-    fn new(cause: Cause, why: String) -> Self {
-        Self { answer: Problem::new(&codes::NO_OWNER, why).into_response(), cause }
+/// Tells an answer from a refusal that another receiver, or the same one later, may not give.
+async fn judged(response: Response) -> Result<Response, Refusal> {
+    if response.status() != StatusCode::SERVICE_UNAVAILABLE {
+        return Ok(response);
+    }
+    let (answer, problem) = with_problem(response).await;
+    match problem.and_then(|problem| Cause::of(&problem.code)) {
+        Some(cause) => Err(Refusal { answer, cause }),
+        None => Ok(answer),
     }
 }
 
-/// Tells an answer from a refusal that another owner, or the same one later, may not give.
-async fn judged(response: Response) -> Result<Response, Refusal> {
-    let is_in_memory = response.body().size_hint().exact().is_some();
-    if response.status() != StatusCode::SERVICE_UNAVAILABLE || !is_in_memory {
-        return Ok(response);
+/// The response, and its problem if that is in memory.
+async fn with_problem(response: Response) -> (Response, Option<wire::Problem>) {
+    if response.body().size_hint().exact().is_none() {
+        return (response, None);
     }
     let (parts, body) = response.into_parts();
     let body = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
-    let code = serde_json::from_slice::<wire::Problem>(&body).map(|problem| problem.code);
-    let answer = Response::from_parts(parts, body.into());
-    let cause = match code.as_deref() {
-        Ok("not_ready") => Cause::Starting,
-        Ok("stopping") => Cause::Stopping,
-        Ok("no_owner" | "store_unavailable") => Cause::Away,
-        _ => return Ok(answer),
-    };
-    Err(Refusal { answer, cause })
+    let problem = serde_json::from_slice(&body).ok();
+    (Response::from_parts(parts, body.into()), problem)
 }

@@ -1,29 +1,20 @@
 //! The API of a node in each of its roles. All have the same routes, and share one door's capacity.
 
-use std::sync::{Arc, atomic::Ordering::Relaxed};
+use std::sync::Arc;
 
 use axum::{
     Extension, Router,
     extract::Request,
-    http::{HeaderValue, Method, header},
+    http::{HeaderMap, HeaderValue, Method, header},
     middleware::Next,
     response::IntoResponse,
 };
-use handfast_client::wire::ClusterStatus;
 use handfast_node::Node;
-use tokio::time::timeout;
 
-use super::{
-    relay,
-    state::{Seat, State},
-};
+use super::{calls, commands, peer::HOP, relay, state::State};
 use crate::{
     about,
-    api::{
-        self,
-        audit::{self, Pending},
-        cluster, login, system,
-    },
+    api::{self, Part, audit, cluster, login, system},
     console,
     http::{
         Problem,
@@ -42,6 +33,7 @@ pub(super) fn of_standby(state: &Arc<State>, door: Door) -> App {
     let forward = move |request: Request| relay::at_standby(for_handler, request);
     let routes = api::routes().answered_by(forward).replace(system::fixed()).replace(own(state));
     let routes = routes.replace(login::routes()).and(console::routes());
+    let routes = routes.and(calls::routes(state, &door));
     let door = door.around(|id: &str, mut request: Request, next: Next| {
         if let Ok(id) = HeaderValue::from_str(id) {
             request.headers_mut().insert(REQUEST_ID, id);
@@ -53,25 +45,41 @@ pub(super) fn of_standby(state: &Arc<State>, door: Door) -> App {
 
 /// The API of the owner, and the same without the door.
 pub(super) fn of_owner(state: &Arc<State>, door: Door, node: &Node, epoch: u32) -> (App, Router) {
-    let (for_handler, for_door) = (Arc::clone(state), Arc::clone(state));
+    let [a, b, for_door] = [(); 3].map(|()| Arc::clone(state));
     let handover = async move |Extension(entry), _: NoQuery| {
-        hand_over(&for_handler, epoch, entry).await.map(Json)
+        commands::hand_over(&a, epoch, entry).await.map(Json)
     };
-    let routes =
-        api::routes().replace(own(state).on(Method::POST, cluster::HANDOVER, Operate, handover));
-    let (routes, door) = (audit::recorded(routes, node), audit::witnessed(door, node));
+    let spread = async move |Extension(entry), _: NoQuery| {
+        commands::spread(&b, epoch, entry).await.map(Json)
+    };
+    let own = own(state).on(Method::POST, cluster::HANDOVER, Operate, handover);
+    let routes = api::routes().replace(own.on(Method::POST, cluster::SPREAD, Operate, spread));
+    let routes = audit::recorded(routes, &Part::Node(node.clone()));
+    let (door, calls) = (audit::witnessed(door.clone(), node), calls::routes(state, &door));
     let unguarded = routes.unguarded(node.clone());
     let door = door.around(move |id, request, next| {
         Box::pin(relay::at_owner(Arc::clone(&for_door), id.into(), request, next))
     });
-    (door.guard(routes.and(console::routes()), node.clone()), unguarded)
+    (door.guard(routes.and(console::routes()).and(calls), node.clone()), unguarded)
+}
+
+/// The API of a share. It has no door, since its requests come through the owner's or a standby's.
+pub(super) fn of_share(share: Part) -> Router {
+    audit::recorded(api::of_share(), &share).unguarded(share)
 }
 
 /// What each node answers about itself.
 fn own<S: Clone + Send + Sync + 'static>(state: &Arc<State>) -> Routes<S> {
     let [a, b, c] = [(); 3].map(|()| Arc::clone(state));
+    // Another node asks about the owner, and a balancer about the whole node.
+    let ready = async move |headers: HeaderMap| {
+        if !headers.contains_key(HOP) {
+            share_readiness(&a).await?;
+        }
+        readiness(&a).await
+    };
     Routes::default()
-        .on(Method::GET, "/readyz", Access::Everybody, async move || readiness(&a).await)
+        .on(Method::GET, "/readyz", Access::Everybody, ready)
         .on(Method::GET, "/metrics", Read, async move |errors: Shown| metrics(&b, errors).await)
         .scoped(Method::GET, cluster::STATUS, Read, async move || Json(c.status().await))
         .and(api::config::routes_of(&state.reloader))
@@ -94,7 +102,7 @@ async fn readiness(state: &State) -> Result<&'static str, Problem> {
         return Err(Problem::new(&codes::STORE_UNAVAILABLE, why));
     }
     let ready = match state.node() {
-        Some(node) if !state.is_handing_over() => system::readiness(&node).await,
+        Some(node) if !state.is_handing_over() => system::readiness(node.coordinator()).await,
         Some(_) => Ok(()),
         None => Err(not_ready("no owner is known".into())),
     };
@@ -107,27 +115,17 @@ async fn readiness(state: &State) -> Result<&'static str, Problem> {
     }
 }
 
-/// Ends this node's epoch, and waits for the next one.
-async fn hand_over(
-    state: &Arc<State>,
-    epoch: u32,
-    entry: Pending,
-) -> Result<ClusterStatus, Problem> {
-    if !state.is_handing_over() && state.epoch.load(Relaxed) == epoch {
-        let asked = state.has_other().await;
-        if !asked.map_err(|why| Problem::new(&codes::STORE_UNAVAILABLE, why))? {
-            return Err(Problem::new(&codes::NO_STANDBY, "no other node of the cluster is alive"));
-        }
-        entry.accept().await;
-        state.ending_epoch.send_modify(|ending| *ending = epoch.max(*ending));
+/// A node stays ready while it gets a new share, because it forwards all requests meanwhile.
+async fn share_readiness(state: &State) -> Result<(), Problem> {
+    if *state.is_stopping.borrow() {
+        return Err(Problem::new(&codes::NOT_READY, "the node is stopping"));
     }
-    let is_over = |seat: &Seat| match seat {
-        Seat::Here(..) | Seat::Elsewhere(_) => state.epoch.load(Relaxed) > epoch,
-        Seat::Closed => true,
-        Seat::Vacant | Seat::Opening => false,
-    };
-    let mut seats = state.seat.subscribe();
-    // Whatever has come of it, the status says so.
-    drop(timeout(state.grace() + state.patience(), seats.wait_for(is_over)).await);
-    Ok(state.status().await)
+    if state.is_spread() && state.key_blocks.get().is_none() && state.why_no_store().is_none() {
+        return Err(Problem::new(&codes::NOT_READY, "the node has not got its share yet"));
+    }
+    let Some(share) = state.share() else { return Ok(()) };
+    match system::readiness(share.coordinator()).await {
+        Err(problem) if problem.wire().code == codes::NOT_ALONE.name => Err(problem),
+        _ => Ok(()),
+    }
 }

@@ -9,30 +9,35 @@ use std::{
 };
 
 use axum::Router;
-use handfast_node::{Config, Node};
+use handfast_node::{Config, Node, Share, keys::KeyBlocks, members::To};
 use handfast_postgres::{Member, Status, Store, StoreSettings};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use prometheus_client::metrics::{counter::Counter, family::Family};
 use rustls::ClientConfig;
 use tokio::sync::{Notify, watch};
 
-use super::{contact::Contact, owner::Owner};
-use crate::reload::Reloader;
+use super::{calls::Token, commands::Spreading, contact::Contact, holders::Table, peer::Peer};
+use crate::{api::Part, reload::Reloader};
 
 /// The time that a standby gets to start, after it may take over.
 const START_WITHIN: Duration = Duration::from_millis(3_500);
 
-/// Where requests go.
+/// How much longer than `limits.wait_ms_max` another node may take for an answer.
+const ANSWER_SLACK: Duration = Duration::from_secs(60);
+
+type ByResult = Family<[(&'static str, &'static str); 1], Counter>;
+
+/// Where the requests for the owner, or for a share, go.
 #[derive(Clone)]
 pub(super) enum Seat {
-    /// No owner is known.
+    /// No node is known to do that work.
     Vacant,
     /// This node has taken over, and reads its state.
     Opening,
-    /// This node is the owner. The router has no door: it is for requests that have passed one.
-    Here(Node, Router),
-    Elsewhere(Arc<Owner>),
-    /// This node has ended, and waits for no owner.
+    /// This node does it. The router has no door: it is for requests that have passed one.
+    Here(Part, Router),
+    Elsewhere(Arc<Peer>),
+    /// This node has ended, or the one share that was meant has.
     Closed,
 }
 
@@ -46,11 +51,25 @@ pub(super) struct State {
     /// For other nodes.
     pub tls: ClientConfig,
     pub store: OnceLock<Store>,
+    /// That of the owner.
     pub seat: watch::Sender<Seat>,
+    /// The epoch and the seat of this node's last share.
+    share: RwLock<(u32, Seat)>,
+    /// `None` unless the cluster is spread.
+    pub table: watch::Sender<Option<Arc<Table>>>,
+    /// Wakes the requests that wait, when a seat or the table has changed.
+    pub changed: Notify,
+    /// Set before the first table.
+    pub token: OnceLock<Token>,
+    pub key_blocks: OnceLock<KeyBlocks>,
+    pub spreading: Mutex<Option<Spreading>>,
     /// The newest epoch that was seen.
     pub epoch: AtomicU32,
     /// The newest epoch whose owner was asked to hand over.
     pub ending_epoch: watch::Sender<u32>,
+    /// The node must end. Its share goes first, because its transactions may need the owner.
+    pub is_stopping: watch::Sender<bool>,
+    /// It has no share any more, so it ends as the owner or a standby.
     pub is_leaving: watch::Sender<bool>,
     pub ends_connections: watch::Sender<bool>,
     /// Tells the watch that requests wait for an owner.
@@ -61,7 +80,8 @@ pub(super) struct State {
     pub asking: Arc<tokio::sync::Mutex<()>>,
     pub last_status: Mutex<Option<Status>>,
     pub takeovers: Counter,
-    pub forwarded: Family<[(&'static str, &'static str); 1], Counter>,
+    pub forwarded: ByResult,
+    pub calls: ByResult,
 }
 
 impl State {
@@ -78,6 +98,13 @@ impl State {
             tls,
             store: OnceLock::new(),
             seat: watch::Sender::new(Seat::Vacant),
+            share: RwLock::new((0, Seat::Vacant)),
+            table: watch::Sender::new(None),
+            changed: Notify::new(),
+            token: OnceLock::new(),
+            key_blocks: OnceLock::new(),
+            spreading: Mutex::new(None),
+            is_stopping: watch::Sender::new(false),
             epoch: AtomicU32::new(0),
             ending_epoch: watch::Sender::new(0),
             is_leaving: watch::Sender::new(false),
@@ -89,6 +116,7 @@ impl State {
             last_status: Mutex::new(None),
             takeovers: Counter::default(),
             forwarded: Family::default(),
+            calls: Family::default(),
         }
     }
 
@@ -105,8 +133,70 @@ impl State {
     /// The open node, while this one is the owner.
     pub fn node(&self) -> Option<Node> {
         match &*self.seat.borrow() {
-            Seat::Here(node, _) => Some(node.clone()),
+            Seat::Here(Part::Node(node), _) => Some(node.clone()),
             _ => None,
+        }
+    }
+
+    /// This node's share, while it is open.
+    pub fn share(&self) -> Option<Share> {
+        match &*self.share.read() {
+            (_, Seat::Here(Part::Share(share), _)) => Some(share.clone()),
+            _ => None,
+        }
+    }
+
+    pub fn is_spread(&self) -> bool {
+        self.table.borrow().is_some()
+    }
+
+    /// How long another node may take for an answer.
+    pub fn answer_within(&self) -> Duration {
+        Duration::from_millis(self.config.limits.wait_ms_max) + ANSWER_SLACK
+    }
+
+    /// Changes where the requests for the owner go, and returns where they went.
+    pub fn seat_owner(&self, seat: Seat) -> Seat {
+        let old = self.seat.send_replace(seat);
+        self.changed.notify_waiters();
+        old
+    }
+
+    pub fn seat_share(&self, epoch: u32, seat: Seat) {
+        *self.share.write() = (epoch, seat);
+        self.changed.notify_waiters();
+        self.hurry.notify_one();
+    }
+
+    /// Where a request or a call goes now.
+    pub fn seat_of(&self, to: To) -> Seat {
+        let table = match to {
+            To::Owner => return self.seat.borrow().clone(),
+            _ if matches!(*self.seat.borrow(), Seat::Closed) => return Seat::Closed,
+            _ => self.table.borrow().clone(),
+        };
+        let Some(table) = table else { return Seat::Vacant };
+        let map = &table.holders.map;
+        let share = match to {
+            To::Holder(block) => map.holder(block),
+            _ => map.shares.iter().find(|share| to == To::Share(share.epoch)),
+        };
+        match (share.map(|share| share.epoch), to) {
+            (Some(epoch), _) => match table.peers.get(&epoch) {
+                Some(peer) => Seat::Elsewhere(Arc::clone(peer)),
+                None => self.own_seat(To::Share(epoch)),
+            },
+            (None, To::Share(epoch)) if epoch <= map.last_epoch => Seat::Closed,
+            (None, _) => Seat::Vacant,
+        }
+    }
+
+    /// The part of this node that another node means.
+    pub fn own_seat(&self, to: To) -> Seat {
+        match (to, &*self.share.read()) {
+            (To::Owner, _) => self.seat.borrow().clone(),
+            (To::Share(meant), (epoch, _)) if meant != *epoch => Seat::Vacant,
+            (_, (_, seat)) => seat.clone(),
         }
     }
 
@@ -117,7 +207,7 @@ impl State {
     /// Why the store is of no use to this node now; `None` if it is.
     pub fn why_no_store(&self) -> Option<String> {
         let node = match &*self.seat.borrow() {
-            Seat::Here(node, _) => Some(node.clone()),
+            Seat::Here(Part::Node(node), _) => Some(node.clone()),
             // Nothing watches the store meanwhile.
             Seat::Opening => return None,
             _ => None,
@@ -151,13 +241,24 @@ impl State {
     }
 
     /// Tells the node to hand over and end.
-    pub fn leave(&self) {
-        self.is_leaving.send_replace(true);
+    pub fn stop(&self) {
+        self.is_stopping.send_replace(true);
     }
 
     /// Returns when the node must end.
-    pub async fn leaving(&self) {
+    pub async fn stopping(&self) {
         // It fails only without a sender, and `self` has one.
+        let _ = self.is_stopping.subscribe().wait_for(|is_stopping| *is_stopping).await;
+    }
+
+    /// Notes that the node has had its last share.
+    pub fn leave(&self) {
+        self.stop();
+        self.is_leaving.send_replace(true);
+    }
+
+    /// Returns when the node has had its last share.
+    pub async fn leaving(&self) {
         let _ = self.is_leaving.subscribe().wait_for(|is_leaving| *is_leaving).await;
     }
 
@@ -172,6 +273,6 @@ impl State {
 
     /// Refuses the requests that wait, and all later ones.
     pub fn close(&self) {
-        self.seat.send_replace(Seat::Closed);
+        self.seat_owner(Seat::Closed);
     }
 }

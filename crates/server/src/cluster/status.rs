@@ -5,8 +5,10 @@ use std::{
     time::Duration,
 };
 
-use handfast_client::wire::{ClusterNode, ClusterStatus, NodeRole, StoreHealth, StorePrimary};
-use handfast_postgres::{self as postgres, NodeStatus, Status};
+use handfast_client::wire::{
+    ClusterNode, ClusterStatus, NodeRole, NodeShare, StoreHealth, StorePrimary,
+};
+use handfast_postgres::{self as postgres, Holders, Member, NodeStatus, Status};
 use prometheus_client::{
     encoding::text::encode_registry,
     metrics::{
@@ -17,7 +19,10 @@ use prometheus_client::{
 };
 use tokio::{task::spawn_blocking, time::timeout};
 
-use super::state::{Seat, State};
+use super::{
+    exposition::merged,
+    state::{Seat, State},
+};
 
 /// People and monitoring ask most when the store hangs.
 const STORE_WITHIN: Duration = Duration::from_secs(1);
@@ -60,6 +65,13 @@ impl State {
         Ok(self.last_status.lock().iter().flat_map(|status| &status.nodes).any(is_other))
     }
 
+    /// How many nodes are alive; `None` if the store cannot tell.
+    pub async fn living_nodes(self: &Arc<Self>) -> Option<usize> {
+        self.refresh().await.ok()?;
+        let last = self.last_status.lock();
+        Some(last.as_ref()?.nodes.iter().filter(|node| role(node) != NodeRole::Dead).count())
+    }
+
     pub async fn status(self: &Arc<Self>) -> ClusterStatus {
         let mut health = StoreHealth::default();
         health.error = self.refresh().await.err().or_else(|| self.why_unreplicated());
@@ -79,7 +91,9 @@ impl State {
                 status.epoch = Some(last.epoch);
                 status.owner = last.owner.as_ref().map(|owner| owner.name.clone());
             }
-            status.nodes = last.nodes.iter().map(node).collect();
+            let holders = last.holders.as_deref();
+            status.nodes = last.nodes.iter().map(|known| node(known, holders)).collect();
+            status.free_blocks = holders.map(|holders| holders.map.free().len() as u32);
             health.primary = Some(primary(last));
         }
         if self.node().is_some() && status.owner.as_ref() == Some(&self.me.name) {
@@ -89,22 +103,28 @@ impl State {
         status
     }
 
-    /// The metrics of the cluster, and at the owner those of the node.
+    /// The metrics of the cluster, of this node's share, and at the owner those of the node.
     pub async fn metrics(self: &Arc<Self>) -> String {
         let of_node = async { timeout(NODE_WITHIN, self.node()?.metrics()).await.ok() };
-        let (status, of_node) = tokio::join!(self.status(), of_node);
+        let of_share = async { timeout(NODE_WITHIN, self.share()?.metrics()).await.ok() };
+        let (status, of_node, of_share) = tokio::join!(self.status(), of_node, of_share);
         let mut registry = Registry::with_prefix("handfast");
         let help = "Times that this node has become the owner";
         registry.register("cluster_takeovers", help, self.takeovers.clone());
-        let help = "Requests that this node has sent to the owner; each attempt counts";
+        let help = "Requests that this node has sent to another one; each attempt counts";
         registry.register("cluster_forwarded", help, self.forwarded.clone());
+        if self.is_spread() {
+            let help = "Calls that this node has made to other nodes; each attempt counts";
+            registry.register("cluster_calls", help, self.calls.clone());
+        }
         register(&status, &mut registry);
         if of_node.is_none() {
             self.reloader.last().register(&mut registry);
         }
         let mut text = String::new();
         encode_registry(&mut text, &registry).expect("a string takes all");
-        text + of_node.as_deref().unwrap_or("# EOF\n")
+        text += of_node.as_deref().unwrap_or("# EOF\n");
+        of_share.map(|of_share| merged(&text, &of_share)).unwrap_or(text)
     }
 }
 
@@ -118,6 +138,12 @@ fn register(status: &ClusterStatus, registry: &mut Registry) {
         "1 if the store answers, and is replicated as required",
         store.is_some().into(),
     );
+    if let Some(free) = status.free_blocks.filter(|_| store.is_some()) {
+        let own = status.nodes.iter().find(|node| node.name == status.node);
+        let held = own.and_then(|own| own.share.as_ref()).map_or(0, |share| share.blocks);
+        gauge("cluster_blocks", "Blocks of transactions and keys that this node holds", held);
+        gauge("cluster_free_blocks", "Blocks of transactions and keys that no node holds", free);
+    }
     let Some(primary) = store.and_then(|store| store.primary.as_ref()) else { return };
     gauge("store_read_only", "1 if the store refuses to write", primary.is_read_only.into());
     gauge("store_standbys", "Servers that replicate the store", primary.standbys);
@@ -142,7 +168,7 @@ fn role(node: &NodeStatus) -> NodeRole {
     }
 }
 
-fn node(known: &NodeStatus) -> ClusterNode {
+fn node(known: &NodeStatus, holders: Option<&Holders>) -> ClusterNode {
     let mut node = ClusterNode::default();
     node.name.clone_from(&known.member.name);
     node.address.clone_from(&known.member.address);
@@ -150,7 +176,18 @@ fn node(known: &NodeStatus) -> ClusterNode {
     node.role = role(known);
     node.format_max = known.format_max;
     node.silent_ms = u64::try_from(known.silent_for.as_millis()).unwrap_or(u64::MAX);
+    node.share = holders.and_then(|holders| share(&known.member, holders));
     node
+}
+
+/// A node that was restarted has two shares for a moment; this is the newer one.
+fn share(member: &Member, holders: &Holders) -> Option<NodeShare> {
+    let is_its = |epoch| holders.members.get(&epoch).is_some_and(|it| it.name == member.name);
+    let all = holders.map.shares.iter().filter(|share| is_its(share.epoch));
+    let (held, mut share) = (all.max_by_key(|share| share.epoch)?, NodeShare::default());
+    (share.number, share.epoch, share.is_leaving) = (held.number, held.epoch, held.is_leaving);
+    share.blocks = held.blocks.len() as u32;
+    Some(share)
 }
 
 fn primary(status: &Status) -> StorePrimary {

@@ -223,7 +223,7 @@ fn only(headers: &HeaderMap, name: HeaderName) -> Result<Option<&HeaderValue>, D
     }
 }
 
-fn same(a: &[u8; 32], b: &[u8; 32]) -> bool {
+pub(crate) fn same(a: &[u8; 32], b: &[u8; 32]) -> bool {
     let differing = a.iter().zip(b).fold(0, |acc, (a, b)| acc | (a ^ b));
     std::hint::black_box(differing) == 0
 }

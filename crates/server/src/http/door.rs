@@ -63,6 +63,10 @@ type Witness = dyn Fn(&Way, &Parts, &Problem) -> BoxFuture<'static, ()> + Send +
 #[derive(Clone)]
 pub(crate) struct RequestId(pub String);
 
+/// The path of a request's route, as the API declares it. Only a door with `around` sets it.
+#[derive(Clone, Copy)]
+pub(crate) struct Declared(pub &'static str);
+
 /// Decides which requests reach a handler. Clones share their capacity.
 #[derive(Clone)]
 pub struct Door {
@@ -149,6 +153,18 @@ impl Door {
         Self { witness: Some(Arc::new(witness)), ..self }
     }
 
+    /// A place among those of shards and nodes, for a route that checks its callers itself.
+    pub(crate) fn place_of_peer(&self) -> Result<Place, Problem> {
+        self.place(&self.peers, &self.peers_memory)
+    }
+
+    fn place(&self, places: &Arc<Semaphore>, memory: &Arc<Memory>) -> Result<Place, Problem> {
+        let place = Arc::clone(places).try_acquire_owned().map_err(|_| {
+            Problem::new(&codes::BUSY, "as many requests are served as may be at once")
+        })?;
+        Ok(Place::new(place, Arc::clone(&self.waiting), Arc::clone(memory)))
+    }
+
     async fn refuse(&self, way: &Way, request: Request, refused: Problem) -> Response {
         if let Some(witness) = &self.witness {
             let told = witness(way, &request.into_parts().0, &refused);
@@ -188,12 +204,11 @@ impl Door {
             Access::Peers(_) => (&self.peers, &self.peers_memory, BODY_BYTES_MAX),
             Access::Role(_) | Access::Verb(_) => (&self.callers, &self.memory, self.body_bytes_max),
         };
-        let Ok(place) = Arc::clone(places).try_acquire_owned() else {
-            let detail = "as many requests are served as may be at once";
-            return Problem::new(&codes::BUSY, detail).into_response();
-        };
         // It is kept until the request is answered.
-        let place = Place::new(place, Arc::clone(&self.waiting), Arc::clone(memory));
+        let place = match self.place(places, memory) {
+            Ok(place) => place,
+            Err(busy) => return busy.into_response(),
+        };
         request.extensions_mut().insert(RequestId(id.into()));
         let needed = access.role(request.uri().path());
         match tokens.enter(request.headers_mut(), needed) {
@@ -217,7 +232,10 @@ impl Door {
                 request.extensions_mut().insert(place.clone());
                 let response = match &self.around {
                     None => next.run(request).await,
-                    Some(around) => around(id, request, next).await,
+                    Some(around) => {
+                        request.extensions_mut().insert(Declared(at.way.path));
+                        around(id, request, next).await
+                    }
                 };
                 let is_get = reader.is_some();
                 place.charge(self.tokens.while_valid(&tokens, reader, response), is_get).await

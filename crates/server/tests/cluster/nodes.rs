@@ -3,12 +3,13 @@
 use std::{net::SocketAddr, time::Duration};
 
 use axum::http::{HeaderMap, HeaderName, Method};
+use handfast_node::config::ClusterConfig;
 use handfast_participants::{
     http::{CallSettings, Caller},
     tls,
 };
 use handfast_server::{
-    cluster::{ClusterError, serve_on},
+    cluster::{ClusterError, serve_on, store_settings},
     config::Config,
     http::listen::Listener,
 };
@@ -72,8 +73,7 @@ impl Store {
         (line, url)
     }
 
-    /// Starts a node, and does not wait for it.
-    pub async fn start(&self, name: &str, flags: &[(&str, &str)]) -> Member {
+    fn config(&self, name: &str, flags: &[(&str, &str)]) -> (Config, ClusterConfig) {
         let usual = [
             ("store.url", &*self.url),
             ("store.schema", &self.schema),
@@ -86,6 +86,19 @@ impl Store {
         let flags = usual.iter().chain(flags).map(|(key, value)| ((*key).into(), (*value).into()));
         let loaded = Config::load_with_store(None, std::iter::empty(), &Vec::from_iter(flags));
         let (config, cluster) = loaded.unwrap();
+        (config, cluster.unwrap())
+    }
+
+    /// Makes the store a spread one, before any node runs.
+    pub async fn spread(&self, flags: &[(&str, &str)]) {
+        let settings = store_settings(&self.config("none", flags).1.store);
+        let spread = move || handfast_postgres::Store::connect(settings)?.spread();
+        tokio::task::spawn_blocking(spread).await.unwrap().unwrap();
+    }
+
+    /// Starts a node, and does not wait for it.
+    pub async fn start(&self, name: &str, flags: &[(&str, &str)]) -> Member {
+        let (config, cluster) = self.config(name, flags);
         let listener = Listener::bind(&config).await.unwrap();
         let url = format!("{}://{}", listener.scheme(), listener.address());
         let tls = tls::trusting(config.tls.as_ref().map(|files| &*files.cert)).unwrap();
@@ -94,7 +107,7 @@ impl Store {
             CallSettings { url: &url, token: None, tls, connections_max, connect_timeout };
         let caller = Caller::new(settings).unwrap();
         let (stop, stopping) = oneshot::channel();
-        let served = serve_on(listener, config, cluster.unwrap(), async { drop(stopping.await) });
+        let served = serve_on(listener, config, cluster, async { drop(stopping.await) });
         Member { url, caller, stop: Some(stop), served: tokio::spawn(served) }
     }
 

@@ -1,4 +1,5 @@
-//! An owner and a standby over PostgreSQL, in place of the node of a [`World`].
+//! An owner and a standby over PostgreSQL, or three spread nodes, in place of the node of a
+//! [`World`].
 //!
 //! [`World`]: crate::requests::World
 
@@ -15,6 +16,7 @@ use axum::{
     http::{HeaderValue, Method, StatusCode, header},
     response::{IntoResponse as _, Response},
 };
+use futures_util::future::join_all;
 use hyper_util::rt::TokioIo;
 use serde_json::Value as Json;
 use tokio::{
@@ -39,42 +41,46 @@ const TOKEN_HASH: &str = "47d8bd46877831ccd61c1cfac962cd4143bc818c7d5fd0989de4f0
 /// Whether the tests are asked to run over PostgreSQL.
 pub fn is_wanted() -> bool {
     match std::env::var("HANDFAST_TEST_STORAGE").as_deref() {
-        Ok("postgres") => true,
+        Ok("postgres" | "spread") => true,
         Ok("directory") | Err(_) => false,
-        Ok(other) => panic!("HANDFAST_TEST_STORAGE is `directory` or `postgres`, not `{other}`"),
+        Ok(other) => {
+            panic!("HANDFAST_TEST_STORAGE is `directory`, `postgres` or `spread`, not `{other}`")
+        }
     }
 }
 
-/// Two nodes over a schema of their own. They start in the background, and requests wait for them.
+/// Whether they are asked to run over three nodes that each have a share.
+pub fn is_spread() -> bool {
+    std::env::var("HANDFAST_TEST_STORAGE").is_ok_and(|storage| storage == "spread")
+}
+
+/// Nodes over a schema of their own. They start in the background, and requests wait for them.
 pub struct Pair {
     orders: Option<sync::mpsc::UnboundedSender<()>>,
     ports: watch::Receiver<Option<Ports>>,
     ended: sync::Mutex<mpsc::Receiver<()>>,
 }
 
-#[derive(Clone, Copy)]
-struct Ports {
-    owner: SocketAddr,
-    standby: SocketAddr,
-}
+/// That of the owner, and then those of the standbys.
+type Ports = Vec<SocketAddr>;
 
 impl Pair {
     pub fn new(flags: Vec<(String, String)>) -> Self {
-        let store = Store::new().expect("HANDFAST_TEST_STORAGE=postgres needs a server");
+        let store = Store::new().expect("HANDFAST_TEST_STORAGE needs a server");
         let (orders, mut ordered) = sync::mpsc::unbounded_channel();
         let ((tell, ports), (end, ended)) = (watch::channel(None), mpsc::channel());
         RUNTIME.spawn(async move {
             let key = tempfile::NamedTempFile::new().unwrap();
             std::fs::write(&key, "0123456789abcdef".repeat(4)).unwrap();
             let flags = with_own(&flags, key.path().to_str().unwrap());
+            if is_spread() {
+                store.spread(&flags).await;
+            }
             loop {
-                let (owner, standby) = start(&store, &flags).await;
-                let ports = Ports { owner: owner.address(), standby: standby.address() };
-                tell.send_replace(Some(ports));
+                let members = start(&store, &flags).await;
+                tell.send_replace(Some(members.iter().map(Member::address).collect()));
                 ordered.recv().await;
-                // The standby first, or it would take over.
-                standby.stop().await;
-                owner.stop().await;
+                stop(members).await;
                 tell.send_replace(None);
                 if ordered.recv().await.is_none() {
                     break;
@@ -85,7 +91,7 @@ impl Pair {
         Self { orders: Some(orders), ports, ended: ended.into() }
     }
 
-    /// Stops both nodes, calls `meanwhile`, and starts two new ones, which take the store over.
+    /// Stops the nodes, calls `meanwhile`, and starts new ones, which take the store over.
     pub async fn restart(&mut self, meanwhile: impl FnOnce()) {
         let orders = self.orders.as_ref().unwrap();
         self.ports.wait_for(Option::is_some).await.expect("the nodes start");
@@ -95,13 +101,16 @@ impl Pair {
         orders.send(()).unwrap();
     }
 
-    /// Sends each request to the standby.
+    /// Sends each request to a standby.
     pub fn router(&self) -> Router {
         let ports = self.ports.clone();
         Router::new().fallback(async move |request: Request| {
-            let ports = ports.clone().wait_for(Option::is_some).await.map(|ports| *ports);
-            let Ports { owner, standby } = ports.expect("the nodes start").unwrap();
-            let to = if NOT_FORWARDED.contains(&request.uri().path()) { owner } else { standby };
+            let ports = ports.clone().wait_for(Option::is_some).await.map(|ports| ports.clone());
+            let (ports, path) = (ports.expect("the nodes start").unwrap(), request.uri().path());
+            if path == "/metrics" && is_spread() {
+                return metrics_of_all(&ports, request).await;
+            }
+            let to = ports[usize::from(!NOT_FORWARDED.contains(&path))];
             send(to, request).await.unwrap_or_else(|error| {
                 (StatusCode::BAD_GATEWAY, error.to_string()).into_response()
             })
@@ -132,17 +141,91 @@ fn with_own<'a>(given: &'a [(String, String)], key_file: &'a str) -> Vec<(&'a st
     flags
 }
 
-async fn start(store: &Store, flags: &[(&str, &str)]) -> (Member, Member) {
-    let (owner, began) = (store.start("a", flags).await, Instant::now());
+async fn start(store: &Store, flags: &[(&str, &str)]) -> Vec<Member> {
     let has_tokens = flags.iter().any(|(_, value)| *value == TOKEN_HASH);
+    let mut members = vec![store.start("a", flags).await];
+    until(&members[0], has_tokens, |status| status["role"] == "owner").await;
+    members.push(store.start("b", flags).await);
+    if is_spread() {
+        members.push(store.start("c", flags).await);
+        until(&members[0], has_tokens, |status| is_even(status, 3)).await;
+    }
+    members
+}
+
+/// Whether so many nodes have equal shares of all blocks.
+pub fn is_even(status: &Json, count: u64) -> bool {
+    let nodes = status["nodes"].as_array().into_iter().flatten();
+    let blocks = nodes.filter_map(|node| node["share"]["blocks"].as_u64());
+    let even = blocks.filter(|blocks| (256 / count..=256_u64.div_ceil(count)).contains(blocks));
+    status["free_blocks"] == 0 && even.count() as u64 == count
+}
+
+async fn until(member: &Member, has_tokens: bool, is_wanted: impl Fn(&Json) -> bool) {
+    let began = Instant::now();
     let headers = Vec::from_iter(has_tokens.then_some(("authorization", "Bearer pair")));
     loop {
-        let status = owner.send(Method::GET, "/v1/cluster", &headers, Json::Null).await;
-        if status.body["role"] == "owner" {
-            return (owner, store.start("b", flags).await);
+        let status = member.send(Method::GET, "/v1/cluster", &headers, Json::Null).await;
+        if is_wanted(&status.body) {
+            return;
         }
         assert!(began.elapsed() < AMPLE, "{status:?}");
         sleep(Duration::from_millis(20)).await;
+    }
+}
+
+async fn stop(members: Vec<Member>) {
+    if is_spread() {
+        // At once, or their transactions would go on at the last one.
+        join_all(members.into_iter().map(Member::stop)).await;
+        return;
+    }
+    // The standby first, or it would take over.
+    for member in members.into_iter().rev() {
+        member.stop().await;
+    }
+}
+
+/// The metrics of all nodes, as if they were one.
+async fn metrics_of_all(ports: &[SocketAddr], request: Request) -> Response {
+    let (parts, _) = request.into_parts();
+    let (mut lines, mut head) = (Vec::<(String, Option<f64>)>::new(), None);
+    for port in ports {
+        let answer = send(*port, Request::from_parts(parts.clone(), Body::empty())).await.unwrap();
+        if answer.status() != StatusCode::OK {
+            return answer;
+        }
+        let (parts, body) = answer.into_parts();
+        head.get_or_insert(parts);
+        let body = axum::body::to_bytes(body, usize::MAX).await.unwrap();
+        add_samples(&mut lines, std::str::from_utf8(&body).unwrap());
+    }
+    let text = lines.iter().map(|(line, value)| match value {
+        Some(value) => format!("{line} {value}\n"),
+        None => format!("{line}\n"),
+    });
+    let mut head = head.unwrap();
+    head.headers.remove(header::CONTENT_LENGTH);
+    Response::from_parts(head, text.collect::<String>().into())
+}
+
+/// A new line goes after the one that it follows in `text`.
+fn add_samples(lines: &mut Vec<(String, Option<f64>)>, text: &str) {
+    let mut next = 0;
+    for line in text.lines() {
+        let sample = line.rsplit_once(' ').filter(|_| !line.starts_with('#'));
+        let (name, value) = sample.map_or((line, None), |(name, it)| (name, it.parse().ok()));
+        match lines.iter().position(|(known, _)| known == name) {
+            Some(at) => {
+                let is_state = ["_up", "_info", "_age_"].iter().any(|part| name.contains(part));
+                let join = |(a, b): (f64, f64)| if is_state { a.max(b) } else { a + b };
+                (lines[at].1, next) = (lines[at].1.zip(value).map(join), at + 1);
+            }
+            None => {
+                lines.insert(next, (name.into(), value));
+                next += 1;
+            }
+        }
     }
 }
 

@@ -18,6 +18,10 @@ codes! {
         "The files are wrong, or this node was not started from files. Nothing has changed: the \
          configuration from before goes on running."
         "Correct what `detail` names. The node then reloads by itself.";
+    NOT_SPREAD "not_spread" 409 "The cluster cannot be spread"
+        "A living node is too old for it, the role of the store may not change its tables, or the \
+         node runs on a data directory. Nothing has changed."
+        "Correct what `detail` names, and send it again.";
     NO_STANDBY "no_standby" 409 "No node could take over"
         "The cluster has no living standby, or the node runs on a data directory. Nothing has \
          happened."

@@ -13,7 +13,7 @@ use futures_util::{StreamExt as _, stream};
 use handfast_client::wire::{AuditEntry, AuditResult};
 use handfast_node::{
     Node,
-    audit::{Audit, Ending},
+    audit::{Ending, Trail},
 };
 use handfast_runtime::stop_point;
 use http_body_util::BodyExt as _;
@@ -23,7 +23,7 @@ use serde_json::Value;
 
 use super::command::{Command, has_commands};
 use crate::{
-    api::Api,
+    api::Part,
     http::{
         Problem,
         auth::{Auth, Caller, Role},
@@ -35,7 +35,7 @@ use crate::{
 /// A command whose result is not written yet. Its handler gets it as an extension.
 #[derive(Clone)]
 pub(crate) struct Pending {
-    audit: Audit,
+    audit: Trail,
     state: Arc<Mutex<Option<Begun>>>,
 }
 
@@ -55,9 +55,12 @@ struct Answer {
 
 /// Puts the trail in front of every handler that takes commands. It is behind the door, so that a
 /// request that waited for a new owner passes it again there.
-pub(crate) fn recorded(routes: Routes<Api>, node: &Node) -> Routes<Api> {
+pub(crate) fn recorded<S: Clone + Send + Sync + 'static>(
+    routes: Routes<S>,
+    part: &Part,
+) -> Routes<S> {
     routes.wrapped(|way, handler| match has_commands(&way) {
-        true => handler.route_layer(from_fn_with_state((node.clone(), way), record)),
+        true => handler.route_layer(from_fn_with_state((part.clone(), way), record)),
         false => handler,
     })
 }
@@ -87,18 +90,18 @@ fn denied(way: &Way, request: &Parts, refused: &Problem) -> Option<AuditEntry> {
     Some(AuditEntry { by, request_id: request_id(request), result, code, ..command.entry })
 }
 
-async fn record(State((node, way)): State<(Node, Way)>, request: Request, next: Next) -> Response {
+async fn record(State((part, way)): State<(Part, Way)>, request: Request, next: Next) -> Response {
     let (parts, body) = request.into_parts();
     let role = parts.extensions.get().copied().unwrap_or(Role::Operate);
     match Command::of(&way, &parts, role) {
         // In a box, because few requests come here.
-        Some(command) => Box::pin(run(node.audit(), command, parts, body, next)).await,
+        Some(command) => Box::pin(run(part.trail(), command, parts, body, next)).await,
         None => next.run(Request::from_parts(parts, body)).await,
     }
 }
 
 async fn run(
-    audit: &Audit,
+    audit: Trail,
     mut command: Command,
     mut parts: Parts,
     mut body: Body,
@@ -120,7 +123,7 @@ async fn run(
         }
         Err(error) => return error.into_response(),
     };
-    let pending = Pending { audit: audit.clone(), state: Arc::new(Mutex::new(Some(begun))) };
+    let pending = Pending { audit, state: Arc::new(Mutex::new(Some(begun))) };
     parts.extensions.insert(pending.clone());
     stop_point::reach("before_command");
     let response = match read {
@@ -164,7 +167,7 @@ impl Pending {
     async fn finish(&self, ending: Ending) {
         let begun = self.state.lock().take();
         let written = match begun {
-            Some(Begun::Written(id)) => self.audit.finish(id, &ending).await,
+            Some(Begun::Written(id)) => self.audit.finish(id, ending).await,
             Some(Begun::Unwritten(entry)) => self.audit.append(ending.of(*entry)).await.map(drop),
             None => Ok(()),
         };

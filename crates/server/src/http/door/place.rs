@@ -7,7 +7,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures_util::future::BoxFuture;
-use handfast_node::context::Permit;
+use handfast_node::context::{MadeGid, Permit};
 use http_body_util::BodyExt as _;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -41,6 +41,7 @@ struct Taken {
     place: OwnedSemaphorePermit,
     memory: Option<Reservation>,
     body: Option<Body>,
+    made: Option<MadeGid>,
 }
 
 /// The body of a response, which keeps its memory until the connection drops it.
@@ -61,8 +62,8 @@ impl Place {
         waiting: Arc<Semaphore>,
         budget: Arc<Memory>,
     ) -> Self {
-        let taken = Mutex::new(Taken { place, memory: None, body: None });
-        Self(Arc::new(Shared { taken, waiting, budget }))
+        let taken = Taken { place, memory: None, body: None, made: None };
+        Self(Arc::new(Shared { taken: Mutex::new(taken), waiting, budget }))
     }
 
     /// Keeps the body of the request here, so that it can be sent again after the handler has
@@ -73,6 +74,11 @@ impl Place {
 
     pub(crate) fn take_body(&self) -> Option<Body> {
         self.0.taken.lock().body.take()
+    }
+
+    /// Sets the gid that the request gets if it begins a transaction, and names none.
+    pub(crate) fn set_gid(&self, made: Option<MadeGid>) {
+        self.0.taken.lock().made = made;
     }
 
     /// Counts a long response in the budget while it is sent. The outcome of a change is sent even
@@ -96,6 +102,10 @@ impl Place {
 }
 
 impl Permit for Place {
+    fn made_gid(&self) -> Option<MadeGid> {
+        self.0.taken.lock().made.clone()
+    }
+
     fn wait(&self) -> Result<(), Problem> {
         let place = Arc::clone(&self.0.waiting).try_acquire_owned().map_err(|_| {
             Problem::new(&codes::BUSY, "as many requests wait for other callers as may be at once")

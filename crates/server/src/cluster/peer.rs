@@ -1,4 +1,5 @@
-//! Another node that is the owner: sends requests to it, and tells whether they may have arrived.
+//! The owner or a share at another node: sends requests there, and tells whether they may have
+//! arrived.
 
 use std::{
     io,
@@ -19,7 +20,7 @@ use futures_util::stream;
 use handfast_node::context::Permit as _;
 use handfast_participants::http::{CallError, Pool};
 use handfast_postgres::Member;
-use http_body_util::{BodyExt as _, Full};
+use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::{body::Incoming, client::conn::http1::SendRequest};
 use parking_lot::Mutex;
 use rustls::ClientConfig;
@@ -50,13 +51,17 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Well before the owner closes an idle connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 const PROBE_EVERY: Duration = Duration::from_secs(1);
+/// Shorter than [`CONNECT_TIMEOUT`], so that a lost packet is not taken for a closed port.
+const SILENT_AFTER: Duration = Duration::from_millis(900);
 /// Shorter answers are read whole, so that one that breaks off is known to be lost.
 const SHORT_BYTES: u64 = 32 << 10;
 
-/// The owner of one epoch.
-pub(super) struct Owner {
+/// The owner or the share of one epoch.
+pub(super) struct Peer {
     pub member: Member,
     pub epoch: u32,
+    /// What it is, for messages.
+    title: &'static str,
     host: HeaderValue,
     pool: Pool<Full<Bytes>>,
     is_given_up: AtomicBool,
@@ -66,30 +71,53 @@ pub(super) struct Owner {
 struct Download {
     body: Incoming,
     connection: SendRequest<Full<Bytes>>,
-    owner: Arc<Owner>,
+    peer: Arc<Peer>,
     /// For a follower of events: says when this node stops. Any other answer is whole or broken.
     ending: Option<watch::Receiver<bool>>,
     is_between_events: bool,
     _place: Place,
 }
 
-impl Owner {
+impl Peer {
     /// `None` if its address is none. Notes in `contact` whether it answers, as long as it is used.
-    pub fn reach(
+    pub fn of_owner(
         member: Member,
         epoch: u32,
         tls: &ClientConfig,
         contact: &Arc<Mutex<Contact>>,
     ) -> Option<Arc<Self>> {
-        let address: Uri = member.address.parse().ok()?;
-        let host = HeaderValue::from_str(address.authority()?.as_str()).ok()?;
-        let pool = Pool::new(address, tls.clone(), CONNECT_TIMEOUT, IDLE_TIMEOUT);
-        let owner = Arc::new(Self { member, epoch, host, pool, is_given_up: false.into() });
+        let owner = Self::new(member, epoch, "the owner", tls)?;
         tokio::spawn(keep_probing(Arc::downgrade(&owner), Arc::clone(contact)));
         Some(owner)
     }
 
-    /// Ends the wait of all requests that are with this owner, after some time.
+    /// `None` if its address is none.
+    pub fn of_share(member: Member, epoch: u32, tls: &ClientConfig) -> Option<Arc<Self>> {
+        Self::new(member, epoch, "the node", tls)
+    }
+
+    fn new(
+        member: Member,
+        epoch: u32,
+        title: &'static str,
+        tls: &ClientConfig,
+    ) -> Option<Arc<Self>> {
+        let address: Uri = member.address.parse().ok()?;
+        let host = HeaderValue::from_str(address.authority()?.as_str()).ok()?;
+        let pool = Pool::new(address, tls.clone(), CONNECT_TIMEOUT, IDLE_TIMEOUT);
+        Some(Arc::new(Self { member, epoch, title, host, pool, is_given_up: false.into() }))
+    }
+
+    /// As [`Peer::give_up`], but sooner if the node hangs. One that has closed its port may still
+    /// be sending answers.
+    pub fn give_up_if_silent(self: Arc<Self>, after: Duration) {
+        tokio::spawn(async move {
+            let is_silent = timeout(SILENT_AFTER, self.probe("/healthz")).await.is_err();
+            self.give_up(if is_silent { Duration::ZERO } else { after });
+        });
+    }
+
+    /// Ends the wait of all requests that are with it, after some time.
     pub fn give_up(self: Arc<Self>, after: Duration) {
         tokio::spawn(async move {
             sleep(after).await;
@@ -125,11 +153,27 @@ impl Owner {
             let _ = place.wait();
         }
         let follows = parts.headers.get(header::CONTENT_TYPE).is_some_and(|it| it == EVENT_STREAM);
-        let (owner, ending) = (self.clone(), follows.then(|| ending.subscribe()));
+        let (peer, ending) = (self.clone(), follows.then(|| ending.subscribe()));
         let (is_between_events, _place) = (true, place.clone());
-        let download = Download { body, connection, owner, ending, is_between_events, _place };
+        let download = Download { body, connection, peer, ending, is_between_events, _place };
         let body = Body::from_stream(stream::try_unfold(download, Download::next));
         Ok((parts, length.is_none().then_some(Extension(Endless)), body).into_response())
+    }
+
+    /// Sends a call of a node, and reads all of its answer.
+    pub async fn call(
+        &self,
+        request: Request<Bytes>,
+        bytes_max: usize,
+    ) -> Result<Response<Bytes>, CallError> {
+        let (connection, answer) = self.pool.send(self.addressed(request), &mut false).await?;
+        let (parts, body) = answer.into_parts();
+        let length = body.size_hint().exact();
+        let body = Limited::new(body, bytes_max).collect().await.map(|body| body.to_bytes()).ok();
+        let body = body.filter(|body| Some(body.len() as u64) == length);
+        let body = body.ok_or_else(|| CallError::NoAnswer("the answer broke off".into()))?;
+        self.pool.give_back(connection);
+        Ok(Response::from_parts(parts, body))
     }
 
     fn addressed(&self, request: Request<Bytes>) -> Request<Full<Bytes>> {
@@ -143,9 +187,9 @@ impl Owner {
         Request::from_parts(parts, Full::new(body))
     }
 
-    async fn probe(&self) -> Result<(), String> {
+    async fn probe(&self, path: &'static str) -> Result<(), String> {
         let mut request = Request::new(Bytes::new());
-        *request.uri_mut() = Uri::from_static("/readyz");
+        *request.uri_mut() = Uri::from_static(path);
         let sent = self.pool.send(self.addressed(request), &mut false).await;
         let (connection, answer) = sent.map_err(|error| error.to_string())?;
         if !answer.status().is_success() {
@@ -156,9 +200,9 @@ impl Owner {
         Ok(())
     }
 
-    /// A fault, with the name and address of this owner.
+    /// A fault, with the name and address of the node.
     pub fn describe(&self, fault: &dyn std::fmt::Display) -> String {
-        format!("the owner {} at {}: {fault}", self.member.name, self.member.address)
+        format!("{} {} at {}: {fault}", self.title, self.member.name, self.member.address)
     }
 }
 
@@ -179,9 +223,9 @@ impl Download {
                 Ok(Some((data, self)))
             }
             // A connection that is closed on this side may look like the end of the body.
-            None if self.owner.is_given_up.load(Relaxed) => Err(io::ErrorKind::BrokenPipe.into()),
+            None if self.peer.is_given_up.load(Relaxed) => Err(io::ErrorKind::BrokenPipe.into()),
             None => {
-                self.owner.pool.give_back(self.connection);
+                self.peer.pool.give_back(self.connection);
                 Ok(None)
             }
         }
@@ -189,9 +233,9 @@ impl Download {
 }
 
 /// Finds a wrong `advertise` or certificate, or an owner that cannot act, before a request does.
-async fn keep_probing(owner: Weak<Owner>, contact: Arc<Mutex<Contact>>) {
+async fn keep_probing(owner: Weak<Peer>, contact: Arc<Mutex<Contact>>) {
     while let Some(owner) = owner.upgrade().filter(|owner| !owner.is_given_up.load(Relaxed)) {
-        let probed = timeout(2 * PROBE_EVERY, owner.probe()).await;
+        let probed = timeout(2 * PROBE_EVERY, owner.probe("/readyz")).await;
         match probed.unwrap_or_else(|_| Err("no answer in time".into())) {
             Ok(()) => contact.lock().succeed(),
             Err(why) => contact.lock().fail(owner.describe(&why)),
