@@ -104,6 +104,7 @@ impl Sharing for Mysql {
         self.owners.has_epoch.store(true, Relaxed);
         self.marker.start.know(last);
         self.steps.starts.know(last);
+        self.lists.are_shared.store(true, Relaxed);
     }
 
     fn read_claim(&self) -> Asked<'_, EpochClaim> {

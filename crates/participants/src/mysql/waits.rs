@@ -8,7 +8,11 @@
 //! may report a deadlock where there is none, and then a transaction is run again without need. To
 //! leave these waits out would leave most deadlocks undetected.
 
-use std::{collections::HashMap, time::Duration};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
 
 use handfast_core::id::BranchId;
 use mysql_async::{Row, prelude::FromValue};
@@ -27,6 +31,10 @@ use crate::{Party, Wait};
 /// read less often than that.
 const PAUSE: Duration = Duration::from_millis(102);
 
+/// Nodes that each read so often would keep the lists from ever being refreshed. So all of them
+/// read at the same moments of the server's clock.
+const UNTIL_ALL_READ: &str = "SELECT SLEEP(0.15 - MOD(UNIX_TIMESTAMP(NOW(6)), 0.15));";
+
 /// The session's number in the lists for a prepared branch without a session.
 const NONE: u64 = 0;
 
@@ -37,9 +45,14 @@ const MYSQL: &str = "performance_schema.data_lock_waits w \
     JOIN information_schema.innodb_trx r ON r.trx_id = w.requesting_engine_transaction_id \
     JOIN information_schema.innodb_trx b ON b.trx_id = w.blocking_engine_transaction_id";
 
-/// When the lists were last read.
+/// The server's lists of waits.
 #[derive(Default)]
-pub(super) struct Lists(Mutex<Option<Instant>>);
+pub(super) struct Lists {
+    /// When they were last read.
+    read: Mutex<Option<Instant>>,
+    /// Whether other nodes of the cluster work at this server, too.
+    pub(super) are_shared: AtomicBool,
+}
 
 impl Lists {
     /// All waits for row locks. `active` are the branches of this process.
@@ -48,26 +61,41 @@ impl Lists {
         session: &mut Session,
         active: &[BranchId],
     ) -> Result<Vec<Wait>, Stopped> {
-        let mut read = self.0.lock().await;
+        let (mut read, are_shared) = (self.read.lock().await, self.are_shared.load(Relaxed));
         if let Some(read) = *read {
             sleep_until(read + PAUSE).await;
         }
-        let sets = session.batch(&listing(session)).await;
+        let first = if are_shared { UNTIL_ALL_READ } else { "" };
+        let sets = session.batch(&format!("{first}{}", listing(session))).await;
         *read = Some(Instant::now());
         drop(read);
         let pairs: Vec<(u64, u64)> = sets?.iter().flatten().filter_map(pair).collect();
         if pairs.is_empty() {
             return Ok(Vec::new());
         }
-        let owners = owners(session, active).await?;
+        let mut known = active.to_vec();
+        if are_shared {
+            // The node of a prepared branch may have no reason to ask this server.
+            let prepared = xa::prepared(session).await?.into_iter().flatten();
+            known.extend(prepared.filter(|branch| !active.contains(branch)));
+        }
+        let owners = owners(session, &known).await?;
         let party = |session: u64| {
             owners.get(&session).map_or(Party::Session(session), |at| Party::Branch(at.clone()))
         };
+        // Other nodes know the unprepared branches of this one only by their sessions. A wait of
+        // the session for its branch joins their answers to this one.
+        let holders: BTreeSet<u64> = pairs.iter().map(|(_, holder)| *holder).collect();
+        let ours = holders.into_iter().filter(|_| are_shared).filter_map(|session| {
+            let branch = owners.get(&session).filter(|branch| active.contains(branch))?;
+            Some(Wait { waiter: Party::Session(session), holder: Party::Branch(branch.clone()) })
+        });
         let (without, with): (Vec<_>, Vec<_>) =
             pairs.into_iter().partition(|(_, holder)| *holder == NONE);
         let mut waits: Vec<_> = with
             .into_iter()
             .map(|(waiter, holder)| Wait { waiter: party(waiter), holder: party(holder) })
+            .chain(ours)
             .collect();
         if !without.is_empty() {
             let is_kept = |branch: &BranchId| owners.values().any(|owned| owned == branch);
