@@ -4,9 +4,14 @@ mod checks;
 mod requests;
 mod scope;
 mod service;
+mod shares;
 mod transactions;
 mod view;
 mod waits;
 
-pub(crate) use self::transactions::Taken;
 pub use self::{checks::name, service::Locks, transactions::Refused};
+pub(crate) use self::{
+    requests::on_hold,
+    shares::{ByGid, ListLocks, ReleaseLocks, TakeLocks, Took},
+    transactions::{Asker, Held, Taken},
+};

@@ -13,6 +13,8 @@
 //! The answers need not be from the same moment: a wait for a transaction lasts until that
 //! transaction ends, and a transaction that waits itself has not ended.
 
+mod shares;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -26,7 +28,9 @@ use handfast_core::{
 };
 use handfast_participants::{Party, Pending, Prepared, Wait};
 use parking_lot::{Mutex, MutexGuard};
+use serde::{Deserialize, Serialize};
 
+pub(crate) use self::shares::{GiveWay, ReportWaits};
 use super::{Inner, branches::refusal, resource::Resource};
 
 /// A prepare that takes longer than this may wait for a lock.
@@ -46,9 +50,14 @@ const QUIET_PAUSE: Duration = Duration::from_millis(200);
 /// cause the next deadlock, and only one is found with each question.
 const CROWD: usize = 6;
 
-/// The resources that have slow prepares, or sessions.
+/// What is known of the waits at all resources.
 #[derive(Default)]
-pub(super) struct Deadlocks(Mutex<BTreeMap<String, Watched>>);
+pub(super) struct Deadlocks {
+    /// The resources that have slow prepares, or sessions.
+    watched: Mutex<BTreeMap<String, Watched>>,
+    outbox: shares::Outbox,
+    reports: Mutex<shares::Reports>,
+}
 
 /// A resource with slow prepares, or sessions.
 #[derive(Default)]
@@ -131,7 +140,7 @@ impl Inner {
     }
 
     /// Makes one transaction of each cycle give way.
-    async fn break_cycles(&self) {
+    async fn break_cycles(self: &Arc<Self>) {
         let (waits, own) = {
             let watched = self.deadlocks.lock();
             let own = watched.values().flat_map(|watched| {
@@ -150,30 +159,35 @@ impl Inner {
         {
             self.end_own(waiter.run, waiter.index, holder).await;
         }
-        let began = |node: &Node| match node {
-            Node::Run(cluster, run) if *cluster == self.cluster => {
-                Some((!self.sessions.has(*run), self.runs.since(*run)?))
-            }
-            _ => None,
+        let began = |node: &Node| {
+            let run = node.run_of(&self.cluster)?;
+            Some((!self.sessions.has(run), self.runs.since(run)?))
         };
-        // A run that is not open any more waits for nothing.
-        let is_gone = |node: &Node| {
-            matches!(node, Node::Run(cluster, _) if *cluster == self.cluster)
-                && began(node).is_none()
-        };
+        let mut reported = self.members().is_some().then(|| waits.clone());
+        // A run that is not open any more waits for nothing. One of another share is not open here.
+        let is_gone = |node: &Node| node.run_of(&self.cluster).is_some() && began(node).is_none();
         let waits = waits.into_iter().filter(|edge| !is_gone(&edge.from) && !is_gone(&edge.to));
         let waits: Vec<_> = waits.collect();
-        if cycle(&waits).is_none() {
-            return;
+        if cycle(&waits).is_some() {
+            let run_of = |edge: &Edge| edge.from.run_of(&self.cluster);
+            let waiting = waits.iter().filter_map(|edge| Some((run_of(edge)?, edge.branch)));
+            let mut waiting: BTreeMap<RunId, Index> = waiting.collect();
+            let victims = victims(waits, began);
+            if victims.is_empty() || waiting.len() < CROWD {
+                waiting.clear();
+            }
+            if let Some(reported) = &mut reported {
+                reported.retain(|edge| victims.iter().all(|(run, _)| run_of(edge) != Some(*run)));
+            }
+            self.give_way(victims, waiting).await;
         }
-        let waiting = waits.iter().filter_map(|edge| match &edge.from {
-            Node::Run(cluster, run) if *cluster == self.cluster => Some((*run, edge.branch)),
-            _ => None,
-        });
-        let waiting: BTreeMap<RunId, Index> = waiting.collect();
-        let mut victims = victims(waits, began);
-        if !victims.is_empty() && waiting.len() >= CROWD {
-            victims.extend(self.unordered(waiting).await);
+        reported.into_iter().for_each(|waits| self.report_waits(waits));
+    }
+
+    /// Makes the victims give way, and those of the crowd that can then run in order.
+    async fn give_way(&self, mut victims: Vec<(RunId, Index)>, crowd: BTreeMap<RunId, Index>) {
+        if !crowd.is_empty() {
+            victims.extend(self.unordered(crowd).await);
         }
         for (run, branch) in victims {
             let why = "it waited for a lock in a deadlock that runs through several resources";
@@ -246,7 +260,7 @@ async fn ask(inner: Arc<Inner>, resource: Arc<Resource>) {
             let Some(watched) = all.get_mut(&resource.name) else { return };
             if watched.slow + watched.sessions == 0 {
                 all.remove(&resource.name);
-                return;
+                break;
             }
             watched.waits.swap(0, 1);
             watched.waits[0] = answer.unwrap_or_default();
@@ -256,6 +270,10 @@ async fn ask(inner: Arc<Inner>, resource: Arc<Resource>) {
         }
         inner.break_cycles().await;
         tokio::time::sleep(pause).await;
+    }
+    if inner.members().is_some() {
+        // The owner must hear that the waits at this resource are over.
+        inner.break_cycles().await;
     }
 }
 
@@ -269,7 +287,7 @@ impl Drop for Slow<'_> {
 
 impl Deadlocks {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Watched>> {
-        self.0.lock()
+        self.watched.lock()
     }
 }
 
@@ -283,7 +301,7 @@ fn of_one_run(wait: &Wait) -> Option<(BranchId, Index)> {
 }
 
 /// A party that waits, or that others wait for.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Node {
     /// A run, with its branches at all resources.
     Run(Cluster, RunId),
@@ -291,8 +309,18 @@ enum Node {
     Session(String, u64),
 }
 
+impl Node {
+    /// The run, if it is one of this cluster.
+    fn run_of(&self, ours: &Cluster) -> Option<RunId> {
+        match self {
+            Self::Run(cluster, run) if cluster == ours => Some(*run),
+            _ => None,
+        }
+    }
+}
+
 /// A wait of one node for another.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Edge {
     from: Node,
     /// The branch that waits; 0 for a session.

@@ -165,7 +165,7 @@ impl Inner {
     pub(super) fn publisher(&self, resource: &str) -> Option<&Arc<Publisher>> {
         match self.resources.get(resource)?.receiver.as_ref()? {
             Receiver::Broker(publisher) => Some(publisher),
-            Receiver::Store(_) => None,
+            Receiver::Store(_) | Receiver::RemoteStore(_) => None,
         }
     }
 
@@ -239,11 +239,17 @@ impl Inner {
         for call in messages(work) {
             let least = template::foresee(call, input, outputs);
             let least = least.map_err(|why| Problem::new(&codes::BAD_CALL, why))?;
+            let is_complete = || template::render(call, input, outputs).is_ok();
+            let unless_passing =
+                |why: Problem| if why.wire().retryable { Ok(()) } else { Err(why) };
             match &resource.receiver {
                 Some(Receiver::Store(events)) => {
-                    let is_complete = template::render(call, input, outputs).is_ok();
-                    let checked = events.check_delivery(&least, is_complete).await;
-                    checked.or_else(|why| if why.wire().retryable { Ok(()) } else { Err(why) })?;
+                    events.check_delivery(&least, is_complete()).await.or_else(unless_passing)?;
+                }
+                Some(Receiver::RemoteStore(store)) => {
+                    // Only the owner has the schemas. While it is away, nobody waits for it.
+                    let may_ask = !resource.is_down() && is_complete();
+                    store.check_delivery(&least, may_ask).await.or_else(unless_passing)?;
                 }
                 Some(Receiver::Broker(publisher)) => {
                     let Ok(to) = template::text(&call.path, input, outputs) else { continue };

@@ -38,15 +38,20 @@ impl Events {
         call: &Call,
         is_complete: bool,
     ) -> Result<(), Problem> {
-        let append = append_of(call)?;
-        handfast_events::limits::check_append(
-            &super::checks::append(append.clone(), &Default::default())?.0,
-        )?;
+        let append = within_limits(call)?;
         if is_complete {
             self.admitted(append).await?;
         }
         Ok(())
     }
+}
+
+/// The append of a message, if that is within the store's limits.
+pub(super) fn within_limits(call: &Call) -> Result<AppendEvents, Problem> {
+    let append = append_of(call)?;
+    let checked = super::checks::append(append.clone(), &Default::default())?.0;
+    handfast_events::limits::check_append(&checked)?;
+    Ok(append)
 }
 
 fn append_of(call: &Call) -> Result<AppendEvents, Problem> {

@@ -3,7 +3,9 @@
 //! A branch is prepared in the store under its id, and the store keeps its checks true until the
 //! branch ends. What it has prepared is in its list of branches in doubt, where recovery finds it.
 
+mod calls;
 mod reader;
+mod remote;
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -25,6 +27,10 @@ use handfast_wire::AppendedEvents;
 use parking_lot::Mutex;
 use tokio::{sync::broadcast, time::Instant};
 
+pub(crate) use self::{
+    calls::{AskEvents, ChangeEvents},
+    remote::RemoteStore,
+};
 use super::{
     Events, clock,
     parts::Parts,
@@ -150,10 +156,19 @@ impl EventStore {
                 return Prepared::no(conflict(&parts, &conflicts));
             };
             let _waiting = self.waits_for(branch, holder);
-            if tokio::time::timeout_at(until, ended.recv()).await.is_err() {
+            if !self.unless_leaving(tokio::time::timeout_at(until, ended.recv())).await {
                 let why = line(&parts.failed(&conflicts));
                 return Prepared::no(refusal("lock_timeout", Cause::Passing, why));
             }
+        }
+    }
+
+    /// Whether a wait for the end of a branch is over in time. An owner that stops does not wait:
+    /// the shares end their branches at its successor.
+    async fn unless_leaving<T, E>(&self, wait: impl Future<Output = Result<T, E>>) -> bool {
+        match self.events.ownership() {
+            alone if alone.members().is_none() => wait.await.is_ok(),
+            owner => matches!(owner.unless_stopping(wait).await, Some(Ok(_))),
         }
     }
 
@@ -198,7 +213,7 @@ impl EventStore {
             }
             // After an error, it may have missed its own end.
             let own = async { while ended.recv().await.is_ok_and(|other| other != *branch) {} };
-            if tokio::time::timeout_at(until, own).await.is_err() {
+            if !self.unless_leaving(tokio::time::timeout_at(until, own)).await {
                 return Ok(false);
             }
         }

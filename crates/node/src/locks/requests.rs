@@ -82,7 +82,7 @@ impl Locks {
     /// Refuses to grant locks while others may have got them in a time that is lost.
     pub(crate) fn check_hold(&self) -> Result<(), Problem> {
         match self.hold().is_on() {
-            true => Err(hold::refusal("another holder may have the lock")),
+            true => Err(on_hold()),
             false => Ok(()),
         }
     }
@@ -286,4 +286,9 @@ fn ended(answer: &Answer) -> &'static str {
         Answer::Ended { end: End::Forgotten } => "has ended; it is not known any more how",
         _ => "never existed",
     }
+}
+
+/// The refusal of a lock after a loss.
+pub(crate) fn on_hold() -> Problem {
+    hold::refusal("another holder may have the lock")
 }

@@ -7,6 +7,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use handfast_core::lock::{Answer, Mode, Saved, Wanted};
 use handfast_wire as wire;
 use parking_lot::{Mutex, MutexGuard};
+use serde::{Deserialize, Serialize};
 use tokio::{sync::oneshot, time::Instant};
 
 use super::service::Locks;
@@ -16,12 +17,33 @@ use crate::{
 };
 
 /// A lock that a transaction holds.
-#[derive(Clone)]
-struct Held {
-    lock: Arc<str>,
-    token: u64,
-    /// The start of the node in which it was taken.
-    epoch: u32,
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Held {
+    pub(crate) lock: Arc<str>,
+    pub(crate) token: u64,
+    pub(crate) asker: Asker,
+}
+
+/// Who has asked for the locks of a transaction. The name of the request keeps it in the log.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Asker {
+    /// The start of the node, or the epoch of the share.
+    pub(crate) epoch: u32,
+    /// Which try of that share it is; 0 without shares.
+    pub(crate) number: u64,
+}
+
+impl Asker {
+    fn new_request(self) -> Box<str> {
+        let (Self { epoch, number }, id) = (self, uuid::Uuid::now_v7());
+        if number == 0 { format!("{epoch}.{id}") } else { format!("{epoch}.{id}.{number}") }.into()
+    }
+
+    fn of(request: &str) -> Self {
+        let mut parts = request.split('.');
+        let epoch = parts.next().and_then(|epoch| epoch.parse().ok()).unwrap_or(0);
+        Self { epoch, number: parts.nth(1).and_then(|number| number.parse().ok()).unwrap_or(0) }
+    }
 }
 
 /// The locks that transactions hold, by gid.
@@ -32,7 +54,7 @@ pub(super) struct Holders(Mutex<HashMap<Box<str>, Vec<Held>>>);
 pub(crate) struct Taken {
     locks: Locks,
     gid: Box<str>,
-    epoch: u32,
+    asker: Asker,
     held: Vec<Held>,
 }
 
@@ -78,16 +100,15 @@ impl Locks {
     /// Takes locks for a transaction, in the order of their names, and waits for all of them
     /// together at most so long.
     ///
-    /// This goes on if the returned future is dropped. The locks are then released. `epoch` is the
-    /// number of this start of the node.
+    /// This goes on if the returned future is dropped. The locks are then released.
     pub(crate) async fn take(
         &self,
         gid: &str,
-        epoch: u32,
+        asker: Asker,
         names: &[Arc<str>],
         wait: Duration,
     ) -> Result<Taken, Refused> {
-        let taken = Taken { locks: self.clone(), gid: gid.into(), epoch, held: Vec::new() };
+        let taken = Taken { locks: self.clone(), gid: gid.into(), asker, held: Vec::new() };
         let mut names = names.to_vec();
         names.sort_unstable();
         names.dedup();
@@ -113,12 +134,26 @@ impl Locks {
         }
     }
 
+    /// Releases those of these leases that a transaction still holds.
+    pub(super) fn release_of(&self, gid: &str, ended: &[Held]) {
+        let mut all = self.holders().lock();
+        let Some(held) = all.get_mut(gid) else { return };
+        for Held { lock, token, .. } in held.extract_if(.., |held| ended.contains(held)) {
+            self.release_later(&lock, token);
+        }
+        if held.is_empty() {
+            all.remove(gid);
+        }
+    }
+
     /// After a start of the node: releases the locks of transactions that need none any more, by
     /// their gid and the start in which they began.
     pub(crate) fn release_unneeded(&self, needs: impl Fn(&str, u32) -> bool) {
         let all: Vec<_> = {
             let held = self.holders().lock();
-            held.iter().filter_map(|(gid, held)| Some((gid.clone(), held.first()?.epoch))).collect()
+            held.iter()
+                .filter_map(|(gid, held)| Some((gid.clone(), held.first()?.asker.epoch)))
+                .collect()
         };
         all.iter().filter(|(gid, epoch)| !needs(gid, *epoch)).for_each(|(gid, _)| self.ended(gid));
     }
@@ -130,7 +165,7 @@ impl Taken {
         for lock in names {
             let left = until.saturating_duration_since(Instant::now());
             let wanted = Wanted {
-                request: format!("{}.{}", self.epoch, uuid::Uuid::now_v7()).into(),
+                request: self.asker.new_request(),
                 owner: self.gid.clone(),
                 mode: Mode::Exclusive,
                 ttl_ms: None,
@@ -141,7 +176,7 @@ impl Taken {
                 Ok(Answer::Granted { token, waited_ms, .. }) => {
                     has_waited |= waited_ms > 0;
                     requests.push((Arc::clone(&lock), wanted));
-                    self.held.push(Held { lock, token, epoch: self.epoch });
+                    self.held.push(Held { lock, token, asker: self.asker });
                 }
                 Ok(Answer::Held { place }) => {
                     let held = self.locks.held(&lock, place).await;
@@ -168,6 +203,12 @@ impl Taken {
         holders.entry(self.gid.clone()).or_default().extend(self.held.iter().cloned());
     }
 
+    /// Leaves the release to the share that holds the transaction.
+    pub(super) fn hand_out(mut self) -> Vec<Held> {
+        self.keep();
+        std::mem::take(&mut self.held)
+    }
+
     /// The transaction has begun.
     pub(crate) fn begun(mut self) {
         self.held.clear();
@@ -190,9 +231,8 @@ impl Holders {
         for (lock, saved) in locks {
             for lease in saved.leases.iter().filter(|lease| lease.wanted.ttl_ms.is_none()) {
                 let Wanted { owner: gid, request, .. } = &lease.wanted;
-                let epoch = request.split('.').next().and_then(|epoch| epoch.parse().ok());
-                let (lock, token, epoch) = (Arc::clone(lock), lease.token, epoch.unwrap_or(0));
-                held.entry(gid.clone()).or_default().push(Held { lock, token, epoch });
+                let (lock, token, asker) = (Arc::clone(lock), lease.token, Asker::of(request));
+                held.entry(gid.clone()).or_default().push(Held { lock, token, asker });
             }
         }
         Self(Mutex::new(held))
@@ -206,7 +246,7 @@ impl Holders {
         });
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<Box<str>, Vec<Held>>> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, HashMap<Box<str>, Vec<Held>>> {
         self.0.lock()
     }
 }

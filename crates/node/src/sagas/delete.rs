@@ -27,6 +27,7 @@ impl Definitions {
         let deleted = done?.map_err(|why| self.not_kept(name, why))?;
         let deleted = deleted.ok_or_else(|| no_such_saga(name, None))?;
         tracing::warn!(saga = name, by, "an operator deleted a saga");
+        self.until_seen().await;
         Ok(deleted)
     }
 

@@ -141,18 +141,41 @@ impl Sagas {
     /// # Errors
     /// A document could not be read, or its content is wrong.
     pub fn load(documents: Arc<dyn Documents>) -> io::Result<Self> {
-        let mut kept = BTreeMap::<String, Versions>::new();
-        let (mut deleted, mut after) = (BTreeMap::new(), String::new());
+        let sagas = Self::unread(documents);
+        sagas.read_all()?;
+        Ok(sagas)
+    }
+
+    /// Has no saga before [`Sagas::read_again`].
+    pub(super) fn unread(documents: Arc<dyn Documents>) -> Self {
+        let (kept, deleted, adding) = Default::default();
+        Self { documents, kept, deleted, adding, heavy: Arc::new(Semaphore::new(1)) }
+    }
+
+    /// Reads what another node has stored and deleted. Blocks.
+    pub(super) fn read_again(&self) -> io::Result<()> {
+        let _adding = self.adding.lock();
+        // That node may remove a document after it was listed. Its tombstone is there by then.
+        self.read_all().or_else(|_| self.read_all())
+    }
+
+    /// Reads only the versions that it lacks, because none ever changes.
+    fn read_all(&self) -> io::Result<()> {
+        let documents = &*self.documents;
+        let named = |kept: &Arc<Kept>| (document_name(&kept.saga), Arc::clone(kept));
+        let before: BTreeMap<_, _> =
+            self.lock().values().flat_map(Versions::values).map(named).collect();
+        let (mut kept, mut after) = (BTreeMap::<String, Versions>::new(), String::new());
+        let (mut deleted, mut tombstones) = (self.deleted.lock().clone(), Vec::new());
         loop {
             let names = documents.names(&after, VERSIONS_MAX).map_err(io_error)?;
             // Other names are what an interrupted write of an earlier release has left.
             for name in names.iter().filter(|name| name.ends_with(".json")) {
                 if let Some(saga) = name.strip_suffix(TOMBSTONE) {
-                    let Tombstone { highest_version } = parse(&*documents, name)?.0;
-                    deleted.insert(saga.to_owned(), highest_version);
+                    tombstones.push(saga.to_owned());
                     continue;
                 }
-                let one = read(&*documents, name)?;
+                let one = before.get(name).cloned().map_or_else(|| read(documents, name), Ok)?;
                 let definition = &one.saga.definition;
                 kept.entry(definition.name.clone()).or_default().insert(definition.version, one);
             }
@@ -161,12 +184,21 @@ impl Sagas {
                 None => break,
             }
         }
+        for saga in tombstones {
+            // One that it knows may have risen, which matters only if there are versions.
+            if kept.contains_key(&saga) || !deleted.contains_key(&saga) {
+                let Tombstone { highest_version } =
+                    parse(documents, &format!("{saga}{TOMBSTONE}"))?.0;
+                deleted.insert(saga, highest_version);
+            }
+        }
         for (name, versions) in &mut kept {
             versions.retain(|version, _| Some(version) > deleted.get(name));
         }
         kept.retain(|_, versions| !versions.is_empty());
-        let (heavy, deleted) = (Arc::new(Semaphore::new(1)), Mutex::new(deleted));
-        Ok(Self { documents, kept: Mutex::new(kept), deleted, adding: Mutex::new(()), heavy })
+        *self.deleted.lock() = deleted;
+        *self.lock() = kept;
+        Ok(())
     }
 
     /// Runs work that may take long, depending on input from outside. It runs outside of the
