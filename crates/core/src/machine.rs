@@ -99,8 +99,22 @@ pub trait Machine: Send + 'static {
         None
     }
 
+    /// Its places in ordered queues, for a log that keeps those. `None` if it never had one.
+    fn queued(_saved: &Self::Saved) -> Option<Vec<Queued>> {
+        None
+    }
+
     /// One record that rebuilds `saved` from nothing, for machines with long streams.
     fn snapshot(saved: &Self::Saved) -> Option<Self::Record>;
+}
+
+/// A machine's place in an ordered queue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Queued {
+    /// Tells the places of one machine apart.
+    pub branch: u8,
+    /// The name of the queue. It is never empty.
+    pub key: alloc::string::String,
 }
 
 /// Shown in lists, which do not replay the machine's stream.

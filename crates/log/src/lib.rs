@@ -21,6 +21,7 @@
 pub mod log;
 
 pub mod documents;
+pub mod lanes;
 pub mod node_log;
 pub mod transfer;
 

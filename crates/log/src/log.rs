@@ -10,7 +10,10 @@ use std::{
 
 use handfast_core::machine::Summary;
 
-/// A record's position in the whole log: from 1, rising by one, never reused.
+use crate::lanes::Lanes;
+
+/// A record's position in the whole log: from 1, rising by one, never reused. If several nodes
+/// write the log, positions have gaps, and a lower one may become visible after a higher one.
 pub type Position = u64;
 
 /// For each stream, its first page, or [`LogError::DamagedStream`].
@@ -115,6 +118,11 @@ pub trait Log {
     /// As for [`Log::check`].
     fn confirm(&mut self) -> Result<(), LogError> {
         Ok(())
+    }
+
+    /// The ordered queues, if several nodes write the log. A single writer keeps them in memory.
+    fn lanes(&mut self) -> Option<&mut dyn Lanes> {
+        None
     }
 
     /// Leaves less work for the next opening. A log that is only dropped loses nothing that was

@@ -7,6 +7,7 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 use handfast_core::id::Cluster;
 
 use crate::{
+    lanes::Lanes,
     log::{Batch, Entry, FirstPages, Log, LogError, Position},
     scan::VisitMark,
     sqlite::{AcceptedLoss, Line, ListQuery, Page},
@@ -87,6 +88,19 @@ pub trait LogReader: Send + Sync {
     /// # Errors
     /// See the trait.
     fn list(&self, query: &ListQuery) -> Result<Page, LogError>;
+
+    /// The index of the first of these streams that has records.
+    ///
+    /// # Errors
+    /// See the trait.
+    fn first_stored(&self, names: &[String]) -> Result<Option<usize>, LogError> {
+        for (index, name) in names.iter().enumerate() {
+            if !self.stream(name)?.is_empty() {
+                return Ok(Some(index));
+            }
+        }
+        Ok(None)
+    }
 
     /// As [`LogReader::list`], but looks at all streams, so only the last page is short. `None` if
     /// the engine does not scan, is busy with other scans, or has more streams than
@@ -185,6 +199,10 @@ impl Log for Box<dyn NodeLog> {
 
     fn confirm(&mut self) -> Result<(), LogError> {
         (**self).confirm()
+    }
+
+    fn lanes(&mut self) -> Option<&mut dyn Lanes> {
+        (**self).lanes()
     }
 
     fn close(self) -> Result<(), LogError> {

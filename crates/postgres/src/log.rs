@@ -1,4 +1,4 @@
-//! A log in the store: the owner's side.
+//! A log in the store: the writer's side.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,13 +9,13 @@ use std::{
 
 use handfast_core::id::Cluster;
 use handfast_log::{
-    Batch, Entry, Line, Log, LogError, LogReader, NodeLog, Position, log::FirstPages,
+    Batch, Entry, Line, Log, LogError, LogReader, NodeLog, Position, lanes::Lanes, log::FirstPages,
     sqlite::AcceptedLoss, transfer::LogHead,
 };
 use handfast_storage::{LogName, Part};
 use tokio_postgres::Row;
 
-use self::{changes::Changes, lists::Lists, rows::Rows};
+use self::{blocks::Shared, changes::Changes, lists::Lists, rows::Rows};
 use crate::{
     args::{Arg, arg, capped},
     tenure::{PartitionId, Pulse, Tenure},
@@ -23,13 +23,16 @@ use crate::{
     writer::{Reached, Writer},
 };
 
+mod blocks;
 mod changes;
 mod export;
 mod import;
+mod lanes;
 mod lists;
 pub(crate) mod on_demand;
 mod rows;
 
+pub(crate) use blocks::visit_open;
 pub(crate) use import::import;
 pub(crate) use on_demand::is_there;
 
@@ -41,8 +44,7 @@ const OPEN_PAGE: usize = 16_384;
 
 /// Opens a log, or makes one that is made on demand. Open each only once in a tenure.
 pub(crate) fn open(tenure: &Tenure, name: LogName) -> Result<Box<dyn NodeLog>, LogError> {
-    let partition = PartitionId::of(Part::Log(name));
-    let (mut writer, kind) = (on_demand::writer(tenure, name)?, partition.0);
+    let (mut writer, kind) = (on_demand::writer(tenure, name)?, PartitionId::of(Part::Log(name)).0);
     let rows = Rows::new(tenure.database().location(), name);
     let args = [arg(&kind)];
     let head = writer.read(rows::HEAD, &args)?;
@@ -57,12 +59,18 @@ pub(crate) fn open(tenure: &Tenure, name: LogName) -> Result<Box<dyn NodeLog>, L
     let notes = writer.read(rows::AGES, &args)?;
     let notes = notes.iter().map(rows::age).map(|note| (note.open_ms, note.position)).collect();
     let held = rows.names(&writer.read(rows::HELD, &args)?)?;
-    Ok(Box::new(StoreLog { writer, kind, rows, head, notes, held, pulse: None }))
+    let shared = blocks::is_shared(tenure, name).then(Shared::default);
+    let mut log = StoreLog { writer, name, kind, rows, head, notes, held, shared, pulse: None };
+    if log.shared.is_some() {
+        log.begin_shared()?;
+    }
+    Ok(Box::new(log))
 }
 
 struct StoreLog {
     writer: Writer,
-    /// The key of its rows. With one partition for each kind, it is that partition's id, too.
+    name: LogName,
+    /// The key of its rows. It is the id of the owner's partition, which has its identity and ages.
     kind: i16,
     rows: Rows,
     /// As it was at the opening.
@@ -70,12 +78,15 @@ struct StoreLog {
     /// Positions by the time open.
     notes: BTreeMap<u64, Position>,
     held: BTreeSet<String>,
+    /// Only if several shares write it.
+    shared: Option<Shared>,
     /// From the first check on, since only a running partition is checked regularly.
     pulse: Option<Pulse>,
 }
 
 impl StoreLog {
     fn ask(&mut self, sql: &str, args: &[Arg<'_>]) -> Result<Vec<Row>, LogError> {
+        self.follow_moves()?;
         self.writer.read(sql, args).inspect(|_| self.note_pulse())
     }
 
@@ -103,7 +114,11 @@ impl Log for StoreLog {
     fn append(&mut self, batch: &Batch, now_ms: u64) -> Result<Range<Position>, LogError> {
         let before = self.writer.reached();
         if batch.changes().is_empty() {
-            return self.confirm().map(|()| before.position + 1..before.position + 1);
+            let next = self.last_position() + 1;
+            return self.confirm().map(|()| next..next);
+        }
+        if self.shared.is_some() {
+            return self.append_shared(batch, now_ms);
         }
         let changes = Changes::new(self.kind, batch, before.position, now_ms);
         let position = changes.last_position();
@@ -138,17 +153,25 @@ impl Log for StoreLog {
     }
 
     fn open_streams(&mut self) -> Result<Vec<Arc<str>>, LogError> {
+        if self.shared.is_some() {
+            let mut names = BTreeSet::new();
+            self.visit_open(&mut |line| _ = names.insert(Arc::from(line.name)))?;
+            return Ok(names.into_iter().collect());
+        }
         let kind = self.kind;
         let rows = self.ask("SELECT name FROM {s}.open_streams($1)", &[arg(&kind)])?;
         Ok(self.rows.names(&rows)?.into_iter().map(Arc::from).collect())
     }
 
     fn last_position(&self) -> Position {
-        self.writer.reached().position
+        self.shared.as_ref().map_or(self.writer.reached().position, |shared| shared.last)
     }
 
     /// Reads first: the answer of a write can be lost, and an idle log should write nothing.
     fn prune(&mut self, last: Position, limit: usize) -> Result<usize, LogError> {
+        if self.shared.is_some() {
+            return self.prune_own(last, limit);
+        }
         let (kind, last, most) = (self.kind, capped(last), capped(limit));
         let args = [arg(&kind), arg(&last), arg(&most)];
         let rows = self.ask("SELECT * FROM {s}.old_streams($1, $2, $3)", &args)?;
@@ -170,6 +193,11 @@ impl Log for StoreLog {
         self.writer.confirm().inspect(|()| self.note_pulse())
     }
 
+    fn lanes(&mut self) -> Option<&mut dyn Lanes> {
+        let has_lanes = self.shared.is_some() && self.name == LogName::Transactions;
+        has_lanes.then_some(self)
+    }
+
     fn close(self) -> Result<(), LogError> {
         Ok(())
     }
@@ -189,12 +217,20 @@ impl NodeLog for StoreLog {
     }
 
     fn open_before(&self) -> Result<Duration, LogError> {
-        Ok(Duration::from_millis(self.head.open_ms))
+        let of_all = self.shared.as_ref().and_then(Shared::time_of_keys);
+        Ok(of_all.unwrap_or(Duration::from_millis(self.head.open_ms)))
     }
 
     fn aged(&mut self, passed: Duration, kept: Duration) -> Result<Position, LogError> {
         let ms = |time: Duration| capped(time.as_millis()).cast_unsigned();
-        let (before, kept) = (self.writer.reached(), ms(kept));
+        let kept = ms(kept);
+        if self.shared.is_some() {
+            let old = self.old_position(kept)?;
+            if self.writer.tenure().share().is_some() {
+                return Ok(old);
+            }
+        }
+        let before = Reached { position: self.last_position(), ..self.writer.reached() };
         let open_ms = capped(before.open_ms.saturating_add(ms(passed))).cast_unsigned();
         let old = open_ms.checked_sub(kept).and_then(|ms| self.notes.range(..=ms).next_back());
         let (&from_ms, &old) = old.unwrap_or((&0, &0));
@@ -217,7 +253,13 @@ impl NodeLog for StoreLog {
     }
 
     fn held(&self) -> Result<Vec<String>, LogError> {
-        Ok(self.held.iter().cloned().collect())
+        if self.shared.is_none() || self.held.is_empty() {
+            return Ok(self.held.iter().cloned().collect());
+        }
+        // Other shares release streams, too. None is added while a node runs.
+        let tenure = self.writer.tenure();
+        let mut reader = Writer::reading(tenure, tenure.partition(self.name));
+        Ok(Vec::from_iter(self.rows.names(&reader.read(rows::HELD, &[arg(&self.kind)])?)?))
     }
 
     fn release(&mut self, stream: &str) -> Result<(), LogError> {
@@ -228,6 +270,10 @@ impl NodeLog for StoreLog {
     }
 
     fn visit_open(&mut self, visit: &mut dyn FnMut(Line)) -> Result<(), LogError> {
+        if self.shared.is_some() {
+            let tenure = self.writer.tenure();
+            return visit_open(tenure, self.name, tenure.blocks(), visit);
+        }
         let sql = "SELECT * FROM {s}.list($1, $2, $3, 0, true, '{}', ' ', ' ', '')";
         let (kind, most, mut before) = (self.kind, capped(OPEN_PAGE), i64::MAX);
         loop {
@@ -244,7 +290,8 @@ impl NodeLog for StoreLog {
     }
 
     fn reader(&self) -> Arc<dyn LogReader> {
-        Arc::new(Lists::new(self.writer.reader(), self.kind, self.rows.clone()))
+        let reader = self.writer.reader().of_several(self.shared.is_some());
+        Arc::new(Lists::new(reader, self.kind, self.rows.clone()))
     }
 
     fn close_boxed(self: Box<Self>) -> Result<(), LogError> {

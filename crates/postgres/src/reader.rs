@@ -17,17 +17,36 @@ use crate::{
 /// How long a page of a snapshot may take.
 const PAGE_WITHIN: Duration = Duration::from_secs(60);
 
+/// Tells servers apart.
+const SERVER: &str = "SELECT date_part('epoch', pg_postmaster_start_time())";
+
 /// Reads of one partition, for any thread. They fail after a few seconds if the store is down.
 #[derive(Clone)]
 pub(crate) struct Reader {
     tenure: Tenure,
     partition: PartitionId,
     progress: Arc<Progress>,
+    /// Whether it reads what other nodes write, too.
+    has_others: bool,
 }
 
 impl Reader {
     pub(crate) fn new(tenure: &Tenure, partition: PartitionId, progress: &Arc<Progress>) -> Self {
-        Self { tenure: tenure.clone(), partition, progress: Arc::clone(progress) }
+        Self {
+            tenure: tenure.clone(),
+            partition,
+            progress: Arc::clone(progress),
+            has_others: false,
+        }
+    }
+
+    /// For rows that other nodes write, too, if `has_others`.
+    pub(crate) fn of_several(self, has_others: bool) -> Self {
+        Self { has_others, ..self }
+    }
+
+    pub(crate) fn has_others(&self) -> bool {
+        self.has_others
     }
 
     pub(crate) fn tenure(&self) -> &Tenure {
@@ -47,6 +66,14 @@ impl Reader {
     /// As [`Reader::read`], but returns only once all that it may have seen is acknowledged. After
     /// a cancelled wait for the standby, a batch is visible and can still be lost.
     pub(crate) fn read_settled(&self, sql: &str, args: &[Arg<'_>]) -> Result<Vec<Row>, LogError> {
+        if self.has_others {
+            // Nobody tells when their batches are acknowledged, so the read itself waits for the
+            // standby. Without one, each read would leave a backend that waits.
+            self.tenure.availability()?;
+            let unreplicated = self.tenure.database().settings().accept_unreplicated;
+            let settle = format!("(SELECT {{s}}.settle({unreplicated}))");
+            return self.read(&format!("SELECT * FROM ({sql}) AS seen WHERE {settle}"), args);
+        }
         let rows = self.read(sql, args)?;
         self.settle().map(|()| rows)
     }
@@ -59,9 +86,14 @@ impl Reader {
                      SET LOCAL idle_in_transaction_session_timeout = '1h'; \
                      SET LOCAL statement_timeout = 0; SET LOCAL jit = off";
         link.script(begin, wait).map_err(|trouble| self.error(trouble))?;
-        let fenced = self.fenced("SELECT", &[], |sql, args| link.query_connected(sql, args, wait));
-        fenced.map_err(|trouble| self.error(trouble))?;
-        self.settle()?;
+        let fenced = self.fenced(SERVER, &[], |sql, args| link.query_connected(sql, args, wait));
+        let seen = fenced.map_err(|trouble| self.error(trouble))?;
+        let server = |rows: &[Row]| rows.first().map(|row| row.get::<_, f64>(0).to_bits());
+        if !self.has_others {
+            self.settle()?;
+        } else if server(&self.read_settled(SERVER, &[])?) != server(&seen) {
+            return Err(self.error(Trouble::Passing("its primary has just changed".into())));
+        }
         Ok(Snapshot { link, reader: self.clone() })
     }
 

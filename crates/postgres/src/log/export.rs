@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use handfast_log::{
     LogError,
-    transfer::{Export, Gap, LogItem, Order, StreamHead},
+    transfer::{AgeNote, Export, Gap, LogItem, Order, StreamHead},
 };
 use tokio_postgres::Row;
 
@@ -30,6 +30,11 @@ const ESTIMATE: &str = "SELECT coalesce(sum(greatest(c.reltuples, 0)), 0)::bigin
     FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
     WHERE n.nspname = $1 AND c.relname IN ('stream', 'record')";
 
+/// The last position and the last epoch of all shares, and their time of keys. A restore goes on
+/// from there.
+const OF_SHARES: &str = "SELECT {s}.last_position($1), coalesce(max(epoch), 0), \
+    CASE $1 WHEN 3 THEN greatest({s}.time_of_keys(), 0) ELSE 0 END FROM {s}.share";
+
 pub(super) struct Exporting {
     /// `None` once all rows are fetched.
     snapshot: Option<Snapshot>,
@@ -46,14 +51,25 @@ pub(super) struct Exporting {
 impl Exporting {
     pub(super) fn begin(reader: &Reader, kind: i16, rows: Rows) -> Result<Self, LogError> {
         let (mut snapshot, args) = (reader.snapshot()?, [arg(&kind)]);
-        let head =
+        let mut head =
             rows.head(&snapshot.query(rows::HEAD, &args)?, reader.tenure().epoch().number)?;
+        let mut later_ms = 0;
+        if reader.has_others() {
+            for row in snapshot.query(OF_SHARES, &args)? {
+                head.last_position = head.last_position.max(number(&row, 0));
+                head.epoch = head.epoch.max(number(&row, 1).try_into().unwrap_or(u32::MAX));
+                later_ms = number(&row, 2).saturating_sub(head.open_ms);
+                head.open_ms += later_ms;
+            }
+        }
         let (ages, held) = (snapshot.query(rows::AGES, &args)?, snapshot.query(rows::HELD, &args)?);
         let schema = &reader.tenure().database().settings().schema;
         let all = snapshot.query(ESTIMATE, &[arg(schema)])?.first().map_or(0, |row| number(row, 0));
         let of_streams = all.min(head.last_position.saturating_mul(2));
         let mut items = VecDeque::from([LogItem::Head(head)]);
-        items.extend(ages.iter().map(rows::age).map(LogItem::Age));
+        // The notes stay as old as they are.
+        let later = |note: AgeNote| AgeNote { open_ms: note.open_ms + later_ms, ..note };
+        items.extend(ages.iter().map(rows::age).map(later).map(LogItem::Age));
         items.extend(rows.names(&held)?.into_iter().map(LogItem::Held));
         snapshot.query(CURSOR, &args)?;
         Ok(Self {

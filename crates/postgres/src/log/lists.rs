@@ -199,6 +199,13 @@ impl LogReader for Lists {
         self.rows.pages(&rows, &[name], 0, usize::MAX).pop().expect("each name has a page")
     }
 
+    fn first_stored(&self, names: &[String]) -> Result<Option<usize>, LogError> {
+        let names: Vec<_> = names.iter().map(String::as_bytes).collect();
+        let args = [arg(&self.kind), arg(&names), arg(&0_i64), arg(&1_i64)];
+        let rows = self.reader.read_settled(rows::PAGES, &args)?;
+        Ok(rows.iter().map(|row| rows::number(row, 0) as usize - 1).min())
+    }
+
     fn export(&self) -> Result<Box<dyn Export<LogItem>>, LogError> {
         Ok(Box::new(Exporting::begin(&self.reader, self.kind, self.rows.clone())?))
     }

@@ -52,7 +52,7 @@ pub(crate) fn is_there(tenure: &Tenure, name: LogName) -> Result<bool, LogError>
 /// The writer of a log, whose partition is added if need be.
 pub(super) fn writer(tenure: &Tenure, name: LogName) -> Result<Writer, LogError> {
     match is_there(tenure, name)? {
-        true => Writer::open(tenure, PartitionId::of(Part::Log(name))),
+        true => Writer::open(tenure, tenure.partition(name)),
         false => add(tenure, name),
     }
 }
