@@ -71,6 +71,7 @@ mod no_return;
 mod operate;
 mod paxos;
 mod peers;
+mod queued;
 mod records;
 mod replies;
 mod session;
@@ -195,6 +196,10 @@ impl Machine for Transaction {
 
     fn alias(saved: &Saved) -> Option<&str> {
         saved.known.as_ref()?.plan.as_ref()?.terms.trace_id()
+    }
+
+    fn queued(saved: &Saved) -> Option<Vec<crate::machine::Queued>> {
+        saved.known.as_ref()?.queued()
     }
 
     /// None: a transaction's stream is short.

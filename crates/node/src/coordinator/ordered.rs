@@ -7,7 +7,7 @@
 //! first of a queue is called until it is finished or an operator has dealt with it; only then the
 //! second is called. So a stuck delivery blocks its queue, and nothing else.
 //!
-//! Bounded by the number of transactions that may be open.
+//! Bounded by the number of transactions that may be open. A share uses [`super::lanes`] instead.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -17,6 +17,7 @@ use std::{
 use handfast_core::{
     id::RunId,
     plan::{Calls, Kind, Planned},
+    share::Blocks,
     transaction::{Decision, Index, Known, Record, Transaction},
     work::Work,
 };
@@ -210,11 +211,19 @@ pub(super) fn waits(known: &Known, branch: Index, under: &str) -> bool {
 pub(super) fn decided_at(
     partition: &mut Partition<Transaction>,
 ) -> Result<HashMap<(Arc<str>, Index), Position>, LogError> {
+    entered_in(partition, Blocks::ALL)
+}
+
+/// As [`decided_at`], for some blocks.
+pub(super) fn entered_in(
+    partition: &mut Partition<Transaction>,
+    blocks: Blocks,
+) -> Result<HashMap<(Arc<str>, Index), Position>, LogError> {
     /// How many streams are read in one round trip, and how many records of each.
     const READ_AT_ONCE: usize = 256;
     const FIRST_PAGE: usize = 64;
     let open = partition.machines().filter_map(|(gid, saved, _)| {
-        let left = queued(saved.known.as_ref()?);
+        let left = queued(saved.known.as_ref().filter(|_| blocks.holds(gid))?);
         (!left.is_empty()).then(|| (Arc::clone(gid), left))
     });
     let (gids, left): (Vec<_>, Vec<_>) = open.unzip();
@@ -258,7 +267,7 @@ fn entry_of(entries: &[Entry], delayed: Option<Index>) -> Option<Position> {
         Ok(Record::Reached { branch }) => delayed == Some(branch),
         _ => false,
     };
-    Some(entries.iter().find(is_it)?.position)
+    Some(entries.iter().find(is_it).or(entries.last())?.position)
 }
 
 #[cfg(test)]
