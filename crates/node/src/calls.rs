@@ -21,8 +21,27 @@ use crate::{
     share::Share,
 };
 
-/// Answers a call for the owner.
-pub(crate) async fn at_owner(node: &Node, name: &str, body: &[u8]) -> Result<Vec<u8>, Problem> {
+impl Node {
+    /// Answers a call of another node, or of this node's share.
+    ///
+    /// # Errors
+    /// The problem that the caller gets.
+    pub async fn answer(&self, name: &str, body: &[u8]) -> Result<Vec<u8>, Problem> {
+        at_owner(self, name, body).await
+    }
+}
+
+impl Share {
+    /// Answers a call of another node, or of the owner in this one.
+    ///
+    /// # Errors
+    /// The problem that the caller gets.
+    pub async fn answer(&self, name: &str, body: &[u8]) -> Result<Vec<u8>, Problem> {
+        at_share(self, name, body).await
+    }
+}
+
+async fn at_owner(node: &Node, name: &str, body: &[u8]) -> Result<Vec<u8>, Problem> {
     match name {
         WriteAudit::NAME => serve(body, |write: WriteAudit| write.to(node.audit())).await,
         ReadSnapshot::NAME => {
@@ -46,8 +65,7 @@ pub(crate) async fn at_owner(node: &Node, name: &str, body: &[u8]) -> Result<Vec
     }
 }
 
-/// Answers a call for a share.
-pub(crate) async fn at_share(share: &Share, name: &str, body: &[u8]) -> Result<Vec<u8>, Problem> {
+async fn at_share(share: &Share, name: &str, body: &[u8]) -> Result<Vec<u8>, Problem> {
     match name {
         CutStep::NAME => serve(body, |step: CutStep| share.coordinator().take_cut_step(step)).await,
         PollLocks::NAME => serve(body, |it: PollLocks| share.coordinator().list_locks(it)).await,

@@ -12,7 +12,6 @@ use prometheus_client::registry::Registry;
 
 use crate::{
     audit::Audit,
-    calls,
     config::Config,
     context::Context,
     coordinator::{Coordinator, CoordinatorSettings, StartError, Transactions},
@@ -24,7 +23,6 @@ use crate::{
     loss::Losses,
     members::Transport,
     overview::Overview,
-    problem::Problem,
     sagas::{Definitions, Sagas},
     subscriptions::Subscriptions,
 };
@@ -108,14 +106,6 @@ impl Node {
     ) -> Result<Self, StartError> {
         let open = |opened: &mut _, config: &_| Features::open(opened, config, participants);
         Ok(Self(Running::start(config, storage, Box::new(on_failure), open)?))
-    }
-
-    /// Answers a call of another node, or of this node's share.
-    ///
-    /// # Errors
-    /// The problem that the caller gets.
-    pub async fn answer(&self, name: &str, body: &[u8]) -> Result<Vec<u8>, Problem> {
-        calls::at_owner(self, name, body).await
     }
 
     /// Refuses new requests, waits up to `grace` for the callers that wait, ends all tasks and

@@ -11,14 +11,12 @@ use tokio::time::{Instant, timeout};
 
 use self::mover::Mover;
 use crate::{
-    calls,
     config::Config,
     context::Context,
     coordinator::{Coordinator, StartError, Transactions},
     keys::Keys,
     life::{Opened, Running},
     members::{Members, Transport},
-    problem::Problem,
     sagas::Definitions,
 };
 
@@ -56,14 +54,6 @@ impl Share {
         transport: Arc<dyn Transport>,
     ) -> Result<Self, StartError> {
         Ok(Self(Running::open(config, storage, Some(transport), Features::open).await?))
-    }
-
-    /// Answers a call of another node, or of the owner in this one.
-    ///
-    /// # Errors
-    /// The problem that the caller gets.
-    pub async fn answer(&self, name: &str, body: &[u8]) -> Result<Vec<u8>, Problem> {
-        calls::at_share(self, name, body).await
     }
 
     /// As [`Node::close`](crate::Node::close). Its blocks are free once its epoch has ended.
@@ -170,7 +160,8 @@ impl Features {
         opened.coordinator = Some(coordinator.clone());
         coordinator.begin_sweeping_locks();
         let transactions = Transactions::new(config, coordinator.clone());
-        let sagas = Definitions::copied(context.storage.documents(Collection::Sagas), transactions.clone());
+        let sagas =
+            Definitions::copied(context.storage.documents(Collection::Sagas), transactions.clone());
         let mover = Arc::new(Mover {
             context: context.clone(),
             members: members.clone(),

@@ -41,9 +41,7 @@ impl Coordinator {
         inner.check_marks(&gid, &begin.branches).await?;
         let taken = self.take_locks(&gid, begin.is_new, &begin.locks).await?;
         let entry = inner.unless_handing_over(self.wait_for_turn(&gid, &mut begin).await)?;
-        // Its block may have begun to leave while it waited.
-        let under_way = inner.under_way(&gid);
-        inner.takes_new(&gid).then_some(()).ok_or(Rejected::Stopping)?;
+        let under_way = inner.begins_here(&gid)?;
         let run = inner.runs.begin(&gid, Some(&begin)).ok_or(Rejected::Busy)?;
         entry.begun(run);
         inner.spans.begun(run, &begin, trace, began);

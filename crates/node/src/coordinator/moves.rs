@@ -16,7 +16,8 @@ use std::{
 use handfast_core::share::{Blocks, block};
 use parking_lot::Mutex;
 
-use super::{Inner, calls::Waiting, line::Line, resource::Resource};
+use super::{Inner, Rejected, calls::Waiting, line::Line, resource::Resource};
+use crate::holding::Phase;
 
 /// What keeps blocks here. Unused unless transactions are spread.
 #[derive(Default)]
@@ -63,6 +64,12 @@ impl Inner {
         Some(self.moves.enter(&mut self.moves.0.lock(), block(gid)))
     }
 
+    /// Keeps the block of a new transaction here. It may have begun to leave while that waited.
+    pub(super) fn begins_here(&self, gid: &str) -> Result<Option<UnderWay>, Rejected> {
+        let under_way = self.under_way(gid);
+        if self.takes_new(gid) { Ok(under_way) } else { Err(Rejected::Stopping) }
+    }
+
     /// Returns a call whose turn has come, unless its block is about to leave, or has left since
     /// the call was queued. The machine's restart then makes it again.
     pub(super) fn unless_moving(
@@ -73,7 +80,7 @@ impl Inner {
         let Some(members) = self.members() else { return Some((call, None)) };
         let (block, mut state) = (block(call.gid()), self.moves.0.lock());
         let has_left = state.left_at.get(&block).is_some_and(|at| call.since <= *at);
-        if has_left || members.holding.phase(block) == crate::holding::Phase::Away {
+        if has_left || members.holding.phase(block) == Phase::Away {
             return None;
         }
         if state.quiet.contains(block) {

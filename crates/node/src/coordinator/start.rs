@@ -3,7 +3,7 @@
 pub(super) mod sleep;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashMap},
     io,
     sync::{Arc, OnceLock, atomic::AtomicBool},
     time::Duration,
@@ -12,9 +12,9 @@ use std::{
 use handfast_core::{
     id::{Cluster, check_name},
     share::Blocks,
-    transaction::Transaction,
+    transaction::{Index, Transaction},
 };
-use handfast_log::{LogError, NodeLog, Sqlite};
+use handfast_log::{LogError, NodeLog, Position, Sqlite};
 use handfast_participants::{Claimant, Participant, Settings, Start};
 use handfast_runtime::Callers;
 use handfast_storage::{Collection, LogName, OpenError, Part, Restored};
@@ -324,20 +324,31 @@ impl Coordinator {
             stopping: AtomicBool::new(false),
             ready: AtomicBool::new(false),
         });
-        sleep::watch(&inner, &mut recovered.partition);
-        super::serial::connect(&inner);
-        super::lanes::watch(&inner, &mut recovered.partition);
-        gates::watch(&inner, &mut recovered.partition);
-        let (for_refused, for_pruned) = (Arc::clone(&inner), Arc::clone(&inner));
-        let on_effects = dispatch::dispatcher(Arc::clone(&inner), decided_at);
-        let on_refused = move |refused| callers::refuse(&for_refused, refused);
-        recovered.start(&inner.callers, on_effects, on_refused);
-        let on_pruned = move |old| for_pruned.loss.kept_after(old);
-        host::keep_pruned(&inner.tasks, inner.driver.clone(), parts.retention, on_pruned);
-        inner.tasks.spawn(recovery::run(Arc::clone(&inner)));
-        inner.tasks.spawn(sleep::load(Arc::clone(&inner), found.later));
+        run(&inner, recovered, decided_at, found.later, parts.retention);
         Ok(Self { inner })
     }
+}
+
+/// Starts the partition's thread, and the tasks. The runs of `later` sleep, and have no timers yet.
+fn run(
+    inner: &Arc<Inner>,
+    mut recovered: Recovered<Transaction>,
+    decided_at: HashMap<(Arc<str>, Index), Position>,
+    later: Vec<Arc<str>>,
+    retention: Duration,
+) {
+    sleep::watch(inner, &mut recovered.partition);
+    super::serial::connect(inner);
+    super::lanes::watch(inner, &mut recovered.partition);
+    gates::watch(inner, &mut recovered.partition);
+    let (for_refused, for_pruned) = (Arc::clone(inner), Arc::clone(inner));
+    let on_effects = dispatch::dispatcher(Arc::clone(inner), decided_at);
+    let on_refused = move |refused| callers::refuse(&for_refused, refused);
+    recovered.start(&inner.callers, on_effects, on_refused);
+    let on_pruned = move |old| for_pruned.loss.kept_after(old);
+    host::keep_pruned(&inner.tasks, inner.driver.clone(), retention, on_pruned);
+    inner.tasks.spawn(recovery::run(Arc::clone(inner)));
+    inner.tasks.spawn(sleep::load(Arc::clone(inner), later));
 }
 
 /// This start of the node, as the resources record it.

@@ -30,8 +30,8 @@ use crate::{
 const ABORTS_WITHIN: Duration = Duration::from_secs(1);
 
 impl Coordinator {
-    /// Takes one look at the blocks that are draining. Returns those that it has dropped: all of
-    /// them is written, and nothing is left in memory. A run that a move would abort may take
+    /// Takes one look at the blocks that are draining. Returns those that it has dropped: their
+    /// records are written, and nothing is left in memory. A run that a move would abort may take
     /// `grace` to finish.
     pub(crate) async fn drain(&self, blocks: Blocks, grace: Duration) -> Result<Blocks, NotTaken> {
         let inner = Arc::clone(&self.inner);

@@ -1,7 +1,7 @@
 //! Keeps the coordinator's tables in step with the blocks. Both functions run on the partition's
 //! thread.
 
-use std::sync::Arc;
+use std::{collections::HashSet, sync::Arc};
 
 use handfast_core::{id::RunId, share::Blocks, transaction::Transaction};
 
@@ -26,6 +26,10 @@ pub(super) fn dropped(inner: &Inner, blocks: Blocks, runs: &[(RunId, Arc<str>)])
         inner.forget(*run);
         inner.troubles.forget(gid, *run);
         inner.leave_gates(gid);
+    }
+    let left: HashSet<_> = runs.iter().map(|(run, _)| *run).collect();
+    for sharing in inner.resources.values().filter_map(|one| one.participant.sharing()) {
+        sharing.let_go(&|run| left.contains(&run));
     }
     inner.serial.dropped(blocks);
     inner.lanes.dropped(blocks);
