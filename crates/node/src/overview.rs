@@ -5,6 +5,7 @@
 mod history;
 mod reading;
 mod reloads;
+mod shares;
 mod unknown_keys;
 
 use std::{
@@ -13,14 +14,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-use handfast_runtime::now_ms;
 use handfast_wire::{self as wire, ConcernKind, Verdict};
 use parking_lot::Mutex;
 
 pub use self::reloads::LastReload;
+pub(crate) use self::shares::Measure;
 use self::{
     history::{History, SAMPLE_EVERY},
     reading::Reading,
+    shares::{Measured, Meter},
     unknown_keys::UnknownKeys,
 };
 use crate::{
@@ -56,6 +58,7 @@ struct Shared {
     losses: Losses,
     flows: Flows,
     unknown_keys: UnknownKeys,
+    meter: Arc<Meter>,
     started_at_ms: u64,
     last_reload: Mutex<LastReload>,
     history: Arc<Mutex<History>>,
@@ -72,15 +75,18 @@ impl Overview {
         flows: Flows,
     ) -> Self {
         let history = Arc::new(Mutex::new(History::new()));
-        context.tasks.spawn(take_samples(coordinator.clone(), Arc::clone(&history)));
+        let meter = Arc::new(Meter::new(coordinator.clone(), keys.clone()));
+        let samples = take_samples(coordinator.clone(), Arc::clone(&meter), Arc::clone(&history));
+        context.tasks.spawn(samples);
         Self(Arc::new(Shared {
+            started_at_ms: coordinator.time_of_day_ms(),
             coordinator,
             groups,
             projections,
             losses,
             flows,
             unknown_keys: UnknownKeys::new(keys),
-            started_at_ms: now_ms(),
+            meter,
             last_reload: Mutex::default(),
             history,
             last: tokio::sync::Mutex::default(),
@@ -132,7 +138,16 @@ impl Overview {
     }
 }
 
-async fn take_samples(coordinator: Coordinator, history: Arc<Mutex<History>>) {
+async fn take_samples(coordinator: Coordinator, meter: Arc<Meter>, history: Arc<Mutex<History>>) {
+    if coordinator.shares().is_some() {
+        // What the shares have counted until now is not of this owner's time.
+        meter.measure().await;
+        loop {
+            tokio::time::sleep(SAMPLE_EVERY).await;
+            let Measured { reading, open, .. } = meter.measure().await;
+            history.lock().add(coordinator.time_of_day_ms(), reading, open);
+        }
+    }
     let (mut reading, mut was_idle) = (Reading::default(), None);
     loop {
         tokio::time::sleep(SAMPLE_EVERY).await;
@@ -143,19 +158,27 @@ async fn take_samples(coordinator: Coordinator, history: Arc<Mutex<History>>) {
             reading = Reading::of(&coordinator.own_metrics());
         }
         was_idle = is_idle;
-        history.lock().add(now_ms(), reading.clone(), open);
+        history.lock().add(coordinator.time_of_day_ms(), reading.clone(), open);
     }
 }
 
 impl Shared {
     async fn make(&self, scope: &Scope) -> Result<wire::Overview, Problem> {
-        let at_ms = now_ms();
-        let (mut counts, mut concerns, is_whole) = self.coordinator.census_within(scope).await?;
-        let mut resources = self.coordinator.resources_now();
+        let Self { coordinator, meter, .. } = self;
+        let at_ms = coordinator.time_of_day_ms();
+        let resources = async {
+            match coordinator.shares() {
+                Some(_) => coordinator.resources_of_all().await,
+                None => coordinator.resources_now(),
+            }
+        };
+        let (census, mut resources, Measured { reading, damaged, .. }) =
+            tokio::join!(coordinator.census_within(scope), resources, meter.measure());
+        let ((mut counts, mut concerns), uncounted) = census?;
         resources.retain(|resource| scope.has_resource(&resource.name));
         resources.iter_mut().for_each(|resource| resource.hide(scope));
-        let mut unchecked = self.unchecked(&resources);
-        unchecked.extend((!is_whole).then(|| "transactions: too many are open to count".into()));
+        let mut unchecked = unchecked(&resources, damaged);
+        unchecked.extend(uncounted);
         unchecked.extend(self.last_reload.lock().line());
         concerns.extend(resources.iter().filter_map(of_resource));
         let mut loss = self.losses.known();
@@ -179,7 +202,6 @@ impl Shared {
         for concern in concerns.iter_mut().filter(|it| it.kind == ConcernKind::ParkedKeys) {
             self.add_parked(concern).await;
         }
-        let reading = Reading::of(&self.coordinator.own_metrics());
         let history = self.history.lock();
         if scope.is_all() {
             (counts.committed, counts.aborted) = history.applied(&reading);
@@ -200,16 +222,6 @@ impl Shared {
             sample_ms: SAMPLE_EVERY.as_secs() * 1_000,
             samples: Vec::new(),
         })
-    }
-
-    /// The resources and transactions of which nothing is known.
-    fn unchecked(&self, resources: &[wire::Resource]) -> Vec<String> {
-        let silent = resources.iter().filter(|one| one.health == wire::Health::Unknown);
-        let silent = silent.map(|one| format!("resource {}: it has not answered yet", one.name));
-        let damaged = Some(self.coordinator.damaged()).filter(|count| *count > 0).map(|count| {
-            format!("transactions with damaged records ({count}): the log output names them")
-        });
-        silent.chain(damaged).collect()
     }
 
     async fn of_groups(&self, scope: &Scope) -> Result<Vec<wire::Concern>, Problem> {
@@ -251,6 +263,16 @@ impl Shared {
         }
         concern.examples = failing.into_iter().take(EXAMPLES).map(|key| key.key).collect();
     }
+}
+
+/// The resources and transactions of which nothing is known.
+fn unchecked(resources: &[wire::Resource], damaged: u64) -> Vec<String> {
+    let silent = resources.iter().filter(|one| one.health == wire::Health::Unknown);
+    let silent = silent.map(|one| format!("resource {}: it has not answered yet", one.name));
+    let damaged = (damaged > 0).then(|| {
+        format!("transactions with damaged records ({damaged}): the log output names them")
+    });
+    silent.chain(damaged).collect()
 }
 
 fn concern(kind: ConcernKind, error: &str, count: u64) -> wire::Concern {

@@ -1,5 +1,7 @@
 //! Sagas: stores, shows and runs definitions.
 
+mod at_holder;
+mod copies;
 mod counts;
 mod delete;
 mod messages;
@@ -12,8 +14,9 @@ use std::sync::Arc;
 use handfast_runtime::now_ms;
 use handfast_wire as wire;
 
-pub(crate) use self::messages::Caused;
 pub use self::store::{BYTES_MAX, Kept, NotDone, NotKept, Sagas};
+pub(crate) use self::{at_holder::RunSaga, counts::CountRuns};
+pub(crate) use self::{copies::SagasChanged, messages::Caused};
 use crate::{
     context::Permit,
     coordinator::{Rejected, Transactions, checks::Trace},
@@ -34,6 +37,7 @@ pub struct Definitions {
     counts: Arc<counts::Counts>,
     scope: Scope,
     users: Arc<delete::Users>,
+    freshness: Arc<copies::Freshness>,
 }
 
 impl Definitions {
@@ -47,6 +51,7 @@ impl Definitions {
             transactions,
             counts: Arc::default(),
             users: Arc::default(),
+            freshness: Arc::default(),
             scope: Scope::ALL,
         }
     }
@@ -72,6 +77,7 @@ impl Definitions {
         let kept = self.ownership().unless_down(kept).await.ok_or(NotAsked::Unknown)?;
         let saga = kept??.saga.clone();
         messages::name_destinations(self.transactions.coordinator(), &saga.definition);
+        self.until_seen().await;
         Ok(saga)
     }
 
@@ -158,9 +164,17 @@ impl Definitions {
         permit: &dyn Permit,
     ) -> Result<wire::Transaction, Problem> {
         self.transactions.check_active().await?;
+        if let Some(shares) = self.transactions.coordinator().shares()
+            && let Some(holder) = wanted.gid.as_deref().map(crate::members::To::holder_of)
+        {
+            let (caused, trace, scope) = (caused.clone(), trace.clone(), self.scope.clone());
+            let run = RunSaga { name: name.into(), wanted, caused, trace, scope };
+            return Box::pin(run.ask(shares, holder)).await;
+        }
         let wire::RunSaga { gid, input, version, wait, ack } = wanted;
         self.scope.check_saga("name", name)?;
         gid.iter().try_for_each(|gid| self.scope.check_name("gid", gid))?;
+        self.refresh().await?;
         let saga = self.find(name, version);
         if saga.is_err() {
             // With a definition, the log confirms the run.
@@ -180,9 +194,8 @@ impl Definitions {
         };
         let wanted = wanted.map_err(|findings| found(&codes::BAD_INPUT, &findings))?;
         self.check_names(&saga.saga.definition, &wanted)?;
-        let is_new = wanted.gid.is_none();
-        let gid = Some(wanted.gid.unwrap_or_else(|| self.scope.new_gid()));
-        let wanted = wire::BeginTransaction { gid, wait, ack, ..wanted };
+        let mut wanted = wire::BeginTransaction { wait, ack, ..wanted };
+        let is_new = crate::context::fill_gid(&mut wanted.gid, &self.scope, permit);
         let mut begin = self.transactions.checked_begin(wanted, trace, permit)?;
         begin.is_new = is_new;
         if let Some(terms) = &mut begin.terms {

@@ -1,9 +1,13 @@
 //! Full pages of lists whose filter matches little, without a scan of the log at every poll.
 //!
 //! A stream that changes moves to the top of a list. So below the place where a scan began, no
-//! stream can begin to match: what the scan found can only go away.
+//! stream can begin to match: what the scan found can only go away. With several writers that is
+//! true only after a while, so their scans are repeated.
 
-use std::collections::VecDeque;
+use std::{
+    collections::VecDeque,
+    time::{Duration, Instant},
+};
 
 use handfast_log::{Line, ListQuery, LogError, LogReader, Page, Position};
 use handfast_runtime::now_ms;
@@ -16,12 +20,17 @@ const WALKS_MAX: usize = 4;
 /// How long no scan is tried after one that the storage did not answer.
 const PAUSE_MS: u64 = 60_000;
 
+/// With several writers, a record may become visible after one with a higher position. Counts and
+/// remembered scans allow this much time for that.
+pub(crate) const SETTLED_AFTER: Duration = Duration::from_secs(10);
+
 /// What the last scans of one log found.
 #[derive(Default)]
 pub(crate) struct Scans {
     /// The last used first.
     kept: Mutex<VecDeque<Seen>>,
     failed_at_ms: Mutex<Option<u64>>,
+    has_many_writers: bool,
 }
 
 /// All that matched from below `top` down to the end of `page`.
@@ -31,15 +40,23 @@ struct Seen {
     filter: ListQuery,
     top: Position,
     page: Page,
+    /// When the oldest part of it was read.
+    since: Instant,
 }
 
 impl Scans {
+    pub(crate) fn new(has_many_writers: bool) -> Self {
+        Self { has_many_writers, ..Self::default() }
+    }
+
     /// A page that is short only if it is the last one, or if the storage does not answer the scan.
     pub(crate) fn page(&self, reader: &dyn LogReader, query: &ListQuery) -> Result<Page, LogError> {
         let mut page = reader.list(query)?;
         let Some(top) = rest(query, &page).and(page.next) else { return Ok(page) };
         let (first, filter) = (page.lines.len(), ListQuery { limit: 0, ..query.clone() });
         let seen = self.kept.lock().iter().find(|seen| seen.filter == filter).cloned();
+        let seen = seen.filter(|it| !self.has_many_writers || it.since.elapsed() < SETTLED_AFTER);
+        let since = seen.as_ref().map_or_else(Instant::now, |seen| seen.since);
         if let Some(seen) = seen {
             for _ in 0..WALKS_MAX {
                 let above = rest(query, &page).filter(|rest| rest.before > Some(seen.top));
@@ -58,7 +75,7 @@ impl Scans {
         let mut kept = self.kept.lock();
         kept.retain(|seen| seen.filter != filter);
         kept.truncate(KEPT_MAX - 1);
-        kept.push_front(Seen { filter, top, page: below });
+        kept.push_front(Seen { filter, top, page: below, since });
         Ok(page)
     }
 

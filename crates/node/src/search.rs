@@ -79,7 +79,8 @@ impl Search<'_> {
     /// The transactions with this gid, branch id or message id.
     async fn by_id(&self, text: &str) -> Part {
         let (coordinator, mut part) = (self.node.coordinator(), Searched::default());
-        if coordinator.has(text).await? {
+        let transactions = self.node.transactions();
+        if transactions.has(text).await? {
             part.found.push(found("transaction", text, "gid"));
         }
         if let Some(id) = branch_id_in(text)
@@ -88,8 +89,8 @@ impl Search<'_> {
             part.found.push(found("transaction", &gid, "branch id"));
         }
         if let Some((gid, branch)) = text.split_once('/')
-            && coordinator.has(gid).await?
-            && coordinator.transaction(gid).await?.branches.iter().any(|it| it.name == branch)
+            && transactions.has(gid).await?
+            && transactions.show(gid).await?.branches.iter().any(|it| it.name == branch)
         {
             part.found.push(found("transaction", gid, "message id"));
         }
@@ -134,6 +135,7 @@ impl Search<'_> {
         let gids = page.transactions.into_iter().map(|line| line.gid);
         let mut part = named("transaction", text, gids, page.next.is_some());
         part.found.retain(|it| it.name != text);
+        part.incomplete.extend(page.unchecked.iter().map(|what| format!("Not searched: {what}.")));
         Ok(part)
     }
 

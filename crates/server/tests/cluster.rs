@@ -2,9 +2,15 @@
 
 mod flows;
 mod forwarding;
+mod gather;
+mod isolation;
+mod moves;
 pub mod nodes;
+mod orphans;
+mod owner;
 pub mod pair;
 mod settings;
+mod spread;
 
 use std::{cell::Cell, collections::BTreeSet};
 

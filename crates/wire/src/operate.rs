@@ -58,6 +58,9 @@ pub struct TransactionPage {
     /// The value of `after` for the next page; absent on the last page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
+    /// What this page may lack, because a node of the cluster is away. Absent if it lacks nothing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unchecked: Vec<String>,
 }
 
 /// Filters of a list.
@@ -276,6 +279,12 @@ pub struct BulkDone {
     /// The transactions that refused the command, each with the reason.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub refused: std::collections::BTreeMap<String, String>,
+    /// The transactions whose node did not answer. They may have got the command.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unknown: Vec<String>,
+    /// What the filter may have missed, because a node of the cluster is away.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unchecked: Vec<String>,
     /// The value of the filter's `after` for the next page; absent when all are done.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,

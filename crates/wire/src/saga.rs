@@ -139,6 +139,9 @@ pub struct SagaRuns {
     pub window: RunsWindow,
     /// All versions, ascending.
     pub versions: Vec<VersionRuns>,
+    /// Which open runs are not counted, because a node of the cluster is away.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unchecked: Vec<String>,
 }
 
 /// The decided runs that are counted: those that changed last, of all versions together.

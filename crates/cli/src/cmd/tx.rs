@@ -88,7 +88,10 @@ async fn list(
     if page.next.is_some() {
         output.talk("there are more: use --all or a larger --limit");
     }
-    Ok(Exit::Ok)
+    for what in &page.unchecked {
+        output.talk(&format!("not listed: {}", crate::output::clean(what)));
+    }
+    Ok(if page.unchecked.is_empty() { Exit::Ok } else { Exit::Unknown })
 }
 
 fn show(transaction: &wire::Transaction, output: &Output) {
@@ -116,7 +119,7 @@ async fn pages(
     mut filter: ListFilter,
     wanted: Option<u32>,
 ) -> Result<TransactionPage, Failure> {
-    let mut all = TransactionPage { transactions: Vec::new(), next: None };
+    let mut all = TransactionPage { transactions: Vec::new(), next: None, unchecked: Vec::new() };
     loop {
         let have = u32::try_from(all.transactions.len()).unwrap_or(u32::MAX);
         let missing = wanted.map_or(PAGE, |wanted| wanted.saturating_sub(have));
@@ -126,6 +129,8 @@ async fn pages(
         filter.limit = Some(missing.min(PAGE));
         let page = hf.list(&filter).await?;
         all.transactions.extend(page.transactions);
+        all.unchecked.extend(page.unchecked);
+        all.unchecked.dedup();
         all.next = page.next;
         match &all.next {
             Some(next) => filter.after = Some(next.clone()),

@@ -2,8 +2,11 @@
 
 use futures_util::{StreamExt, stream};
 use handfast_wire as wire;
+use serde::{Deserialize, Serialize};
 
-use super::{Command, Scoped, Transactions, checks, commands::check_outcome};
+use super::{
+    Command, Scoped, Transactions, at_holder::Word, checks, commands::check_outcome, view,
+};
 use crate::{
     operator::{self, needed_reason},
     problem::{Problem, codes},
@@ -14,7 +17,8 @@ use crate::{
 const AT_ONCE: usize = 32;
 
 /// An operator command to one page of the transactions that a filter selects.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum BulkCommand {
     /// Commits those that are held or open.
     Commit(wire::Bulk),
@@ -54,11 +58,22 @@ pub(super) async fn give(
     by: &str,
 ) -> Result<wire::BulkDone, Problem> {
     to.all.check_active().await?;
-    let (page, bulk) = command.checked()?;
-    run(to, by, page, bulk).await
+    run(to, by, &command).await
 }
 
 impl BulkCommand {
+    /// At a share, gives the command to one transaction that the owner has selected.
+    pub(super) async fn give_one(
+        self,
+        to: Scoped<'_>,
+        gid: &str,
+        by: &str,
+    ) -> Result<Option<String>, Problem> {
+        to.all.check_about(gid).await?;
+        let (Page { reason, dry_run, .. }, bulk) = self.checked()?;
+        run_one(to, (&reason, by), gid, &bulk, dry_run).await
+    }
+
     fn checked(self) -> Result<(Page, Bulk), Problem> {
         let page =
             |filter, reason, dry_run| Page { filter, reason, dry_run: dry_run == Some(true) };
@@ -158,8 +173,8 @@ impl Bulk {
     }
 }
 
-async fn run(to: Scoped<'_>, by: &str, page: Page, bulk: Bulk) -> Result<wire::BulkDone, Problem> {
-    let Page { filter, reason, dry_run } = page;
+async fn run(to: Scoped<'_>, by: &str, command: &BulkCommand) -> Result<wire::BulkDone, Problem> {
+    let (Page { filter, reason, dry_run }, bulk) = command.clone().checked()?;
     to.all.check_limit(filter.limit)?;
     let wire::ListFilter { state, resource, saga, prefix, error, .. } = &filter;
     let texts = [state, resource, saga, prefix, error];
@@ -168,12 +183,19 @@ async fn run(to: Scoped<'_>, by: &str, page: Page, bulk: Bulk) -> Result<wire::B
     }
     let page = to.list(filter).await?;
     let (bulk, why) = (&bulk, (reason.as_str(), by));
-    let mut done = wire::BulkDone { dry_run, next: page.next, ..wire::BulkDone::default() };
+    let (next, unchecked) = (page.next, page.unchecked);
+    let mut done = wire::BulkDone { dry_run, next, unchecked, ..wire::BulkDone::default() };
     let is_done = |line: &wire::TransactionLine| bulk.is_done(line.state);
     let (already, lines): (Vec<_>, Vec<_>) = page.transactions.into_iter().partition(is_done);
     done.already = already.into_iter().map(|line| line.gid).collect();
     let results = lines.into_iter().map(|line| async move {
-        let result = run_one(to, why, &line.gid, bulk, dry_run).await;
+        let result = match to.all.coordinator().shares() {
+            Some(shares) => {
+                let word = Word::Bulk { command: command.clone().into(), scope: to.scope.clone() };
+                word.tell(shares, &line.gid, by).await
+            }
+            None => run_one(to, why, &line.gid, bulk, dry_run).await,
+        };
         (line.gid, result)
     });
     let mut results = stream::iter(results).buffered(AT_ONCE);
@@ -183,6 +205,7 @@ async fn run(to: Scoped<'_>, by: &str, page: Page, bulk: Bulk) -> Result<wire::B
                 done.warnings.extend(warning.map(|warning| (gid.clone(), warning)));
                 done.taken.push(gid);
             }
+            Err(problem) if problem.wire().code == codes::UNKNOWN.name => done.unknown.push(gid),
             Err(problem) => drop(done.refused.insert(gid, problem.line())),
         }
     }
@@ -211,6 +234,11 @@ async fn run_one(
                 let wait_ms = transactions.rules().limits.wait_ms_max;
                 let known =
                     transactions.coordinator().command(gid, command.clone(), why, wait_ms).await;
+                let is_share = transactions.coordinator().inner.members().is_some();
+                if is_share && known.as_ref().is_ok_and(|known| *known == view::unknown(gid)) {
+                    let detail = "the transaction has left its node before it answered";
+                    return Err(Problem::new(&codes::UNKNOWN, detail));
+                }
                 known.and_then(|known| check_outcome(&command, known.outcome))
             }
         };

@@ -11,6 +11,7 @@ use handfast_brokers::{Consumer, Failure, Incoming, Start};
 use super::Transactions;
 use crate::{
     brokers::{Publisher, read_reply},
+    members::Members,
     problem::codes,
 };
 
@@ -38,6 +39,10 @@ impl Transactions {
 
     pub(super) fn consume_replies_of(&self, resource: &str) {
         let inner = &self.coordinator().inner;
+        if inner.members().is_some_and(Members::is_share) {
+            // The owner reads them, and passes them on.
+            return;
+        }
         let Some(publisher) = inner.publisher(resource) else { return };
         let Some(from) = publisher.replies.clone() else { return };
         let (transactions, publisher) = (self.clone(), Arc::clone(publisher));
@@ -108,7 +113,8 @@ impl Replies {
         while let Err(problem) = self.transactions.reply(gid, reply.clone(), &by).await {
             self.check_active().await?;
             let (code, why) = (&problem.wire().code, problem.line());
-            let is_open = [codes::NOT_WRITTEN.name, codes::NOT_ALONE.name].contains(&&**code);
+            let open = [codes::NOT_WRITTEN, codes::NOT_ALONE, codes::UNKNOWN];
+            let is_open = open.iter().any(|open| open.name == code);
             if !problem.wire().retryable && !is_open {
                 let gid = &gid[..gid.floor_char_boundary(256)];
                 tracing::warn!(resource, place, gid, code, why, "a reply does not count");

@@ -91,8 +91,10 @@ impl Scoped<'_> {
             {
                 return Err(Rejected::OtherContent.into());
             }
-            let is_new = wanted.gid.is_none();
-            wanted.gid.get_or_insert_with(|| self.scope.new_gid());
+            let is_new = crate::context::fill_gid(&mut wanted.gid, self.scope, permit);
+            if wanted.isolation == Some(wire::TransactionIsolation::Snapshot) {
+                return self.all.begin(wanted, trace, permit).await;
+            }
             let begin = self.all.checked_begin(wanted, trace, permit)?;
             self.all.run_under(super::Begin { is_new, ..begin }, trace).await
         });
@@ -109,6 +111,12 @@ impl Scoped<'_> {
 
     /// The current state of a transaction; for an operator `with_values`.
     pub async fn show(self, gid: &str, with_values: bool) -> Result<wire::Transaction, Problem> {
+        if let Some(shares) = self.all.coordinator().shares() {
+            self.scope.check_name("gid", gid)?;
+            self.all.check_about(gid).await?;
+            let scope = self.scope.clone();
+            return super::Show { gid: gid.into(), scope, with_values }.ask(shares).await;
+        }
         self.check_gid(gid).await?;
         self.scope.hidden(match with_values {
             true => self.all.show_with_values(gid).await,
@@ -232,7 +240,11 @@ impl Scoped<'_> {
 
     /// Whether a transaction that exists is in scope.
     pub(crate) async fn has(self, gid: &str) -> Result<bool, Problem> {
-        match self.check_gid(gid).await {
+        let checked = match self.all.coordinator().shares().and(self.scope.resources()) {
+            Some(_) => super::search::promptly(self.show(gid, false)).await.map(drop),
+            None => self.check_gid(gid).await,
+        };
+        match checked {
             Err(problem) if matches!(problem.wire().status, 403 | 404) => Ok(false),
             checked => checked.map(|()| true),
         }

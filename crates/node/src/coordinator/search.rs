@@ -9,7 +9,11 @@ use handfast_core::{
 };
 use handfast_log::ListQuery;
 
-use super::{Coordinator, Rejected, trace_id::is_made_for};
+use super::{Coordinator, Rejected, Survey, Transactions, trace_id::is_made_for};
+use crate::{
+    gather::{PATIENCE, gather},
+    problem::{Problem, codes},
+};
 
 /// The transactions of a trace.
 pub(crate) struct Traced {
@@ -25,11 +29,8 @@ impl Coordinator {
         self.inner.resources.keys().cloned()
     }
 
-    /// Whether a transaction has this gid.
-    pub(crate) async fn has(&self, gid: &str) -> Result<bool, Rejected> {
-        if check_name(gid).is_err() {
-            return Ok(false);
-        }
+    /// Whether a transaction of this coordinator has this gid.
+    async fn has(&self, gid: &str) -> Result<bool, Rejected> {
         // The queue first: a transaction moves from there to its machine.
         if self.inner.admission.queued(gid).is_some() {
             return Ok(true);
@@ -44,19 +45,31 @@ impl Coordinator {
     }
 
     /// The gid of a branch, also if the transaction was run again since, after a conflict.
-    pub(crate) async fn gid_of_branch(&self, id: &BranchId) -> Result<Option<String>, Rejected> {
+    pub(crate) async fn gid_of_branch(&self, id: &BranchId) -> Result<Option<String>, Problem> {
         if id.cluster != self.inner.cluster {
             return Ok(None);
         }
-        let runs = iter::successors(Some(id.run), |run| run.again());
-        if let Some(gid) = runs.clone().find_map(|run| self.inner.runs.gid(run)) {
-            return Ok(Some((*gid).into()));
+        let (open, unchecked) = match self.shares() {
+            None => (self.open_gid(id.run), None),
+            Some(shares) => {
+                let all =
+                    gather::<_, Option<String>>(shares, Survey::OpenGid { run: id.run }).await;
+                let unchecked = all.unchecked("undecided ones");
+                (all.found().flatten().next(), unchecked)
+            }
+        };
+        if open.is_some() {
+            return Ok(open);
         }
-        self.read(move |reader| {
+        let runs = iter::successors(Some(id.run), |run| run.again());
+        let recorded = self.read(move |reader| {
             let found = runs.map(|run| reader.marked(&Known::mark(run)));
             found.filter_map(Result::transpose).next().transpose()
-        })
-        .await
+        });
+        match (recorded.await?, unchecked) {
+            (None, Some(unchecked)) => Err(Problem::new(&codes::NO_OWNER, unchecked)),
+            (recorded, _) => Ok(recorded),
+        }
     }
 
     /// Up to `limit` transactions whose callers sent this trace id, and the one for which it was
@@ -83,6 +96,31 @@ impl Coordinator {
         let gids = made.into_iter().chain(sent.lines.into_iter().map(|line| line.name)).collect();
         Ok(Traced { gids, is_whole })
     }
+}
+
+impl Transactions {
+    /// Whether a transaction has this gid.
+    pub(crate) async fn has(&self, gid: &str) -> Result<bool, Problem> {
+        if check_name(gid).is_err() {
+            return Ok(false);
+        }
+        if self.coordinator().shares().is_none() {
+            return Ok(self.coordinator().has(gid).await?);
+        }
+        match promptly(self.show(gid)).await {
+            Err(problem) if problem.wire().code == codes::NO_SUCH_TRANSACTION.name => Ok(false),
+            Err(problem) if problem.wire().code != codes::DAMAGED.name => Err(problem),
+            _ => Ok(true),
+        }
+    }
+}
+
+/// A search does not wait until the blocks of a lost node are taken over.
+pub(super) async fn promptly<T>(
+    look: impl Future<Output = Result<T, Problem>>,
+) -> Result<T, Problem> {
+    let away = |_| Problem::new(&codes::NO_OWNER, "the node that holds the gid is away");
+    tokio::time::timeout(PATIENCE, look).await.map_err(away)?
 }
 
 /// The reverse of [`Known::mark`].

@@ -11,6 +11,7 @@ use handfast_wire::{self as wire, RawJson, ReceiptStatus, ReplyOp, ReplyResult};
 
 use super::{
     Coordinator, Rejected, Transactions,
+    at_holder::Word,
     callers::{Wants, first},
     commands, publishing, view,
 };
@@ -32,6 +33,9 @@ impl Transactions {
         by: &str,
     ) -> Result<wire::Receipt, Problem> {
         self.check_about(gid).await?;
+        if let Some(shares) = self.coordinator().shares() {
+            return Word::Signal(signal).tell(shares, gid, by).await;
+        }
         let data = Proof(bounded("data", compact(&signal.data))?);
         let command = Command::Signal { name: signal.name, data, now_ms: self.arrival_ms(gid) };
         self.tell(gid, command, ("", by)).await
@@ -48,6 +52,9 @@ impl Transactions {
         by: &str,
     ) -> Result<wire::Receipt, Problem> {
         self.check_about(gid).await?;
+        if let Some(shares) = self.coordinator().shares() {
+            return Word::Reply(reply).tell(shares, gid, by).await;
+        }
         let wire::SendReply { branch, op, result, output, reason } = reply;
         let known = self.coordinator().recorded(gid).await?;
         let branch = known.as_ref().and_then(|known| self.named(known, &branch)).unwrap_or(branch);

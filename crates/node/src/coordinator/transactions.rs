@@ -10,6 +10,7 @@ use handfast_wire::{self as wire, fence::Dialect};
 
 use super::{
     AddedSession, Command, Coordinator, Rejected,
+    at_holder::{Show, Word},
     checks::{self, Rules, Trace},
     growing::Growing,
     publishing::publishes,
@@ -20,6 +21,7 @@ use crate::{
     operator::{self, needed_reason},
     peers::{Incoming, parse_branch},
     problem::{Problem, codes},
+    scope::Scope,
     tasks::Tasks,
 };
 
@@ -87,6 +89,18 @@ impl Transactions {
         permit: &dyn Permit,
     ) -> Result<wire::Transaction, Problem> {
         self.check_active().await?;
+        if wanted.isolation == Some(wire::TransactionIsolation::Snapshot)
+            && let Some(members) = self.coordinator.inner.members()
+        {
+            let begin = self.checked_begin(wanted.clone(), trace, permit)?;
+            return Box::pin(self.read_at_owner(members, wanted, begin)).await;
+        }
+        if let Some(shares) = self.coordinator.shares() {
+            let gid = wanted.gid.clone().unwrap_or_else(|| Scope::ALL.new_gid());
+            let wanted = Box::new(wire::BeginTransaction { gid: Some(gid.clone()), ..wanted });
+            return Box::pin(Word::Begin { wanted, trace: trace.clone() }.tell(shares, &gid, ""))
+                .await;
+        }
         let begin = self.checked_begin(wanted, trace, permit)?;
         self.run_under(begin, trace).await
     }
@@ -142,7 +156,11 @@ impl Transactions {
         trace: &Trace,
         permit: &dyn Permit,
     ) -> Result<super::Begin, Problem> {
-        let begin = self.rules.begin(wanted, trace, self.coordinator.now_ms())?;
+        let made = wanted.gid.is_none().then(|| permit.made_gid()).flatten();
+        let is_new = made.as_ref().is_some_and(|made| made.is_new);
+        let wanted = wire::BeginTransaction { gid: wanted.gid.or(made.map(|it| it.gid)), ..wanted };
+        let mut begin = self.rules.begin(wanted, trace, self.coordinator.now_ms())?;
+        begin.is_new |= is_new;
         if !begin.locks.names.is_empty()
             || begin.wait_ms > 0 && self.coordinator.inner.needs_locks(&begin)
         {
@@ -168,9 +186,7 @@ impl Transactions {
     /// # Errors
     /// The gid is not known, or the node cannot look now.
     pub async fn show(&self, gid: &str) -> Result<wire::Transaction, Problem> {
-        self.check_about(gid).await?;
-        let shown = self.coordinator.transaction(gid).await;
-        shown.map_err(|rejected| self.coordinator.inner.loss.explain(rejected.into()))
+        self.shown(gid, false).await
     }
 
     /// As [`Transactions::show`], with the input and the calls as they are sent. These may be
@@ -179,8 +195,15 @@ impl Transactions {
     /// # Errors
     /// The gid is not known, or the node cannot look now.
     pub async fn show_with_values(&self, gid: &str) -> Result<wire::Transaction, Problem> {
+        self.shown(gid, true).await
+    }
+
+    async fn shown(&self, gid: &str, with_values: bool) -> Result<wire::Transaction, Problem> {
         self.check_about(gid).await?;
-        let shown = self.coordinator.shown(gid, true).await;
+        if let Some(shares) = self.coordinator.shares() {
+            return Show { gid: gid.into(), scope: Scope::ALL, with_values }.ask(shares).await;
+        }
+        let shown = self.coordinator.shown(gid, with_values).await;
         shown.map_err(|rejected| self.coordinator.inner.loss.explain(rejected.into()))
     }
 
@@ -293,7 +316,7 @@ impl Transactions {
 
     /// All resources. They are shown also while the node must not act.
     pub async fn resources(&self) -> Vec<wire::Resource> {
-        self.coordinator.resources().await
+        self.coordinator.resources_of_all().await
     }
 
     /// Checks a resource for problems that prevent it from taking part, or that could harm it.
@@ -324,7 +347,7 @@ impl Transactions {
     /// The id is wrong, or the decision is not known now.
     pub async fn inquire(&self, branch: &str) -> Result<wire::Inquiry, Problem> {
         self.coordinator.ownership().check_for_open_work().await?;
-        Ok(self.coordinator.inquire(parse_branch(branch)?).await?)
+        self.coordinator.inquire_anywhere(parse_branch(branch)?).await
     }
 
     /// Takes messages of shards about transactions that they can finish without this node. Returns
@@ -336,7 +359,7 @@ impl Transactions {
         self.coordinator.ownership().check_for_open_work().await?;
         messages.check()?;
         stop_point::reach("messages_taken");
-        Ok(self.coordinator.inner.receive(messages).map_err(Rejected::from)?)
+        Ok(self.coordinator.inner.receive(messages).await.map_err(Rejected::from)?)
     }
 
     pub(crate) fn coordinator(&self) -> &Coordinator {

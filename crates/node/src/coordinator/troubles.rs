@@ -25,11 +25,12 @@ use handfast_core::{
     transaction::{Activity, Fate, Index, Known, Live, Saved, Transaction},
 };
 use handfast_runtime::now_ms;
+use handfast_storage::Spread;
 use handfast_wire::{self as wire, ConcernKind};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::{positions::Positions, view};
-use crate::host::Partition;
+use crate::{host::Partition, members::Members};
 
 pub(super) use list::is_selected_here;
 use pattern::pattern;
@@ -45,6 +46,8 @@ const AT_ONCE: usize = 1_024;
 /// Bounded by the number of open transactions.
 #[derive(Default)]
 pub(super) struct Troubles {
+    /// Tells the time, if there are other shares whose times are compared with these.
+    spread: Option<Arc<dyn Spread>>,
     has_entries: AtomicBool,
     table: Mutex<Table>,
     pub(super) waiting: Waiting,
@@ -95,8 +98,12 @@ type Found<'a> = (ConcernKind, &'a str, &'a str);
 
 impl Troubles {
     /// Follows the machines of a partition from now on.
-    pub(super) fn watch(partition: &mut Partition<Transaction>) -> Arc<Self> {
-        let troubles = Arc::new(Self::default());
+    pub(super) fn watch(
+        partition: &mut Partition<Transaction>,
+        members: Option<&Members>,
+    ) -> Arc<Self> {
+        let spread = members.map(|members| Arc::clone(&members.spread));
+        let troubles = Arc::new(Self { spread, ..Self::default() });
         for (gid, saved, live) in partition.machines() {
             troubles.note(gid, saved, live, false);
         }
@@ -127,9 +134,17 @@ impl Troubles {
         let (shape, answers) = shape(known, live);
         let mut table = self.table.lock();
         let shape = table.share(shape, answers);
+        let now_ms = || self.spread.as_ref().map_or_else(now_ms, |spread| spread.now_ms());
         let since_ms = table.remove(gid).unwrap_or_else(now_ms);
         table.entries.insert(Arc::clone(gid), Entry { run: known.run, since_ms, shape });
         self.has_entries.store(true, Ordering::Relaxed);
+    }
+
+    /// Forgets a transaction that has moved to another node.
+    pub(super) fn forget(&self, gid: &Arc<str>, run: RunId) {
+        self.waiting.forget(gid, run);
+        self.positions.forget(gid);
+        self.table.lock().remove(gid);
     }
 
     /// A copy of the entries. The partition's thread gets the lock between its pieces.

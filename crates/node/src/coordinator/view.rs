@@ -25,7 +25,7 @@ use super::{Rejected, admission::Queued};
 
 pub(super) use branch::add_calls;
 pub(super) use later::later;
-pub(super) use list::List;
+pub(super) use list::{Latest, List, VotingLines, merge};
 pub(super) use timeline::{add_attempts, add_timeline, dry_record};
 pub(super) use values::add_values;
 

@@ -5,9 +5,10 @@
 use std::collections::BTreeMap;
 
 use handfast_wire::Latency;
+use serde::{Deserialize, Serialize};
 
 /// The counts since the start of the node.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Reading {
     pub committed: u64,
     pub aborted: u64,
@@ -18,7 +19,7 @@ pub(super) struct Reading {
 }
 
 /// For each limit in microseconds, how many took at most that long.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Buckets(BTreeMap<u64, u64>);
 
 impl Reading {
@@ -28,6 +29,30 @@ impl Reading {
             reading.add(line);
         }
         reading
+    }
+
+    /// What was added after `before`.
+    pub fn since(&self, before: &Self) -> Self {
+        let none = Buckets::default();
+        let calls = |(name, calls): (&String, &Buckets)| {
+            (name.clone(), calls.since(before.calls.get(name).unwrap_or(&none)))
+        };
+        Self {
+            committed: self.committed.saturating_sub(before.committed),
+            aborted: self.aborted.saturating_sub(before.aborted),
+            decided: self.decided.since(&before.decided),
+            calls: self.calls.iter().map(calls).collect(),
+        }
+    }
+
+    /// Adds the counts of another reading.
+    pub fn join(&mut self, more: &Self) {
+        self.committed += more.committed;
+        self.aborted += more.aborted;
+        self.decided.join(&more.decided);
+        for (name, calls) in &more.calls {
+            self.calls.entry(name.clone()).or_default().join(calls);
+        }
     }
 
     fn add(&mut self, line: &str) -> Option<()> {
@@ -66,6 +91,12 @@ impl Buckets {
             (*limit, count.saturating_sub(before.0.get(limit).copied().unwrap_or(0)))
         };
         Self(self.0.iter().map(added).collect())
+    }
+
+    fn join(&mut self, more: &Self) {
+        for (limit, count) in &more.0 {
+            *self.0.entry(*limit).or_default() += count;
+        }
     }
 
     pub fn count(&self) -> u64 {

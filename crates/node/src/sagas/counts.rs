@@ -7,13 +7,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-use handfast_runtime::now_ms;
 use handfast_wire as wire;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 
 use super::window::{How, Window};
 use crate::{
     coordinator::{Coordinator, Position, Rejected, WaitingRuns},
+    gather::{Part, gather, part},
+    members::{Call, Members},
+    problem::Problem,
     scope::{Hide, Scope},
 };
 
@@ -34,8 +37,40 @@ pub(super) struct Counts {
 #[derive(Default)]
 struct Open {
     at_ms: u64,
-    /// By `order@3`. Branches have no names, and those at the end may be missing.
-    versions: HashMap<Arc<str>, wire::VersionRuns>,
+    versions: Versions,
+    unchecked: Vec<String>,
+}
+
+/// By `order@3`. Branches have no names, and those at the end may be missing.
+type Versions = HashMap<Arc<str>, wire::VersionRuns>;
+
+/// Counts the open runs of one coordinator whose gids are in a scope.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct CountRuns {
+    scope: Scope,
+}
+
+impl Call for CountRuns {
+    const NAME: &'static str = "count-runs";
+    const MAY_REPEAT: bool = true;
+    type Answer = Part;
+}
+
+impl CountRuns {
+    /// Answers it at a share.
+    pub(crate) async fn at(self, here: &Coordinator, members: &Members) -> Result<Part, Problem> {
+        let named = |(saga, runs): (Arc<str>, _)| (saga.to_string(), runs);
+        let count = async { Ok(Vec::from_iter(self.count(here).await?.into_iter().map(named))) };
+        part(members, count).await
+    }
+
+    /// The counts of those that only wait know no gids, so a scope with prefixes has none of them.
+    async fn count(&self, coordinator: &Coordinator) -> Result<Versions, Rejected> {
+        let mut positions = coordinator.positions().await?;
+        positions.retain(|(gid, _)| self.scope.has_name(gid));
+        let waiting = self.scope.prefixes().is_none().then(|| coordinator.waiting_runs());
+        Ok(Open::of(positions, waiting.unwrap_or_default()))
+    }
 }
 
 /// A value that one caller renews while the others wait for it.
@@ -69,17 +104,14 @@ impl Counts {
             if scope.prefixes().is_some() {
                 return Open::within(coordinator, name, versions, scope).await.map(Arc::new);
             }
-            let all = self.open.get(|_| async {
-                Ok(Open::of(coordinator.positions().await?, coordinator.waiting_runs()))
-            });
-            all.await
+            self.open.get(|_| Open::count(coordinator, Scope::ALL)).await
         };
         let shared = Arc::clone(self.windows.lock().entry(name.into()).or_default());
         let window = shared.get(|before| {
-            let name = name.to_owned();
+            let (name, is_spread) = (name.to_owned(), coordinator.shares().is_some());
             coordinator.read(move |reader| {
                 let mut window = Window::clone(&before);
-                window.look(reader, &name).map(|()| window)
+                window.look(reader, &name, is_spread).map(|()| window)
             })
         });
         let (open, mut window) = tokio::try_join!(open, window)?;
@@ -98,11 +130,28 @@ impl Counts {
             counted_at_ms: open.at_ms,
             window: window.view(),
             versions: versions.iter().map(|one| version(one, &open, &window)).collect(),
+            unchecked: open.unchecked.clone(),
         })
     }
 }
 
 impl Open {
+    /// Adds up the counts of all coordinators.
+    async fn count(coordinator: &Coordinator, scope: Scope) -> Result<Self, Rejected> {
+        let (count, mut open) = (CountRuns { scope }, Self::default());
+        match coordinator.shares() {
+            None => open.versions = count.count(coordinator).await?,
+            Some(shares) => {
+                let all = gather::<_, Vec<(String, wire::VersionRuns)>>(shares, count).await;
+                open.unchecked.extend(all.unchecked("open runs"));
+                for (saga, runs) in all.found().flatten() {
+                    add_runs(open.versions.entry(saga.into()).or_default(), runs);
+                }
+            }
+        }
+        Ok(Self { at_ms: coordinator.time_of_day_ms(), ..open })
+    }
+
     /// The runs of one saga whose gids are in a scope. The shared counts of those that only wait
     /// know no gids, so these are listed.
     async fn within(
@@ -111,17 +160,16 @@ impl Open {
         versions: &[&wire::SagaDefinition],
         scope: &Scope,
     ) -> Result<Self, Rejected> {
-        let mut positions = coordinator.positions().await?;
-        positions.retain(|(gid, _)| scope.has_name(gid));
-        let mut open = Self::of(positions, Vec::new());
+        let mut open = Self::count(coordinator, scope.clone()).await?;
         let (saga, waiting) = (Some(name.into()), Some(true));
         let filter = wire::ListFilter { saga, waiting, ..wire::ListFilter::default() };
-        let (lines, _) = coordinator.lines_within(filter, scope).await?;
+        let page = coordinator.lines_within(filter, scope).await?;
+        open.unchecked.extend(page.unchecked);
         for definition in versions {
             let saga = format!("{name}@{}", definition.version);
             let runs = open.versions.entry(saga.as_str().into()).or_default();
             runs.branches.resize_with(definition.branches.len(), Default::default);
-            for line in lines.iter().filter(|line| line.saga.as_ref() == Some(&saga)) {
+            for line in page.transactions.iter().filter(|line| line.saga.as_ref() == Some(&saga)) {
                 runs.open += 1;
                 runs.waiting += 1;
                 for (runs, branch) in runs.branches.iter_mut().zip(&definition.branches) {
@@ -135,7 +183,7 @@ impl Open {
         Ok(open)
     }
 
-    fn of(positions: Vec<(Arc<str>, Position)>, waiting: Vec<WaitingRuns>) -> Self {
+    fn of(positions: Vec<(Arc<str>, Position)>, waiting: Vec<WaitingRuns>) -> Versions {
         let mut versions: HashMap<_, wire::VersionRuns> = HashMap::new();
         for (gid, Position { saga, undoes, at_work, stuck, waiting }) in positions {
             let runs = versions.entry(saga).or_default();
@@ -162,7 +210,26 @@ impl Open {
                 gids.iter().for_each(|gid| add_example(&mut branch.waiting, gid));
             }
         }
-        Self { at_ms: now_ms(), versions }
+        versions
+    }
+}
+
+/// Adds the open runs of one share.
+fn add_runs(sum: &mut wire::VersionRuns, more: wire::VersionRuns) {
+    sum.open += more.open;
+    sum.stuck += more.stuck;
+    sum.waiting += more.waiting;
+    sum.branches.resize_with(more.branches.len().max(sum.branches.len()), Default::default);
+    for (sum, more) in sum.branches.iter_mut().zip(more.branches) {
+        for (sum, more) in [
+            (&mut sum.doing, more.doing),
+            (&mut sum.undoing, more.undoing),
+            (&mut sum.stuck, more.stuck),
+            (&mut sum.waiting, more.waiting),
+        ] {
+            sum.count += more.count;
+            more.gids.iter().for_each(|gid| add_example(sum, gid));
+        }
     }
 }
 

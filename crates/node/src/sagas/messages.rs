@@ -16,7 +16,7 @@ use crate::{
 const ID_BYTES_MAX: usize = 1024;
 
 /// What has caused a run.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Caused {
     /// What all messages about the same matter share.
     pub(crate) correlationid: Option<String>,

@@ -1,12 +1,15 @@
 //! The last decided runs of a saga, from the log. Each look reads only what is new.
 
-use std::collections::{HashMap, HashSet};
+use std::{
+    collections::{HashMap, HashSet},
+    time::Instant,
+};
 
 use handfast_core::transaction::{Decision, Reason, Record};
 use handfast_log::{Line, ListQuery, LogError, LogReader, Position};
 use handfast_wire as wire;
 
-use crate::coordinator::reason_in_brief;
+use crate::{coordinator::reason_in_brief, scans::SETTLED_AFTER};
 
 /// Most runs in the window.
 const RUNS_MAX: usize = 500;
@@ -30,6 +33,8 @@ pub(super) struct Window {
     pub runs: Vec<Decided>,
     /// The log was read up to this position.
     seen: Position,
+    /// With several writers: the end of the log at an earlier look, below which more may appear.
+    settling: Option<(Position, Instant)>,
     /// Whether the log may have older runs.
     is_cut: bool,
 }
@@ -56,9 +61,15 @@ pub(super) enum How {
 
 impl Window {
     /// Adds what the log has got since the last look. After an error, nothing has changed. Blocks.
-    pub(super) fn look(&mut self, reader: &dyn LogReader, saga: &str) -> Result<(), LogError> {
+    pub(super) fn look(
+        &mut self,
+        reader: &dyn LogReader,
+        saga: &str,
+        is_spread: bool,
+    ) -> Result<(), LogError> {
         let newest = reader.list(&ListQuery { limit: 1, ..ListQuery::default() })?;
         let head = newest.lines.first().map_or(0, |line| line.last_position);
+        let began = Instant::now();
         if head == self.seen {
             return Ok(());
         }
@@ -83,7 +94,15 @@ impl Window {
         }
         self.is_cut |= !is_joined || runs.len() > RUNS_MAX;
         runs.truncate(RUNS_MAX);
-        (self.runs, self.seen) = (runs, head);
+        self.runs = runs;
+        match self.settling {
+            _ if !is_spread => self.seen = head,
+            Some((_, since)) if began < since + SETTLED_AFTER => {}
+            settled => {
+                self.seen = settled.map_or(self.seen, |(end, _)| end);
+                self.settling = Some((head, began));
+            }
+        }
         Ok(())
     }
 

@@ -65,7 +65,7 @@ pub(super) enum NotHandled {
 
 impl From<Problem> for NotHandled {
     fn from(problem: Problem) -> Self {
-        let passes = [codes::ON_HOLD, codes::NOT_WRITTEN, codes::EVENTS_PREPARED];
+        let passes = [codes::ON_HOLD, codes::NOT_WRITTEN, codes::EVENTS_PREPARED, codes::UNKNOWN];
         let passes = passes.iter().any(|code| is(&problem, code));
         match passes || problem.wire().status == 503 {
             true => Self::Later(problem.to_string()),

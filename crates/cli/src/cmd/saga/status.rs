@@ -9,6 +9,9 @@ use crate::output::{table, utc};
 /// Shows the last version, and each other one that has runs.
 pub fn text(runs: &SagaRuns) -> String {
     let mut text = String::new();
+    for what in &runs.unchecked {
+        let _ = writeln!(text, "Not counted: {}\n", crate::output::clean(what));
+    }
     for (age, version) in runs.versions.iter().rev().enumerate() {
         let VersionRuns { version: number, open, stuck, committed, aborted, mixed, .. } = version;
         if age > 0 && open + committed + aborted + mixed == 0 {

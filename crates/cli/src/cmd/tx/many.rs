@@ -101,6 +101,9 @@ async fn pages(
         all.warnings.extend(page.warnings);
         all.already.extend(page.already);
         all.refused.extend(page.refused);
+        all.unknown.extend(page.unknown);
+        all.unchecked.extend(page.unchecked);
+        all.unchecked.dedup();
         let _ = ticker.tick(|| {
             format!("{doing}: {} accept it, {} refuse it", all.taken.len(), all.refused.len())
         });
@@ -141,7 +144,17 @@ fn report(done: &BulkDone, word: &Word, output: &Output) -> Exit {
         let (mixed, why) = (mixed(done), reasons(&done.refused));
         format!("{verb}: {taken} would accept it{mixed}{refuse}\n{names}{why}")
     });
-    if done.refused.is_empty() { Exit::Ok } else { Exit::No }
+    for gid in &done.unknown {
+        output.talk(&format!("{gid}: its node did not answer; repeating the command is safe"));
+    }
+    for what in &done.unchecked {
+        output.talk(&format!("not checked: {}; repeat the command later", clean(what)));
+    }
+    match done.unknown.is_empty() && done.unchecked.is_empty() {
+        false => Exit::Unknown,
+        true if done.refused.is_empty() => Exit::Ok,
+        true => Exit::No,
+    }
 }
 
 /// How many of the transactions would end mixed.

@@ -7,7 +7,7 @@ const STATE_BYTES_MAX: usize = 512;
 
 /// The trace context of a request, as it is passed on. As the standard requires, unknown parts are
 /// left out.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Trace {
     /// The `traceparent`; empty if there is none.
     pub parent: String,

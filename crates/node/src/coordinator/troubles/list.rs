@@ -5,6 +5,7 @@ use std::{cmp::Reverse, sync::Arc};
 
 use handfast_core::{
     id::RunId,
+    share::Blocks,
     transaction::{Known, Live, Saved},
 };
 use handfast_log::{LogError, LogReader};
@@ -12,7 +13,8 @@ use handfast_wire::{self as wire, ConcernKind};
 
 use super::{Shape, Trouble, Troubles, of_branch, pattern};
 use crate::{
-    coordinator::{Coordinator, Rejected, view},
+    coordinator::{Coordinator, Rejected, Survey, view},
+    gather::gather,
     scope::Scope,
 };
 
@@ -24,6 +26,9 @@ const LINES: usize = 50;
 pub(in crate::coordinator) fn is_selected_here(filter: &wire::ListFilter) -> bool {
     filter.error.is_some() || filter.state.as_deref() == Some("retrying")
 }
+
+/// Gids, each with its run.
+type Selected = Vec<(RunId, String)>;
 
 struct Wanted {
     /// Its error is a pattern.
@@ -75,7 +80,7 @@ impl Wanted {
 
 impl Troubles {
     /// The transactions of a page, and one more if there is one.
-    fn select(&self, wanted: &Wanted, scope: &Scope) -> Vec<(RunId, Arc<str>)> {
+    fn select(&self, wanted: &Wanted, scope: &Scope) -> Selected {
         let prefix = wanted.filter.prefix.as_deref().unwrap_or_default();
         let found = self.entries().into_iter().filter(|(gid, entry)| {
             wanted.after.is_none_or(|after| entry.run < after)
@@ -89,7 +94,7 @@ impl Troubles {
             found.truncate(wanted.limit + 1);
         }
         found.sort_unstable();
-        found.into_iter().map(|(run, gid)| (run.0, gid)).collect()
+        found.into_iter().map(|(run, gid)| (run.0, (*gid).into())).collect()
     }
 }
 
@@ -100,9 +105,19 @@ impl Coordinator {
         filter: wire::ListFilter,
         scope: Scope,
     ) -> Result<wire::TransactionPage, Rejected> {
-        let (wanted, inner) = (Wanted::new(filter)?, Arc::clone(&self.inner));
+        let (wanted, is_spread) = (Wanted::new(filter.clone())?, self.shares().is_some());
+        let (mut found, unchecked, away) = match self.shares() {
+            None => (self.troubled(filter, scope.clone()).await?, None, Blocks::NONE),
+            Some(shares) => {
+                let survey = Survey::Troubled { filter, scope: scope.clone() };
+                let all = gather::<_, Selected>(shares, survey).await;
+                let (unchecked, away) = (all.unchecked("failing transactions"), all.missing);
+                (all.found().flatten().collect(), unchecked, away)
+            }
+        };
         let page = self.read(move |reader| {
-            let mut found = inner.troubles.select(&wanted, &scope);
+            found.sort_unstable_by_key(|(run, _)| Reverse(*run));
+            found.dedup();
             let has_more = found.len() > wanted.limit;
             found.truncate(wanted.limit);
             let next = found.last().filter(|_| has_more).map(|(run, _)| run.to_string());
@@ -112,14 +127,27 @@ impl Coordinator {
                 let resources = it.resources.iter().map(String::as_str);
                 scope.has_transaction(&it.gid, it.saga.as_deref(), resources)
             });
-            Ok(wire::TransactionPage { transactions, next })
+            if is_spread {
+                // The runs of different shares say nothing about time.
+                transactions.sort_by_key(|line| Reverse(line.changed_at_ms));
+            }
+            Ok(wire::TransactionPage { transactions, next, unchecked: Vec::from_iter(unchecked) })
         });
         let (mut page, all) = (page.await?, view::List::new(wire::ListFilter::default())?);
-        let told = move |partition: &mut _| {
-            all.tell_live(partition, &mut page);
-            page
-        };
-        self.ask(told).await
+        self.tell_live(&all, &mut page, away).await?;
+        Ok(page)
+    }
+
+    /// Those of a page that this coordinator holds, and one more if there is one.
+    pub(in crate::coordinator) async fn troubled(
+        &self,
+        filter: wire::ListFilter,
+        scope: Scope,
+    ) -> Result<Selected, Rejected> {
+        let (wanted, inner) = (Wanted::new(filter)?, Arc::clone(&self.inner));
+        // A node that was replaced must not answer from its memory.
+        self.ask(|_| ()).await?;
+        self.read(move |_| Ok(inner.troubles.select(&wanted, &scope))).await
     }
 
     /// Those of these branches of a transaction that have this error now.

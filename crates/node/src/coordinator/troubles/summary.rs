@@ -10,13 +10,17 @@ use handfast_wire::{self as wire, ConcernKind};
 
 use super::{AT_ONCE, Entry, Shape, Trouble, Troubles, WaitingRuns, state};
 use crate::{
-    coordinator::{Coordinator, Rejected},
+    coordinator::{Coordinator, Rejected, Survey},
+    gather::{Gathered, gather},
     host::Partition,
     scope::{Hide, Scope},
 };
 
 /// How many transactions a concern names.
 const EXAMPLES: usize = 3;
+
+/// Open transactions by their state, and grouped by their troubles.
+type Census = (wire::StateCounts, Vec<wire::Concern>);
 
 /// The oldest transactions, each with its time, the oldest first.
 #[derive(Default)]
@@ -115,7 +119,7 @@ impl Troubles {
 impl Coordinator {
     /// The open transactions by their state, and grouped by their troubles. Work goes on meanwhile,
     /// so one that changes may be counted twice or not at all.
-    async fn census(&self) -> Result<(wire::StateCounts, Vec<wire::Concern>), Rejected> {
+    pub(in crate::coordinator) async fn census(&self) -> Result<Census, Rejected> {
         let (inner, mut next) = (Arc::clone(&self.inner), Some(Arc::<str>::from("")));
         // After a start, the partition evicts machines before it answers.
         self.ask(|_| ()).await?;
@@ -136,42 +140,65 @@ impl Coordinator {
         Ok((counts, concerns))
     }
 
-    /// As [`Coordinator::census`], for a scope, and whether all of it was counted. Only a list can
-    /// tell what is in scope, so this counts a list.
+    /// As [`Coordinator::census`], for a scope and all shares, and what was not counted. Only a
+    /// list can tell what is in scope, so this counts a list.
     pub(crate) async fn census_within(
         &self,
         scope: &Scope,
-    ) -> Result<(wire::StateCounts, Vec<wire::Concern>, bool), Rejected> {
+    ) -> Result<(Census, Vec<String>), Rejected> {
         if scope.is_all() {
-            return self.census().await.map(|(counts, concerns)| (counts, concerns, true));
+            return Ok(match self.shares() {
+                Some(shares) => sum(gather(shares, Survey::Census {}).await),
+                None => (self.census().await?, Vec::new()),
+            });
         }
         let open = |waiting| {
             let (state, waiting) = (Some("open".into()), Some(waiting));
             self.lines_within(wire::ListFilter { state, waiting, ..Default::default() }, scope)
         };
-        let ((busy, is_whole), (waiting, _)) = tokio::try_join!(open(false), open(true))?;
-        let (inner, scope) = (Arc::clone(&self.inner), scope.clone());
+        let (busy, waiting) = tokio::try_join!(open(false), open(true))?;
+        let gids = busy.transactions.iter().filter(|_| scope.resources().is_some());
+        let (scope, gids) = (scope.clone(), gids.map(|line| line.gid.clone()).collect());
+        let ((mut counts, concerns), mut unchecked) = match self.shares() {
+            Some(shares) => sum(gather(shares, Survey::TroublesWithin { scope, gids }).await),
+            None => (self.troubles_within(scope, gids).await?, Vec::new()),
+        };
+        counts.waiting = waiting.transactions.len() as u64;
+        for line in &busy.transactions {
+            let state = serde_json::to_value(line.state).unwrap_or_default();
+            add(&mut counts, state.as_str().unwrap_or_default(), 1);
+        }
+        if unchecked.is_empty() {
+            let too_many = busy.next.map(|_| "transactions: too many are open to count".into());
+            unchecked.extend(busy.unchecked.into_iter().next().or(too_many));
+        }
+        Ok(((counts, concerns), unchecked))
+    }
+
+    /// The troubles in a scope that this coordinator has. If the scope has resources, `gids` are
+    /// its open transactions.
+    pub(in crate::coordinator) async fn troubles_within(
+        &self,
+        scope: Scope,
+        gids: Vec<String>,
+    ) -> Result<Census, Rejected> {
+        let inner = Arc::clone(&self.inner);
         let counted = self.inner.tasks.blocking(move || {
-            let gids: HashSet<&str> = busy.iter().map(|line| line.gid.as_str()).collect();
+            let gids: HashSet<&str> = gids.iter().map(String::as_str).collect();
             let mut entries = inner.troubles.entries();
             entries.retain(|(gid, _)| match scope.resources() {
                 Some(_) => gids.contains(&**gid),
                 None => scope.has_name(gid),
             });
             let all = counts(entries.iter().map(|(_, entry)| (&*entry.shape, 1)));
-            let (stuck, retrying, waiting) = (all.stuck, all.retrying, waiting.len() as u64);
-            let mut counts = wire::StateCounts { stuck, retrying, waiting, ..Default::default() };
-            for line in &busy {
-                let state = serde_json::to_value(line.state).unwrap_or_default();
-                add(&mut counts, state.as_str().unwrap_or_default(), 1);
-            }
+            let wire::StateCounts { stuck, retrying, .. } = all;
             let mut concerns = inner.troubles.concerns(&entries);
             for concern in &mut concerns {
                 // The recent answer may be that of another team's transaction; its pattern is not.
                 concern.error = concern.filter.iter().flat_map(|it| it.error.clone()).collect();
                 concern.error.hide(&scope);
             }
-            (counts, concerns, is_whole)
+            (wire::StateCounts { stuck, retrying, ..Default::default() }, concerns)
         });
         counted.await.ok_or(Rejected::Stopping)
     }
@@ -203,6 +230,40 @@ impl Coordinator {
         }
         self.resources_with(Some(&stuck))
     }
+}
+
+/// Adds up what the shares have counted. Also returns what is missing.
+fn sum(all: Gathered<Census>) -> (Census, Vec<String>) {
+    let unchecked = Vec::from_iter(all.unchecked("open transactions"));
+    let (mut counts, mut found) = (wire::StateCounts::default(), Vec::new());
+    for (more, concerns) in all.found() {
+        counts.preparing += more.preparing;
+        counts.running += more.running;
+        counts.held += more.held;
+        counts.deciding += more.deciding;
+        counts.committing += more.committing;
+        counts.aborting += more.aborting;
+        counts.mixed += more.mixed;
+        counts.stuck += more.stuck;
+        counts.retrying += more.retrying;
+        counts.waiting += more.waiting;
+        found.extend(concerns);
+    }
+    // The oldest first, so that its time and its examples are kept.
+    found.sort_by_key(|concern| concern.oldest_at_ms);
+    let mut concerns = BTreeMap::<_, wire::Concern>::new();
+    for concern in found {
+        let pattern = concern.filter.as_ref().and_then(|filter| filter.error.clone());
+        let join = |same: &mut wire::Concern| {
+            same.count += concern.count;
+            same.examples.extend_from_slice(&concern.examples);
+            same.examples.truncate(EXAMPLES);
+        };
+        let same = concerns.entry((concern.kind, concern.resource.clone(), pattern));
+        same.and_modify(join)
+            .or_insert(wire::Concern { at_least: !unchecked.is_empty(), ..concern });
+    }
+    ((counts, concerns.into_values().collect()), unchecked)
 }
 
 fn add(counts: &mut wire::StateCounts, state: &str, count: u64) {

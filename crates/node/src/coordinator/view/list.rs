@@ -2,8 +2,11 @@
 //!
 //! Transactions that only memory knows come first, the last begun at the top. Those in the log
 //! follow, the last changed at the top.
+//!
+//! In a spread cluster, run ids are in the order of time only within one epoch. So the epochs are
+//! merged by time, and a cursor has the last run of each.
 
-use std::{cmp::Reverse, sync::Arc};
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use handfast_core::{
     id::RunId,
@@ -12,6 +15,7 @@ use handfast_core::{
 use handfast_log::{ListQuery, LogError, LogReader, Page, Position};
 use handfast_runtime::now_ms;
 use handfast_wire as wire;
+use serde::{Deserialize, Serialize};
 
 use super::{Rejected, WAITING, rules, state, stuck, voting_state};
 use crate::{coordinator::runs::Runs, host::Partition, scans::Scans, scope::Scope};
@@ -31,24 +35,54 @@ pub(in crate::coordinator) struct List {
     /// The query to the log; `None` if only memory knows the wanted state.
     log: Option<ListQuery>,
     scope: Scope,
+    is_spread: bool,
+}
+
+/// Lines of transactions that wait for votes, each with its run.
+pub(in crate::coordinator) type VotingLines = Vec<(RunId, wire::TransactionLine)>;
+
+/// What memory knows of a transaction beyond its line in the log.
+#[derive(Serialize, Deserialize)]
+pub(in crate::coordinator) struct Latest {
+    is_held: bool,
+    waiting: Vec<wire::Waiting>,
+    stuck_at: Vec<wire::StuckAt>,
+}
+
+impl Latest {
+    /// Evicted machines are left out: they are never held, and the rest is not worth loading them.
+    pub(in crate::coordinator) fn of(
+        partition: &Partition<Transaction>,
+        gid: &str,
+    ) -> Option<Self> {
+        let (saved, live) = partition.machine(gid)?;
+        let known = saved.known.as_ref();
+        Some(Self {
+            is_held: live.voting.as_ref().is_some_and(|voting| voting.is_held()),
+            waiting: known.map(rules::waiting).unwrap_or_default(),
+            stuck_at: known.map(|known| stuck::stuck_at(known, live)).unwrap_or_default(),
+        })
+    }
 }
 
 /// The end of the previous page.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 enum After {
     /// In memory.
-    Run(RunId),
+    Runs(Vec<RunId>),
     /// In the log.
     Position(Position),
 }
 
 impl After {
     fn parse(text: &str) -> Option<Self> {
-        match text.split_once('.') {
-            Some((epoch, number)) => {
-                Some(Self::Run(RunId { epoch: epoch.parse().ok()?, number: number.parse().ok()? }))
-            }
-            None => text.parse().ok().map(Self::Position),
+        let run = |text: &str| {
+            let (epoch, number) = text.split_once('.')?;
+            Some(RunId { epoch: epoch.parse().ok()?, number: number.parse().ok()? })
+        };
+        match text.contains('.') {
+            true => text.split('-').map(run).collect::<Option<_>>().map(Self::Runs),
+            false => text.parse().ok().map(Self::Position),
         }
     }
 }
@@ -64,11 +98,16 @@ impl List {
         let log = in_log(&filter)?.map(|query| ListQuery {
             before: match after {
                 Some(After::Position(position)) => Some(position),
-                Some(After::Run(_)) | None => None,
+                Some(After::Runs(_)) | None => None,
             },
             ..query
         });
-        Ok(Self { filter, after, limit, log, scope: Scope::ALL })
+        Ok(Self { filter, after, limit, log, scope: Scope::ALL, is_spread: false })
+    }
+
+    /// Says whether the transactions are spread over nodes.
+    pub(in crate::coordinator) fn spread(self, is_spread: bool) -> Self {
+        Self { is_spread, ..self }
     }
 
     /// Only the transactions of a scope. The log selects by what its prefixes have in common.
@@ -127,12 +166,12 @@ impl List {
     }
 
     /// Lines for transactions that wait for votes, which the log does not know. If there are too
-    /// many for the page, one more than it has room for.
+    /// many for the page, one more than it has room for: at a share, of each epoch.
     pub(in crate::coordinator) fn voting(
         &self,
         partition: &mut Partition<Transaction>,
         runs: &Runs,
-    ) -> Vec<(RunId, wire::TransactionLine)> {
+    ) -> VotingLines {
         let found = partition.machines().filter_map(|(gid, saved, live)| {
             // Once a transaction has records, the log knows its state, but not that it is held.
             let is_only_here = saved.known.is_none() || self.wants("held");
@@ -141,11 +180,23 @@ impl List {
         });
         let mut found: Vec<_> = found.collect();
         found.sort_unstable_by_key(|(_, voting)| Reverse(voting.run));
-        found.truncate(self.limit + 1);
-        let line = |(gid, voting): (&Arc<str>, &Voting)| {
+        let epochs = found.chunk_by(|a, b| !self.is_spread || a.1.run.epoch == b.1.run.epoch);
+        let line = |&(gid, voting): &(&Arc<str>, &Voting)| {
             (voting.run, voting_line(gid, voting, runs.since_ms(voting.run)))
         };
-        found.into_iter().map(line).collect()
+        epochs.flat_map(|epoch| epoch.iter().take(self.limit + 1)).map(line).collect()
+    }
+
+    /// The cursor after these lines from memory.
+    fn after(&self, voting: &VotingLines) -> Option<String> {
+        let (last, _) = voting.last()?;
+        if !self.is_spread {
+            return Some(last.to_string());
+        }
+        let before = if let Some(After::Runs(runs)) = &self.after { &runs[..] } else { &[] };
+        let runs = before.iter().chain(voting.iter().map(|(run, _)| run));
+        let lasts: BTreeMap<_, _> = runs.map(|run| (run.epoch, run.to_string())).collect();
+        Some(lasts.into_values().collect::<Vec<_>>().join("-"))
     }
 
     fn wants(&self, state: &str) -> bool {
@@ -160,8 +211,10 @@ impl List {
             _ => true,
         };
         let is_at = |one: &String| voting.branches.iter().any(|voter| voter.resource == *one);
-        let is_later = match self.after {
-            Some(After::Run(last)) => voting.run < last,
+        let is_below =
+            |last: &RunId| voting.run < *last || self.is_spread && voting.run.epoch != last.epoch;
+        let is_later = match &self.after {
+            Some(After::Runs(lasts)) => lasts.iter().all(is_below),
             Some(After::Position(_)) | None => true,
         };
         let is_of = |name: &String| {
@@ -179,12 +232,12 @@ impl List {
         &self,
         reader: &dyn LogReader,
         scans: &Scans,
-        mut voting: Vec<(RunId, wire::TransactionLine)>,
+        mut voting: VotingLines,
     ) -> Result<wire::TransactionPage, LogError> {
         let has_more = voting.len() > self.limit;
         voting.truncate(self.limit);
         let is_full = voting.len() == self.limit;
-        let last = voting.last().map(|(run, _)| run.to_string());
+        let last = self.after(&voting);
         let mut transactions: Vec<_> = voting.into_iter().map(|(_, line)| line).collect();
         // Some held transactions have records already.
         for line in transactions.iter_mut().filter(|line| line.state == wire::State::Held) {
@@ -204,7 +257,7 @@ impl List {
             }
             None => last.filter(|_| has_more),
         };
-        Ok(wire::TransactionPage { transactions, next })
+        Ok(wire::TransactionPage { transactions, next, unchecked: Vec::new() })
     }
 
     /// Whether memory may know more about a line than the log.
@@ -215,29 +268,42 @@ impl List {
 
     /// Adds what memory knows. The log knows that a transaction with a plan runs, but only memory
     /// knows that it is held. For stuck transactions, memory knows newer answers. It also knows the
-    /// waits of a transaction that is busy with other branches. Evicted machines are left out: they
-    /// are never held, and the rest is not worth loading them.
+    /// waits of a transaction that is busy with other branches.
     pub(in crate::coordinator) fn tell_live(
         &self,
-        partition: &Partition<Transaction>,
+        mut latest: BTreeMap<String, Latest>,
         page: &mut wire::TransactionPage,
     ) {
         for line in page.transactions.iter_mut().filter(|line| Self::is_more_in_memory(line)) {
-            let Some((saved, live)) = partition.machine(&line.gid) else { continue };
-            let is_held = live.voting.as_ref().is_some_and(|voting| voting.is_held());
-            if line.state == wire::State::Running && is_held {
+            let Some(latest) = latest.remove(&line.gid) else { continue };
+            if line.state == wire::State::Running && latest.is_held {
                 line.state = wire::State::Held;
             }
-            line.waiting = saved.known.as_ref().map(rules::waiting).unwrap_or_default();
-            let stuck_at = saved.known.as_ref().map(|known| stuck::stuck_at(known, live));
-            if let Some(stuck_at) = stuck_at.filter(|at| line.stuck && !at.is_empty()) {
-                line.stuck_at = stuck_at;
+            line.waiting = latest.waiting;
+            if line.stuck && !latest.stuck_at.is_empty() {
+                line.stuck_at = latest.stuck_at;
             }
         }
         if self.wants("running") {
             page.transactions.retain(|line| line.state == wire::State::Running);
         }
     }
+}
+
+/// Merges the lines of all shares, the last begun first. Each epoch keeps the order of its runs,
+/// whatever the times say, or a cursor would pass over some.
+pub(in crate::coordinator) fn merge(mut lines: VotingLines) -> VotingLines {
+    lines.sort_unstable_by_key(|(run, _)| Reverse(*run));
+    lines.dedup_by_key(|(run, _)| *run);
+    let mut earliest = BTreeMap::new();
+    let timed = |(run, line): (RunId, wire::TransactionLine)| {
+        let at_ms = earliest.entry(run.epoch).or_insert(u64::MAX);
+        *at_ms = line.changed_at_ms.min(*at_ms);
+        (*at_ms, (run, line))
+    };
+    let mut lines: Vec<_> = lines.into_iter().map(timed).collect();
+    lines.sort_by_key(|(at_ms, _)| Reverse(*at_ms));
+    lines.into_iter().map(|(_, line)| line).collect()
 }
 
 /// The query to the log for a filter; `None` if only memory knows the wanted state.

@@ -1,0 +1,153 @@
+//! Adds up what the shares of a spread cluster have measured.
+//!
+//! Each counts from its own start, and shares come and go. So the owner adds only what each has
+//! counted since it was last asked, and its sum never falls.
+
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    time::{Duration, Instant},
+};
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use super::reading::Reading;
+use crate::{
+    coordinator::Coordinator,
+    gather::{Part, gather, part},
+    keys::Keys,
+    members::{Call, Members},
+    problem::Problem,
+};
+
+/// Asks a share for its [`Measured`].
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Measure {}
+
+impl Call for Measure {
+    const NAME: &'static str = "measure";
+    const MAY_REPEAT: bool = true;
+    type Answer = Part;
+}
+
+impl Measure {
+    /// Answers it at a share.
+    pub(crate) async fn at(
+        self,
+        (coordinator, keys): (&Coordinator, &Keys),
+        members: &Members,
+    ) -> Result<Part, Problem> {
+        part(members, async { Ok(Measured::of(coordinator, keys)) }).await
+    }
+}
+
+/// The figures of one coordinator and its keys, or of all.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Measured {
+    pub reading: Reading,
+    /// As [`Coordinator::open_and_stuck`].
+    pub open: (u64, u64),
+    pub damaged: u64,
+    /// How long ago the run of a key ended with an unknown outcome.
+    unknown_key_ago: Option<Duration>,
+}
+
+impl Measured {
+    fn of(coordinator: &Coordinator, keys: &Keys) -> Self {
+        Self {
+            reading: Reading::of(&coordinator.own_metrics()),
+            open: coordinator.open_and_stuck(),
+            damaged: coordinator.damaged(),
+            unknown_key_ago: keys.last_unknown().map(|at| at.elapsed()),
+        }
+    }
+}
+
+/// Measures a node, with all shares if it has any.
+pub(super) struct Meter {
+    coordinator: Coordinator,
+    keys: Keys,
+    sums: Mutex<Sums>,
+}
+
+#[derive(Default)]
+struct Sums {
+    /// The shares up to this epoch have counted before this owner's time.
+    older: u32,
+    total: Reading,
+    /// What each share has said last, by its epoch.
+    last: BTreeMap<u32, Measured>,
+}
+
+impl Meter {
+    pub fn new(coordinator: Coordinator, keys: Keys) -> Self {
+        let older = coordinator.shares().map_or(0, |shares| shares.spread.map().last_epoch);
+        Self { coordinator, keys, sums: Mutex::new(Sums { older, ..Sums::default() }) }
+    }
+
+    /// A share that is away counts as it was last seen.
+    pub async fn measure(&self) -> Measured {
+        let Some(shares) = self.coordinator.shares() else {
+            return Measured::of(&self.coordinator, &self.keys);
+        };
+        let parts = gather::<_, Measured>(shares, Measure {}).await.parts;
+        let ago = parts.iter().filter_map(|(_, part)| part.unknown_key_ago).min();
+        if let Some(at) = ago.and_then(|ago| Instant::now().checked_sub(ago)) {
+            self.keys.note_unknown(at);
+        }
+        let (mut all, mut sums) = (Measured::of(&self.coordinator, &self.keys), self.sums.lock());
+        let map = shares.spread.map();
+        sums.add(parts, |epoch| map.shares.iter().any(|share| share.epoch == epoch));
+        all.reading.join(&sums.total);
+        for Measured { open, damaged, .. } in sums.last.values() {
+            all.open = (all.open.0 + open.0, all.open.1 + open.1);
+            all.damaged += damaged;
+        }
+        all
+    }
+}
+
+impl Sums {
+    fn add(&mut self, parts: Vec<(u32, Measured)>, lives: impl Fn(u32) -> bool) {
+        for (epoch, now) in parts {
+            let last = match self.last.entry(epoch) {
+                Entry::Occupied(last) => last.into_mut(),
+                // It may be counted and forgotten already.
+                Entry::Vacant(_) if !lives(epoch) => continue,
+                Entry::Vacant(first) if epoch <= self.older => {
+                    first.insert(now);
+                    continue;
+                }
+                Entry::Vacant(first) => first.insert(Measured::default()),
+            };
+            // Answers may overtake each other, so the last reading only rises.
+            let added = now.reading.since(&last.reading);
+            self.total.join(&added);
+            last.reading.join(&added);
+            (last.open, last.damaged) = (now.open, now.damaged);
+        }
+        self.last.retain(|epoch, _| lives(*epoch));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_sum_has_each_commit_of_this_owners_time_once() {
+        let mut sums = Sums { older: 1, ..Sums::default() };
+        let mut add = |epoch, committed, living: &[u32]| {
+            let reading = Reading { committed, ..Reading::default() };
+            let part = Measured { reading, ..Measured::default() };
+            sums.add(vec![(epoch, part)], |epoch| living.contains(&epoch));
+            sums.total.committed
+        };
+        assert_eq!(add(1, 1_000, &[1, 2]), 0);
+        assert_eq!(add(1, 1_005, &[1, 2]), 5);
+        assert_eq!(add(2, 20, &[1, 2]), 25);
+        assert_eq!(add(2, 18, &[1, 2]), 25);
+        assert_eq!(add(2, 21, &[1]), 26);
+        assert_eq!(add(2, 21, &[1]), 26);
+    }
+}

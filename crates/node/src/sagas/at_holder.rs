@@ -1,0 +1,43 @@
+//! Lets the owner of a spread cluster run a saga: the holder of the gid does it.
+
+use handfast_wire as wire;
+use serde::{Deserialize, Serialize};
+
+use super::{Caused, Definitions};
+use crate::{
+    context::Unlimited,
+    coordinator::{Said, ask_holder, checks::Trace, said},
+    members::{Call, Members, To},
+    problem::Problem,
+    scope::Scope,
+};
+
+/// Runs a saga. It is not sent again by itself: a refusal of the second call would hide that the
+/// first may have begun the run.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct RunSaga {
+    pub(super) name: String,
+    pub(super) wanted: wire::RunSaga,
+    pub(super) caused: Caused,
+    pub(super) trace: Trace,
+    pub(super) scope: Scope,
+}
+
+impl Call for RunSaga {
+    const NAME: &'static str = "run-saga";
+    const MAY_REPEAT: bool = false;
+    type Answer = Said;
+}
+
+impl RunSaga {
+    /// Sends it from the owner.
+    pub(super) async fn ask(self, shares: &Members, to: To) -> Result<wire::Transaction, Problem> {
+        ask_holder(shares, to, self).await
+    }
+
+    /// Carries it out at a share.
+    pub(crate) async fn at(self, sagas: &Definitions) -> Result<Said, Problem> {
+        let Self { name, wanted, caused, trace, scope } = self;
+        said(sagas.within(&scope).run_caused(&name, wanted, &caused, &trace, &Unlimited).await)
+    }
+}
