@@ -121,6 +121,7 @@ function stepsOf(
           first && `${count(plan.warnings.size)} with a warning, such as ${first[0]}: ${first[1]}`,
           plan.isPartial &&
             `Only the newest ${count(GROUP_MAX)} were looked at.${original ? "" : " The command line reaches all."}`,
+          plan.unchecked && `Not checked: ${plan.unchecked}.`,
           ...losses,
         ),
       };

@@ -95,6 +95,7 @@ export function ResultReport({ plan, result }: { plan: GroupPlan; result: GroupR
         )}
         {unsent.length > 0 && <p>{halted ? `It stopped early: ${halted}` : "You stopped it."}</p>}
         {plan.isPartial && <p>More transactions match than the dry run looked at.</p>}
+        {plan.unchecked && <p>Not checked: {plan.unchecked}.</p>}
       </Notice>
       <div>
         <Gids title="Unknown" of={unknown} open />

@@ -26,6 +26,8 @@ export interface GroupPlan {
   already: number;
   /** Whether more transactions match than were looked at. */
   isPartial: boolean;
+  /** What the dry run may have missed, because a node is away. */
+  unchecked?: string | undefined;
 }
 
 export interface GroupResult {
@@ -62,17 +64,21 @@ export async function planGroup(
   ];
   let [already, looked] = [0, 0];
   let after: string | undefined;
+  let unchecked: string | undefined;
   do {
     signal.throwIfAborted();
     const page = await dryRunAll({ ...filter, limit: PAGE, after }, command);
     for (const gid of page.taken) taken.add(gid);
     for (const [gid, text] of Object.entries(page.warnings ?? {})) warnings.set(gid, text);
     for (const [gid, text] of Object.entries(page.refused ?? {})) refused.set(gid, text);
+    for (const gid of page.unknown ?? []) refused.set(gid, "its node did not answer");
+    unchecked ??= page.unchecked?.[0];
     already += page.already?.length ?? 0;
     tell((looked = taken.size + refused.size + already));
     after = page.next;
   } while (after !== undefined && looked < GROUP_MAX);
-  return { taken: [...taken], warnings, refused, already, isPartial: after !== undefined };
+  const isPartial = after !== undefined;
+  return { taken: [...taken], warnings, refused, already, isPartial, unchecked };
 }
 
 /** Leaves out those whose calls are not the ones that were edited: they would lose their own. */

@@ -320,6 +320,11 @@ export function Runs({ definition, live }: { definition: SagaDefinition; live: L
           {live.error ? <ErrorState error={live.error} onRetry={live.refresh} /> : <Loading />}
         </Card>
       )}
+      {live.data?.unchecked && (
+        <Notice tone="warn" title="These counts may be too low">
+          Not counted: {live.data.unchecked.join("; ")}.
+        </Notice>
+      )}
       {live.data && <OtherVersions all={live.data} shown={version} />}
       {runs && <Figures saga={name} runs={runs} />}
       <Card

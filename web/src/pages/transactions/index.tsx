@@ -9,6 +9,7 @@ import {
   type Column,
   Empty,
   Loaded,
+  Notice,
   PageHeader,
   Pager,
   plural,
@@ -125,6 +126,7 @@ export function TransactionsPage() {
   const filter = filterOf(query);
   const live = useLive<TransactionPage>("v1/transactions", { ...filter, after, limit });
   const [shown, next] = [live.data?.transactions.length ?? 0, live.data?.next];
+  const unchecked = live.data?.unchecked ?? [];
   const isEmpty = shown === 0 && !next && !after;
   const isOver = filter.state === "committed" || filter.state === "aborted";
   return (
@@ -135,6 +137,11 @@ export function TransactionsPage() {
         actions={!isEmpty && !isOver && <GroupActions filter={filter} onDone={live.refresh} />}
       />
       <Filters filter={filter} />
+      {unchecked.length > 0 && (
+        <Notice tone="warn" title="This list may be incomplete">
+          Not checked: {unchecked.join("; ")}.
+        </Notice>
+      )}
       <Card flush>
         <Loaded live={live}>
           {({ transactions }) => (
@@ -144,7 +151,13 @@ export function TransactionsPage() {
               rows={transactions}
               rowKey={(line) => line.gid}
               rowHref={addressOf}
-              empty={<Nothing filter={filter} after={after} next={next} />}
+              empty={
+                unchecked.length > 0 ? (
+                  <Empty title="None at the nodes that answer" />
+                ) : (
+                  <Nothing filter={filter} after={after} next={next} />
+                )
+              }
             />
           )}
         </Loaded>
