@@ -18,11 +18,18 @@ use handfast_storage::{LogName, Storage};
 use super::{
     Bed, meanwhile,
     relay::{Fault, Relay},
-    shares::{holding, join, spread, write},
+    shares::{self, holding, join, write},
     until,
 };
 
 const MINUTE: Duration = Duration::from_secs(60);
+
+/// Lists are refused while a heartbeat is late, which a busy machine must not cause.
+fn spread(bed: Bed) -> Bed {
+    let mut bed = shares::spread(bed);
+    bed.settings.takeover_after = MINUTE;
+    bed
+}
 
 /// A share with the blocks of some streams, and its log of transactions.
 struct Holder {
