@@ -1,5 +1,6 @@
 //! Parameters with their types, so that a statement needs neither a name nor a second round trip.
 
+use handfast_core::share::Blocks;
 use tokio_postgres::types::{ToSql, Type};
 
 /// A parameter of a statement.
@@ -40,6 +41,20 @@ typed! {
 /// A number for a comparison or a limit: the highest `bigint` stands for all above it.
 pub(crate) fn capped(number: impl TryInto<i64>) -> i64 {
     number.try_into().unwrap_or(i64::MAX)
+}
+
+/// Blocks as the text of a `bit(256)`.
+pub(crate) fn bits(blocks: Blocks) -> String {
+    (0..=u8::MAX).map(|block| if blocks.contains(block) { '1' } else { '0' }).collect()
+}
+
+/// The reverse of [`bits`].
+pub(crate) fn blocks(bits: &str) -> Blocks {
+    (0..=u8::MAX)
+        .zip(bits.bytes())
+        .filter(|(_, bit)| *bit == b'1')
+        .map(|(block, _)| block)
+        .collect()
 }
 
 /// `$first, …`, for `count` parameters.

@@ -15,6 +15,7 @@ use crate::{
     StoreSettings,
     address::Address,
     args::Arg,
+    clock::Clock,
     link::{Link, Wait},
     schema,
     trouble::Trouble,
@@ -35,6 +36,7 @@ pub(crate) struct Server {
     pub address: Address,
     /// The host to try first.
     pub preferred: AtomicUsize,
+    clock: Clock,
     /// The schema's name, quoted.
     schema: String,
     /// Its thread only wakes callers, which drive their own connections.
@@ -94,6 +96,7 @@ impl Database {
             settings: settings.clone(),
             address,
             preferred: AtomicUsize::new(0),
+            clock: Clock::default(),
             schema: schema::quoted(&settings.schema),
             runtime: Some(runtime),
         });
@@ -103,6 +106,11 @@ impl Database {
 
     pub(crate) fn settings(&self) -> &StoreSettings {
         &self.server.settings
+    }
+
+    /// The time of the cluster. It is set only once a map was read.
+    pub(crate) fn clock(&self) -> &Clock {
+        &self.server.clock
     }
 
     /// The address without secrets.

@@ -13,15 +13,17 @@ use crate::{
     args::{arg, capped},
     reader::Reader,
     tenure::{PartitionId, Tenure},
+    trouble::Trouble,
     writer::Writer,
 };
 
 /// All collections of one owner.
 pub(crate) type Collections = BTreeMap<Collection, Arc<TableDocuments>>;
 
-/// One collection, for one owner.
+/// One collection, for one owner or share.
 pub(crate) struct TableDocuments {
-    writer: Arc<Mutex<Writer>>,
+    /// A share has none.
+    writer: Option<Arc<Mutex<Writer>>>,
     reader: Reader,
     collection: &'static str,
 }
@@ -43,9 +45,14 @@ impl TableDocuments {
                 }
             };
             let reader = writer.lock().reader();
+            let writer = Some(writer);
             all.insert(collection, Arc::new(Self { writer, reader, collection: part.name() }));
         }
         Ok(all)
+    }
+
+    pub(crate) fn read_only(reader: Reader, collection: Collection) -> Self {
+        Self { writer: None, reader, collection: Part::Documents(collection).name() }
     }
 
     fn checked<'a>(&self, name: &'a str) -> Result<&'a [u8], LogError> {
@@ -56,7 +63,11 @@ impl TableDocuments {
     fn change(&self, name: &str, content: Option<&[u8]>) -> Result<(), LogError> {
         let name = self.checked(name)?;
         let args = [arg(&self.collection), arg(&name), arg(&content)];
-        self.writer.lock().append("put_document", &args)
+        let Some(writer) = &self.writer else {
+            let database = self.reader.tenure().database();
+            return Err(database.error(Trouble::only_for_owner(self.collection)));
+        };
+        writer.lock().append("put_document", &args)
     }
 }
 

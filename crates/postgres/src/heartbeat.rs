@@ -1,4 +1,4 @@
-//! The owner's sign of life: one empty batch for all its partitions.
+//! The sign of life of an owner or a share: one empty batch for all its partitions.
 
 use std::{
     sync::mpsc::{self, Receiver, RecvTimeoutError, Sender},
@@ -10,22 +10,26 @@ use handfast_log::LogError;
 
 use crate::{
     args::arg,
-    tenure::{HUNG_AFTER, PartitionId, Tenure},
+    reader::Reader,
+    tenure::{HUNG_AFTER, Tenure},
     trouble::Trouble,
     writer::Writer,
 };
+
+/// The column with the last batch of the partition that has the definitions.
+pub(crate) const DEFINITIONS: &str = "{s}.last_batch(9) AS definitions";
 
 const BEAT_EVERY: Duration = Duration::from_millis(250);
 /// How long a stop waits for a heartbeat that is under way.
 const STOP_WITHIN: Duration = Duration::from_secs(2);
 
-/// Appends to [`PartitionId::LEASE`] until it is stopped or dropped, or the tenure ends. It pauses
+/// Appends to [`Tenure::lease`] until it is stopped or dropped, or the tenure ends. It pauses
 /// while a partition hangs, so that a standby takes over.
 pub(crate) struct Heartbeat {
     /// Dropping it stops the thread.
     running: Sender<()>,
     stopped: Receiver<Writer>,
-    tenure: Tenure,
+    reader: Reader,
 }
 
 impl Heartbeat {
@@ -35,7 +39,8 @@ impl Heartbeat {
     }
 
     pub(crate) fn start_with(tenure: &Tenure, hung_after: Duration) -> Result<Self, LogError> {
-        let mut writer = Writer::open(tenure, PartitionId::LEASE)?;
+        let mut writer = Writer::open(tenure, tenure.lease())?;
+        let reader = writer.reader();
         beat(&mut writer, &mut Vec::new())?;
         let ((running, stop), (give_back, stopped)) = (mpsc::channel(), mpsc::channel());
         let thread = thread::Builder::new().name("heartbeat".into()).spawn(move || {
@@ -47,14 +52,21 @@ impl Heartbeat {
         thread.map_err(|error| {
             tenure.end(Trouble::Passing(format!("no thread could be started: {error}")))
         })?;
-        Ok(Self { running, stopped, tenure: tenure.clone() })
+        Ok(Self { running, stopped, reader })
+    }
+
+    /// Reads only from a server that has the last heartbeat.
+    pub(crate) fn reader(&self) -> Reader {
+        self.reader.clone()
     }
 
     /// Stops it, and returns its writer for a release. If the store does not answer, the tenure is
     /// interrupted instead.
     pub(crate) fn stop(self) -> Result<Writer, LogError> {
         drop(self.running);
-        self.stopped.recv_timeout(STOP_WITHIN).map_err(|_| self.tenure.end(Trouble::Interrupted))
+        self.stopped
+            .recv_timeout(STOP_WITHIN)
+            .map_err(|_| self.reader.tenure().end(Trouble::Interrupted))
     }
 }
 
@@ -87,10 +99,15 @@ fn beat(writer: &mut Writer, checked: &mut Vec<(i16, i64)>) -> Result<(), LogErr
     let (partitions, numbers): (Vec<i16>, Vec<i64>) = new.copied().unzip();
     // A standby cannot have seen the batch before it was sent.
     let sent = Instant::now();
-    if partitions.is_empty() {
+    let args = [arg(&partitions), arg(&numbers)];
+    if writer.tenure().share().is_some() {
+        let row =
+            writer.append_returning(writer.reached(), "require_batches", &args, DEFINITIONS)?;
+        writer.tenure().note_definitions(row.get("definitions"));
+    } else if partitions.is_empty() {
         writer.confirm()?;
     } else {
-        writer.append("require_batches", &[arg(&partitions), arg(&numbers)])?;
+        writer.append("require_batches", &args)?;
     }
     *checked = acknowledged;
     writer.tenure().note_beat(sent);

@@ -13,6 +13,7 @@ mod trouble;
 
 mod address;
 mod args;
+mod clock;
 mod database;
 mod link;
 mod schema;
@@ -32,7 +33,7 @@ mod outer_key;
 mod cluster;
 
 pub use cluster::*;
-pub use schema::{FORMAT, schema_sql};
+pub use schema::{FORMAT, schema_sql, spread_sql};
 pub use settings::StoreSettings;
 
 #[cfg(test)]

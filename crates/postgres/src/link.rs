@@ -100,6 +100,13 @@ impl Link {
         self.connection = None;
     }
 
+    /// Closes the socket, and lets the other hosts come first.
+    pub(crate) fn avoid_host(&mut self) {
+        if let Some(connection) = self.connection.take() {
+            self.server.preferred.store(connection.host + 1, Relaxed);
+        }
+    }
+
     fn ask<T>(
         &mut self,
         wait: Wait<'_>,

@@ -12,8 +12,12 @@ use crate::{
     trouble::Trouble,
 };
 
-/// The format of the store that this program reads and writes.
-pub const FORMAT: u32 = 1;
+/// The newest format of a store that this program reads and writes.
+pub const FORMAT: u32 = 2;
+/// The first format in which nodes share transactions and keys.
+pub(crate) const SPREAD: u32 = 2;
+/// The format of a store that a node or an administrator makes.
+pub(crate) const FORMAT_OF_NEW: u32 = 1;
 
 /// The statements of format 1, in order. `{s}` stands for the schema.
 const FILES: &[&str] = &[
@@ -26,12 +30,32 @@ const FILES: &[&str] = &[
     include_str!("schema/event_writes.sql"),
 ];
 
+/// The statements that make format 2 of format 1, in one transaction.
+pub(crate) const SPREAD_FILES: &[&str] = &[
+    include_str!("schema/spread_begin.sql"),
+    include_str!("schema/shares.sql"),
+    include_str!("schema/shared_logs.sql"),
+    include_str!("schema/spread_end.sql"),
+];
+
 const CREATE_WITHIN: Duration = Duration::from_secs(30);
 
 /// The statements that make an empty store in this schema, for an administrator. Run them in one
 /// transaction.
 pub fn schema_sql(schema: &str) -> String {
-    FILES.join("\n").replace("{s}", &quoted(schema))
+    statements(FORMAT_OF_NEW).replace("{s}", &quoted(schema))
+}
+
+/// The transaction that does what [`Store::spread`](crate::Store::spread) does, for an
+/// administrator. Nodes may be running: their owner is deposed, as by a take-over.
+pub fn spread_sql(schema: &str) -> String {
+    let script = format!("BEGIN;\nSET LOCAL statement_timeout = 0;\n\n{}", SPREAD_FILES.join("\n"));
+    script.replace("{s}", &quoted(schema)) + "\nCOMMIT;\n"
+}
+
+/// The statements that make an empty store of this format.
+fn statements(format: u32) -> String {
+    [FILES, if format >= SPREAD { SPREAD_FILES } else { &[] }].concat().join("\n")
 }
 
 /// The name as an identifier that is safe also inside the body of a function.
@@ -79,11 +103,16 @@ pub(crate) struct Meta {
 /// Makes the store if it is not there, and checks its durability, its format and its cluster. The
 /// caller judges its state.
 pub(crate) fn prepare(database: &Database) -> Result<Meta, LogError> {
+    prepare_as(database, FORMAT_OF_NEW)
+}
+
+/// As [`prepare`], with the format of a store that it makes.
+pub(crate) fn prepare_as(database: &Database, new: u32) -> Result<Meta, LogError> {
     let settings = database.settings();
     if !exists(database)? {
         // The lock makes the slower of two nodes fail only when the faster one has committed.
         let sql =
-            format!("SELECT pg_advisory_xact_lock(7521414230330205044);\n{}", FILES.join("\n"));
+            format!("SELECT pg_advisory_xact_lock(7521414230330205044);\n{}", statements(new));
         let made = database.link().script(&sql, Wait::up_to(CREATE_WITHIN));
         if let Err(trouble) = made
             && !exists(database)?
@@ -91,7 +120,7 @@ pub(crate) fn prepare(database: &Database) -> Result<Meta, LogError> {
             return Err(database.error(trouble));
         }
     }
-    check_format(database)?;
+    format(database)?;
     let made_up = format!("c{:07x}", random() >> 36);
     let name = settings.cluster.as_ref().map_or(made_up.as_str(), Cluster::as_str);
     let args = [arg(&settings.accept_unreplicated), arg(&name)];
@@ -114,11 +143,11 @@ pub(crate) fn exists(database: &Database) -> Result<bool, LogError> {
     Ok(!database.query(sql, &[arg(&database.settings().schema)])?.is_empty())
 }
 
-/// Reads only the column that every format has.
-fn check_format(database: &Database) -> Result<(), LogError> {
+/// The store's format, if this program knows it. Reads only the column that every format has.
+pub(crate) fn format(database: &Database) -> Result<u32, LogError> {
     let rows = database.query("SELECT format FROM {s}.meta", &[])?;
     match rows.first().and_then(|row| row.try_get::<_, i32>(0).ok()) {
-        Some(found) if i64::from(found) == i64::from(FORMAT) => Ok(()),
+        Some(found @ 1..) if found.unsigned_abs() <= FORMAT => Ok(found.unsigned_abs()),
         Some(found @ 1..) => Err(database.error(newer(found))),
         _ => Err(database.error(not_a_store())),
     }
@@ -132,7 +161,7 @@ pub(crate) fn newer(found: i32) -> Trouble {
     )
 }
 
-fn not_a_store() -> Trouble {
+pub(crate) fn not_a_store() -> Trouble {
     Trouble::refused("its table `meta` is not that of a store", "Choose another `store.schema`.")
 }
 

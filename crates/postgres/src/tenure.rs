@@ -1,4 +1,4 @@
-//! One node's time as the owner: what its partitions share.
+//! One node's time as the owner, or as the holder of a share: what its partitions have in common.
 
 use std::{
     sync::{
@@ -8,11 +8,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use handfast_core::share::Blocks;
 use handfast_log::LogError;
 use handfast_storage::{Collection, LogName, Part, StoreName};
 use parking_lot::Mutex;
 
-use crate::{database::Database, link::Wait, progress::Progress, trouble::Trouble};
+use crate::{clock::Clock, database::Database, link::Wait, progress::Progress, trouble::Trouble};
 
 /// A partition that has not called its log for so long has hung, and the heartbeat stops.
 pub(crate) const HUNG_AFTER: Duration = Duration::from_secs(10);
@@ -25,6 +26,17 @@ pub(crate) struct Epoch {
     pub id: u64,
 }
 
+/// Which partitions a tenure has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// All: the store is not spread.
+    Whole,
+    /// Those of the owner of a spread store.
+    Owner,
+    /// Those of the share with this number.
+    Share(u8),
+}
+
 /// The key of a row of `partition`. These are stored, so they never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PartitionId(pub i16);
@@ -32,6 +44,11 @@ pub(crate) struct PartitionId(pub i16);
 impl PartitionId {
     /// Has only the heartbeat.
     pub(crate) const LEASE: Self = Self(0);
+
+    /// Has the batches by which a share takes and gives.
+    pub(crate) fn blocks_of(share: u8) -> Self {
+        Self(400 + i16::from(share))
+    }
 
     pub(crate) fn of(part: Part) -> Self {
         Self(match part {
@@ -52,14 +69,15 @@ impl PartitionId {
     }
 }
 
-/// The ownership of all partitions in one epoch. Once it has ended for one, it has for all. Clones
-/// share it.
+/// The ownership of all partitions of a [`Role`] in one epoch. Once it has ended for one, it has
+/// for all. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Tenure(Arc<Shared>);
 
 struct Shared {
     database: Database,
     epoch: Epoch,
+    role: Role,
     patience: Option<Duration>,
     has_ended: AtomicBool,
     state: Mutex<State>,
@@ -73,6 +91,10 @@ struct State {
     beat: Option<Instant>,
     /// Why a partition waits, if one does.
     waiting: Vec<(PartitionId, Instant, String)>,
+    /// Of a share, as acknowledged.
+    blocks: Blocks,
+    /// The last batch of definitions that a share has seen.
+    definitions: i64,
     pulses: Vec<Weak<Mutex<Instant>>>,
     /// Of every writer, also of those that are closed.
     progress: Vec<(PartitionId, Arc<Progress>)>,
@@ -91,8 +113,66 @@ impl Tenure {
     /// For an epoch whose change was acknowledged. While the store is down, its writers wait for
     /// `patience`, and then it ends; with `None` they wait until it is interrupted.
     pub(crate) fn new(database: &Database, epoch: Epoch, patience: Option<Duration>) -> Self {
-        let (has_ended, state) = Default::default();
-        Self(Arc::new(Shared { database: database.clone(), epoch, patience, has_ended, state }))
+        Self::with_role(database, epoch, patience, Role::Whole)
+    }
+
+    /// As [`Tenure::new`], also in a spread store.
+    pub(crate) fn with_role(
+        database: &Database,
+        epoch: Epoch,
+        patience: Option<Duration>,
+        role: Role,
+    ) -> Self {
+        let (database, (has_ended, state)) = (database.clone(), Default::default());
+        Self(Arc::new(Shared { database, epoch, role, patience, has_ended, state }))
+    }
+
+    pub(crate) fn is_spread(&self) -> bool {
+        self.0.role != Role::Whole
+    }
+
+    /// The number of its share; `None` for an owner.
+    pub(crate) fn share(&self) -> Option<u8> {
+        if let Role::Share(number) = self.0.role { Some(number) } else { None }
+    }
+
+    /// The blocks of transactions and keys that it may write.
+    pub(crate) fn blocks(&self) -> Blocks {
+        if self.is_spread() { self.0.state.lock().blocks } else { Blocks::ALL }
+    }
+
+    pub(crate) fn set_blocks(&self, blocks: Blocks) {
+        self.0.state.lock().blocks = blocks;
+    }
+
+    /// The partition of its heartbeat.
+    pub(crate) fn lease(&self) -> PartitionId {
+        self.share().map_or(PartitionId::LEASE, |share| PartitionId(100 + i16::from(share)))
+    }
+
+    /// The partition through which it writes a log.
+    pub(crate) fn partition(&self, name: LogName) -> PartitionId {
+        match (self.share().map(i16::from), name) {
+            (Some(share), LogName::Transactions) => PartitionId(200 + share),
+            (Some(share), LogName::Keys) => PartitionId(300 + share),
+            _ => PartitionId::of(Part::Log(name)),
+        }
+    }
+
+    /// The time of a spread cluster.
+    pub(crate) fn clock(&self) -> &Clock {
+        self.database().clock()
+    }
+
+    /// The number of the last batch that has changed a definition, as far as it knows.
+    pub(crate) fn definitions_version(&self) -> u64 {
+        let written = self.last_batch(PartitionId::of(Part::Documents(Collection::Sagas)));
+        written.max(self.0.state.lock().definitions).cast_unsigned()
+    }
+
+    pub(crate) fn note_definitions(&self, batch: i64) {
+        let known = &mut self.0.state.lock().definitions;
+        *known = batch.max(*known);
     }
 
     pub(crate) fn database(&self) -> &Database {
@@ -179,17 +259,17 @@ impl Tenure {
         all.push((partition, Arc::clone(progress)));
     }
 
-    /// The number of the last acknowledged heartbeat; 0 without one.
-    pub(crate) fn last_beat(&self) -> i64 {
+    /// The number of a partition's last acknowledged batch; 0 without a writer.
+    pub(crate) fn last_batch(&self, partition: PartitionId) -> i64 {
         let state = self.0.state.lock();
-        let lease = state.progress.iter().find(|(id, _)| *id == PartitionId::LEASE);
-        lease.map_or(0, |(_, progress)| progress.acknowledged())
+        let found = state.progress.iter().find(|(id, _)| *id == partition);
+        found.map_or(0, |(_, progress)| progress.acknowledged())
     }
 
     /// The last acknowledged batch of each partition but the heartbeat's.
     pub(crate) fn acknowledged(&self) -> Vec<(i16, i64)> {
         let state = self.0.state.lock();
-        let others = state.progress.iter().filter(|(id, _)| *id != PartitionId::LEASE);
+        let others = state.progress.iter().filter(|(id, _)| *id != self.lease());
         others.map(|(id, progress)| (id.0, progress.acknowledged())).collect()
     }
 

@@ -36,6 +36,11 @@ impl Trouble {
         Self::Refused { cause: cause.into(), cure: cure.into() }
     }
 
+    /// The refusal of a share's write to a part that it does not have.
+    pub(crate) fn only_for_owner(part: &str) -> Self {
+        Self::refused(format!("only its owner writes the part `{part}`"), "Report this as a bug.")
+    }
+
     /// Whether the same statement may succeed soon, without an operator.
     pub(crate) fn may_pass(&self) -> bool {
         matches!(self, Self::Passing(_) | Self::Silent(_) | Self::Behind(_))
@@ -91,6 +96,7 @@ impl Trouble {
                 cause: message.into(),
                 cure: "Somebody has changed its tables while this node ran. Start it again.".into(),
             },
+            "HF007" => refused("See `handfast cluster status`, and upgrade or stop older nodes."),
             // PgBouncer has one code for all its errors.
             "28P01" | "08P01"
                 if code == "28P01" || is_login.iter().any(|it| message.contains(it)) =>

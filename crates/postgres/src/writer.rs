@@ -66,6 +66,14 @@ impl Writer {
         writer.find_end()
     }
 
+    /// Only for [`Writer::read`], beside the partition's open writer: it asks for that one's last
+    /// batch, on a connection of its own.
+    pub(crate) fn reading(tenure: &Tenure, partition: PartitionId) -> Self {
+        let writer = Self::new(tenure, partition);
+        writer.progress.acknowledge(tenure.last_batch(partition));
+        writer
+    }
+
     fn new(tenure: &Tenure, partition: PartitionId) -> Self {
         let (link, tenure) = (tenure.database().link(), tenure.clone());
         let (last, reached, progress) = Default::default();
@@ -114,7 +122,7 @@ impl Writer {
 
     /// Appends an empty batch. A read would prove less: a former primary still shows our epoch.
     pub(crate) fn confirm(&mut self) -> Result<(), LogError> {
-        self.send(self.reached, "true", &[])
+        self.send(self.reached, "true", &[], "").map(drop)
     }
 
     /// As [`Writer::append`], for a batch that changes what the partition has reached.
@@ -125,7 +133,31 @@ impl Writer {
         args: &[Arg<'_>],
     ) -> Result<(), LogError> {
         let call = format!("{{s}}.{function}({}) IS NULL", placeholders(1, args.len()));
-        self.send(reached, &call, args)
+        self.send(reached, &call, args, "").map(drop)
+    }
+
+    /// As [`Writer::append_to`]. From its column 1 on, the row has `select`, as the store was
+    /// before the acknowledged attempt. An earlier attempt may have written the batch.
+    pub(crate) fn append_returning(
+        &mut self,
+        reached: Reached,
+        function: &str,
+        args: &[Arg<'_>],
+        select: &str,
+    ) -> Result<Row, LogError> {
+        let call = format!("{{s}}.{function}({}) IS NULL", placeholders(1, args.len()));
+        self.send(reached, &call, args, &format!(", {select}"))
+    }
+
+    /// As [`Writer::append_to`]. The row has the function's result, or null if an earlier attempt
+    /// has written the batch.
+    pub(crate) fn append_for_result(
+        &mut self,
+        reached: Reached,
+        function: &str,
+        args: &[Arg<'_>],
+    ) -> Result<Row, LogError> {
+        self.send(reached, &format!("{{s}}.{function}({})", placeholders(1, args.len())), args, "")
     }
 
     /// As [`Reader::read`], but it waits while the store is down.
@@ -139,7 +171,13 @@ impl Writer {
         self.link.disconnect();
     }
 
-    fn send(&mut self, reached: Reached, call: &str, args: &[Arg<'_>]) -> Result<(), LogError> {
+    fn send(
+        &mut self,
+        reached: Reached,
+        call: &str,
+        args: &[Arg<'_>],
+        more: &str,
+    ) -> Result<Row, LogError> {
         let (epoch, partition) = (self.tenure.epoch(), self.partition.0);
         let (number, id) = (self.last.0 + 1, random().cast_signed());
         let Reached { position, stamp, open_ms } = reached;
@@ -153,22 +191,22 @@ impl Writer {
             [arg(&unreplicated), arg(&partition)].into_iter().chain(numbers.iter().map(arg)),
         );
         let fence = placeholders(args.len() + 1, all.len() - args.len());
-        let sql = format!("SELECT CASE WHEN {{s}}.add_batch({fence}) THEN {call} END");
+        let sql = format!("SELECT CASE WHEN {{s}}.add_batch({fence}) THEN {call} END{more}");
         self.progress.send(number);
-        self.write(&sql, &all)?;
+        let row = self.write(&sql, &all)?.pop().expect("it selects from nothing");
         (self.last, self.reached) = ((number, id), reached);
         self.progress.acknowledge(number);
-        Ok(())
+        Ok(row)
     }
 
-    fn write(&mut self, sql: &str, args: &[Arg<'_>]) -> Result<(), LogError> {
+    fn write(&mut self, sql: &str, args: &[Arg<'_>]) -> Result<Vec<Row>, LogError> {
         let mut is_repeated = false;
         self.persist(|link, wait| {
             if std::mem::replace(&mut is_repeated, true) {
                 // An earlier attempt may hold the batch's key, and never hear that we have left.
                 link.query("SELECT {s}.end_stuck(1000)", &[], wait)?;
             }
-            link.query(sql, args, wait).map(drop)
+            link.query(sql, args, wait)
         })
     }
 

@@ -19,6 +19,9 @@ mod losses;
 mod refusals;
 mod relay;
 mod restores;
+mod shared_logs;
+mod shares;
+mod spreading;
 mod status;
 mod take_over;
 

@@ -1,16 +1,28 @@
 //! The store as the storage of its owner.
 
-use std::{panic::resume_unwind, sync::Arc, thread, time::Duration};
+use std::{
+    panic::resume_unwind,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    thread,
+    time::Duration,
+};
 
 use handfast_core::id::Cluster;
 use handfast_events::{NodeStore, tables::TableStore};
 use handfast_log::{Documents, LogError, LogReader, NodeLog};
-use handfast_storage::{Collection, Epochs, LogName, Moved, Parts, Storage, StoreName};
+use handfast_storage::{Collection, Epochs, LogName, Moved, Parts, Spread, Storage, StoreName};
 use parking_lot::Mutex;
 
+use super::{
+    epochs::{Known, confirm, numbers},
+    holders::Newest,
+    spread::Holding,
+};
 use crate::{
     args::arg,
-    database::ANSWER_WITHIN,
     documents::{Collections, TableDocuments},
     events::EventTables,
     heartbeat::Heartbeat,
@@ -32,14 +44,22 @@ pub struct Owned {
     parts: Parts,
     documents: Collections,
     heartbeat: Mutex<Option<Heartbeat>>,
+    holding: Option<Arc<Holding>>,
+    is_kept: AtomicBool,
 }
 
 impl Owned {
     /// Opens all parts, while the heartbeat already runs: that may take longer than a lease.
-    pub(super) fn open(tenure: Tenure, cluster: Cluster) -> Result<Self, LogError> {
+    pub(super) fn open(
+        tenure: Tenure,
+        cluster: Cluster,
+        newest: &Newest,
+    ) -> Result<Self, LogError> {
         let heartbeat = Mutex::new(Some(Heartbeat::start(&tenure)?));
         let parts = Parts::new(tenure.database().location().into());
-        let mut owned = Self { tenure, cluster, parts, documents: Collections::new(), heartbeat };
+        let holding = tenure.is_spread().then(|| Holding::open(&tenure, newest)).transpose()?;
+        let (documents, is_kept) = Default::default();
+        let mut owned = Self { tenure, cluster, parts, documents, heartbeat, holding, is_kept };
         let (tenure, parts) = (&owned.tenure, &owned.parts);
         // Side by side, because each part logs in, and callers wait meanwhile.
         let documents = thread::scope(|scope| {
@@ -60,6 +80,16 @@ impl Owned {
         self.tenure.epoch().number
     }
 
+    /// Makes [`Storage::close`] leave the lease to run out, so that no standby takes over before
+    /// [`Store::spread`](super::Store::spread) has begun.
+    pub fn keep_at_close(&self) {
+        self.is_kept.store(true, Relaxed);
+    }
+
+    pub(super) fn tenure(&self) -> &Tenure {
+        &self.tenure
+    }
+
     fn release(&self) -> Result<(), LogError> {
         let Some(heartbeat) = self.heartbeat.lock().take() else { return Ok(()) };
         // A deposed owner has nothing to release, and an interrupted one must not wait.
@@ -67,6 +97,9 @@ impl Owned {
             return Ok(());
         }
         heartbeat.stop()?;
+        if self.is_kept.load(Relaxed) {
+            return Ok(());
+        }
         let (database, [number, id]) = (self.tenure.database(), numbers(&self.tenure));
         let (args, wait) = ([arg(&number), arg(&id)], Wait::up_to(RELEASE_WITHIN));
         let released =
@@ -91,24 +124,6 @@ fn find(tenure: &Tenure, parts: &Parts, name: StoreName) -> Result<(), LogError>
         parts.make_store(name, || Ok(store))?;
     }
     Ok(())
-}
-
-fn numbers(tenure: &Tenure) -> [i64; 2] {
-    [tenure.epoch().number.into(), tenure.epoch().id.cast_signed()]
-}
-
-/// Has the ownership acknowledged by the primary and its synchronous standby.
-fn confirm(tenure: &Tenure) -> Result<(), LogError> {
-    // Otherwise each call would leave a backend that waits for a missing standby.
-    tenure.availability()?;
-    let (database, [number, id]) = (tenure.database(), numbers(tenure));
-    let args = [arg(&database.settings().accept_unreplicated), arg(&number), arg(&id)];
-    let (sql, wait) = ("SELECT {s}.confirm_owner($1, $2, $3)", tenure.wait(ANSWER_WITHIN));
-    match database.pooled(|link| link.query(sql, &args, wait)) {
-        Ok(_) => Ok(()),
-        Err(end @ (Trouble::Deposed | Trouble::Interrupted)) => Err(tenure.end(end)),
-        Err(trouble) => Err(super::watch::passing(database, &trouble)),
-    }
 }
 
 impl Storage for Owned {
@@ -150,7 +165,11 @@ impl Storage for Owned {
     }
 
     fn epochs(&self) -> Option<Arc<dyn Epochs>> {
-        Some(Arc::new(Owners(self.tenure.clone())))
+        Some(Arc::new(Known(self.tenure.clone())))
+    }
+
+    fn spread(&self) -> Option<Arc<dyn Spread>> {
+        self.holding.clone().map(|holding| holding as _)
     }
 
     fn interrupt(&self) {
@@ -177,44 +196,5 @@ impl Drop for Owned {
     fn drop(&mut self) {
         // The parts close next, and must not wait for a store that is down.
         self.tenure.interrupt();
-    }
-}
-
-struct Owners(Tenure);
-
-impl Owners {
-    /// Whether an epoch meets a condition on its number `$1` and on `$2`.
-    fn ask(&self, condition: &str, number: u32, value: u64) -> Result<bool, LogError> {
-        // Up to the floor, epochs are those of a restore's source, or of an accepted loss. A former
-        // primary may lack earlier epochs, so only a server that has ours may deny one.
-        let sql = format!(
-            "SELECT FROM {{s}}.meta WHERE CASE WHEN $1 <= epoch_floor OR {condition} THEN true \
-             ELSE NOT {{s}}.is_current(0::smallint, $3, $4, 0) END"
-        );
-        let ([epoch, id], number, value) =
-            (numbers(&self.0), i64::from(number), value.cast_signed());
-        if !self.0.database().query(&sql, &[&number, &value, &epoch, &id].map(arg))?.is_empty() {
-            return Ok(true);
-        }
-        // It may lack the epoch of our successor, too. Then this fails.
-        confirm(&self.0).map(|()| false)
-    }
-}
-
-impl Epochs for Owners {
-    fn current(&self) -> (u32, u64) {
-        (self.0.epoch().number, self.0.epoch().id)
-    }
-
-    fn knows(&self, number: u32, id: u64) -> Result<bool, LogError> {
-        self.ask("EXISTS (SELECT FROM {s}.epoch WHERE number = $1 AND id = $2)", number, id)
-    }
-
-    fn progress(&self) -> u64 {
-        self.0.last_beat().cast_unsigned()
-    }
-
-    fn has_reached(&self, number: u32, progress: u64) -> Result<bool, LogError> {
-        self.ask("$2 <= {s}.last_beat_of($1)", number, progress)
     }
 }

@@ -45,6 +45,11 @@ impl Silence {
         self.counted
     }
 
+    /// Whether no sign has changed since the last outage.
+    pub(crate) fn follows_outage(&self) -> bool {
+        self.follows_outage
+    }
+
     /// Whether a lease of this length has run out.
     pub(crate) fn exceeds(&self, lease: Duration) -> bool {
         self.counted >= lease + if self.follows_outage { GRACE } else { Duration::ZERO }

@@ -1,14 +1,19 @@
 //! The nodes of a cluster, and the health of its store. An ordinary role may read all of it.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use handfast_core::id::Cluster;
 use handfast_log::LogError;
 use tokio_postgres::Row;
 
+use super::holders::{self, Holders};
 use crate::{
     database::{ANSWER_WITHIN, Database},
     link::Wait,
+    schema::SPREAD,
 };
 
 /// A node that has not renewed its row for so long is shown as dead.
@@ -41,6 +46,8 @@ pub struct Status {
     pub format_readable: u32,
     /// The nodes, by name. A dead one is listed for ten minutes.
     pub nodes: Vec<NodeStatus>,
+    /// The shares, if the store is spread.
+    pub holders: Option<Arc<Holders>>,
     /// The server.
     pub health: Health,
 }
@@ -136,7 +143,9 @@ pub(super) fn read(database: &Database, cluster: &Cluster) -> Result<Status, Log
     let living = nodes.iter().filter(|node| node.role != NodeRole::Dead);
     let format_readable = living.map(|node| node.format_max).min().unwrap_or(format);
     let cluster = cluster.to_string();
-    Ok(Status { cluster, epoch, owner, format, format_readable, nodes, health })
+    let map = (format == SPREAD).then(|| database.query(holders::MAP, &[])).transpose()?;
+    let holders = map.map(|rows| Arc::new(holders::holders(&rows)));
+    Ok(Status { cluster, epoch, owner, format, format_readable, nodes, holders, health })
 }
 
 fn node(row: &Row, owner: Option<&Member>) -> NodeStatus {

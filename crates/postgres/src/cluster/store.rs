@@ -1,6 +1,7 @@
 //! A node's handle on the store, as a standby and as the owner.
 
 use std::{
+    collections::BTreeMap,
     sync::{Arc, Weak},
     thread,
     time::{Duration, Instant},
@@ -8,12 +9,14 @@ use std::{
 
 use handfast_core::id::Cluster;
 use handfast_log::LogError;
-use handfast_storage::Moved;
+use handfast_storage::{Moved, Storage as _};
 use parking_lot::Mutex;
 
 use super::{
-    COMMAND_PATIENCE, Member, Observation, Owned, Status, WATCH_EVERY, state, status,
-    watch::{Watcher, passing},
+    COMMAND_PATIENCE, Member, Observation, Owned, STUCK_AFTER_MS, Status, WATCH_EVERY,
+    holders::Newest,
+    state, status,
+    watch::{Attempts, Watcher, passing},
 };
 use crate::{
     FORMAT, StoreSettings,
@@ -21,16 +24,16 @@ use crate::{
     database::{ANSWER_WITHIN, Database},
     link::{Link, Wait},
     outer_key, schema,
-    tenure::{Epoch, Tenure},
+    tenure::{Epoch, Role, Tenure},
     trouble::Trouble,
 };
+
+mod shares;
 
 /// How often a node renews its row.
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
 /// How long a node that stops tries to remove its row.
 const LEAVE_WITHIN: Duration = Duration::from_secs(1);
-/// An append that has waited so long for its client belongs to a paused node.
-const STUCK_AFTER_MS: i32 = 250;
 
 /// The store of a cluster. A node keeps one for its whole life, because it remembers what it has
 /// seen. Clones share it.
@@ -45,14 +48,17 @@ struct Shared {
     id: i64,
     watcher: Mutex<Watcher>,
     membership: Mutex<Membership>,
+    newest: Newest,
+    /// The attempts to begin a share.
+    joins: Mutex<Attempts>,
 }
 
 #[derive(Default)]
 struct Membership {
     member: Option<Member>,
     has_left: bool,
-    /// The tenure whose parts are being opened. That waits while the store is down.
-    opening: Option<Tenure>,
+    /// The tenures whose parts are being opened. That waits while the store is down.
+    opening: Vec<Tenure>,
 }
 
 impl Store {
@@ -78,9 +84,10 @@ impl Store {
         let meta = schema::prepare(&database)?;
         state::check(&database, &meta.state, meta.detail.as_deref())?;
         outer_key::check(&database)?;
-        let id = meta.id.cast_signed();
-        let (watcher, membership) = (Mutex::new(Watcher::new(&database, id)), Mutex::default());
-        Ok(Self(Arc::new(Shared { database, cluster: meta.cluster, id, watcher, membership })))
+        let (id, cluster) = (meta.id.cast_signed(), meta.cluster);
+        let (membership, newest, joins) = Default::default();
+        let watcher = Mutex::new(Watcher::new(&database, id, &newest));
+        Ok(Self(Arc::new(Shared { database, cluster, id, watcher, membership, newest, joins })))
     }
 
     /// The mark of a store whose content has moved. Changes nothing.
@@ -126,7 +133,7 @@ impl Store {
     pub fn leave(&self) {
         let mut membership = self.0.membership.lock();
         membership.has_left = true;
-        membership.opening.take().inspect(Tenure::interrupt);
+        membership.opening.drain(..).for_each(|tenure| tenure.interrupt());
         let Some(me) = membership.member.take() else { return };
         drop(membership);
         // On the connection of the announcements, so that none of them comes later.
@@ -138,7 +145,8 @@ impl Store {
         let _ = watcher.link.query(sql, &[arg(&name), arg(&address)], Wait::up_to(LEAVE_WITHIN));
     }
 
-    /// Polls once. A standby calls it every [`WATCH_EVERY`].
+    /// Polls once. A standby calls it every [`WATCH_EVERY`], and so does every node of a spread
+    /// store.
     ///
     /// # Errors
     /// The store does not answer; or it has lost data, has moved, or has a newer format.
@@ -169,10 +177,11 @@ impl Store {
     }
 
     /// Becomes the owner of a store whose nodes are stopped, for a command. If the last owner has
-    /// not released it, this waits until the lease has run out.
+    /// not released it, or a share is left, this waits until the lease has run out. No share joins
+    /// while the command owns the store.
     ///
     /// # Errors
-    /// There is no store, or its owner lives.
+    /// There is no store, or its owner or a share lives.
     pub fn take_stopped(settings: &StoreSettings) -> Result<Owned, LogError> {
         let database = Database::new(settings)?;
         if state::existing(&database)?.is_none() {
@@ -181,24 +190,32 @@ impl Store {
             return Err(database.error(Trouble::refused(cause, cure)));
         }
         let (store, began) = (Self::of(database.clone())?, Instant::now());
-        let first = store.watch()?;
+        let (first, mut first_beats) = (store.watch()?, BTreeMap::new());
         while began.elapsed() < COMMAND_PATIENCE + settings.takeover_after {
             let seen = store.watch()?;
             if seen.beat.is_some() && (seen.epoch_id, seen.beat) != (first.epoch_id, first.beat) {
                 let owner =
                     seen.owner.map_or("another command".into(), |it| format!("node `{}`", it.name));
-                let cure = "Stop all nodes first. A running node gives a backup itself: leave out \
-                            --store and --move.";
-                return Err(database.error(Trouble::refused(format!("{owner} owns it"), cure)));
+                return Err(store.in_use(format!("{owner} owns it")));
             }
-            if seen.may_take_over
+            if store.end_stopped(&seen, &mut first_beats)?
+                && seen.may_take_over
                 && let Some(owned) = store.take(&seen, Some(COMMAND_PATIENCE))?
             {
+                // If the release fails, too, the nodes only wait for a lease.
+                store.bar_shares(&owned).inspect_err(|_| drop(owned.close()))?;
                 return Ok(owned);
             }
             thread::sleep(WATCH_EVERY);
         }
         Err(database.error(Trouble::Passing("it takes no writes".into())))
+    }
+
+    /// The refusal of a command that needs the store for itself.
+    fn in_use(&self, cause: String) -> LogError {
+        let cure = "Stop all nodes first. A running node gives a backup itself: leave out --store \
+                    and --move.";
+        self.0.database.error(Trouble::refused(cause, cure))
     }
 
     /// The nodes, the owner, and the health of the store.
@@ -218,15 +235,26 @@ impl Store {
         // A node that could not go on must depose nobody.
         outer_key::check(database)?;
         let Some(epoch) = self.change_epoch(seen)? else { return Ok(None) };
-        let tenure = Tenure::new(database, epoch, patience);
+        // The take-over has required the format that was seen.
+        let role = if seen.format >= schema::SPREAD { Role::Owner } else { Role::Whole };
+        self.open(Tenure::with_role(database, epoch, patience, role), Owned::open)
+    }
+
+    /// `None` if the epoch has ended meanwhile.
+    fn open<T>(
+        &self,
+        tenure: Tenure,
+        open: impl FnOnce(Tenure, Cluster, &Newest) -> Result<T, LogError>,
+    ) -> Result<Option<T>, LogError> {
+        let epoch = tenure.epoch();
         let mut membership = self.0.membership.lock();
         if membership.has_left {
             tenure.interrupt();
         }
-        membership.opening = Some(tenure.clone());
+        membership.opening.push(tenure.clone());
         drop(membership);
-        let opened = Owned::open(tenure, self.cluster().clone());
-        self.0.membership.lock().opening = None;
+        let opened = open(tenure, self.cluster().clone(), &self.0.newest);
+        self.0.membership.lock().opening.retain(|other| other.epoch() != epoch);
         match opened {
             Err(LogError::Deposed { .. }) => Ok(None),
             opened => opened.map(Some),
@@ -238,7 +266,7 @@ impl Store {
         let (database, me) = (&self.0.database, self.0.membership.lock().member.clone());
         let [name, address, version] = me.as_ref().map_or([&[][..]; 3], Member::bytes);
         let mut watcher = self.0.watcher.lock();
-        let (settings, format) = (database.settings(), FORMAT.cast_signed());
+        let (settings, format) = (database.settings(), seen.format.cast_signed());
         let lease_ms = capped(settings.takeover_after.as_millis());
         let args = [
             arg(&settings.accept_unreplicated),
@@ -256,18 +284,23 @@ impl Store {
         let rows = database.pooled(|link| {
             let wait = Wait::up_to(ANSWER_WITHIN);
             link.query("SELECT {s}.end_stuck($1)", &[arg(&STUCK_AFTER_MS)], wait)?;
-            let (id, earlier) = watcher.attempt();
+            let (id, earlier) = watcher.attempts.add();
             link.query(sql, &[&args[..], &[arg(&id), arg(&earlier)]].concat(), wait)
         });
         let rows = rows.map_err(|trouble| passing(database, &trouble))?;
         let Some(row) = rows.first() else { return Ok(None) };
         let (number, id): (i64, i64) = (row.get(0), row.get(1));
         watcher.took_over(number, id);
+        self.epoch(number, id).map(Some)
+    }
+
+    fn epoch(&self, number: i64, id: i64) -> Result<Epoch, LogError> {
+        let database = &self.0.database;
         let number = u32::try_from(number).map_err(|_| {
             let cure = "Its tables were changed by hand. Restore a backup into a new schema.";
             database.error(Trouble::refused(format!("its epoch {number} is out of range"), cure))
         })?;
-        Ok(Some(Epoch { number, id: id.cast_unsigned() }))
+        Ok(Epoch { number, id: id.cast_unsigned() })
     }
 }
 

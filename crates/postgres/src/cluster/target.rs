@@ -43,8 +43,9 @@ impl StoreTarget {
     pub fn begin(settings: &StoreSettings) -> Result<Self, LogError> {
         let database = Database::new(settings)?;
         OuterKeys::read(&database)?;
-        // The name of the cluster comes with the backup.
-        schema::prepare(&Database::new(&StoreSettings { cluster: None, ..settings.clone() })?)?;
+        // The name of the cluster comes with the backup. Format 1 can become any other.
+        let unnamed = Database::new(&StoreSettings { cluster: None, ..settings.clone() })?;
+        schema::prepare_as(&unnamed, 1)?;
         let epoch = Epoch { number: 0, id: random() };
         let (accept, id) = (settings.accept_unreplicated, epoch.id.cast_signed());
         let mut script = format!(

@@ -1,17 +1,26 @@
 //! A node's view of the store: who owns it, whether that owner lives, and whether data is missing.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use handfast_log::LogError;
 use tokio_postgres::Row;
 
-use super::{Member, silence::Silence, state};
+use super::{
+    Member,
+    holders::{Holders, MAP, Newest},
+    leases::{Leases, Silent},
+    silence::Silence,
+    state,
+};
 use crate::{
     FORMAT,
     args::{arg, random},
     database::Database,
     link::{Link, Wait},
-    schema,
+    schema::{self, SPREAD},
     trouble::Trouble,
 };
 
@@ -35,6 +44,12 @@ pub struct Observation {
     pub silent_for: Duration,
     /// Whether to call [`Store::take_over`](super::Store::take_over) now.
     pub may_take_over: bool,
+    /// The store's format.
+    pub format: u32,
+    /// The shares, if the store is spread.
+    pub holders: Option<Arc<Holders>>,
+    /// The shares for which to call [`Store::end_share`](super::Store::end_share) now.
+    pub silent: Vec<Silent>,
     pub(super) epoch_id: Option<i64>,
     /// The last heartbeat; `None` if there is no owner whose life matters.
     pub(super) beat: Option<i64>,
@@ -46,16 +61,36 @@ const NEVER_OWNED: Observation = Observation {
     epoch: 0,
     silent_for: Duration::ZERO,
     may_take_over: true,
+    format: 1,
+    holders: None,
+    silent: Vec::new(),
     epoch_id: None,
     beat: None,
 };
 
 /// What the store is known to have acknowledged, to whichever node.
 #[derive(Clone, Copy, Debug, Default)]
-struct Acknowledged {
-    epoch: i64,
-    epoch_id: i64,
-    beat: i64,
+pub(super) struct Acknowledged {
+    pub epoch: i64,
+    pub epoch_id: i64,
+    pub beat: i64,
+}
+
+/// The ids of a node's attempts to begin an epoch since its last one. Any may have succeeded.
+#[derive(Default)]
+pub(super) struct Attempts(Vec<i64>);
+
+impl Attempts {
+    /// The id for a new attempt, and the ids of the earlier attempts.
+    ///
+    /// One id for all attempts could begin the same epoch on a former primary and on the true one.
+    /// The former would then pass every fence, although it lacks batches.
+    pub(super) fn add(&mut self) -> (i64, Vec<i64>) {
+        self.0.truncate(ATTEMPTS_MAX);
+        let (id, earlier) = (random().cast_signed(), self.0.clone());
+        self.0.insert(0, id);
+        (id, earlier)
+    }
 }
 
 pub(super) struct Watcher {
@@ -69,15 +104,16 @@ pub(super) struct Watcher {
     acknowledged: Acknowledged,
     /// How many servers in a row have lacked that.
     behind: usize,
-    /// The ids of this node's attempts to take over since its last epoch. Any may have succeeded.
-    attempts: Vec<i64>,
+    pub attempts: Attempts,
     /// The id of this node's last epoch.
     own_id: Option<i64>,
     pub polled_at: Option<Instant>,
+    pub leases: Leases,
+    newest: Newest,
 }
 
 impl Watcher {
-    pub(super) fn new(database: &Database, store: i64) -> Self {
+    pub(super) fn new(database: &Database, store: i64, newest: &Newest) -> Self {
         Self {
             database: database.clone(),
             link: database.link(),
@@ -86,48 +122,97 @@ impl Watcher {
             server: None,
             acknowledged: Acknowledged::default(),
             behind: 0,
-            attempts: Vec::new(),
+            attempts: Attempts::default(),
             own_id: None,
             polled_at: None,
+            leases: Leases::default(),
+            newest: newest.clone(),
         }
     }
 
-    /// A new id for an attempt to take over, and the ids of the earlier attempts.
-    ///
-    /// One id for all attempts could begin the same epoch on a former primary and on the true one.
-    /// The former would then pass every fence, although it lacks batches.
-    pub(super) fn attempt(&mut self) -> (i64, Vec<i64>) {
-        self.attempts.truncate(ATTEMPTS_MAX);
-        let (id, earlier) = (random().cast_signed(), self.attempts.clone());
-        self.attempts.insert(0, id);
-        (id, earlier)
+    /// This node need not let the others go first after its release.
+    pub(super) fn forget_own_epoch(&mut self) {
+        self.own_id = None;
     }
 
     /// An attempt was acknowledged.
     pub(super) fn took_over(&mut self, epoch: i64, epoch_id: i64) {
-        self.attempts.clear();
+        self.attempts = Attempts::default();
         self.own_id = Some(epoch_id);
         self.acknowledged = Acknowledged { epoch, epoch_id, ..self.acknowledged };
     }
 
     pub(super) fn poll(&mut self) -> Result<Observation, LogError> {
-        self.polled_at = Some(Instant::now());
-        let row = self.read().map_err(|trouble| self.failed(trouble))?;
-        self.behind = 0;
+        let (asked, watched) = (Instant::now(), self.leases.watched());
+        self.polled_at = Some(asked);
+        let known = self.acknowledged;
+        let row = self.read(&watched).map_err(|trouble| self.failed(trouble, known))?;
         self.check_identity(&row)?;
         let server = row.get::<_, f64>("server").to_bits();
         if self.server.replace(server).is_some_and(|before| before != server) {
-            self.silence.outage();
+            self.outage();
         }
-        self.observe(&row).map_err(|trouble| self.failed(trouble))
+        let format = row.get::<_, i32>("format").unsigned_abs();
+        if format >= SPREAD {
+            let known = self.leases.acknowledged.unwrap_or_default();
+            self.read_shares(&row, &watched, asked)
+                .map_err(|trouble| self.failed(trouble, known))?;
+        }
+        self.behind = 0;
+        let seen = self.observe(&row).map_err(|trouble| self.failed(trouble, known))?;
+        let holders = self.leases.holders.clone();
+        Ok(Observation { format, holders, silent: self.leases.silent(), ..seen })
     }
 
-    fn read(&mut self) -> Result<Row, Trouble> {
+    fn read(&mut self, watched: &Vec<i16>) -> Result<Row, Trouble> {
         let Acknowledged { epoch, epoch_id, beat } = self.acknowledged;
-        let args = [arg(&self.store), arg(&epoch), arg(&epoch_id), arg(&beat)];
+        let args = [arg(&self.store), arg(&epoch), arg(&epoch_id), arg(&beat), arg(watched)];
+        let wait = Wait::up_to(POLL_WITHIN);
+        if self.leases.holders.is_some() {
+            let sql = "SELECT * FROM {s}.watch($1, $2, $3, $4), {s}.watch_shares($5)";
+            match self.link.query(sql, &args, wait) {
+                // It may be another store by now, which the plain poll explains.
+                Err(Trouble::Refused { .. }) => {}
+                rows => return Ok(rows?.pop().expect("each function returns one row")),
+            }
+        }
         let sql = "SELECT * FROM {s}.watch($1, $2, $3, $4)";
-        let mut rows = self.link.query(sql, &args, Wait::up_to(POLL_WITHIN))?;
-        Ok(rows.pop().expect("the function returns one row"))
+        Ok(self.link.query(sql, &args[..4], wait)?.pop().expect("the function returns one row"))
+    }
+
+    /// Reads the map if its version has changed, and counts the silence of the shares.
+    fn read_shares(&mut self, row: &Row, watched: &[i16], asked: Instant) -> Result<(), Trouble> {
+        let wait = Wait::up_to(POLL_WITHIN);
+        let version = row.try_get("map_version").ok().map(i64::cast_unsigned);
+        if let Some(known) =
+            self.leases.holders.as_ref().filter(|it| Some(it.map.version) == version)
+        {
+            self.database.clock().follow(row.get("now_us"), asked);
+            self.newest.keep(known, asked);
+            self.leases.set_beats(watched, &row.get::<_, Vec<_>>("beats"));
+        } else {
+            let (asked, rows) = (Instant::now(), self.link.query(MAP, &[], wait)?);
+            let holders = self.newest.read(&self.database, &rows, asked);
+            self.leases.set_map(holders, &rows, self.database.settings().takeover_after);
+        }
+        if let Some(Acknowledged { epoch, epoch_id, beat }) = self.leases.unproven() {
+            let args = [&self.store, &epoch, &epoch_id, &beat].map(arg);
+            if !self.link.query("SELECT WHERE {s}.lacks($1, $2, $3, $4)", &args, wait)?.is_empty() {
+                // So that the next poll asks the next host.
+                self.link.avoid_host();
+                let what = format!("epoch {epoch} or its heartbeat {beat} is missing");
+                return Err(Trouble::Behind(what));
+            }
+        }
+        if self.leases.count(Instant::now()) && self.is_stalled()? {
+            self.leases.outage();
+        }
+        Ok(())
+    }
+
+    fn outage(&mut self) {
+        self.silence.outage();
+        self.leases.outage();
     }
 
     fn check_identity(&self, row: &Row) -> Result<(), LogError> {
@@ -164,7 +249,7 @@ impl Watcher {
             self.silence.outage();
         }
         let (is_unanswered, was_mine) =
-            (self.attempts.contains(&epoch_id), Some(epoch_id) == self.own_id);
+            (self.attempts.0.contains(&epoch_id), Some(epoch_id) == self.own_id);
         let owner =
             Some(Member::of(row, "node")).filter(|it| !is_released && !it.address.is_empty());
         Ok(Observation {
@@ -176,6 +261,7 @@ impl Watcher {
             may_take_over: is_unanswered || is_released && !was_mine || self.silence.exceeds(lease),
             epoch_id: Some(epoch_id),
             beat: (!is_released).then_some(beat),
+            ..NEVER_OWNED
         })
     }
 
@@ -185,12 +271,13 @@ impl Watcher {
         Ok(rows.first().is_some_and(|row| row.get(0)))
     }
 
-    fn failed(&mut self, trouble: Trouble) -> LogError {
-        self.silence.outage();
+    /// `known` is what the server was asked to have.
+    fn failed(&mut self, trouble: Trouble, known: Acknowledged) -> LogError {
+        self.outage();
         if let Trouble::Behind(what) = &trouble {
             // It may be a former primary, so every other host gets its turn first.
             self.behind += 1;
-            if self.behind >= self.database.host_count() && self.mark_lost(what) {
+            if self.behind >= self.database.host_count() && self.mark_lost(what, known) {
                 return self.database.error(schema::lost(what, &self.database.settings().schema));
             }
         }
@@ -199,8 +286,8 @@ impl Watcher {
 
     /// Only this node may know of the loss. Returns whether the mark was acknowledged, which a
     /// former primary cannot do.
-    fn mark_lost(&mut self, what: &str) -> bool {
-        let Acknowledged { epoch, epoch_id, beat } = self.acknowledged;
+    fn mark_lost(&mut self, what: &str, known: Acknowledged) -> bool {
+        let Acknowledged { epoch, epoch_id, beat } = known;
         let accept = self.database.settings().accept_unreplicated;
         let args =
             [arg(&accept), arg(&what), arg(&self.store), arg(&epoch), arg(&epoch_id), arg(&beat)];

@@ -28,8 +28,8 @@ fn another_cluster_a_newer_format_and_bad_settings_are_refused() {
     assert!(with(|it| it.url.push_str("_absent")).contains("Create the database"));
     let isolation = with(|it| it.url += "?options=-cdefault_transaction_isolation%3Dserializable");
     assert!(isolation.contains("read committed"), "{isolation}");
-    run(&bed.0, "UPDATE {s}.meta SET format = 2");
-    assert!(with(|_| ()).contains("it has format 2"));
+    run(&bed.0, "UPDATE {s}.meta SET format = 3");
+    assert!(with(|_| ()).contains("it has format 3"));
 }
 
 #[test]

@@ -40,10 +40,10 @@ fn a_newer_format_is_refused_also_by_a_running_standby() {
     let bed = Bed::new();
     let standby = bed.node("a");
     let seen = turn(&standby);
-    bed.sql("UPDATE {s}.meta SET format = 2");
+    bed.sql("UPDATE {s}.meta SET format = 3");
     assert!(standby.take_over(&seen).unwrap().is_none());
-    assert_refused(standby.watch(), &["format 2"]);
-    assert_refused(bed.connect(), &["format 2", "newer program"]);
+    assert_refused(standby.watch(), &["format 3"]);
+    assert_refused(bed.connect(), &["format 3", "newer program"]);
 }
 
 #[test]
@@ -64,10 +64,10 @@ fn a_store_without_a_synchronous_standby_must_be_accepted() {
 }
 
 /// A role on the shared server, named as the schema.
-struct Role<'a>(&'a Bed, String);
+pub struct Role<'a>(&'a Bed, pub String);
 
 impl<'a> Role<'a> {
-    fn new(bed: &'a Bed) -> Self {
+    pub fn new(bed: &'a Bed) -> Self {
         bed.sql("CREATE ROLE {s} LOGIN");
         Self(bed, bed.settings.url.replace("postgres@", &format!("{}@", bed.settings.schema)))
     }

@@ -8,7 +8,7 @@ use handfast_storage::{Collection, LogName, Memory, Moved, Storage, Target};
 use super::{Bed, assert_refused, get, put};
 
 /// Imports the log of transactions of cluster `bank` at its third opening, and a document.
-fn fill(target: &mut StoreTarget, document: &str) {
+pub fn fill(target: &mut StoreTarget, document: &str) {
     let memory = Memory::of_cluster(Cluster::new("bank").unwrap());
     let source = [memory.open(), memory.open(), memory.open()];
     let mut export = source[2].reader(LogName::Transactions).unwrap().export().unwrap();

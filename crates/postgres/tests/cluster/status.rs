@@ -17,7 +17,7 @@ fn the_status_tells_nodes_owner_and_health() {
     let owned = b.take_now().unwrap();
     let status = a.status().unwrap();
     assert_eq!((status.epoch, status.owner), (1, Some(member("b"))));
-    assert_eq!((status.format, &*status.cluster), (FORMAT, a.cluster().as_str()));
+    assert_eq!((status.format, &*status.cluster), (1, a.cluster().as_str()));
     assert!(bed.settings.url.contains(&format!("@{}/", status.health.primary)));
     assert_eq!(status.health.version, bed.sql("SHOW server_version"));
     assert_eq!(roles(&a), [("a".into(), NodeRole::Standby), ("b".into(), NodeRole::Owner)]);

@@ -67,12 +67,12 @@ fn a_newer_format_is_refused() {
             node.signal(Signal::TERM);
             node.ended().await?;
         }
-        sql(&store, &format!("UPDATE {schema}.meta SET format = format + 1")).await?;
+        sql(&store, &format!("UPDATE {schema}.meta SET format = format + 9")).await?;
         let before = site.epochs().await?;
         let words = ["this program knows formats up to", "Start the newer program again"];
         exits(&mut site.node, &[], &words).await?;
         assert_eq!(site.epochs().await?, before);
-        sql(&store, &format!("UPDATE {schema}.meta SET format = format - 1")).await?;
+        sql(&store, &format!("UPDATE {schema}.meta SET format = format - 9")).await?;
         for process in site.node.processes() {
             process.start(&[]).await?;
         }
