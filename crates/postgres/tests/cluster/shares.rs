@@ -240,8 +240,9 @@ fn nothing_is_ended_taken_or_confirmed_while_the_synchronous_standby_is_missing(
 
 #[test]
 fn a_loss_is_noticed_by_the_share_or_by_its_watcher_and_stops_all() {
-    let mut bed = spread(Bed::with_own_server());
     for survives in [true, false] {
+        // A server has room for one backup.
+        let mut bed = spread(Bed::with_own_server());
         let (share, watcher) = (join(&bed.node("a")), bed.connect().unwrap());
         let mut log = share.take_log(LogName::Transactions).unwrap();
         holding(&share).take(Blocks::ALL).unwrap();
