@@ -42,7 +42,8 @@ async fn run(world: &World, gid: &str, branches: Json) -> Answer {
 }
 
 fn committed(answer: &Answer) {
-    assert_eq!((answer.status.as_u16(), &answer.body["outcome"]), (200, &json!("committed")));
+    let Answer { status, body, .. } = answer;
+    assert_eq!((status.as_u16(), &body["outcome"]), (200, &json!("committed")), "{body}");
 }
 
 /// Positions, streams, versions and data of all events in the store, read while the node is down.

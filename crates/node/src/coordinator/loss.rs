@@ -209,7 +209,6 @@ impl Coordinator {
     pub(super) fn is_on_hold(&self) -> bool {
         self.hold().is_some_and(Hold::is_on)
             || self.inner.locks.as_ref().is_some_and(|locks| locks.hold().is_on())
-            || self.inner.may_owner_be_on_hold()
     }
 
     /// Refuses a new transaction that wants locks which are on hold, or that may have run in the

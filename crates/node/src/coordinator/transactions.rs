@@ -121,7 +121,9 @@ impl Transactions {
         if begin.branches.iter().any(|branch| publishes(&branch.planned.work)) {
             Box::pin(self.coordinator.check_messages(&begin)).await?;
         }
-        if self.coordinator.is_on_hold() {
+        let needs_owner =
+            || !begin.locks.names.is_empty() && self.coordinator.inner.may_owner_be_on_hold();
+        if self.coordinator.is_on_hold() || needs_owner() {
             // Boxed, because every request holds this future, and few come here.
             Box::pin(self.coordinator.check_hold(&begin)).await?;
         }
