@@ -3,6 +3,7 @@
 //! A [snapshot transaction](reading) reads them at once. A [kept](kept) cut is read by an
 //! application.
 
+mod across;
 mod kept;
 mod reading;
 
@@ -10,6 +11,7 @@ use std::sync::Arc;
 
 use futures_util::future::try_join_all;
 use handfast_core::{
+    share::Map,
     vote::{Cause, Refusal},
     work::Work,
 };
@@ -23,6 +25,7 @@ use tokio::{
     time::{Duration, Instant, sleep_until, timeout_at},
 };
 
+pub(crate) use self::{across::Step as CutStep, reading::ReadSnapshot};
 use super::{
     Coordinator, Rejected,
     branches::refusal,
@@ -39,10 +42,12 @@ use crate::{
 const DOUBT_WAIT: Duration = Duration::from_secs(2);
 /// A participant gets this much longer than its limit, so that it can say itself what was slow.
 const MARGIN: Duration = Duration::from_millis(500);
+const LOSS_CURE: &str = "See `handfast loss status`.";
 
 /// What a node knows of cuts.
 pub(super) struct Cuts {
     kept: kept::Kept,
+    across: across::Across,
     taken: Counter,
     refused: Counter,
     held: Histogram,
@@ -50,8 +55,8 @@ pub(super) struct Cuts {
 
 impl Default for Cuts {
     fn default() -> Self {
-        let (taken, refused) = Default::default();
-        Self { kept: kept::Kept::default(), taken, refused, held: metrics::seconds() }
+        let (across, taken, refused) = Default::default();
+        Self { kept: kept::Kept::default(), across, taken, refused, held: metrics::seconds() }
     }
 }
 
@@ -95,7 +100,7 @@ enum Missed {
 impl Coordinator {
     /// Adds the metrics of cuts.
     pub(crate) fn register_cuts(&self, registry: &mut Registry) {
-        let Cuts { kept, taken, refused, held } = &self.inner.cuts;
+        let Cuts { kept, taken, refused, held, .. } = &self.inner.cuts;
         registry.register("cuts_taken", "Consistent cuts that were taken", taken.clone());
         registry.register("cuts_refused", "Cuts that could not be taken", refused.clone());
         registry.register("cut_hold_seconds", "How long tries of cuts held writers", held.clone());
@@ -132,11 +137,19 @@ impl Coordinator {
         loop {
             let since = Instant::now();
             after_doubts(parts, deadline.min(since + patience)).await?;
+            let map = match inner.members() {
+                Some(members) => {
+                    let times = (deadline.min(since + patience), deadline);
+                    Some(self.check_shares(members, parts, times).await?)
+                }
+                None => None,
+            };
             patience = patience.saturating_sub(since.elapsed());
             let readers = self.connect(parts, deadline).await?;
             let since = Instant::now();
             // In a task, so that the gates open in time even if the caller is not polled.
-            let tried = inner.in_task(self.clone().try_once(Arc::clone(parts), readers, deadline));
+            let tried = self.clone().try_once((Arc::clone(parts), map), readers, deadline);
+            let tried = inner.in_task(tried);
             let late = match tried.await.ok_or(Rejected::Stopping)? {
                 Ok(readers) => {
                     // The commits of a successor pass no gate of this node.
@@ -161,20 +174,23 @@ impl Coordinator {
 
     /// Refuses a cut if the log may lack a transaction that is applied in part.
     async fn check_log(&self, parts: &[Part]) -> Result<(), Problem> {
-        let inner = &self.inner;
-        let cure = "See `handfast loss status`.";
+        self.check_own_log()?;
+        for Part { resource, .. } in parts {
+            if let Some(why) = lost::why_unclear(&self.inner, resource).await {
+                return Err(no_snapshot(why).cure(LOSS_CURE));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_own_log(&self) -> Result<(), Problem> {
         if self.hold().is_some_and(Hold::is_on) {
             let detail = "the node is on hold, because its log may lack decisions";
-            return Err(no_snapshot(detail.into()).cure(cure));
+            return Err(no_snapshot(detail.into()).cure(LOSS_CURE));
         }
         if self.damaged() > 0 {
             let detail = "a transaction whose records are damaged may be applied in part";
             return Err(no_snapshot(detail.into()).cure("See docs/how-to/recover.md."));
-        }
-        for Part { resource, .. } in parts {
-            if let Some(why) = lost::why_unclear(inner, resource).await {
-                return Err(no_snapshot(why).cure(cure));
-            }
         }
         Ok(())
     }
@@ -200,15 +216,21 @@ impl Coordinator {
 
     async fn try_once(
         self,
-        parts: Arc<[Part]>,
+        (parts, map): (Arc<[Part]>, Option<Arc<Map>>),
         mut readers: Readers,
         deadline: Instant,
     ) -> Result<Readers, Missed> {
-        let all = Arc::clone(&parts);
+        let (all, since) = (Arc::clone(&parts), Instant::now());
+        let shares = match self.inner.members().zip(map) {
+            Some((members, map)) => {
+                Some(self.close_shares(members, map, &parts).await.ok_or(Missed::Late(0))?)
+            }
+            None => None,
+        };
         let close = move |_: &mut _| all.iter().map(|part| part.resource.gate.close()).collect();
         let closed = timeout_at(deadline, self.ask(close)).await.unwrap_or(Err(Rejected::Busy));
         let closed: Vec<Closed> = closed.map_err(|why| Missed::Failed(why.into()))?;
-        let since = Instant::now();
+        let since = if shares.is_some() { since } else { Instant::now() };
         let mut opening = Vec::new();
         for (at, (Admitted { reader, .. }, closed)) in readers.iter_mut().zip(closed).enumerate() {
             opening.push(self.open_at((at, &parts[at]), &mut **reader, closed, deadline));
@@ -216,7 +238,11 @@ impl Coordinator {
         // The first failure drops the others, which opens their gates.
         let opened = try_join_all(opening).await;
         self.inner.cuts.held.observe(since.elapsed().as_secs_f64());
-        opened.map(|_| readers)
+        opened?;
+        match shares {
+            Some(shares) => shares.open(deadline).await.then_some(readers).ok_or(Missed::Late(0)),
+            None => Ok(readers),
+        }
     }
 
     /// Opens one snapshot, and then its gate.

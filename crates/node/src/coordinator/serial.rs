@@ -22,8 +22,9 @@ use handfast_core::{
 use handfast_wire::{self as wire, TransactionIsolation};
 use tokio::{sync::OnceCell, time::timeout};
 
-pub(super) use self::table::Serial;
+pub(crate) use self::table::{AskLocks, KeepLocks, PollLocks};
 use self::table::{Name, NotHeld};
+pub(super) use self::table::{Serial, connect};
 use super::{
     Begin, Coordinator, Inner, Present, Rejected, Transactions,
     admission::{Turn, Wanted, patience},
@@ -153,7 +154,20 @@ impl Inner {
             });
         }
         let wanted: Vec<_> = join_all(wanted).await.into_iter().collect::<Result<_, _>>()?;
-        self.serial.hold(&asking.gid, &wanted, asking.deadline).await
+        self.hold(&asking.gid, &wanted, asking.deadline).await
+    }
+
+    /// Waits until a transaction holds these locks.
+    async fn hold(
+        &self,
+        gid: &Arc<str>,
+        wanted: &[(Name, Mode)],
+        deadline: Instant,
+    ) -> Result<(), NotHeld> {
+        match self.members() {
+            Some(members) => self.serial.hold_at_owner(members, (gid, wanted), deadline).await,
+            None => self.serial.hold(gid, wanted, deadline).await,
+        }
     }
 }
 
@@ -183,7 +197,7 @@ impl Coordinator {
         }
         let deadline = Instant::now() + patience(plan.terms.timeout_ms);
         let wanted = [(Arc::clone(name), Mode::Exclusive)];
-        let held = self.inner.serial.hold(&gid, &wanted, deadline);
+        let held = self.inner.hold(&gid, &wanted, deadline);
         let why = match self.inner.ownership.unless_stopping(held).await {
             None => return Err(Rejected::Stopping.into()),
             Some(Ok(()) | Err(NotHeld::Decided)) => return Ok(None),

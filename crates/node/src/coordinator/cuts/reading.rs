@@ -8,11 +8,14 @@ use handfast_core::{
     vote::Refusal,
 };
 use handfast_wire as wire;
+use serde::{Deserialize, Serialize};
 use tokio::time::{Duration, Instant};
 
 use super::{Admitted, Failed, Part, by, left};
 use crate::{
-    coordinator::{Begin, Coordinator, Rejected, view},
+    context::Unlimited,
+    coordinator::{Begin, Coordinator, Rejected, Transactions, checks::Trace, view},
+    members::{Call, Members, To},
     problem::{Problem, codes},
 };
 
@@ -22,6 +25,40 @@ type Results = Vec<(String, Vec<wire::ResultSet>)>;
 /// For each part, the names of its branches.
 type Names = Vec<Vec<String>>;
 
+/// A share has the owner read a snapshot, because that takes all cuts.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ReadSnapshot(wire::BeginTransaction);
+
+impl Call for ReadSnapshot {
+    const NAME: &'static str = "read-snapshot";
+    const MAY_REPEAT: bool = true;
+    type Answer = wire::Transaction;
+}
+
+impl Transactions {
+    /// At the holder of its gid. `begin` is `wanted`, checked.
+    pub(in crate::coordinator) async fn read_at_owner(
+        &self,
+        members: &Members,
+        wanted: wire::BeginTransaction,
+        begin: Begin,
+    ) -> Result<wire::Transaction, Problem> {
+        self.coordinator().check_gid(&begin).await?;
+        let wanted = wire::BeginTransaction { gid: Some(begin.gid), ..wanted };
+        members.call(To::Owner, ReadSnapshot(wanted)).await
+    }
+
+    /// At the owner.
+    pub(crate) async fn read_for_share(
+        &self,
+        ReadSnapshot(wanted): ReadSnapshot,
+    ) -> Result<wire::Transaction, Problem> {
+        self.check_active().await?;
+        let begin = self.checked_begin(wanted, &Trace::default(), &Unlimited)?;
+        self.coordinator().read_checked(begin).await
+    }
+}
+
 impl Coordinator {
     /// Runs a transaction with the isolation `snapshot`. If the future is dropped, its statements
     /// are stopped.
@@ -29,14 +66,23 @@ impl Coordinator {
         &self,
         begin: Begin,
     ) -> Result<wire::Transaction, Problem> {
+        self.check_gid(&begin).await?;
+        self.read_checked(begin).await
+    }
+
+    async fn check_gid(&self, begin: &Begin) -> Result<(), Rejected> {
+        if self.inner.is_stopping() || !self.inner.holds(&begin.gid) {
+            return Err(Rejected::Stopping);
+        }
+        match !begin.is_new && self.is_gid_used(&begin.gid).await? {
+            true => Err(Rejected::OtherContent),
+            false => Ok(()),
+        }
+    }
+
+    async fn read_checked(&self, begin: Begin) -> Result<wire::Transaction, Problem> {
         let deadline = Instant::now() + Duration::from_millis(begin.timeout_ms);
         let (parts, names) = self.parts(begin.branches)?;
-        if self.inner.is_stopping() {
-            return Err(Rejected::Stopping.into());
-        }
-        if !begin.is_new && self.is_gid_used(&begin.gid).await? {
-            return Err(Rejected::OtherContent.into());
-        }
         let read = match self.cut(&parts, deadline).await {
             Ok(readers) => {
                 let mut reading = Vec::new();

@@ -4,6 +4,8 @@
 //! databases whose data do not show the decision yet, because the next holder would read them
 //! without it.
 
+mod across;
+
 use std::{
     collections::{BTreeMap, HashMap},
     sync::{
@@ -25,6 +27,9 @@ use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::registry::Registry;
 use tokio::{sync::watch, time::timeout_at};
 
+pub(in crate::coordinator) use self::across::connect;
+use self::across::{Across, AtShare, NO_RUN, gid_in};
+pub(crate) use self::across::{AskLocks, KeepLocks, PollLocks};
 use super::{Asking, metrics::LockMetrics};
 use crate::{
     coordinator::{branches::refusal, callers::first, growing::Growing, resource::Resource},
@@ -45,12 +50,17 @@ pub(in crate::coordinator) struct Serial {
     /// the partition's thread, before any effect that the new member must see.
     is_used: AtomicBool,
     metrics: LockMetrics,
+    across: Arc<Across>,
 }
 
 #[derive(Default)]
 struct Table {
     locks: ResourceLocks<Gid, Name>,
     members: HashMap<Gid, Member>,
+    /// How many members there were.
+    joined: u64,
+    /// At a share, `locks` only notes what the owner has granted.
+    at_share: Option<AtShare>,
 }
 
 /// A transaction that holds or wants locks.
@@ -62,6 +72,9 @@ struct Member {
     asking: Option<Arc<Asking>>,
     /// Once it is decided: the branches for which it keeps locks.
     unapplied: Option<Vec<(Index, Name)>>,
+    number: u64,
+    /// At a share: the epoch of the owner that has granted all its locks, or 0.
+    granted_by: u32,
 }
 
 /// Why a wait has ended without the locks.
@@ -104,6 +117,21 @@ impl Table {
         }
     }
 
+    /// Forgets a member, and releases its locks.
+    fn remove(&mut self, gid: &Gid) {
+        self.report(gid, true);
+        self.members.remove(gid);
+        let woken = self.locks.leave(gid);
+        self.wake(woken);
+    }
+
+    /// Makes a member an exclusive holder, beside any others.
+    fn restore(&mut self, gid: &Gid, names: impl IntoIterator<Item = Name>) {
+        names.into_iter().for_each(|name| self.locks.restore(gid, name));
+        self.members.get_mut(gid).into_iter().for_each(|member| member.granted_by = 0);
+        self.report(gid, false);
+    }
+
     fn undecided(&self, gid: &str) -> Option<&Member> {
         self.members.get(gid).filter(|member| member.unapplied.is_none())
     }
@@ -112,6 +140,7 @@ impl Table {
     /// holds needs them. `all` are its branches, if it was not decided before.
     fn keep(&mut self, gid: &Gid, all: &[(Index, Name)], stays: impl Fn(Index) -> bool) {
         let Some(member) = self.members.get_mut(gid) else { return };
+        let was_undecided = member.unapplied.is_none();
         let unapplied = member.unapplied.get_or_insert_with(|| all.to_vec());
         unapplied.retain(|(branch, _)| stays(*branch));
         let is_free = |name: &&Name| unapplied.iter().all(|(_, kept)| kept != *name);
@@ -120,14 +149,22 @@ impl Table {
         member.wake();
         let woken = self.locks.withdraw(gid);
         self.wake(woken);
-        for name in free {
-            let woken = self.locks.release(gid, &name);
+        for name in &free {
+            let woken = self.locks.release(gid, name);
             self.wake(woken);
+        }
+        if was_undecided || !free.is_empty() {
+            self.report(gid, false);
         }
     }
 
     /// The first lock for which a transaction waits, and who is in its way.
     fn waits_for(&self, gid: &Gid, at: Option<&Name>) -> Option<String> {
+        if self.at_share.is_some() {
+            let is_asking = self.undecided(gid).is_some_and(|member| member.asking.is_some());
+            let name = at.filter(|name| is_asking && self.locks.holds(gid, name).is_none())?;
+            return Some(format!("the lock of `{name}`"));
+        }
         let mut all = self.locks.waits_for(gid);
         let (name, other) = all.find(|(name, _)| at.is_none_or(|at| at == *name))?;
         let is_decided = self.undecided(other).is_none();
@@ -136,7 +173,7 @@ impl Table {
             Some(_) => "holds",
             None => "has asked for before",
         };
-        Some(format!("the lock of `{name}`, which `{other}` {why}"))
+        Some(format!("the lock of `{name}`, which `{}` {why}", gid_in(other)))
     }
 }
 
@@ -159,8 +196,8 @@ impl Serial {
     ) -> Self {
         let mut names = BTreeMap::new();
         name_locks(&mut names, resources);
-        let (table, is_used, metrics) = Default::default();
-        let serial = Self { names: Growing::new(names), table, is_used, metrics };
+        let (table, is_used, metrics, across) = Default::default();
+        let serial = Self { names: Growing::new(names), table, is_used, metrics, across };
         partition.machines().for_each(|(gid, ..)| serial.restore(partition, gid, None));
         serial
     }
@@ -202,22 +239,22 @@ impl Serial {
         if !known.is_undecided() {
             member.unapplied.get_or_insert_default().extend(held.iter().cloned());
         }
-        held.into_iter().for_each(|(_, name)| table.locks.restore(gid, name));
+        table.restore(gid, held.into_iter().map(|(_, name)| name));
     }
 
     /// Gives a committed branch that is prepared again the lock of its database. The branch is the
     /// holder, because its transaction may have ended.
     pub(in crate::coordinator) fn lock_for(&self, branch: &BranchId, resource: &str) {
         let Some(name) = self.name(resource) else { return };
-        self.lock().locks.restore(&holder(branch), Arc::clone(name));
+        let (mut table, holder) = (self.lock(), holder(branch));
+        self.member(&mut table, &holder, NO_RUN).unapplied = Some(Vec::new());
+        table.restore(&holder, [Arc::clone(name)]);
     }
 
     /// Releases what [`Serial::lock_for`] has given.
     pub(in crate::coordinator) fn unlock_for(&self, branch: &BranchId, resource: &str) {
         if self.name(resource).is_some() {
-            let mut table = self.lock();
-            let woken = table.locks.leave(&holder(branch));
-            table.wake(woken);
+            self.lock().remove(&holder(branch));
         }
     }
 
@@ -235,9 +272,7 @@ impl Serial {
         for (gid, effect) in effects {
             let Some(member) = table.members.get(gid) else { continue };
             if matches!(effect, Effect::Close { run } if first(*run) == member.run) {
-                table.members.remove(gid);
-                let woken = table.locks.leave(gid);
-                table.wake(woken);
+                table.remove(gid);
             } else if let Some((saved, live)) = partition.machine(gid)
                 && let Some(known) = saved.known.as_ref().filter(|known| !known.is_undecided())
             {
@@ -355,14 +390,16 @@ impl Serial {
 
     /// Whether locks may be held, and none by this transaction.
     pub(super) fn is_held_by_others_only(&self, gid: &str) -> bool {
-        self.is_used.load(Ordering::Acquire)
+        (self.is_used.load(Ordering::Acquire) || self.across.is_share())
             && self.lock().locks.held_by(&gid.into()).next().is_none()
     }
 
     /// Adds the metrics of the locks.
     pub(in crate::coordinator) fn register(&self, registry: &mut Registry) {
         let table = self.lock();
-        let counts = self.names.iter().map(|(resource, name)| (resource, table.locks.counts(name)));
+        // The owner counts for all shares.
+        let count = |name| if self.across.is_share() { (0, 0) } else { table.locks.counts(name) };
+        let counts = self.names.iter().map(|(resource, name)| (resource, count(name)));
         self.metrics.register(counts, registry);
     }
 
@@ -375,7 +412,10 @@ impl Serial {
 
     fn member<'t>(&self, table: &'t mut Table, gid: &Gid, run: RunId) -> &'t mut Member {
         self.is_used.store(true, Ordering::Release);
+        table.joined += 1;
         table.members.entry(Arc::clone(gid)).or_insert_with(|| Member {
+            number: table.joined,
+            granted_by: 0,
             run: first(run),
             woken: watch::Sender::new(0),
             asking: None,
