@@ -63,6 +63,7 @@ async fn banks(first: &Server, second: &Server) -> (Client, Conn) {
     };
     let checking = connect(first, "postgres", ODD).await.unwrap();
     checking.batch_execute(&tables(odd)).await.unwrap();
+    checking.batch_execute("ALTER TABLE account ADD number serial").await.unwrap();
     let mut savings = Conn::from_url(format!("{}?prefer_socket=false", second.url)).await.unwrap();
     let odd = format!("`{}`", ODD.replace('`', "``"));
     savings.query_drop(format!("CREATE DATABASE {odd}; USE {odd}")).await.unwrap();
@@ -201,6 +202,9 @@ async fn a_cluster_works_with_the_printed_rights_and_no_others() {
     let left: i32 = checking.query_one_scalar("SELECT balance FROM account", &[]).await.unwrap();
     let right = savings.query_first("SELECT balance FROM account").await.unwrap();
     assert_eq!((left, right), (40, Some(160)));
+    let sql = [["UPDATE account SET number = DEFAULT"]];
+    let numbered = [json!({ "name": "a", "resource": "checking", "sql": sql })];
+    assert_eq!(owner.post("", &transaction("serial", &numbered))["outcome"], "committed");
     for name in ["checking", "savings"] {
         let answer = owner.post("", &transaction(name, &[add(name, "other", 1)]));
         assert_eq!(answer["code"], "permission", "{answer}");

@@ -94,10 +94,24 @@ END $$;"
 fn grant(table: &str, database: &Database) -> String {
     let (schema, table) = table.split_once('.').unwrap_or((&database.schema, table));
     let is_other = schema != database.schema;
+    let [in_schema, named, role] = [schema, table, &database.user].map(literal);
     let [schema, table, user] = [schema, table, &database.user].map(id);
     let usage = is_other.then(|| format!("GRANT USAGE ON SCHEMA {schema} TO {user};\n"));
     let usage = usage.unwrap_or_default();
-    format!("{usage}GRANT SELECT, INSERT, UPDATE, DELETE ON {schema}.{table} TO {user};\n")
+    format!(
+        "{usage}GRANT SELECT, INSERT, UPDATE, DELETE ON {schema}.{table} TO {user};
+-- The sequences of its defaults, such as those of `serial` columns.
+DO $$ DECLARE used regclass; BEGIN
+    FOR used IN SELECT s.oid FROM pg_attrdef a
+        JOIN pg_depend d ON (d.classid, d.objid) = ('pg_attrdef'::regclass, a.oid)
+        JOIN pg_class s ON (d.refclassid, d.refobjid, s.relkind) = (s.tableoid, s.oid, 'S')
+        WHERE a.adrelid = format('%I.%I', {in_schema}, {named})::regclass
+    LOOP
+        EXECUTE format('GRANT USAGE ON SEQUENCE %s TO %I', used, {role});
+    END LOOP;
+END $$;
+"
+    )
 }
 
 /// A name that stays one also in a comment, and between `$$`.
