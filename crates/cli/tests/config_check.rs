@@ -1,6 +1,6 @@
 //! `handfast config check`.
 
-use std::{fs, net::TcpListener};
+use std::{fmt::Write as _, fs, net::TcpListener};
 
 use serde_json::{Value, json};
 
@@ -92,6 +92,31 @@ fn the_settings_of_a_store_are_checked_without_it() {
 fn a_file_that_is_not_toml_is_not_quoted() {
     let (code, report) = check("\n\n[store]\nurl = postgres://u:s3cret@127.0.0.1:1/db\n", &[]);
     assert_eq!((code, places(&report["errors"])), (1, json!([[4, null]])), "{report:#}");
+}
+
+#[test]
+fn a_file_that_is_not_toml_is_the_only_error() {
+    let (_, report) = check("x[\n", &["--set=store.durability=single"]);
+    assert_eq!(places(&report["errors"]), json!([[1, null]]), "{report:#}");
+}
+
+#[test]
+fn a_token_that_reaches_the_names_of_another_is_warned_of() {
+    let directory = tempfile::tempdir().unwrap();
+    let warnings = |scope: &str| {
+        let mut settings = String::new();
+        for (name, scope) in [("a", scope), ("b", "prefixes = ['shop-eu-']")] {
+            let file = directory.path().join(name);
+            fs::write(&file, name.repeat(32)).unwrap();
+            let _ = writeln!(settings, "[auth.tokens.{name}]\nrole = 'write'\n{scope}");
+            let _ = writeln!(settings, "token_file = '{}'", file.display());
+        }
+        let (code, report) = check(&settings, &[]);
+        assert_eq!(code, 0, "{report:#}");
+        report["warnings"].to_string().matches("also reaches").count()
+    };
+    assert_eq!(["prefixes = ['shop-']", "sagas = ['order']"].map(warnings), [1, 1]);
+    assert_eq!(["prefixes = ['shop-eu-']", "prefixes = ['bill-']", ""].map(warnings), [0, 0, 0]);
 }
 
 #[test]

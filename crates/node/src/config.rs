@@ -293,13 +293,14 @@ impl Config {
             let name = &token.name;
             if self.scopes.get(name) != self.scopes.get(first) {
                 let why = format!("the same token as `auth.tokens.{first}`, with another scope");
-                layers.fault(&format!("auth.tokens.{name}.role"), why);
+                layers.fault(&format!("auth.tokens.{name}.token_file"), why);
             }
             layers.warn(format!(
                 "`auth.tokens.{name}` is the same token as `auth.tokens.{first}`: whoever sends it \
                  is taken for `{first}`, with that role"
             ));
         }
+        scope::warn_of_overlaps(&self.scopes, layers);
         let remote = !self.listen.ip().is_loopback();
         if remote && layers.names("auth.tokens.").is_empty() && !self.allow_remote_without_auth {
             layers.fault(

@@ -81,7 +81,10 @@ impl Config {
 impl ClusterConfig {
     pub(super) fn read(from: &mut Layers, config: &Config) -> Option<Self> {
         if !from.is_given("store.url") {
-            refuse(from, "given without `store.url`");
+            // A file that cannot be read may have it.
+            if from.faults().iter().all(|fault| !fault.origin.is_empty()) {
+                refuse(from, "given without `store.url`");
+            }
             return None;
         }
         if from.is_given("data_dir") {

@@ -260,6 +260,11 @@ impl Layers {
     fn read_table(&mut self, prefix: &str, table: toml::Table, place: &str) {
         for (word, value) in table {
             let key = format!("{prefix}{word}");
+            let is_list = LISTS.iter().any(|it| key.ends_with(it));
+            let problem = match is_list && value.is_array() {
+                true => "an entry is empty, has a comma, or is not text",
+                false => "neither text, nor a whole number, nor true or false",
+            };
             let text = match value {
                 toml::Value::Table(inner) => {
                     self.read_table(&format!("{key}."), inner, place);
@@ -269,9 +274,7 @@ impl Layers {
                 toml::Value::Integer(number) => Some(number.to_string()),
                 toml::Value::Float(share) if key == "traces.ratio" => Some(share.to_string()),
                 toml::Value::Boolean(switch) => Some(switch.to_string()),
-                toml::Value::Array(items) if LISTS.iter().any(|it| key.ends_with(it)) => {
-                    joined(&items)
-                }
+                toml::Value::Array(items) if is_list => joined(&items),
                 _ => None,
             };
             let origin = Origin::File(place.into());
@@ -282,7 +285,7 @@ impl Layers {
                     key,
                     value: None,
                     origin: origin.to_string(),
-                    problem: "neither text, nor a whole number, nor true or false".into(),
+                    problem: problem.into(),
                     allowed: setting.kind.allowed(),
                 }),
             }

@@ -1,6 +1,6 @@
 //! The scope of a token: its lists, and how they are read. [`crate::scope`] has the refusals.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use handfast_core::{id::check_name, limits::NAME_BYTES_MAX};
 use handfast_wire as wire;
@@ -13,8 +13,15 @@ const ENTRIES_MAX: usize = 256;
 const FIRST_PREFIX_BYTES_MAX: usize = NAME_BYTES_MAX - uuid::fmt::Hyphenated::LENGTH;
 
 /// What a token may name and see. The default allows everything. Clones are cheap.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(from = "wire::Scope", into = "wire::Scope")]
 pub struct Scope(Option<Arc<wire::Scope>>);
+
+impl From<Scope> for wire::Scope {
+    fn from(scope: Scope) -> Self {
+        scope.0.map(Arc::unwrap_or_clone).unwrap_or_default()
+    }
+}
 
 impl From<wire::Scope> for Scope {
     fn from(lists: wire::Scope) -> Self {
@@ -132,6 +139,25 @@ impl Scope {
             }
         }
         lists.into()
+    }
+}
+
+/// Warns of scoped tokens that reach the names of another team.
+pub(super) fn warn_of_overlaps(scopes: &BTreeMap<String, Scope>, layers: &mut Layers) {
+    for (token, scope) in scopes.iter().filter(|(_, scope)| !scope.is_all()) {
+        let is_foreign = |prefix: &&String| {
+            scope.has_name(prefix) && scope.prefixes().is_none_or(|own| !own.contains(prefix))
+        };
+        let reached = scopes
+            .iter()
+            .find_map(|(other, theirs)| Some((other, theirs.prefixes()?.iter().find(is_foreign)?)));
+        if let Some((other, prefix)) = reached {
+            layers.warn(format!(
+                "`auth.tokens.{token}.prefixes`: this token also reaches the locks, keys and \
+                 streams of `{other}`, which begin with {prefix:?}. If they belong to different \
+                 teams, give it prefixes that do not overlap"
+            ));
+        }
     }
 }
 
