@@ -41,7 +41,7 @@ pub use self::{
     backup::{Backup, BackupCommand, Restore},
     barrier::{Barrier, BarrierCommand, Database, Prune},
     cluster::{Cluster, ClusterCommand, Store, StoreAt, StoreCommand},
-    common::{Confirm, Destroy, Limit, Reason, Wait, WaitFor},
+    common::{Confirm, Destroy, Limit, Reason, Wait, WaitFor, WholeList},
     config::{Config, ConfigCommand},
     cut::Cut,
     flow::{Flow, FlowCommand},
@@ -287,7 +287,7 @@ pub struct Resource {
 #[derive(Subcommand)]
 pub enum ResourceCommand {
     /// List the resources: health, prepared branches, oldest in doubt.
-    Ls,
+    Ls(WholeList),
     /// Check whether resources can take part, and show how to correct those that cannot.
     Check {
         /// The resources; all of them by default.

@@ -30,6 +30,14 @@ pub(super) fn unlimited(limit: Arg) -> Arg {
     limit.default_value(None).help("Show at most this many; all by default")
 }
 
+/// The length of a list that is complete by default.
+#[derive(Args, Clone, Copy)]
+#[command(mut_arg("limit", unlimited))]
+pub struct WholeList {
+    #[command(flatten)]
+    pub limit: Limit,
+}
+
 /// Changes `--limit` to accept 0.
 pub(super) fn or_zero(limit: Arg) -> Arg {
     limit.value_parser(clap::value_parser!(usize))

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use super::{Destroy, Node};
+use super::{Destroy, Node, WholeList};
 
 #[derive(Args)]
 pub struct Projection {
@@ -15,7 +15,7 @@ pub struct Projection {
 #[derive(Subcommand)]
 pub enum ProjectionCommand {
     /// List projections: their position, lag and last error.
-    Ls,
+    Ls(WholeList),
     /// Remove a stopped projection from the list. Its tables stay.
     #[command(alias = "delete")]
     Rm {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::{Destroy, Node, Reason, Wait};
+use super::{Destroy, Node, Reason, Wait, WholeList};
 
 #[derive(Args)]
 pub struct Saga {
@@ -24,7 +24,7 @@ pub enum SagaCommand {
         reason: Reason,
     },
     /// List the sagas that the node has stored.
-    Ls,
+    Ls(WholeList),
     /// Show one saga: its branches, their order, and its warnings.
     Show {
         /// The saga's name.

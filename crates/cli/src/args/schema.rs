@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::{Node, Reason};
+use super::{Node, Reason, WholeList};
 
 #[derive(Args)]
 pub struct Schema {
@@ -36,7 +36,7 @@ pub enum SchemaCommand {
         offline: bool,
     },
     /// List the event types that have a schema.
-    Ls,
+    Ls(WholeList),
     /// Print all versions of an event type, as `apply` takes them.
     Show {
         /// The event type.

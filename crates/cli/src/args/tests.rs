@@ -84,7 +84,9 @@ fn one_flag_has_one_spelling_and_one_syntax() {
             };
             assert_eq!(arg.get_short(), short, "{path} --{long}");
         }
-        assert!(flag(&command, "limit").is_none() || flag(&command, "all").is_some(), "{path}");
+        let is_list = path.ends_with(" ls") || flag(&command, "limit").is_some();
+        let has_both = ["limit", "all"].iter().all(|name| flag(&command, name).is_some());
+        assert!(has_both || !is_list, "{path}");
     }
 }
 

@@ -18,7 +18,11 @@ pub async fn run(
 ) -> Result<Exit, Failure> {
     let hf = client(&node)?;
     match command {
-        ProjectionCommand::Ls => output.data(&hf.list_projections().await?, list),
+        ProjectionCommand::Ls(wanted) => {
+            let mut all = hf.list_projections().await?;
+            all.projections.truncate(wanted.limit.most());
+            output.data(&all, list);
+        }
         ProjectionCommand::Rm { name, destroy } => {
             let plan = async {
                 let mut list = hf.list_projections().await?;

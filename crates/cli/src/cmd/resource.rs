@@ -26,8 +26,10 @@ const PATIENCE: Duration = Duration::from_secs(60);
 pub async fn run(args: Resource, output: &Output) -> Result<Exit, Failure> {
     let hf = client(&args.node)?;
     match args.command {
-        ResourceCommand::Ls => {
-            output.data(&hf.resources().await?, |resources| lines(resources));
+        ResourceCommand::Ls(wanted) => {
+            let mut resources = hf.resources().await?;
+            resources.truncate(wanted.limit.most());
+            output.data(&resources, |resources| lines(resources));
             Ok(Exit::Ok)
         }
         ResourceCommand::Check { mut names, reason } => {

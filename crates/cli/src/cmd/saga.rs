@@ -29,8 +29,10 @@ pub async fn run(args: Saga, output: &Output) -> Result<Exit, Failure> {
     let hf = || client(&args.node);
     match args.command {
         SagaCommand::Apply { file, reason } => apply(&hf()?.because(&reason), &file, output).await,
-        SagaCommand::Ls => {
-            output.data(&hf()?.sagas().list().await?, |sagas| page::lines(sagas, now_ms()));
+        SagaCommand::Ls(wanted) => {
+            let mut sagas = hf()?.sagas().list().await?;
+            sagas.truncate(wanted.limit.most());
+            output.data(&sagas, |sagas| page::lines(sagas, now_ms()));
             Ok(Exit::Ok)
         }
         SagaCommand::Show { name, version } => {

@@ -36,7 +36,11 @@ pub async fn run(Schema { node, command }: Schema, output: &Output) -> Result<Ex
             };
             return each(&files, check, "compatible", output).await;
         }
-        SchemaCommand::Ls => output.data(&hf.list_schemas().await?, list),
+        SchemaCommand::Ls(wanted) => {
+            let mut all = hf.list_schemas().await?;
+            all.schemas = all.schemas.into_iter().take(wanted.limit.most()).collect();
+            output.data(&all, list);
+        }
         SchemaCommand::Show { event_type } => {
             let pretty = |schema: &_| serde_json::to_string_pretty(schema).unwrap_or_default();
             output.data(&hf.schema(&event_type).await?, pretty);
