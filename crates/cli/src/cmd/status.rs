@@ -19,12 +19,15 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const SHOWN_MAX: usize = 8;
 
 pub async fn run(node: Node, output: &Output) -> Result<Exit, Failure> {
-    let overview = client(&node)?.with_timeout(PATIENCE).overview(0).await?;
-    output.data(&overview, page);
+    let hf = client(&node)?.with_timeout(PATIENCE);
+    let (overview, caller) = tokio::join!(hf.overview(0), hf.identity());
+    // Rates and totals exist only for the whole node, so a scoped token gets zeros.
+    let (overview, has_rates) = (overview?, !caller.is_ok_and(|caller| caller.scope.is_some()));
+    output.data(&overview, |overview| page(overview, has_rates));
     Ok(if overview.verdict == Verdict::Well { Exit::Ok } else { Exit::No })
 }
 
-fn page(overview: &Overview) -> String {
+fn page(overview: &Overview, has_rates: bool) -> String {
     let mut page = String::from(match overview.verdict {
         Verdict::Well => "All is well.\n",
         Verdict::Watch => "NOT ALL IS WELL. Handfast goes on trying.\n",
@@ -52,8 +55,8 @@ fn page(overview: &Overview) -> String {
         let _ = writeln!(page, "\nnot checked: {}", clean(unchecked));
     }
     let head = ["RESOURCE", "HEALTH", "CALLS/S", "P50", "P99", "PREPARED", "OLDEST IN DOUBT"];
-    let rows: Vec<_> = overview.resources.iter().map(row).collect();
-    format!("{page}\n{}\n{}", counts(overview), table(&head, &rows))
+    let rows: Vec<_> = overview.resources.iter().map(|load| row(load, has_rates)).collect();
+    format!("{page}\n{}\n{}", counts(overview, has_rates), table(&head, &rows))
 }
 
 fn title(concern: &Concern) -> String {
@@ -112,7 +115,7 @@ fn quoted(text: &str) -> String {
     }
 }
 
-fn counts(overview: &Overview) -> String {
+fn counts(overview: &Overview, has_rates: bool) -> String {
     let StateCounts { preparing, running, held, deciding, committing, aborting, mixed, .. } =
         overview.counts;
     let StateCounts { committed, aborted, waiting, .. } = overview.counts;
@@ -121,16 +124,22 @@ fn counts(overview: &Overview) -> String {
         0 => String::new(),
         _ => format!("waiting               {waiting} for a signal, a time or a reply\n"),
     };
+    let applied = has_rates.then(|| {
+        format!(
+            "applied               {committed} committed, {aborted} aborted in the last {time}\n"
+        )
+    });
+    let applied = applied.unwrap_or_default();
     format!(
         "not decided           {preparing} voting, {running} running steps, {deciding} deciding\n\
          voted yes, held       {held}\n\
          decided, not applied  {committing} committing, {aborting} aborting, {mixed} mixed\n\
-         {waiting}\
-         applied               {committed} committed, {aborted} aborted in the last {time}\n"
+         {waiting}{applied}"
     )
 }
 
-fn row(ResourceLoad { resource, calls_per_second, latency }: &ResourceLoad) -> Vec<String> {
+fn row(load: &ResourceLoad, has_rates: bool) -> Vec<String> {
+    let ResourceLoad { resource, calls_per_second, latency } = load;
     let health = match resource.health {
         Health::Up => "up",
         Health::Down => "DOWN",
@@ -139,7 +148,7 @@ fn row(ResourceLoad { resource, calls_per_second, latency }: &ResourceLoad) -> V
     let cells = [
         Some(clean(&resource.name)),
         Some(health.into()),
-        Some(format!("{calls_per_second:.1}")),
+        has_rates.then(|| format!("{calls_per_second:.1}")),
         latency.map(|latency| format!("{:.1} ms", latency.p50_ms)),
         latency.map(|latency| format!("{:.1} ms", latency.p99_ms)),
         resource.prepared.map(|prepared| prepared.to_string()),
