@@ -1,6 +1,6 @@
 //! Which blocks a share answers for.
 
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU8, Ordering};
 
 use handfast_core::share::{BLOCKS, Blocks, block};
 
@@ -18,36 +18,24 @@ pub(crate) enum Phase {
 }
 
 /// The phase of each block. At the owner, all are away.
-pub(crate) struct Holding {
-    phases: [AtomicU8; BLOCKS],
-    departures: [AtomicU64; BLOCKS],
-}
+pub(crate) struct Holding([AtomicU8; BLOCKS]);
 
 impl Default for Holding {
     fn default() -> Self {
-        Self {
-            phases: [const { AtomicU8::new(Phase::Away as u8) }; BLOCKS],
-            departures: [const { AtomicU64::new(0) }; BLOCKS],
-        }
+        Self([const { AtomicU8::new(Phase::Away as u8) }; BLOCKS])
     }
 }
 
 impl Holding {
     pub(crate) fn phase(&self, block: u8) -> Phase {
         let all = [Phase::Away, Phase::Loading, Phase::Served, Phase::Draining];
-        all[usize::from(self.phases[usize::from(block)].load(Ordering::SeqCst))]
+        all[usize::from(self.0[usize::from(block)].load(Ordering::SeqCst))]
     }
 
     pub(crate) fn set(&self, blocks: Blocks, phase: Phase) {
         for block in blocks.iter().map(usize::from) {
-            self.phases[block].store(phase as u8, Ordering::SeqCst);
-            self.departures[block].fetch_add(u64::from(phase == Phase::Away), Ordering::SeqCst);
+            self.0[block].store(phase as u8, Ordering::SeqCst);
         }
-    }
-
-    /// How often a block has left.
-    pub(crate) fn departures(&self, block: u8) -> u64 {
-        self.departures[usize::from(block)].load(Ordering::SeqCst)
     }
 
     /// Whether memory has all open streams of a block.

@@ -81,15 +81,10 @@ impl Share {
         self.0.failed().await
     }
 
-    /// Whether it answers for the names of this block now.
+    /// Whether it answers for the names of this block now. It is false before a move ends the
+    /// waits of the block's callers with the outcome `unknown`.
     pub fn holds(&self, block: u8) -> bool {
         self.members().holding.has(block)
-    }
-
-    /// How often a block has left this share. It rises before the waits of the block's callers end
-    /// with the outcome `unknown`, so it tells who can go on waiting at the next holder.
-    pub fn departures(&self, block: u8) -> u64 {
-        self.members().holding.departures(block)
     }
 
     /// Whether it may act, and accepts transactions in the blocks that it holds.

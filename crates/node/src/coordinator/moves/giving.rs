@@ -10,9 +10,7 @@ use handfast_core::{
     machine::{Machine as _, Output},
     plan::Kind,
     share::{Blocks, block},
-    transaction::{
-        Activity, Decision, Index, Input, Live, Record, Saved, Timer, Transaction, Voting,
-    },
+    transaction::{Decision, Index, Input, Live, Record, Saved, Timer, Transaction, Voting},
     vote::Vote,
 };
 use handfast_log::LogError;
@@ -55,7 +53,7 @@ impl Inner {
         let before = std::mem::take(&mut self.moves.0.lock().needed_since);
         let (mut since, mut needed) = (HashMap::new(), Vec::new());
         for (gid, saved, live) in partition.machines().filter(|(gid, ..)| among.holds(gid)) {
-            if !ends_with_move(saved, live) && !self.may_keep_session(saved, live) {
+            if !ends_with_move(saved, live) {
                 continue;
             }
             let first_seen = before.get(gid).copied().unwrap_or_else(Instant::now);
@@ -70,16 +68,6 @@ impl Inner {
         }
         self.moves.0.lock().needed_since = since;
         needed.into_iter().collect()
-    }
-
-    /// Whether a branch that was prepared here waits to be told again. A connection of this node
-    /// may still be bound to it, which the next holder would have to end.
-    fn may_keep_session(&self, saved: &Saved, live: &Live) -> bool {
-        let ours = saved.known.as_ref().filter(|known| known.run.epoch == self.runs.epoch);
-        ours.filter(|_| live.voting.is_none()).is_some_and(|known| {
-            let mut all = (0..).take(known.branches.len());
-            all.any(|at| known.kind(at) == Kind::Prepare && live.activity(at) == Activity::Waiting)
-        })
     }
 
     fn drop_blocks(

@@ -28,9 +28,13 @@ pub(super) fn dropped(inner: &Inner, blocks: Blocks, runs: &[(RunId, Arc<str>)])
         inner.leave_gates(gid);
     }
     let left: HashSet<_> = runs.iter().map(|(run, _)| *run).collect();
-    for sharing in inner.resources.values().filter_map(|one| one.participant.sharing()) {
-        sharing.let_go(&|run| left.contains(&run));
-    }
+    let resources = Vec::from_iter(inner.resources.values().cloned());
+    // In a task, because a connection that is dropped may need the runtime.
+    inner.tasks.spawn(async move {
+        for sharing in resources.iter().filter_map(|one| one.participant.sharing()) {
+            sharing.let_go(&|run| left.contains(&run));
+        }
+    });
     inner.serial.dropped(blocks);
     inner.lanes.dropped(blocks);
     inner.owners_locks.dropped(blocks);
