@@ -154,7 +154,8 @@ fn set_free(inner: &Inner, gid: &str, before: &Known, after: &Known) -> Vec<Leav
         let key = ordered::key(calls).filter(|_| planned.kind == Kind::Deliver)?;
         let branch = before.branches.get(usize::from(at))?;
         let resource = inner.resources.get(&branch.resource)?;
-        let next = resource.ordered.second_after(gid, (before.run, at), key)?;
+        let next = resource.ordered.second_after(gid, (before.run, at), key);
+        let next = next.or_else(|| inner.lanes.second_after(gid, at))?;
         let step = DryStep {
             branch: Some(branch.name.clone()),
             gid: Some(next.to_string()),

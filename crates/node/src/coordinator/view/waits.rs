@@ -72,7 +72,8 @@ impl Inner {
         let Work::Calls(calls) = &planned.work else { return None };
         let key = ordered::key(calls).filter(|_| planned.kind == Kind::Deliver)?;
         let ordered = &self.resources.get(&branch.resource)?.ordered;
-        let first = ordered.first_before(gid, (known.run, at), key)?;
+        let first = ordered.first_before(gid, (known.run, at), key);
+        let first = first.or_else(|| self.lanes.first_before(gid, at))?;
         Some(format!("{first} (order key {key:?})"))
     }
 }
