@@ -152,7 +152,7 @@ pub(crate) fn routes() -> Routes<Api> {
 
 /// The routes that a share of a spread cluster answers.
 pub(crate) fn of_share() -> Routes<Part> {
-    transactions::of_one().and(sagas::of_run()).and(keys::routes())
+    transactions::of_one().and(sagas::of_run()).and(keys::routes()).and(peers::routes())
 }
 
 /// Generates the OpenAPI document.

@@ -2,7 +2,7 @@
 //! and the messages of commit protocols.
 
 use axum::{
-    extract::{Request, State},
+    extract::{FromRef, Request, State},
     http::Method,
 };
 use handfast_client::wire;
@@ -10,7 +10,7 @@ use handfast_node::peers::Incoming;
 use serde::Serialize;
 
 use crate::{
-    api::Api,
+    api::Part,
     http::{
         Problem,
         asked::NoQuery,
@@ -22,7 +22,10 @@ use crate::{
 };
 
 /// The routes, and the access that each needs.
-pub(crate) fn routes() -> Routes<Api> {
+pub(crate) fn routes<S: Clone + Send + Sync + 'static>() -> Routes<S>
+where
+    Part: FromRef<S>,
+{
     Routes::default().on(Method::GET, "/v1/inquiries/{branch}", Access::Peers(Read), inquire).on(
         Method::POST,
         "/v1/messages",
@@ -52,7 +55,7 @@ struct Decision {
     responses((status = 200, description = "The decision, if there is one.", body = Decision))
 ))]
 async fn inquire(
-    State(api): State<Api>,
+    State(api): State<Part>,
     PathParam(branch): PathParam,
 ) -> Result<Json<Decision>, Problem> {
     Ok(Json(Decision { decision: api.transactions().inquire(&branch).await? }))
@@ -73,7 +76,7 @@ struct Taken {
     responses((status = 200, description = "Some of them may be taken.", body = Taken))
 ))]
 async fn messages(
-    State(api): State<Api>,
+    State(api): State<Part>,
     _: NoQuery,
     request: Request,
 ) -> Result<Json<Taken>, Problem> {

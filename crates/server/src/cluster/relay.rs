@@ -171,6 +171,12 @@ impl<'a> Relay<'a> {
         let Some(subject) = self.head.subject.filter(|_| self.state.is_spread()) else {
             return self.send(self.state.seat_of(To::Owner), None).await;
         };
+        if subject == Subject::Branches {
+            return match self.state.own_seat(To::Holder(0)) {
+                here @ Seat::Here(..) => self.send(here, None).await,
+                _ => self.send(self.state.seat_of(To::Owner), None).await,
+            };
+        }
         if self.is_forwarded {
             // The share itself refuses a name that it does not hold.
             let made = self.state.token.get().and_then(|it| aim::made_gid(&self.head.headers, it));
@@ -191,7 +197,7 @@ impl<'a> Relay<'a> {
         match subject.block(&sent, self.state.key_blocks.get()) {
             Named::Block(block) => Some(Aim { block, made: None }),
             Named::NoGid => Some(Aim::at_new(auth.scope_of(caller).new_gid())),
-            Named::NotYet => None,
+            Named::Unknown => None,
         }
     }
 

@@ -25,10 +25,12 @@ pub(super) enum Subject {
     Key,
     /// In the path, before a verb. The field `caller` of a `:begin` is part of the name.
     KeyAndVerb,
+    /// By the ids of branches. Any share finds their holders, so these need no owner.
+    Branches,
 }
 
 /// The routes of a share. Every other one goes to the owner.
-static ROUTES: [(Method, &str, Subject); 7] = [
+static ROUTES: [(Method, &str, Subject); 9] = [
     (Method::POST, "/v1/transactions", Subject::Begin),
     (Method::POST, "/v1/sagas/{name}", Subject::Begin),
     (Method::GET, "/v1/transactions/{gid}", Subject::Gid),
@@ -36,6 +38,8 @@ static ROUTES: [(Method, &str, Subject); 7] = [
     (Method::POST, "/v1/transactions/{gid}", Subject::GidAndVerb),
     (Method::GET, "/v1/keys/{scope}/{key}", Subject::Key),
     (Method::POST, "/v1/keys/{scope}/{key}", Subject::KeyAndVerb),
+    (Method::GET, "/v1/inquiries/{branch}", Subject::Branches),
+    (Method::POST, "/v1/messages", Subject::Branches),
 ];
 
 /// A request as it was sent.
@@ -52,8 +56,8 @@ pub(super) enum Named {
     Block(u8),
     /// It begins a transaction, and leaves the gid to the cluster.
     NoGid,
-    /// It names a key, and this node does not know the secret of keys yet.
-    NotYet,
+    /// This node cannot tell, such as before it knows the secret of keys.
+    Unknown,
 }
 
 #[derive(Default, Deserialize)]
@@ -84,7 +88,7 @@ impl Subject {
             }
             (Self::Gid, _) => Named::Block(block(&next())),
             (Self::GidAndVerb, _) => Named::Block(block(before_verb(&next()).0)),
-            (Self::Key | Self::KeyAndVerb, None) => Named::NotYet,
+            (Self::Branches, _) | (Self::Key | Self::KeyAndVerb, None) => Named::Unknown,
             (Self::Key, Some(keys)) => Named::Block(keys.of(&next(), &next(), None)),
             (Self::KeyAndVerb, Some(keys)) => {
                 let (scope, last) = (next(), next());
