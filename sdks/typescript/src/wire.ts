@@ -489,6 +489,10 @@ export type BulkDone = {
   refused?: Record<string, string>;
   /** The transactions that accepted the command; in a dry run, those that would accept it. */
   taken: Array<string>;
+  /** What the filter may have missed, because a node of the cluster is away. */
+  unchecked?: Array<string>;
+  /** The transactions whose node did not answer. They may have got the command. */
+  unknown?: Array<string>;
   /** In a dry run, the warnings by gid: for example, that a transaction would become mixed. */
   warnings?: Record<string, string>;
 };
@@ -619,6 +623,8 @@ export type ClusterNode = {
   name: string;
   /** What it does. */
   role: NodeRole;
+  /** Its part of the transactions and keys, if the cluster is spread. */
+  share?: NodeShare;
   /** How long the store has not heard of it. */
   silent_ms: number;
   /** The version of its program. */
@@ -631,6 +637,11 @@ export type ClusterStatus = {
   cluster?: string;
   /** It rises with every take-over. Absent for a node on a data directory. */
   epoch?: number;
+  /**
+   * How many of the 256 blocks of transactions and keys no node holds. Absent unless the cluster
+   * is spread.
+   */
+  free_blocks?: number;
   /** The name of the node that answers. */
   node: string;
   /** The nodes that the store knows. Empty for a node on a data directory. */
@@ -1708,6 +1719,18 @@ export type NewEvent = {
 /** What a node does in its cluster. */
 export type NodeRole = "owner" | "standby" | "dead";
 
+/** The transactions and idempotency keys that one node of a spread cluster runs. */
+export type NodeShare = {
+  /** How many of the 256 blocks it holds. */
+  blocks: number;
+  /** The epoch in the ids of the branches that it begins. */
+  epoch: number;
+  /** Whether its node is stopping, and gives all blocks away. */
+  is_leaving: boolean;
+  /** From 1 to 64. */
+  number: number;
+};
+
 /**
  * What happens when a run becomes overdue: either `run`, or `resource` and `message`.
  *
@@ -2332,6 +2355,8 @@ export type SagaRuns = {
   counted_at_ms: number;
   /** The name of the saga. */
   name: string;
+  /** Which open runs are not counted, because a node of the cluster is away. */
+  unchecked?: Array<string>;
   /** All versions, ascending. */
   versions: Array<VersionRuns>;
   /** Which decided runs are counted. */
@@ -2925,6 +2950,8 @@ export type TransactionPage = {
   next?: string;
   /** The transactions. There may be fewer than `limit`, or none, although other pages follow. */
   transactions: Array<TransactionLine>;
+  /** What this page may lack, because a node of the cluster is away. Absent if it lacks nothing. */
+  unchecked?: Array<string>;
 };
 
 /** Whether everything is well. */

@@ -16,11 +16,14 @@ pub struct Cluster {
 
 #[derive(Subcommand)]
 pub enum ClusterCommand {
-    /// Show the nodes, the owner and the store. Exits with 1 if there is no owner, or the store
-    /// cannot be written.
+    /// Show the nodes, the owner and the store. Exits with 1 if there is no owner, a share has no
+    /// living node, or the store cannot be written.
     Status,
     /// Make a standby the owner. Requests wait meanwhile, and the old owner becomes a standby.
     Handover(Reason),
+    /// Spread transactions and idempotency keys over all nodes. Requests wait meanwhile. This
+    /// changes the format of the store, and cannot be undone.
+    Spread(Reason),
 }
 
 #[derive(Args)]
@@ -36,6 +39,9 @@ pub enum StoreCommand {
         /// The schema, as in the setting store.schema.
         #[arg(long, value_name = "NAME", default_value = "handfast")]
         schema: String,
+        /// Print instead the SQL that does what `handfast cluster spread` does.
+        #[arg(long)]
+        spread: bool,
     },
 }
 

@@ -1,4 +1,4 @@
-//! `handfast cluster`: who does the work, and the hand-over.
+//! `handfast cluster`: who does the work, the hand-over, and spreading.
 
 use std::{fmt::Write as _, time::Duration};
 
@@ -29,6 +29,17 @@ pub async fn run(args: Cluster, output: &Output) -> Result<Exit, Failure> {
                 failure
             })?
         }
+        ClusterCommand::Spread(reason) => {
+            let hf = hf.because(&reason);
+            let again = "see `handfast cluster status`; the command can be given again";
+            hf.with_timeout(PATIENCE).spread().await.map_err(|error| {
+                let mut failure = Failure::of_change(error, "the cluster is spread", again);
+                if failure.code.as_deref() == Some("not_spread") {
+                    failure.exit = Exit::No;
+                }
+                failure
+            })?
+        }
     };
     output.data(&status, page);
     Ok(if is_working(&status) { Exit::Ok } else { Exit::No })
@@ -38,7 +49,18 @@ fn is_working(status: &ClusterStatus) -> bool {
     let Some(store) = &status.store else { return true };
     let can_write = |primary: &StorePrimary| !primary.is_read_only && !lacks_standby(primary);
     let has_owner = status.nodes.iter().any(|node| node.role == NodeRole::Owner);
-    has_owner && store.is_up && store.primary.as_ref().is_some_and(can_write)
+    let is_served = has_owner && waiting_blocks(status) == 0;
+    is_served && store.is_up && store.primary.as_ref().is_some_and(can_write)
+}
+
+/// The blocks of dead nodes, or all if no living node has a share. Otherwise free blocks are only
+/// on their way to another node.
+fn waiting_blocks(status: &ClusterStatus) -> u32 {
+    let (dead, living): (Vec<_>, Vec<_>) = (status.nodes.iter())
+        .filter_map(|node| Some((node.role, node.share.as_ref()?.blocks)))
+        .partition(|(role, _)| *role == NodeRole::Dead);
+    let free = status.free_blocks.filter(|_| living.is_empty()).unwrap_or(0);
+    free + dead.iter().map(|(_, blocks)| blocks).sum::<u32>()
 }
 
 /// Whether commits wait for a server that is not there.
@@ -63,6 +85,9 @@ fn page(status: &ClusterStatus) -> String {
         }
         page.push('\n');
     }
+    if let Some(free) = status.free_blocks {
+        let _ = writeln!(page, "spread   256 blocks of transactions and keys, {free} free");
+    }
     let _ = writeln!(page, "seen by  {}", clean(&status.node));
     if status.nodes.is_empty() {
         return page;
@@ -70,8 +95,21 @@ fn page(status: &ClusterStatus) -> String {
     if !store.is_up {
         page.push_str("\nWhen the store last answered:");
     }
-    let rows: Vec<_> = status.nodes.iter().map(row).collect();
-    page + "\n" + &table(&["NODE", "ROLE", "ADDRESS", "VERSION", "SILENT FOR"], &rows)
+    let mut titles = vec!["NODE", "ROLE", "ADDRESS", "VERSION", "SILENT FOR"];
+    let mut rows: Vec<_> = status.nodes.iter().map(row).collect();
+    if status.free_blocks.is_some() {
+        titles.push("BLOCKS");
+        rows.iter_mut().zip(&status.nodes).for_each(|(row, node)| row.push(blocks(node)));
+    }
+    page + "\n" + &table(&titles, &rows)
+}
+
+fn blocks(node: &ClusterNode) -> String {
+    match &node.share {
+        Some(share) if share.is_leaving => format!("{}, leaving", share.blocks),
+        Some(share) => share.blocks.to_string(),
+        None => "-".into(),
+    }
 }
 
 fn health(store: &StoreHealth) -> String {

@@ -10,8 +10,12 @@ use crate::{
 };
 
 pub fn run(args: Store, output: &Output) -> Result<Exit, Failure> {
-    let StoreCommand::Schema { schema } = args.command;
-    output.data(&format!("BEGIN;\n\n{}\nCOMMIT;\n", schema_sql(&schema)), Clone::clone);
+    let StoreCommand::Schema { schema, spread } = args.command;
+    let sql = match spread {
+        true => handfast_postgres::spread_sql(&schema),
+        false => format!("BEGIN;\n\n{}\nCOMMIT;\n", schema_sql(&schema)),
+    };
+    output.data(&sql, Clone::clone);
     Ok(Exit::Ok)
 }
 

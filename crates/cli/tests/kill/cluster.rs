@@ -6,6 +6,7 @@ mod faults;
 mod load;
 mod refusals;
 mod relay;
+mod spread;
 mod strict;
 
 use super::{

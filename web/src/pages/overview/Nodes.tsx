@@ -9,6 +9,12 @@ const COLUMNS: Column<ClusterNode>[] = [
   { title: "Silent for", align: "right", cell: ({ silent_ms }) => duration(silent_ms) },
 ];
 
+const BLOCKS: Column<ClusterNode> = {
+  title: "Blocks",
+  align: "right",
+  cell: ({ share }) => (share ? `${share.blocks}${share.is_leaving ? ", leaving" : ""}` : "none"),
+};
+
 function Store({ store: { is_up, error, primary } }: { store: StoreHealth }) {
   if (!is_up || !primary) {
     return (
@@ -34,7 +40,7 @@ function Store({ store: { is_up, error, primary } }: { store: StoreHealth }) {
 
 /** Who does the work, and who could take over. */
 export function Nodes({ cluster }: { cluster: ClusterStatus }) {
-  const { store, nodes, node, epoch } = cluster;
+  const { store, nodes, node, epoch, free_blocks } = cluster;
   if (!store) {
     return (
       <Card title="Nodes">
@@ -46,11 +52,13 @@ export function Nodes({ cluster }: { cluster: ClusterStatus }) {
       </Card>
     );
   }
+  const columns = free_blocks === undefined ? COLUMNS : [...COLUMNS, BLOCKS];
   return (
     <Card title="Nodes" description={`Epoch ${epoch ?? "unknown"}, as ${node} sees it`} flush>
-      <Table label="Nodes" columns={COLUMNS} rows={nodes} rowKey={({ name }) => name} />
+      <Table label="Nodes" columns={columns} rows={nodes} rowKey={({ name }) => name} />
       <div class="overview-more row">
         <Store store={store} />
+        {free_blocks ? <Badge tone="warn">{plural(free_blocks, "free block")}</Badge> : null}
       </div>
     </Card>
   );
