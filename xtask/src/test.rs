@@ -161,12 +161,17 @@ fn second_round(suites: &[Suite], filter: Option<&str>) -> Result<Vec<Suite>> {
     Ok(again)
 }
 
-/// The tests of the server's API that match the filter, through a standby over PostgreSQL.
-fn on_cluster(suites: &[Suite], filter: Option<&str>) -> Result<Option<Suite>> {
-    Ok(some_of(suites, cluster::SUITE, cluster::has, filter)?.map(|mut command| {
-        command.envs([cluster::SWITCH, ("RUST_TEST_THREADS", cluster::THREADS)]);
-        Suite { name: format!("{}, on a cluster", cluster::SUITE), command }
-    }))
+/// The tests of the server's API that match the filter, on clusters over PostgreSQL.
+fn on_cluster(suites: &[Suite], filter: Option<&str>) -> Result<Vec<Suite>> {
+    let mut again = Vec::new();
+    for (storage, words) in cluster::STORAGES {
+        let is_wanted = |test: &str| cluster::storage(test) == Some(storage);
+        if let Some(mut command) = some_of(suites, cluster::SUITE, is_wanted, filter)? {
+            command.envs([(cluster::SWITCH, storage), ("RUST_TEST_THREADS", cluster::THREADS)]);
+            again.push(Suite { name: format!("{}, {words}", cluster::SUITE), command });
+        }
+    }
+    Ok(again)
 }
 
 /// The command for the wanted tests of a suite; `None` if the filter leaves none of them.

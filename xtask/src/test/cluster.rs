@@ -1,11 +1,14 @@
-//! Which tests of the server's API run again through a standby, over PostgreSQL.
+//! Which tests of the server's API run again on a cluster, over PostgreSQL.
 
 /// The suite that has them.
 pub const SUITE: &str = "handfast-server tests";
-/// Tells their harness to start a cluster.
-pub const SWITCH: (&str, &str) = ("HANDFAST_TEST_STORAGE", "postgres");
-/// Tests at a time. Each has two nodes, and all share the connections of one server.
-pub const THREADS: &str = "4";
+/// Tells their harness which cluster to start.
+pub const SWITCH: &str = "HANDFAST_TEST_STORAGE";
+/// Its values, each with the words for the summary. A test runs on one of them.
+pub const STORAGES: [(&str, &str); 2] =
+    [("spread", "on a spread cluster"), ("postgres", "through a standby")];
+/// Tests at a time. Each has up to three nodes, and all share the connections of one server.
+pub const THREADS: &str = "3";
 
 const MODULES: [&str; 24] = [
     "api",
@@ -77,8 +80,19 @@ const IN_PROCESS: &[&str] = &[
     "steps::what_an_edit_carries_is_not_logged",
 ];
 
-/// Whether the test with this path is one of them.
-pub fn has(test: &str) -> bool {
-    test.split_once("::").is_some_and(|(module, _)| MODULES.contains(&module))
-        && !ON_FILES.iter().chain(IN_PROCESS).any(|start| test.starts_with(start))
+/// The same for tests that count on one node that has all transactions.
+const NOT_SPREAD: &[&str] = &[
+    // They need a node that has not heard of its resource yet, and the harness waits for shares.
+    "calls::whether_a_node_is_ready_is_answered_at_once_though_a_resource_hangs",
+    "locks::locks_of_a_transaction_that_never_was_are_free_after_a_restart",
+    // It asks the owner, and only the share that has found the branch is fenced.
+    "sessions::strays::a_later_branch_of_a_node_stops_this_one",
+];
+
+/// On which of the [`STORAGES`] the test with this path runs again, if at all.
+pub fn storage(test: &str) -> Option<&'static str> {
+    let is_among = |starts: &[&str]| starts.iter().any(|start| test.starts_with(start));
+    let is_wanted = test.split_once("::").is_some_and(|(module, _)| MODULES.contains(&module));
+    let storage = if is_among(NOT_SPREAD) { "postgres" } else { "spread" };
+    (is_wanted && !is_among(ON_FILES) && !is_among(IN_PROCESS)).then_some(storage)
 }
