@@ -184,6 +184,12 @@ impl fmt::Display for Problem {
 
 impl std::error::Error for Problem {}
 
+impl From<wire::Problem> for Problem {
+    fn from(problem: wire::Problem) -> Self {
+        Self(Box::new(problem))
+    }
+}
+
 impl From<Problem> for wire::Problem {
     fn from(problem: Problem) -> Self {
         *problem.0
