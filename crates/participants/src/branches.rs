@@ -7,7 +7,7 @@ use std::{
 };
 
 use handfast_core::{
-    id::BranchId,
+    id::{BranchId, RunId},
     vote::{
         Ack,
         Cause::{Passing, Request},
@@ -165,6 +165,12 @@ impl<S> Branches<S> {
         });
     }
 
+    /// See [`crate::Sharing::let_go`].
+    pub(crate) fn let_go(&self, has_left: &dyn Fn(RunId) -> bool) {
+        let is_held = |active: &Active<S>| matches!(active, Active::Held(Some(_)));
+        self.0.lock().active.retain(|id, active| !(is_held(active) && has_left(id.run)));
+    }
+
     /// Those that this process works on or holds.
     pub(crate) fn active(&self) -> Vec<BranchId> {
         let state = self.0.lock();
@@ -263,5 +269,18 @@ mod tests {
         branches.renew(&branch);
         assert!(start().is_some());
         assert!(start().is_none(), "once");
+    }
+
+    #[test]
+    fn only_the_sessions_of_runs_that_have_left_are_closed() {
+        let cluster = Cluster::new("test").unwrap();
+        let run = |number| RunId { epoch: 1, number };
+        let ids = [1, 2].map(|at| BranchId { cluster: cluster.clone(), run: run(at), index: 0 });
+        let branches = Branches::<()>::default();
+        for id in &ids {
+            branches.start(id, Work::Sql(Sql::default())).unwrap().1.hold(()).unwrap();
+        }
+        branches.let_go(&|left| left == run(1));
+        assert_eq!(branches.active(), ids[1..]);
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
-use handfast_core::id::BranchId;
+use handfast_core::id::{BranchId, RunId};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -23,6 +23,12 @@ pub trait Sharing: Send + Sync {
     /// Uses at most so many of its connections for branches, and closes the idle ones beyond that.
     /// One that is in use stays until a later call finds it idle.
     fn limit_connections(&self, most: usize);
+
+    /// Closes the sessions that hold branches of these runs, because another node ends them now.
+    /// What is prepared stays so.
+    fn let_go(&self, has_left: &dyn Fn(RunId) -> bool) {
+        let _ = has_left;
+    }
 
     /// The branches of our cluster on which other processes work, if the system tells its sessions
     /// apart only by their branches.

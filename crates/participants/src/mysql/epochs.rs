@@ -6,7 +6,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use handfast_core::id::{BranchId, Cluster};
+use handfast_core::id::{BranchId, Cluster, RunId};
 use mysql_async::Row;
 use tokio::time::{Instant, sleep};
 
@@ -118,6 +118,10 @@ impl Sharing for Mysql {
 
     fn limit_connections(&self, most: usize) {
         self.sessions.limit(most);
+    }
+
+    fn let_go(&self, has_left: &dyn Fn(RunId) -> bool) {
+        self.branches.let_go(has_left);
     }
 
     fn end_sessions(&self, epochs: Vec<u32>, _: Vec<BranchId>) -> Asked<'_, ()> {

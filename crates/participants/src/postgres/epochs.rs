@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use handfast_core::id::BranchId;
+use handfast_core::id::{BranchId, RunId};
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -138,6 +138,10 @@ impl Sharing for Postgres {
 
     fn at_work(&self) -> Asked<'_, Vec<BranchId>> {
         Box::pin(self.ask(async |session: &Session| session.at_work(&self.branches).await))
+    }
+
+    fn let_go(&self, has_left: &dyn Fn(RunId) -> bool) {
+        self.branches.let_go(has_left);
     }
 
     fn end_sessions(&self, _: Vec<u32>, branches: Vec<BranchId>) -> Asked<'_, ()> {

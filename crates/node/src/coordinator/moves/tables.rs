@@ -16,6 +16,7 @@ pub(super) fn adopted(
     gids: &[Arc<str>],
 ) {
     tracing::debug!(blocks = blocks.len(), loaded = gids.len(), "transactions have come");
+    inner.moves.0.lock().unswept.extend(gids.iter().cloned());
     gids.iter().for_each(|gid| inner.serial.restore(partition, gid, None));
 }
 
@@ -35,6 +36,8 @@ pub(super) fn dropped(inner: &Inner, blocks: Blocks, runs: &[(RunId, Arc<str>)])
             sharing.let_go(&|run| left.contains(&run));
         }
     });
+    inner.moves.swept(blocks);
+    inner.moves.0.lock().damaged.retain(|gid| !blocks.holds(gid));
     inner.serial.dropped(blocks);
     inner.lanes.dropped(blocks);
     inner.owners_locks.dropped(blocks);
