@@ -1,6 +1,6 @@
 //! Branches that an application prepares in its own connection, on real servers.
 
-mod application;
+pub mod application;
 mod conflicts;
 mod refusals;
 mod strays;
