@@ -73,6 +73,13 @@ fn a_cluster_is_simulated() {
 }
 
 #[test]
+fn shares_are_simulated() {
+    let (code, report) = json(&["sim", "--shares", "--seed", "0", "--steps", "2000"]);
+    assert_eq!(code, 0, "{report}");
+    assert!(report["reached"].as_array().unwrap().contains(&"blocks are given away".into()));
+}
+
+#[test]
 fn isolation_is_simulated() {
     let (code, report) = json(&["sim", "--isolation", "--seed", "0", "--steps", "5000"]);
     assert_eq!(code, 0, "{report}");

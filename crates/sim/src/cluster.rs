@@ -27,9 +27,12 @@ mod world;
 
 use std::{collections::BTreeSet, fmt, ops::ControlFlow};
 
-pub(crate) use self::mistake::named;
 use self::world::World;
 pub use self::{invariants::INVARIANTS, mistake::Mistake, situation::Situation};
+pub(crate) use self::{
+    mistake::named,
+    resources::{Order, branch_of},
+};
 use crate::explore::Violation;
 
 /// Worlds between two calls of the progress callback.

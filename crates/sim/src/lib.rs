@@ -4,7 +4,7 @@
 //! one, and the [`lab`] measures commit protocols and locks in virtual time. All of them drive the
 //! same simulated nodes, see [`world`]. Locks, idempotency keys and consumer groups have models of
 //! their own, see [`single`], and so have [`sessions`], runs with [`waits`],
-//! [`isolation`] across databases, and nodes that share a store, see [`cluster`].
+//! [`isolation`] across databases, and nodes that share a store, see [`cluster`] and [`shares`].
 #![forbid(unsafe_code)]
 
 pub mod check;
@@ -23,6 +23,7 @@ mod random;
 mod refinement;
 pub mod scans;
 pub mod sessions;
+pub mod shares;
 pub mod single;
 pub mod trace;
 pub mod virtual_time;

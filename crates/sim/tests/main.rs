@@ -17,6 +17,7 @@ mod published;
 mod refinement;
 mod scans;
 mod sessions;
+mod shares;
 mod single;
 mod steps;
 mod waits;

@@ -32,6 +32,9 @@ pub struct Sim {
     /// Simulate snapshots and serializable transactions over several databases instead.
     #[arg(long, conflicts_with_all = ["nodes", "replay", "cluster"])]
     pub isolation: bool,
+    /// Simulate a spread cluster instead: shares that join, move their blocks, leave and die.
+    #[arg(long, conflicts_with_all = ["nodes", "replay", "cluster", "isolation"])]
+    pub shares: bool,
     /// Run the schedule in this file again, and report what it violates. The file is the output of
     /// a failed `sim`, or was written by `check --save`.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "steps", "nodes"])]

@@ -5,7 +5,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use handfast_sim::{cluster, isolation, trace, walk};
+use handfast_sim::{cluster, isolation, shares, trace, walk};
 use serde::Serialize;
 
 use super::ticker::Ticker;
@@ -33,6 +33,7 @@ pub fn run(args: Sim, output: &Output) -> Result<Exit, Failure> {
     let Ran { worlds, steps: taken, reached, failure } = match args.cluster {
         true => run_cluster(seed, steps, &mut ticker),
         false if args.isolation => run_isolation(seed, steps, &mut ticker),
+        false if args.shares => run_shares(seed, steps, &mut ticker),
         false => run_protocols(seed, steps, args.nodes, &mut ticker),
     };
     // With a duration and no steps, it is finished when the time is over.
@@ -69,6 +70,14 @@ fn run_cluster(seed: u64, steps: u64, ticker: &mut Ticker) -> Ran {
     let (cluster::Progress { worlds, steps, reached }, failure) =
         cluster::run(options, |now| ticker.tick(|| how_far(now.worlds, now.steps)));
     let reached = reached.into_iter().map(cluster::Situation::name).collect();
+    Ran { worlds, steps, reached, failure: failure.map(|failure| failure.to_string()) }
+}
+
+fn run_shares(seed: u64, steps: u64, ticker: &mut Ticker) -> Ran {
+    let options = shares::Options { seed, steps, mistake: None };
+    let (shares::Progress { worlds, steps, reached }, failure) =
+        shares::run(options, |now| ticker.tick(|| how_far(now.worlds, now.steps)));
+    let reached = reached.into_iter().map(shares::Situation::name).collect();
     Ran { worlds, steps, reached, failure: failure.map(|failure| failure.to_string()) }
 }
 
