@@ -106,12 +106,12 @@ pub(crate) use deadlocks::{GiveWay, ReportWaits};
 pub use handfast_core::transaction::Command;
 pub(crate) use health::{shares::SeenResources, steps::OpenRuns};
 pub(crate) use inquiries::Inquire;
+pub(crate) use lanes::WakeLanes;
 pub(crate) use positions::Position;
 pub(crate) use protocols::PeerMessages;
 pub(crate) use reconcile::shares::{Differences, EndedBranches, ServerChanged};
 pub use requests::{Begin, Present, Rejected, WantedLocks};
 pub use scoped::Scoped;
-pub(crate) use lanes::WakeLanes;
 pub(crate) use serial::{AskLocks, KeepLocks, PollLocks};
 pub use sessions::AddedSession;
 pub use start::{CoordinatorSettings, MakeResources, NodeSettings, StartError};
@@ -319,7 +319,7 @@ impl Coordinator {
 
     /// How many transactions do not go on, because their records are damaged.
     pub(crate) fn damaged(&self) -> u64 {
-        self.inner.metrics.damaged_count()
+        self.inner.damaged()
     }
 
     /// How many transactions were requested since the start.

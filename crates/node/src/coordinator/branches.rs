@@ -24,7 +24,7 @@ use super::{
 };
 
 /// Most time for one call that tells a branch the decision.
-const TELL_WITHIN: Duration = Duration::from_secs(10);
+pub(super) const TELL_WITHIN: Duration = Duration::from_secs(10);
 
 /// One call to one participant about one branch.
 pub(super) struct Call {
@@ -153,6 +153,10 @@ impl Call {
     pub(super) async fn commit(self, proof: Proof, one_phase: bool) {
         let mut ack = AckOnce::new(&self);
         ack.is_of_commit = true;
+        // The next holder could not repeat a commit in one phase.
+        if !one_phase && self.is_left_to_next_holder(&mut ack) {
+            return;
+        }
         let Some(resource) = self.open_resource(&mut ack).await else { return };
         let asked = self.ask(&resource, metrics::Call::Commit);
         stop_point::reach(format_args!("before_commit.{}", self.branch));
@@ -170,6 +174,9 @@ impl Call {
     /// Runs a committed branch again that its database has lost.
     pub(super) async fn rerun(self, proof: Proof, sql: Arc<Sql>) {
         let mut ack = AckOnce::new(&self);
+        if self.is_left_to_next_holder(&mut ack) {
+            return;
+        }
         let Some(resource) = self.open_resource(&mut ack).await else { return };
         let mut sql = Arc::unwrap_or_clone(sql);
         if let Some(filling) = &self.filling {
@@ -197,6 +204,9 @@ impl Call {
         if self.inner.admission.never_prepared(self.run) {
             return ack.give(Ack::Finished);
         }
+        if self.is_left_to_next_holder(&mut ack) {
+            return;
+        }
         let Some(resource) = self.open_resource(&mut ack).await else { return };
         let asked = self.ask(&resource, metrics::Call::Abort);
         stop_point::reach(format_args!("before_abort.{}", self.branch));
@@ -216,6 +226,15 @@ impl Call {
 
     fn resource(&self) -> Option<Arc<Resource>> {
         self.inner.resources.get(&self.resource).cloned()
+    }
+
+    /// Answers without a call if the transaction's block must leave first.
+    fn is_left_to_next_holder(&self, ack: &mut AckOnce<'_>) -> bool {
+        let is_overdue = self.inner.is_overdue(&self.gid);
+        if is_overdue {
+            ack.give(Ack::Unsent("its transaction is moving to another node".into()));
+        }
+        is_overdue
     }
 
     /// The resource, if it is configured and answers.

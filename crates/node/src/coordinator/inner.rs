@@ -103,7 +103,7 @@ impl Inner {
 
     /// Adds the outputs that only the participants know: the places of appended events. This waits
     /// for their commit, so that the caller's next append cannot come before them.
-    pub(super) async fn add_outputs(&self, view: &mut wire::Transaction) {
+    pub(super) async fn add_outputs(self: &Arc<Self>, view: &mut wire::Transaction) {
         self.wait_for_release(view).await;
         if view.outcome != wire::Outcome::Committed {
             return;

@@ -5,7 +5,7 @@ mod table;
 
 use std::{cell::LazyCell, collections::HashSet, sync::Arc};
 
-use handfast_core::{id::RunId, transaction::Transaction};
+use handfast_core::{id::RunId, share::block, transaction::Transaction};
 use handfast_runtime::Addressed;
 use handfast_wire as wire;
 use tokio::time::timeout;
@@ -93,8 +93,13 @@ impl Inner {
     }
 
     /// At a share, before it says that a transaction has ended: the caller may want its locks next.
-    pub(super) async fn wait_for_release(&self, view: &mut wire::Transaction) {
+    pub(super) async fn wait_for_release(self: &Arc<Self>, view: &mut wire::Transaction) {
         if self.locks.is_none() && has_ended(view) {
+            if self.moves.is_unswept(&view.gid) {
+                // It has ended before this share heard of its locks, so nothing has released them.
+                let sweep = self.sweep([block(&view.gid)].into_iter().collect());
+                let _ = Box::pin(timeout(table::BRIEFLY, sweep)).await;
+            }
             Box::pin(self.until_released(&view.gid)).await;
             view.locks.clear();
         }

@@ -8,7 +8,7 @@ mod tables;
 mod taking;
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     sync::Arc,
     time::Instant,
 };
@@ -16,7 +16,9 @@ use std::{
 use handfast_core::share::{Blocks, block};
 use parking_lot::Mutex;
 
-use super::{Inner, Rejected, calls::Waiting, line::Line, resource::Resource};
+use super::{
+    Inner, Rejected, branches::TELL_WITHIN, calls::Waiting, line::Line, resource::Resource,
+};
 use crate::holding::Phase;
 
 /// What keeps blocks here. Unused unless transactions are spread.
@@ -29,12 +31,18 @@ struct State {
     under_way: BTreeMap<u8, usize>,
     /// The blocks that leave as soon as nothing is under way, and so begin no calls of services.
     quiet: Blocks,
+    /// Since when each of them is quiet.
+    quiet_since: BTreeMap<u8, Instant>,
     /// The calls of quiet blocks. They are made after all if their block is needed again.
     parked: Vec<(Arc<Resource>, Waiting)>,
     /// When each block left last. A call that was queued before then is its next holder's to make.
     left_at: BTreeMap<u8, Instant>,
     /// Since when each of these transactions keeps its block from leaving.
     needed_since: HashMap<Arc<str>, Instant>,
+    /// The transactions that were loaded with their blocks, until a sweep has found their locks.
+    unswept: HashSet<Arc<str>>,
+    /// The transactions of this share's blocks whose records are damaged.
+    damaged: HashSet<Arc<str>>,
 }
 
 /// Keeps a block from leaving until it is dropped.
@@ -47,6 +55,18 @@ impl Moves {
     fn enter(&self, state: &mut State, block: u8) -> UnderWay {
         *state.under_way.entry(block).or_default() += 1;
         UnderWay { state: Arc::clone(&self.0), block }
+    }
+
+    /// Whether a transaction may have locks at the owner that this share has not heard of.
+    pub(super) fn is_unswept(&self, gid: &str) -> bool {
+        self.0.lock().unswept.contains(gid)
+    }
+
+    /// Notes that the locks in these blocks are known.
+    pub(super) fn swept(&self, blocks: Blocks) {
+        let mut state = self.0.lock();
+        state.unswept.retain(|gid| !blocks.holds(gid));
+        state.unswept.shrink_to_fit();
     }
 }
 
@@ -90,11 +110,30 @@ impl Inner {
         Some((call, Some(self.moves.enter(&mut state, block))))
     }
 
+    /// Whether a block has waited so long for its calls that its next holder must tell the
+    /// branches. Otherwise the retries of calls that hang could overlap for ever.
+    pub(super) fn is_overdue(&self, gid: &str) -> bool {
+        let since = || self.moves.0.lock().quiet_since.get(&block(gid)).copied();
+        self.members().is_some() && since().is_some_and(|at| at.elapsed() > TELL_WITHIN)
+    }
+
+    /// How many transactions do not go on here, because their records are damaged.
+    pub(super) fn damaged(&self) -> u64 {
+        match self.members() {
+            Some(_) => self.moves.0.lock().damaged.len() as u64,
+            None => self.metrics.damaged_count(),
+        }
+    }
+
     /// Makes exactly these blocks quiet, and returns those of them in which nothing is under way.
     fn make_quiet(self: &Arc<Self>, quiet: Blocks) -> Blocks {
         let mut state = self.moves.0.lock();
         let wakes = !state.quiet.without(quiet).is_empty();
         state.quiet = quiet;
+        state.quiet_since.retain(|block, _| quiet.contains(*block));
+        for block in quiet.iter() {
+            state.quiet_since.entry(block).or_insert_with(Instant::now);
+        }
         let busy = state.under_way.iter().filter(|(_, count)| **count > 0);
         let idle = quiet.without(busy.map(|(block, _)| *block).collect());
         if wakes {
@@ -117,5 +156,6 @@ impl Inner {
         state.parked.retain(|(_, call)| !blocks.holds(call.gid()));
         state.parked.shrink_to_fit();
         state.quiet = state.quiet.without(blocks);
+        state.quiet_since.retain(|block, _| !blocks.contains(*block));
     }
 }

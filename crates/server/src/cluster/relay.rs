@@ -3,7 +3,7 @@
 //! A request is sent again only if it is certain that nothing has happened, if it is a read, or if
 //! it is known to attach to the transaction that it has begun.
 
-use std::{mem, sync::Arc};
+use std::{mem, sync::Arc, time::Duration};
 
 use axum::{
     Router,
@@ -18,7 +18,7 @@ use handfast_node::{context::Permit as _, members::To};
 use handfast_participants::http::CallError;
 use http_body_util::BodyExt as _;
 use parking_lot::Mutex;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 use tower::ServiceExt as _;
 
 use super::{
@@ -140,20 +140,24 @@ impl<'a> Relay<'a> {
     }
 
     async fn answer(&self, first: Option<Refusal>) -> Response {
+        // Each holder starts the wait anew, and the caller expects an answer within the limit.
+        let over_at = Instant::now() + Duration::from_millis(self.state.config.limits.wait_ms_max);
         let mut answer = until_taken(self.state, self.is_forwarded, first, || self.attempt()).await;
         let mut moves = 0;
         while !self.is_forwarded && aim::take_moved(&mut answer) && moves < MOVES_MAX {
             moves += 1;
             // In a box, because few requests come here.
-            answer = Box::pin(self.attach_again(answer)).await;
+            answer = Box::pin(self.attach_again(answer, over_at)).await;
         }
         answer
     }
 
     /// The same request with the same gid waits for the same transaction. If it is refused, the
-    /// first answer stays, since a refusal would say that nothing has happened.
-    async fn attach_again(&self, first: Response) -> Response {
-        let second = until_taken(self.state, false, None, || self.attempt()).await;
+    /// first answer stays, since a refusal would say that nothing has happened. It also stays if
+    /// there is no other at `over_at`.
+    async fn attach_again(&self, first: Response, over_at: Instant) -> Response {
+        let second = until_taken(self.state, false, None, || self.attempt());
+        let Ok(second) = timeout_at(over_at, second).await else { return first };
         if second.status().is_success() {
             return second;
         }

@@ -40,7 +40,7 @@ impl Call for OpenRuns {
 
 pub(super) async fn prune(inner: Arc<Inner>, resource: Arc<Resource>) {
     // A damaged transaction is not among the open runs, and its marks show what it has done.
-    if inner.metrics.damaged_count() > 0 || inner.ownership.confirm().await.is_err() {
+    if inner.damaged() > 0 || inner.ownership.confirm().await.is_err() {
         return;
     }
     let for_runs = Arc::clone(&inner);
@@ -92,7 +92,7 @@ async fn open_at_shares(inner: &Inner, members: &Members) -> Result<IsOpen, Prob
 impl Coordinator {
     pub(crate) fn open_runs(&self, asked: &OpenRuns) -> Runs {
         let inner = &self.inner;
-        let known = inner.members().filter(|_| inner.metrics.damaged_count() == 0);
+        let known = inner.members().filter(|_| inner.damaged() == 0);
         let blocks = || known.map_or(Blocks::NONE, |members| members.holding.blocks());
         let (last, before) = (inner.runs.last(), blocks());
         let open = inner.runs.open_after(asked.after, PAGE);

@@ -78,6 +78,7 @@ impl Inner {
                 swept.released += held.len();
                 members.call(To::Owner, ReleaseLocks { held }).await.map_err(|_| Rejected::Busy)?;
             }
+            self.moves.swept(blocks.without(listed.rest));
             let mut table = self.owners_locks.lock();
             let gone = Blocks::ALL.without(members.holding.blocks());
             table.known = table.known.with(blocks.without(listed.rest)).without(gone);

@@ -75,6 +75,12 @@ impl Inner {
         let restarted = self.driver.change(move |partition| {
             let (staged, damaged) = partition.adopt(blocks, &gids)?;
             sleep::report(&damaged, &inner.metrics);
+            if !damaged.is_empty() {
+                // The errors name their gids only in their texts.
+                let unread = gids.iter().filter(|gid| partition.look(gid).is_err());
+                let unread = Vec::from_iter(unread.cloned());
+                inner.moves.0.lock().damaged.extend(unread);
+            }
             for gid in &gids {
                 let known = partition.machine(gid).and_then(|(saved, _)| saved.known.as_ref());
                 known.iter().for_each(|known| inner.runs.insert(known.run, Arc::clone(gid)));

@@ -428,9 +428,12 @@ impl Serial {
     }
 }
 
-/// The name of a branch among the holders. No gid has a blank.
+/// How the name of a branch among the holders begins. No gid has a blank.
+const BRANCH: &str = "branch ";
+
+/// The name of a branch among the holders.
 fn holder(branch: &BranchId) -> Gid {
-    format!("branch {branch}").into()
+    format!("{BRANCH}{branch}").into()
 }
 
 /// Whether the data at a branch's resource may differ from what was decided. A branch that is only

@@ -22,7 +22,7 @@ use tokio::{
     time::{sleep, timeout, timeout_at},
 };
 
-use super::{Gid, Name, NotHeld, Serial, Table};
+use super::{BRANCH, Gid, Name, NotHeld, Serial, Table};
 use crate::{
     coordinator::{Coordinator, Inner, branches::refusal},
     members::{Call, Members, To},
@@ -130,6 +130,11 @@ fn key(gid: &str, epoch: u32, number: u64) -> Gid {
 /// The gid in the name of a holder.
 pub(super) fn gid_in(key: &str) -> &str {
     key.split_once('\0').map_or(key, |(gid, _)| gid)
+}
+
+/// The epoch of the share in the name of a holder.
+fn epoch_in(key: &str) -> Option<u32> {
+    key.split_once('\0')?.1.split_once('.')?.0.parse().ok()
 }
 
 impl Table {
@@ -372,13 +377,17 @@ async fn poll(inner: &Inner, members: &Members) -> Blocks {
     // A share has its member before it asks. So one of these that it does not list has ended.
     let before: Vec<_> =
         serial.lock().members.keys().filter(|it| it.contains('\0')).cloned().collect();
-    for share in &members.spread.map().shares {
+    let map = members.spread.map();
+    for share in &map.shares {
         calls.push(timeout(
             ANSWER_WITHIN,
             members.call(To::Share(share.epoch), PollLocks { owner }),
         ));
     }
     let answers = futures_util::future::join_all(calls).await;
+    let shares = map.shares.iter().zip(&answers);
+    let answered: BTreeSet<_> =
+        shares.filter(|(_, it)| matches!(it, Ok(Ok(_)))).map(|(share, _)| share.epoch).collect();
     let (mut table, mut heard_of, mut listed) = (serial.lock(), Blocks::NONE, BTreeSet::new());
     for (blocks, holders) in answers.into_iter().flatten().flatten() {
         heard_of = heard_of.with(blocks);
@@ -387,7 +396,12 @@ async fn poll(inner: &Inner, members: &Members) -> Blocks {
             listed.insert(holder.key);
         }
     }
-    for key in before.iter().filter(|key| !listed.contains(*key) && heard_of.holds(gid_in(key))) {
+    // A branch that was brought back is in no block: only the share that commits it knows of it.
+    let is_heard_of = |key: &str| match epoch_in(key).filter(|_| key.starts_with(BRANCH)) {
+        Some(epoch) => answered.contains(&epoch) || map.has_ended(RunId { epoch, number: 0 }),
+        None => heard_of.holds(gid_in(key)),
+    };
+    for key in before.iter().filter(|key| !listed.contains(*key) && is_heard_of(key)) {
         table.remove(key);
     }
     serial.is_used.store(!table.members.is_empty(), Ordering::Release);
