@@ -46,8 +46,8 @@ pub(super) const SETTINGS: &[Setting] = &[
          or shard gets at least two: one for work, and one to finish branches. A database gets up \
          to half as many more for snapshots, and at least three. At a broker, 32 times as many \
          messages may wait for their acknowledgements. In a spread cluster it counts for all nodes \
-         together: each of n has this / n, but at least 4 connections or 1 call, and the owner has 4 \
-         connections more.",
+         together: each of n has this / n, but at least 4 connections or 1 call, and the owner \
+         has 4 connections more.",
     ),
     number(
         "resources.<name>.connect_timeout_ms",

@@ -115,8 +115,7 @@ impl Resource {
 
     /// Whether a share reaches it only through the owner, who may be away.
     pub(in crate::coordinator) fn is_at_owner(&self) -> bool {
-        self.ownership.members().is_some_and(Members::is_share)
-            && self.participant.kind() == crate::events::EVENTS
+        matches!(self.receiver, Some(super::Receiver::RemoteStore(_)))
     }
 
     /// The warning about a shard that does not show the owner's claim, and so has only one floor.

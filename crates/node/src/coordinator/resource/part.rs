@@ -104,8 +104,8 @@ impl Resource {
             level: Level::Warning,
             code: "connections_few",
             message: format!(
-                "`connections_max` is {most}, but each of the {shares} nodes needs {each}: together \
-                 they use up to {}",
+                "`connections_max` is {most}, but each of the {shares} nodes needs {each}: \
+                 together they use up to {}",
                 each * shares
             ),
             cure: "raise `connections_max` to that, if the resource can take it".into(),
