@@ -114,8 +114,13 @@ async fn orphans_of_a_share(servers: [Server; 2]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn branches_are_rolled_back_only_when_their_share_has_ended() {
-    tokio::join!(orphans_of_a_share([POSTGRES, MYSQL]), orphans_of_a_share([MYSQL, POSTGRES]));
+async fn a_branch_in_postgres_is_rolled_back_only_when_its_share_has_ended() {
+    orphans_of_a_share([POSTGRES, MYSQL]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_branch_in_mariadb_is_rolled_back_only_when_its_share_has_ended() {
+    orphans_of_a_share([MYSQL, POSTGRES]).await;
 }
 
 /// Makes a user. Returns its address, and the statement that counts its connections.
