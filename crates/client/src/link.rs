@@ -185,7 +185,8 @@ impl Link {
     }
 
     async fn send(&self, ask: Ask) -> Call {
-        self.transport.call(&ask.traced(self.traceparent.clone()).because(self.reason.clone())).await
+        let ask = ask.traced(self.traceparent.clone()).because(self.reason.clone());
+        self.transport.call(&ask).await
     }
 
     /// The maximum time for one attempt of a request that is answered at once.

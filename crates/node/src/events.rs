@@ -43,7 +43,7 @@ pub use self::{
 };
 pub(crate) use self::{
     heads::Head,
-    participant::{EVENTS, EventStore},
+    participant::{AskEvents, ChangeEvents, EVENTS, EventStore, RemoteStore},
     work::{BranchWork, checked, hold_streams},
 };
 

@@ -87,7 +87,8 @@ impl Waiting {
     }
 
     pub(super) async fn run(self, inner: &Arc<Inner>, resource: &Arc<Resource>) {
-        let Some((Self { request, since }, _under_way)) = inner.unless_moving(resource, self) else {
+        let Some((Self { request, since }, _under_way)) = inner.unless_moving(resource, self)
+        else {
             return;
         };
         let mut asked = Asked { inner, resource: Some(resource), request, since, answered: false };

@@ -300,6 +300,13 @@ impl Inner {
         })
     }
 
+    /// Takes out the commits of a transaction that has moved. Its next holder enters them.
+    pub(super) fn leave_gates(&self, gid: &str) {
+        for (key, resource) in self.watched.take(gid, |_| true) {
+            resource.gate.leave(key);
+        }
+    }
+
     /// Makes the gates agree with a machine that may have changed.
     fn follow(&self, gid: &Arc<str>, saved: &Saved, live: &Live) {
         let known = saved.known.as_ref();

@@ -74,6 +74,10 @@ struct Table {
 }
 
 impl Positions {
+    pub(super) fn forget(&self, gid: &str) {
+        self.0.lock().runs.remove(gid);
+    }
+
     /// Notes a run that may have changed; `leaves` if it is evicted, or only waits. An entry stays
     /// while its run is back in memory, so that a count cannot miss it in both.
     pub(super) fn note(&self, gid: &Arc<str>, known: &Known, live: &Live, leaves: bool) {

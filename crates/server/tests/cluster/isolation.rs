@@ -47,7 +47,7 @@ async fn while_moving(
 }
 
 async fn committed(at: &Member, mut body: Json) -> Json {
-    (body["timeout_ms"], body["wait_ms"]) = (json!(60_000), json!(60_000));
+    body["timeout_ms"] = json!(60_000);
     let answer = at.post("/v1/transactions", body).await.body;
     assert_eq!(answer["outcome"], "committed", "{answer}");
     answer

@@ -1,10 +1,10 @@
 //! Cuts in a spread cluster. The owner opens the snapshots, and each share has gates of its own.
 //!
 //! 1. [`Step::Check`]: all shares answer, and have no commit in doubt. Nobody is held yet.
-//! 2. [`Step::Close`]: each closes its gates, and takes no turn. A later transaction could otherwise
-//!    release its locks, and one that depends on it could still be in the cut at another share.
+//! 2. [`Step::Close`]: each closes its gates, and takes no turn. A later transaction could
+//!    otherwise release its locks, and one that depends on it could be in the cut at another share.
 //! 3. [`Step::Clear`]: all have closed, so they go on, and wait for their earlier commits.
-//! 4. [`Step::Open`]: the snapshots are open. Each proves that it has held its commits all the time.
+//! 4. [`Step::Open`]: the snapshots are open. Each proves that it has held its commits since.
 
 use std::{
     collections::HashMap,

@@ -75,6 +75,10 @@ impl Waiting {
         waits
     }
 
+    pub(super) fn forget(&self, gid: &Arc<str>, run: RunId) {
+        self.0.lock().set(gid, run, None);
+    }
+
     pub(in crate::coordinator) fn count(&self) -> u64 {
         self.0.lock().runs.len() as u64
     }
