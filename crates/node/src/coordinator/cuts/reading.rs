@@ -55,7 +55,7 @@ impl Transactions {
     ) -> Result<wire::Transaction, Problem> {
         self.check_active().await?;
         let begin = self.checked_begin(wanted, &Trace::default(), &Unlimited)?;
-        self.coordinator().read_checked(begin).await
+        self.coordinator().read_unless_handing_over(begin).await
     }
 }
 
@@ -67,7 +67,18 @@ impl Coordinator {
         begin: Begin,
     ) -> Result<wire::Transaction, Problem> {
         self.check_gid(&begin).await?;
-        self.read_checked(begin).await
+        self.read_unless_handing_over(begin).await
+    }
+
+    /// A hand-over closes the resources under a snapshot. It has changed nothing, so the next owner
+    /// can read it again.
+    async fn read_unless_handing_over(&self, begin: Begin) -> Result<wire::Transaction, Problem> {
+        let read = self.read_checked(begin).await;
+        let is_read = read.as_ref().is_ok_and(|read| read.outcome == wire::Outcome::Committed);
+        match !is_read && self.inner.ownership.is_handing_over() {
+            true => Err(Rejected::Stopping.into()),
+            false => read,
+        }
     }
 
     async fn check_gid(&self, begin: &Begin) -> Result<(), Rejected> {
