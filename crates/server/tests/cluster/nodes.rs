@@ -121,6 +121,10 @@ impl Store {
 
 impl Drop for Store {
     fn drop(&mut self) {
+        // The nodes of a failed test still run, and would wait for their tables for ever.
+        if std::thread::panicking() {
+            return;
+        }
         let remove = async {
             let (client, connection) =
                 tokio_postgres::connect(&self.url, tokio_postgres::NoTls).await.ok()?;
