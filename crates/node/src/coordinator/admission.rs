@@ -135,13 +135,17 @@ impl Coordinator {
         if !begin.is_new && self.look(gid).await?.is_some() {
             return Ok(no_entry);
         }
+        let shared_until = turn.deadline().filter(|_| entry.number.is_none());
         let waited = match entry.number {
             Some(_) => timeout_at(answer_at.into(), admission.wait(turn)).await.unwrap_or(Ok(true)),
             None => admission.wait(turn).await,
         };
         let waited_ms = u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX);
         if !has_steps {
-            begin.timeout_ms = begin.timeout_ms.saturating_sub(waited_ms).max(1);
+            // Either of two requests that share a turn may begin, so it has the time of both.
+            let shared = shared_until.map(|until| until.saturating_duration_since(Instant::now()));
+            let shared_ms = u64::try_from(shared.unwrap_or_default().as_millis()).unwrap_or(0);
+            begin.timeout_ms = begin.timeout_ms.saturating_sub(waited_ms).max(shared_ms).max(1);
         }
         begin.wait_ms = begin.wait_ms.saturating_sub(waited_ms);
         match waited {
@@ -266,6 +270,13 @@ impl Inner {
 }
 
 impl Turn {
+    fn deadline(&self) -> Option<Instant> {
+        match self {
+            Self::Later { deadline, .. } => *deadline,
+            Self::Never(_) => None,
+        }
+    }
+
     /// The turn of a run that has a ticket. After a collision, the ticket queues again.
     fn resumed(tickets: &mut Tickets, number: Number) -> Option<Self> {
         if tickets.get(number)?.status == Status::Paused {
