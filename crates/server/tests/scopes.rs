@@ -310,7 +310,9 @@ async fn a_team_sees_its_own_troubles_and_not_who_is_in_its_way() {
     let broken =
         json!({ "name": "b", "resource": "shop", "kind": "deliver", "do": "POST /broken" });
     teams.ok("shop", BEGIN, json!({ "gid": "shop-2", "branches": [broken] })).await;
-    teams.until("shop", "/v1/transactions/shop-2", |it| it["stuck"] == true).await;
+    // Lists read the log, which learns it a moment later than the transaction's own view.
+    let is_listed = |it: &Json| it["transactions"][1].is_object();
+    teams.until("root", "/v1/transactions?state=stuck", is_listed).await;
     for token in ["shop", "two"] {
         let overview = teams.get(token, "/v1/overview").await;
         let counts = &overview["counts"];
