@@ -107,7 +107,7 @@ fn an_event_keeps_the_time_of_its_row() {
         ("2019-03-01 10:00", &[], Err("--time-zone")),
         ("01/03/2019", &utc, Err("--time-format")),
         ("01/03/19", &utc, Err("--time-format")),
-        ("2019-02-30", &utc, Err("no time")),
+        ("2019-02-30", &utc, Err("not a valid time")),
     ] {
         let flags = [&["--time", "at"], flags].concat();
         match (import(&node, format!("id,at\n1,{written}").as_bytes(), &flags), time) {

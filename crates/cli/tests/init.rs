@@ -60,7 +60,7 @@ fn nothing_is_replaced_unasked_and_secrets_never() {
     assert_eq!(made["databases"][0]["sql"], read("a.sql"));
     assert!(read("app.token") == token && read("handfast.toml").contains("[resources.a]"));
     let (code, _, err) = init(&["--resource=a=mariadb://u:two@127.0.0.1:1/bank", "--overwrite"]);
-    assert!(code == 2 && err.contains("another password") && read("a.password") == "one\n");
+    assert!(code == 2 && err.contains("a different password") && read("a.password") == "one\n");
 }
 
 #[test]

@@ -73,7 +73,7 @@ fn a_begin_that_is_not_recorded_is_not_told() {
     let (url, _asked) = node_says(vec![shown("decided to abort"), shown("begun")]);
     let show = || run(&["tx", "show", "o-1", "--server", &url]).1;
     let out = show();
-    let since = "Its begin is not recorded; known since 1970-01-01 00:00:02.000 UTC, ";
+    let since = "Its start is not recorded; known since 1970-01-01 00:00:02.000 UTC, ";
     holds(&out, &[since, "00:00:02.000  -        #2000", "00:00:02.500  +500 ms  #2500"]);
     assert!(!out.contains("Began"), "{out}");
     holds(&show(), &["Began 1970-01-01 00:00:02.000 UTC, ", "00:00:02.000  +0 ms    #2000"]);

@@ -136,7 +136,7 @@ pub enum NoOutput {
     #[error("there is no branch `{0}`")]
     NoBranch(String),
     /// The output is not of this type. A branch without an output has the output null.
-    #[error("the output of `{branch}` is something else: {why}")]
+    #[error("the output of `{branch}` has an unexpected type: {why}")]
     Different {
         /// The branch.
         branch: String,

@@ -266,7 +266,7 @@ impl Transaction {
     pub async fn prepare(self) -> Result<Open, NotDone> {
         match self.begin.ask {
             Some(_) => self.open().await,
-            None => Err(Error::Setup("a two-phase message needs somebody to `ask`".into()).into()),
+            None => Err(Error::Setup("a two-phase message needs a service to `ask`".into()).into()),
         }
     }
 

@@ -90,7 +90,7 @@ async fn outputs_are_typed() {
     let outcome = node.client().outcome("t-1").await.unwrap();
     assert_eq!(outcome.output::<Booking>("book").unwrap(), Booking { id: "b-1".into() });
     let error = outcome.output::<u8>("book").unwrap_err().to_string();
-    assert!(error.starts_with("the output of `book` is something else"), "{error}");
+    assert!(error.starts_with("the output of `book` has an unexpected type"), "{error}");
     assert!(outcome.output::<Value>("other").is_err());
 }
 

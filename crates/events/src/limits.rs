@@ -80,7 +80,7 @@ pub fn check_append(Append { checks, events, changes }: &Append) -> Result<usize
         }
     }
     if !ids.is_empty() && ids.len() < events.len() {
-        let why = "have an id in part: give one to each event, or to none".into();
+        let why = "have ids only in part: give every event an id, or omit all ids".into();
         return Err(Invalid { field: "events".into(), why });
     }
     for (index, change) in changes.iter().enumerate() {
@@ -143,7 +143,7 @@ fn most(field: &str, count: usize, max: usize) -> Result<(), Invalid> {
     if count <= max {
         return Ok(());
     }
-    Err(Invalid { field: field.into(), why: format!("has {count} entries, at most {max} can be") })
+    Err(Invalid { field: field.into(), why: format!("has {count} entries; the limit is {max}") })
 }
 
 /// Checks a name, and returns about how many bytes it needs.

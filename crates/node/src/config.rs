@@ -285,7 +285,8 @@ impl Config {
             self.resources.iter().any(|one| one.name == *name && one.speaks == Speaks::Keys)
         };
         if let Some(other) = self.paxos_acceptors.iter().find(|name| !is_shard(name)) {
-            layers.fault("paxos_acceptors", format!("no shard among the resources is {other:?}"));
+            layers
+                .fault("paxos_acceptors", format!("{other:?} is not a shard among the resources"));
         }
         for (at, token) in self.tokens.iter().enumerate() {
             let same = self.tokens[..at].iter().find(|other| other.digest == token.digest);
@@ -296,8 +297,8 @@ impl Config {
                 layers.fault(&format!("auth.tokens.{name}.token_file"), why);
             }
             layers.warn(format!(
-                "`auth.tokens.{name}` is the same token as `auth.tokens.{first}`: whoever sends it \
-                 is taken for `{first}`, with that role"
+                "`auth.tokens.{name}` is the same token as `auth.tokens.{first}`: a caller that \
+                 sends it is treated as `{first}`, with that role"
             ));
         }
         scope::warn_of_overlaps(&self.scopes, layers);

@@ -43,7 +43,8 @@ impl<T> Gathered<T> {
     /// Says that `what` is missing, if it is.
     pub(crate) fn unchecked(&self, what: &str) -> Option<String> {
         let count = self.missing.len();
-        (count > 0).then(|| format!("{what} in {count} of {BLOCKS} blocks: their node is away"))
+        (count > 0)
+            .then(|| format!("{what} in {count} of {BLOCKS} blocks: their node is unavailable"))
     }
 }
 
@@ -133,7 +134,7 @@ mod tests {
         let (half, _) = joined(&[(0..=99, "1"), (100..=200, "[]")]);
         assert_eq!(
             half.unchecked("runs").unwrap(),
-            "runs in 156 of 256 blocks: their node is away"
+            "runs in 156 of 256 blocks: their node is unavailable"
         );
         assert_eq!(half.found().collect::<Vec<_>>(), [1]);
         assert!(joined(&[(0..=100, "1"), (100..=255, "2")]).1);

@@ -48,8 +48,8 @@ impl Hold {
         if self.is_on() {
             tracing::warn!(
                 part = self.name,
-                "this log was restored or has lost its end: what it granted or ran in the lost \
-                 time may be granted or run again"
+                "this log was restored or has lost its end: grants and requests from the lost \
+                 period may be granted or run again"
             );
         }
         self.end();

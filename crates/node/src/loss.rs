@@ -32,8 +32,9 @@ const MEANINGS: [(&str, &str); 13] = [
     ),
     (
         "transactions",
-        "Those of the lost time are unknown. If one is sent again, its steps run again with new \
-         idempotency keys, unless a database has its mark. Ask the services what they have done.",
+        "Transactions from the lost period are unknown. If one is sent again, its steps run \
+         again with new idempotency keys, unless a database has its mark. Ask the services what \
+         they have done.",
     ),
     (
         "locks",
@@ -48,9 +49,10 @@ const MEANINGS: [(&str, &str); 13] = [
     ("groups", "Events that were handled in the lost time are delivered again. None is skipped."),
     (
         "events",
-        "Those of the lost time are gone, and streams that were deleted then are back. Positions \
-         skip ahead, but versions are used again. Rebuild what readers made from lost events. \
-         `handfast resource reconcile events` lists committed transactions that lack theirs.",
+        "Events from the lost period are gone, and streams that were deleted then are back. \
+         Positions skip ahead, but versions are used again. Rebuild read models that used lost \
+         events. `handfast resource reconcile events` lists committed transactions whose events \
+         are missing.",
     ),
     (
         "subscriptions",
@@ -59,7 +61,7 @@ const MEANINGS: [(&str, &str); 13] = [
          loss\" in docs/reference/subscriptions.md first. A broker does not repeat what was \
          acknowledged then: rewind its consumer, or publish it again.",
     ),
-    ("schemas", "Register those of the lost time again, in the same order."),
+    ("schemas", "Register the schemas from the lost period again, in the same order."),
     (
         "retention",
         "Rules that were changed in the lost time are as before. Check them now. The audit trail \

@@ -258,8 +258,8 @@ impl Ownership {
         let what = "THIS NODE IS NOT THE ONLY ONE OF ITS CLUSTER";
         let why = format!(
             "another node of this cluster is at work ({known_by}), so this one touches nothing: \
-             its data is a copy of that node's, or that one's of this. Stop the one that callers \
-             do not use for good, then restart the other"
+             one node's data is a copy of the other's. Permanently stop the node that callers \
+             do not use, then restart the other"
         );
         self.stop(what, why);
     }

@@ -228,7 +228,8 @@ impl Definitions {
         if_panicked: &str,
     ) -> Result<T, Problem> {
         let work = self.sagas.in_turn(work).await.ok_or_else(|| {
-            let detail = "checks of other sagas and inputs take long; nothing of this has begun";
+            let detail =
+                "checks of other sagas and inputs take too long; this request has not started";
             Problem::new(&codes::BUSY, detail)
         })?;
         let done = self.transactions.tasks().blocking(work).await;

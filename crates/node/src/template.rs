@@ -222,7 +222,9 @@ impl<'a> Values<'a> {
                 }
             }
             if filled.len() > LINE_BYTES_MAX {
-                return Err(format!("what becomes of `{line}` exceeds {LINE_BYTES_MAX} bytes"));
+                return Err(format!(
+                    "`{line}` exceeds {LINE_BYTES_MAX} bytes once its values are filled in"
+                ));
             }
         }
         Ok(filled)
@@ -301,7 +303,7 @@ impl<'a> Values<'a> {
 
     fn attribute(&self, name: &str, value: &RawValue) -> Result<String, String> {
         let put = |value: &RawValue, text: &mut String| match as_text(value) {
-            _ if value.get() == "null" => Err("null, and stands in an event's attribute"),
+            _ if value.get() == "null" => Err("null, and is used in an event's attribute"),
             filled => {
                 text.push_str(&filled);
                 Ok(())

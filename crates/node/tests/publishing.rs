@@ -101,7 +101,7 @@ async fn branches_must_fit_their_resources() {
     let terms = check("bus", "step", command.clone()).unwrap().terms.unwrap();
     assert_eq!(terms.rules[0].1.reply_within_ms, Some(30_000));
     for (resource, kind, branch, detail) in [
-        ("mute", "step", command.clone(), "no place for replies"),
+        ("mute", "step", command.clone(), "no destination for replies"),
         ("shop", "step", command.clone(), "its resource is a service"),
         ("events", "step", command.clone(), "its branches prepare"),
         ("bus", "deliver", command, "only steps send commands"),
@@ -122,7 +122,7 @@ async fn branches_must_fit_their_resources() {
 fn wrong_settings_of_a_broker_keep_the_node_from_starting() {
     let (nats, kafka, amqp) = ("nats://127.0.0.1:1", "kafka://127.0.0.1:1", "amqp://127.0.0.1:1");
     for (url, field, value, why) in [
-        ("service+http://127.0.0.1:1", "replies", "r", "only a broker has it"),
+        ("service+http://127.0.0.1:1", "replies", "r", "only a broker has this setting"),
         (nats, "tls", "verify-ca", "`verify`"),
         ("amqps://127.0.0.1:1", "tls", "off", "turn it on"),
         (nats, "replies", "replies.*", "only for reading"),

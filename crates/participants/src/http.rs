@@ -207,8 +207,8 @@ impl Participant for Http {
                     Finding::new(Level::Error, "protocol", said, "update the service")
                 }
                 Err(Unreachable(why)) => {
-                    let cure = "check the address, the token, and that the service runs. A plain \
-                                service, which is no shard, needs `service+http://`";
+                    let cure = "check the address, the token, and that the service runs. A \
+                                plain service, which is not a shard, needs `service+http://`";
                     Finding::new(Level::Error, "unreachable", why, cure)
                 }
             }]
@@ -310,7 +310,7 @@ fn acked(status: StatusCode, body: &Bytes) -> Ack {
             Ok(Acked { ack: AckWord::Finished, .. }) => Ack::Finished,
             Ok(Acked { ack: AckWord::Heuristic, detail }) => Ack::Heuristic(bounded(detail)),
             Ok(Acked { ack: AckWord::Forgotten, .. }) => {
-                Ack::Broken("it does not know any more what became of the branch".into())
+                Ack::Broken("it no longer knows the outcome of the branch".into())
             }
             Err(why) => Ack::Broken(why),
         },
@@ -320,7 +320,7 @@ fn acked(status: StatusCode, body: &Bytes) -> Ack {
 }
 
 fn read<T: DeserializeOwned>(body: &Bytes) -> Result<T, String> {
-    serde_json::from_slice(body).map_err(|why| bounded(format!("its answer makes no sense: {why}")))
+    serde_json::from_slice(body).map_err(|why| bounded(format!("its response is invalid: {why}")))
 }
 
 fn said(status: StatusCode, body: &Bytes) -> String {

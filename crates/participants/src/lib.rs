@@ -294,7 +294,7 @@ pub trait Participant: Send + Sync {
     /// # Errors
     /// It could not be asked, or does not tell.
     fn waits(&self) -> Asked<'_, Vec<Wait>> {
-        Box::pin(async { Err(Unreachable("it does not tell who waits for whom".into())) })
+        Box::pin(async { Err(Unreachable("it does not report lock waits".into())) })
     }
 
     /// Checks whether this system can take part, and whether something would harm it.

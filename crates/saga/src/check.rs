@@ -113,7 +113,7 @@ pub(crate) fn is_name(name: &str, beside: &str) -> bool {
 fn name_of_branch(branch: &Branch) -> Option<SagaFinding> {
     let name = &branch.name;
     let why = match name.as_str() {
-        Name::INPUT => "`{{input.…}}` is what the run was given".into(),
+        Name::INPUT => "`{{input.…}}` refers to the input of the run".into(),
         _ if !is_name(name, "._-:") => "1 to 64 letters, digits, ._-:".to_owned(),
         _ => return None,
     };
@@ -175,7 +175,7 @@ fn shape(branch: &Branch) -> Result<(), String> {
                     "a branch that prepares needs `sql`, `keys`, `events` or `try`"
                 }
             };
-            return Err(format!("{needs} and nothing else of the kind; it has {work:?}"));
+            return Err(format!("{needs} and no other kind of work; it has {work:?}"));
         }
     };
     if !allowed.0.contains(&ends.as_slice()) {

@@ -206,7 +206,7 @@ fn step(branch: &Branch) -> Result<(), Fault> {
     let has_sql = branch.act.as_ref().is_some_and(|call| call.sql.is_some());
     if branch.reply_within_ms.is_some() && (!is_step || has_sql) {
         let detail = "only a step at a service has `reply_within_ms`";
-        let cure = "Leave it out. To hear from somebody else, add a wait with a `signal`.";
+        let cure = "Leave it out. To wait for another party, add a wait with a `signal`.";
         return Err(Fault::new("bad_wait", branch, detail, cure));
     }
     let wrong = |detail, cure| Err(Fault::new("bad_no_return", branch, detail, cure));

@@ -31,7 +31,7 @@ pub enum Misplaced {
     #[error("two branches are called {0:?}")]
     SameName(String),
     /// `after` names a branch that does not exist.
-    #[error("it is said to come after {after:?}, and no branch is called so")]
+    #[error("it must come after {after:?}, but no branch has that name")]
     Unknown {
         /// The branch with this `after`.
         branch: String,

@@ -95,7 +95,7 @@ pub fn text(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
     // UTF-16 without a byte order mark: in mostly ASCII text, every other byte is 0.
     let is_utf_16 = encoding == UTF_8 && bytes.iter().take(2).any(|byte| *byte == 0);
     match text {
-        _ if is_utf_16 => Err("it is UTF-16, or no text: save it as UTF-8".into()),
+        _ if is_utf_16 => Err("it is UTF-16, or not text: save it as UTF-8".into()),
         Some(text) => Ok(text),
         None => Err(format!("it is not {}: save it as UTF-8", encoding.name())),
     }
@@ -294,7 +294,7 @@ fn foreign(rest: &str) -> Option<&'static str> {
         return Some("a single quote; JSON wants the double one, \"");
     }
     if begins(&["NaN", "Infinity", "-Infinity", "None", "True", "False", "undefined"]) {
-        return Some("no word of JSON, which has `true`, `false`, `null` and finite numbers");
+        return Some("not a JSON literal; JSON has `true`, `false`, `null` and finite numbers");
     }
     None
 }

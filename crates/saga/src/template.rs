@@ -217,17 +217,17 @@ pub fn stray(branch: &Branch, branches: &[Branch]) -> Option<(&'static str, Stri
         texts.extend(params.filter(|text| whole(text).is_none()).map(|text| (field, text)));
     }
     if let Some((field, text)) = texts.into_iter().find(|(_, text)| names(text)) {
-        let why = "a value takes the place of a whole parameter, and of nothing else in SQL: \
-                   give it as `{\"output\": \"input.name\"}`, and join texts in the statement";
-        return Some((field, format!("{text:?} would be used as it stands; {why}")));
+        let why = "a value can replace only a whole SQL parameter: give it as `{\"output\": \
+                   \"input.name\"}`, and join texts in the statement";
+        return Some((field, format!("{text:?} would be used literally; {why}")));
     }
     let in_events = data_of_events(branch).flat_map(|json| {
         let strings = strings_in(json).map(|place| &json[place]);
         strings.filter(|string| whole(string.trim_matches('"')).is_none())
     });
     if let Some(text) = in_events.into_iter().find(names) {
-        let why = "a value takes the place of a whole string: give it a field of its own";
-        return Some(("events", format!("{text} would be stored as it stands; {why}")));
+        let why = "a value can replace only a whole string: give it a field of its own";
+        return Some(("events", format!("{text} would be stored literally; {why}")));
     }
     let of_keys = branch.keys.iter().flatten().flat_map(|op| match op {
         KeyOp::Get { key } | KeyOp::Delete { key } | KeyOp::Add { key, .. } => [Some(&**key), None],
@@ -237,7 +237,10 @@ pub fn stray(branch: &Branch, branches: &[Branch]) -> Option<(&'static str, Stri
         branch.scans.iter().flat_map(|(_, scan)| [Some(&*scan.prefix), scan.after.as_deref()]);
     let text =
         of_keys.chain(of_scans).flatten().find(|text| whole(text).is_some() || names(text))?;
-    Some(("keys", format!("{text:?} would be used as it stands: a shard's branch names nothing")))
+    Some((
+        "keys",
+        format!("{text:?} would be used literally: a shard's branch cannot refer to values"),
+    ))
 }
 
 /// All texts of a branch that can contain names.

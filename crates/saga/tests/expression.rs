@@ -90,7 +90,7 @@ fn mistakes_are_named_with_their_place_and_a_cure() {
     fails(&[
         ("", "it is empty"),
         ("input.n >", "column 10: it ends too early"),
-        ("input.n = 3", "column 9: it cannot go on with `= 3`; write `==`"),
+        ("input.n = 3", "column 9: unexpected `= 3`; write `==`"),
         ("input.yes and input.n > 1", "write `&&`"),
         ("{{input.n}} > 1", "names need no braces"),
         ("'ë' == 'ë' &&\n  input.name.startswith('a')", "line 2, column 24: there is no function"),

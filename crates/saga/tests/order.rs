@@ -78,7 +78,7 @@ fn every_fault_is_told_at_once() {
     assert_eq!(
         faults,
         [
-            "b: it is said to come after \"nobody\", and no branch is called so",
+            "b: it must come after \"nobody\", but no branch has that name",
             "e: it cannot come after \"d\": deliveries leave after the decision",
             "d: two branches are called \"d\"",
             "a: \"a\", \"b\" wait for each other",

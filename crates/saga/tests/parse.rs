@@ -172,8 +172,8 @@ fn what_does_not_belong_into_json_is_named() {
         ("{\"gid\": \"g\" // mine\n}", "a comment"),
         ("{\"gid\": \"g\", /* mine */ \"hold\": true}", "a comment"),
         ("// mine\n{\"gid\": \"g\"}", "a comment"),
-        ("{\"timeout_ms\": NaN}", "no word of JSON"),
-        ("{\"hold\": True}", "no word of JSON"),
+        ("{\"timeout_ms\": NaN}", "not a JSON literal"),
+        ("{\"hold\": True}", "not a JSON literal"),
     ] {
         let json = json::<BeginTransaction>(text).unwrap_err();
         assert!(json.is_malformed && json.to_string().contains(said), "{text}: {json}");

@@ -267,7 +267,7 @@ impl Front {
         request: Request<Body>,
     ) -> Result<Response<Body>, Response<Bytes>> {
         let busy =
-            || problem::answer(&problem::BUSY, "as many requests are running as may be at once");
+            || problem::answer(&problem::BUSY, "the limit of concurrent requests is reached");
         let _place = self.places.try_acquire().map_err(|_| busy())?;
         let (mut parts, body) = request.into_parts();
         let is_trusted = self.settings.trusted_proxies.iter().any(|all| all.contains(address.ip()));

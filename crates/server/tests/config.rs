@@ -362,8 +362,8 @@ fn acceptors_are_an_even_number_of_shards() {
     for (acceptors, why) in [
         ("a", "an odd number"),
         ("a,a", "a name stands twice"),
-        ("a,c", "no shard among the resources is \"c\""),
-        ("a,bank", "no shard among the resources is \"bank\""),
+        ("a,c", "\"c\" is not a shard among the resources"),
+        ("a,bank", "\"bank\" is not a shard among the resources"),
         ("1,2,3,4,5,6,7,8,9,10", "too many"),
     ] {
         let error = with(acceptors).error();

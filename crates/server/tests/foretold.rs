@@ -31,7 +31,7 @@ async fn a_dry_run_says_what_leaves_at_once_and_what_comes_later() {
         world.post(&path, json!({ "reason": "enough" })).await.body
     };
     let commit = json!({
-        "records": ["sealed: no branch is added any more"],
+        "records": ["sealed: no more branches can be added"],
         "effects": ["try seat at svc: POST /seat/7"],
         "later": ["the decision when all have voted",
             "if that is to commit: deliver tell at svc: POST /",
@@ -42,7 +42,7 @@ async fn a_dry_run_says_what_leaves_at_once_and_what_comes_later() {
     assert_eq!(told["state"], "running");
     assert_eq!(
         told["recorded"][0],
-        json!({ "what": "sealed", "detail": "no branch is added any more" })
+        json!({ "what": "sealed", "detail": "no more branches can be added" })
     );
     let steps = json!([
         { "action": "try", "when": "now", "branch": "seat", "resource": "svc",

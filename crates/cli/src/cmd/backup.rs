@@ -76,7 +76,7 @@ fn write(file: &Path, args: &Backup, output: &Output) -> Result<(), Failure> {
     }
     output.data(&summary, |summary| format!("{}: {}", file.display(), describe(summary)));
     if summary.is_sealed {
-        output.talk("The source does not start any more. Next: handfast restore FILE --move");
+        output.talk("The source can no longer be started. Next: handfast restore FILE --move");
     }
     Ok(())
 }

@@ -79,7 +79,7 @@ fn variables(resources: &[String]) -> Result<BTreeMap<String, &str>, Failure> {
         let variable = format!("HANDFAST_SNAPSHOT_{name}");
         if let Some(other) = variables.insert(variable.clone(), resource.as_str()) {
             let message = format!("`{other}` and `{resource}` would both be in {variable}");
-            let cure = "name each resource once, and rename one of two that differ so little";
+            let cure = "name each resource once; if two names map to the same variable, rename one";
             return Err(Failure::new(Exit::Usage, message).cure(cure));
         }
     }

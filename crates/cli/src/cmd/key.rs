@@ -76,7 +76,8 @@ async fn find(hf: &Handfast, OneKey { key, scope }: OneKey) -> Result<(String, S
         if is_exact || scopes.is_empty() {
             return Ok((scope, key));
         }
-        let message = format!("only scopes of callers have the key `{key}`: {}", scopes.join(", "));
+        let message =
+            format!("the key `{key}` exists only in per-caller scopes: {}", scopes.join(", "));
         return Err(Failure::new(Exit::Usage, message).cure("name one of them with --scope"));
     }
     match scopes.len() {

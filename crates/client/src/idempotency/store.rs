@@ -97,7 +97,7 @@ pub enum StoreError {
     Unavailable(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// The run's lease ended, and another run has taken its place, or an operator has released the
     /// key. Nothing of this run was recorded.
-    #[error("another run has taken the place of this one")]
+    #[error("another run has replaced this one")]
     Superseded,
     /// The store cannot take this: for example, an answer that is too large for it. Nothing was
     /// recorded.

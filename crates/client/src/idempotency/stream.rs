@@ -69,7 +69,7 @@ impl Line {
         };
         tokio::select! {
             poured = self.read(body, knows_length, most) => poured,
-            () = abandoned => Err("its caller has gone, and it did not end".into()),
+            () = abandoned => Err("the caller disconnected, and the request did not finish".into()),
         }
     }
 

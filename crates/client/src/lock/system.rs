@@ -57,7 +57,7 @@ pub enum NotGranted {
     #[error("others hold the lock: {0}")]
     Held(String),
     /// Owners waited for each other in a cycle, and this one had to give way.
-    #[error("gave way to end a deadlock: {0}")]
+    #[error("cancelled to break a deadlock: {0}")]
     Deadlock(String),
     /// The system cannot do what was asked for. Nothing has happened.
     #[error("{0}")]

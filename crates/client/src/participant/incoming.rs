@@ -64,7 +64,8 @@ impl Incoming {
         }
         let kind = one(&plain, "content-type").unwrap_or_default();
         if kind.starts_with("application/cloudevents") || !fields.contains_key("specversion") {
-            fields = serde_json::from_slice(body).map_err(|_| bad("its body is no JSON object"))?;
+            fields =
+                serde_json::from_slice(body).map_err(|_| bad("its body is not a JSON object"))?;
         } else if !body.is_empty() {
             let data = serde_json::from_slice(body).map_err(|_| bad("its body is not JSON"))?;
             fields.insert("data".into(), data);

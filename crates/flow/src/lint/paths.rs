@@ -20,7 +20,7 @@ pub(super) fn check(definition: &FlowDefinition) -> Vec<SagaFinding> {
     for kind in types(definition).into_iter().filter(|kind| !reached.contains(kind)) {
         let better = match nearest(kind, reached.iter().copied()) {
             Some(near) => format!("Is {near} meant?"),
-            None => "Expect it after another type, unless it comes unasked.".into(),
+            None => "Expect it after another type, unless it can arrive on its own.".into(),
         };
         let message = format!("nothing leads from {} to {kind}", definition.start);
         findings.push(warning("unreachable", kind, message, &better));

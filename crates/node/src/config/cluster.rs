@@ -137,7 +137,7 @@ impl StoreConfig {
         if url.is_empty() {
             from.fault("store.url", "required");
         } else if !matches!(url.split_once("://"), Some(("postgres" | "postgresql", _))) {
-            from.fault("store.url", "not the address of a PostgreSQL");
+            from.fault("store.url", "not a PostgreSQL address");
         } else if let Some(why) = named::misread(&url) {
             from.fault("store.url", why);
         }

@@ -188,7 +188,7 @@ impl Layers {
         };
         self.parsed(key, |text| match words.contains(&text) {
             true => Ok(Some(text.to_owned())),
-            false => Err("not one of the allowed words"),
+            false => Err("not one of the allowed values"),
         })
     }
 

@@ -133,7 +133,7 @@ impl Resource {
         let tls = tls_mode(from, &key("tls"), &url);
         let replies = from.text(&key("replies"));
         if replies.is_some() && !is_broker(&url) {
-            from.fault(&key("replies"), "only a broker has it");
+            from.fault(&key("replies"), "only a broker has this setting");
         } else if replies.as_ref().is_some_and(|to| to.len() > 256 || to.contains(char::is_control))
         {
             from.fault(&key("replies"), "longer than 256 bytes, or holds a control character");

@@ -135,7 +135,10 @@ impl Scope {
         };
         for name in lists.resources.iter().flatten() {
             if name != EVENTS && !known.iter().any(|resource| resource.name == *name) {
-                from.warn(format!("`{}` names {name:?}, which is no resource", key("resources")));
+                from.warn(format!(
+                    "`{}` names {name:?}, which is not a resource",
+                    key("resources")
+                ));
             }
         }
         lists.into()

@@ -48,7 +48,7 @@ pub(super) fn read(from: &mut Layers, file_key: &str, variable_key: &str) -> Opt
         }
     };
     if text.starts_with(char::is_whitespace) || text.ends_with(char::is_whitespace) {
-        let what = "begins or ends with a space, which is taken for a part of the secret";
+        let what = "begins or ends with a space, which is treated as part of the secret";
         from.warn(format!("`{key}`: it {what}"));
     }
     Some(secret)

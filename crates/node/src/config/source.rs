@@ -75,7 +75,7 @@ impl Source {
     /// Also if a file is a pipe or a device, which would give nothing or never end.
     pub fn load_again(&self) -> Result<Loaded, ConfigError> {
         if let Some(file) = self.files().iter().find(|file| is_special(file)) {
-            let problem = "no regular file, so it can be read only at the start".into();
+            let problem = "not a regular file, so it can be read only at startup".into();
             return Err(ConfigError(vec![Fault::of_source(file.display().to_string(), problem)]));
         }
         self.load()

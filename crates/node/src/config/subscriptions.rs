@@ -171,7 +171,7 @@ impl Reader<'_> {
         let near = nearest(name, known.chain((field == "resource").then_some(EVENTS)));
         let why = match (self.resource(name), near) {
             (Some(resource), _) if resource.is_broker() => return,
-            (Some(_), _) => "this resource is no broker".into(),
+            (Some(_), _) => "this resource is not a broker".into(),
             (None, Some(near)) => format!("no such broker; did you mean `{near}`?"),
             (None, None) => format!("no such broker: add `resources.{name}.url`"),
         };
@@ -282,6 +282,6 @@ fn start(text: &str, reads_store: bool) -> Result<GroupStart, &'static str> {
         ("end", _) => Ok(GroupStart::End),
         (_, Ok(at @ 1..)) if reads_store => Ok(GroupStart::Position(at)),
         (_, Ok(1..)) => Err("a broker has no positions"),
-        _ => Err("neither of the two words, nor a position from 1"),
+        _ => Err("not `start`, `end`, or a position from 1"),
     }
 }

@@ -183,7 +183,7 @@ fn pairs(from: &mut Layers, found: Variable) -> BTreeMap<String, String> {
     let entries = text.split(',').filter(|entry| !entry.trim().is_empty());
     let all: Option<BTreeMap<_, _>> = entries.map(pair).collect();
     all.filter(|all| all.len() <= ATTRIBUTES_MAX).unwrap_or_else(|| {
-        from.warn(format!("{name} is ignored: it is no list of up to 64 `name=value`"));
+        from.warn(format!("{name} is ignored: it is not a list of up to 64 `name=value` pairs"));
         BTreeMap::new()
     })
 }
@@ -201,7 +201,8 @@ fn attributes(from: &mut Layers) -> BTreeMap<String, String> {
 fn header_map(headers: &[(String, Hidden)]) -> Result<HeaderMap, String> {
     let mut map = HeaderMap::new();
     for (at, (name, value)) in headers.iter().enumerate() {
-        let wrong = || format!("header {} holds what a header cannot", at + 1);
+        let wrong =
+            || format!("header {} contains characters that are not allowed in a header", at + 1);
         let mut value = HeaderValue::from_str(value.expose()).map_err(|_| wrong())?;
         value.set_sensitive(true);
         let name = HeaderName::try_from(name).map_err(|_| wrong())?;

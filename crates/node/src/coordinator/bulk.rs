@@ -236,7 +236,7 @@ async fn run_one(
                     transactions.coordinator().command(gid, command.clone(), why, wait_ms).await;
                 let is_share = transactions.coordinator().inner.members().is_some();
                 if is_share && known.as_ref().is_ok_and(|known| *known == view::unknown(gid)) {
-                    let detail = "the transaction has left its node before it answered";
+                    let detail = "the transaction moved to another node before its node answered";
                     return Err(Problem::new(&codes::UNKNOWN, detail));
                 }
                 known.and_then(|known| check_outcome(&command, known.outcome))

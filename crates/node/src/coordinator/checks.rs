@@ -111,7 +111,8 @@ impl Rules {
             return Err(Problem::new(&codes::DECIDE_UNSUPPORTED, detail));
         }
         if request.hold && request.open {
-            let detail = "`hold` and `open` exclude each other: both wait for the caller's word";
+            let detail =
+                "`hold` and `open` exclude each other: both wait for the caller to commit or abort";
             let cure = "Leave `hold` out: an open transaction waits for `:commit` in any case.";
             return Err(Problem::new(&codes::WRONG_SHAPE, detail).cure(cure));
         }
@@ -321,7 +322,7 @@ fn check_path(gid: &str) -> Result<(), Problem> {
     match gid {
         "." | ".." => Err(Problem::new(
             &codes::BAD_NAME,
-            format!("gid cannot be {gid:?}: clients take that out of a path"),
+            format!("gid cannot be {gid:?}: clients remove that segment from a URL path"),
         )),
         _ => Ok(()),
     }

@@ -102,7 +102,9 @@ impl Coordinator {
     ) -> Result<Vec<String>, Rejected> {
         let (saved, live) = self.look(gid).await?.ok_or(Rejected::NoSuchTransaction)?;
         if saved.known.as_ref().is_some_and(Known::is_left_to_protocol) {
-            return Err(Rejected::WrongState("it is not decided, and wants its own look".into()));
+            return Err(Rejected::WrongState(
+                "it is not decided, and must be handled individually".into(),
+            ));
         }
         let known = saved.known.filter(|known| !known.finished);
         let branches = known.map(|known| known.branches).unwrap_or_default().into_iter();
@@ -213,8 +215,8 @@ impl Coordinator {
         if let Some(reason) = &mut aborted.reason {
             let ago_s = self.now_ms().saturating_sub(decided.at_ms) / 1000;
             reason.cure = Some(format!(
-                "This was decided {ago_s} s ago, and the gid keeps this answer. When its cause is \
-                 mended, send the same under a new gid."
+                "This was decided {ago_s} s ago, and the gid keeps this answer. Fix the cause, \
+                 then send the same request under a new gid."
             ));
         }
     }

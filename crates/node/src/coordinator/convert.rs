@@ -155,13 +155,14 @@ fn param(value: Json, depth: usize) -> Result<Param, &'static str> {
         Json::Number(number) => match (number.as_i64(), number.is_u64(), number.as_f64()) {
             (Some(whole), ..) => Ok(Param::Int(whole)),
             (None, false, Some(real)) => Ok(Param::Real(real.into())),
-            _ => Err("is a whole number beyond 64 bits with sign; send it as a string"),
+            _ => Err("is outside the range of a signed 64-bit integer; send it as a string"),
         },
         Json::Object(object) if object.len() == 1 && object.contains_key("output") => {
             if depth > 0 {
                 return Err("has an output in a list; an output must be a whole parameter");
             }
-            let name = object["output"].as_str().ok_or("names an output with what is no text")?;
+            let name =
+                object["output"].as_str().ok_or("has an output name that is not a string")?;
             Ok(Param::Output(name.into()))
         }
         value @ Json::Object(_) => bytes(&value).map(Param::Bytes),
@@ -236,7 +237,7 @@ fn value(key: &str, value: Json) -> Result<Option<Value>, Problem> {
         Json::Null => return Ok(None),
         Json::Number(number) => {
             let whole = number.as_i64().map(Value::Int).map(Some);
-            return whole.ok_or_else(|| bad_key(key, "has a value that is no 64-bit integer"));
+            return whole.ok_or_else(|| bad_key(key, "has a value that is not a 64-bit integer"));
         }
         Json::String(text) => text.into_bytes(),
         Json::Object(_) => {

@@ -115,7 +115,7 @@ impl Turn<'_> {
                     gid = &*gid,
                     branch,
                     detail,
-                    "a branch has ended otherwise than was decided or declared"
+                    "a branch's outcome differs from the decided or declared outcome"
                 );
             }
             Effect::Prepare { .. }

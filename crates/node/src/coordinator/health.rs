@@ -124,8 +124,8 @@ async fn check(inner: &Inner, resource: &Resource) -> Vec<Finding> {
         vec![Finding {
             level: Level::Error,
             code: "no_answer",
-            message: format!("it did not answer all that was asked within {CHECK_WITHIN:?}"),
-            cure: "look whether the server hangs, or the way to it".into(),
+            message: format!("it did not answer all checks within {CHECK_WITHIN:?}"),
+            cure: "check whether the server or the network connection to it hangs".into(),
         }]
     });
     inner.health.checked(&resource.name, &findings);

@@ -130,7 +130,7 @@ fn report_lost(gid: &str, locks: &str) {
     tracing::error!(
         gid,
         locks,
-        "the log has lost what became of a transaction with locks: look at its participants, then \
+        "the log has lost the outcome of a transaction with locks: check its participants, then \
          use `handfast lock release`"
     );
 }

@@ -137,7 +137,9 @@ async fn committed_of(inner: &Inner, runs: &[RunId]) -> (BTreeMap<RunId, String>
                 let present = ids.iter().zip(marks).filter(|(_, mark)| *mark == Mark::Present);
                 found.extend(present.map(|(id, _)| (id.run, at(id, resource))));
             }
-            Err(why) => silent.push(format!("`{resource}` did not tell what has committed: {why}")),
+            Err(why) => {
+                silent.push(format!("`{resource}` did not list its committed branches: {why}"));
+            }
         }
     }
     (found, silent)
@@ -172,7 +174,7 @@ pub(super) async fn why_unclear(inner: &Inner, resource: &Resource) -> Option<St
         Ok(first) => first.map(|(id, _)| {
             format!("the log may have lost the decision about {id} at resource `{name}`")
         }),
-        Err(why) => Some(format!("resource `{name}` did not tell what is prepared there: {why}")),
+        Err(why) => Some(format!("resource `{name}` did not list its prepared branches: {why}")),
     }
 }
 

@@ -163,7 +163,7 @@ impl Protocols {
             ACCEPTORS => Ok(first),
             _ if some_may_come => Err(Rejected::NotReady),
             found => {
-                let why = format!("{ACCEPTORS} acceptors are needed, and {found} could be");
+                let why = format!("{ACCEPTORS} acceptors are needed, but only {found} can be used");
                 Err(unsupported(None, why))
             }
         }

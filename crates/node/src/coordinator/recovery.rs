@@ -175,8 +175,8 @@ fn leave_lost(
             tracing::error!(
                 resource,
                 %run,
-                "branches from before the log lost its end are prepared, and nobody knows what was \
-                 decided: see `handfast loss status` and `handfast loss end`"
+                "branches from before the log lost its end are prepared, and their decision is \
+                 unknown: see `handfast loss status` and `handfast loss end`"
             );
         }
     }
@@ -306,7 +306,7 @@ async fn decided(
         }
         let told = entries.ok().and_then(|entries| decision(run, &entries));
         if told.is_none() {
-            tracing::warn!(%run, "its branches are left alone: the log tells no decision");
+            tracing::warn!(%run, "its branches are left alone: the log has no decision for them");
         }
         told
     };

@@ -97,7 +97,10 @@ pub enum Rejected {
     #[error("no such transaction")]
     NoSuchTransaction,
     /// The log has lost its end, and databases hold branches of this gid from before.
-    #[error("the node's log does not know this gid any more, but it ran before: committed are {0}")]
+    #[error(
+        "the node's log does not know this gid any more, but it ran before; these branches \
+         committed: {0}"
+    )]
     RanBeforeLoss(String),
     /// The log has lost its end, and a resource cannot say whether the gid ran before.
     #[error(
@@ -105,7 +108,7 @@ pub enum Rejected {
     )]
     MarksUnknown(String),
     /// The lost part of the log may hold the decision.
-    #[error("what was decided may be in the part of the node's log that is lost")]
+    #[error("the decision may be in the lost part of the node's log")]
     DecisionLost,
     /// The transaction has no such branch.
     #[error("no such branch")]

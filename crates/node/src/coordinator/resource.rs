@@ -292,9 +292,9 @@ impl Resource {
         let (name, kind, seen) = (&self.name, self.participant.kind(), self.seen());
         match &seen.peer {
             Some(peer) if peer == name => Speaks::Yes,
-            Some(peer) => {
-                Speaks::No(format!("resource `{name}` is the shard `{peer}`: name both alike"))
-            }
+            Some(peer) => Speaks::No(format!(
+                "resource `{name}` is the shard `{peer}`: give both the same name"
+            )),
             None if self.can.may_have_peers && seen.scanned_at_ms.is_none() => {
                 Speaks::NotKnown { is_down: seen.is_down }
             }

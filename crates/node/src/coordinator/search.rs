@@ -119,7 +119,7 @@ impl Transactions {
 pub(super) async fn promptly<T>(
     look: impl Future<Output = Result<T, Problem>>,
 ) -> Result<T, Problem> {
-    let away = |_| Problem::new(&codes::NO_OWNER, "the node that holds the gid is away");
+    let away = |_| Problem::new(&codes::NO_OWNER, "the node that holds the gid is unavailable");
     tokio::time::timeout(PATIENCE, look).await.map_err(away)?
 }
 

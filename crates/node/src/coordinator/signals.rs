@@ -175,7 +175,7 @@ fn unknown_signal(signal: &str, names: &[String]) -> Problem {
         names => format!("its signals are `{}`", names.join("`, `")),
     };
     let shown: String = signal.chars().take(64).collect();
-    let detail = format!("`name` is {shown:?}, which is no signal of the transaction: {known}");
+    let detail = format!("`name` is {shown:?}, which is not a signal of the transaction: {known}");
     let problem = Problem::new(&codes::UNKNOWN_SIGNAL, detail);
     match nearest(&shown, names.iter().map(String::as_str)) {
         Some(near) => problem.cure(format!("Did you mean `{near}`?")),

@@ -24,7 +24,7 @@ impl StuckLog {
             branch,
             resource,
             answer,
-            "a branch is stuck and waits for an operator: mend its resource and `handfast tx \
+            "a branch is stuck and waits for an operator: fix its resource and `handfast tx \
              retry` it, or `tx edit` or `tx resolve` it; `handfast tx show` says more"
         );
     }

@@ -148,7 +148,10 @@ impl Transactions {
         if !may_wait || self.coordinator.inner.runs.has_room_to_wait() {
             return Ok(());
         }
-        Err(Problem::new(&codes::BUSY, "as many transactions wait as `waiting_max` allows"))
+        Err(Problem::new(
+            &codes::BUSY,
+            "the number of waiting transactions has reached `waiting_max`",
+        ))
     }
 
     /// Checks a request to begin a transaction, and prepares it for its wait.

@@ -101,7 +101,7 @@ async fn change(
     // Neither `events_unreadable` nor `stopping`, which tell callers that nothing has changed.
     let state = state.and_then(|read| read.map_err(|why| why.to_string())).map_err(|why| {
         Problem::new(&codes::NOT_WRITTEN, format!("the stream was changed, but then: {why}"))
-            .cure("Send the same again to get the state of the stream.")
+            .cure("Repeat the request to get the state of the stream.")
     })?;
     Ok(parts::state(name, state))
 }

@@ -132,8 +132,8 @@ fn check_not_reserved(
         _ => return Ok(()),
     };
     let why = format!(
-        "is `{name}`, which only the node appends, when it forgets a subject: use another name, or \
-         `handfast subject forget`"
+        "is `{name}`, which is reserved for the node's records of forgotten subjects: use \
+         another name, or `handfast subject forget`"
     );
     invalid(format!("events[{index}].{field}"), why)
 }

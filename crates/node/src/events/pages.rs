@@ -29,7 +29,7 @@ pub(super) fn position(store: &dyn NodeStore, begin: Begin) -> Result<Position, 
         Begin::After(after) => (after, store.last_position()),
     };
     if after > last {
-        let detail = format!("position {after} is asked for, and the last one is {last}");
+        let detail = format!("position {after} was requested, but the last position is {last}");
         return Err(Problem::new(&codes::NO_SUCH_POSITION, detail));
     }
     Ok(after)

@@ -15,8 +15,9 @@ const DAMAGED_CURE: &str = "Put back a copy of the directory `events`: see \"The
                             lost or damaged\" in docs/how-to/recover.md.";
 
 /// What to do if it is not known whether events were appended.
-const UNKNOWN_CURE: &str = "Wait for the node's next start. If each event has an `id`, send the \
-                            same again: it is done once. Otherwise read the stream first.";
+const UNKNOWN_CURE: &str = "Wait for the node's next start. If each event has an `id`, repeat \
+                            the request: each event is appended once. Otherwise read the stream \
+                            first.";
 
 const TOKEN_CURE: &str = "The newer token is far above those of Handfast's locks. If that is a \
                           mistake, an operator can run `handfast stream reset-fence`.";
@@ -108,7 +109,7 @@ fn cure(conflict: &Conflict) -> Option<&'static str> {
     match (conflict.part, &conflict.found) {
         (_, Found::Id(_)) => Some(
             "Look at the event that has this id. If it records the same fact, do not append it \
-             again. Only another fact gets another id.",
+             again. Use a new id only for a different fact.",
         ),
         (Part::Event(_), Found::Stream(_)) => {
             Some("A closed stream never takes events again. New facts belong in another stream.")

@@ -65,7 +65,7 @@ impl Target {
     pub(super) fn new(stream: Option<String>, prefix: Option<String>) -> Result<Self, Invalid> {
         match (stream, prefix) {
             (Some(stream), None) if stream == FORGOTTEN_STREAM => {
-                Err(invalid("stream", "is the node's own, whose events do not expire"))
+                Err(invalid("stream", "is reserved for the node, and its events do not expire"))
             }
             (Some(stream), None) => limits::name("stream", &stream).map(|_| Self::Stream(stream)),
             (None, Some(prefix)) if prefix.is_empty() => Ok(Self::Prefix(prefix)),

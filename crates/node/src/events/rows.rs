@@ -198,7 +198,7 @@ impl Scan {
         })?;
         self.bytes += json.len();
         let stored = serde_json::from_slice(json).map_err(|_| {
-            let detail = format!("the event at position {} is no JSON", event.position);
+            let detail = format!("the event at position {} is not JSON", event.position);
             Problem::new(&codes::EVENTS_UNREADABLE, detail)
         })?;
         self.rows.push(row(stored));

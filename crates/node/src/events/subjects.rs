@@ -102,7 +102,8 @@ async fn announce(events: &Events, forgotten: Forgotten) -> Result<wire::Subject
     };
     let append = Append { events: vec![event], ..Append::default() };
     events.carry_out(Command::Append(append)).await.map_err(Problem::from).map_err(|why| {
-        let detail = format!("the key is destroyed, but read models are not told: {}", why.line());
+        let detail =
+            format!("the key is destroyed, but read models were not notified: {}", why.line());
         Problem::new(&codes::NOT_WRITTEN, detail).cure("Send the same again.")
     })?;
     Ok(wire::Subject { name: data.subject, key_since_ms: None, forgotten_at_ms: Some(at_ms) })

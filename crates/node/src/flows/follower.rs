@@ -63,7 +63,7 @@ impl Follower {
             let before = std::mem::replace(&mut self.flow.state.lock().trouble, trouble.clone());
             if let Some(why) = trouble {
                 if before.is_none() && !self.flows.0.stopping.is_cancelled() {
-                    tracing::warn!(flow = self.flow.name, why, "a flow cannot go on");
+                    tracing::warn!(flow = self.flow.name, why, "a flow is stalled");
                 }
                 sleep(TICK).await;
             }

@@ -28,13 +28,13 @@ pub enum KeyError {
     #[error("the key was used for another request, which differs in: {}", .0.join(", "))]
     Reused(Vec<String>),
     /// A run has ended, and it is not known what became of the request.
-    #[error("run {attempt} has ended, and it is not known what became of the request")]
+    #[error("run {attempt} has ended, and the outcome of the request is unknown")]
     Unknown {
         /// The number of the run.
         attempt: u32,
     },
     /// Another run has taken the place of this one, or an operator has released the key.
-    #[error("another run has taken the place of this one, or an operator has released the key")]
+    #[error("another run has replaced this one, or an operator has released the key")]
     Superseded,
     /// Another end of this run was recorded before.
     #[error("the run has ended as `{}`", end_name(*.0))]
@@ -53,7 +53,7 @@ pub enum KeyError {
     #[error("the log failed or was closed; whether this was carried out is not known")]
     NotWritten,
     /// The records of the key are damaged.
-    #[error("the records of this key are damaged, so it is not known what became of its request")]
+    #[error("the records of this key are damaged, so the outcome of its request is unknown")]
     Damaged,
     /// Another node of the cluster may be at work; the text says how that is known.
     #[error("{0}")]
@@ -97,7 +97,7 @@ impl KeyError {
             | Answer::Done { .. }
             | Answer::Renewed { .. }
             | Answer::Ended { .. }
-            | Answer::Released => unreachable!("the machine gave an answer of another kind"),
+            | Answer::Released => unreachable!("the state machine returned an unexpected response"),
         }
     }
 }

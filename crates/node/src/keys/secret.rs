@@ -41,8 +41,8 @@ impl Secret {
     pub fn token(&self, name: &str, owner: &str) -> Result<u64, KeyError> {
         let token = owner.split_once('.').and_then(|(token, _)| token.parse().ok());
         token.filter(|token| self.owner(name, *token) == owner).ok_or_else(|| {
-            let why = "`owner` is not that of a run of this key: use `owner` and `scope` of the \
-                       answer to `:begin`";
+            let why = "`owner` does not belong to a run of this key: use `owner` and `scope` \
+                       from the response to `:begin`";
             KeyError::Wrong(why.into())
         })
     }

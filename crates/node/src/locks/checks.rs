@@ -79,8 +79,8 @@ fn mode(mode: wire::LockMode) -> Result<Mode, Problem> {
         wire::LockMode::Permits(wire::Permits { permits, of }) => {
             if permits == 0 || permits > of || of > PERMITS_MAX {
                 let detail = format!(
-                    "{permits} permits of {of}: at least one, at most all, and all are at most \
-                     {PERMITS_MAX}"
+                    "{permits} permits of {of}: request at least 1 and at most the total, and \
+                     the total is at most {PERMITS_MAX}"
                 );
                 return Err(Problem::new(&codes::BAD_LOCK, detail));
             }

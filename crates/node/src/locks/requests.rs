@@ -200,10 +200,10 @@ impl Locks {
                 // No refusal: its repetition could take the lock from the next holder.
                 self.state(name).await.map_err(|why| {
                     let detail = format!("the lock was taken away, but then: {}", why.line());
-                    Problem::new(&codes::NOT_WRITTEN, detail).cure("Look who has the lock now.")
+                    Problem::new(&codes::NOT_WRITTEN, detail).cure("Check who holds the lock now.")
                 })
             }
-            other => Err(not_held(name, other).cure("Look who has the lock now.")),
+            other => Err(not_held(name, other).cure("Check who holds the lock now.")),
         }
     }
 
@@ -273,7 +273,10 @@ fn not_held(lock: &str, answer: Answer) -> Problem {
             let detail = format!("the lease of lock {lock:?} {}", ended(&answer));
             Problem::new(&codes::LEASE_LOST, detail)
         }
-        _ => Problem::new(&codes::BUG_HERE, "the lock's machine gave an answer of another kind"),
+        _ => Problem::new(
+            &codes::BUG_HERE,
+            "the lock's state machine returned an unexpected response",
+        ),
     }
 }
 
@@ -283,7 +286,7 @@ fn ended(answer: &Answer) -> &'static str {
         Answer::Ended { end: End::Released } => "was released",
         Answer::Ended { end: End::Lost } => "was not renewed in time",
         Answer::Ended { end: End::TakenAway } => "was taken away by an operator",
-        Answer::Ended { end: End::Forgotten } => "has ended; it is not known any more how",
+        Answer::Ended { end: End::Forgotten } => "has ended; the reason is no longer known",
         _ => "never existed",
     }
 }

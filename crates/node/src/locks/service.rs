@@ -232,7 +232,10 @@ impl Locks {
                     let holders = |lock: &str| Some(&partition.machine(lock)?.0.leases);
                     for Cycle { lock, waiter, text } in self.waiting().add(&lock, &wanted, holders)
                     {
-                        tracing::warn!(cycle = text, "a deadlock of locks; its youngest gives way");
+                        tracing::warn!(
+                            cycle = text,
+                            "a deadlock of locks; the youngest request is refused"
+                        );
                         let now = self.machines().now();
                         self.machines().tell(&lock, Input::GiveWay { now, waiter, cycle: text });
                     }

@@ -43,7 +43,7 @@ impl Incoming {
         let understood = self.messages.iter().filter_map(|one| {
             let message = serde_json::from_str(one.get());
             if message.is_err() {
-                let why = "a message makes no sense here: is its sender of another version?";
+                let why = "unexpected message: does its sender run another version?";
                 strangers.dropped(why.into());
             }
             message.ok()

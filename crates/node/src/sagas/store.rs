@@ -113,7 +113,7 @@ pub enum NotDone {
 #[derive(Debug, thiserror::Error)]
 pub enum NotKept {
     /// The version exists with other content, or was deleted.
-    #[error("this version is there already, with another content")]
+    #[error("this version already exists with different content")]
     VersionTaken,
     /// There are too many definitions, or this one is too long.
     #[error("{0}")]

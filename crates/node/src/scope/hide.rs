@@ -132,7 +132,8 @@ impl Hide for Problem {
         }
         if problem.code == codes::LOCK_DEADLOCK.name {
             problem.detail =
-                "owners wait for each other; a token with a scope is not told who".into();
+                "owners wait for each other; their names are hidden from a token with a scope"
+                    .into();
         } else if problem.code == codes::UNKNOWN_RESOURCE.name && scope.resources().is_some() {
             // The nearest name may be that of another team.
             problem.cure = codes::UNKNOWN_RESOURCE.cure.into();

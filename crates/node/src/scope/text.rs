@@ -43,7 +43,9 @@ impl Scope {
         locks.iter().try_for_each(|lock| self.check_name("locks", lock))?;
         branches.iter().try_for_each(|branch| self.check_one(branch, holds))?;
         if !self.has_resources([]) {
-            return Err(self.no_resource("`branches`: the token may send none of its own".into()));
+            return Err(
+                self.no_resource("`branches`: the token may not send its own branches".into())
+            );
         }
         Ok(())
     }

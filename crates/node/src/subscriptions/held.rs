@@ -131,5 +131,8 @@ pub(super) fn parsed<T: DeserializeOwned>(json: &[u8]) -> Result<T, Problem> {
 }
 
 fn defect(why: impl Display) -> Problem {
-    Problem::new(&codes::EVENTS_UNREADABLE, format!("it is not as the node wrote it: {why}"))
+    Problem::new(
+        &codes::EVENTS_UNREADABLE,
+        format!("it is not in the format that the node wrote: {why}"),
+    )
 }

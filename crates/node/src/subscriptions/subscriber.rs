@@ -132,7 +132,7 @@ impl Subscriber {
 
     pub fn broker(&self, name: &str) -> Result<Arc<dyn Broker>, String> {
         let broker = self.transactions.coordinator().broker(name);
-        broker.ok_or_else(|| format!("the resource `{name}` is no broker"))
+        broker.ok_or_else(|| format!("the resource `{name}` is not a broker"))
     }
 
     pub fn count(&self, result: &str, messages: usize) {

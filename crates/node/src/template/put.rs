@@ -20,9 +20,9 @@ pub(super) fn as_text(value: &RawValue) -> Cow<'_, str> {
 pub(super) fn in_path(value: &RawValue, path: &mut String) -> Result<(), &'static str> {
     // The JSON shows the type: a text may begin with a bracket, or be the word `null`.
     match value.get().as_bytes().first() {
-        Some(b'{' | b'[') => return Err("an object or list, and stands in a path"),
-        Some(b'n') => return Err("null, and stands in a path"),
-        _ if value.get() == "\"\"" => return Err("empty, and stands in a path"),
+        Some(b'{' | b'[') => return Err("an object or list, and is used in a path"),
+        Some(b'n') => return Err("null, and is used in a path"),
+        _ if value.get() == "\"\"" => return Err("empty, and is used in a path"),
         _ => encoded(&as_text(value), path),
     }
     Ok(())
@@ -32,10 +32,10 @@ pub(super) fn in_path(value: &RawValue, path: &mut String) -> Result<(), &'stati
 pub(super) fn in_destination(value: &RawValue, to: &mut String) -> Result<(), &'static str> {
     let text = as_text(value);
     if value.get().starts_with(['{', '[', 'n']) || text.is_empty() {
-        return Err("an object, a list, null or empty, and stands in `to`");
+        return Err("an object, a list, null or empty, and is used in `to`");
     }
     if text.contains(char::is_control) {
-        return Err("a text with a control character, and stands in `to`");
+        return Err("a text with a control character, and is used in `to`");
     }
     to.push_str(&text);
     Ok(())
@@ -55,7 +55,7 @@ pub(super) fn in_header(value: &RawValue, header: &mut String) -> Result<(), &'s
     let text = as_text(value);
     match text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
         true => header.push_str(&text),
-        false => return Err("not visible ASCII, and stands in a header"),
+        false => return Err("not visible ASCII, and is used in a header"),
     }
     Ok(())
 }

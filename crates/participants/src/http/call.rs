@@ -267,7 +267,8 @@ pub(super) fn connector(
 
 fn bearer(token: &str) -> Result<HeaderValue, String> {
     let value = HeaderValue::try_from(format!("Bearer {token}"));
-    let mut value = value.map_err(|_| "the token holds what a header cannot".to_owned())?;
+    let mut value = value
+        .map_err(|_| "the token contains characters that are not allowed in a header".to_owned())?;
     value.set_sensitive(true);
     Ok(value)
 }

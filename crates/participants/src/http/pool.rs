@@ -170,7 +170,7 @@ fn why(error: &dyn std::error::Error) -> String {
     // So TLS calls an answer that is no TLS.
     let no_tls = rustls::Error::from(rustls::InvalidMessage::InvalidContentType).to_string();
     match why.contains(&no_tls) {
-        true => "nobody speaks TLS there: an address with `http://` may be meant".into(),
+        true => "the server does not use TLS: the address may need `http://`".into(),
         false => why,
     }
 }

@@ -171,9 +171,9 @@ fn lasting(engines: &Engines, marker: &Marker) -> Option<Finding> {
 
 /// Whether marks cannot name their transactions.
 fn nameless(marker: &Marker) -> Option<Finding> {
-    let message = "marks do not name their transactions: the marker table has no column gid, and \
-                   this user may not add it, or the table was in use; after a lost log, requests \
-                   cannot be told from new ones by their marks";
+    let message = "marks do not name their transactions: the marker table has no column gid, \
+                   and this user may not add it, or the table was in use; after a lost log, the \
+                   marks cannot distinguish repeated requests from new ones";
     (marker.form() == Form::Plain)
         .then(|| Finding::new(Warning, "marks_without_gid", message, marker.addition()))
 }
@@ -209,7 +209,7 @@ fn judge(server: Server, settings: &BTreeMap<String, String>) -> Vec<Finding> {
         add(Warning, "attached", message, facts.set("xa_detach_on_prepare", "ON"));
     }
     if !facts.is("innodb_flush_log_at_trx_commit", "1") {
-        let message = "what was prepared or committed may be gone after a crash \
+        let message = "prepared or committed work may be lost in a crash \
                        (innodb_flush_log_at_trx_commit is not 1)";
         add(Warning, "not_durable", message, facts.set("innodb_flush_log_at_trx_commit", "1"));
     }

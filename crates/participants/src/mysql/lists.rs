@@ -45,7 +45,7 @@ pub(super) fn expand(
         if let Param::List(items) = param {
             let is_in = matches!(tokens[..at], [.., word, Sign('(')] if word.is("IN"));
             if !is_in || tokens.get(at + 1) != Some(&Sign(')')) {
-                return Err(refused("a list can stand only in `IN (?)`; send JSON as a string"));
+                return Err(refused("a list is allowed only in `IN (?)`; send JSON as a string"));
             }
             expanded.text += &text[done..places[at]];
             done = places[at] + 1;
@@ -60,7 +60,9 @@ pub(super) fn expand(
     }
     expanded.text += &text[done..];
     if expanded.params.len() > PARAMS_MAX {
-        return Err(refused(&format!("the parameters and items are more than {PARAMS_MAX}")));
+        return Err(refused(&format!(
+            "there are more than {PARAMS_MAX} parameters and list items"
+        )));
     }
     Ok(Cow::Owned(expanded))
 }

@@ -93,8 +93,8 @@ pub(super) fn has_broken_number(statement: &Statement) -> bool {
 fn not_a_number(statement: &Statement, value: &str) -> Refusal {
     let (value, start) = (excerpt(value), excerpt(&statement.text));
     let message = format!(
-        "\"{value}\" is calculated with, but is no number of at most {DIGITS_MAX} digits, \
-         {DECIMALS_MAX} of them behind a point, in: {start}"
+        "\"{value}\" is used in arithmetic, but is not a number of at most {DIGITS_MAX} digits, \
+         {DECIMALS_MAX} of them after the decimal point, in: {start}"
     );
     refusal(refusal::SQL_VALUE, Business, message)
 }

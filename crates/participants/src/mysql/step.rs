@@ -157,7 +157,8 @@ pub(super) async fn find(
     let is = |at, wanted| xa::cell::<String>(&sets, at).is_some_and(|told| told == wanted);
     if !is(0, "InnoDB") || !is(1, "branch,op") {
         return Ok(Some(Err(format!(
-            "{table} is not an InnoDB table with the key (branch, op); it must be as by: {}",
+            "{table} is not an InnoDB table with the key (branch, op); it must match this \
+             definition: {}",
             definition(&table)
         ))));
     }

@@ -77,7 +77,8 @@ fn changed(row: &Row, reads: bool) -> Option<String> {
     // The text was compared with a number, or calculated with.
     if code == errors::UNREADABLE && ["DOUBLE", "DECIMAL"].iter().any(|one| message.contains(one)) {
         return Some(format!(
-            "text was taken for a number ({message}): compare text with text, numbers with numbers"
+            "text was converted to a number ({message}): compare text with text, numbers with \
+             numbers"
         ));
     }
     (!reads).then(|| format!("{message} (warning {code})"))

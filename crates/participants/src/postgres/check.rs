@@ -99,7 +99,7 @@ async fn server(
         found.push(Finding::new(level, code, message, cure));
     };
     if number < VERSION_MIN {
-        let message = "it cannot tell what became of a transaction before version 13";
+        let message = "before version 13, it cannot report the outcome of a transaction";
         add(Error, "version_too_old", message, "upgrade to PostgreSQL 13 or later");
     }
     if standby {
@@ -124,7 +124,7 @@ async fn server(
         add(Warning, "prepared_transactions_few", &message, &set);
     }
     if !fsync {
-        let message = "fsync is off: after a power cut, what was prepared or committed may be gone";
+        let message = "fsync is off: prepared or committed work may be lost in a power cut";
         add(Warning, "fsync_off", message, "ALTER SYSTEM SET fsync = on; SELECT pg_reload_conf()");
     }
     if !full_page_writes {
@@ -170,7 +170,7 @@ async fn rights(client: &Client) -> Result<Vec<Finding>, Fault> {
         found.push(Finding::new(Warning, "identity_hidden", message, cure));
     }
     if !views {
-        let message = format!("user {user} may not see or end what is under way");
+        let message = format!("user {user} may not see or end running sessions");
         let cure = format!(
             "GRANT SELECT ON pg_prepared_xacts, pg_stat_activity TO \"{user}\"; \
              GRANT EXECUTE ON FUNCTION pg_terminate_backend TO \"{user}\""

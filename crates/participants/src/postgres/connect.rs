@@ -249,8 +249,8 @@ fn what_is_wrong(url: &str) -> String {
     let is_bad = |part: &&str| format!("{address}?{part}").parse::<Config>().is_err();
     match query.split('&').find(is_bad).and_then(|part| part.split('=').next()) {
         Some(name) if address.parse::<Config>().is_ok() => format!(
-            "the address has `{}` behind its `?`, which PostgreSQL's clients do not know, or not \
-             with this value",
+            "the address has the query parameter `{}`, whose name or value PostgreSQL's clients \
+             do not accept",
             name.escape_debug()
         ),
         _ => "the address is not of the form postgres://user@host:port/database".into(),

@@ -135,7 +135,8 @@ pub(super) async fn find(
         (Some("t"), Some("t")) => Ok(table.into()),
         (Some("t"), _) => Err(format!("user {user} lacks rights; {}", grant(table, user))),
         _ => Err(format!(
-            "{table} is not a logged table with the key (branch, op); it must be as by: {}",
+            "{table} is not a logged table with the key (branch, op); it must match this \
+             definition: {}",
             definition(table)
         )),
     }))

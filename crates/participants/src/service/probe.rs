@@ -56,7 +56,8 @@ impl Service {
             found.push(Finding::new(Level::Warning, "tls_off", message, "use `service+https://`"));
         }
         if self.signer.is_none() {
-            let message = "calls are not signed: the service cannot tell them from anybody else's";
+            let message =
+                "calls are not signed: the service cannot verify that they come from this node";
             let cure = "set a signing secret, and let the service check the signature \
                         (docs/services.md)";
             found.push(Finding::new(Level::Warning, "signing_off", message, cure));
@@ -69,9 +70,7 @@ impl Service {
         let looked = match &self.health_path {
             Some(path) => self.is_well(path).await.map(|()| format!("GET {path} succeeds")),
             None => match self.ask(Method::HEAD, "/").await {
-                Ok(_) => {
-                    Ok("it answers; whether it is well is not known without a health path".into())
-                }
+                Ok(_) => Ok("it answers; its health is unknown without a health path".into()),
                 Err(error) => Err(Unreachable(bounded(error.to_string()))),
             },
         };

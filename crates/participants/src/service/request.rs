@@ -191,7 +191,7 @@ pub(super) fn headers(
         let name = HeaderName::from_bytes(name.as_bytes())
             .map_err(|_| format!("{name:?} is not the name of a header"))?;
         if is_reserved(name.as_str()) {
-            return Err(format!("the header `{name}` is not the call's to set"));
+            return Err(format!("the header `{name}` cannot be set by a call"));
         }
         let value = value(text.clone()).map_err(|why| format!("the header `{name}`: {why}"))?;
         headers.insert(name, value);
@@ -205,8 +205,9 @@ fn value(text: String) -> Result<HeaderValue, String> {
     if text.len() > HEADER_BYTES_MAX {
         return Err(format!("it is longer than {HEADER_BYTES_MAX} bytes"));
     }
-    let mut value = HeaderValue::try_from(text)
-        .map_err(|_| "it holds what is not visible ASCII, such as a line break".to_owned())?;
+    let mut value = HeaderValue::try_from(text).map_err(|_| {
+        "it contains a character that is not visible ASCII, such as a line break".to_owned()
+    })?;
     value.set_sensitive(true);
     Ok(value)
 }

@@ -89,11 +89,13 @@ fn explained(text: &str, error: Option<&ParseError>) -> String {
             let rest: String = line.chars().skip(column.unsigned_abs().saturating_sub(1)).collect();
             match rest.trim() {
                 "" => "it ends too early".into(),
-                rest => format!("it cannot go on with `{}`", shortened(rest.into(), 24)),
+                rest => format!("unexpected `{}`", shortened(rest.into(), 24)),
             }
         }
         None if msg.contains("has()") => "`has` takes a field: `has(input.coupon)`".into(),
-        None if msg.contains("int literal") => "so long a number needs a point: `.0`".into(),
+        None if msg.contains("int literal") => {
+            "a number this long needs a decimal point: `.0`".into()
+        }
         None => shortened(msg.clone(), 100),
     };
     let spaced = format!(" {} ", text.to_lowercase());

@@ -120,7 +120,7 @@ impl<'a> Builder<'a> {
             },
             Expr::Select(select) if select.test => {
                 if self.is_outputs(&select.operand) {
-                    return Err(self.wrong(part, "every output is there: compare it with null"));
+                    return Err(self.wrong(part, "an output always exists: compare it with null"));
                 }
                 let of = self.node(&select.operand)?;
                 if let (Some(_), Some(read)) = (of.name(), self.reads.last_mut()) {

@@ -115,7 +115,7 @@ impl Error for Wrong {
     /// Here the position is the field itself.
     fn unknown_field(found: &str, known: &'static [&'static str]) -> Self {
         match known {
-            [] => Self(" is unknown, and so would be all else here".into()),
+            [] => Self(" is unknown; no fields are allowed here".into()),
             // A call has three forms.
             [call @ .., "sql", "message"] if call.contains(&"call") => {
                 let call = list(call, "and");

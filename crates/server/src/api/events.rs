@@ -177,7 +177,7 @@ async fn tell(
         Some((name, "cut")) => cut(&node.events().within(&scope), &by, name, request).await,
         Some((name, "delete")) => delete(&node.events().within(&scope), &by, name, request).await,
         _ => {
-            let detail = "a stream is told `:close`, `:cut` or `:delete`";
+            let detail = "a stream accepts `:close`, `:cut` or `:delete`";
             Err(Problem::new(&codes::NO_SUCH_ROUTE, detail))
         }
     }

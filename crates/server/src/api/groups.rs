@@ -76,7 +76,7 @@ async fn tell(
 
 fn no_such_verb() -> Problem {
     let verbs = "`:take`, `:done`, `:failed`, `:renew`, `:retry` or `:skip`";
-    Problem::new(&codes::NO_SUCH_ROUTE, format!("a group is told {verbs}"))
+    Problem::new(&codes::NO_SUCH_ROUTE, format!("a group accepts {verbs}"))
 }
 
 /// Creates a consumer group. To create it again with the same settings does no harm.

@@ -99,7 +99,7 @@ async fn tell<S: HasKeys>(
         Some((key, "release")) => release(keys, &by, &scope, key, request).await,
         _ => {
             let verbs = "`:begin`, `:renew`, `:checkpoint`, `:complete` or `:release`";
-            Err(Problem::new(&codes::NO_SUCH_ROUTE, format!("a key is told {verbs}")))
+            Err(Problem::new(&codes::NO_SUCH_ROUTE, format!("a key accepts {verbs}")))
         }
     }
 }

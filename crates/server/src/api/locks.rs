@@ -62,7 +62,7 @@ async fn tell(
     match name_and_verb.rsplit_once(':') {
         Some((name, "acquire")) => acquire(locks, &place, name, request).await,
         Some((name, "release")) => take_away(locks, &by, name, request).await,
-        _ => Err(Problem::new(&codes::NO_SUCH_ROUTE, "a lock is told `:acquire` or `:release`")),
+        _ => Err(Problem::new(&codes::NO_SUCH_ROUTE, "a lock accepts `:acquire` or `:release`")),
     }
 }
 
@@ -111,7 +111,7 @@ async fn renew(
     request: Request,
 ) -> Result<Json<wire::Lease>, Problem> {
     let Some((lease, "renew")) = lease.rsplit_once(':') else {
-        return Err(Problem::new(&codes::NO_SUCH_ROUTE, "a lease is told `:renew`"));
+        return Err(Problem::new(&codes::NO_SUCH_ROUTE, "a lease accepts `:renew`"));
     };
     Ok(Json(api.locks().within(&scope).renew(lease, body::json_or_empty(request).await?).await?))
 }

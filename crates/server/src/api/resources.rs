@@ -76,7 +76,7 @@ async fn tell_resource(
             reconcile(&api, name, request).await.map(IntoResponse::into_response)
         }
         _ => {
-            let detail = "a resource is told `:check` or `:reconcile`";
+            let detail = "a resource accepts `:check` or `:reconcile`";
             Err(Problem::new(&codes::NO_SUCH_ROUTE, detail))
         }
     }

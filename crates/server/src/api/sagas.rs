@@ -176,7 +176,7 @@ async fn tell(
 ) -> Result<Response, Problem> {
     match name_and_verb.rsplit_once(':') {
         Some((name, "run")) => run(&api.sagas().within(&scope), &place, name, request).await,
-        _ => Err(Problem::new(&codes::NO_SUCH_ROUTE, "a saga is told `:run`")),
+        _ => Err(Problem::new(&codes::NO_SUCH_ROUTE, "a saga accepts `:run`")),
     }
 }
 

@@ -75,7 +75,7 @@ async fn forget(
     request: Request,
 ) -> Result<Json<wire::Subject>, Problem> {
     let Some(name) = name_and_verb.strip_suffix(":forget").map(str::to_owned) else {
-        return Err(Problem::new(&codes::NO_SUCH_ROUTE, "a subject is told `:forget`"));
+        return Err(Problem::new(&codes::NO_SUCH_ROUTE, "a subject accepts `:forget`"));
     };
     node.events()
         .within(&scope)

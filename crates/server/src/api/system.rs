@@ -105,7 +105,7 @@ pub(crate) async fn readiness(coordinator: &Coordinator) -> Result<(), Problem> 
     // not wait for them.
     Err(match timeout(REASON_WAIT, ownership.why_inactive()).await.ok().flatten() {
         Some(why) => Problem::new(&codes::NOT_ALONE, why),
-        None => Problem::new(&codes::NOT_READY, "recovery goes on, or the node is stopping"),
+        None => Problem::new(&codes::NOT_READY, "the node is still recovering, or is stopping"),
     })
 }
 

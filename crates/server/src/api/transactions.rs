@@ -282,8 +282,8 @@ async fn tell(
 ) -> Result<Response, Problem> {
     let (gid, verb) = gid_and_verb.rsplit_once(':').unwrap_or((&gid_and_verb, ""));
     if !VERBS.iter().any(|(known, _)| *known == verb) {
-        let detail = "a transaction is told `:commit`, `:abort`, `:signal`, `:reply`, `:cancel`, \
-                      `:retry`, `:edit`, `:resolve` or `:rerun`";
+        let detail = "a transaction accepts `:commit`, `:abort`, `:signal`, `:reply`, \
+                      `:cancel`, `:retry`, `:edit`, `:resolve` or `:rerun`";
         return Err(Problem::new(&codes::NO_SUCH_ROUTE, detail));
     }
     let (dry_run, anyway) = (how.is_dry(None)?, how.is_anyway(verb)?);

@@ -62,7 +62,7 @@ impl From<Denied> for Problem {
             ),
             Denied::CrossOrigin => Self::new(
                 &codes::CROSS_ORIGIN,
-                "its `Origin` or `Host` is not an address of this server's own",
+                "its `Origin` or `Host` is not an address of this server",
             ),
             Denied::Twice(name) => {
                 Self::new(&codes::DOUBLED_HEADER, format!("the header `{name}` comes twice"))

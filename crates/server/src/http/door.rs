@@ -160,7 +160,7 @@ impl Door {
 
     fn place(&self, places: &Arc<Semaphore>, memory: &Arc<Memory>) -> Result<Place, Problem> {
         let place = Arc::clone(places).try_acquire_owned().map_err(|_| {
-            Problem::new(&codes::BUSY, "as many requests are served as may be at once")
+            Problem::new(&codes::BUSY, "the limit of concurrent requests is reached")
         })?;
         Ok(Place::new(place, Arc::clone(&self.waiting), Arc::clone(memory)))
     }
@@ -259,9 +259,9 @@ async fn enter(State(entrance): State<Entrance>, request: Request, next: Next) -
     let answered = answered.catch_unwind().instrument(span.clone()).await;
     let _entered = span.entered();
     let mut response = answered.unwrap_or_else(|_| {
-        let why = "a handler panicked; what became of the request is unknown";
+        let why = "a handler panicked; the outcome of the request is unknown";
         tracing::error!(%id, %method, path = path(), "{why}");
-        let detail = "the request was cut off by a panic: what became of it is unknown";
+        let detail = "the request was cut off by a panic: its outcome is unknown";
         Problem::new(&codes::BUG_HERE, detail).into_response()
     });
     entrance.door.errors.count(entrance.way.path, &response);

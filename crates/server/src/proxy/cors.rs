@@ -40,8 +40,8 @@ impl TryFrom<String> for Origin {
         };
         if origin != ANY && (origin.contains(['*', '@']) || !origin.parse().is_ok_and(is_plain)) {
             return Err(format!(
-                "{text:?} is no origin: write `*`, or scheme, host and port without a path, such \
-                 as https://shop.example"
+                "{text:?} is not an origin: write `*`, or scheme, host and port without a path, \
+                 such as https://shop.example"
             ));
         }
         // Browsers leave out the default port.

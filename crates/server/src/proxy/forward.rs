@@ -133,7 +133,7 @@ impl Shared {
 
 /// The answer to a request that has none of the service. It says what that means for its key.
 fn refused(fault: Fault) -> Response<Answered> {
-    tracing::warn!(%fault, "a request has no answer of the service");
+    tracing::warn!(%fault, "the service did not answer a request");
     let (code, end) = match &fault {
         Fault::NotSent(_) => (problem::UNREACHABLE, KeyEnd::Retry),
         Fault::NoAnswer(_) => (problem::NO_ANSWER, KeyEnd::Unknown),

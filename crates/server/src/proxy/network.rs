@@ -29,7 +29,7 @@ impl FromStr for Network {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || format!("{text:?} is no address or network, such as 10.0.0.0/8");
+        let wrong = || format!("{text:?} is not an address or network, such as 10.0.0.0/8");
         // `IpNet`'s own parser needs the bits, and reads `010.0.0.0`, which may be meant as octal.
         let (address, bits) = text.split_once('/').map_or((text, None), |(a, b)| (a, Some(b)));
         let address: IpAddr = address.parse().map_err(|_| wrong())?;

@@ -91,7 +91,9 @@ async fn prepare(
             };
             Ok(Json(Voted { vote, refusal, rows }))
         }
-        Answer::Busy => Err(Problem::new(&codes::BUSY, "too many wait for this branch's vote")),
+        Answer::Busy => {
+            Err(Problem::new(&codes::BUSY, "too many requests wait for this branch's vote"))
+        }
         _ => Err(unexpected()),
     }
 }
@@ -317,5 +319,5 @@ fn size(value: &Value) -> usize {
 }
 
 fn unexpected() -> Problem {
-    Problem::new(&codes::BUG_HERE, "the shard's machine gave an answer of another kind")
+    Problem::new(&codes::BUG_HERE, "the shard's state machine returned an unexpected response")
 }

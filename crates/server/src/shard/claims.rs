@@ -177,5 +177,5 @@ impl Drop for Held<'_> {
 }
 
 fn full() -> Problem {
-    Problem::new(&codes::BUSY, "as many clusters as may be have claimed this shard")
+    Problem::new(&codes::BUSY, "the limit of clusters that can claim this shard is reached")
 }

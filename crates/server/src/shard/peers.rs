@@ -49,7 +49,9 @@ impl Peers {
             check_name(name).map_err(|why| format!("no shard can be called {name:?}: {why}"))?;
         }
         match me {
-            None if !config.peers.is_empty() => return Err("peers need a name of its own".into()),
+            None if !config.peers.is_empty() => {
+                return Err("a shard with peers needs its own name".into());
+            }
             Some(me) if config.peers.contains_key(me) => {
                 return Err(format!("peer `{me}` has the shard's own name"));
             }

@@ -31,7 +31,7 @@ async fn a_wrong_session_is_refused_with_field_and_cure_and_leaves_no_branch() {
     for (branch, code, words) in [
         (session("bnak"), "unknown_resource", "Did you mean `bank`?"),
         (session("shard"), "wrong_work", "PostgreSQL, MariaDB or MySQL"),
-        (session("svc"), "wrong_work", "`svc` takes none"),
+        (session("svc"), "wrong_work", "`svc` does not support sessions"),
         (with_sql, "wrong_shape", "`sql` is unknown"),
         (json!({ "name": "", "resource": "bank", "kind": "session" }), "bad_name", "branch name"),
         (json!({ "name": "s", "resource": "bank", "sql": [] }), "no_statements", ""),

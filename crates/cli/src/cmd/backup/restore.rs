@@ -21,7 +21,7 @@ pub fn run(args: args::Restore, output: &Output) -> Result<Exit, Failure> {
     output.talk(match (args.moves, has_node(&summary.header)) {
         (true, _) => "Nothing is lost. Start it with the settings of its source.",
         (false, true) => {
-            "What happened since that time is lost. Make sure that the old node stays stopped, \
+            "Changes made since that time are lost. Make sure that the old node stays stopped, \
              start this one, and then read `handfast loss status`."
         }
         (false, false) => "Requests whose keys were first used since that time can run again.",
@@ -67,7 +67,7 @@ fn target(
         (dir.display().to_string(), "directory")
     } else {
         if !has_node(header) {
-            let why = "the backup is that of a proxy, which cannot run on a store";
+            let why = "this is a backup of a proxy, which cannot run on a store";
             return Err(Failure::new(Exit::Usage, why).cure("restore it with --data-dir"));
         }
         let store = settings(&args.store)?;
@@ -95,7 +95,7 @@ fn take_seal_off(file: &Path, summary: &Summary, output: &Output) {
         return;
     }
     let why = match is_pipe(file) {
-        true => Some("the seal cannot be taken off a pipe".into()),
+        true => Some("the seal cannot be removed from a backup that is read from a pipe".into()),
         false => unseal(file, summary).err().map(|error| error.to_string()),
     };
     if let Some(why) = why {

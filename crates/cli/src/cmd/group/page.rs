@@ -46,7 +46,7 @@ pub fn group(group: &ConsumerGroup) -> String {
     let _ = writeln!(text, "  next: {}", next(group));
     if let Some(trouble) = &group.trouble {
         let what = match group.subscription {
-            true => "the subscription does not go on",
+            true => "the subscription is stalled",
             false => "the next events cannot be read",
         };
         let _ = writeln!(text, "  {what}: {}", clean(trouble));
@@ -126,16 +126,16 @@ fn next(group: &ConsumerGroup) -> String {
     let name = clean(&group.name);
     if group.trouble.is_some() {
         return match group.subscription {
-            true => "it goes on by itself when the cause below is gone".into(),
-            false => "it goes on by itself when the events can be read again".into(),
+            true => "it resumes automatically when the cause below is fixed".into(),
+            false => "it resumes automatically when the events can be read again".into(),
         };
     }
     match (group.parked, group.leases.len() as u64 + group.waiting) {
         (1.., _) => format!(
-            "mend the cause, then run `handfast group retry {name}`; or skip an event with \
+            "fix the cause, then run `handfast group retry {name}`; or skip an event with \
              `handfast group skip {name} KEY --reason …`"
         ),
-        (0, 0) if group.lag + group.resuming > 0 => "it goes on when a worker takes events".into(),
+        (0, 0) if group.lag + group.resuming > 0 => "it resumes when a worker takes events".into(),
         (0, 0) => "it waits for new events, and has no worker".into(),
         (0, _) => "its workers get new events as they come".into(),
     }

@@ -116,7 +116,8 @@ impl Plan {
         let file = self.directory.join(format!("{name}.password"));
         let password = match (Secret::kept(&file)?, address.password.clone()) {
             (Some(kept), Some(given)) if kept.text != given => {
-                let message = format!("{} has another password than `{name}`", file.display());
+                let message =
+                    format!("{} holds a different password than `{name}`", file.display());
                 return Err(wrong(message).cure("remove the file, or the password in the address"));
             }
             (Some(kept), _) => Some(kept),

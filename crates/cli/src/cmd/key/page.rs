@@ -74,7 +74,7 @@ fn state(key: &IdempotencyKey, now: u64) -> String {
         KeyState::Failed => format!("failed for good {since}"),
         KeyState::Retry => format!("not done; the last run ended {since}"),
         KeyState::Unknown => {
-            format!("it is not known what became of the request; its last run ended {since}")
+            format!("the outcome of the request is unknown; its last run ended {since}")
         }
     }
 }

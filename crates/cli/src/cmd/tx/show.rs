@@ -333,7 +333,7 @@ fn timeline(entries: &[TimelineEntry], now_ms: u64) -> String {
     }
     let since = match begun {
         Some(_) => "Began",
-        None => "Its begin is not recorded; known since",
+        None => "Its start is not recorded; known since",
     };
     let since = format!("{since} {}, {}\n", utc(first), relative(first, now_ms));
     let mut text = since + &table(&["TIME", "PASSED", "RECORD", "WHAT", "BRANCH", "DETAIL"], &rows);

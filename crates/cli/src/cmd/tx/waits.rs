@@ -54,8 +54,10 @@ fn tell(what: &str, answer: Result<Receipt, Error>, output: &Output) -> Result<E
         let became = match status {
             ReceiptStatus::Taken => "has taken effect",
             ReceiptStatus::Kept => "is kept until the branch's turn",
-            ReceiptStatus::Repeated if *differs => "had come before WITH OTHER DATA, which count",
-            ReceiptStatus::Repeated => "had come before, and counts once",
+            ReceiptStatus::Repeated if *differs => {
+                "was already received WITH DIFFERENT DATA; the earlier data is used"
+            }
+            ReceiptStatus::Repeated => "was already received, and counts once",
         };
         format!("{gid}, branch {branch}: the {what} {became}\n")
     });

@@ -41,7 +41,7 @@ pub(super) fn check(from: &mut Layers, resource: &Resource) {
     let key = |field: &str| format!("resources.{}.{field}", resource.name);
     for key in FOREIGN.map(key) {
         if from.is_given(&key) {
-            from.fault(&key, "a broker does not have it: remove it");
+            from.fault(&key, "a broker does not have this setting: remove it");
         }
     }
     let has_files = resource.ca_file.is_some() || resource.client_tls.is_some();

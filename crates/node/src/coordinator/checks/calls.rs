@@ -59,18 +59,18 @@ fn named(fields: &[(&'static str, bool)]) -> Vec<&'static str> {
 pub(super) fn check_none(branch: &wire::Branch, speaks: Speaks) -> Result<(), Problem> {
     let name = &branch.resource;
     if kind(branch) != BranchKind::Prepare && matches!(speaks, Speaks::Sql(_)) {
-        let detail = format!("`{name}` is no service: its steps and deliveries have `do.sql`");
+        let detail = format!("`{name}` is not a service: its steps and deliveries have `do.sql`");
         let cure = "Write `\"do\": {\"sql\": […]}`, or leave `kind` out for `sql` that prepares.";
         return wrong(detail, cure);
     }
     if kind(branch) != BranchKind::Prepare {
-        let detail = format!("`{name}` is no service: its branches prepare");
+        let detail = format!("`{name}` is not a service: its branches prepare");
         return wrong(detail, "Leave `kind` out, or use a resource that is a service.");
     }
     match of_services(branch).first() {
         None => Ok(()),
         Some(field) => wrong(
-            format!("`{name}` is no service and takes no `{field}`"),
+            format!("`{name}` is not a service and takes no `{field}`"),
             "Give `sql`, `keys` or `events`, or use a resource that is a service.",
         ),
     }
@@ -118,8 +118,8 @@ pub(super) fn check_kind(branch: &wire::Branch) -> Result<(), Problem> {
             "a branch of a service that prepares",
             &["try", "confirm", "cancel"],
             &["retry", "undo_retry", "absent_is_undone"],
-            "A reservation has `try`, `confirm` and `cancel`. What is done at once, or only after \
-             the commit, is of kind `step` or `deliver`.",
+            "A reservation has `try`, `confirm` and `cancel`. For work that is done at once, \
+             use the kind `step`; for work after the commit, use `deliver`.",
         ),
     };
     if let Some(missing) = needed.iter().find(|field| !has(field)) {
@@ -267,7 +267,10 @@ pub(super) fn check_word(field: &str, word: &str) -> Result<(), Problem> {
         false => Ok(()),
         true => Err(Problem::new(
             &codes::BAD_CALL,
-            format!("`{field}` is empty, longer than {WORD_BYTES_MAX} bytes, or holds a control"),
+            format!(
+                "`{field}` is empty, longer than {WORD_BYTES_MAX} bytes, or holds a control \
+                 character"
+            ),
         )),
     }
 }

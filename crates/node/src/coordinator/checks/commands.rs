@@ -132,7 +132,9 @@ impl Rules {
             return Err(self.unknown_resource(&resource));
         }
         if !takes_sessions {
-            let detail = format!("`kind` is `session`, and the `resource` `{resource}` takes none");
+            let detail = format!(
+                "`kind` is `session`, but the `resource` `{resource}` does not support sessions"
+            );
             let cure = "Name a resource that is PostgreSQL, MariaDB or MySQL.";
             return Err(Problem::new(&codes::WRONG_WORK, detail).cure(cure));
         }
@@ -235,7 +237,7 @@ impl Rules {
             return changed("kind");
         }
         let Work::Calls(before) = &was.work else {
-            return changed("statements: what prepares cannot be edited");
+            return changed("statements: a branch that prepares cannot be edited");
         };
         let kept = rules::rules_of(&all[at]);
         // Without its calls, because a command has a time for its reply even if none is given.

@@ -32,7 +32,8 @@ const KEY: &str = "handfast_fence/";
 pub(super) fn token(Fence { lock, token }: &Fence) -> Result<i64, Problem> {
     if !(1..=LOCK_BYTES_MAX).contains(&lock.len()) || lock.contains(char::is_control) {
         return wrong(format!(
-            "`fence.lock` is {lock:?}; it needs 1 to {LOCK_BYTES_MAX} bytes without controls"
+            "`fence.lock` is {lock:?}; it needs 1 to {LOCK_BYTES_MAX} bytes without control \
+             characters"
         ));
     }
     let number = i64::try_from(*token).ok().filter(|_| (1..=TOKEN_MAX).contains(token));

@@ -62,7 +62,7 @@ impl Rules {
         ];
         let other = others.iter().find(|(_, is_there)| *is_there).map(|(field, _)| *field);
         if let Some(field) = of_prepared(branch).first().copied().or(other) {
-            return wrong(format!("a message to `{name}` goes with no `{field}`"), CURE);
+            return wrong(format!("a message to `{name}` cannot be combined with `{field}`"), CURE);
         }
         if branch.act.is_none() && branch.message.is_none() {
             return wrong(format!("`{name}` is a broker, and the branch has no message"), CURE);
@@ -70,7 +70,10 @@ impl Rules {
         check_kind(branch)?;
         if branch.kind == Some(BranchKind::Step) && has_replies != Some(true) {
             let cure = format!("Set `resources.{name}.replies` to a destination at the broker.");
-            return wrong(format!("`{name}` takes no steps: it has no place for replies"), &cure);
+            return wrong(
+                format!("`{name}` takes no steps: it has no destination for replies"),
+                &cure,
+            );
         }
         branch.order_key.iter().try_for_each(|key| check_word("order_key", key))
     }

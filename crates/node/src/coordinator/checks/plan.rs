@@ -171,7 +171,7 @@ pub(super) fn check_outputs(
         let output = outputs.iter().find(|(other, _)| other == name.root);
         let Some((_, Proof(output))) = output else { continue };
         if !has(serde_json::from_str(output).ok().as_ref(), name) {
-            let detail = format!("`{field}` uses {{{{{name}}}}}, which was not put out");
+            let detail = format!("`{field}` uses {{{{{name}}}}}, which is missing from the output");
             return Err(Problem::new(&codes::MISSING_OUTPUT, detail));
         }
     }
@@ -216,8 +216,7 @@ fn check_call(
 
 fn unfit(field: &str, text: &str, why: String) -> Problem {
     let detail = format!("`{field}`, {text:?}, cannot be called with these values: {why}");
-    let cure =
-        "Send other values, or let the call name them in its body, where any text may stand.";
+    let cure = "Send other values, or put them in the call's body, where any text is allowed.";
     Problem::new(&codes::BAD_CALL, detail).cure(cure)
 }
 
@@ -264,7 +263,9 @@ impl Rules {
     fn ask(&self, ask: &wire::Ask, request: &BeginTransaction) -> Result<Box<Ask>, Problem> {
         let wrong = |detail: &str| Err(Problem::new(&codes::BAD_ASK, detail));
         if !request.open {
-            return wrong("`ask` goes with `open`: others do not wait for a word");
+            return wrong(
+                "`ask` needs `open`: other transactions do not wait for a commit or an abort",
+            );
         }
         check_asking(&request.branches)?;
         match self.resources.get(&ask.resource) {

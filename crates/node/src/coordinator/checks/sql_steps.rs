@@ -36,8 +36,8 @@ pub(super) fn check_texts(branch: &wire::Branch, all: &[wire::Branch]) -> Result
                 "`{field}` has the parameter \"{{{{{name}}}}}\": only saga files fill that in"
             );
             let cure = format!(
-                "In a request, write `{{\"output\": \"{name}\"}}`. To store this very text, put it \
-                 into `input`, and name it in that way."
+                "In a request, write `{{\"output\": \"{name}\"}}`. To store this literal text, \
+                 put it into `input`, and refer to it in that way."
             );
             return Err(Problem::new(&codes::BAD_TEMPLATE, detail).cure(cure));
         }

@@ -168,7 +168,9 @@ fn explain(reason: &mut wire::AbortReason, timeout_ms: u64, is_over: bool) {
                     statement.";
         Some(cure.into())
     } else if reason.code == codes::CONDITION_FAILED.name {
-        Some("The data are not as `expect` or `rows` demands. Leave that out to see them.".into())
+        Some(
+            "The data does not match `expect` or `rows`. Remove that check to see the data.".into(),
+        )
     } else {
         codes::find(&reason.code).map(|code| code.cure.replace(" under a new gid", ""))
     };

@@ -115,7 +115,7 @@ pub(super) fn step(inner: &Inner, action: &str, resource: String) -> DryStep {
 /// knowledge of the protocol.
 fn sent(to: &Peer, message: &Message) -> String {
     let Content::Decided { commit, .. } = message.content else {
-        return format!("find out with {to} how it ends");
+        return format!("ask {to} for the outcome");
     };
     format!("tell {to} to {}", if commit { "commit" } else { "abort" })
 }

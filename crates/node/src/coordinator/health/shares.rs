@@ -65,8 +65,8 @@ pub(super) async fn findings(inner: &Inner, resource: &Resource) -> Vec<Finding>
                 level: Level::Warning,
                 code: "down_for_a_node",
                 message: format!("the node with share {share} cannot use it: {fault}"),
-                cure: "find that node with `handfast cluster status`, and check its settings and \
-                       its way to the resource"
+                cure: "find that node with `handfast cluster status`, and check its settings \
+                       and its connection to the resource"
                     .into(),
             });
         }

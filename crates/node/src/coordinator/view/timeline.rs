@@ -107,7 +107,7 @@ pub(in crate::coordinator) fn dry_record(
 }
 
 /// Added if a branch was declared finished while it could still end by itself.
-const STILL_TOLD: &str = "; its end was not known, and it is told to end so";
+const STILL_TOLD: &str = "; its outcome was unknown, and it is instructed to end that way";
 
 const AGAINST: &str = "found finished against the decision";
 
@@ -116,7 +116,7 @@ fn found(committed: bool) -> &'static str {
 }
 
 /// The detail if the caller's service confirmed the commit.
-const ASKED_BACK: &str = "its caller's word did not come; its local transaction has committed";
+const ASKED_BACK: &str = "its caller sent no commit or abort; its local transaction has committed";
 
 fn told(view: &wire::Transaction, record: Record) -> Line {
     let name = |at: Index| view.branches.get(usize::from(at)).map(|branch| branch.name.clone());
@@ -139,7 +139,7 @@ fn told(view: &wire::Transaction, record: Record) -> Line {
             Line::of("begun", None, detail.unwrap_or_default())
         }
         Record::Added(branch) | Record::AddedWith { branch, .. } => added(view, branch),
-        Record::Sealed => Line::of("sealed", None, "no branch is added any more"),
+        Record::Sealed => Line::of("sealed", None, "no more branches can be added"),
         Record::Done { branch, declared: Some(reason), .. } => {
             Line::of("declared done", name(branch), reason)
         }

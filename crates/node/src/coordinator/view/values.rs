@@ -29,7 +29,7 @@ pub(in crate::coordinator) fn add_values(view: &mut Transaction, known: &Known, 
         for (verb, call) in each_call(planned.kind, calls) {
             let sent = match bytes < BODIES_BYTES_MAX {
                 true => filled(plan, call, &outputs),
-                false => Err("the calls before it are as much as is shown: 4 MiB".into()),
+                false => Err("the earlier calls have reached the display limit of 4 MiB".into()),
             };
             let sent = sent.map_err(|why| explained(why, &view.branches));
             bytes += sent.as_ref().map_or(0, |call| call.body.len() + params_bytes(call));

@@ -138,7 +138,7 @@ pub(super) fn take(take: TakeEvents, now: Now, last: Position) -> Checked<Waitin
 /// Reads the name of a lease.
 pub(super) fn lease(lease: &str) -> Checked<u64> {
     let token = lease.parse().ok().filter(|token: &u64| token.to_string() == lease);
-    token.map_or_else(|| wrong("`lease` is not one that `:take` has answered with"), Ok)
+    token.map_or_else(|| wrong("`lease` is not a lease that `:take` returned"), Ok)
 }
 
 /// The reason of a failure. It may be an error's whole text, so it is shortened, not refused.

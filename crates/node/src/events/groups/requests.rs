@@ -177,7 +177,7 @@ impl Groups {
         self.note_retry(&name, key.as_deref()).await?;
         match self.ask(&name, Ask::Retry { key: key.as_deref().map(Into::into) }).await? {
             Answer::Resumed { keys } => {
-                tracing::info!(group = &*name, key, keys, by, "an operator has events tried again");
+                tracing::info!(group = &*name, key, keys, by, "an operator retried events");
                 Ok(wire::RetriedKeys { keys: keys as u64 })
             }
             other => Err(view::refused(&name, other)),

@@ -124,7 +124,7 @@ impl Groups {
             && !self.is_there(name, None).await?
         {
             let detail = format!("there are {GROUPS_MAX} groups, which is the limit");
-            return Err(Problem::new(&codes::BUSY, detail).cure("Delete groups that have no use."));
+            return Err(Problem::new(&codes::BUSY, detail).cure("Delete unused groups."));
         }
         match self.ask(name, Ask::Create { settings, after }).await? {
             Answer::Created { is_new } => Ok(is_new),

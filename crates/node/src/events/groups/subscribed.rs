@@ -66,7 +66,7 @@ impl Groups {
         let (troubles, reading) = (&self.0.troubles, Reading::Subscription(side));
         let Some(why) = why else { return troubles.succeeded(name, reading) };
         if troubles.put(&name.into(), reading, why.clone()).as_ref() != Some(&why) {
-            tracing::warn!(subscription = name, why, "a subscription does not go on");
+            tracing::warn!(subscription = name, why, "a subscription is stalled");
         }
     }
 

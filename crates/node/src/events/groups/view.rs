@@ -166,10 +166,10 @@ pub(super) fn refused(name: &str, answer: Answer) -> Problem {
             (&codes::OUT_OF_ORDER, detail)
         }
         Answer::NotParked => {
-            (&codes::NOT_PARKED, "the key is not parked, or for another event".into())
+            (&codes::NOT_PARKED, "the key is not parked, or is parked for another event".into())
         }
-        Answer::Busy => (&codes::BUSY, "as many workers wait as may be at once".into()),
-        other => (&codes::BUG_HERE, format!("an answer makes no sense here: {other:?}")),
+        Answer::Busy => (&codes::BUSY, "the limit of waiting workers is reached".into()),
+        other => (&codes::BUG_HERE, format!("unexpected internal response: {other:?}")),
     };
     Problem::new(code, detail)
 }

@@ -142,7 +142,7 @@ impl Participant for RemoteStore {
     fn check(&self) -> Pending<'_, Vec<Finding>> {
         Box::pin(async {
             let (level, message, cure) = match self.waits().await {
-                Ok(_) => (Level::Ok, "the owner has it, and answers".into(), ""),
+                Ok(_) => (Level::Ok, "it runs on the owner, which answers".into(), ""),
                 Err(Unreachable(why)) => (Level::Error, why, "see `handfast cluster status`"),
             };
             vec![Finding { level, code: "event_store", message, cure: cure.into() }]

@@ -69,7 +69,7 @@ pub(super) async fn follow(
 
 fn position(last_id: &HeaderValue) -> Result<u64, Problem> {
     last_id.to_str().ok().and_then(|id| id.trim().parse().ok()).ok_or_else(|| {
-        let detail = format!("the header `Last-Event-ID` is {last_id:?}, and no position");
+        let detail = format!("the header `Last-Event-ID` is {last_id:?}, which is not a position");
         Problem::new(&codes::BAD_QUERY, detail)
     })
 }

@@ -108,7 +108,10 @@ impl Permit for Place {
 
     fn wait(&self) -> Result<(), Problem> {
         let place = Arc::clone(&self.0.waiting).try_acquire_owned().map_err(|_| {
-            Problem::new(&codes::BUSY, "as many requests wait for other callers as may be at once")
+            Problem::new(
+                &codes::BUSY,
+                "the limit of requests that wait for other callers is reached",
+            )
         })?;
         self.0.taken.lock().place = place;
         Ok(())

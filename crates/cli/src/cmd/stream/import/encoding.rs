@@ -28,7 +28,7 @@ pub fn decode(
     // Old programs end a file with Ctrl-Z.
     let text = text.trim_end_matches('\x1a');
     match text.contains('\0') {
-        true => Err(format!("it has zero bytes, so it is no text in {}", encoding.name())),
+        true => Err(format!("it contains zero bytes, so it is not text in {}", encoding.name())),
         false => Ok((text.into(), encoding)),
     }
 }

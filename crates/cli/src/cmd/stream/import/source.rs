@@ -49,7 +49,7 @@ impl Source {
             Self::Lines(_) | Self::Array(..) | Self::Table(_)
                 if import.csv != CsvOptions::default() =>
             {
-                Err(wrong("an option for CSV files is given, and this is none".into()))
+                Err(wrong("a CSV option was given, but the input is not a CSV file".into()))
             }
             source => Ok(source),
         }

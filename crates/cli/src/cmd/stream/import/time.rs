@@ -21,7 +21,11 @@ pub fn read(text: &str, how: &Times) -> Result<String, String> {
         Some("milliseconds") => counted(6)?,
         Some(format) => {
             let found = parsed(text, format);
-            complete(found.ok_or(format!("{text:?} is no time like {format:?}"))?, text, how)?
+            complete(
+                found.ok_or(format!("{text:?} does not match the time format {format:?}"))?,
+                text,
+                how,
+            )?
         }
         None => complete(recognised(text)?, text, how)?,
     };
@@ -49,7 +53,7 @@ fn recognised(text: &str) -> Result<Parsed, String> {
     let found = forms.find_map(|form| parsed(zoned.as_deref().unwrap_or(text), &form));
     found.ok_or_else(|| {
         format!(
-            "{text:?} is no time, or can be read in several ways: give --time-format, such as \
+            "{text:?} is not a valid time, or is ambiguous: give --time-format, such as \
              '%m/%d/%Y %H:%M', seconds or milliseconds"
         )
     })
@@ -71,5 +75,5 @@ fn complete(found: Parsed, text: &str, how: &Times) -> Result<DateTime<FixedOffs
         _ => found.to_naive_datetime_with_offset(zone.local_minus_utc()),
     };
     let time = local.ok().and_then(|local| local.and_local_timezone(zone).single());
-    time.ok_or(format!("{text:?} is no time that exists"))
+    time.ok_or(format!("{text:?} is not a valid time"))
 }

@@ -64,7 +64,7 @@ fn in_time(t: &Transaction, now_ms: u64) -> Option<String> {
         let answer = answer.map(|said| format!("; its last answer: {}", clean(said)));
         let again = asking.next_attempt_at_ms.map(|at| format!("; again {}", soon(at, now_ms)));
         return Some(format!(
-            "its time is over; {} is asked whether its caller's local transaction committed{}{}.",
+            "it has timed out; {} is asked whether its caller's local transaction committed{}{}.",
             asking.resource,
             answer.unwrap_or_default(),
             again.unwrap_or_default()

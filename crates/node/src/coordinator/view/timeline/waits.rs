@@ -11,7 +11,10 @@ pub(super) fn reached(branch: &BranchView) -> Said {
     let conditions = [&branch.only_if, &branch.require].into_iter().flatten();
     let conditions = conditions.map(String::as_str).collect::<Vec<_>>().join("; ");
     match branch.kind {
-        _ if branch.no_return => ("point of no return", "only its refusal aborts from here".into()),
+        _ if branch.no_return => (
+            "point of no return",
+            "from here on, only a refusal of this step aborts the transaction".into(),
+        ),
         BranchKind::Deliver => ("due", conditions),
         BranchKind::Step | BranchKind::Prepare => ("conditions hold", conditions),
     }
