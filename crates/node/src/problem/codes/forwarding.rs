@@ -4,26 +4,28 @@ use super::{Code, codes};
 
 codes! {
     OF_FORWARDING:
-    UNKNOWN "unknown" 500 "It is not known what became of the request"
-        "A standby has sent the request to the owner, and no answer came: the owner died, hangs, \
-         or cannot be reached. It may have been done, or may still be."
-        "Ask for the result, or send it again with the same gid, event ids or `request`: then it \
-         is done once. Never send it under a new name.";
-    NO_OWNER "no_owner" 503 "No node does the work now"
-        "The request has waited for an owner of the cluster, and none has taken it. Nothing has \
-         happened."
-        "Send the same request again after the time in `Retry-After`. If this lasts, see \
-         `handfast cluster status`, and whether the nodes reach each other at their `advertise`.";
+    UNKNOWN "unknown" 500 "The outcome of the request is unknown"
+        "The node forwarded the request to the owner or, in a spread cluster, to another node, and \
+         got no valid response: that node died, hangs, or is unreachable. Or the store did not \
+         confirm `handfast cluster spread`. The request may have taken effect, or may still do so."
+        "Look up the result, or send the request again with the same gid, event ids or `request`, \
+         so that it takes effect only once. Never retry it with a new gid or id.";
+    NO_OWNER "no_owner" 503 "No node is available for the request"
+        "The request needs the cluster's owner or, in a spread cluster, the node that holds its \
+         gid or idempotency key. That node was not available in time. Nothing has happened."
+        "Send the same request again after the time in `Retry-After`. If this persists, check \
+         `handfast cluster status`, and that the nodes can reach each other at their `advertise` \
+         addresses.";
     CONFIG_REFUSED "config_refused" 409 "The configuration was not reloaded"
-        "The files are wrong, or this node was not started from files. Nothing has changed: the \
-         configuration from before goes on running."
-        "Correct what `detail` names. The node then reloads by itself.";
+        "The configuration files are invalid, or this node was not started from files. Nothing has \
+         changed: the previous configuration stays in effect."
+        "Correct the errors in `detail`. The node then reloads automatically.";
     NOT_SPREAD "not_spread" 409 "The cluster cannot be spread"
-        "A living node is too old for it, the role of the store may not change its tables, or the \
+        "A running node has too old a version, the store's role may not change its tables, or the \
          node runs on a data directory. Nothing has changed."
-        "Correct what `detail` names, and send it again.";
+        "Correct the cause in `detail`, and repeat the command.";
     NO_STANDBY "no_standby" 409 "No node could take over"
-        "The cluster has no living standby, or the node runs on a data directory. Nothing has \
+        "The cluster has no running standby, or the node runs on a data directory. Nothing has \
          happened."
         "Start another node with the same `--store`.";
 }

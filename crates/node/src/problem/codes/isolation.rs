@@ -3,9 +3,9 @@
 use super::{Code, codes};
 
 codes! { OF_ISOLATION:
-    BAD_ISOLATION "bad_isolation" 422 "That is not possible with this isolation"
-        "The request has something that its `isolation` excludes, such as a write in a snapshot; \
-         or a resource of a cut cannot share its snapshot."
+    BAD_ISOLATION "bad_isolation" 422 "The request is not possible with this isolation"
+        "The request contains an operation that its `isolation` excludes, such as a write in a \
+         snapshot; or a resource of a cut cannot share its snapshot."
         "See the message, and docs/reference/isolation.md.";
     NO_SNAPSHOT "no_snapshot" 503 "No consistent snapshot is possible now"
         "A transaction may be applied at only some of its resources: it is in doubt or mixed, or \

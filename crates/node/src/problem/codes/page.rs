@@ -9,7 +9,7 @@ pub fn markdown() -> String {
     let mut page = String::from(PREFACE);
     for code in all() {
         let Code { name, status, title, cause, cure } = code;
-        let again = if code.retryable() { "May pass by itself. " } else { "" };
+        let again = if code.retryable() { "The cause may be temporary. " } else { "" };
         let _ = write!(
             page,
             "\n## {name}\n\n**{title}.** Status {status}.\n\n{cause}\n\n{again}Cure: {cure}\n"
@@ -23,22 +23,24 @@ const PREFACE: &str = "# Errors
 <!-- Generated from crates/node/src/problem/codes.rs. \
 Do not edit; run its tests with HANDFAST_BLESS=1. -->
 
-An answer says exactly what is known.
+The status of a response states what is known about the outcome.
 
-| status | what is known |
+| status | meaning |
 |---|---|
 | 200 | The transaction is committed. |
-| 202 | Not known yet: the `Location` header is the place to ask. |
-| 409 with `transaction` | It is aborted: nothing of it happened anywhere. |
-| 422 | The request itself is wrong and fails again as it is; with `transaction`, a participant \
-found that and it is aborted. |
-| other 4xx | The request was not taken: nothing happened. |
-| 503 | The node did not take it: nothing happened. Send it again after `Retry-After`. |
-| 500 | A bug, or a fault of the node's disk: not known. Ask with the gid. |
+| 202 | The outcome is not known yet. Poll the URL in the `Location` header. |
+| 409 with `transaction` | The transaction is aborted: no branch commits, and steps that took \
+effect are undone. |
+| 422 | The request is invalid, and fails again unless it is changed. With `transaction`, a \
+participant found the error, and the transaction is aborted. |
+| other 4xx | The request was refused: nothing happened. |
+| 503 | The node did not accept the request: nothing happened. Send it again after `Retry-After`. |
+| 500 | The outcome is unknown, because of a bug, a storage fault, or a lost response between \
+nodes. Look up the transaction by its gid. |
 
-The body of an error is `application/problem+json` with `code`, `detail` (what was wrong this \
-time), `cure`, `branch` where it concerns one, and `retryable`.
-Codes are stable; words may change.
-A gid that was aborted stays aborted: to try again is to send the same under a new gid.
-Participants of later versions may bring codes that are not listed here, with status 409.
+The body of an error is `application/problem+json` with `code`, `detail` (the specific cause), \
+`cure`, `retryable`, and `branch` if the error concerns one branch.
+Codes are stable; the texts may change.
+An aborted gid stays aborted: to retry, send the same transaction under a new gid.
+Participants of later versions may return codes that are not listed here, with status 409.
 ";

@@ -7,5 +7,5 @@ codes! {
     OUT_OF_SCOPE "out_of_scope" 403 "Outside the token's scope"
         "The token is limited to some resources, sagas or prefixes, and the request names another \
          one, or concerns the whole node. This request has changed nothing."
-        "Stay within the scope that `GET /v1/login` tells, or use another token.";
+        "Stay within the scope that `GET /v1/login` returns, or use another token.";
 }

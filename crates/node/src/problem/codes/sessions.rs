@@ -9,11 +9,12 @@ codes! {
          the branch's id. The statements of `begin` or `prepare` were not all sent, or went to \
          another database; a connection that must be closed was still open; or a statement failed \
          and its error was ignored, after which PostgreSQL rolls back instead of preparing."
-        "Look for the first database error in the application, and see \
-         docs/reference/sessions.md. Then run it again under a new gid.";
-    RESOURCE_LOCKED "resource_locked" 409 "The lock of a database was not free in time"
+        "Look for the first database error in the application, and see docs/reference/sessions.md. \
+         Then run it again under a new gid.";
+    RESOURCE_LOCKED "resource_locked" 409 "The wait for a database's lock timed out"
         "A serializable transaction waited for nine tenths of its `timeout_ms` for the lock of a \
-         database. The message names the transaction in its way: often one with a session or \
-         `hold` whose caller is slow, or one whose commit has not reached the database."
-        "Send it again under a new gid. If it lasts, look at the holder with `handfast tx show`.";
+         database. The message names the blocking transaction. Often it has a session or `hold` \
+         and a slow caller, or its commit has not reached the database."
+        "Send it again under a new gid. If this persists, inspect the holder with `handfast tx \
+         show`.";
 }

@@ -4,48 +4,53 @@ use super::{Code, codes};
 
 codes! {
     OF_WAITS:
-    BAD_WAIT "bad_wait" 422 "The fields of a wait do not go together"
-        "A wait has no `resource`, and one of `delay_ms`, `until` and `signal`, or only `require`. \
-         A signal may have `within_ms` or `until` as its timeout, and its name is used by one wait \
-         only. A delivery may have `delay_ms` or `until`, and a step `reply_within_ms`."
-        "Give the fields that the message names.";
-    BAD_TIME "bad_time" 422 "A time cannot be waited for"
-        "`until` is not a time in RFC 3339 with its zone, is in the past, or is more than 366 days \
-         away; or a duration is out of range. A time from an output is checked when the branch's \
-         turn comes; if that one has passed, the wait ends at once."
+    BAD_WAIT "bad_wait" 422 "Invalid combination of wait fields"
+        "A wait has no `resource`. It has one of `delay_ms`, `until` and `signal`, or only \
+         `require`. A wait for a signal may have `within_ms` or `until` as its timeout, and no \
+         other wait may use the same signal name. A delivery may have `delay_ms` or `until`, and a \
+         step may have `reply_within_ms`."
+        "Use the fields that the message names.";
+    BAD_TIME "bad_time" 422 "A time or duration is invalid"
+        "`until` is not an RFC 3339 time with a zone, is in the past, or is more than 366 days \
+         ahead; or a duration is out of range. A time from an output is checked when the branch \
+         starts; if that time has passed, the wait ends immediately."
         "Give a time within the next 366 days, as `YYYY-MM-DDThh:mm:ss+02:00` or with `Z`.";
-    BAD_EXPRESSION "bad_expression" 422 "A condition cannot be used"
-        "`if` or `require` is not an expression in CEL, or is beyond the limits of expressions, or \
-         fails with this input."
-        "Correct the expression at the place that the message names.";
-    BAD_NO_RETURN "bad_no_return" 422 "The point of no return cannot be there"
-        "One step of a transaction may have `no_return`, and it has no `undo`. No branch of that \
-         transaction prepares, because its vote could still abort."
+    BAD_EXPRESSION "bad_expression" 422 "A condition is invalid"
+        "`if` or `require` is not a CEL expression, exceeds the limits on expressions, or fails \
+         with this input."
+        "Correct the expression at the position that the message names.";
+    BAD_NO_RETURN "bad_no_return" 422 "The point of no return is invalid"
+        "Only one step of a transaction may have `no_return`, and that step must have no `undo`. \
+         The transaction may have no branch that prepares, because its vote could still cause an \
+         abort."
         "Mark one step, and use SQL steps or deliveries in place of branches that prepare.";
     UNKNOWN_SIGNAL "unknown_signal" 400 "The transaction has no wait for this signal"
-        "No branch has this name in `signal`. The message lists the names. Nothing is kept."
+        "No branch has this name in `signal`. The message lists the valid names. The signal was \
+         not stored."
         "Send one of these names. In an open transaction, add the wait first.";
-    TOO_LATE "too_late" 409 "It comes too late"
+    TOO_LATE "too_late" 409 "The request came too late"
         "The wait has timed out or was skipped, the transaction is aborted, or the delivery may \
-         have left. The message says which. The transaction goes on without it."
-        "Do not send it again. If it reports something that has happened, such as a payment, take \
-         that back yourself.";
-    WAIT_TIMEOUT "wait_timeout" 409 "A signal did not come in time"
-        "The timeout of a wait was over before its signal came. The steps before it are undone."
-        "Handle it as a no of the business, or give the wait `on_timeout: continue`.";
+         already have been sent. The message says which. The request has no effect on the \
+         transaction."
+        "Do not send it again. If it reports a completed action, such as a payment, reverse that \
+         action yourself.";
+    WAIT_TIMEOUT "wait_timeout" 409 "A signal did not arrive in time"
+        "A wait timed out before its signal arrived. The steps before it are undone."
+        "Handle it as a business rejection, or give the wait `on_timeout: continue`.";
     REPLY_TIMEOUT "reply_timeout" 409 "A service did not reply in time"
-        "It accepted a step with 202, and sent no reply within `reply_within_ms`. Whether the step \
-         was done is not known, so it is undone."
-        "See the service's log. Send it again under a new gid, perhaps with a longer time.";
+        "The service accepted a step with 202, and sent no reply within `reply_within_ms`. The \
+         step's outcome is unknown, so it is undone."
+        "See the service's log. Send it again under a new gid, perhaps with a longer timeout.";
     REQUIRE_FAILED "require_failed" 409 "A requirement is not met"
-        "The `require` of a branch was false when its turn came. The message is its `reason`, or \
-         else the expression."
-        "Handle it as a no of the business.";
+        "A branch's `require` was false when the branch was due to start. The message is its \
+         `reason` if it has one, and otherwise the expression."
+        "Handle it as a business rejection.";
     TEST_CLOCK_OFF "test_clock_off" 409 "The node has no test clock"
         "Only a node that was started with `--test-clock` lets callers move its clock. Nothing has \
          changed."
         "In tests, start the node with `handfast serve --test-clock`. Never do so in production.";
-    STEP_BARRED "step_barred" 409 "The step may not run any more"
-        "The undo of a SQL step came first, or has run. Its statements were not run."
+    STEP_BARRED "step_barred" 409 "The step can no longer run"
+        "The undo of a SQL step arrived before the step, or has already run. The step's statements \
+         were not run."
         "Send it again under a new gid.";
 }
