@@ -131,89 +131,90 @@ const OF_NODE: &[Setting] = &[
         "data_dir",
         "a directory",
         "./handfast-data",
-        "Where the log is kept. Made if missing. One process owns it at a time. A node \
-         with a `store.url` has none.",
+        "The directory of the log. It is created if missing, and only one process can use it at a \
+         time. A node with a `store.url` has no data directory.",
     ),
     text(
         "listen",
         "an address and port",
         "127.0.0.1:7400",
-        "Where the API listens. Port 0 takes a free one.",
+        "The address on which the API listens. Port 0 selects a free port.",
     ),
     switch(
         "allow_remote_without_auth",
-        "Without tokens the node listens on loopback only; `true` lifts that: then everybody \
-         who reaches the port can run statements on every resource.",
+        "Without tokens, the node listens only on loopback addresses. `true` removes this \
+         restriction: anyone who can reach the port can then run statements on every resource.",
     ),
     text(
         "cluster",
         "1 to 16 of `a-z 0-9 -`",
         "",
-        "Whose branches are ours: part of every branch's name in the databases. Made at random \
-         and kept in the data directory if not given. Two nodes with different logs must never \
-         share it.",
+        "The cluster's name, which is part of every branch id and identifies its branches in the \
+         databases. If not set, a random name is generated and stored with the log. Two nodes with \
+         different logs must never share a name.",
     ),
     text(
         "advertise",
         "`http://` or `https://`, a host and a port",
         "",
-        "With a store: where other nodes reach this one. If not given, the address in `listen`; if \
-         that is 0.0.0.0 or `[::]`, with the machine's host name.",
+        "With a store: the address at which other nodes reach this node. The default is `listen`, \
+         with the machine's host name in place of 0.0.0.0 or `[::]`.",
     ),
     text(
         "node_name",
         "1 to 255 visible ASCII characters",
         "",
-        "With a store: what `handfast cluster status` calls this node. Each node needs its own. If \
-         not given, the host and port of `advertise`.",
+        "With a store: this node's name in `handfast cluster status`. It must be unique. The \
+         default is the host and port of `advertise`.",
     ),
     number(
         "recovery_interval_ms",
         (100, DAY_MS, "ms"),
         "3000",
-        "How often every resource is searched for prepared branches of ours that nobody finishes.",
+        "How often every resource is searched for orphaned prepared branches of this cluster.",
     ),
     number(
         "open_max",
         (1, 1_000_000, "transactions"),
         "16384",
-        "Most transactions that are open at once. Above it, new ones get 503 at once.",
+        "The maximum number of open transactions. Beyond it, new transactions get 503 immediately.",
     ),
     number(
         "waiting_max",
         (1, 100_000_000, "transactions"),
         "2000000",
-        "Most open transactions that have waited for a signal, a time or a reply. They do not \
-         count against `open_max`. Above it, new ones that can wait get 503 at once.",
+        "The maximum number of open transactions that have waited for a signal, a time or a reply. \
+         They do not count against `open_max`. Beyond it, new transactions that can wait get 503 \
+         immediately.",
     ),
     switch("test_clock", "Lets callers move the clock of transactions forward. For tests only."),
     number(
         "retention_ms",
         (0, 3650 * DAY_MS, "ms"),
         "604800000",
-        "How long a finished transaction is kept. For that long, the same gid gets the same \
-         answer. Only time counts during which the node runs.",
+        "How long a finished transaction is kept. During this period, the same gid gets the same \
+         response. Only the node's running time counts.",
     ),
     number(
         "stop_grace_ms",
         (0, 600_000, "ms"),
         "10000",
-        "How long a stopping node lets running requests finish. What is unfinished then goes on \
-        at the next start.",
+        "How long a stopping node lets running requests finish. Unfinished work resumes at the \
+         next start.",
     ),
     text(
         "paxos_acceptors",
         "an even number of shards' names, separated by commas; at most 8",
         "",
-        "Resources that vote with the node on transactions decided by `paxos`: 2F of them can lose \
-         any F, the node counted among them. If not given, the first two shards that speak with \
+        "The shards that vote with the node on transactions decided by `paxos`. With 2F shards, \
+         any F voters may fail, including the node. The default is the first two shards that have \
          peers.",
     ),
     secret(
         "store.url",
         "`postgres://`, with one host or several",
-        "The PostgreSQL that holds all state, instead of `data_dir`. Nodes with the same store are \
-         one cluster. A password is better kept in `secret_file` or `secret_env`.",
+        "The PostgreSQL database that holds all state, instead of `data_dir`. Nodes with the same \
+         store form one cluster. Put the password in `secret_file` or `secret_env`.",
     ),
     text("store.secret_file", "a file", "", "The file that holds the password."),
     text("store.secret_env", "a variable's name", "", "The variable that holds the password."),
@@ -221,162 +222,180 @@ const OF_NODE: &[Setting] = &[
         "store.ca_file",
         "a PEM file",
         "",
-        "The authorities to trust, instead of the public ones.",
+        "The certificate authorities to trust, instead of the public ones.",
     ),
     choice("store.tls", TLS_MODES, "auto", "Whether connections are encrypted, as for a resource."),
-    text("store.schema", "a schema's name", "handfast", "Where the tables are. Made if missing."),
+    text(
+        "store.schema",
+        "a schema's name",
+        "handfast",
+        "The schema of the store's tables. It is created if missing.",
+    ),
     choice(
         "store.durability",
         &["replicated", "single"],
         "replicated",
-        "`replicated` refuses a store whose commits wait for no synchronous standby. `single` \
-         accepts it: a fail-over or a lost disk can then lose what was acknowledged.",
+        "`replicated` refuses a store whose commits do not wait for a synchronous standby. \
+         `single` accepts it: a fail-over or a lost disk can then lose acknowledged data.",
     ),
     number(
         "store.takeover_after_ms",
         (500, 600_000, "ms"),
         "1500",
-        "How long the owner may be silent before a standby takes over. Give all nodes the same.",
+        "How long the owner, or any node of a spread cluster, may be unresponsive before another \
+         node takes over its work. Use the same value on all nodes.",
     ),
     text(
         "store.subjects_key_file",
         "a file",
         "",
-        "The file that holds the key, of at least 32 bytes, with which the keys of subjects are \
-         encrypted in the store. All nodes need the same.",
+        "The file that holds the key that encrypts the subjects' keys in the store. The key has at \
+         least 32 bytes, and must be the same on all nodes.",
     ),
     text("store.subjects_key_env", "a variable's name", "", "The variable that holds that key."),
     text(
         "store.old_subjects_key_file",
         "a file",
         "",
-        "While that key is replaced: the file that holds the one before it.",
+        "During a key rotation: the file that holds the previous key.",
     ),
-    text("store.old_subjects_key_env", "a variable's name", "", "Or the variable that holds it."),
+    text(
+        "store.old_subjects_key_env",
+        "a variable's name",
+        "",
+        "During a key rotation: the variable that holds the previous key.",
+    ),
     number(
         "keys.retention_ms",
         (KEYS_RETAIN_MS_MIN, 3650 * DAY_MS, "ms"),
         "86400000",
-        "How long the answer to a request with an idempotency key is kept, unless the request asks \
-         for less. After that, the same key is new. Only time counts during which the node runs.",
+        "How long the response to a request with an idempotency key is kept, unless the request \
+         asks for less. After that, the same key counts as new. Only the node's running time \
+         counts, except in a spread cluster, which uses the store's clock.",
     ),
     number(
         "loops.repeats_max",
         (0, 100, "times"),
         "10",
-        "How often messages of one source and type may occur along a chain of causes. One more is \
-         a loop, which subscriptions and groups with `stop_loops` park. 0 looks for no loops.",
+        "How often messages of one source and type may occur in a chain of causes. One more counts \
+         as a loop, and subscriptions and groups with `stop_loops` park that message. 0 disables \
+         loop detection.",
     ),
     number(
         "transaction.timeout_ms",
         (1, DAY_MS, "ms"),
         "5000",
-        "Within this time all branches must have voted, where the request says nothing.",
+        "The time within which all branches must vote, unless the request sets its own timeout.",
     ),
     number(
         "transaction.timeout_ms_max",
         (1, DAY_MS, "ms"),
         "300000",
-        "The most that a request may ask for as its timeout, or as a branch's statement or lock \
-        timeout.",
+        "The maximum for a request's timeout, and for a branch's statement or lock timeout.",
     ),
     number(
         "limits.body_bytes_max",
         (1024, 64 << 20, "bytes"),
         "1048576",
-        "Longest body of a request.",
+        "The maximum size of a request body.",
     ),
     number(
         "limits.memory_bytes_max",
         (16 << 20, 1 << 40, "bytes"),
         "268435456",
-        "Memory for all requests together. A body of more than 8 KiB counts four times its length \
-         until it is answered, and a response of more than 32 KiB counts until it is sent. Above \
-         it, a request waits for up to 20 s and then gets 503.",
+        "The memory limit for all requests together. A body of more than 8 KiB counts four times \
+         its length until it is answered, and a response of more than 32 KiB counts until it is \
+         sent. Beyond the limit, a request waits for up to 20 s and then gets 503.",
     ),
     number(
         "limits.branches_max",
         (1, BRANCHES_MAX as u64, "branches"),
         "64",
-        "Most branches in one transaction.",
+        "The maximum number of branches in one transaction.",
     ),
     number(
         "limits.statements_max",
         (1, 65_536, "statements"),
         "256",
-        "Most statements, or key operations, in one branch.",
+        "The maximum number of statements or key operations in one branch.",
     ),
     number(
         "limits.params_max",
         (1, 65_535, "parameters"),
         "1024",
-        "Most parameters of one statement.",
+        "The maximum number of parameters of one statement.",
     ),
     number(
         "limits.text_bytes_max",
         (1, 64 << 20, "bytes"),
         "65536",
-        "Longest text of one statement; parameters are limited by the body alone.",
+        "The maximum length of a statement's text. Parameters are limited only by the body size.",
     ),
     number(
         "limits.name_bytes_max",
         (1, NAME_BYTES_MAX as u64, "bytes"),
         "64",
-        "Longest gid and branch name.",
+        "The maximum length of a gid or branch name.",
     ),
-    number("limits.list_limit_max", (1, 10_000, "lines"), "500", "Most lines on a page of a list."),
+    number(
+        "limits.list_limit_max",
+        (1, 10_000, "lines"),
+        "500",
+        "The maximum number of entries on one page of a list.",
+    ),
     number(
         "limits.wait_ms_max",
         (0, DAY_MS, "ms"),
         "310000",
-        "The most that a request waits for an outcome; then it gets 202 and the place to ask.",
+        "The maximum time that a request waits for an outcome. It then gets 202, with the URL to \
+         poll in `Location`.",
     ),
     number(
         "limits.requests_max",
         (1, 100_000, "requests"),
         "4096",
-        "Most requests that are served at once. Above it, requests get 503 at once.",
+        "The maximum number of concurrent requests. Beyond it, requests get 503 immediately.",
     ),
     number(
         "limits.connections_max",
         (1, 100_000, "connections"),
         "8192",
-        "Most connections of callers at once, or fewer if the system allows fewer open files. \
-         Above it, the one that has had no request for the longest time is closed.",
+        "The maximum number of client connections; it is lower if the system allows fewer open \
+         files. Beyond it, the connection that has been idle the longest is closed.",
     ),
     choice(
         "log.format",
         &["auto", "text", "json"],
         "auto",
-        "How lines are written to stderr; `auto` is text on a terminal and JSON otherwise.",
+        "The format of log lines on stderr; `auto` is text on a terminal and JSON otherwise.",
     ),
     choice(
         "log.level",
         &["error", "warn", "info", "debug", "trace"],
         "info",
-        "The least level that is written. Access to the API is logged at `debug`, refusals at \
-        `info`.",
+        "The lowest level that is logged. API requests are logged at `debug`, refusals at `info`.",
     ),
     text(
         "tls.cert_file",
         "a PEM file",
         "",
-        "The listener's certificate, with its chain. Given together with `tls.key_file`, the API \
-         speaks only TLS.",
+        "The listener's certificate, with its chain. If this and `tls.key_file` are set, the API \
+         accepts only TLS.",
     ),
     text("tls.key_file", "a PEM file", "", "The private key of `tls.cert_file`."),
     text(
         "tls.ca_file",
         "a PEM file",
         "",
-        "With a store: the authorities to trust for other nodes, instead of the public ones.",
+        "With a store: the certificate authorities to trust for other nodes, instead of the public \
+         ones.",
     ),
     choice(
         "auth.tokens.<name>.role",
         &["read", "write", "operate"],
         "",
-        "What the token may do: see [what each role may send](#what-each-role-may-send). With at \
-         least one token, every request needs one.",
+        "The token's role: see [what each role may send](#what-each-role-may-send). If any token \
+         is configured, every request needs a token.",
     ),
     text("auth.tokens.<name>.token_file", "a file", "", "The file that holds the token."),
     text(
@@ -388,27 +407,28 @@ const OF_NODE: &[Setting] = &[
     secret(
         "auth.tokens.<name>.sha256",
         "64 hexadecimal digits",
-        "The token's SHA-256, so that the token itself is nowhere on this machine.",
+        "The token's SHA-256 hash, so that the token itself is not stored on this machine.",
     ),
     text(
         "auth.tokens.<name>.resources",
         "a list of up to 256 names, or names separated by commas",
         "",
-        "The resources that its requests may name. Without it: all, but none if it has `sagas`. \
-         See [Share a node between teams](how-to/share.md).",
+        "The resources that the token's requests may name. The default is all resources, or none \
+         if the token has `sagas`. See [Share a node between teams](how-to/share.md).",
     ),
     text(
         "auth.tokens.<name>.sagas",
         "a list of up to 256 names, or names separated by commas",
         "",
-        "The stored sagas that it may see and run. Without it: those that use only its resources.",
+        "The stored sagas that the token may see and run. The default is the sagas that use only \
+         the token's resources.",
     ),
     text(
         "auth.tokens.<name>.prefixes",
         "a list of 1 to 256 prefixes, or prefixes separated by commas",
         "",
-        "Its gids, locks, keys, streams, groups and other names begin with one of these. Without \
-         it: all names.",
+        "The token's gids, locks, keys, streams, groups and other names must begin with one of \
+         these prefixes. By default, all names are allowed.",
     ),
 ];
 

@@ -19,7 +19,7 @@ pub fn markdown() -> String {
             section = of;
             let heading = if of.contains(' ') { of.into() } else { format!("`{of}`") };
             let _ = write!(page, "\n## {heading}\n\n");
-            page.push_str("| setting | default | allowed | what it does |\n|---|---|---|---|\n");
+            page.push_str("| setting | default | allowed | description |\n|---|---|---|---|\n");
         }
         let default = match setting.default {
             "" => "–".into(),
@@ -43,11 +43,11 @@ pub fn markdown() -> String {
 const ROLES: &str = "
 ## What each role may send
 
-`write` may send what `read` may, and `operate` everything.
+`write` may also send the requests of `read`, and `operate` may send all requests.
 A request marked – needs no token.
 A path that is not listed is answered with 404 or 405, whatever the token's role.
 
-| request | least role |
+| request | minimum role |
 |---|---|
 ";
 
@@ -57,9 +57,10 @@ const PREFACE: &str = "# Settings
 Do not edit; run its tests with HANDFAST_BLESS=1. -->
 
 A setting is given as a flag, as a variable, or in a TOML file, and otherwise has its default.
-Where it is given twice, the flag wins over the variable, and the variable over the file.
-A key that is not listed here is an error that names the nearest one.
-All errors are shown at once, with what is allowed; values that may hold a secret are never shown.
+A flag overrides a variable, and a variable overrides the file.
+An unknown key is an error, and the message suggests the most similar key.
+All errors are shown at once, with the allowed values; values that may hold a secret are never \
+shown.
 
 ```toml
 listen = \"127.0.0.1:7400\"
@@ -76,21 +77,19 @@ role = \"write\"
 token_env = \"SHOP_TOKEN\"
 ```
 
-The variable of a setting is its key in capitals after `HANDFAST_`, with `_` for everything that \
-is \
-neither a letter nor a digit: \
+A setting's environment variable is `HANDFAST_` and its key in upper case, with `_` for every \
+character that is neither a letter nor a digit: \
 `HANDFAST_LISTEN`, `HANDFAST_LIMITS_BODY_BYTES_MAX`, `HANDFAST_RESOURCES_CHECKING_URL`.
-Where the flags or the file name a resource or token that fits, the variable means that one; \
-otherwise \
-its name is in small letters.
+If the flags or the file define a resource or token with a matching name, the variable refers to \
+it; otherwise the name is taken in lower case.
 As a flag, any setting is `--set key=value`.
 
-A secret is read from a file, without the line ends behind it, or from a variable.
+A secret is read from a file, without trailing line breaks, or from a variable.
 The files of resources (`secret_file`, `signing_secret_file`) are read again when they change, so \
 that a password can be changed without a restart: new connections and calls use the new one.
 Tokens, the certificate, headers and new resources are [reloaded](reference/node.md#reloading); \
-everything else is read once, at the start.
-A file with a secret that other users can read is logged, with the line that mends it, unless \
-Kubernetes, Compose or systemd has mounted it, or root shares it with a group only.
+all other settings are read once, at startup.
+If other users can read a file with a secret, the node logs a warning with the command that fixes \
+it, unless Kubernetes, Compose or systemd has mounted the file, or root shares it only with a group.
 A token has at least 16 characters.
 ";

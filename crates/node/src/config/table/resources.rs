@@ -8,8 +8,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "`postgres://`, `mysql://`, `mariadb://`, `http://` or `https://` for a shard, \
          `service+http://` or `service+https://` for a service, `kafka://`, `amqp://`, `amqps://` \
          or `nats://` for a broker",
-        "Where the resource is. Required. A password is better kept in `secret_file` or \
-        `secret_env`.",
+        "The resource's address. Required. Put the password in `secret_file` or `secret_env`.",
     ),
     text(
         "resources.<name>.secret_file",
@@ -27,69 +26,69 @@ pub(super) const SETTINGS: &[Setting] = &[
         "resources.<name>.ca_file",
         "a PEM file",
         "",
-        "The authorities to trust for this resource, instead of the public ones.",
+        "The certificate authorities to trust for this resource, instead of the public ones.",
     ),
     choice(
         "resources.<name>.tls",
         TLS_MODES,
         "auto",
         "Whether a connection to a database or broker is encrypted. `verify` checks the \
-         certificate's authority and host name; `verify-ca`, for databases, only its authority in \
-         `ca_file`. `auto` is `off` for a loopback address, otherwise `verify`. HTTP and \
-         `amqps://` go by their address.",
+         certificate's authority and host name; `verify-ca`, for databases, checks only its \
+         authority against `ca_file`. `auto` is `off` for a loopback address, otherwise `verify`. \
+         For HTTP and `amqps://`, the URL's scheme decides.",
     ),
     number(
         "resources.<name>.connections_max",
         (1, 10_000, "connections"),
         "32",
-        "Most connections to it at once; of a service, most calls: others wait in line. A database \
-         or shard gets at least two: one for work, and one to finish branches. A database gets up \
-         to half as many more for snapshots, and at least three. At a broker, 32 times as many \
-         messages may wait for their acknowledgements. In a spread cluster it counts for all nodes \
-         together: each of n has this / n, but at least 4 connections or 1 call, and the owner \
-         has 4 connections more.",
+        "The maximum number of connections to the resource, or of concurrent calls to a service; \
+         further work is queued. A database or shard gets at least two: one for work, and one to \
+         finish branches. For snapshots, a database gets up to half as many more, and at least \
+         three. At a broker, 32 times as many messages may await acknowledgement. In a spread \
+         cluster, the limit is for all nodes together: each node gets an equal share, but at least \
+         4 connections or 1 call, and the owner gets 4 more connections.",
     ),
     number(
         "resources.<name>.connect_timeout_ms",
         (1, 600_000, "ms"),
         "2000",
-        "Most time to make a connection.",
+        "The timeout for opening a connection.",
     ),
     number(
         "resources.<name>.statement_timeout_ms",
         (1, DAY_MS, "ms"),
         "10000",
-        "Most time of one statement, where the branch says nothing.",
+        "The timeout of one statement, unless the branch sets its own.",
     ),
     number(
         "resources.<name>.lock_timeout_ms",
         (1, DAY_MS, "ms"),
         "5000",
-        "Most time to wait for one lock, where the branch says nothing.",
+        "The timeout of one lock wait, unless the branch sets its own.",
     ),
     text(
         "resources.<name>.marker_table",
         "a table's name",
         "handfast_marker",
-        "Databases: the table where every branch leaves its mark, so that what became of it can be \
-         proved. Made if missing. For PostgreSQL also `schema.table`.",
+        "Databases: the table in which every branch writes its mark, so that its outcome can be \
+         proved. It is created if missing. PostgreSQL also accepts `schema.table`.",
     ),
     number(
         "resources.<name>.call_timeout_ms",
         (1, DAY_MS, "ms"),
         "10000",
-        "Services and brokers: most time of one call, also where the branch allows more.",
+        "Services and brokers: the timeout of one call. It applies even if the branch allows more.",
     ),
     secret(
         "resources.<name>.headers",
         "lines of `name: value`",
-        "Services: headers of every call. Put secret headers in `headers_file`.",
+        "Services: headers to send with every call. Put secret headers in `headers_file`.",
     ),
     text(
         "resources.<name>.headers_file",
         "a file",
         "",
-        "Services: the file that holds `headers`, instead of them.",
+        "Services: a file that holds the headers, as an alternative to `headers`.",
     ),
     text(
         "resources.<name>.signing_secret_file",
@@ -108,8 +107,8 @@ pub(super) const SETTINGS: &[Setting] = &[
         "resources.<name>.client_cert_file",
         "a PEM file",
         "",
-        "Services and brokers: the certificate that this node shows, with its chain. Given \
-         together with `client_key_file`.",
+        "Services and brokers: the client certificate that this node presents, with its chain. \
+         Requires `client_key_file`.",
     ),
     text(
         "resources.<name>.client_key_file",
@@ -121,15 +120,16 @@ pub(super) const SETTINGS: &[Setting] = &[
         "resources.<name>.health_path",
         "a path that starts with `/`",
         "",
-        "Services: what is asked with `GET`, unsigned, to see whether the service is well; while \
-         it is not, nothing is called there. Without, it is enough that it takes a connection, \
-         and calls of a service that hangs each wait for their whole time: better set it.",
+        "Services: the path of the health check, an unsigned `GET`. While the check fails, the \
+         service is not called. Setting it is recommended: without it, a service counts as healthy \
+         if it accepts a connection, so each call to a hung service waits for its full timeout.",
     ),
     text(
         "resources.<name>.replies",
         "a topic, subject or queue",
         "",
-        "Brokers: where the replies to commands are sent. The node consumes it, and no other \
-         cluster may. Without, the broker takes deliveries, but no steps.",
+        "Brokers: the destination of replies to commands. The node consumes it, and no other \
+         cluster may. Without this setting, the broker can be used for deliveries, but not for \
+         steps.",
     ),
 ];

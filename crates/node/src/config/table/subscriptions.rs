@@ -7,27 +7,27 @@ pub(super) const SETTINGS: &[Setting] = &[
         "subscriptions.<name>.resource",
         "a broker's name, or `events`",
         "",
-        "Where the messages come from. Required, and so is one of `run`, `signal`, `append` and \
+        "The source of the messages. Required, as is one of `run`, `signal`, `append` and \
          `publish`.",
     ),
     text(
         "subscriptions.<name>.from",
         "a destination, or the beginning of streams' names",
         "",
-        "At a broker: the topic, subject or queue; required. At `events`: only streams whose names \
-         begin with this.",
+        "At a broker: the topic, subject or queue; required. At `events`: selects only streams \
+         whose names begin with this prefix.",
     ),
     text(
         "subscriptions.<name>.types",
         "a list of up to 32 types without commas, or types separated by commas",
         "",
-        "Only messages of these types.",
+        "Selects only messages of these types.",
     ),
     text(
         "subscriptions.<name>.start",
         "`start`, `end`, or at `events` a position",
         "start",
-        "The first message. It counts only the first time.",
+        "The position of the first message. It applies only when the subscription first starts.",
     ),
     text(
         "subscriptions.<name>.run",
@@ -45,7 +45,8 @@ pub(super) const SETTINGS: &[Setting] = &[
         "subscriptions.<name>.gid",
         "a template such as `order-{{data.order}}`",
         "",
-        "The gid for `signal` or `run`. A run's default is made from the message's source and id.",
+        "The gid for `signal` or `run`. For `run`, the default is derived from the message's \
+         source and id.",
     ),
     text(
         "subscriptions.<name>.append",
@@ -69,7 +70,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "subscriptions.<name>.attempts",
         (1, 100, "attempts"),
         "12",
-        "How often a message that fails is tried before it is parked. The pauses double from \
-         0.2 s to 51.2 s.",
+        "The number of attempts before a failing message is parked. The delay between attempts \
+         doubles from 0.2 s to 51.2 s.",
     ),
 ];
