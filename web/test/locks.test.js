@@ -58,7 +58,7 @@ it("an unknown key is released, by the dialog or its command", async ({
     await key(stage, "payments", name, "unknown");
     await open("/keys");
     await page.getByRole("link", { name }).click();
-    await sees("It is not known what became of the request");
+    await sees("The outcome of the request is unknown");
     await button(page, "Release").click();
     await sees("not done again: charge");
     await page.getByLabel("Reason").fill("nothing was charged");

@@ -53,7 +53,7 @@ export function Retry({ group, of }: { group: string; of?: string }) {
         <p>
           The workers get the failed{" "}
           {keys.length > 1 ? `events of ${count(keys.length)} keys` : "event"} again, and then the
-          later ones. Mend the cause first, or it fails again.
+          later ones. Fix the cause first, or it fails again.
         </p>
         {keys.length === 1 && <Failure failing={first} />}
       </div>

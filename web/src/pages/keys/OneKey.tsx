@@ -59,7 +59,7 @@ function Next({ of: { state, lease_ends_in_ms = 0 } }: { of: IdempotencyKey }) {
   switch (state) {
     case "unknown":
       return (
-        <Notice tone="warn" title="It is not known what became of the request">
+        <Notice tone="warn" title="The outcome of the request is unknown">
           <p>
             Its work may be done, half done or not begun. Repeats are refused, unless{" "}
             <code>if_unknown</code> lets them run. Find out from the service’s data or log what it
