@@ -29,6 +29,8 @@ pub(super) struct Moves(Arc<Mutex<State>>);
 struct State {
     /// How many [`UnderWay`] each block has.
     under_way: BTreeMap<u8, usize>,
+    /// Since when each block is draining.
+    draining_since: BTreeMap<u8, Instant>,
     /// The blocks that leave as soon as nothing is under way, and so begin no calls of services.
     quiet: Blocks,
     /// Since when each of them is quiet.
@@ -157,5 +159,6 @@ impl Inner {
         state.parked.shrink_to_fit();
         state.quiet = state.quiet.without(blocks);
         state.quiet_since.retain(|block, _| !blocks.contains(*block));
+        state.draining_since.retain(|block, _| !blocks.contains(*block));
     }
 }

@@ -1,6 +1,9 @@
 //! Blocks of a spread cluster that leave a node and come back, with all that is open in them.
 
-use std::collections::BTreeSet;
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
 
 use futures_util::future::join_all;
 use handfast_core::share::block;
@@ -12,7 +15,7 @@ use super::{
     under_load,
 };
 use crate::{
-    service::Service,
+    service::{Heard, Service},
     steps::{step, well},
 };
 
@@ -54,6 +57,28 @@ async fn a_move_fails_no_saga_and_repeats_no_call() {
     let heard = service.heard();
     let gids: BTreeSet<_> = heard.iter().map(|heard| &heard.gid).collect();
     assert_eq!((heard.len(), gids.len()), (count, count));
+    a.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_between_two_steps_leaves_a_plain_409_a_refusal() {
+    let Some(store) = Store::new() else { return };
+    let refuses_pay =
+        |heard: &Heard| (if heard.call == "POST /pay" { 409 } else { 200 }, json!({}));
+    let service = Service::start(refuses_pay).await;
+    let flags = [("resources.svc.url", &*service.url)];
+    let a = first(&store, &flags).await;
+    let has_moved = AtomicBool::new(false);
+    let call = async |_| {
+        while !has_moved.load(Relaxed) {
+            let answer = a.post(PATH, json!({ "branches": [step("book"), step("pay")] })).await;
+            assert_eq!(answer.body["code"], "service_refused", "{answer:?}");
+        }
+    };
+    tokio::join!(join_all((0..8).map(call)), async {
+        there_and_back(&store, &a, &flags).await;
+        has_moved.store(true, Relaxed);
+    });
     a.stop().await;
 }
 

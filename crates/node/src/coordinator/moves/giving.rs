@@ -10,7 +10,9 @@ use handfast_core::{
     machine::{Machine as _, Output},
     plan::Kind,
     share::{Blocks, block},
-    transaction::{Decision, Index, Input, Live, Record, Saved, Timer, Transaction, Voting},
+    transaction::{
+        Activity, Decision, Index, Input, Live, Record, Saved, Timer, Transaction, Voting,
+    },
     vote::Vote,
 };
 use handfast_log::LogError;
@@ -26,6 +28,8 @@ use crate::{
 
 /// How long a recorded run may take to abort. After that, its next holder aborts it.
 const ABORTS_WITHIN: Duration = Duration::from_secs(1);
+/// How long a block waits for sagas that go from step to step. Its new requests wait meanwhile.
+const STEPS_WITHIN: Duration = Duration::from_secs(2);
 
 impl Coordinator {
     /// Takes one look at the blocks that are draining. Returns those that it has dropped: their
@@ -51,9 +55,11 @@ impl Inner {
     /// The blocks with a transaction that needs this very node. Aborts those that take too long.
     fn needed(&self, partition: &Partition<Transaction>, among: Blocks, grace: Duration) -> Blocks {
         let before = std::mem::take(&mut self.moves.0.lock().needed_since);
+        let patient = self.draining_for_less_than(among, STEPS_WITHIN.min(grace));
         let (mut since, mut needed) = (HashMap::new(), Vec::new());
         for (gid, saved, live) in partition.machines().filter(|(gid, ..)| among.holds(gid)) {
             if !ends_with_move(saved, live) {
+                needed.extend((patient.holds(gid) && is_at_first_try(live)).then(|| block(gid)));
                 continue;
             }
             let first_seen = before.get(gid).copied().unwrap_or_else(Instant::now);
@@ -68,6 +74,14 @@ impl Inner {
         }
         self.moves.0.lock().needed_since = since;
         needed.into_iter().collect()
+    }
+
+    /// Notes which blocks are draining, and returns those that began less than `time` ago.
+    fn draining_for_less_than(&self, draining: Blocks, time: Duration) -> Blocks {
+        let since = &mut self.moves.0.lock().draining_since;
+        since.retain(|block, _| draining.contains(*block));
+        let is_recent = |it: &u8| since.entry(*it).or_insert_with(Instant::now).elapsed() < time;
+        draining.iter().filter(is_recent).collect()
     }
 
     fn drop_blocks(
@@ -106,6 +120,13 @@ fn ends_with_move(saved: &Saved, live: &Live) -> bool {
         out.into_parts().0.iter().any(aborts)
     };
     known.is_left_to_protocol() || live.voting.is_some() && prepares() && is_aborted()
+}
+
+/// Whether a step is called for the first time. The next holder could not tell whether that call
+/// has left, and so would take a plain 409 for "in progress" instead of a refusal.
+fn is_at_first_try(live: &Live) -> bool {
+    let mut calling = live.progress.iter().filter(|it| it.activity == Activity::Doing);
+    live.voting.is_some() && calling.any(|it| it.tries + it.unsent == 0 && !it.is_worked_on)
 }
 
 /// The input that ends a run which has had its time.
