@@ -250,8 +250,12 @@ async fn compare(
     resource: &Arc<Resource>,
     query: &Query,
 ) -> Result<Compared, Rejected> {
-    let (name, wanted) = (resource.name.clone(), query.clone());
-    let (lines, next) = inner.read(move |reader| page(reader, &name, &wanted)).await?;
+    let (node, name, wanted) = (Arc::clone(inner), resource.name.clone(), query.clone());
+    let read = inner.read(move |reader| page(reader, &name, &wanted, || node.is_stopping()));
+    let (lines, next) = read.await?;
+    if inner.is_stopping() {
+        return Err(Rejected::Stopping);
+    }
     let changed_ms = lines.iter().map(|line| line.at_ms).collect();
     let ended = ended(inner, &resource.name, lines).await?;
     let asked = ended.iter().map(|one| {
@@ -304,11 +308,13 @@ async fn record(inner: &Inner, differences: &[Difference]) -> Result<(), Rejecte
     inner.ask(|_| ()).await
 }
 
-/// The transactions of a page, and where the next one begins.
+/// The transactions of a page, and where the next one begins. It is cut short when the node stops,
+/// because a hand-over waits for it, and each line is a round trip to the store.
 fn page(
     reader: &dyn LogReader,
     resource: &str,
     query: &Query,
+    is_stopping: impl Fn() -> bool,
 ) -> Result<(Vec<Line>, Option<Position>), LogError> {
     let label = Some(resource.to_owned());
     let wanted = ListQuery { label, before: query.before, limit: PAGE, ..ListQuery::default() };
@@ -329,6 +335,7 @@ fn page(
         let saved = if line.open { None } else { read() };
         Line { gid: line.name, at_ms: line.changed_at_ms, saved }
     };
+    let lines = lines.take_while(|_| !is_stopping());
     Ok((lines.map(line).collect(), page.next.filter(|_| !is_last)))
 }
 
