@@ -69,8 +69,8 @@ pub enum Rejected {
     /// A lock was refused.
     #[error(transparent)]
     Lock(#[from] crate::locks::Refused),
-    /// Too many requests wait, or too many transactions are open.
-    #[error("the node's queue is full")]
+    /// Too many requests wait, too many transactions are open, or the store or owner is away.
+    #[error("the node's queue is full, or it cannot reach the store or the owner of its cluster")]
     Busy,
     /// The transaction's turn would not come in time.
     #[error("{0}")]

@@ -202,6 +202,9 @@ impl Peer {
 
     /// A fault, with the name and address of the node.
     pub fn describe(&self, fault: &dyn std::fmt::Display) -> String {
+        // Its connections were closed here, which explains the fault better than their error does.
+        let given_up = &"it has stopped, or was silent for longer than its lease";
+        let fault = if self.is_given_up.load(Relaxed) { given_up } else { fault };
         format!("{} {} at {}: {fault}", self.title, self.member.name, self.member.address)
     }
 }

@@ -29,7 +29,7 @@ use super::{
     subject::{Named, Sent, Subject},
 };
 use crate::{
-    api::Part,
+    api::{Part, cluster::SPREAD},
     http::{
         Problem,
         auth::{Auth, Caller, Role},
@@ -262,6 +262,12 @@ impl<'a> Relay<'a> {
             }
         };
         let (result, answer) = match sent {
+            Ok(response)
+                if response.status() == StatusCode::NOT_FOUND && self.head.uri.path() == SPREAD =>
+            {
+                let detail = peer.describe(&"it runs an older version; upgrade all nodes first");
+                ("answered", Ok(Problem::new(&codes::NOT_SPREAD, detail).into_response()))
+            }
             Ok(response) => {
                 let answer = judged(response).await;
                 (if answer.is_ok() { "answered" } else { "refused" }, answer)
