@@ -106,7 +106,7 @@ async fn branches_must_fit_their_resources() {
         ("events", "step", command.clone(), "its branches prepare"),
         ("bus", "deliver", command, "only steps send commands"),
         ("bus", "step", json!({"do": "POST /a"}), "it takes no calls"),
-        ("bus", "prepare", json!({"sql": [["SELECT 1"]]}), "no `sql`"),
+        ("bus", "prepare", json!({"sql": [["SELECT 1"]]}), "cannot be combined with `sql`"),
         ("bus", "prepare", json!({}), "has no message"),
         ("bus", "deliver", json!({"message": {"type": "T"}}), "needs `to`"),
         ("events", "deliver", json!({"message": {"type": "T"}}), "needs `to`"),

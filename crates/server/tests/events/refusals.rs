@@ -37,7 +37,7 @@ async fn wrong_events_are_refused_with_their_cause() {
         (json!({ "events": many }).to_string(), "`events` has 1001 entries"),
         (
             json!({ "events": [with("id", json!("a"))["events"][0], event("s", "T")] }).to_string(),
-            "`events` have an id in part",
+            "`events` have ids only in part",
         ),
         (
             json!({ "events": [event("a", "T"), event("b", "T")], "expect": 0 }).to_string(),
