@@ -152,7 +152,7 @@ mod tests {
             let one = ConsumerGroup { trouble, subscription, ..ConsumerGroup::default() };
             group(&one) + &list(&GroupPage { groups: vec![one], next: None })
         };
-        assert!(shown(true).contains("does not go on: `bus` is down"));
+        assert!(shown(true).contains("is stalled: `bus` is down"));
         assert!(!shown(true).contains("read"), "{}", shown(true));
         assert!(shown(false).contains("the next events cannot be read"));
     }
