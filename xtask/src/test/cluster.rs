@@ -85,6 +85,8 @@ const NOT_SPREAD: &[&str] = &[
     // They need a node that has not heard of its resource yet, and the harness waits for shares.
     "calls::whether_a_node_is_ready_is_answered_at_once_though_a_resource_hangs",
     "locks::locks_of_a_transaction_that_never_was_are_free_after_a_restart",
+    // A share knows who waits behind its deliveries only from its last read of the queue.
+    "foretold::a_dry_run_tells_which_delivery_it_sets_free",
     // It asks the owner, and only the share that has found the branch is fenced.
     "sessions::strays::a_later_branch_of_a_node_stops_this_one",
 ];
