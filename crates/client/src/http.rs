@@ -30,6 +30,8 @@ const NO_SNAPSHOT: &str = "no_snapshot";
 const ROUNDS_MAX: u32 = 64;
 const FIRST_WAIT: Duration = Duration::from_millis(50);
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
+/// A last attempt with less time would turn a certain refusal into an unknown result.
+pub(crate) const ATTEMPT_LEAST: Duration = Duration::from_secs(1);
 
 /// The way to one node, at one of its addresses.
 pub(crate) struct Transport {
@@ -48,7 +50,7 @@ pub(crate) struct Ask {
     body: Option<Bytes>,
     /// The maximum time for one attempt.
     attempt: Duration,
-    /// The maximum time for all attempts, including the waits between them. Zero means one round.
+    /// The time in which attempts may begin. Zero means one round.
     patience: Duration,
     is_repeatable: bool,
     traceparent: Option<header::HeaderValue>,
@@ -160,12 +162,11 @@ impl Transport {
             if is_round_over && (rounds == ROUNDS_MAX || !backoff.wait_for(pause).await) {
                 break self.summed_up(failed, tried, last);
             }
-            // Without time, another attempt would only replace this result with its timeout.
             if !ask.patience.is_zero() {
-                within = ask.attempt.min(backoff.left());
-                if within.is_zero() {
+                if backoff.left().is_zero() {
                     break self.summed_up(failed, tried, last);
                 }
+                within = ask.attempt.min(backoff.left().max(ATTEMPT_LEAST));
             }
             match is_round_over {
                 true => (rounds, failed) = (rounds + 1, Vec::new()),

@@ -16,12 +16,11 @@ use serde::de::DeserializeOwned;
 
 use crate::{
     Error, Handfast, Shard,
-    http::{Answer, Ask, Call, Carrier, Fault, Pool, Transport, UNKNOWN},
+    http::{ATTEMPT_LEAST, Answer, Ask, Call, Carrier, Fault, Pool, Transport, UNKNOWN},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-const ATTEMPT_LEAST: Duration = Duration::from_secs(1);
 const ATTEMPT_MOST: Duration = Duration::from_secs(10);
 /// Stands for the address of a node in this process. The name is never looked up.
 const IN_PROCESS: &str = "http://in-process.invalid";

@@ -90,6 +90,13 @@ async fn it_stays_at_a_node_that_is_busy_or_refuses() {
 }
 
 #[tokio::test]
+async fn the_last_attempt_has_time_for_an_answer() {
+    let node = Script::new(vec![busy(), Step::Silence]).await;
+    let error = node.client_with_ms(1_000).get("t-1").await.unwrap_err().to_string();
+    assert!(error.ends_with("no answer within 1000 ms"), "{error}");
+}
+
+#[tokio::test]
 async fn a_lost_answer_is_not_forgotten_at_the_next_address() {
     let (_socket, down) = refusing();
     let lost = Script::new(vec![Step::HangUp]).await;

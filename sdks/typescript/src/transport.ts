@@ -19,6 +19,8 @@ import type * as wire from "./wire.js";
 const RESPONSE_BYTES_MAX = 8 << 20;
 /** A round is one attempt at each address, or at one that is busy. */
 const ROUNDS_MAX = 64;
+/** A last attempt with less time would turn a certain refusal into an unknown result. */
+const ATTEMPT_MS_LEAST = 1000;
 /** The errors of `fetch` that come before the first byte of a request. */
 const NOT_SENT = /^(ECONNREFUSED|UND_ERR_CONNECT_TIMEOUT|ERR_SSL_WRONG_VERSION_NUMBER)$|CERT|LEAF/;
 
@@ -191,7 +193,7 @@ export class Transport {
     const body = options.body === undefined ? undefined : stringifyJson(options.body);
     const init = { method, body, headers: this.#headers(options), signal };
     const target = withQuery(path, options.query);
-    const attemptMs = ownMs + Math.min(Math.max(timeoutMs, 1000), 10_000);
+    const attemptMs = ownMs + Math.min(Math.max(timeoutMs, ATTEMPT_MS_LEAST), 10_000);
     const backoff = new Backoff(50, 1000, timeoutMs === 0 ? 0 : ownMs + timeoutMs);
     let [at, within, rounds, mayHaveArrived] = [this.addresses.current, attemptMs, 1, false];
     let faults: string[] = [];
@@ -211,8 +213,9 @@ export class Transport {
         if (rounds === ROUNDS_MAX || !(await backoff.wait(signal, pause))) return call;
         [rounds, faults] = [rounds + 1, []];
       }
-      if (timeoutMs > 0) within = Math.min(attemptMs, backoff.left());
-      if (within === 0) return call;
+      if (timeoutMs === 0) continue;
+      if (backoff.left() === 0) return call;
+      within = Math.min(attemptMs, Math.max(backoff.left(), ATTEMPT_MS_LEAST));
     }
   }
 

@@ -46,6 +46,12 @@ test("a refusal is certain only if no attempt was lost before", async () => {
   await assert.rejects(hf.run(request), UnknownError);
 });
 
+test("the last attempt has time for a response", async () => {
+  await using server = await inTurn(problem(503, "busy"), () => undefined);
+  const asked = new Handfast(server.url, { timeoutMs: 1000 }).get("g");
+  await assert.rejects(asked, /no response within 1000 ms/);
+});
+
 test("a request that must not be repeated is repeated only after a refusal", async () => {
   await using server = await inTurn(problem(503, "busy"), lost, committed);
   const { transport } = new Handfast(server.url);
