@@ -70,7 +70,7 @@ fn apply_sends_what_was_read_and_only_if_it_can_run() {
     let good = file(&directory, "good.yaml", GOOD);
     let (code, out, err) = run(&["saga", "apply", &good, "--server", &url]);
     assert_eq!((code, err.as_str()), (0, ""));
-    assert!(out.contains("trip 2 is kept") && out.contains("[no_deadline]"), "{out}");
+    assert!(out.contains("trip 2 is stored") && out.contains("[no_deadline]"), "{out}");
     let (head, body) = asked.recv().unwrap();
     assert!(head.starts_with("PUT /v1/sagas/trip "), "{head}");
     assert_eq!(body["branches"][0]["undo"], json!({ "call": "DELETE /b" }));

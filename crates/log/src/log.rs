@@ -362,8 +362,8 @@ pub enum LogError {
     },
     /// An earlier call failed.
     #[error(
-        "the log failed before, and nothing is known of it since: stop the process, mend the cause \
-         of the first error, start again"
+        "the log failed earlier, and its state is unknown: stop the process, fix the cause of the \
+         first error, and start again"
     )]
     Broken,
 }

@@ -51,8 +51,7 @@ fn times(definition: &SagaDefinition, order: &Order) -> Vec<SagaFinding> {
     let has = |wanted| definition.branches.iter().any(|branch| kind(branch) == wanted);
     let mut warnings = Vec::new();
     if has(BranchKind::Step) && definition.deadline_ms.is_none() {
-        let message =
-            "no `deadline_ms`: a step that is stuck keeps a run open until a person comes";
+        let message = "no `deadline_ms`: a stuck step keeps a run open until an operator acts";
         let waited = waits::waited_ms(&definition.branches, order).into_iter().max();
         let deadline_ms = (waited.unwrap_or(0) + 60_000).min(crate::WAIT_MS_MAX);
         let is_open = |branch: &Branch| {

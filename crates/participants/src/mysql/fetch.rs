@@ -69,7 +69,7 @@ pub(super) async fn run(
     match statement.rows {
         Some(wanted) if wanted != count => {
             let start = excerpt(&statement.text);
-            let message = format!("expected {wanted} rows, got {count}, from: {start}");
+            let message = format!("row count {count}, expected {wanted}, from: {start}");
             Err(Fault::Refused(refusal(refusal::ROWS_MISMATCH, Business, message)))
         }
         _ => Ok(rows),

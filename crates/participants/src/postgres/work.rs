@@ -459,7 +459,7 @@ impl Session {
             Some(wanted) if wanted != count => Err(Fault::ours(
                 refusal::ROWS_MISMATCH,
                 Business,
-                format!("expected {wanted} rows, got {count}, from: {}", excerpt(&ask.text)),
+                format!("row count {count}, expected {wanted}, from: {}", excerpt(&ask.text)),
             )),
             _ => Ok((count, rows, returns)),
         }

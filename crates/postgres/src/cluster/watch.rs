@@ -296,7 +296,7 @@ impl Watcher {
     }
 }
 
-/// The error for a running standby. Like an owner, it waits until an operator has mended the cause.
+/// The error for a running standby. Like an owner, it waits until an operator has fixed the cause.
 pub(super) fn passing(database: &Database, trouble: &Trouble) -> LogError {
     database.error(Trouble::Passing(trouble.describe()))
 }

@@ -79,7 +79,7 @@ pub(crate) struct Document;
     post, path = "/v1/events:append", operation_id = "append_events", tag = "events",
     request_body = wire::AppendEvents,
     responses(
-        (status = 200, description = "They are appended, now or before.",
+        (status = 200, description = "The events are appended, now or earlier.",
             body = wire::AppendedEvents),
         (status = 409, description = "Nothing was appended: `failed_checks` has all conditions \
             that are not met.",
@@ -189,7 +189,7 @@ async fn tell(
     params(("stream" = String, Path, description = "The stream's name, percent-encoded.")),
     request_body = Option<wire::ChangeStream>,
     responses(
-        (status = 200, description = "It is closed.", body = wire::StreamState),
+        (status = 200, description = "The stream is closed.", body = wire::StreamState),
         (status = 409, description = "The stream is not as expected.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
@@ -209,7 +209,7 @@ async fn close(
     params(("stream" = String, Path, description = "The stream's name, percent-encoded.")),
     request_body = wire::CutStream,
     responses(
-        (status = 200, description = "They are deleted.", body = wire::StreamState),
+        (status = 200, description = "The events are deleted.", body = wire::StreamState),
         (status = 409, description = "The stream is not as expected.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
@@ -231,7 +231,7 @@ async fn cut(
     params(("stream" = String, Path, description = "The stream's name, percent-encoded.")),
     request_body = Option<wire::ChangeStream>,
     responses(
-        (status = 200, description = "They are deleted.", body = wire::StreamState),
+        (status = 200, description = "The events are deleted.", body = wire::StreamState),
         (status = 409, description = "The stream is not as expected.",
             body = wire::Problem, content_type = "application/problem+json"),
     )

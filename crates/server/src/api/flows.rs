@@ -52,8 +52,8 @@ pub(crate) struct Document;
     ),
     request_body = wire::FlowDefinition,
     responses(
-        (status = 200, description = "It is kept.", body = wire::Flow),
-        (status = 422, description = "It has errors; nothing is kept.",
+        (status = 200, description = "The flow is stored.", body = wire::Flow),
+        (status = 422, description = "The flow has errors, and is not stored.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
 ))]
@@ -71,7 +71,7 @@ async fn apply(
 /// Lists the flows, sorted by name.
 #[cfg_attr(feature = "openapi", utoipa::path(
     get, path = "/v1/flows", operation_id = "list_flows", tag = "flows",
-    responses((status = 200, description = "All of them.", body = wire::FlowList))
+    responses((status = 200, description = "All flows.", body = wire::FlowList))
 ))]
 async fn list(
     State(api): State<Api>,
@@ -102,7 +102,7 @@ async fn show(
 #[cfg_attr(feature = "openapi", utoipa::path(
     delete, path = "/v1/flows/{name}", operation_id = "delete_flow", tag = "flows",
     params(("name" = String, Path, description = "The flow's name.")),
-    responses((status = 204, description = "It is deleted."))
+    responses((status = 204, description = "The flow is deleted."))
 ))]
 async fn delete(
     State(api): State<Api>,

@@ -85,9 +85,9 @@ fn no_such_verb() -> Problem {
     params(("group" = String, Path, description = "1 to 64 letters, digits and `. _ - :`.")),
     request_body = Option<wire::GroupSettings>,
     responses(
-        (status = 201, description = "It is new.", body = wire::ConsumerGroup),
-        (status = 200, description = "It was there already.", body = wire::ConsumerGroup),
-        (status = 409, description = "It has other settings.",
+        (status = 201, description = "The group is created.", body = wire::ConsumerGroup),
+        (status = 200, description = "The group exists already.", body = wire::ConsumerGroup),
+        (status = 409, description = "The group exists with different settings.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
 ))]
@@ -123,7 +123,7 @@ async fn list(
     get, path = "/v1/groups/{group}", operation_id = "show_group", tag = "groups",
     params(("group" = String, Path, description = "The group's name."), wire::FailingFilter),
     responses(
-        (status = 200, description = "Its state.", body = wire::ConsumerGroup),
+        (status = 200, description = "The group's state.", body = wire::ConsumerGroup),
         (status = 404, description = "There is no such group.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
@@ -142,7 +142,7 @@ async fn show(
     delete, path = "/v1/groups/{group}", operation_id = "delete_group", tag = "groups",
     params(("group" = String, Path, description = "The group's name.")),
     responses(
-        (status = 204, description = "It is deleted."),
+        (status = 204, description = "The group is deleted."),
         (status = 404, description = "There is no such group.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
@@ -188,7 +188,7 @@ async fn take(
     params(("group" = String, Path, description = "The group's name.")),
     request_body = wire::EventsDone,
     responses(
-        (status = 204, description = "This is recorded."),
+        (status = 204, description = "The progress is recorded."),
         (status = 409, description = "An earlier event with the same key is not handled.",
             body = wire::Problem, content_type = "application/problem+json"),
         (status = 410, description = "The worker no longer has these events.",
@@ -223,7 +223,7 @@ async fn failed(groups: &Groups, name: &str, request: Request) -> Result<Respons
     params(("group" = String, Path, description = "The group's name.")),
     request_body = wire::RenewEvents,
     responses(
-        (status = 200, description = "It is extended.", body = wire::RenewedEvents),
+        (status = 200, description = "The lease is extended.", body = wire::RenewedEvents),
         (status = 410, description = "The worker no longer has the events.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
@@ -258,7 +258,7 @@ async fn retry(
     params(("group" = String, Path, description = "The group's name.")),
     request_body = wire::SkipEvent,
     responses(
-        (status = 204, description = "It is skipped."),
+        (status = 204, description = "The event is skipped."),
         (status = 409, description = "The key is not parked, or for another event.",
             body = wire::Problem, content_type = "application/problem+json"),
     )

@@ -117,7 +117,7 @@ async fn tell<S: HasKeys>(
             body = wire::BegunKey),
         (status = 404, description = "With `look`: it is new, or may be tried again.",
             body = wire::Problem, content_type = "application/problem+json"),
-        (status = 409, description = "It is running, or it is not known what became of it.",
+        (status = 409, description = "The request is running, or its result is unknown.",
             body = wire::Problem, content_type = "application/problem+json"),
         (status = 422, description = "The key was used for another request.",
             body = wire::Problem, content_type = "application/problem+json"),
@@ -141,8 +141,8 @@ async fn begin(
     params(Name),
     request_body = wire::RenewKey,
     responses(
-        (status = 200, description = "It is extended.", body = wire::KeyLease),
-        (status = 410, description = "Another run has taken the place of this one.",
+        (status = 200, description = "The lease is extended.", body = wire::KeyLease),
+        (status = 410, description = "Another run has replaced this one.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
 ))]
@@ -158,8 +158,8 @@ async fn renew(keys: &Keys, scope: &str, key: &str, request: Request) -> Result<
     params(Name),
     request_body = wire::CheckpointKey,
     responses(
-        (status = 200, description = "It is stored.", body = wire::KeyLease),
-        (status = 410, description = "Another run has taken the place of this one.",
+        (status = 200, description = "Stored.", body = wire::KeyLease),
+        (status = 410, description = "Another run has replaced this one.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
 ))]
@@ -178,10 +178,10 @@ async fn checkpoint(
     params(Name),
     request_body = wire::CompleteKey,
     responses(
-        (status = 200, description = "The end is stored.", body = wire::EndedKey),
-        (status = 409, description = "Another end of this run was stored before.",
+        (status = 200, description = "The result is stored.", body = wire::EndedKey),
+        (status = 409, description = "This run already has a different result.",
             body = wire::Problem, content_type = "application/problem+json"),
-        (status = 410, description = "Another run has taken the place of this one.",
+        (status = 410, description = "Another run has replaced this one.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
 ))]
@@ -205,9 +205,9 @@ async fn complete(
     request_body = wire::ReleaseKey,
     responses(
         (status = 200, description = "The request can run again.", body = wire::IdempotencyKey),
-        (status = 409, description = "The request is done, or has failed for good.",
+        (status = 409, description = "The request is done, or has failed permanently.",
             body = wire::Problem, content_type = "application/problem+json"),
-        (status = 410, description = "Another run has taken the place of the one that was named.",
+        (status = 410, description = "Another run has replaced the named one.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
 ))]
@@ -226,8 +226,8 @@ async fn release(
     get, path = "/v1/keys/{scope}/{key}", operation_id = "show_key", tag = "keys",
     params(Name),
     responses(
-        (status = 200, description = "Its state.", body = wire::IdempotencyKey),
-        (status = 404, description = "It is new, or forgotten.",
+        (status = 200, description = "The key's state.", body = wire::IdempotencyKey),
+        (status = 404, description = "The key is new, or has expired.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
 ))]

@@ -76,7 +76,7 @@ async fn tell(
     request_body = Option<wire::AcquireLock>,
     responses(
         (status = 200, description = "The lock is held.", body = wire::Lease),
-        (status = 409, description = "Others hold it, and the wait is over.",
+        (status = 409, description = "Others hold the lock, and the wait timed out.",
             body = wire::Problem, content_type = "application/problem+json"),
         (status = 410, description = "This request had the lock, and its lease has ended.",
             body = wire::Problem, content_type = "application/problem+json"),
@@ -98,7 +98,7 @@ async fn acquire(
     params(("lease" = String, Path, description = "The `lease` of the answer to `:acquire`.")),
     request_body = Option<wire::RenewLease>,
     responses(
-        (status = 200, description = "It is renewed.", body = wire::Lease),
+        (status = 200, description = "The lease is renewed.", body = wire::Lease),
         (status = 410, description = "The lease has ended: others may hold the lock.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
@@ -120,7 +120,7 @@ async fn renew(
 #[cfg_attr(feature = "openapi", utoipa::path(
     post, path = "/v1/leases:renew", tag = "locks",
     request_body = wire::RenewLeases,
-    responses((status = 200, description = "What became of each.", body = wire::RenewedLeases))
+    responses((status = 200, description = "A result for each lease.", body = wire::RenewedLeases))
 ))]
 async fn renew_many(
     State(api): State<Api>,
@@ -136,8 +136,8 @@ async fn renew_many(
     delete, path = "/v1/leases/{lease}", tag = "locks",
     params(("lease" = String, Path, description = "The `lease` of the answer to `:acquire`.")),
     responses(
-        (status = 204, description = "It is released."),
-        (status = 410, description = "It was lost before: others may have held the lock.",
+        (status = 204, description = "The lock is released."),
+        (status = 410, description = "The lease had ended: others may have held the lock.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
 ))]
@@ -158,7 +158,7 @@ async fn release(
     params(("name" = String, Path, description = "The lock's name.")),
     request_body = wire::TakeLock,
     responses(
-        (status = 200, description = "Nobody of them holds it any more.", body = wire::Lock),
+        (status = 200, description = "The holders have lost the lock.", body = wire::Lock),
         (status = 410, description = "The holder with this token does not have the lock any more.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
@@ -176,7 +176,7 @@ async fn take_away(
 #[cfg_attr(feature = "openapi", utoipa::path(
     get, path = "/v1/locks/{name}", operation_id = "show_lock", tag = "locks",
     params(("name" = String, Path, description = "The lock's name.")),
-    responses((status = 200, description = "Its state.", body = wire::Lock))
+    responses((status = 200, description = "The lock's state.", body = wire::Lock))
 ))]
 async fn show(
     State(api): State<Api>,

@@ -92,7 +92,7 @@ async fn log_in(
     delete, path = "/v1/login", tag = "node",
     responses(
         (status = 204, description = "The cookie is removed."),
-        (status = "default", description = "Not taken: nothing happened.",
+        (status = "default", description = "Refused: nothing happened.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
 ))]

@@ -31,7 +31,7 @@ pub(crate) struct Document;
 #[cfg_attr(feature = "openapi", utoipa::path(
     get, path = "/v1/overview", tag = "node",
     params(wire::OverviewFilter),
-    responses((status = 200, description = "Also if not all is well.", body = wire::Overview))
+    responses((status = 200, description = "Also with problems.", body = wire::Overview))
 ))]
 async fn overview(
     State(api): State<Api>,

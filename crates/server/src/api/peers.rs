@@ -73,7 +73,7 @@ struct Taken {
 #[cfg_attr(feature = "openapi", utoipa::path(
     post, path = "/v1/messages", tag = "participants",
     request_body = Incoming,
-    responses((status = 200, description = "Some of them may be taken.", body = Taken))
+    responses((status = 200, description = "Some may be accepted.", body = Taken))
 ))]
 async fn messages(
     State(api): State<Part>,

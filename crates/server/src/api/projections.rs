@@ -38,7 +38,7 @@ pub(crate) struct Document;
 /// Lists the projections, with how far they are behind.
 #[cfg_attr(feature = "openapi", utoipa::path(
     get, path = "/v1/projections", operation_id = "list_projections", tag = "projections",
-    responses((status = 200, description = "All of them.", body = wire::ProjectionList))
+    responses((status = 200, description = "All projections.", body = wire::ProjectionList))
 ))]
 async fn list(
     State(node): State<Api>,
@@ -53,7 +53,7 @@ async fn list(
     put, path = "/v1/projections/{name}", operation_id = "report_projection", tag = "projections",
     params(("name" = String, Path, description = "The projection's name.")),
     request_body = wire::ProjectionProgress,
-    responses((status = 204, description = "It is noted."))
+    responses((status = 204, description = "The progress is recorded."))
 ))]
 async fn report(
     State(node): State<Api>,
@@ -72,8 +72,8 @@ async fn report(
     tag = "projections",
     params(("name" = String, Path, description = "The projection's name.")),
     responses(
-        (status = 204, description = "It is removed."),
-        (status = 404, description = "It is not in the list.",
+        (status = 204, description = "The projection is removed."),
+        (status = 404, description = "There is no such projection.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
 ))]

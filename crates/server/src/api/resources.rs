@@ -52,7 +52,7 @@ struct Findings {
 /// Lists the resources, with their state as the node sees it.
 #[cfg_attr(feature = "openapi", utoipa::path(
     get, path = "/v1/resources", tag = "resources",
-    responses((status = 200, description = "All of them.", body = Vec<wire::Resource>))
+    responses((status = 200, description = "All resources.", body = Vec<wire::Resource>))
 ))]
 async fn resources(
     State(api): State<Api>,

@@ -69,10 +69,10 @@ struct Which {
     params(("name" = String, Path, description = "The saga's name, as in the definition.")),
     request_body = wire::SagaDefinition,
     responses(
-        (status = 200, description = "It is kept.", body = wire::Saga),
-        (status = 409, description = "The version is there with another content.",
+        (status = 200, description = "The saga is stored.", body = wire::Saga),
+        (status = 409, description = "This version exists with different content.",
             body = wire::Problem, content_type = "application/problem+json"),
-        (status = 422, description = "It could not run; nothing is kept.",
+        (status = 422, description = "The saga has errors, and is not stored.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
 ))]
@@ -124,7 +124,7 @@ async fn delete(
 /// Lists the sagas, sorted by name.
 #[cfg_attr(feature = "openapi", utoipa::path(
     get, path = "/v1/sagas", operation_id = "list_sagas", tag = "sagas",
-    responses((status = 200, description = "All of them.", body = Vec<wire::SagaLine>))
+    responses((status = 200, description = "All sagas.", body = Vec<wire::SagaLine>))
 ))]
 async fn list(
     State(api): State<Api>,
@@ -137,7 +137,7 @@ async fn list(
 #[cfg_attr(feature = "openapi", utoipa::path(
     get, path = "/v1/sagas/{name}", operation_id = "show_saga", tag = "sagas",
     params(("name" = String, Path, description = "The saga's name."), Which),
-    responses((status = 200, description = "As it was applied.", body = wire::Saga))
+    responses((status = 200, description = "The stored saga.", body = wire::Saga))
 ))]
 async fn show(
     State(api): State<Api>,
@@ -188,9 +188,9 @@ async fn tell(
     responses(
         (status = 200, description = "Committed.", body = wire::Transaction),
         (status = 202, description = "Not known yet: ask at `Location`.", body = wire::Transaction),
-        (status = 409, description = "Aborted; what was done is undone.",
+        (status = 409, description = "Aborted: finished steps are compensated.",
             body = wire::Problem, content_type = "application/problem+json"),
-        (status = 422, description = "The input does not fit; nothing of it happened.",
+        (status = 422, description = "The input is invalid. Nothing was run.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
 ))]

@@ -40,7 +40,7 @@ pub(crate) struct Document;
 /// Lists the event types that have a schema.
 #[cfg_attr(feature = "openapi", utoipa::path(
     get, path = "/v1/schemas", operation_id = "list_schemas", tag = "schemas",
-    responses((status = 200, description = "All of them.", body = wire::SchemaList))
+    responses((status = 200, description = "All schemas.", body = wire::SchemaList))
 ))]
 async fn list(
     State(node): State<Api>,
@@ -69,7 +69,7 @@ async fn show(
 #[cfg_attr(feature = "openapi", utoipa::path(
     post, path = "/v1/schemas", operation_id = "add_schema", tag = "schemas",
     request_body = wire::EventSchema,
-    responses((status = 200, description = "They are registered.", body = wire::AcceptedSchema))
+    responses((status = 200, description = "Registered.", body = wire::AcceptedSchema))
 ))]
 async fn add(
     State(node): State<Api>,
@@ -84,7 +84,7 @@ async fn add(
 #[cfg_attr(feature = "openapi", utoipa::path(
     post, path = "/v1/schemas:check", operation_id = "check_schema", tag = "schemas",
     request_body = wire::EventSchema,
-    responses((status = 200, description = "It would be taken.", body = wire::AcceptedSchema))
+    responses((status = 200, description = "It would be accepted.", body = wire::AcceptedSchema))
 ))]
 async fn check(
     State(node): State<Api>,

@@ -56,7 +56,7 @@ async fn show(
     put, path = "/v1/snapshots/{stream}", operation_id = "keep_snapshot", tag = "snapshots",
     params(("stream" = String, Path, description = "The stream's name, percent-encoded.")),
     request_body = wire::Snapshot,
-    responses((status = 204, description = "It is kept, though not synced."))
+    responses((status = 204, description = "The snapshot is stored, but not synced."))
 ))]
 async fn keep(
     State(node): State<Api>,
@@ -73,7 +73,7 @@ async fn keep(
 #[cfg_attr(feature = "openapi", utoipa::path(
     delete, path = "/v1/snapshots/{stream}", operation_id = "remove_snapshot", tag = "snapshots",
     params(("stream" = String, Path, description = "The stream's name, percent-encoded.")),
-    responses((status = 204, description = "The stream has none."))
+    responses((status = 204, description = "The stream has no snapshot."))
 ))]
 async fn remove(
     State(node): State<Api>,

@@ -64,7 +64,7 @@ async fn show(
     post, path = "/v1/subjects/{name}:forget", operation_id = "forget_subject", tag = "subjects",
     params(("name" = String, Path, description = "The subject's name, percent-encoded.")),
     request_body = wire::ForgetSubject,
-    responses((status = 200, description = "It is forgotten.", body = wire::Subject))
+    responses((status = 200, description = "The subject is forgotten.", body = wire::Subject))
 ))]
 async fn forget(
     State(node): State<Api>,

@@ -74,7 +74,7 @@ async fn errors() -> impl IntoResponse {
 /// Whether the process is running. Needs no token.
 #[cfg_attr(feature = "openapi", utoipa::path(
     get, path = "/healthz", tag = "node",
-    responses((status = 200, description = "It lives.", body = String))
+    responses((status = 200, description = "The process runs.", body = String))
 ))]
 async fn healthz() -> &'static str {
     "ok\n"
@@ -85,8 +85,8 @@ async fn healthz() -> &'static str {
 #[cfg_attr(feature = "openapi", utoipa::path(
     get, path = "/readyz", tag = "node",
     responses(
-        (status = 200, description = "It is ready.", body = String),
-        (status = 503, description = "Not yet, or no longer.",
+        (status = 200, description = "The node is ready.", body = String),
+        (status = 503, description = "The node is not ready.",
             body = handfast_client::wire::Problem, content_type = "application/problem+json"),
     )
 ))]

@@ -113,9 +113,9 @@ pub(crate) struct Document;
         (status = 202, description = "Not known yet, or held: ask at `Location`.",
             body = wire::Transaction,
             headers(("Location" = String, description = "Where to ask."))),
-        (status = 409, description = "Aborted; nothing of it happened.",
+        (status = 409, description = "Aborted: its work is rolled back or compensated.",
             body = wire::Problem, content_type = "application/problem+json"),
-        (status = 422, description = "The request itself is wrong; nothing of it happened.",
+        (status = 422, description = "The request is invalid. Nothing was run.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
 ))]
@@ -169,7 +169,7 @@ async fn list(
 #[cfg_attr(feature = "openapi", utoipa::path(
     get, path = "/v1/transactions/{gid}", tag = "transactions",
     params(("gid" = String, Path, description = "The transaction's gid.")),
-    responses((status = 200, description = "What is known.", body = wire::Transaction))
+    responses((status = 200, description = "The transaction.", body = wire::Transaction))
 ))]
 async fn show(
     State(api): State<Part>,
@@ -195,7 +195,7 @@ async fn show(
     params(("gid" = String, Path, description = "The transaction's gid.")),
     request_body = NewBranch,
     responses(
-        (status = 200, description = "Done, or taken.", body = AddedBranch),
+        (status = 200, description = "Done or accepted.", body = AddedBranch),
         (status = 202, description = "Not known yet: ask again.", body = wire::Transaction),
         (status = 409, description = "The transaction is aborted, or not open.",
             body = wire::Problem, content_type = "application/problem+json"),
@@ -330,7 +330,7 @@ impl ToOne<'_> {
     responses(
         (status = 200, description = "Committed.", body = wire::Transaction),
         (status = 202, description = "Not known yet: ask again.", body = wire::Transaction),
-        (status = 409, description = "It is aborted, or not held.",
+        (status = 409, description = "The transaction is aborted, or not held.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
 ))]
@@ -351,7 +351,7 @@ async fn commit(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     responses(
         (status = 200, description = "Aborted, as asked.", body = wire::Transaction),
         (status = 202, description = "Not known yet: ask again.", body = wire::Transaction),
-        (status = 409, description = "It is decided: it is committed.",
+        (status = 409, description = "The transaction is already committed.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
 ))]
@@ -368,7 +368,7 @@ async fn abort(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     post, path = "/v1/transactions/{gid}:retry", tag = "transactions",
     params(("gid" = String, Path, description = "The transaction's gid."), How),
     request_body = Option<wire::RetryNow>,
-    responses((status = 200, description = "They are being tried.", body = wire::Transaction))
+    responses((status = 200, description = "The retry has begun.", body = wire::Transaction))
 ))]
 async fn retry(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     let (wanted, fresh_key) = (body::json_or_empty(body).await?, to.fresh_key);
@@ -380,7 +380,7 @@ async fn retry(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     post, path = "/v1/transactions/{gid}:edit", tag = "transactions",
     params(("gid" = String, Path, description = "The transaction's gid."), How),
     request_body = wire::Edit,
-    responses((status = 200, description = "It is being tried.", body = wire::Transaction))
+    responses((status = 200, description = "The attempt has begun.", body = wire::Transaction))
 ))]
 async fn edit(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     let edit: wire::Edit = body::json(body).await?;
@@ -395,7 +395,7 @@ async fn edit(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     post, path = "/v1/transactions/{gid}:resolve", tag = "transactions",
     params(("gid" = String, Path, description = "The transaction's gid."), How),
     request_body = wire::Resolve,
-    responses((status = 200, description = "It is recorded.", body = wire::Transaction))
+    responses((status = 200, description = "The result is recorded.", body = wire::Transaction))
 ))]
 async fn resolve(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     let (wanted, anyway) = (body::json(body).await?, to.anyway);
@@ -409,7 +409,7 @@ async fn resolve(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     post, path = "/v1/transactions/{gid}:rerun", tag = "transactions",
     params(("gid" = String, Path, description = "The transaction's gid."), How),
     request_body = wire::Rerun,
-    responses((status = 200, description = "They are being run.", body = wire::Transaction))
+    responses((status = 200, description = "The work has begun.", body = wire::Transaction))
 ))]
 async fn rerun(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     to.give(OperatorCommand::Rerun(body::json(body).await?), as_known).await

@@ -14,8 +14,8 @@ use utoipa::{
 #[derive(utoipa::OpenApi)]
 #[openapi(info(
     title = "Handfast",
-    description = "All of it happens, or none of it does: transactions over databases and \
-                   services that know nothing of each other.",
+    description = "Transactions and sagas over databases, services and brokers, with locks, \
+                   idempotency keys and events.",
 ))]
 struct Document;
 

@@ -72,7 +72,7 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 300
-          # Not /readyz: a restart mends no store, and a fenced node must wait for an operator.
+          # Not /readyz: a restart fixes no store, and a fenced node must wait for an operator.
           livenessProbe:
             httpGet: { path: /healthz, port: api, scheme: {{ $scheme }} }
             periodSeconds: 10

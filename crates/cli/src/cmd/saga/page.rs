@@ -29,7 +29,7 @@ pub fn lines(sagas: &[SagaLine], now_ms: u64) -> String {
 
 pub fn applied(saga: &Saga) -> String {
     let SagaDefinition { name, version, .. } = &saga.definition;
-    format!("{name} {version} is kept\n{}", findings(&saga.findings))
+    format!("{name} {version} is stored\n{}", findings(&saga.findings))
 }
 
 pub fn saga(saga: &Saga) -> String {

@@ -21,7 +21,7 @@ use crate::http::{
     params(("gid" = String, Path, description = "The transaction's gid.")),
     request_body = wire::SendSignal,
     responses(
-        (status = 200, description = "It is on disk.", body = wire::Receipt),
+        (status = 200, description = "Stored on disk.", body = wire::Receipt),
         (status = 400, description = "No wait has this signal.",
             body = wire::Problem, content_type = "application/problem+json"),
         (status = 409, description = "Too late: the wait is over, or the transaction is aborted.",
@@ -42,7 +42,7 @@ pub(super) async fn signal(to: ToOne<'_>, body: Request) -> Result<Response, Pro
     params(("gid" = String, Path, description = "The transaction's gid.")),
     request_body = wire::SendReply,
     responses(
-        (status = 200, description = "It is on disk.", body = wire::Receipt),
+        (status = 200, description = "Stored on disk.", body = wire::Receipt),
         (status = 409, description = "Too late, or the step waits for no reply.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
@@ -59,7 +59,7 @@ pub(super) async fn reply(to: ToOne<'_>, body: Request) -> Result<Response, Prob
     request_body = wire::CancelDelivery,
     responses(
         (status = 200, description = "It will not be delivered.", body = wire::Receipt),
-        (status = 409, description = "It may have left, or is no delayed delivery.",
+        (status = 409, description = "It may have been sent, or is not a delayed delivery.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
 ))]
