@@ -7,6 +7,8 @@
 //! a loss always affects the newest ones.
 
 pub(super) mod shares;
+#[cfg(test)]
+mod tests;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
