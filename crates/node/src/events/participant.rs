@@ -296,7 +296,14 @@ impl Participant for EventStore {
     }
 
     fn marks(&self, branches: Vec<(BranchId, Proof)>) -> Asked<'_, Vec<Mark>> {
-        Box::pin(self.ask(move |store| branches.iter().map(|(id, _)| mark(store, id)).collect()))
+        // One by one: each may be a round trip to the store, and a hand-over waits for what blocks.
+        Box::pin(async move {
+            let mut marks = Vec::with_capacity(branches.len());
+            for (branch, _) in branches {
+                marks.push(self.ask(move |store| mark(store, &branch)).await?);
+            }
+            Ok(marks)
+        })
     }
 
     fn waits(&self) -> Asked<'_, Vec<Wait>> {

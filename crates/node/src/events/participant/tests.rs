@@ -103,6 +103,17 @@ async fn an_end_can_be_repeated_and_never_changes() {
     assert_eq!(bed.output(&done).await, json!({ "position": 1, "versions": { "a": 1 } }));
 }
 
+#[tokio::test]
+async fn a_node_that_stops_does_not_wait_for_all_marks() {
+    let bed = bed();
+    let branches = || (0..500).map(|_| (branch(), Proof::default())).collect();
+    assert_eq!(bed.store.marks(branches()).await.expect("it answers"), [Mark::Missing; 500]);
+    let mut marks = bed.store.marks(branches());
+    assert!(futures_util::FutureExt::now_or_never(&mut marks).is_none(), "it has begun");
+    bed.store.events.tasks().close().await;
+    assert!(marks.await.is_err());
+}
+
 /// One append counts, once. Another one under the same name must not be taken for it.
 #[tokio::test]
 async fn a_branch_is_not_prepared_twice() {
