@@ -134,7 +134,7 @@ fn times_are_said() {
         |branch: &str| parse(&format!("name: s\nversion: 1\nbranches:\n  - {branch}\n")).unwrap();
     let code = |saga: &SagaDefinition| lint(saga)[0].code.clone();
     // A step in progress is given up in time: what waits without end is a stuck one.
-    assert!(lint(&saga(&step("a", "")))[0].message.contains("a step that is stuck"));
+    assert!(lint(&saga(&step("a", "")))[0].message.contains("a stuck step"));
     assert_eq!(code(&saga(&step("a", ""))), "no_deadline");
     assert_eq!(code(&saga(P)), "no_timeout");
 }
