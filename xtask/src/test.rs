@@ -240,7 +240,7 @@ fn suite(message: &Value) -> Option<Suite> {
     let package = home.file_name()?.to_str()?;
     let package = if package == "xtask" { package.into() } else { format!("handfast-{package}") };
     let kind = match message["target"]["kind"][0].as_str()? {
-        "test" => message["target"]["name"].as_str()?,
+        "test" => "tests",
         "bin" => "unit tests of the binary",
         _ => "unit tests",
     };
