@@ -4,6 +4,7 @@ import os
 
 import pytest
 from databases import VARIABLES, fresh
+from libraries import app, worlds  # noqa: F401
 from recorder import Recorder
 
 

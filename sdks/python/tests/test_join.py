@@ -2,171 +2,21 @@
 
 import asyncio
 import contextlib
-import inspect
 import threading
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 
-import django
 import psycopg
 import pytest
 import sqlalchemy as sa
-from databases import fresh
-from django.conf import settings
-from django.db import connections
 from django.db import transaction as django_transaction
-from recorder import Recorder, ended
+from libraries import ALCHEMY, ALL, POSTGRES, PSYCOPG, Item, both, done, entered, over
 from sqlalchemy import orm
-from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
-from handfast import Aborted, AlreadyCommitted, AsyncHandfast, Handfast, Unknown, barrier
+from handfast import Aborted, AlreadyCommitted, Handfast, Unknown
 from handfast.testing import Node
 
 pytestmark = pytest.mark.anyio
-
-ALCHEMY = ["session", "connection", "async_session", "async_connection", "async_psycopg_session"]
-PSYCOPG = ["psycopg", "psycopg_autocommit", "async_psycopg"]
-POSTGRES = [("postgres", library) for library in [*ALCHEMY, *PSYCOPG, "django"]]
-ALL = POSTGRES + [("mysql", library) for library in [*ALCHEMY[:4], "django"]]
-
-
-def over(pairs):
-    return pytest.mark.parametrize(("kind", "library"), pairs)
-
-
-def both(*libraries):
-    return over([pair for pair in ALL if pair[1] in libraries])
-
-
-class Base(orm.DeclarativeBase):
-    pass
-
-
-class Item(Base):
-    __tablename__ = "item"
-    name: orm.Mapped[str] = orm.mapped_column(primary_key=True)
-
-
-async def done(value):
-    return await value if inspect.isawaitable(value) else value
-
-
-@contextlib.asynccontextmanager
-async def entered(block):
-    async with contextlib.AsyncExitStack() as stack:
-        is_async = hasattr(block, "__aenter__")
-        yield await done((stack.enter_async_context if is_async else stack.enter_context)(block))
-
-
-@pytest.fixture(scope="module")
-def worlds():
-    with contextlib.ExitStack() as stack:
-        made = {}
-
-        def world(kind):
-            if kind not in made:
-                database, bus = stack.enter_context(fresh(kind)), Recorder()
-                stack.callback(bus.close)
-                database.run("CREATE TABLE item (name varchar(40) PRIMARY KEY)")
-                with contextlib.closing(database.connect()) as connection:
-                    barrier.install(connection)
-                    connection.commit()
-                node = stack.enter_context(Node({"db": database.url, "bus": f"service+{bus.url}"}))
-                made[kind] = database, node, bus
-            return made[kind]
-
-        yield world
-
-
-class App:
-    """One library's session or connection, and a client that fits it."""
-
-    def __init__(self, world, library, db):
-        self.database, self.node, self.bus = world
-        self.library, self.db = library, db
-        self.hf = (AsyncHandfast if "async" in library else Handfast)(self.node.url)
-        self.gid = uuid.uuid4().hex
-        self.bus.answer = lambda _: (200, {})
-
-    async def run(self, sql):
-        if self.library == "django":
-            return self.db.cursor().execute(sql)
-        return await done(self.db.execute(sql if self.library in PSYCOPG else sa.text(sql)))
-
-    async def insert(self, name=None):
-        await self.run(f"INSERT INTO item VALUES ('{name or self.gid}')")
-
-    def has(self, name=None):
-        return bool(self.database.run("SELECT 1 FROM item WHERE name = %s", [name or self.gid]))
-
-    def ended(self):
-        with Handfast(self.node.url) as hf:
-            return ended(hf, self.gid)
-
-    def told(self):
-        return sum(
-            one.body["id"] == f"{self.gid}/delivery-1" for one in self.bus.requests if one.body
-        )
-
-    @contextlib.asynccontextmanager
-    async def joined(self, **options):
-        async with entered(self.hf.transaction(self.gid, **options)) as tx:
-            await done(tx.join("db", self.db))
-            yield tx
-
-    @contextlib.asynccontextmanager
-    async def outbox(self, **options):
-        block = self.hf.outbox(self.db, self.gid, ask=("bus", "POST /ask"), **options)
-        async with entered(block) as outbox:
-            await done(outbox.deliver("bus", "T"))
-            yield outbox
-
-    async def assert_usable(self):
-        """What the block leaves behind takes part in the next one."""
-        self.gid = uuid.uuid4().hex
-        async with self.joined():
-            await self.insert()
-        assert self.has()
-
-
-async def connect(stack, database, library):
-    if library == "django":
-        if not settings.configured:
-            settings.configure()
-            django.setup()
-        alias = database.name
-        connections.settings[alias] = connections.configure_settings(
-            {"default": database.django()}
-        )["default"]
-        stack.callback(connections.settings.pop, alias)
-        stack.callback(connections[alias].close)
-        return connections[alias]
-    if library in PSYCOPG:
-        kind = psycopg.AsyncConnection if "async" in library else psycopg.Connection
-        db = await done(kind.connect(database.url, autocommit="autocommit" in library))
-    else:
-        # One connection, so that the next block gets what the last one has left in the pool.
-        pool = {"pool_size": 1, "max_overflow": 0}
-        if "async" in library:
-            url = database.sqlalchemy() if "psycopg" in library else database.sqlalchemy_async()
-            engine, session = create_async_engine(url, **pool), AsyncSession
-        else:
-            engine, session = sa.create_engine(database.sqlalchemy(), **pool), orm.Session
-        stack.push_async_callback(lambda: done(engine.dispose()))
-        db = session(engine) if "session" in library else await done(engine.connect())
-    stack.push_async_callback(lambda: done(db.close()))
-    return db
-
-
-@pytest.fixture
-async def app(worlds, kind, library, monkeypatch):
-    # These tests are coroutines only so that one text serves both kinds of libraries.
-    monkeypatch.setenv("DJANGO_ALLOW_ASYNC_UNSAFE", "1")
-    async with contextlib.AsyncExitStack() as stack:
-        world = worlds(kind)
-        app = App(world, library, await connect(stack, world[0], library))
-        yield app
-        await done(app.hf.close())
 
 
 @over(ALL)
@@ -439,7 +289,9 @@ async def test_an_outbox_sends_nothing_for_work_that_the_server_has_rolled_back(
     with pytest.raises(Aborted):
         async with app.outbox():
             await app.insert()
-            await app.run("ROLLBACK")
+            # As after a deadlock, the library does not notice.
+            driver = app.db.connection
+            getattr(driver, "driver_connection", driver).rollback()
     assert (app.ended(), app.has(), app.told()) == ("aborted", False, 0)
 
 

@@ -7,8 +7,8 @@ import psycopg
 import pytest
 import sqlalchemy as sa
 from databases import fresh
+from libraries import POSTGRES, PSYCOPG, connect, done, entered
 from sqlalchemy import orm
-from test_join import POSTGRES, PSYCOPG, connect, done, entered
 
 from handfast import Aborted, AsyncHandfast, Branches, Busy, Handfast, Unreachable
 from handfast.testing import Node

@@ -13,6 +13,7 @@ from handfast import (
     Branches,
     Handfast,
     NotFound,
+    Template,
     Unknown,
 )
 
@@ -70,12 +71,36 @@ def test_a_branch_that_may_be_missing_forbids_the_commit(recorder):
     assert recorder.paths()[-1] == "/v1/transactions/g:abort"
 
 
-def test_a_refused_branch_leaves_the_block_usable(hf):
-    with hf.transaction() as tx:
-        with pytest.raises(BadRequest, match="unknown_resource"):
-            tx.step("a", "nowhere", "POST /a")
-        tx.step("b", "shop", "POST /b")
-    assert list(tx.result.outputs) == ["b"]
+@pytest.mark.parametrize(
+    ("add", "error"),
+    [
+        (lambda tx: tx.deliver("nowhere", "Placed"), BadRequest),
+        (lambda tx: tx.deliver("shop", "PUT/a"), BadRequest),
+        (lambda tx: tx.step("a", "nowhere", "POST /a"), BadRequest),
+        (lambda tx: tx.deliver("shop", "Placed", {"at": object()}), TypeError),
+        (lambda tx: tx.deliver("shop", "Placed", {"n": 2**64}), ValueError),
+        (lambda tx: tx.sql("a", "db", "SELECT $1", "text"), TypeError),
+        (lambda tx: tx.join("db", object()), TypeError),
+    ],
+)
+def test_a_failed_addition_aborts_although_it_is_caught(hf, recorder, add, error):
+    with pytest.raises(Aborted) as caught, hf.transaction("g") as tx:
+        tx.step("book", "shop", "POST /book", undo="POST /undo")
+        with pytest.raises(error):
+            add(tx)
+        with pytest.raises(RuntimeError, match="earlier addition"):
+            tx.step("pay", "shop", "POST /pay")
+    assert isinstance(caught.value.__cause__, error)
+    assert (ended(hf, "g"), recorder.paths()) == ("aborted", ["/book", "/undo"])
+
+
+@pytest.mark.anyio
+async def test_a_delivery_that_is_not_awaited_aborts(handfast_node):
+    async with AsyncHandfast(handfast_node.url) as hf:
+        with pytest.raises(RuntimeError, match="not awaited"):
+            async with hf.transaction() as tx:
+                tx.deliver("shop", "Placed").close()
+    assert tx.outcome == "aborted"
 
 
 def test_a_block_without_branches_commits(hf):
@@ -103,7 +128,7 @@ async def test_a_cancelled_block_aborts(handfast_node, hf, recorder):
 
 
 def test_a_saga_runs_and_can_be_waited_for(hf):
-    steps = Branches().step("book", "shop", "POST /book", body="{{input.n}}")
+    steps = Branches().step("book", "shop", "POST /book", body=Template("{{input.n}}"))
     hf.apply_saga({"name": "trip", "version": 1, "branches": list(steps)})
     assert hf.run_saga("trip", {"n": 2**64 - 1}, "g").outputs == {"book": 2**64 - 1}
     assert hf.wait("g").outputs == {"book": 2**64 - 1}
@@ -138,8 +163,6 @@ def test_a_delivery_is_a_message_or_a_call(hf, recorder):
     with hf.transaction("g") as tx:
         for what in ["Placed", "Placed", {"type": "a/b", "subject": "s"}, "PUT /a"]:
             tx.deliver("shop", what, {"n": 1}, order_key="k")
-        with pytest.raises(BadRequest):
-            tx.deliver("shop", "PUT/a")
     ended(hf, "g")
     *messages, call = recorder.requests
     assert [(one.body["type"], one.body["data"]) for one in messages] == [

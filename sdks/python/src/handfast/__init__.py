@@ -27,6 +27,7 @@ from .lock import AsyncLock, Lock
 from .outcome import Committed, Started
 from .participant import AsyncParticipant, Emit, Incoming, Participant
 from .read_model import AsyncReadModel, ReadModel
+from .template import Template, TemplateWarning, literal
 from .transaction import AsyncOutbox, AsyncTransaction, Outbox, Transaction
 
 __all__ = [
@@ -67,9 +68,12 @@ __all__ = [
     "Refused",
     "Snapshot",
     "Started",
+    "Template",
+    "TemplateWarning",
     "TooLate",
     "Transaction",
     "Unknown",
     "Unreachable",
+    "literal",
     "sql",
 ]

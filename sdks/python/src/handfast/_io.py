@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import contextlib
 import os
 import random
 import ssl
+import sys
 import threading
 import time
 from collections.abc import Coroutine, Mapping
@@ -29,6 +31,8 @@ Flow = Coroutine[Any, Any, T]
 
 ANSWER_BYTES_MAX = 8 << 20
 CONNECT_TIMEOUT = 3.0
+# How long a cancelled task waits for its clean-up, which then continues without it.
+SHIELD_SECONDS = 30.0
 # No limit on connections: calls that wait for locks must not hold up the renewal of a lease.
 _LIMITS = httpx.Limits(max_connections=None, max_keepalive_connections=32, keepalive_expiry=30)
 _NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
@@ -126,6 +130,9 @@ class Io(Protocol):
     async def ended(self, job: Job[Any], within: float) -> bool:
         """Waits for the end of a job, and says whether it came in time."""
 
+    async def shielded(self, flow: Flow[T]) -> T:
+        """Runs a flow to its end. If the caller is cancelled meanwhile, that is raised then."""
+
     async def close(self) -> None: ...
 
 
@@ -200,6 +207,9 @@ class BlockingIo:
         future = cast("concurrent.futures.Future[Any]", job)
         return bool(concurrent.futures.wait([future], within).done)
 
+    async def shielded(self, flow: Flow[T]) -> T:
+        return await flow
+
     async def close(self) -> None:
         if pool := self._pools.pop(os.getpid(), None):
             pool.close()
@@ -257,6 +267,23 @@ class AsyncIo:
     async def ended(self, job: Job[Any], within: float) -> bool:
         done, _ = await asyncio.wait([cast("asyncio.Task[Any]", job)], timeout=within)
         return bool(done)
+
+    async def shielded(self, flow: Flow[T]) -> T:
+        task = cast("asyncio.Task[T]", self.spawn(flow))
+        # Nobody reads the error of a flow whose caller is cancelled.
+        task.add_done_callback(lambda _: task.cancelled() or task.exception())
+        end, cancelled = time.monotonic() + SHIELD_SECONDS, None
+        # anyio cancels each further `await` of a cancelled scope, so this loop would spin.
+        anyio = sys.modules.get("anyio")
+        with anyio.CancelScope(shield=True) if anyio else contextlib.nullcontext():
+            while not task.done() and (left := end - time.monotonic()) > 0:
+                try:
+                    await asyncio.wait([task], timeout=left)
+                except asyncio.CancelledError as error:
+                    cancelled = error
+        if cancelled:
+            raise cancelled
+        return await asyncio.shield(task)
 
     async def close(self) -> None:
         if pool := self._pools.pop(asyncio.get_running_loop(), None):

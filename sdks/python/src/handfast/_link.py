@@ -115,6 +115,7 @@ class Link:
         self.bases = bases
         self.timeout = timeout
         self.at = 0
+        self.literal_strings = False
         # How the token's gids must begin; empty until the node has refused one.
         self.gid_prefix = ""
         self._headers = {"user-agent": "handfast-python/0.3.0"}

@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import logging
 import uuid
+from collections import deque
+from collections.abc import Iterator
 from typing import Any, cast
 
 from . import wire
+from ._additions import Addition
+from ._driver_errors import is_conflict, is_of_a_database
 from ._io import Answer, Backoff
 from ._link import Link, present
-from ._local import Local, local_of, roll_back
+from ._local import Local, abandon, local_of, roll_back
+from ._places import Strings
 from .branches import exact, refuse_rounded
 from .errors import Aborted, AlreadyCommitted, HandfastError, Unknown
 from .outcome import (
@@ -30,6 +36,11 @@ from .outcome import (
 
 log = logging.getLogger("handfast")
 
+# As in SQLAlchemy's own commit.
+_FLUSHES_MAX = 100
+# How long a task that is cancelled during the commit still waits for the outcome, in seconds.
+_LAST_WAIT = 1.0
+
 
 class Open:
     """One run of a block. Only this run sends `:commit`, and only at its end."""
@@ -40,12 +51,18 @@ class Open:
         self.outcome: wire.Outcome = "unknown"
         self.result: Committed | None = None
         self._traceparent = traceparent
-        self._fields = present(**fields)
+        self._strings = Strings(link.literal_strings)
+        self._fields = self._strings.ask(present(**fields))
         self._was_entered = self._is_open = False
         self._aborted: Aborted | None = None
         # Branches that the node may or may not have: committing would do an unknown amount.
         self._doubtful: set[str] = set()
         self._locals: dict[str, Local] = {}
+        # Additions that wait for their savepoints, since the node cannot take one back.
+        self._held: deque[Addition] = deque()
+        self._steps: list[Addition] = []
+        self._failure: BaseException | None = None
+        self.unawaited = 0
 
     @property
     def _path(self) -> str:
@@ -60,12 +77,25 @@ class Open:
         body = {**self._fields, "gid": self.gid, "open": True, "owner": uuid.uuid4().hex}
         headers, own = trace(self._traceparent), lock_time(self._fields)
         path = "/v1/transactions"
-        self.gid, call = await begin(self.link, path, body, self._is_made, headers=headers, own=own)
+        try:
+            opening = begin(self.link, path, body, self._is_made, headers=headers, own=own)
+            self.gid, call = await opening
+        except asyncio.CancelledError as error:
+            self.link.io.spawn(self._abort_unseen(body, own, error))
+            raise
         problem = call.last.problem() if isinstance(call.last, Answer) else None
         if problem and problem["code"] == "other_content":
             self._note((await self._outcome()).transaction)
         self._note(seen_in(self.link, self.gid, call))
         self._is_open = True
+
+    async def _abort_unseen(self, body: dict[str, Any], own: float, error: BaseException) -> None:
+        """Frees the locks of a transaction that a cancelled request has opened."""
+        with contextlib.suppress(HandfastError, Unknown):
+            await self.link.json("GET", self._path, patience=0)
+            # This fails if the gid belongs to another run.
+            await self.link.json("POST", "/v1/transactions", body, own=own, patience=0)
+            await self._abort(error, None)
 
     async def _outcome(self, seen: wire.Transaction | None = None) -> Committed:
         try:
@@ -90,11 +120,58 @@ class Open:
         if not self._is_open:
             raise RuntimeError("the transaction is not open: add branches inside its `with` block")
 
+    def fail(self, error: BaseException) -> None:
+        """An addition has failed. Catching the error must not commit the rest without it."""
+        if self._is_open and self._failure is None:
+            self._failure = error
+
+    @contextlib.contextmanager
+    def _adding(self) -> Iterator[None]:
+        try:
+            yield
+        except (Unknown, Aborted, AlreadyCommitted):
+            # These are noted already, and a repeat can settle what is unknown.
+            raise
+        except Exception as error:
+            self.fail(error)
+            raise
+
     async def add(self, branch: wire.Branch) -> Any:
         self._require_open()
-        link, name, own = self.link, branch["name"], step_time(branch)
+        with self._adding():
+            addition = Addition(
+                branch["name"],
+                branch.get("kind"),
+                self.link.encoded(exact(self._strings.branch(branch))),
+                step_time(branch),
+                [one for local in self._locals.values() for one in local.watch.savepoints],
+            )
+            while self._held and not self._held[0].is_in_savepoint:
+                await self._send_held()
+            if addition.kind == "step":
+                self._check_additions()
+                self._steps.append(addition)
+            elif addition.kind != "wait" and (self._held or addition.is_in_savepoint):
+                self._held.append(addition)
+                return None
+            return await self._send(addition)
+
+    async def _send_held(self) -> None:
+        addition = self._held.popleft()
+        if addition.is_wanted():
+            await self._send(addition)
+
+    def _check_additions(self) -> None:
+        if self._failure:
+            why = "an earlier addition has failed, so the transaction aborts"
+            raise RuntimeError(why) from self._failure
+        for step in self._steps:
+            step.is_wanted()
+
+    async def _send(self, addition: Addition) -> Any:
+        link, name, own, body = self.link, addition.name, addition.seconds, addition.body
         backoff = Backoff(0.02, 1, own + link.timeout)
-        body, was_doubtful = link.encoded(exact(branch)), name in self._doubtful
+        was_doubtful = name in self._doubtful
         self._doubtful.add(name)
         call = await link.call("POST", f"{self._path}/branches", body, own=own)
         try:
@@ -118,6 +195,13 @@ class Open:
 
     async def join(self, name: str, resource: str, db: Any, is_async: bool) -> None:
         self._require_open()
+        try:
+            await self._join(name, resource, db, is_async)
+        except BaseException as error:
+            self.fail(error)
+            raise
+
+    async def _join(self, name: str, resource: str, db: Any, is_async: bool) -> None:
         if name in self._locals:
             raise ValueError(f"`{name}` has joined already: give each session its own `name`")
         local = local_of(db, is_async)
@@ -129,7 +213,7 @@ class Open:
         try:
             await local.begin(session)
         except BaseException:
-            await roll_back(local)
+            await self.link.io.shielded(roll_back(local))
             raise
         self._locals[name] = local
 
@@ -149,21 +233,43 @@ class Open:
 
     async def exit(self, error: BaseException | None) -> None:
         """Returns if the transaction has committed, or if `error` is to be raised."""
-        self._is_open = False
         if error is not None:
             return await self._give_up(error)
         try:
-            if self._aborted:
-                raise self._aborted
-            if self._doubtful:
-                why = f"it is not known whether `{min(self._doubtful)}` was added"
-                raise unknown(self.link, self.gid, why)
-            for local in self._locals.values():
-                await local.flush()
+            await self._complete()
         except BaseException as failure:
-            await self._give_up(failure)
+            is_addition = failure is self._failure and isinstance(failure, Exception)
+            await self._give_up(failure, "an addition has failed" if is_addition else None)
             raise
+        self._is_open = False
         await self.finish()
+
+    async def _complete(self) -> None:
+        """Sends all work that is held back. Raises unless the transaction has all of its work."""
+        self._check_complete()
+        # A listener of one session can give work to another, and can add deliveries.
+        for _ in range(_FLUSHES_MAX):
+            if not any([await local.flush() for local in list(self._locals.values())]):
+                break
+        else:
+            raise RuntimeError(f"a listener still adds work after {_FLUSHES_MAX} flushes")
+        with self._adding():
+            while self._held:
+                await self._send_held()
+            self._check_complete()
+
+    def _check_complete(self) -> None:
+        if self._aborted:
+            raise self._aborted
+        if isinstance(self._failure, Exception):
+            raise self._failure
+        with self._adding():
+            self._check_additions()
+        if self._doubtful:
+            why = f"it is not known whether `{min(self._doubtful)}` was added"
+            raise unknown(self.link, self.gid, why)
+        if self.unawaited:
+            raise RuntimeError("an addition was not awaited: `await` each one inside the block")
 
     async def finish(self) -> None:
         for name, local in self._locals.items():
@@ -173,11 +279,38 @@ class Open:
                 await self._give_up(error, f"`{name}` could not prepare")
                 raise
         try:
-            self.result = await self._commit()
-            await self._await_sessions(self.result.transaction)
+            await self._decide()
+        except asyncio.CancelledError:
+            # The request may not have left, and prepared branches keep their locks.
+            job = self.link.io.spawn(self._decide_unattended())
+            await self.link.io.shielded(self.link.io.ended(job, _LAST_WAIT))
+            raise
         finally:
-            for local in self._locals.values():
-                await (settle(local) if self.result else roll_back(local))
+            await self.link.io.shielded(self._end_locals())
+
+    async def _decide(self) -> None:
+        self.result = self.result or await self._commit()
+        await self._await_sessions(self.result.transaction)
+
+    async def _decide_unattended(self) -> None:
+        with contextlib.suppress(HandfastError, Unknown):
+            await self._decide()
+
+    async def _end_locals(self) -> None:
+        outcome = self.outcome
+        for local in self._locals.values():
+            if outcome == "committed":
+                await settle(local)
+            elif outcome == "aborted":
+                await roll_back(local)
+            else:
+                await abandon(local, self._has_committed)
+
+    async def _has_committed(self) -> bool:
+        with contextlib.suppress(Aborted):
+            await self._outcome()
+            return True
+        return False
 
     async def _commit(self) -> Committed:
         own = 0 if "ask" in self._fields else self._fields.get("timeout_ms", VOTES_MS) / 1000
@@ -207,6 +340,10 @@ class Open:
 
     async def _give_up(self, error: BaseException, what: str | None = None) -> None:
         """Rolls back and aborts. Raises only what says more than `error` does."""
+        self._is_open = False
+        await self.link.io.shielded(self._abort(error, what))
+
+    async def _abort(self, error: BaseException, what: str | None) -> None:
         for local in self._locals.values():
             await roll_back(local)
         if self.outcome != "unknown":
@@ -227,15 +364,12 @@ class Open:
         was_unknown = isinstance(error, Unknown) and error.gid == self.gid
         if self.outcome == "aborted" and not is_interrupt:
             aborted = Aborted(seen)
+            # The node knows only that the caller gave up.
+            aborted.retryable |= is_conflict(error)
             # After a deadlock or the deadline, a driver knows only that its connection is gone.
-            was_cut_off = aborted.code != "caller_abort" and _is_of_a_database(error)
+            was_cut_off = aborted.code != "caller_abort" and is_of_a_database(error)
             if what or was_unknown or was_cut_off:
                 raise aborted from error
-
-
-def _is_of_a_database(error: BaseException) -> bool:
-    kinds = {kind.__name__ for kind in type(error).__mro__}
-    return not kinds.isdisjoint({"DatabaseError", "InterfaceError", "DBAPIError"})
 
 
 def _ready(seen: wire.Transaction, name: str) -> wire.BranchView | None:
@@ -260,4 +394,3 @@ async def settle(local: Local) -> None:
         await local.settle()
     except Exception:
         log.exception("the transaction has committed, but what follows its commit has failed")
-        await roll_back(local)

@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from . import barrier
+from ._driver_errors import is_refusal
 from ._link import Link
-from ._local import local_of
+from ._local import abandon, local_of
 from ._open import Open, log, settle
 from .errors import Aborted, AlreadyCommitted, Unknown
 from .outcome import unknown
@@ -49,18 +50,24 @@ class OpenOutbox(Open):
             else:
                 barrier.mark(self.gid, local.db)
         except barrier.Marked:
-            await local.roll_back()
+            await self.link.io.shielded(local.roll_back())
             raise AlreadyCommitted((await self._commit()).transaction) from None
         except BaseException as error:
             await self._give_up(error, "the mark could not be written")
             raise
+        await self.link.io.shielded(self._commit_locally())
+
+    async def _commit_locally(self) -> None:
+        local = self._local
         try:
             await local.commit()
-        except Exception as error:
-            if _is_refusal(error):
+        except BaseException as error:
+            if is_refusal(error):
                 await self._give_up(error, "the database refused to commit")
                 raise
-            await local.roll_back()
+            await abandon(local, self._has_committed)
+            if not isinstance(error, Exception):
+                raise
             why = "the local commit gave no answer; Handfast asks the database at the deadline"
             raise unknown(self.link, self.gid, why) from error
         await self._release()
@@ -77,13 +84,3 @@ class OpenOutbox(Open):
             raise unknown(self.link, self.gid, why, error.transaction) from error
         finally:
             await settle(self._local)
-
-
-def _is_refusal(error: BaseException | None) -> bool:
-    """Whether the database said that it rolled back: for a constraint, or for a conflict."""
-    while error is not None:
-        state = str(getattr(error, "sqlstate", None) or getattr(error, "pgcode", ""))
-        if state.startswith("23") or state in ("40001", "40P01"):
-            return True
-        error = error.__cause__
-    return False

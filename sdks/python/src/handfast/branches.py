@@ -2,18 +2,38 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+import functools
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from decimal import Decimal
 from typing import Any, Generic, TypeVar, cast
 
 from . import wire
 from ._link import millis, present
+from .template import Template
 
 R = TypeVar("R")
+F = TypeVar("F", bound=Callable[..., Any])
 
 Time = float | timedelta
 """Seconds, or a `timedelta`."""
+
+AnyCall = wire.Call | Template | Mapping[str, Any]
+"""A call as in the API, in which a `Template` can stand for a string."""
+
+
+def _reports_failure(method: F) -> F:
+    """A block must also learn of an addition that fails before it is sent."""
+
+    @functools.wraps(method)
+    def reporting(self: Adds[Any], /, *arguments: Any, **fields: Any) -> Any:
+        try:
+            return method(self, *arguments, **fields)
+        except (TypeError, ValueError) as error:
+            self._failed(error)
+            raise
+
+    return cast(F, reporting)
 
 
 class Adds(Generic[R]):
@@ -30,14 +50,18 @@ class Adds(Generic[R]):
         """Adds a branch that is written as in the API."""
         raise NotImplementedError
 
+    def _failed(self, error: Exception) -> None:
+        pass
+
+    @_reports_failure
     def step(
         self,
         name: str,
         resource: str,
-        do: wire.Call,
+        do: AnyCall,
         *,
         body: Any = None,
-        undo: wire.Call | None = None,
+        undo: AnyCall | None = None,
         **fields: Any,
     ) -> R:
         """A call to a service, `sql(…)` at a database, or `{"message": …}` at a broker.
@@ -46,14 +70,15 @@ class Adds(Generic[R]):
         """
         return self._add(name, resource, kind="step", do=_with(do, body), undo=undo, **fields)
 
+    @_reports_failure
     def reserve(
         self,
         name: str,
         resource: str,
-        attempt: wire.Call,
+        attempt: AnyCall,
         *,
-        confirm: wire.Call,
-        cancel: wire.Call,
+        confirm: AnyCall,
+        cancel: AnyCall,
         body: Any = None,
         **fields: Any,
     ) -> R:
@@ -61,6 +86,7 @@ class Adds(Generic[R]):
         calls = {"try": _with(attempt, body), "confirm": confirm, "cancel": cancel}
         return self._add(name, resource, **calls, **fields)
 
+    @_reports_failure
     def sql(
         self,
         name: str,
@@ -76,6 +102,7 @@ class Adds(Generic[R]):
         statement = _statement(text, params, rows=rows, returns=returns)
         return self._add(name, resource, sql=[statement], **fields)
 
+    @_reports_failure
     def wait(
         self,
         name: str,
@@ -83,7 +110,7 @@ class Adds(Generic[R]):
         signal: str | None = None,
         within: Time | None = None,
         delay: Time | None = None,
-        until: datetime | str | None = None,
+        until: datetime | str | Template | None = None,
         **fields: Any,
     ) -> R:
         """Waits for a `delay`, `until` a time, or for a `signal`, whose data is the output.
@@ -94,26 +121,30 @@ class Adds(Generic[R]):
         times = {"within": within, "delay": delay, "until": until}
         return self._add(name, None, kind="wait", signal=signal, **times, **fields)
 
+    @_reports_failure
     def keys(
         self, name: str, resource: str, keys: Iterable[wire.KeyOp | wire.Scan], **fields: Any
     ) -> R:
         """Operations on the keys of a shard, and scans of their ranges."""
         return self._add(name, resource, keys=list(keys), **fields)
 
+    @_reports_failure
     def events(
         self, name: str, events: Iterable[wire.NewEvent], *, resource: str = "events", **fields: Any
     ) -> R:
         """Events that are appended only if the transaction commits."""
         return self._add(name, resource, events=list(events), **fields)
 
+    @_reports_failure
     def read(self, name: str, *, resource: str = "events", **selection: Any) -> R:
         """Reads events, such as those of a `stream`. With `rows`, there must be so many."""
         return self._add(name, resource, read=selection)
 
+    @_reports_failure
     def deliver(
         self,
         resource: str,
-        what: wire.Call | wire.Message,
+        what: AnyCall | wire.Message,
         data: Any = None,
         *,
         name: str | None = None,
@@ -124,7 +155,8 @@ class Adds(Generic[R]):
         `data` is its body or data. Without `name`, deliveries are numbered: `delivery-1`.
         """
         sent: Any = what
-        if isinstance(what, str) and " " not in what and "/" not in what:
+        text = what.outline if isinstance(what, Template) else what
+        if isinstance(text, str) and " " not in text and "/" not in text:
             sent = {"type": what}
         if isinstance(sent, Mapping) and "type" in sent:
             fields["message"] = {**sent, **present(data=data)}
@@ -177,12 +209,14 @@ def _statement(text: str, params: Sequence[Any], **options: Any) -> wire.Stateme
     return [text, list(params), present(**options)]
 
 
-def _with(call: wire.Call, body: Any) -> wire.Call:
+def _with(call: AnyCall, body: Any) -> AnyCall:
     if body is None:
         return call
-    if not isinstance(call, str) and "message" in call:
+    if isinstance(call, (str, Template)):
+        return {"call": call, "body": body}
+    if "message" in call:
         return {**call, "message": {**call["message"], "data": body}}
-    return {"call": call, "body": body} if isinstance(call, str) else {**call, "body": body}
+    return {**call, "body": body}
 
 
 def exact(branch: wire.Branch) -> wire.Branch:

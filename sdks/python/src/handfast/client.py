@@ -13,6 +13,7 @@ from ._link import Link, addresses, millis, present, tls
 from ._open import Open
 from ._outbox import OpenOutbox
 from .audit import AuditEntry, async_entries, entries
+from .branches import AnyCall
 from .cut import AsyncSnapshot, Snapshot
 from .flows import AsyncFlows, Flows
 from .lock import AsyncLock, Lock
@@ -30,6 +31,7 @@ def _link(
     token: str | None,
     ca_file: str | os.PathLike[str] | None,
     timeout: float,
+    literal_strings: bool,
 ) -> Link:
     # The token of the environment goes only to the address of the environment.
     if url is None:
@@ -40,7 +42,9 @@ def _link(
             file = variable("HANDFAST_TOKEN_FILE")
             token = Path(file).read_text() if file else variable("HANDFAST_TOKEN") or None
     bases = addresses(url)
-    return Link(io(tls(bases, ca_file)), bases, token, timeout)
+    link = Link(io(tls(bases, ca_file)), bases, token, timeout)
+    link.literal_strings = literal_strings
+    return link
 
 
 class Handfast:
@@ -50,6 +54,8 @@ class Handfast:
     the command line's variables are read, such as `HANDFAST_SERVER`. `timeout` is how many seconds
     a call is retried while no node answers. A transaction that does not commit raises `Aborted`
     or `Unknown`.
+
+    With `literal_strings`, `{{` in a plain string is text, and only a `Template` is a template.
     """
 
     def __init__(
@@ -59,8 +65,9 @@ class Handfast:
         token: str | None = None,
         ca_file: str | os.PathLike[str] | None = None,
         timeout: float = 10,
+        literal_strings: bool = False,
     ) -> None:
-        self._link = _link(BlockingIo, url, token, ca_file, timeout)
+        self._link = _link(BlockingIo, url, token, ca_file, timeout, literal_strings)
 
     def transaction(
         self,
@@ -93,7 +100,7 @@ class Handfast:
         db: Any,
         gid: str | None = None,
         *,
-        ask: tuple[str, wire.Call],
+        ask: tuple[str, AnyCall],
         deadline: float = 30,
         traceparent: str | None = None,
         **fields: Any,
@@ -131,10 +138,17 @@ class Handfast:
         return outcome.committed(self._link, block(flow))
 
     def apply_saga(
-        self, definition: wire.SagaDefinition, *, reason: str | None = None
+        self,
+        definition: wire.SagaDefinition,
+        *,
+        reason: str | None = None,
+        literal_strings: bool | None = None,
     ) -> wire.Saga:
-        """Stores a saga's definition. Applying the same one again changes nothing."""
-        return block(outcome.apply_saga(self._link, definition, reason))
+        """Stores a saga's definition. Applying the same one again changes nothing.
+
+        For a definition from a file, whose strings are templates, pass `literal_strings=False`.
+        """
+        return block(outcome.apply_saga(self._link, definition, reason, literal_strings))
 
     def delete_saga(self, name: str) -> None:
         """Deletes all versions of a saga. Its runs go on, and its versions are not used again."""
@@ -273,8 +287,9 @@ class AsyncHandfast:
         token: str | None = None,
         ca_file: str | os.PathLike[str] | None = None,
         timeout: float = 10,
+        literal_strings: bool = False,
     ) -> None:
-        self._link = _link(AsyncIo, url, token, ca_file, timeout)
+        self._link = _link(AsyncIo, url, token, ca_file, timeout, literal_strings)
 
     def transaction(
         self,
@@ -300,7 +315,7 @@ class AsyncHandfast:
         db: Any,
         gid: str | None = None,
         *,
-        ask: tuple[str, wire.Call],
+        ask: tuple[str, AnyCall],
         deadline: float = 30,
         traceparent: str | None = None,
         **fields: Any,
@@ -331,10 +346,14 @@ class AsyncHandfast:
         return outcome.committed(self._link, await flow)
 
     async def apply_saga(
-        self, definition: wire.SagaDefinition, *, reason: str | None = None
+        self,
+        definition: wire.SagaDefinition,
+        *,
+        reason: str | None = None,
+        literal_strings: bool | None = None,
     ) -> wire.Saga:
         """As `Handfast.apply_saga`."""
-        return await outcome.apply_saga(self._link, definition, reason)
+        return await outcome.apply_saga(self._link, definition, reason, literal_strings)
 
     async def delete_saga(self, name: str) -> None:
         """As `Handfast.delete_saga`."""

@@ -138,4 +138,4 @@ class AsyncSnapshot(_Snapshot):
         return self
 
     async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        await self._exit(error)
+        await self._link.io.shielded(self._exit(error))

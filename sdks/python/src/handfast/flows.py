@@ -10,6 +10,7 @@ from typing import Literal, TypedDict, cast
 
 from ._io import block
 from ._link import Link, escape
+from ._places import DefinitionStrings
 from .audit import because
 from .wire import Message, SagaFinding
 
@@ -133,13 +134,23 @@ class Flows:
         self._flows = AsyncFlows(link)
 
     def apply(
-        self, definition: FlowDefinition, *, start: Start | None = None, reason: str | None = None
+        self,
+        definition: FlowDefinition,
+        *,
+        start: Start | None = None,
+        reason: str | None = None,
+        literal_strings: bool | None = None,
     ) -> Flow:
         """Stores a definition. This is safe to repeat, and runs that have begun keep theirs.
 
         A new flow reads the events that are appended from now on, or those from `start` on.
+        `literal_strings` is as for `apply_saga`.
         """
-        return block(self._flows.apply(definition, start=start, reason=reason))
+        return block(
+            self._flows.apply(
+                definition, start=start, reason=reason, literal_strings=literal_strings
+            )
+        )
 
     def list(self) -> list[Flow]:
         """All flows, sorted by name."""
@@ -176,12 +187,22 @@ class AsyncFlows:
         self._link = link
 
     async def apply(
-        self, definition: FlowDefinition, *, start: Start | None = None, reason: str | None = None
+        self,
+        definition: FlowDefinition,
+        *,
+        start: Start | None = None,
+        reason: str | None = None,
+        literal_strings: bool | None = None,
     ) -> Flow:
         """As `Flows.apply`."""
         path = _path(definition["flow"])
         options = {"query": {"start": start}, "headers": because(reason)}
-        return cast(Flow, await self._link.json("PUT", path, definition, **options))
+        body, action = dict(definition), definition.get("on_overdue")
+        if action and "message" in action:
+            is_literal = self._link.literal_strings if literal_strings is None else literal_strings
+            message = DefinitionStrings(is_literal).message(action["message"], "on_overdue")
+            body["on_overdue"] = {**action, "message": message}
+        return cast(Flow, await self._link.json("PUT", path, body, **options))
 
     async def list(self) -> list[Flow]:
         """As `Flows.list`."""

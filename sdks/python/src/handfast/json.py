@@ -16,6 +16,12 @@ __all__ = ["dumps", "loads"]
 _plain = json.JSONEncoder(ensure_ascii=False, allow_nan=False).encode
 
 
+class _Template:
+    """The base of `Template`, whose module imports this one."""
+
+    __slots__ = ()
+
+
 def loads(text: str | bytes) -> Any:
     """Reads JSON. Raises `ValueError` if it is none."""
     return json.loads(text, parse_float=Decimal, parse_constant=_refuse)
@@ -42,6 +48,8 @@ def dumps(value: Any) -> str:
         return _plain(value.isoformat())
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return dumps({f.name: getattr(value, f.name) for f in dataclasses.fields(value)})
+    if isinstance(value, _Template):
+        raise TypeError("the node reads no template in this place: pass a str")
     raise TypeError(f"a {type(value).__name__} is not JSON: convert it to a dict, list or str")
 
 

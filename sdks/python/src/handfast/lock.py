@@ -265,7 +265,7 @@ class AsyncLock(_Lease):
         is_ours = self._has_cancelled
         if is_ours and self._task and sys.version_info >= (3, 11):
             is_ours = self._task.uncancel() == 0
-        why = await self._release()
+        why = await self._link.io.shielded(self._release())
         is_cut_off = is_ours and isinstance(error, asyncio.CancelledError)
         if why is not None and (error is None or is_cut_off):
             raise LockLost(self.name, why) from error

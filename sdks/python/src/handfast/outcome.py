@@ -13,6 +13,7 @@ from typing import Any, cast
 from . import json, wire
 from ._io import Answer, Backoff
 from ._link import Call, Link, escape, present
+from ._places import DefinitionStrings, Strings
 from .audit import because
 from .branches import exact, refuse_rounded
 from .errors import Aborted, Busy, NotHandfast, Unknown, Unreachable
@@ -179,12 +180,13 @@ async def submit(
 ) -> wire.Transaction:
     fields = present(**fields)
     refuse_rounded(fields.get("input"), "input")
-    gid, sent = gid_or_new(link, fields.get("gid")), [exact(branch) for branch in branches]
+    gid, strings = gid_or_new(link, fields.get("gid")), Strings(link.literal_strings)
+    sent = [exact(strings.branch(branch)) for branch in branches]
     work = fields.get("timeout_ms", VOTES_MS) / 1000 + sum(map(step_time, sent))
     if fields.get("wait") == "none":
         work = 0
     own = lock_time(fields) + min(work, fields.get("deadline_ms", float("inf")) / 1000)
-    body = {**fields, "gid": gid, "branches": sent}
+    body = {**strings.ask(fields), "gid": gid, "branches": sent}
     # A snapshot read is not recorded, so there is nothing to ask for later.
     headers, reads = trace(traceparent), fields.get("isolation") == "snapshot"
     path, is_made = "/v1/transactions", "gid" not in fields
@@ -207,7 +209,11 @@ async def delete_saga(link: Link, name: str) -> None:
     await link.json("DELETE", f"/v1/sagas/{escape(name)}", once=True)
 
 
-async def apply_saga(link: Link, definition: wire.SagaDefinition, reason: str | None) -> wire.Saga:
-    body = {**definition, "branches": [exact(branch) for branch in definition["branches"]]}
+async def apply_saga(
+    link: Link, definition: wire.SagaDefinition, reason: str | None, is_literal: bool | None
+) -> wire.Saga:
+    strings = DefinitionStrings(link.literal_strings if is_literal is None else is_literal)
+    body = strings.saga(definition)
+    body["branches"] = [exact(branch) for branch in body["branches"]]
     path = f"/v1/sagas/{escape(definition['name'])}"
     return cast(wire.Saga, await link.json("PUT", path, body, headers=because(reason)))

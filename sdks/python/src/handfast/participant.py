@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from . import barrier, json, outcome, wire
+from . import barrier, json, outcome
 from ._call import Call, checked_name
 from ._db import blocking, transaction, transaction_async
 from ._incoming import BadMessage, Incoming
@@ -21,6 +21,7 @@ from ._io import block
 from ._link import Link
 from .branches import Branches, refuse_rounded
 from .events import NewEvent, _append
+from .template import Template
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -112,13 +113,13 @@ class _Base:
         # All goes through the input, in which the node looks for no templates.
         (resource, to), deliveries = self._publish_to, Branches()
         for at, event in enumerate(events):
-            message: wire.Message = {
+            message = {
                 "to": to,
-                "type": f"{{{{input.events.{at}.type}}}}",
-                "subject": f"{{{{input.events.{at}.stream}}}}",
-                "data": f"{{{{input.events.{at}.data}}}}",
-                "causationid": "{{input.causationid}}",
-                "correlationid": "{{input.correlationid}}",
+                "type": Template(f"{{{{input.events.{at}.type}}}}"),
+                "subject": Template(f"{{{{input.events.{at}.stream}}}}"),
+                "data": Template(f"{{{{input.events.{at}.data}}}}"),
+                "causationid": Template("{{input.causationid}}"),
+                "correlationid": Template("{{input.correlationid}}"),
             }
             deliveries.deliver(resource, message, name=str(at), order_key=event["stream"])
         input = {**about, "events": events}

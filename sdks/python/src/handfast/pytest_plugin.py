@@ -1,8 +1,9 @@
-"""Fixtures that pytest finds by itself. Override the first two to configure the node."""
+"""Fixtures that pytest finds by itself. Override the first three to configure node and client."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from typing import Any
 
 import pytest
 
@@ -23,6 +24,12 @@ def handfast_settings() -> Mapping[str, object]:
 
 
 @pytest.fixture
+def handfast_options() -> Mapping[str, Any]:
+    """The client's keywords, such as `literal_strings`."""
+    return {}
+
+
+@pytest.fixture
 def handfast_node(
     handfast_resources: Mapping[str, str], handfast_settings: Mapping[str, object]
 ) -> Iterator[Node]:
@@ -32,8 +39,8 @@ def handfast_node(
 
 
 @pytest.fixture
-def hf(handfast_node: Node) -> Iterator[Handfast]:
+def hf(handfast_node: Node, handfast_options: Mapping[str, Any]) -> Iterator[Handfast]:
     """A blocking client of that node."""
-    client = Handfast(handfast_node.url)
+    client = Handfast(handfast_node.url, **handfast_options)
     yield client
     client.close()

@@ -35,6 +35,9 @@ class _Block:
         """Outputs and rows, once the node has answered that the transaction has committed."""
         return self._run.result
 
+    def _failed(self, error: Exception) -> None:
+        self._run.fail(error)
+
 
 class Outbox(_Block, Adds[Any]):
     """A local transaction, with deliveries that leave only if it commits."""
@@ -67,8 +70,13 @@ class Transaction(Outbox):
 class AsyncOutbox(_Block, Adds[Coroutine[Any, Any, Any]]):
     """An `Outbox` for asyncio."""
 
-    async def add(self, branch: wire.Branch) -> Any:
+    def add(self, branch: wire.Branch) -> Coroutine[Any, Any, Any]:
         """As `Outbox.add`."""
+        self._run.unawaited += 1
+        return self._add_awaited(branch)
+
+    async def _add_awaited(self, branch: wire.Branch) -> Any:
+        self._run.unawaited -= 1
         return await self._run.add(branch)
 
     async def __aenter__(self: A) -> A:

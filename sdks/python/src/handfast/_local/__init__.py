@@ -4,17 +4,16 @@ from __future__ import annotations
 
 import logging
 import sys
+from collections.abc import Awaitable, Callable
 from typing import Any, Protocol
 
 from .. import wire
+from .watch import Watch
 
 _log = logging.getLogger("handfast")
 
-ENDED = (
-    "the local transaction ended inside the block, so its work is lost: "
-    "close the session only after the block, leave commit and rollback to it, "
-    "and use a savepoint around what may fail"
-)
+AskOutcome = Callable[[], Awaitable[bool]]
+"""Whether a transaction has committed. Raises while that is not known."""
 
 
 class Local(Protocol):
@@ -27,6 +26,10 @@ class Local(Protocol):
     @property
     def database(self) -> str:
         """`postgres`, `mysql`, or the library's name of another database."""
+
+    @property
+    def watch(self) -> Watch:
+        """Its savepoints, and whether it has ended."""
 
     async def check(self) -> None:
         """Raises `ValueError` if a transaction is open already."""
@@ -43,8 +46,11 @@ class Local(Protocol):
     async def send(self, statements: list[str]) -> None:
         """Sends each statement by itself, as it is."""
 
-    async def flush(self) -> None:
-        """Sends the work that the library has held back. Raises if any work is lost."""
+    async def flush(self) -> bool:
+        """Sends the work that the library has held back. Raises if any work is lost.
+
+        Returns whether listeners may have run, which can give work to other sessions.
+        """
 
     async def prepare(self) -> None:
         """Prepares the branch, and closes the connection if the node asks for that."""
@@ -56,7 +62,10 @@ class Local(Protocol):
         """Lets the library do what it does after a commit."""
 
     async def roll_back(self) -> None:
-        """Gives up, at any point. A connection that cannot is closed."""
+        """Gives up, if it is certain that nothing commits. A connection that cannot is closed."""
+
+    async def abandon(self, ask: AskOutcome) -> None:
+        """Frees the connection while the outcome is unknown, and runs no hook of the library."""
 
 
 async def roll_back(local: Local) -> None:
@@ -65,6 +74,14 @@ async def roll_back(local: Local) -> None:
         await local.roll_back()
     except Exception:
         _log.debug("a connection was closed, since it could not roll back", exc_info=True)
+
+
+async def abandon(local: Local, ask: AskOutcome) -> None:
+    """Never raises an error of the library."""
+    try:
+        await local.abandon(ask)
+    except Exception:
+        _log.debug("a connection could not be freed", exc_info=True)
 
 
 def in_use(cure: str) -> ValueError:

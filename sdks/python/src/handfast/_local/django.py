@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import logging
+from collections.abc import Callable
 from typing import Any
 
 from django.db import DEFAULT_DB_ALIAS, connection, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from .. import wire
-from . import ENDED, Local, begin_statements, in_use
+from . import AskOutcome, Local, begin_statements, in_use
+from .watch import ENDED, Watch
 
 
 def find(db: Any) -> tuple[Local, bool] | None:
@@ -23,6 +26,8 @@ class _Django:
     def __init__(self, db: Any) -> None:
         self.db = db
         self.database: str = "postgres" if db.vendor == "postgresql" else db.vendor
+        self.watch = Watch(self.database)
+        self._driver: Any = None
         self._session: wire.Session | None = None
         self._atomic: transaction.Atomic | None = None
         self._on_commit: list[Any] = []
@@ -35,7 +40,19 @@ class _Django:
         atomic = transaction.atomic(self.db.alias)
         atomic.__enter__()
         self._atomic, self._session = atomic, session
+        self._driver = self.db.connection
+        # First, because `execute_wrapper` removes the last one, whoever has added it.
+        self.db.execute_wrappers.insert(0, self._execute)
         await self.send(begin_statements(session))
+
+    def _execute(self, execute: Callable[..., Any], sql: Any, *arguments: Any) -> Any:
+        if self.db.connection is not self._driver:
+            raise self.watch.refuse(ENDED)
+        text = sql if isinstance(sql, str) else ""
+        self.watch.before_statement(text)
+        result = execute(sql, *arguments)
+        self.watch.after_statement(text)
+        return result
 
     async def begin_reading(self, statements: list[str]) -> None:
         await self.begin(None)
@@ -43,17 +60,21 @@ class _Django:
 
     def end_reading(self) -> bool:
         # Once an `atomic` has ended early, Django refuses every query in it.
-        return True
+        return not self.watch.refusal
 
     async def send(self, statements: list[str]) -> None:
-        with self.db.cursor() as cursor:
+        with self.watch.paused(), self.db.cursor() as cursor:
             for text in statements:
                 cursor.execute(text)
 
-    async def flush(self) -> None:
+    async def flush(self) -> bool:
+        self.watch.check()
         # `atomic` would roll back without a word.
-        if self.db.needs_rollback:
+        if self.db.needs_rollback or self.db.connection is not self._driver:
             raise RuntimeError(ENDED)
+        if self.db.savepoint_ids:
+            raise RuntimeError("an `atomic` is still open: end it inside the block")
+        return False
 
     async def prepare(self) -> None:
         assert self._session
@@ -66,15 +87,22 @@ class _Django:
     async def settle(self) -> None:
         callbacks, self._on_commit = self._on_commit, []
         for _, callback, _ in callbacks:
-            transaction.on_commit(callback, self.db.alias, robust=True)
+            try:
+                callback()
+            except Exception:
+                logging.getLogger("handfast").exception("a callback of `on_commit` has failed")
 
     async def roll_back(self) -> None:
         self._leave(RuntimeError())
+
+    async def abandon(self, ask: AskOutcome) -> None:
+        await self.roll_back()
 
     def _leave(self, error: Exception | None) -> None:
         atomic, self._atomic = self._atomic, None
         if atomic is None:
             return
+        self.db.execute_wrappers.remove(self._execute)
         # They wait for the outcome, which the end of `atomic` is not.
         self._on_commit, self.db.run_on_commit = self.db.run_on_commit, []
         try:

@@ -5,14 +5,21 @@ The statements are plain SQL: after `tpc_prepare`, a connection would refuse all
 
 from __future__ import annotations
 
+import contextlib
+import functools
 import inspect
+import weakref
+from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
 import psycopg
 from psycopg.pq import TransactionStatus
 
 from .. import wire
-from . import ENDED, Local, begin_statements, in_use
+from . import AskOutcome, Local, begin_statements, in_use
+from .watch import ENDED, Watch
+
+_watches: weakref.WeakKeyDictionary[Any, Watch] = weakref.WeakKeyDictionary()
 
 
 def find(db: Any) -> tuple[Local, bool] | None:
@@ -26,6 +33,47 @@ async def _done(result: Any) -> None:
         await result
 
 
+@contextlib.contextmanager
+def _statement(connection: Any, query: Any) -> Iterator[None]:
+    # A cursor can outlive its block.
+    watch = _watches.get(connection) or Watch("postgres")
+    if isinstance(query, psycopg.sql.Composable):
+        query = query.as_string(connection)
+    elif isinstance(query, bytes):
+        query = query.decode(errors="replace")
+    text = query if isinstance(query, str) else ""
+    watch.before_statement(text)
+    yield
+    watch.after_statement(text)
+
+
+@functools.cache
+def _watched_cursor(base: type, is_async: bool) -> type:
+    original: Any = base
+
+    def execute(self: Any, query: Any, *arguments: Any, **options: Any) -> Any:
+        with _statement(self.connection, query):
+            return original.execute(self, query, *arguments, **options)
+
+    async def execute_async(self: Any, query: Any, *arguments: Any, **options: Any) -> Any:
+        with _statement(self.connection, query):
+            return await original.execute(self, query, *arguments, **options)
+
+    return type(base.__name__, (base,), {"execute": execute_async if is_async else execute})
+
+
+@contextlib.contextmanager
+def _savepoint(watch: Watch) -> Iterator[list[Any]]:
+    """Around a nested `transaction()`, which adds itself to the list if its body has ended well."""
+    key, completed, is_rolled_back = object(), list[Any](), True
+    watch.begin_savepoint(key)
+    try:
+        yield completed
+        is_rolled_back = not completed or completed[0].force_rollback
+    finally:
+        watch.end_savepoint(key, is_rolled_back=is_rolled_back)
+
+
 class _Psycopg:
     database = "postgres"
 
@@ -34,6 +82,8 @@ class _Psycopg:
         self._is_async = isinstance(db, psycopg.AsyncConnection)
         self._session: wire.Session | None = None
         self._block: Any = None
+        self._hooks = contextlib.ExitStack()
+        self.watch = Watch(self.database)
 
     async def check(self) -> None:
         if not self.db.closed and self.db.info.transaction_status != TransactionStatus.IDLE:
@@ -44,7 +94,31 @@ class _Psycopg:
         block = self.db.transaction()
         await _done(block.__aenter__() if self._is_async else block.__enter__())
         self._block, self._session = block, session
+        self._add_hooks()
         await self.send(begin_statements(session))
+
+    def _add_hooks(self) -> None:
+        """psycopg has no events, and `transaction()` sends its statements without a cursor."""
+        db, original = self.db, self.db.transaction
+
+        @contextlib.contextmanager
+        def nested(*arguments: Any, **options: Any) -> Iterator[Any]:
+            with _savepoint(self.watch) as completed, original(*arguments, **options) as block:
+                yield block
+                completed.append(block)
+
+        @contextlib.asynccontextmanager
+        async def nested_async(*arguments: Any, **options: Any) -> AsyncIterator[Any]:
+            with _savepoint(self.watch) as completed:
+                async with original(*arguments, **options) as block:
+                    yield block
+                    completed.append(block)
+
+        _watches[db], db.transaction = self.watch, nested_async if self._is_async else nested
+        self._hooks.callback(_watches.pop, db)
+        self._hooks.callback(delattr, db, "transaction")
+        self._hooks.callback(setattr, db, "cursor_factory", db.cursor_factory)
+        db.cursor_factory = _watched_cursor(db.cursor_factory, self._is_async)
 
     async def begin_reading(self, statements: list[str]) -> None:
         await self.begin(None)
@@ -54,12 +128,15 @@ class _Psycopg:
         return bool(self.db.info.transaction_status != TransactionStatus.IDLE)
 
     async def send(self, statements: list[str]) -> None:
-        for text in statements:
-            await _done(self.db.execute(text, prepare=False))
+        with self.watch.paused():
+            for text in statements:
+                await _done(self.db.execute(text, prepare=False))
 
-    async def flush(self) -> None:
+    async def flush(self) -> bool:
+        self.watch.check()
         if self.db.info.transaction_status == TransactionStatus.IDLE:
             raise RuntimeError(ENDED)
+        return False
 
     async def prepare(self) -> None:
         assert self._session
@@ -81,7 +158,11 @@ class _Psycopg:
             if self.db.info.transaction_status != TransactionStatus.IDLE:
                 await _done(self.db.close())
 
+    async def abandon(self, ask: AskOutcome) -> None:
+        await self.roll_back()
+
     async def _leave(self, error: Exception | None) -> None:
+        self._hooks.close()
         block, self._block = self._block, None
         if block is not None:
             leave = block.__aexit__ if self._is_async else block.__exit__

@@ -13,14 +13,16 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from sqlalchemy import Connection, RootTransaction, event
+from sqlalchemy import Connection, RootTransaction
 from sqlalchemy.orm import Session, scoped_session
 
 from .. import wire
-from . import ENDED, Local, begin_statements, in_use
+from . import AskOutcome, Local, begin_statements, in_use, session_hooks
+from .session_hooks import ignore, replaced, run_logged
+from .sqlalchemy_guards import Guards
+from .watch import ENDED, Watch
 
-# As in SQLAlchemy's own commit.
-_FLUSHES_MAX = 100
+_PREPARED = "this session has prepared its work: in `after_commit`, use a new session"
 
 
 def find(db: Any) -> tuple[Local, bool] | None:
@@ -46,32 +48,23 @@ def _commits_itself(connection: Connection) -> bool:
     return getattr(pooled.dbapi_connection, "autocommit", None) is True
 
 
-def _flush_as_for_a_commit(session: Session) -> None:
-    """What listeners write, such as audit rows, belongs to the transaction."""
-    session.dispatch.before_commit(session)
-    for _ in range(_FLUSHES_MAX):
-        session.flush()
-        if not (session.new or session.dirty or session.deleted):
-            return
-    raise RuntimeError(f"a listener still adds work after {_FLUSHES_MAX} flushes")
+def _has_work(session: Session) -> bool:
+    return bool(session.new or session.dirty or session.deleted)
 
 
-def _commit(session: Session) -> None:
-    """`before_commit` has run, and an error of `after_commit` must not look like a refusal."""
-    events: Any = session.dispatch
-    before, after = events.before_commit, events.after_commit
-
-    def logged(session: Session) -> None:
-        try:
-            after(session)
-        except Exception:
-            logging.getLogger("handfast").exception("`after_commit` has failed")
-
-    events.before_commit, events.after_commit = lambda _: None, logged
-    try:
-        session.commit()
-    finally:
-        events.before_commit, events.after_commit = before, after
+def _take_late_work(session: Session) -> list[object]:
+    """Removes what another session's `after_commit` has added since the prepare."""
+    if session.dirty or session.deleted:
+        logging.getLogger("handfast").error("changes are discarded: %s", _PREPARED)
+    new = list(session.new)
+    for instance in list(session.deleted):
+        session.add(instance)
+    for instance in list(session.dirty):
+        session.expire(instance)
+    for instance in new:
+        if instance in session:
+            session.expunge(instance)
+    return new
 
 
 class _Closed:
@@ -93,8 +86,9 @@ class _SqlAlchemy:
         self._session: wire.Session | None = None
         self._connection: Connection | None = None
         self._root: RootTransaction | None = None
-        self._guards: list[tuple[Any, str, Callable[..., None]]] = []
-        self._must_close = False
+        self._guards: Guards | None = None
+        self._must_close = self._ran_before_commit = self._ran_after_commit = False
+        self.watch = Watch(self.database)
 
     async def _run(self, work: Callable[[], None]) -> None:
         if self.db is self._target:
@@ -108,6 +102,12 @@ class _SqlAlchemy:
             isinstance(bind, Connection) and bind.in_transaction()
         ):
             raise in_use("call `commit()` or `rollback()` first, or use a new session")
+        if isinstance(self._target, Session) and (hooks := session_hooks.postponed(self._target)):
+            try:
+                is_committed = await hooks.ask()
+            except Exception as error:
+                raise RuntimeError(session_hooks.UNDECIDED) from error
+            await self._run(partial(hooks.run, self._target, is_committed))
 
     async def begin(self, session: wire.Session | None) -> None:
         self._session, self._must_close = session, bool(session and session["close"])
@@ -115,40 +115,21 @@ class _SqlAlchemy:
 
     def _begin(self) -> None:
         target = self._target
+        if self._session and isinstance(target, Session) and target.twophase:
+            raise ValueError("the session prepares by itself: do not use `twophase=True`")
         target.begin()
         connection = target.connection() if isinstance(target, Session) else target
         self._connection, self._root = connection, connection.get_transaction()
         if _commits_itself(connection):
             raise ValueError("the connection commits each statement: do not use AUTOCOMMIT")
-        self._guard(connection, "commit", self._refuse_commit)
-        self._guard(connection, "rollback", self._before_rollback)
+        self._guards = Guards(self.watch, connection, self._must_close)
         if isinstance(target, Session):
-            self._guard(target, "after_begin", self._refuse_other_connection)
+            self._guards.add_session(target)
         self._send(begin_statements(self._session))
 
-    def _guard(self, target: Any, name: str, guard: Callable[..., None]) -> None:
-        event.listen(target, name, guard)
-        self._guards.append((target, name, guard))
-
     def _drop_guards(self) -> None:
-        while self._guards:
-            event.remove(*self._guards.pop())
-
-    def _refuse_commit(self, connection: Connection) -> None:
-        # After a failed commit, SQLAlchemy would return the open transaction to its pool.
-        connection.invalidate()
-        raise RuntimeError("the block commits when it ends: call `flush()` instead of `commit()`")
-
-    def _before_rollback(self, connection: Connection) -> None:
-        # MySQL refuses `ROLLBACK` in a branch, and that error would hide the one of a flush.
-        if self._must_close and not connection.invalidated:
-            connection.invalidate()
-
-    def _refuse_other_connection(self, _: Session, __: Any, connection: Connection) -> None:
-        if not (self._root and self._root.is_active):
-            raise RuntimeError(ENDED)
-        if connection is not self._connection:
-            raise RuntimeError("this session uses a second database: join one session for each")
+        if self._guards:
+            self._guards.remove()
 
     async def begin_reading(self, statements: list[str]) -> None:
         if isinstance(self._target, Session):
@@ -172,18 +153,30 @@ class _SqlAlchemy:
 
     def _send(self, statements: list[str]) -> None:
         assert self._connection
-        for text in statements:
-            self._connection.exec_driver_sql(
-                text, execution_options={"no_parameters": True}
-            ).close()
+        with self.watch.paused():
+            for text in statements:
+                options = {"no_parameters": True}
+                self._connection.exec_driver_sql(text, execution_options=options).close()
 
-    async def flush(self) -> None:
+    async def flush(self) -> bool:
+        self.watch.check()
         if not (self._root and self._root.is_active):
             raise RuntimeError(ENDED)
-        if self._target.in_nested_transaction():
+        target = self._target
+        if target.in_nested_transaction():
             raise RuntimeError("a savepoint is still open: end it inside the block")
-        if isinstance(self._target, Session):
-            await self._run(partial(_flush_as_for_a_commit, self._target))
+        if not isinstance(target, Session) or (self._ran_before_commit and not _has_work(target)):
+            return False
+        await self._run(partial(self._flush, target))
+        return True
+
+    def _flush(self, session: Session) -> None:
+        """What listeners write, such as audit rows, belongs to the transaction."""
+        assert self._guards
+        if not self._ran_before_commit:
+            self._ran_before_commit = True
+            self._guards.run_before_commit(session)
+        session.flush()
 
     async def prepare(self) -> None:
         await self._run(self._prepare)
@@ -191,6 +184,7 @@ class _SqlAlchemy:
     def _prepare(self) -> None:
         assert self._session and self._connection
         self._send(self._session["prepare"])
+        self.watch.refuse(_PREPARED)
         if self._must_close:
             pooled: Any = self._connection.connection
             pooled.detach()
@@ -200,11 +194,36 @@ class _SqlAlchemy:
     async def commit(self) -> None:
         self._drop_guards()
         target = self._target
-        await self._run(partial(_commit, target) if isinstance(target, Session) else target.commit)
+        await self._run(
+            partial(self._commit, target) if isinstance(target, Session) else target.commit
+        )
+
+    def _commit(self, session: Session) -> None:
+        """`before_commit` has run, and an error of `after_commit` must not look like a refusal."""
+        listeners = session.dispatch.after_commit
+
+        def after_commit(session: Session) -> None:
+            self._ran_after_commit = True
+            run_logged(listeners, session)
+
+        late = _take_late_work(session)
+        with replaced(session.dispatch, before_commit=ignore, after_commit=after_commit):
+            session.commit()
+        session.add_all(late)
 
     async def settle(self) -> None:
-        if self._session:
+        if not self._session:
+            return
+        try:
             await self.commit()
+        except Exception:
+            # The node has committed the branch, whatever has happened to its connection.
+            logging.getLogger("handfast").warning("a prepared session failed", exc_info=True)
+            await self._run(self._free)
+            target = self._target
+            if isinstance(target, Session) and not self._ran_after_commit:
+                await self._run(partial(run_logged, target.dispatch.after_commit, target))
+        else:
             await self._run(self._close)
 
     def _close(self) -> None:
@@ -224,3 +243,23 @@ class _SqlAlchemy:
         except BaseException:
             self._target.invalidate()
             raise
+
+    async def abandon(self, ask: AskOutcome) -> None:
+        self._drop_guards()
+        target = self._target
+        if isinstance(target, Session) and (transaction := target.get_transaction()):
+            session_hooks.postpone(target, transaction, ask)
+        await self._run(self._free)
+
+    def _free(self) -> None:
+        """Ends SQLAlchemy's transaction with no event that says how. Objects keep their values."""
+        target, connection = self._target, self._connection
+        assert connection
+        with replaced(connection.dispatch, rollback=ignore):
+            self._close()
+            if isinstance(target, Session):
+                target.expunge_all()
+                if transaction := target.get_transaction():
+                    transaction.close()
+            if not connection.closed:
+                connection.rollback()
