@@ -7,7 +7,7 @@ from tables import Item, Order, sessions
 
 from handfast import Aborted, AlreadyCommitted, Handfast, Unknown
 
-app, hf = FastAPI(), Handfast()
+app, hf = FastAPI(), Handfast(literal_strings=True)
 stock_sessions, order_sessions = sessions("stock"), sessions("orders")
 
 

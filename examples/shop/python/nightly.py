@@ -9,7 +9,7 @@ from tables import Order, Revenue, sessions
 
 from handfast import Handfast, LockHeld, fence
 
-hf, order_sessions = Handfast(), sessions("orders")
+hf, order_sessions = Handfast(literal_strings=True), sessions("orders")
 
 
 def book() -> None:
