@@ -15,6 +15,7 @@ import uuid
 from collections.abc import AsyncIterator, Callable, Coroutine
 from typing import Any
 
+import anyio
 import sqlalchemy
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.orm import sessionmaker
@@ -73,10 +74,10 @@ async def stop(command: Json, name: str) -> None:
 
 
 @functools.cache
-def client(timeout_ms: int) -> Any:
+def client(timeout_ms: int, literal: bool) -> Any:
     kind = handfast.AsyncHandfast if IS_ASYNC else handfast.Handfast
     url, token = os.environ["HANDFAST_URL"], os.environ["HANDFAST_TOKEN"]
-    return kind(url, token=token, timeout=timeout_ms / 1000)
+    return kind(url, token=token, timeout=timeout_ms / 1000, literal_strings=literal)
 
 
 @functools.cache
@@ -102,7 +103,8 @@ async def execute(db: Any, statements: list[str], swallow: bool = False) -> None
 
 def outcome_of(end: Any) -> Json:
     if isinstance(end, handfast.Aborted):
-        return {"outcome": "aborted", "gid": end.gid, "code": end.code}
+        retryable = {"retryable": True} if end.retryable else {}
+        return {"outcome": "aborted", "gid": end.gid, "code": end.code} | retryable
     if isinstance(end, handfast.Unknown):
         return {"outcome": "unknown", "gid": end.gid}
     outputs = handfast.Committed(end.transaction).outputs
@@ -135,6 +137,45 @@ async def cancel(hf: Any, command: Json) -> Json:
     return dict(await done(hf.cancel(command["gid"], command["branch"])))
 
 
+class Actions:
+    """Application code that catches every error and continues."""
+
+    def __init__(self, block: Any, command: Json) -> None:
+        self.sessions: dict[str | None, Any] = {}
+        self.report: Json = {"raised": []} if "actions" in command else {}
+        self._block = block
+
+    async def run(self, owner: Json) -> None:
+        for action in owner.get("actions", []):
+            try:
+                await self._run_one(action, self.sessions.get(action.get("join")))
+            except Exception:
+                self.report["raised"].append(action["id"])
+
+    async def _run_one(self, action: Json, db: Any) -> None:
+        if action["do"] == "sql":
+            await execute(db, [action["statement"]])
+        elif action["do"] == "deliver":
+            data = action["data"]
+            for field, (text, template) in action.get("templates", {}).items():
+                data = data | {field: handfast.Template("{{text}}" + template, text=text)}
+            await done(self._block.deliver(action["resource"], action["type"], data))
+        elif action["do"] == "savepoint":
+            async with entered(db.begin_nested()):
+                await self.run(action)
+                if action.get("fail"):
+                    raise OwnError
+        else:
+            await done(getattr(db, action["do"])())
+
+
+async def cancel_block() -> None:
+    if not IS_ASYNC:
+        raise OwnError
+    CANCEL_SCOPES.pop().cancel()
+    await anyio.sleep_forever()
+
+
 async def run_block(block: Any, command: Json, work: Callable[[], Any]) -> Json:
     ran = False
     try:
@@ -145,10 +186,16 @@ async def run_block(block: Any, command: Json, work: Callable[[], Any]) -> Json:
             await stop(command, "worked")
             if command.get("fail"):
                 raise OwnError
+            if command.get("cancel"):
+                await cancel_block()
     except (handfast.Aborted, handfast.AlreadyCommitted, handfast.Unknown) as end:
         return outcome_of(end) | {"ran": ran}
     except (OwnError, sqlalchemy.exc.DBAPIError):
         pass
+    except RuntimeError:
+        # The block refuses to commit after the application's own commit or rollback.
+        if block.outcome != "aborted":
+            raise
     told = outcome_of(block.result) if block.result else {}
     return told | {"outcome": block.outcome, "gid": block.gid, "ran": ran}
 
@@ -164,18 +211,26 @@ def block_options(command: Json) -> Json:
 
 async def session(hf: Any, command: Json) -> Json:
     tx = hf.transaction(isolation=command.get("isolation"), **block_options(command))
+    actions = Actions(tx, command)
 
     async def work() -> None:
         for join in command["joins"]:
             db = await stack.enter_async_context(entered(sessions(join["database"])()))
-            await done(tx.join(join["resource"], db))
+            actions.sessions[join["resource"]] = await done(tx.join(join["resource"], db))
             await stop(command, f"joined:{join['resource']}")
             await execute(db, join["sql"], command.get("swallow", False))
         for branch in command.get("branches", []):
             await done(tx.add(branch))
+        await actions.run(command)
 
     async with contextlib.AsyncExitStack() as stack:
-        return await run_block(tx, command, work)
+        if not command.get("cancel"):
+            return await run_block(tx, command, work) | actions.report
+        # As in FastAPI: every further `await` in the scope is cancelled too.
+        with anyio.CancelScope() if IS_ASYNC else contextlib.nullcontext() as scope:
+            CANCEL_SCOPES[:] = [scope]
+            await run_block(tx, command, work)
+        return {"cancelled": True}
 
 
 async def snapshot(hf: Any, command: Json) -> Json:
@@ -202,12 +257,15 @@ async def outbox(hf: Any, command: Json) -> Json:
     async def work() -> None:
         await done(block.deliver(command["resource"], command["type"], command["data"]))
         await execute(db, command["sql"])
+        await actions.run(command)
 
     await install(barrier, command["database"])
     ask = command["ask"]["resource"], command["ask"]["call"]
     async with entered(sessions(command["database"])()) as db:
         block = hf.outbox(db, ask=ask, **block_options(command))
-        return await run_block(block, command, work)
+        actions = Actions(block, command)
+        actions.sessions[None] = db
+        return await run_block(block, command, work) | actions.report
 
 
 async def lock(hf: Any, command: Json) -> Json:
@@ -372,6 +430,7 @@ async def delete_flow(hf: Any, command: Json) -> Json:
     return {"deleted": True}
 
 
+CANCEL_SCOPES: list[Any] = []
 JOBS: dict[str, str] = {}
 SERVERS: list[asyncio.Task[None]] = []
 OPS = [submit, saga, session, outbox, lock, append, follow, consume, project, serve]
@@ -384,7 +443,8 @@ async def main() -> None:
     while line := await read_line():
         command = json.loads(line)
         try:
-            say(await ops[command["op"]](client(command.get("timeout_ms", 10_000)), command))
+            hf = client(command.get("timeout_ms", 10_000), command.get("literal", False))
+            say(await ops[command["op"]](hf, command))
         except (handfast.Aborted, handfast.Unknown) as end:
             say(outcome_of(end))
         except handfast.ProblemError as error:
