@@ -4,8 +4,10 @@ import asyncio
 import functools
 import threading
 import uuid
+from typing import Annotated
 
 import anyio
+import fastapi
 import httpx
 import pytest
 import sqlalchemy as sa
@@ -179,6 +181,31 @@ async def test_a_scope_that_anyio_cancels_aborts_and_unlocks(app, kind, in_a_sta
     async with app.hf.lock(app.gid, wait=0):
         if not (in_a_statement and app.library == "async_psycopg"):
             await app.assert_usable()
+
+
+@both("async_session")
+async def test_a_request_of_fastapi_that_is_cancelled_aborts(app):
+    api, scope = fastapi.FastAPI(), anyio.CancelScope()
+
+    async def transaction():
+        async with app.joined(deadline=600) as tx:
+            yield tx
+
+    @api.post("/orders")
+    async def order(tx: Annotated[object, fastapi.Depends(transaction)]):
+        await app.insert()
+        await tx.step("pay", "bus", "POST /pay", undo=f"POST /{app.gid}")
+        scope.cancel()
+        await anyio.sleep_forever()
+
+    @api.middleware("http")
+    async def in_a_task_group(request, call_next):
+        return await call_next(request)
+
+    async with httpx.AsyncClient(transport=httpx.ASGITransport(api)) as client:
+        with scope:
+            await client.post("http://127.0.0.1/orders")
+    assert (app.ended(), app.has(), app.bus.paths()[-1]) == ("aborted", False, f"/{app.gid}")
 
 
 async def test_a_task_that_is_cancelled_as_it_opens_frees_its_locks(handfast_node, hf, recorder):

@@ -116,6 +116,9 @@ class Run:
 
     async def _finish(self, end: End, response: Mapping[str, Any] | None) -> str:
         body = present(**self._owner, end=end, response=response)
+        return await self._link.io.shielded(self._report(body))
+
+    async def _report(self, body: Mapping[str, Any]) -> str:
         try:
             result = await self._tell(body)
         finally:
