@@ -26,6 +26,10 @@ _DRIVERS = {
 _VENDORS = {"postgresql": "postgres", "mysql": "mysql", "mariadb": "mysql", "sqlite": "sqlite"}
 _PARAMETER = re.compile(r"\$\d+|\?")
 _IN_TRANSACTION = 1  # A flag of MySQL's protocol.
+_ENDS_EARLY = (
+    "the work commits together with the record that it is done: "
+    "call `flush()` instead of `commit()`, and use a savepoint instead of `rollback()`"
+)
 _USE_ASYNC = "this needs asyncio: use the function whose name ends in `_async`"
 
 
@@ -115,6 +119,22 @@ class Db:
                 "the connection commits each statement by itself: begin a transaction first"
             )
 
+    @contextmanager
+    def refusing(self, *methods: str) -> Iterator[None]:
+        """In this block these methods raise, unless the driver's class is written in C."""
+
+        def refuse(*_: object) -> None:
+            raise RuntimeError(_ENDS_EARLY)
+
+        attributes = getattr(self.connection, "__dict__", {})
+        added = [name for name in methods if name not in attributes]
+        attributes.update(dict.fromkeys(added, refuse))
+        try:
+            yield
+        finally:
+            for name in added:
+                del attributes[name]
+
     @asynccontextmanager
     async def savepoint(self) -> AsyncIterator[None]:
         """A block whose changes are rolled back if it raises."""
@@ -145,6 +165,11 @@ class _Django(Db):
 
     async def in_transaction(self) -> bool:
         return bool(self.connection.in_atomic_block or not self.connection.get_autocommit())
+
+    @contextmanager
+    def refusing(self, *methods: str) -> Iterator[None]:
+        # `atomic` refuses them already, and all threads share `django.db.connection`.
+        yield
 
     @asynccontextmanager
     async def savepoint(self) -> AsyncIterator[None]:

@@ -217,7 +217,9 @@ async def _run(call: Call, db: Db, work: Callable[[], object]) -> Settled:
     if settled is None:
         try:
             async with db.savepoint():
-                answer = await resolved(work())
+                # Work that is committed without its record would run again.
+                with db.refusing("commit"):
+                    answer = await resolved(work())
                 is_later = answer is LATER
                 settled = Settled("accepted") if is_later else Settled("done", _encoded(answer))
         except Refused as refused:

@@ -166,8 +166,9 @@ class _Projector:
                 raise Mismatch(f"the row of `{self._name}` in `handfast_projection` is gone")
             position = int(rows[0][2])
             if position == after:
-                for event in events:
-                    await resolved(self._apply(event, connection))
+                with db.refusing("commit", "rollback"):
+                    for event in events:
+                        await resolved(self._apply(event, connection))
                 position = following
                 await self._sql(db, "write", position)
         self._position, self._limit = position, min(limit * 2, PAGE)

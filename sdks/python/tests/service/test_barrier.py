@@ -6,7 +6,7 @@ from decimal import Decimal
 
 import psycopg_pool
 import pytest
-from beds import Bed, add, any_database, bed, credit, install, source_of
+from beds import ALL, Bed, add, any_database, bed, credit, install, source_of
 from psycopg.rows import dict_row
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
@@ -126,6 +126,20 @@ def test_a_connection_without_a_transaction_is_refused(any_database):
             with pytest.raises(RuntimeError, match="begin a transaction"):
                 use()
     assert credit(any_database) == 1000
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("bed", [name for name in ALL if name != "sqlite-driver"], indirect=True)
+async def test_work_cannot_commit_before_its_record(bed):
+    async def work():
+        await add(db, -10)
+        await resolved(db.commit())
+
+    with pytest.raises(RuntimeError, match="instead of `commit"):
+        async with bed.transaction() as db:
+            run = work if bed.is_async else lambda: finish(work())
+            await bed.call(barrier, "run", Call("a", "pay", "do"), db, run)
+    assert ((await send(bed, "a", "do", -10)).state, credit(bed.database)) == ("done", 990)
 
 
 def test_work_that_cannot_be_recorded_fails(any_database):

@@ -8,7 +8,7 @@ from decimal import Decimal
 from pathlib import Path
 
 import pytest
-from beds import add, any_database, bed, credit
+from beds import add, any_database, bed, credit, install
 
 from handfast import AsyncHandfast, AsyncReadModel, BadRequest, Handfast, NotFound, ReadModel
 from handfast._db import finish, resolved
@@ -146,6 +146,18 @@ async def test_a_read_model_applies_each_event_once(bed, ten):
     for each in (model(), failing):
         assert await resolved(each.catch_up()) == 11
     assert credit(bed.database) == 1045
+
+
+@pytest.mark.parametrize("end", ["commit", "rollback"])
+def test_a_read_model_cannot_end_its_transaction(postgres, ten, end):
+    def apply(event, db):
+        finish(add(db, 1))
+        getattr(db, end)()
+
+    install(postgres)
+    with pytest.raises(RuntimeError, match="instead of"):
+        ReadModel(Handfast(ten), "sums", postgres.connect, apply).catch_up()
+    assert credit(postgres) == 1000
 
 
 def test_processes_share_a_read_model(any_database, hf):
