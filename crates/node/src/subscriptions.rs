@@ -78,9 +78,9 @@ impl Subscriptions {
                 parking: tokio::sync::Mutex::default(),
             });
             if let Action::Publish { broker, to } = &settings.action
-                && !to.contains("{{")
+                && let Some(to) = handfast_wire::template::constant(to)
             {
-                coordinator.name_destinations(broker, [to.clone()]);
+                coordinator.name_destinations(broker, [to]);
             }
             if let Some(broker) = &settings.broker {
                 coordinator.name_destinations(broker, [settings.from.clone()]);

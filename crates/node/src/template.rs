@@ -20,13 +20,17 @@ use handfast_core::{
 };
 use handfast_participants::{
     http::{BODY_BYTES_MAX, content::is_json_type},
-    service::check_call,
+    service::check_rendered_call,
 };
 use handfast_saga::template::{is_key, strings_in};
 use handfast_wire::template::{Name, Piece, pieces};
 use serde_json::value::RawValue;
 
-pub(crate) use self::{conditions::evaluate, events::fill_events, shorten::shorten};
+pub(crate) use self::{
+    conditions::evaluate,
+    events::{fill_events, unescape_events},
+    shorten::shorten,
+};
 use self::{
     fields::Fields,
     put::{as_bytes, as_param, as_text, in_destination, in_header, in_path, in_text},
@@ -69,7 +73,7 @@ pub(crate) fn render(
 /// Says why the call could never be made.
 pub(crate) fn check(call: &Call, input: &str, outputs: &[(String, Proof)]) -> Result<(), String> {
     let call = foresee(call, input, outputs)?;
-    if call.method == PUBLISH { Ok(()) } else { check_call(&call) }
+    if call.method == PUBLISH { Ok(()) } else { check_rendered_call(&call) }
 }
 
 /// As [`render`], with one digit in place of each output that does not exist yet.
@@ -137,6 +141,17 @@ pub(crate) fn text(text: &str, input: &str, outputs: &[(String, Proof)]) -> Resu
         text.push_str(&as_text(value));
         Ok(())
     })
+}
+
+/// A path with a digit in place of each name, to check it before there are values. An invalid
+/// template is returned as it is.
+pub(crate) fn example_path(path: &str) -> String {
+    let Ok(pieces) = pieces(path) else { return path.into() };
+    let text = |piece| match piece {
+        Piece::Text(text) => text,
+        Piece::Name(_) => "0",
+    };
+    pieces.into_iter().map(text).collect()
 }
 
 fn has_template(text: &str) -> bool {

@@ -9,7 +9,7 @@ mod request;
 mod signature;
 pub(crate) mod valid_json;
 
-pub use request::{check_call, idempotency_key};
+pub use request::{check_call, check_rendered_call, idempotency_key};
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 

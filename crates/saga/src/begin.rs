@@ -1,8 +1,10 @@
 //! Begins a run of a definition.
 
+use std::borrow::Cow;
+
 use handfast_wire::{
     BeginTransaction, Branch, FindingLevel, SagaDefinition, SagaFinding,
-    template::{Name, Piece, pieces, whole},
+    template::{Name, Piece, pieces, unescape_braces, whole},
 };
 use serde_json::{Map, Value, json};
 
@@ -54,8 +56,9 @@ fn run(branch: &Branch, input: &Value) -> Result<Branch, SagaFinding> {
     let in_calls = [&mut branch.act, &mut branch.undo].into_iter().flatten();
     let statements = in_calls.filter_map(|call| call.sql.as_mut()).chain(&mut branch.sql).flatten();
     for param in statements.flat_map(|statement| &mut statement.1) {
-        if let Some(name) = param.as_str().and_then(whole) {
-            *param = json!({ "output": name.to_string() });
+        match param.as_str().and_then(whole) {
+            Some(name) => *param = json!({ "output": name.to_string() }),
+            None => unescape(param),
         }
     }
     let mut missing = None;
@@ -72,6 +75,16 @@ fn run(branch: &Branch, input: &Value) -> Result<Branch, SagaFinding> {
             let why = format!("`{field}` uses {{{{{name}}}}}, and the input has no such field");
             Err(finding(FindingLevel::Error, "bad_input", Some(&branch.name), why))
         }
+    }
+}
+
+/// Replaces the quoted braces in an SQL parameter, and marks the result as text. The parser has
+/// limited the depth of lists.
+fn unescape(param: &mut Value) {
+    if let Value::Array(items) = param {
+        items.iter_mut().for_each(unescape);
+    } else if let Some(Cow::Owned(text)) = param.as_str().map(unescape_braces) {
+        *param = json!({ "text": text });
     }
 }
 

@@ -3,7 +3,7 @@
 
 use handfast_wire::{
     Branch, BranchKind, Call, FindingLevel, SagaFinding,
-    template::{Piece, pieces},
+    template::{constant, pieces},
 };
 
 use crate::{
@@ -245,10 +245,9 @@ fn times(branch: &Branch) -> Result<(), Fault> {
     }
     match pieces(until) {
         Err(why) => wrong("bad_template", format!("`until`: {why}"), "Write `{{input.field}}`."),
-        Ok(pieces) if pieces.iter().any(|piece| matches!(piece, Piece::Name(_))) => Ok(()),
-        Ok(_) => match time_ms(until) {
-            Ok(_) => Ok(()),
-            Err(why) => wrong("bad_time", format!("`until`: {why}"), TIME_CURE),
+        Ok(_) => match constant(until).as_deref().map(time_ms) {
+            None | Some(Ok(_)) => Ok(()),
+            Some(Err(why)) => wrong("bad_time", format!("`until`: {why}"), TIME_CURE),
         },
     }
 }

@@ -13,6 +13,7 @@ mod console;
 mod contract;
 mod deadlocks;
 mod door;
+mod escapes;
 mod event_branches;
 mod events;
 mod fences;

@@ -35,7 +35,8 @@ impl PartialSchema for Statement {
                            two may be left out.\n\nParameters are null, booleans, numbers, \
                            strings, `{\"bytes\": \"<base64>\"}` or `{\"output\": \
                            \"branch.field\"}`, or lists. A list is an array for PostgreSQL \
-                           (`= ANY($1)`), and fills `IN (?)` for MariaDB and MySQL.";
+                           (`= ANY($1)`), and fills `IN (?)` for MariaDB and MySQL. \
+                           `{\"text\": \"…\"}` is a string that may look like a template.";
         // Code generators take every item of a tuple for required, so each length is a form of its
         // own. Some write all lists in the first form, so that is the longest.
         let forms = (1..=items.len()).rev().map(|length| {

@@ -1,11 +1,15 @@
 //! Templates: texts with `{{branch.field}}`, which is replaced by a value when the text is used.
+//!
+//! A quoted text in braces stands for itself, so `{{'{{'}}` writes two braces.
+
+use std::borrow::Cow;
 
 use serde_json::Value;
 
 /// A part of a text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Piece<'a> {
-    /// Text that stays as it is.
+    /// Text that stays as it is. It may contain braces, and must not be split again.
     Text(&'a str),
     /// The name between `{{` and `}}`.
     Name(Name<'a>),
@@ -57,8 +61,8 @@ pub fn whole(text: &str) -> Option<Name<'_>> {
     Name::parse(text.strip_prefix("{{")?.strip_suffix("}}")?.trim())
 }
 
-/// Splits a text into its pieces, in order. Empty texts are left out. Spaces around a name are
-/// ignored: `{{ book.id }}`.
+/// Splits a text into its pieces, in order. A quoted text such as `{{'{{'}}` is a piece of text;
+/// other empty texts are left out. Spaces around a name are ignored: `{{ book.id }}`.
 ///
 /// # Errors
 /// A description: a `{{` has no `}}`, or there is no valid name between them.
@@ -68,6 +72,11 @@ pub fn pieces(text: &str) -> Result<Vec<Piece<'_>>, String> {
     while let Some((before, after)) = rest.split_once("{{") {
         if !before.is_empty() {
             pieces.push(Piece::Text(before));
+        }
+        if let Some((literal, after)) = literal(after) {
+            pieces.push(Piece::Text(literal));
+            rest = after;
+            continue;
         }
         let (name, after) =
             after.split_once("}}").ok_or_else(|| format!("`{{{{` without `}}}}` in {text:?}"))?;
@@ -80,4 +89,44 @@ pub fn pieces(text: &str) -> Result<Vec<Piece<'_>>, String> {
         pieces.push(Piece::Text(rest));
     }
     Ok(pieces)
+}
+
+/// The template that gives exactly this text.
+pub fn escape(text: &str) -> String {
+    text.replace("{{", "{{'{{'}}")
+}
+
+/// The text that a template gives, if it is valid and names no value.
+pub fn constant(template: &str) -> Option<String> {
+    let text = |piece| match piece {
+        Piece::Text(text) => Some(text),
+        Piece::Name(_) => None,
+    };
+    pieces(template).ok()?.into_iter().map(text).collect()
+}
+
+/// Replaces quoted braces, such as `{{'{{'}}`, and nothing else. This is for places where only a
+/// whole string can be a template, so that any other text in braces is data.
+pub fn unescape_braces(text: &str) -> Cow<'_, str> {
+    let is_braces = |text: &str| !text.is_empty() && text.chars().all(|c| matches!(c, '{' | '}'));
+    let (mut unescaped, mut copied, mut from) = (String::new(), 0, 0);
+    while let Some(start) = text[from..].find("{{").map(|start| from + start) {
+        from = start + 1;
+        if let Some((braces, after)) = literal(&text[start + 2..]).filter(|it| is_braces(it.0)) {
+            unescaped.extend([&text[copied..start], braces]);
+            from = text.len() - after.len();
+            copied = from;
+        }
+    }
+    if copied == 0 { text.into() } else { (unescaped + &text[copied..]).into() }
+}
+
+/// Reads what follows `{{` as a quoted text and `}}`. Returns that text, and the rest.
+fn literal(text: &str) -> Option<(&str, &str)> {
+    let text = text.trim_start();
+    let quote = text.chars().next().filter(|first| matches!(first, '\'' | '"'))?;
+    let (literal, after) = text[1..].split_once(quote)?;
+    let after = after.trim_start().strip_prefix("}}")?;
+    // In CEL, a backslash begins an escape sequence, and a string has only one line.
+    (!literal.contains(['\\', '\n', '\r'])).then_some((literal, after))
 }

@@ -11,7 +11,7 @@ use super::not_null;
 /// `["text", [parameters], {"rows": 1, "returns": true}]`. The last two can be left out.
 ///
 /// Parameters are null, booleans, numbers, strings, `{"bytes": "<base64>"}` or
-/// `{"output": "branch.field"}`.
+/// `{"output": "branch.field"}`. `{"text": "…"}` is a string that may look like a template.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(expecting = "a list: [\"text\", [parameters], {\"rows\": 1}]")]
 pub struct Statement(

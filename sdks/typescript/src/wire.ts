@@ -2612,7 +2612,7 @@ export type StateCounts = {
 /**
  * `["text", [parameters], {"rows": 1, "returns": true}]`; the last two may be left out.
  *
- * Parameters are null, booleans, numbers, strings, `{"bytes": "<base64>"}` or `{"output": "branch.field"}`, or lists. A list is an array for PostgreSQL (`= ANY($1)`), and fills `IN (?)` for MariaDB and MySQL.
+ * Parameters are null, booleans, numbers, strings, `{"bytes": "<base64>"}` or `{"output": "branch.field"}`, or lists. A list is an array for PostgreSQL (`= ANY($1)`), and fills `IN (?)` for MariaDB and MySQL. `{"text": "…"}` is a string that may look like a template.
  */
 export type Statement = [string, Array<unknown>, {
   /** Whether the rows are returned to the caller. */

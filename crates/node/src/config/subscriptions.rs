@@ -6,7 +6,7 @@ use handfast_core::id::check_name;
 use handfast_events::limits;
 use handfast_wire::{
     GroupStart,
-    template::{Piece, pieces},
+    template::{Piece, constant, pieces},
 };
 
 use super::{Resource, layers::Layers};
@@ -195,10 +195,10 @@ impl Reader<'_> {
             Ok(pieces) => pieces,
             Err(why) => return self.fault(field, why),
         };
-        if field == "gid" && !text.contains("{{") {
+        if field == "gid" && constant(&text).is_some() {
             self.fault(field, "all messages would get this gid: use a value of the message");
         }
-        if field == "append" && text.starts_with(HELD_PREFIX) {
+        if field == "append" && fixed_prefix(&text).0.starts_with(HELD_PREFIX) {
             self.fault(
                 field,
                 format!("streams that begin with `{HELD_PREFIX}` are the node's own"),
@@ -284,4 +284,16 @@ fn start(text: &str, reads_store: bool) -> Result<GroupStart, &'static str> {
         (_, Ok(1..)) => Err("a broker has no positions"),
         _ => Err("not `start`, `end`, or a position from 1"),
     }
+}
+
+/// The text of a template before its first value, and whether it has a value.
+fn fixed_prefix(template: &str) -> (String, bool) {
+    let mut fixed = String::new();
+    for piece in pieces(template).unwrap_or_else(|_| vec![Piece::Text(template)]) {
+        match piece {
+            Piece::Text(text) => fixed += text,
+            Piece::Name(_) => return (fixed, true),
+        }
+    }
+    (fixed, false)
 }

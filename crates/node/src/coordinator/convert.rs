@@ -70,7 +70,8 @@ pub fn keys(ops: Vec<wire::ShardOp>, limits: &Limits) -> Result<Work, Problem> {
 /// The first limit of the store that they break.
 pub fn events(branch: &wire::Branch) -> Result<Work, Problem> {
     let wire::Branch { events, expect, checks, fence, read, .. } = branch.clone();
-    let events = events.unwrap_or_default();
+    let mut events = events.unwrap_or_default();
+    crate::template::unescape_events(&mut events);
     if events.is_empty() && checks.is_empty() && expect.is_none() && read.is_none() {
         return Err(Problem::new(&codes::NO_STATEMENTS, "its list of events is empty"));
     }
@@ -164,6 +165,10 @@ fn param(value: Json, depth: usize) -> Result<Param, &'static str> {
             let name =
                 object["output"].as_str().ok_or("has an output name that is not a string")?;
             Ok(Param::Output(name.into()))
+        }
+        Json::Object(object) if object.len() == 1 && object.contains_key("text") => {
+            let text = object["text"].as_str().ok_or("has a `text` that is not a string")?;
+            Ok(Param::Text(text.into()))
         }
         value @ Json::Object(_) => bytes(&value).map(Param::Bytes),
         Json::Array(_) if depth == DEPTH_MAX => Err("has lists that are nested more than 6 deep"),

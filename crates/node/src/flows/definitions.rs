@@ -210,7 +210,7 @@ impl Flows {
             sagas.extend(saga.map(|saga| (flow.name.clone(), saga)));
             if let Some(branch) = rules.definition().on_overdue.as_ref().and_then(action::delivery)
             {
-                let to = branch.message.and_then(|it| it.to).filter(|to| !to.contains("{{"));
+                let to = branch.message.and_then(|it| handfast_wire::template::constant(&it.to?));
                 self.0.transactions.coordinator().name_destinations(&branch.resource, to);
             }
         }

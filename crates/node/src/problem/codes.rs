@@ -198,9 +198,9 @@ codes! {
          branches without `after`."
         "Remove one of the names from `after`.";
     BAD_TEMPLATE "bad_template" 422 "A template is invalid"
-        "`{{` has no `}}`, or the text between them is not `branch`, `branch.field` or \
-         `input.field`."
-        "Correct the template.";
+        "`{{` has no `}}`, or the text between them is not `branch`, `branch.field`, \
+         `input.field` or a text in quotes."
+        "Correct the template. To send two braces as text, write `{{'{{'}}`.";
     UNKNOWN_NAME "unknown_name" 422 "A template names an unknown branch"
         "`{{name.field}}` must begin with the name of a branch, or with `input`."
         "Use the name of one of the transaction's branches.";

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use handfast_core::{plan::Call, work::Work};
 use handfast_saga::messages_of;
-use handfast_wire::{Message, RawJson, SagaDefinition};
+use handfast_wire::{Message, RawJson, SagaDefinition, template::constant};
 use serde_json::value::RawValue;
 
 use crate::{
@@ -87,8 +87,8 @@ impl Caused {
 /// Lets the checks of brokers look at the destinations that a saga names without templates.
 pub(super) fn name_destinations(coordinator: &Coordinator, definition: &SagaDefinition) {
     for branch in &definition.branches {
-        let named = messages_of(branch).filter_map(|(_, message)| message.to.clone());
-        coordinator.name_destinations(&branch.resource, named.filter(|to| !to.contains("{{")));
+        let named = messages_of(branch).filter_map(|(_, message)| constant(message.to.as_ref()?));
+        coordinator.name_destinations(&branch.resource, named);
     }
 }
 

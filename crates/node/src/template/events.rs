@@ -1,11 +1,47 @@
 //! Fills in the data of events.
 
+use std::borrow::Cow;
+
 use handfast_core::vote::Proof;
 use handfast_events::limits::EVENT_BYTES_MAX;
-use handfast_saga::template::names_in;
-use handfast_wire::{NewEvent, RawJson};
+use handfast_saga::template::{is_key, names_in, strings_in};
+use handfast_wire::{
+    NewEvent, RawJson,
+    template::{unescape_braces, whole},
+};
 
-use super::Values;
+use super::{Values, has_template};
+
+/// Replaces the quoted braces in the data of events. This is done once, when the request arrives,
+/// so that it also works in a transaction without a plan, and limits apply to the result.
+pub(crate) fn unescape_events(events: &mut [NewEvent]) {
+    for data in events.iter_mut().flat_map(|event| [&mut event.data, &mut event.metadata]) {
+        if let Some(unescaped) = unescaped(data.text()) {
+            *data = unescaped;
+        }
+    }
+}
+
+/// `None` if the JSON has no quoted braces.
+fn unescaped(json: &str) -> Option<RawJson> {
+    if !has_template(json) {
+        return None;
+    }
+    let (mut result, mut rest) = (String::new(), 0);
+    for place in strings_in(json).filter(|place| !is_key(json, place)) {
+        let string = Some(&json[place.clone()]).filter(|string| has_template(string));
+        let text = string.and_then(|string| serde_json::from_str::<String>(string).ok());
+        let Some(Cow::Owned(text)) = text.as_deref().map(unescape_braces) else { continue };
+        let mut string = serde_json::to_string(&text).expect("a text can be written as JSON");
+        if whole(&text).is_some() {
+            // A string with a JSON escape is never a name.
+            string = string.replacen('{', "\\u007b", 1);
+        }
+        result.extend([&json[rest..place.start], &string]);
+        rest = place.end;
+    }
+    (rest > 0).then(|| RawJson::try_from(result + &json[rest..]).ok())?
+}
 
 /// Replaces the names in the data of events by their values.
 ///

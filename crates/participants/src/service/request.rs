@@ -100,6 +100,14 @@ pub fn check_call(call: &Call) -> Result<(), String> {
     checked(call, &filled_in(&call.path)).map(drop)
 }
 
+/// Checks a call whose templates are filled in, so that braces in it are text.
+///
+/// # Errors
+/// What is wrong with it; it can never be sent.
+pub fn check_rendered_call(call: &Call) -> Result<(), String> {
+    checked(call, &call.path).map(drop)
+}
+
 /// A path with something, whatever it is, in the place of every `{{name}}`.
 fn filled_in(mut path: &str) -> String {
     let mut filled = String::new();

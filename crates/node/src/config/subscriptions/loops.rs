@@ -55,11 +55,10 @@ fn feeds(writer: &Subscription, reader: &Subscription) -> bool {
         Action::Publish { broker, to } => (Some(broker), to),
         Action::Run { .. } | Action::Signal { .. } => return false,
     };
-    let (fixed, is_open) =
-        template.split_once("{{").map_or((&**template, false), |it| (it.0, true));
+    let (fixed, is_open) = super::fixed_prefix(template);
     let is_within = match broker {
         None => fixed.starts_with(&reader.from),
         Some(_) => fixed == reader.from,
     };
-    broker == reader.broker.as_ref() && (is_within || is_open && reader.from.starts_with(fixed))
+    broker == reader.broker.as_ref() && (is_within || is_open && reader.from.starts_with(&fixed))
 }

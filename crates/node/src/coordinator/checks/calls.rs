@@ -12,7 +12,7 @@ use super::{Rules, codes, plan::kind};
 use crate::{
     config::Speaks,
     problem::Problem,
-    template::{EVENT_TYPE, PUBLISH},
+    template::{EVENT_TYPE, PUBLISH, example_path},
 };
 
 const METHODS: [&str; 5] = ["POST", "PUT", "PATCH", "DELETE", "GET"];
@@ -256,9 +256,9 @@ fn bad_call(field: &str, why: &str) -> Problem {
 
 /// Gives a call its method and path, and checks it as an HTTP request.
 fn request(field: &str, method: &str, path: &str, call: Call) -> Result<Call, Problem> {
-    let call = Call { method: method.into(), path: path.into(), ..call };
+    let call = Call { method: method.into(), path: example_path(path), ..call };
     check_call(&call).map_err(|why| bad_call(field, &why))?;
-    Ok(call)
+    Ok(Call { path: path.into(), ..call })
 }
 
 pub(super) fn check_word(field: &str, word: &str) -> Result<(), Problem> {

@@ -37,7 +37,7 @@ pub(super) fn check_texts(branch: &wire::Branch, all: &[wire::Branch]) -> Result
             );
             let cure = format!(
                 "In a request, write `{{\"output\": \"{name}\"}}`. To store this literal text, \
-                 put it into `input`, and refer to it in that way."
+                 write `{{\"text\": \"{{{{{name}}}}}\"}}`."
             );
             return Err(Problem::new(&codes::BAD_TEMPLATE, detail).cure(cure));
         }
