@@ -47,7 +47,8 @@ def _statement(connection: Any, query: Any) -> Iterator[None]:
     watch.after_statement(text)
 
 
-@functools.cache
+# Tracing libraries make a class for each connection.
+@functools.lru_cache(maxsize=64)
 def _watched_cursor(base: type, is_async: bool) -> type:
     original: Any = base
 
