@@ -17,6 +17,20 @@ def handfast_resources(postgres, recorder):
     return {"ledger": postgres.url, "shop": f"service+{recorder.url}"}
 
 
+@pytest.fixture
+def handfast_options():
+    return {"literal_strings": True}
+
+
+def test_text_and_templates(hf, recorder):
+    section = PAGE.read_text().split("\n## Text and templates\n")[1]
+    recorder.answer = lambda _: (200, {"id": 7})
+    exec(re.search(r"```python\n(.*?)```", section, re.DOTALL)[1], {"hf": hf})
+    _, receipt = eventually(lambda: len(recorder.requests) == 2 and recorder.requests)
+    assert receipt.path == "/users/a%2Fb/receipts/7"
+    assert receipt.body == {"charge": 7, "note": "smile :-{{"}
+
+
 def test_transactions_outbox_and_locks(hf, postgres, recorder, capsys):
     postgres.run("CREATE TABLE account (id text PRIMARY KEY, balance int)")
     postgres.run("INSERT INTO account VALUES ('ann', 100)")
