@@ -6,12 +6,29 @@ import { type Connection, Handfast, type Pool, stringifyJson, type wire } from "
 import mysql from "mysql2/promise";
 import pg from "pg";
 
+/** Application code that catches every error. */
+export interface Action {
+  id: string;
+  do: "sql" | "commit" | "rollback" | "deliver" | "savepoint";
+  join?: string;
+  statement: string;
+  resource: string;
+  type: string;
+  data: object;
+  templates?: Record<string, [string, string]>;
+  actions: Action[];
+  fail?: boolean;
+}
+
 /** The fields of all commands; each has only its own. */
 export interface Command {
   op: string;
   stops?: string[];
   timeout_ms?: number;
   traceparent?: string;
+  literal?: boolean;
+  actions?: Action[];
+  cancel?: boolean;
   gid?: string;
   input?: Record<string, unknown>;
   branches?: wire.Branch[];
@@ -62,10 +79,11 @@ export async function stop(command: Command, at: string): Promise<void> {
   await readLine();
 }
 
-export function client({ timeout_ms, traceparent }: Command): Handfast {
+export function client({ timeout_ms, traceparent, literal }: Command): Handfast {
   const { HANDFAST_URL = "", HANDFAST_TOKEN: token } = process.env;
   return new Handfast(HANDFAST_URL, {
     token,
+    literalStrings: literal,
     timeoutMs: timeout_ms,
     trace: () => ({ traceparent }),
   });

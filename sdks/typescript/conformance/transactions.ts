@@ -15,11 +15,13 @@ import {
   localTransaction,
 } from "handfast";
 
+import { Actions } from "./actions.js";
 import { type Command, poolOf, runAll, stop } from "./command.js";
 
 function shown(seen: Outcome): object {
   const { outcome, gid } = seen;
-  if (seen.outcome === "aborted") return { outcome, gid, code: seen.code };
+  if (seen.outcome === "aborted")
+    return { outcome, gid, code: seen.code, ...(seen.retryable && { retryable: true }) };
   if (seen.outcome === "unknown") return { outcome, gid };
   const steps = seen.transaction?.branches?.filter(({ kind }) => kind === "step") ?? [];
   const outputs = Object.fromEntries(steps.map(({ name }) => [name, seen.output(name)]));
@@ -69,6 +71,7 @@ export function cancel(hf: Handfast, { gid = "", branch }: Command): Promise<obj
 
 export async function session(hf: Handfast, command: Command): Promise<object> {
   let gid: string | undefined;
+  const actions = new Actions();
   const running = hf.transaction(
     command.gid,
     async (tx) => {
@@ -76,16 +79,22 @@ export async function session(hf: Handfast, command: Command): Promise<object> {
       await stop(command, "opened");
       for (const { resource, database, sql } of command.joins) {
         const db = await tx.join(resource, poolOf(database));
+        actions.connections.set(resource, db);
         await stop(command, `joined:${resource}`);
         await runAll(db, sql, command.swallow);
       }
       for (const branch of command.branches ?? []) await tx.add(branch);
+      await actions.run(command.actions, tx);
       if (command.fail) throw new Error("the block fails");
       await stop(command, "worked");
+      // A promise cannot be cancelled; an aborted signal makes the block throw.
+      if (command.cancel) AbortSignal.abort().throwIfAborted();
     },
     { deadlineMs: command.deadline_ms, isolation: command.isolation },
   );
-  return { ...(await outcomeOf(hf, running, () => gid)), ran: gid !== undefined };
+  const outcome = await outcomeOf(hf, running, () => gid);
+  if (command.cancel) return { cancelled: true };
+  return { ...outcome, ran: gid !== undefined, ...(command.actions && { raised: actions.raised }) };
 }
 
 export async function snapshot(hf: Handfast, { branches }: Command): Promise<object> {
@@ -126,12 +135,16 @@ export async function outbox(hf: Handfast, command: Command): Promise<object> {
   const pool = pausing(poolOf(command.database), () => stop(command, "opened"));
   const deliver = [{ name: "tell", resource, message: { type, data } }];
   const options = { ask, deliver, deadlineMs: command.deadline_ms };
-  const running = hf.outbox(gid, pool, options, async (db) => {
+  const actions = new Actions();
+  const running = hf.outbox(gid, pool, options, async (db, outbox) => {
     await runAll(db, command.sql);
+    actions.connections.set(undefined, db);
+    await actions.run(command.actions, outbox);
     if (command.fail) throw new Error("the work fails");
     await stop(command, "worked");
   });
-  return outcomeOf(hf, running, () => gid);
+  const outcome = await outcomeOf(hf, running, () => gid);
+  return { ...outcome, ...(command.actions && { raised: actions.raised }) };
 }
 
 export async function lock(hf: Handfast, command: Command): Promise<object> {

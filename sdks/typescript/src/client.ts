@@ -6,9 +6,16 @@ import type { ConnectionOf, Pool } from "./database.js";
 import { Events } from "./events/events.js";
 import { Flows } from "./flows.js";
 import { type Lease, type LockOptions, acquire, isHeld } from "./lock.js";
-import { type OutboxOptions, runOutbox } from "./outbox.js";
+import { type Outbox, type OutboxOptions, runOutbox } from "./outbox.js";
 import { type Committed, type Finished, type Outcome, orThrow, pathOf, poll } from "./outcome.js";
 import { type RunOptions, decisionMs, exactBranch, exactRequest, submit } from "./request.js";
+import type { Joinable, Joined } from "./session/joinable.js";
+import {
+  type DefinitionOptions,
+  DefinitionStrings,
+  type Templated,
+  type TransactionRequest,
+} from "./strings.js";
 import { type Transaction, type TransactionOptions, runBlock } from "./transaction.js";
 import { type ClientOptions, Transport, escape } from "./transport.js";
 import { type Started, started } from "./waiting.js";
@@ -45,14 +52,15 @@ export class Handfast {
   }
 
   /** Runs a whole transaction. The same gid with the same content is the same transaction. */
-  async run(request: wire.BeginTransaction, options: RunOptions = {}): Promise<Committed> {
+  async run(request: TransactionRequest, options: RunOptions = {}): Promise<Committed> {
     return orThrow(await this.submit(request, options));
   }
 
   /** As {@link run}, but returns any outcome. Use it with `wait: "none"` and `hold`. */
-  async submit(request: wire.BeginTransaction, options: RunOptions = {}): Promise<Outcome> {
-    const all = { ...options, ownMs: decisionMs(request) };
-    return submit(this.transport, "/v1/transactions", exactRequest(request), all);
+  async submit(request: TransactionRequest, options: RunOptions = {}): Promise<Outcome> {
+    const body = exactRequest(request, this.transport.strings);
+    const all = { ...options, ownMs: decisionMs(body) };
+    return submit(this.transport, "/v1/transactions", body, all);
   }
 
   /**
@@ -86,20 +94,34 @@ export class Handfast {
    * Runs `work` in a local transaction, and has the node send messages if and only if that commits.
    * The database needs the barrier's table. Errors and used gids are as for {@link transaction}.
    */
-  async outbox<P extends Pool, T>(
+  outbox<P extends Pool, T>(
     gid: string | undefined,
     pool: P,
     options: OutboxOptions,
-    work: (db: ConnectionOf<P>) => T | Promise<T>,
+    work: (db: ConnectionOf<P>, outbox: Outbox) => T | Promise<T>,
+  ): Promise<Finished<T>>;
+  /** The same with an ORM. `db` is what `join` of a transaction returns for it. */
+  outbox<P extends Joinable, T>(
+    gid: string | undefined,
+    orm: P,
+    options: OutboxOptions,
+    work: (db: Joined<P>, outbox: Outbox) => T | Promise<T>,
+  ): Promise<Finished<T>>;
+  async outbox<P extends Joinable, T>(
+    gid: string | undefined,
+    pool: P,
+    options: OutboxOptions,
+    work: (db: Joined<P>, outbox: Outbox) => T | Promise<T>,
   ): Promise<Finished<T>> {
     return runOutbox(this.transport, gid, pool, options, work);
   }
 
   /** Stores a saga's definition. Storing the same one again changes nothing. */
   async defineSaga(
-    definition: wire.SagaDefinition,
-    { reason }: { reason?: string } = {},
+    given: Templated<wire.SagaDefinition>,
+    { reason, literalStrings = this.transport.strings.isLiteral }: DefinitionOptions = {},
   ): Promise<wire.Saga> {
+    const definition = new DefinitionStrings(literalStrings).saga(given);
     const body = { ...definition, branches: definition.branches.map(exactBranch) };
     return this.transport.request("PUT", `/v1/sagas/${escape(definition.name)}`, { body, reason });
   }
@@ -123,11 +145,13 @@ export class Handfast {
   async saga(name: string, run: wire.RunSaga = {}, options: SagaOptions = {}): Promise<Committed> {
     const all = { ...options, ownMs: options.waitMs ?? 30_000 };
     const path = `/v1/sagas/${escape(name)}:run`;
-    return orThrow(await submit(this.transport, path, exactRequest(run), all));
+    return orThrow(
+      await submit(this.transport, path, exactRequest(run, this.transport.strings), all),
+    );
   }
 
   /** As {@link run}, but returns as soon as the node has the run. {@link wait} gives its outcome. */
-  async start(request: wire.BeginTransaction, options: RunOptions = {}): Promise<Started> {
+  async start(request: TransactionRequest, options: RunOptions = {}): Promise<Started> {
     return started(await this.submit({ ...request, wait: "none" }, options));
   }
 
@@ -137,7 +161,7 @@ export class Handfast {
     run: wire.RunSaga = {},
     options: RunOptions = {},
   ): Promise<Started> {
-    const body = exactRequest({ ...run, wait: "none" as const });
+    const body = exactRequest({ ...run, wait: "none" }, this.transport.strings);
     const path = `/v1/sagas/${escape(name)}:run`;
     return started(await submit(this.transport, path, body, { ...options, ownMs: 0 }));
   }

@@ -2,7 +2,7 @@
 
 import type { ConnectionOf, Pool } from "./database.js";
 import { type RunOptions, VOTES_MS } from "./request.js";
-import { type Borrowed, borrow, dialectOfPool } from "./session/drivers.js";
+import { Borrowed, driverPoolOf } from "./session/borrowed.js";
 import { type Transport, escape } from "./transport.js";
 import type * as wire from "./wire.js";
 
@@ -30,12 +30,12 @@ class Taken implements Snapshot {
 
   async join<P extends Pool>(resource: string, pool: P): Promise<ConnectionOf<P>> {
     this.name(resource);
-    if (dialectOfPool(pool) !== "postgres") {
+    if (driverPoolOf(pool).dialect !== "postgres") {
       throw new TypeError(`the pool is for mysql: join with the pool of \`${resource}\``);
     }
     const joining = begin(pool, this.#at(resource).begin ?? []);
     this.#joins.push(joining);
-    return (await joining).guard.client as ConnectionOf<P>;
+    return (await joining).client as ConnectionOf<P>;
   }
 
   name(resource: string): string {
@@ -66,9 +66,9 @@ class Taken implements Snapshot {
 }
 
 async function begin(pool: Pool, statements: string[]): Promise<Borrowed> {
-  const borrowed = await borrow(pool);
+  const borrowed = await Borrowed.from(driverPoolOf(pool));
   try {
-    for (const statement of statements) await borrowed.send(statement);
+    await borrowed.send(statements);
   } catch (error) {
     await borrowed.rollBack(["ROLLBACK"]);
     throw error;

@@ -1,9 +1,12 @@
 /** Local transactions on node-postgres and mysql2. Neither library is imported. */
 
-import { Guard } from "./session/guard.js";
+import { Mysql2Connection } from "./session/drivers/mysql2.js";
+import { PostgresConnection } from "./session/drivers/postgres.js";
+import { outsideTransaction } from "./session/scope.js";
+import { SharedConnection } from "./session/shared.js";
+import type { Dialect } from "./session/statements.js";
 
-/** The SQL dialect of a database. `mysql` includes MariaDB. */
-export type Dialect = "postgres" | "mysql";
+export type { Dialect };
 
 /** A client of node-postgres, or a connection of `mysql2/promise`. */
 export interface Connection {
@@ -45,6 +48,11 @@ export function dialectOf(db: Connection | Pool): Dialect {
   return "execute" in db ? "mysql" : "postgres";
 }
 
+/** The `mariadb` driver, which is under Prisma, returns its results without mysql2's list. */
+function isMariadb(db: object): db is { info: { status: number } } {
+  return "batch" in db;
+}
+
 /** Runs one statement. Returns its rows, and how many rows it has changed. */
 export async function execute(
   db: Connection,
@@ -62,7 +70,8 @@ export async function execute(
   const mysql = db as unknown as Mysql;
   const query = { sql, rowsAsArray: true };
   // `query` would write the values into the text, which is unsafe with NO_BACKSLASH_ESCAPES.
-  const [result] = await (values.length > 0 ? mysql.execute(query, values) : mysql.query(query));
+  const reply = await (values.length > 0 ? mysql.execute(query, values) : mysql.query(query));
+  const result = isMariadb(db) ? (reply as unknown as MysqlResult[0]) : reply[0];
   return Array.isArray(result)
     ? { rows: result, count: 0 }
     : { rows: [], count: result.affectedRows };
@@ -77,8 +86,10 @@ export function text(column: unknown): string {
 export async function requireTransaction(db: Connection, what: string): Promise<void> {
   const message = `${what} needs an open transaction: pass its connection, after BEGIN`;
   if (dialectOf(db) === "mysql") {
-    const [result] = await (db as unknown as Mysql).query({ sql: "DO 0" });
-    const status = Array.isArray(result) ? 0 : result.serverStatus;
+    const reply = await (db as unknown as Mysql).query({ sql: "DO 0" });
+    const status = isMariadb(db)
+      ? db.info.status
+      : (reply[0] as { serverStatus: number }).serverStatus;
     const [isOpen, autocommits] = [(status & 1) !== 0, (status & 2) !== 0];
     if (!isOpen && autocommits) throw new TypeError(message);
     return;
@@ -117,11 +128,14 @@ export async function borrow<P extends Pool, T>(
 
 /** Gives `work` a connection on which it cannot end the transaction, nor go on afterwards. */
 export async function confine<C extends Connection, T>(db: C, work: (db: C) => T): Promise<T> {
-  const guard = new Guard(db);
+  const driver = dialectOf(db) === "mysql" ? new Mysql2Connection(db) : new PostgresConnection(db);
+  const shared = new SharedConnection(driver);
   try {
-    return await work(guard.client);
+    const value = await work(shared.join() as C);
+    await shared.finish();
+    return value;
   } finally {
-    guard.seal();
+    await shared.seal();
   }
 }
 
@@ -133,8 +147,11 @@ export async function commit(db: Connection): Promise<void> {
   }
 }
 
-/** Runs `work` in a local transaction, which commits unless `work` throws. */
-export function transaction<P extends Pool, T>(
+/**
+ * Runs `work` in a local transaction, which commits unless `work` throws. In a block that has
+ * joined the pool, it is a savepoint of the block's transaction.
+ */
+export function localTransaction<P extends Pool, T>(
   pool: P,
   work: (db: ConnectionOf<P>) => Promise<T>,
 ): Promise<T> {
@@ -149,6 +166,14 @@ export function transaction<P extends Pool, T>(
       throw error;
     }
   });
+}
+
+/** As {@link localTransaction}, but it really commits, also inside a block. */
+export function transaction<P extends Pool, T>(
+  pool: P,
+  work: (db: ConnectionOf<P>) => Promise<T>,
+): Promise<T> {
+  return outsideTransaction(() => localTransaction(pool, work));
 }
 
 /** Runs the statements that create one of Handfast's tables. */

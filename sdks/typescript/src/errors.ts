@@ -2,6 +2,8 @@
 
 import type * as wire from "./wire.js";
 
+const CAUSES_MAX = 8;
+
 /** A call failed, and the failure is certain. */
 export class HandfastError extends Error {
   override name = "HandfastError";
@@ -32,6 +34,16 @@ export class TooLateError extends ProblemError {
   override name = "TooLateError";
 }
 
+/** Whether this is a serialization failure or a deadlock, perhaps in the error of an ORM. */
+function isConflict(error: unknown, depth = 0): boolean {
+  if (typeof error !== "object" || error === null || depth === CAUSES_MAX) return false;
+  const { code, sqlState, cause, driverError } = error as Record<string, unknown>;
+  // PostgreSQL's codes; the states of MariaDB and MySQL, also in an XA branch; Prisma's code.
+  const codes: unknown[] = ["40001", "40P01", "XA102", "P2034"];
+  if (codes.includes(code) || codes.includes(sqlState)) return true;
+  return isConflict(driverError ?? cause, depth + 1);
+}
+
 /** The transaction has aborted: nothing of it happens. */
 export class AbortedError extends HandfastError {
   override name = "AbortedError";
@@ -57,7 +69,7 @@ export class AbortedError extends HandfastError {
     this.code = reason?.code ?? "aborted";
     this.branch = reason?.branch ?? undefined;
     this.body = reason?.body;
-    this.retryable = reason?.retryable ?? false;
+    this.retryable = (reason?.retryable ?? false) || isConflict(options?.cause);
   }
 }
 

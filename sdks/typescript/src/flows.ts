@@ -1,5 +1,6 @@
 /** Flows: the node follows the events of a choreography, and shows each run as a whole. */
 
+import { type DefinitionOptions, DefinitionStrings, type Templated } from "./strings.js";
 import { escape, type Transport } from "./transport.js";
 import type * as wire from "./wire.js";
 
@@ -23,9 +24,15 @@ export class Flows {
    * new flow reads the events that are appended from now on, or those from `start` on.
    */
   async apply(
-    definition: wire.FlowDefinition,
-    { start, reason }: { start?: "start" | "end" | number; reason?: string } = {},
+    given: Templated<wire.FlowDefinition>,
+    {
+      start,
+      reason,
+      literalStrings,
+    }: DefinitionOptions & { start?: "start" | "end" | number } = {},
   ): Promise<wire.Flow> {
+    const isLiteral = literalStrings ?? this.transport.strings.isLiteral;
+    const definition = new DefinitionStrings(isLiteral).flow(given);
     const options = { body: definition, query: { start }, reason };
     return this.transport.request("PUT", pathOf(definition.flow), options);
   }

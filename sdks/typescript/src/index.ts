@@ -14,10 +14,15 @@ export {
 export type { FlowRunOptions, Flows } from "./flows.js";
 export { Decimal, parseJson, stringifyJson } from "./json.js";
 export { type Lease, LeaseLostError, type LockOptions } from "./lock.js";
-export type { OutboxOptions } from "./outbox.js";
+export * as migrations from "./migrations.js";
+export type { Outbox, OutboxOptions } from "./outbox.js";
 export type { Committed, Finished, Outcome } from "./outcome.js";
 export type { RunOptions } from "./request.js";
 export * from "./service.js";
+export type { Joinable, Joined } from "./session/joinable.js";
+export { outsideTransaction } from "./session/scope.js";
+export type { Branch, DefinitionOptions, Templated, TransactionRequest } from "./strings.js";
+export { escapeTemplate, type Template, template, type TemplateValue } from "./template.js";
 export type { Transaction, TransactionOptions } from "./transaction.js";
 export type { CallOptions, ClientOptions, Trace, Transport } from "./transport.js";
 export type { Started } from "./waiting.js";

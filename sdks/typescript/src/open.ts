@@ -15,11 +15,11 @@ import {
   type RunOptions,
   VOTES_MS,
   decisionMs,
-  exactBranch,
   exactRequest,
   sendNamed,
   stepMs,
 } from "./request.js";
+import type { TransactionRequest } from "./strings.js";
 import type { Call, Transport } from "./transport.js";
 import type * as wire from "./wire.js";
 
@@ -41,11 +41,12 @@ export class Open {
 
   constructor(
     private readonly transport: Transport,
-    request: wire.BeginTransaction,
+    request: TransactionRequest,
     private readonly options: RunOptions,
   ) {
     // With its own owner, a retry of this run is the same request, and another run is refused.
-    this.#request = exactRequest({ ...request, open: true, owner: crypto.randomUUID() });
+    const owned = { ...request, open: true, owner: crypto.randomUUID() };
+    this.#request = exactRequest(owned, transport.strings);
   }
 
   /** Opens the transaction. If another run has, waits for that run, and returns its commit. */
@@ -60,10 +61,10 @@ export class Open {
     return Object.assign(orThrow(seen), { ran: false as const, value: undefined });
   }
 
-  /** Adds a branch. For a step or wait, waits until it is done, and returns its output. */
+  /** Adds a branch as it is. For a step or wait, waits until it is done, and returns its output. */
   async add(branch: wire.Branch): Promise<unknown> {
     const ownMs = stepMs(branch);
-    const call = await this.#post(`${pathOf(this.gid)}/branches`, exactBranch(branch), ownMs);
+    const call = await this.#post(`${pathOf(this.gid)}/branches`, branch, ownMs);
     let seen = outcomeOf(this.transport, this.gid, call);
     const isEnough = (one: Outcome) => one.outcome !== "unknown" || !!reached(one, branch);
     if (!isEnough(seen) && seen.transaction) seen = await this.poll(ownMs, isEnough);

@@ -1,26 +1,33 @@
 /** Messages that leave if and only if a local transaction commits. */
 
+import { Additions } from "./additions.js";
 import { committed, mark } from "./barrier.js";
-import type { ConnectionOf, Pool } from "./database.js";
+import type { Connection, Pool } from "./database.js";
 import { messageOf } from "./errors.js";
 import { Open } from "./open.js";
 import { Committed, type Finished, type Outcome, outcomeOf, pathOf } from "./outcome.js";
 import type { RunOptions } from "./request.js";
-import { borrow, dialectOfPool } from "./session/drivers.js";
+import { Block } from "./session/block.js";
+import { Borrowed } from "./session/borrowed.js";
+import { type JoinTarget, type Joinable, type Joined, targetOf } from "./session/joinable.js";
+import type { Branch, TransactionRequest } from "./strings.js";
+import type { Transaction } from "./transaction.js";
 import type { Transport } from "./transport.js";
-import type * as wire from "./wire.js";
 
 /** The settings of an outbox. */
 export interface OutboxOptions extends RunOptions {
   /** The call with which the node asks for the local outcome, if this process dies. */
-  ask: wire.Ask;
+  ask: NonNullable<TransactionRequest["ask"]>;
   /** The messages or calls, as branches of the HTTP API. Their `kind` is `deliver`. */
-  deliver: Omit<wire.Branch, "kind">[];
-  /** The values that they can use as `{{input.field}}`. Pass your users' text this way. */
+  deliver?: Omit<Branch, "kind">[];
+  /** The values that they can use as `{{input.field}}`. */
   input?: Record<string, unknown>;
   /** When the node asks. Default 60000. */
   deadlineMs?: number;
 }
+
+/** What the work of an outbox adds further messages with, as in a transaction's block. */
+export type Outbox = Pick<Transaction, "gid" | "deliver">;
 
 /** How far the local transaction came. */
 interface Progress<T> {
@@ -28,22 +35,30 @@ interface Progress<T> {
   worked?: { value: T };
 }
 
-async function commitLocally<P extends Pool, T>(
+async function commitLocally<T>(
   gid: string,
-  pool: P,
-  work: (db: ConnectionOf<P>) => T | Promise<T>,
+  target: JoinTarget,
+  additions: Additions,
+  work: (db: unknown) => T | Promise<T>,
   progress: Progress<T>,
 ): Promise<void> {
-  const borrowed = await borrow(pool);
+  const { block } = additions;
+  const borrowed = await Borrowed.from(target.pool);
+  additions.connections.push(borrowed.shared);
   try {
-    await borrowed.send("BEGIN");
+    await borrowed.send(["BEGIN"]);
     // First, so that the mark ends with the work, whatever ends the transaction.
-    await mark(borrowed.guard.client, gid);
+    await mark(borrowed.client as Connection, gid);
     progress.isMarked = true;
-    progress.worked = { value: await work(borrowed.guard.client as ConnectionOf<P>) };
-    borrowed.guard.seal();
-    await borrowed.send("COMMIT");
+    block.capture(target.pool, () => Promise.resolve(borrowed.shared));
+    const db = await target.handle(block, borrowed);
+    const value = await block.run(async () => await work(db));
+    await additions.finish();
+    await borrowed.shared.finish();
+    progress.worked = { value };
+    await borrowed.send(["COMMIT"]);
   } catch (error) {
+    await additions.seal();
     await borrowed.rollBack(["ROLLBACK"]);
     throw error;
   }
@@ -63,36 +78,54 @@ async function release(transport: Transport, open: Open, options: RunOptions): P
 }
 
 /** See `Handfast.outbox`. */
-export async function runOutbox<P extends Pool, T>(
+export async function runOutbox<P extends Joinable, T>(
   transport: Transport,
   gid: string | undefined,
-  pool: P,
+  source: P,
   options: OutboxOptions,
-  work: (db: ConnectionOf<P>) => T | Promise<T>,
+  work: (db: Joined<P>, outbox: Outbox) => T | Promise<T>,
 ): Promise<Finished<T>> {
-  dialectOfPool(pool);
+  const target = await targetOf(source);
   const { ask, input, deadlineMs } = options;
-  const branches = options.deliver.map((branch) => ({ ...branch, kind: "deliver" as const }));
+  const branches = options.deliver?.map((branch) => ({ ...branch, kind: "deliver" as const }));
   const open = new Open(transport, { gid, ask, input, branches, deadline_ms: deadlineMs }, options);
   const earlier = await open.begin();
   if (earlier) return earlier;
   const progress: Progress<T> = {};
+  const block = new Block();
+  const additions = new Additions(open, block, transport.strings);
+  const outbox: Outbox = {
+    gid: open.gid,
+    deliver: (name, resource, delivery) =>
+      additions.add({ ...delivery, name, resource, kind: "deliver" }) as Promise<void>,
+  };
   try {
-    await commitLocally(open.gid, pool, work, progress);
+    await commitLocally(
+      open.gid,
+      target,
+      additions,
+      (db) => work(db as Joined<P>, outbox),
+      progress,
+    );
   } catch (error) {
     // The response to COMMIT may be lost. The database knows, and bars the mark if it is missing.
-    const isCommitted = await committed(pool, open.gid).catch(() => undefined);
+    const isCommitted = await committed(target.pool.promises as Pool, open.gid).catch(
+      () => undefined,
+    );
+    if (!isCommitted) await block.end(isCommitted === false ? "aborted" : "unknown");
     if (isCommitted === undefined && progress.worked) {
       throw open.unknown("the database did not confirm the commit; the node will ask it", error);
     }
     if (isCommitted === false) await open.abort("the local transaction failed");
     if (!isCommitted) throw error;
     if (progress.isMarked && !progress.worked) {
+      await block.end("unknown");
       throw open.unknown("a statement committed the local transaction before it failed", error);
     }
   }
   // The local commit is the decision. If the node misses this request, it asks at the deadline.
   const seen = await release(transport, open, options);
+  await block.end("committed");
   if (seen.outcome === "aborted") {
     throw open.unknown("the local transaction committed, but the messages were dropped", seen);
   }

@@ -2,6 +2,7 @@
 
 import { Decimal, fitsNumber } from "./json.js";
 import { type Outcome, outcomeOf, pollBegun } from "./outcome.js";
+import type { Strings, TransactionRequest } from "./strings.js";
 import type { Call, Trace, Transport } from "./transport.js";
 import type * as wire from "./wire.js";
 
@@ -77,9 +78,10 @@ export function exactBranch(branch: wire.Branch): wire.Branch {
 }
 
 /** The request as it is sent. */
-export function exactRequest<T extends wire.BeginTransaction>(request: T): T {
+export function exactRequest(request: TransactionRequest, strings: Strings): wire.BeginTransaction {
   refuseRounding(request.input, "input");
-  return { ...request, branches: request.branches?.map(exactBranch) };
+  const branches = request.branches?.map((branch) => exactBranch(strings.branch(branch)));
+  return { ...request, branches, ask: strings.ask(request.ask) };
 }
 
 /**

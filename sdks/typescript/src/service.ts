@@ -3,7 +3,7 @@
 export * as barrier from "./barrier.js";
 export { BarrierError } from "./barrier.js";
 export { BadCall, type CallKind, readCall, type ServiceCall } from "./call.js";
-export { transaction as localTransaction } from "./database.js";
+export { localTransaction } from "./database.js";
 export type { Connection, ConnectionOf, Pool } from "./database.js";
 export * from "./events/index.js";
 export { createFenceTable, type Fence, FencedOff, guard, readFence } from "./fence.js";

@@ -23,6 +23,8 @@ export interface NodeOptions {
   env?: Record<string, string>;
   /** The token of `client`, if the settings ask for one. */
   token?: string;
+  /** The option of `client`. */
+  literalStrings?: boolean;
   /** The program. Default: `HANDFAST_BINARY`, else `handfast` on the `PATH`. */
   binary?: string;
   /** How long a start may take. Default 30000. */
@@ -49,7 +51,8 @@ export class TestNode implements AsyncDisposable {
 
   /** A client of this node. */
   get client(): Handfast {
-    return (this.#client ??= new Handfast(this.url, { token: this.options.token }));
+    const { token, literalStrings } = this.options;
+    return (this.#client ??= new Handfast(this.url, { token, literalStrings }));
   }
 
   /** The process id, while the node runs. */

@@ -1,11 +1,15 @@
 /** A transaction as a block of code: it commits when the block returns, and aborts if it throws. */
 
+import { Additions } from "./additions.js";
 import type { ConnectionOf, Pool } from "./database.js";
 import { AbortedError, UnknownError } from "./errors.js";
 import { Open } from "./open.js";
 import { type Committed, type Finished, type Outcome, orThrow } from "./outcome.js";
 import type { RunOptions } from "./request.js";
+import { Block, type Ending } from "./session/block.js";
+import { type Joinable, type Joined, targetOf } from "./session/joinable.js";
 import { Session } from "./session/session.js";
+import type { Branch, Strings } from "./strings.js";
 import type { Transport } from "./transport.js";
 import type * as wire from "./wire.js";
 
@@ -15,7 +19,7 @@ export interface TransactionOptions extends RunOptions {
   deadlineMs?: number;
   /** The time in which all branches must vote, after the block. Default 5000. */
   voteMs?: number;
-  /** The values that calls can use as `{{input.field}}`. Pass your users' text this way. */
+  /** The values that calls can use as `{{input.field}}`. */
   input?: Record<string, unknown>;
   /** Locks that the transaction holds until it has ended everywhere. */
   locks?: string[];
@@ -30,9 +34,9 @@ export interface TransactionOptions extends RunOptions {
   ack?: wire.AckWhen;
 }
 
-type Fields<Required extends keyof wire.Branch, Optional extends keyof wire.Branch> = {
-  [Field in Required]-?: wire.Branch[Field];
-} & Pick<wire.Branch, Optional | "after" | "if">;
+type Fields<Required extends keyof Branch, Optional extends keyof Branch> = {
+  [Field in Required]-?: Branch[Field];
+} & Pick<Branch, Optional | "after" | "if">;
 type Calls = "retry" | "undo_retry" | "absent_is_undone" | "fence" | "require";
 type Local = "isolation" | "statement_timeout_ms" | "lock_timeout_ms";
 type Step = Fields<"do", "undo" | "reply_within_ms" | "no_return" | Calls | Local>;
@@ -41,15 +45,18 @@ type Delivery = "retry" | "order_key" | "delay_ms" | "until";
 
 /**
  * What a block adds branches with. Their fields are those of the HTTP API. If one of these calls
- * fails, the transaction aborts, even if the block catches the error.
+ * fails, the transaction aborts, even if the block catches the error. A branch that would run after
+ * the block is dropped if a savepoint around its call is rolled back.
  */
 export interface Transaction {
   readonly gid: string;
   /**
-   * Takes a connection from a pool of node-postgres or `mysql2/promise`. All that the block does on
-   * it, directly or through an ORM, commits with the transaction. `name` is that of the branch.
+   * Joins a pool, or an ORM that uses one. From now on, all that the block does there commits with
+   * the transaction: through the result, the ORM or the pool. `name` is that of the branch.
    */
   join<P extends Pool>(resource: string, pool: P, name?: string): Promise<ConnectionOf<P>>;
+  /** Joins an ORM. The result is an EntityManager of TypeORM, or a client of the same type. */
+  join<P extends Joinable>(resource: string, pool: P, name?: string): Promise<Joined<P>>;
   /**
    * Does a step now, and returns its output, whose type is not checked. An abort undoes it. At a
    * database, `do` and `undo` are `{ sql: […] }`, and at a broker `{ message: … }`.
@@ -74,25 +81,29 @@ export interface Transaction {
   /** Adds events that are appended to the node's event store with the commit. */
   events(name: string, append: Fields<"events", "expect" | "checks" | "fence">): Promise<void>;
   /** Adds any branch. Returns the output if it is a step. */
-  add(branch: wire.Branch): Promise<unknown>;
+  add(branch: Branch): Promise<unknown>;
 }
 
 /** One run of a block. */
 class Run {
   readonly sessions = new Map<string, Session>();
-  readonly #pending = new Set<Promise<unknown>>();
-  #failure: { error: unknown } | undefined;
-  #isOver = false;
+  readonly block = new Block();
+  readonly additions: Additions;
 
-  constructor(private readonly open: Open) {}
+  constructor(
+    private readonly open: Open,
+    strings: Strings,
+  ) {
+    this.additions = new Additions(open, this.block, strings);
+  }
 
   transaction(): Transaction {
-    const add = (branch: wire.Branch) => this.#track(() => this.open.add(branch));
-    const put = (branch: wire.Branch) => add(branch) as Promise<void>;
+    const add = (branch: Branch) => this.additions.add(branch);
+    const put = (branch: Branch) => add(branch) as Promise<void>;
     return {
       gid: this.open.gid,
-      join: <P extends Pool>(resource: string, pool: P, name = resource) =>
-        this.#track(() => this.#join(name, resource, pool)) as Promise<ConnectionOf<P>>,
+      join: (resource: string, pool: object, name: string = resource) =>
+        this.additions.track(() => this.#join(name, resource, pool)) as Promise<never>,
       step: <T>(name: string, resource: string, step: object) =>
         add({ ...step, name, resource, kind: "step" }) as Promise<T>,
       wait: <T>(name: string, wait: Wait) => add({ ...wait, name, kind: "wait" }) as Promise<T>,
@@ -104,42 +115,35 @@ class Run {
     };
   }
 
-  /** Waits for the calls that the block did not await. Returns the first failure of any call. */
-  async end(): Promise<{ error: unknown } | undefined> {
-    while (this.#pending.size > 0) await Promise.all(this.#pending);
-    this.#isOver = true;
-    for (const session of this.sessions.values()) session.seal();
-    return this.#failure;
-  }
-
   /** Rolls back what is not prepared; the node does the rest. */
   async abort(reason: string): Promise<Outcome> {
-    await this.end();
+    await this.additions.seal();
     await Promise.all([...this.sessions.values()].map((session) => session.giveUp()));
     return this.open.abort(reason);
   }
 
-  #track(call: () => Promise<unknown>): Promise<unknown> {
-    if (this.#isOver) {
-      return Promise.reject(new Error("the transaction has ended: add branches inside its block"));
-    }
-    const result = call();
-    const settled: Promise<unknown> = result
-      .catch((error: unknown) => (this.#failure ??= { error }))
-      .finally(() => this.#pending.delete(settled));
-    this.#pending.add(settled);
-    return result;
-  }
-
-  async #join(name: string, resource: string, pool: Pool): Promise<unknown> {
-    const session =
-      this.sessions.get(name) ??
-      new Session(resource, pool, () => this.open.addSession(name, resource));
-    if (session.pool !== pool || session.resource !== resource) {
+  async #join(name: string, resource: string, source: object): Promise<unknown> {
+    const found = targetOf(source);
+    const target = found instanceof Promise ? await found : found;
+    const session = this.sessions.get(name) ?? this.#begin(name, resource, target.pool);
+    if (session.pool.core !== target.pool.core || session.resource !== resource) {
       throw new TypeError(`\`${name}\` has joined with another pool: give this branch a name`);
     }
+    const handle =
+      session.handles.get(source) ??
+      session.begun.then((borrowed) => target.handle(this.block, borrowed));
+    session.handles.set(source, handle);
+    return handle;
+  }
+
+  #begin(name: string, resource: string, pool: Session["pool"]): Session {
+    this.block.capture(pool, async () => (await session.begun).shared);
+    const session: Session = new Session(resource, pool, () =>
+      this.open.addSession(name, resource),
+    );
     this.sessions.set(name, session);
-    return session.client;
+    this.additions.connections.push(session);
+    return session;
   }
 }
 
@@ -180,22 +184,33 @@ export async function runBlock<T>(
   const open = new Open(transport, request, options);
   const earlier = await open.begin();
   if (earlier) return earlier;
-  const run = new Run(open);
-  let value: T;
+  const run = new Run(open, transport.strings);
+  let ending: Ending = "unknown";
+  const abort = async (reason: string, error: unknown, isOwn: boolean): Promise<unknown> => {
+    const seen = await run.abort(reason);
+    // Before the prepare, the sessions are rolled back whatever the node says.
+    if (isOwn || seen.outcome === "aborted") ending = "aborted";
+    return afterAbort(open, seen, error, isOwn);
+  };
   try {
-    value = await block(run.transaction());
-    const failure = await run.end();
-    if (failure) throw failure.error;
-  } catch (error) {
-    // The error's text may hold the application's secrets, so the node gets none of it.
-    throw afterAbort(open, await run.abort("the application's block failed"), error, true);
+    let value: T;
+    try {
+      // Awaited in the block's scope, because the queries of ORMs start only then.
+      value = await run.block.run(async () => await block(run.transaction()));
+      await run.additions.finish();
+    } catch (error) {
+      // The error's text may hold the application's secrets, so the node gets none of it.
+      throw await abort("the application's block failed", error, true);
+    }
+    const prepares = await Promise.allSettled([...run.sessions.values()].map((s) => s.prepare()));
+    const refused = prepares.find((prepare) => prepare.status === "rejected");
+    if (refused) throw await abort("a session failed to prepare", refused.reason, false);
+    const seen = await open.commit();
+    ending = seen.outcome;
+    const committed = orThrow(seen);
+    if (ack === undefined) await visible(open, committed, [...run.sessions.keys()]);
+    return Object.assign(committed, { ran: true as const, value });
+  } finally {
+    await run.block.end(ending);
   }
-  const prepares = await Promise.allSettled([...run.sessions.values()].map((one) => one.prepare()));
-  const refused = prepares.find((prepare) => prepare.status === "rejected");
-  if (refused) {
-    throw afterAbort(open, await run.abort("a session failed to prepare"), refused.reason, false);
-  }
-  const committed = orThrow(await open.commit());
-  if (ack === undefined) await visible(open, committed, [...run.sessions.keys()]);
-  return Object.assign(committed, { ran: true as const, value });
 }

@@ -14,6 +14,7 @@ import {
   messageOf,
 } from "./errors.js";
 import { parseJson, stringifyJson } from "./json.js";
+import { Strings } from "./strings.js";
 import type * as wire from "./wire.js";
 
 const RESPONSE_BYTES_MAX = 8 << 20;
@@ -36,6 +37,11 @@ export interface ClientOptions {
   token?: string;
   /** How long a call is retried, beyond the time that the node needs for it. Default 10000. */
   timeoutMs?: number;
+  /**
+   * Keeps plain strings from being read as templates, so that a customer's `{{` stays text. Only
+   * `template(…)` then refers to the input and to outputs. Recommended; default false.
+   */
+  literalStrings?: boolean;
   /** Returns the current trace; called once for each call. */
   trace?: () => Trace | undefined;
   /** Replaces the global `fetch`, for example to trust another certificate authority. */
@@ -145,6 +151,8 @@ function failed(error: unknown): Attempt {
 export class Transport {
   readonly addresses: Addresses;
   readonly timeoutMs: number;
+  /** Writes the strings of requests, as `literalStrings` says. */
+  readonly strings: Strings;
   /** How the gids begin that the client makes; empty until the node has refused one. */
   gidPrefix = "";
   readonly #options: ClientOptions;
@@ -152,6 +160,7 @@ export class Transport {
   constructor(urls: string | readonly string[], options: ClientOptions = {}) {
     this.#options = { ...options, token: options.token?.trim() };
     this.timeoutMs = options.timeoutMs ?? 10_000;
+    this.strings = new Strings(options.literalStrings ?? false);
     if (!(this.timeoutMs >= 0)) throw new TypeError("`timeoutMs` must be zero or more");
     if (/[^\x20-\x7e]/.test(this.#options.token ?? "")) {
       throw new TypeError("`token` holds characters that HTTP does not allow");

@@ -6,10 +6,19 @@ import * as my from "drizzle-orm/mysql-core";
 import { drizzle as drizzleMysql } from "drizzle-orm/mysql2";
 import { drizzle } from "drizzle-orm/node-postgres";
 import { integer, pgTable } from "drizzle-orm/pg-core";
+import mysql2 from "mysql2/promise";
+import pg from "pg";
 
 import { createTable } from "../src/barrier.js";
 import type { Connection } from "../src/database.js";
-import { AbortedError, Decimal, Handfast, type Transaction } from "../src/index.js";
+import {
+  AbortedError,
+  Decimal,
+  Handfast,
+  type Transaction,
+  localTransaction,
+  outsideTransaction,
+} from "../src/index.js";
 import { type TestNode, startNode } from "../src/testing.js";
 import { needsMysql, needsPostgres, newMysql, newPostgres } from "./support/databases.js";
 import { until } from "./support/http.js";
@@ -67,7 +76,7 @@ for (const [dialect, needs, create] of [
       await run(async (client, tx) => {
         assert.equal((leaked = await tx.join("db", db.pool)), client);
         await put(client, 1);
-        assert.equal(await has(1), false);
+        assert.equal(await outsideTransaction(() => has(1)), false);
       });
       assert.ok(await has(1));
       await assert.rejects(put(leaked!, 2), /has ended/);
@@ -92,7 +101,7 @@ for (const [dialect, needs, create] of [
 
     test("the application cannot end the transaction, but may use savepoints", async () => {
       await run(async (client) => {
-        for (const sql of ["COMMIT", " /* x */ rollback", "begin", "-- x\nSTART TRANSACTION"]) {
+        for (const sql of ["COMMIT", " /* x */ end;", "-- x\nXA END 'a'", "COMMIT AND CHAIN"]) {
           await assert.rejects(client.query(sql), /is not allowed here/);
         }
         assert.throws(() => (client as unknown as { release(): void }).release(), /not allowed/);
@@ -104,10 +113,109 @@ for (const [dialect, needs, create] of [
       assert.ok(await has(5));
     });
 
+    const tell = (tx: Transaction, name: string) =>
+      tx.deliver(name, "shop", { do: `POST /${name}` });
+    const branches = async (gid: string) =>
+      (await node.client.get(gid)).branches!.map((one) => one.name);
+
+    test("a write through the joined pool belongs to the transaction, or raises", async () => {
+      let late = Promise.resolve<unknown>(null);
+      let resume = () => {};
+      const failing = run(async () => {
+        await put(db.pool, 20);
+        await db.rows(`INSERT INTO item (id) VALUES (${dialect === "mysql" ? "?" : "$1"})`, [21]);
+        await localTransaction(db.pool, (client) => put(client, 22));
+        await outsideTransaction(() => put(db.pool, 23));
+        late = new Promise<void>((resolve) => (resume = resolve)).then(() => put(db.pool, 24));
+        assert.fail("no credit");
+      });
+      await assert.rejects(failing, /no credit/);
+      resume();
+      await assert.rejects(late, /has ended/);
+      assert.deepEqual(await db.rows("SELECT id FROM item WHERE id BETWEEN 20 AND 24"), [
+        { id: 23 },
+      ]);
+    });
+
+    test("a pool that has joined twice is refused", async () => {
+      await run(async (client, tx) => {
+        await put(await tx.join("db", db.pool, "second"), 25);
+        await assert.rejects(put(db.pool, 26), /joined twice/);
+        await put(client, 27);
+      });
+      assert.deepEqual([await has(25), await has(26), await has(27)], [true, false, true]);
+    });
+
+    test("after a rollback, writes raise and nothing commits", async () => {
+      const failing = run(async (client) => {
+        await put(client, 30);
+        await assert.rejects(client.query("ROLLBACK"), /not allowed/);
+        await assert.rejects(put(client, 31), /not allowed/);
+        await assert.rejects(put(db.pool, 32), /not allowed/);
+        await assert.rejects(client.query("COMMIT"), /not allowed/);
+      });
+      await assert.rejects(failing, AbortedError);
+      assert.deepEqual(await db.rows("SELECT id FROM item WHERE id BETWEEN 30 AND 32"), []);
+    });
+
+    test("a commit cannot hide behind another statement, and text is no commit", async () => {
+      const failing = run(async (client) => {
+        await assert.rejects(client.query("INSERT INTO item (id) VALUES (33); COMMIT"), /`COMMIT`/);
+        await client.query("SELECT '; COMMIT' /* ; COMMIT */");
+        assert.fail("no credit");
+      });
+      await assert.rejects(failing, /no credit/);
+      assert.equal(await has(33), false);
+    });
+
+    test("a delivery in a savepoint is sent unless that is rolled back", async () => {
+      const { gid } = await run(async (client, tx) => {
+        await client.query("SAVEPOINT a");
+        await client.query("SAVEPOINT savepoint_b");
+        await tell(tx, "dropped");
+        await client.query("RELEASE SAVEPOINT savepoint_b");
+        await client.query("ROLLBACK TO SAVEPOINT A");
+        await tell(tx, "first");
+        await client.query("RELEASE SAVEPOINT a");
+        await tell(tx, "second");
+      });
+      assert.deepEqual(await branches(gid), ["db", "first", "second"]);
+    });
+
+    test("what a savepoint cannot settle aborts the transaction", async () => {
+      const cases: [RegExp, (client: Connection, tx: Transaction) => Promise<unknown>][] = [
+        [/nowhere/, (_, tx) => tx.deliver("a", "nowhere", { do: "POST /a" }).catch(() => null)],
+        [/still open/, (client) => client.query("BEGIN")],
+        [
+          /only an abort undoes it/,
+          async (client, tx) => {
+            await tx.step("pay", "shop", { do: "POST /pay", undo: "POST /refund" });
+            await client.query("ROLLBACK TO SAVEPOINT s");
+          },
+        ],
+        [
+          /would be lost/,
+          async (client) => {
+            await put(db.pool, 35);
+            await client.query("ROLLBACK TO SAVEPOINT s").catch(() => null);
+          },
+        ],
+      ];
+      for (const [why, work] of cases) {
+        const failing = run(async (client, tx) => {
+          await put(client, 34);
+          await client.query("SAVEPOINT s");
+          await work(client, tx);
+        });
+        await assert.rejects(failing, (error: Error) => why.test(`${error} ${error.cause}`));
+      }
+      assert.equal(await has(34), false);
+    });
+
     test("the deadline frees the rows of a block that hangs", async () => {
       const late = run(async (client) => {
         await put(client, 6);
-        await db.rows("INSERT INTO item (id, n) VALUES (6, 1)");
+        await outsideTransaction(() => db.rows("INSERT INTO item (id, n) VALUES (6, 1)"));
       }, 2000);
       await assert.rejects(late, AbortedError);
       assert.deepEqual(await db.rows("SELECT n FROM item WHERE id = 6"), [{ n: 1 }]);
@@ -116,7 +224,7 @@ for (const [dialect, needs, create] of [
     test("a block that the node has cut off gets the node's reason, not the driver's", async () => {
       const late = run(async (client) => {
         await put(client, 61);
-        await db.rows("INSERT INTO item (id, n) VALUES (61, 1)");
+        await outsideTransaction(() => db.rows("INSERT INTO item (id, n) VALUES (61, 1)"));
         await put(client, 62);
       }, 2000);
       await assert.rejects(late, { name: "AbortedError", code: "deadline" });
@@ -135,7 +243,12 @@ for (const [dialect, needs, create] of [
       const ends = await Promise.allSettled([run(cross(7, 8)), run(cross(8, 7))]);
       const committed = ends.map(({ status }) => status === "fulfilled");
       assert.deepEqual([await has(70), await has(80)], committed);
-      assert.ok(ends.some((end) => end.status === "rejected" && end.reason.outcome === "aborted"));
+      assert.ok(
+        ends.some(
+          (end) =>
+            end.status === "rejected" && end.reason.outcome === "aborted" && end.reason.retryable,
+        ),
+      );
     });
 
     test("an outbox's statements behind a deadlock do not commit by themselves", async () => {
@@ -194,9 +307,12 @@ test("Drizzle moves an amount from PostgreSQL to MySQL", needsBoth, async () => 
     const [account] = await from.select().from(accounts).where(eq(accounts.id, 1)).for("update");
     await from.update(accounts).set({ n: account!.n - 30 });
     await to.insert(orders).values({ id: 42, n: 30 });
-    const refused = (error: Error) => /not allowed here/.test(String(error.cause));
-    await assert.rejects(from.transaction(Promise.resolve), refused);
-    await assert.rejects(to.transaction(Promise.resolve), refused);
+    for (const nested of [
+      () => from.transaction((inner) => inner.delete(accounts).then(() => inner.rollback())),
+      () => to.transaction((inner) => inner.delete(orders).then(() => inner.rollback())),
+    ]) {
+      await assert.rejects(nested, /Rollback/);
+    }
   });
   const amounts = await Promise.all([ledger, shop].map((db) => db.rows("SELECT n FROM item")));
   assert.deepEqual(amounts, [[{ n: 70 }], [{ n: 30 }]]);
@@ -230,4 +346,61 @@ test("PostgreSQL's traps abort", needsPostgres, async () => {
   assert.equal((await hf.wait("false-yes")).outcome, "aborted");
   assert.deepEqual(await db.rows("SELECT * FROM item"), []);
   assert.equal(db.pool.idleCount, db.pool.totalCount);
+});
+
+test("a serialization failure at the prepare is retryable", needsPostgres, async () => {
+  await using db = await newPostgres();
+  await db.rows(TABLE);
+  await using node = await startNode({ resources: { db: db.url } });
+  const options = "-c default_transaction_isolation=serializable";
+  const pool = new pg.Pool({ connectionString: db.url, options });
+  const skew = (id: number) => `INSERT INTO item (id, n) SELECT ${id}, count(*) FROM item`;
+  const failing = node.client.transaction(undefined, async (tx) => {
+    await (await tx.join("db", pool)).query(skew(1));
+    await outsideTransaction(() => pool.query(skew(2)));
+  });
+  await assert.rejects(
+    failing.finally(() => pool.end()),
+    { name: "AbortedError", retryable: true },
+  );
+});
+
+test(
+  "callbacks and prepared statements of mysql2 stay in the transaction",
+  needsMysql,
+  async () => {
+    await using db = await newMysql();
+    await db.rows(TABLE);
+    await using node = await startNode({ resources: { db: db.url } });
+    const [{ pool }, insert] = [db.pool, "INSERT INTO item (id) VALUES (?)"];
+    let prepared: mysql2.PreparedStatementInfo | undefined;
+    const failing = node.client.transaction(undefined, async (tx) => {
+      const client = await tx.join("db", pool);
+      prepared = await client.prepare(insert);
+      await prepared.execute([1]);
+      await db.pool.execute(insert, [2]);
+      await new Promise((resolve) =>
+        pool.getConnection((_, lent) =>
+          lent.query(insert, [3], () => {
+            pool.releaseConnection(lent);
+            pool.query(insert, [4], resolve);
+          }),
+        ),
+      );
+      assert.equal((await pool.query("SELECT id FROM item").stream().toArray()).length, 4);
+      assert.fail("no credit");
+    });
+    await assert.rejects(failing, /no credit/);
+    await assert.rejects(prepared!.execute([5]), /has ended/);
+    const reads = await Promise.all([1, 2].map(() => db.rows("SELECT id FROM item")));
+    assert.deepEqual(reads, [[], []]);
+  },
+);
+
+test("what is no pool is refused", async () => {
+  await using node = await startNode();
+  for (const source of [new pg.Client(), mysql2.createPoolCluster(), {}]) {
+    const joining = node.client.transaction(undefined, (tx) => tx.join("db", source as never));
+    await assert.rejects(joining, /cannot be kept in the transaction/);
+  }
 });

@@ -14,6 +14,7 @@ import { confine, type ConnectionOf, type Pool, text, transaction } from "../dat
 import { parseJson, stringifyJson } from "../json.js";
 import { refuseRounding } from "../request.js";
 import { verdict } from "../steps.js";
+import { template } from "../template.js";
 import type * as wire from "../wire.js";
 import { BadMessage, fromStored, type IncomingEvent } from "./message.js";
 import type { WorkOptions } from "./worker.js";
@@ -162,11 +163,11 @@ export class Participant<P extends Pool> {
       order_key: stream,
       message: {
         to,
-        type: `{{input.events.${at}.type}}`,
-        subject: `{{input.events.${at}.stream}}`,
-        data: `{{input.events.${at}.data}}`,
-        causationid: "{{input.causationid}}",
-        correlationid: "{{input.correlationid}}",
+        type: template(`{{input.events.${at}.type}}`),
+        subject: template(`{{input.events.${at}.stream}}`),
+        data: template(`{{input.events.${at}.data}}`),
+        causationid: template("{{input.causationid}}"),
+        correlationid: template("{{input.correlationid}}"),
       },
     }));
     await this.hf.run({ gid, input: { ...about, events }, branches });

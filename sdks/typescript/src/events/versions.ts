@@ -16,6 +16,7 @@ import {
   type Pool,
   text,
 } from "../database.js";
+import { outsideTransaction } from "../session/scope.js";
 import { PROJECTION } from "../sql.js";
 
 /** Names become part of statements. With its version, a name must fit PostgreSQL's 63 bytes. */
@@ -67,22 +68,24 @@ export class Versions<P extends Pool> {
 
   /** Runs `work` in a transaction. While it is `alone`, nobody else changes tables or views. */
   within<T>(alone: boolean, work: (db: ConnectionOf<P>) => Promise<T>): Promise<T> {
-    return borrow(this.pool, async (db, discard) => {
-      try {
-        await this.#run(db, "begin");
-        // MySQL's lock ends only with the connection.
-        if (alone && dialectOf(db) === "mysql") discard();
-        if (alone && Number((await this.#run(db, "alone"))[0]?.[0]) !== 1) {
-          throw new Error("another projection is changing its tables");
+    const run = () =>
+      borrow(this.pool, async (db, discard) => {
+        try {
+          await this.#run(db, "begin");
+          // MySQL's lock ends only with the connection.
+          if (alone && dialectOf(db) === "mysql") discard();
+          if (alone && Number((await this.#run(db, "alone"))[0]?.[0]) !== 1) {
+            throw new Error("another projection is changing its tables");
+          }
+          const result = await work(db);
+          await commit(db);
+          return result;
+        } catch (error) {
+          await db.query("ROLLBACK").catch(discard);
+          throw error;
         }
-        const result = await work(db);
-        await commit(db);
-        return result;
-      } catch (error) {
-        await db.query("ROLLBACK").catch(discard);
-        throw error;
-      }
-    });
+      });
+    return outsideTransaction(run);
   }
 
   /** The row of this version. If there is none, it is made, and `create` makes the tables. */

@@ -1,32 +1,42 @@
 /** A branch that the application works on, and that is prepared in the same connection. */
 
-import type { Connection, Pool } from "../database.js";
 import type * as wire from "../wire.js";
-import { type Borrowed, borrow, dialectOfPool } from "./drivers.js";
+import { Borrowed } from "./borrowed.js";
+import type { DriverPool } from "./drivers/driver.js";
+import type { Savepoint } from "./savepoints.js";
+import type { Scope } from "./scope.js";
 
 /** Begins when it is made. Each one must end with `prepare` or `giveUp`. */
 export class Session {
-  /** The guarded connection, once the branch has begun on it. */
-  readonly client: Promise<Connection>;
+  /** The connection, once the branch has begun on it. */
+  readonly begun: Promise<Borrowed>;
+  /** What `join` has returned for each pool or ORM. */
+  readonly handles = new Map<object, Promise<unknown>>();
   #active: { borrowed: Borrowed; statements: wire.Session } | undefined;
 
   constructor(
     readonly resource: string,
-    readonly pool: Pool,
+    readonly pool: DriverPool,
     add: () => Promise<wire.Session>,
   ) {
-    this.client = this.#begin(add);
+    this.begun = this.#begin(add);
+  }
+
+  /** The open savepoints around code in this scope. */
+  savepointsAround(scope: Scope | undefined): Savepoint[] {
+    return this.#active?.borrowed.shared.savepointsAround(scope) ?? [];
   }
 
   /** Ends the application's use of the connection. Statements that it has sent run first. */
-  seal(): void {
-    this.#active?.borrowed.guard.seal();
+  async seal(): Promise<void> {
+    await this.#active?.borrowed.shared.seal();
   }
 
   /** Prepares the branch, and gives up the connection. */
   async prepare(): Promise<void> {
     if (!this.#active) throw new Error(`the session at \`${this.resource}\` has not begun`);
     const { borrowed, statements } = this.#active;
+    await borrowed.shared.finish();
     await this.#send(statements.prepare);
     this.#active = undefined;
     // MariaDB lets nobody else finish the branch while this connection lives.
@@ -41,23 +51,23 @@ export class Session {
     await borrowed.rollBack(statements.rollback);
   }
 
-  async #begin(add: () => Promise<wire.Session>): Promise<Connection> {
-    const dialect = dialectOfPool(this.pool);
+  async #begin(add: () => Promise<wire.Session>): Promise<Borrowed> {
+    const { dialect } = this.pool;
     const statements = await add();
     if (statements.database !== dialect) {
       const is = `\`${this.resource}\` is a ${statements.database} database`;
       throw new TypeError(`${is}, but the pool is for ${dialect}: join with that database's pool`);
     }
-    const borrowed = await borrow(this.pool);
+    const borrowed = await Borrowed.from(this.pool);
     this.#active = { borrowed, statements };
     await this.#send(statements.begin);
-    return borrowed.guard.client;
+    return borrowed;
   }
 
   async #send(statements: string[]): Promise<void> {
     const borrowed = this.#active?.borrowed;
     try {
-      for (const statement of statements) await borrowed?.send(statement);
+      await borrowed?.send(statements);
     } catch (error) {
       // The connection's state is not known, so it must not return to its pool.
       this.#active = undefined;

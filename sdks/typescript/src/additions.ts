@@ -1,0 +1,107 @@
+/** The branches that a block adds, and what a rollback to a savepoint means for them. */
+
+import { Decimal, parseJson, stringifyJson } from "./json.js";
+import type { Open } from "./open.js";
+import { exactBranch } from "./request.js";
+import type { Block } from "./session/block.js";
+import type { Savepoint } from "./session/savepoints.js";
+import type { Scope } from "./session/scope.js";
+import type { Branch, Strings } from "./strings.js";
+import type * as wire from "./wire.js";
+
+/** A connection that the block works on. */
+export interface BlockConnection {
+  savepointsAround(scope: Scope | undefined): Savepoint[];
+  /** Ends the application's use of it. Statements that it has sent run first. */
+  seal(): Promise<void>;
+}
+
+/** The calls of one block. If any of them fails, the transaction must abort. */
+export class Additions {
+  readonly connections: BlockConnection[] = [];
+  readonly #pending = new Set<Promise<unknown>>();
+  /** The node cannot take a branch back, so one that is added in a savepoint waits here. */
+  readonly #held = new Map<wire.Branch, Savepoint[]>();
+  #sending: Promise<unknown> = Promise.resolve();
+  #failure: { error: unknown } | undefined;
+  #isOver = false;
+
+  constructor(
+    private readonly open: Open,
+    readonly block: Block,
+    private readonly strings: Strings,
+  ) {}
+
+  /** Runs a call of the block, and remembers its failure. */
+  track(call: () => Promise<unknown>): Promise<unknown> {
+    if (this.#isOver) {
+      return Promise.reject(new Error("the transaction has ended: add branches inside its block"));
+    }
+    const result = call();
+    const settled: Promise<unknown> = result
+      .catch((error: unknown) => (this.#failure ??= { error }))
+      .finally(() => this.#pending.delete(settled));
+    this.#pending.add(settled);
+    return result;
+  }
+
+  /** Adds a branch, unless a savepoint around this call is rolled back. */
+  add(branch: Branch): Promise<unknown> {
+    return this.track(() => this.#add(branch));
+  }
+
+  /** Completes the work of a block that has returned. Throws the first failure of any call. */
+  async finish(): Promise<void> {
+    do {
+      await Promise.all(this.#pending);
+      if (!this.#failure) await this.block.runBeforeCommit();
+    } while (this.#pending.size > 0);
+    await this.seal();
+    if (this.#failure) throw this.#failure.error;
+    await this.#send(() => true);
+  }
+
+  /** Waits for the calls and statements that the block did not await, and refuses further ones. */
+  async seal(): Promise<void> {
+    while (this.#pending.size > 0) await Promise.all(this.#pending);
+    this.#isOver = true;
+    await Promise.all(this.connections.map((connection) => connection.seal()));
+  }
+
+  async #add(given: Branch): Promise<unknown> {
+    // A copy, because the application may change its objects after the call.
+    const text = stringifyJson(exactBranch(this.strings.branch(given)));
+    const branch = parseJson(text, keepDigits) as wire.Branch;
+    const scope = this.block.callerScope;
+    const savepoints = this.connections.flatMap((one) => one.savepointsAround(scope));
+    const runsNow = branch.kind === "step" || branch.kind === "wait";
+    if (!runsNow && savepoints.length > 0) return this.#hold(branch, savepoints);
+    const undone = `the step \`${branch.name}\` ran in a savepoint that was rolled back`;
+    const cure = "only an abort undoes it, so run it before or after the savepoint";
+    for (const { onRollback } of branch.kind === "step" ? savepoints : []) {
+      onRollback.push(() => (this.#failure ??= { error: new Error(`${undone}: ${cure}`) }));
+    }
+    await this.#send((around) => !around.some(({ isOpen }) => isOpen));
+    return this.open.add(branch);
+  }
+
+  #hold(branch: wire.Branch, savepoints: Savepoint[]): null {
+    this.#held.set(branch, savepoints);
+    for (const { onRollback } of savepoints) onRollback.push(() => this.#held.delete(branch));
+    return null;
+  }
+
+  /** Keeps the order, because `after` and `order_key` depend on it. */
+  #send(isDue: (savepoints: Savepoint[]) => boolean): Promise<unknown> {
+    for (const [branch, savepoints] of this.#held) {
+      if (!isDue(savepoints)) continue;
+      this.#held.delete(branch);
+      this.#sending = this.#sending.then(() => this.open.add(branch));
+    }
+    return this.#sending;
+  }
+}
+
+function keepDigits(text: string): number | Decimal {
+  return String(Number(text)) === text ? Number(text) : new Decimal(text);
+}

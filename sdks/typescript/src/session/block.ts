@@ -1,0 +1,90 @@
+/** The application's block: while it runs, a joined pool gives out the transaction's connection. */
+
+import { messageOf } from "../errors.js";
+import type { DriverPool } from "./drivers/driver.js";
+import { Scope, currentScope, outsideTransaction } from "./scope.js";
+import type { SharedConnection } from "./shared.js";
+
+/** What the hooks of an ORM may be told. */
+export type Ending = "committed" | "aborted" | "unknown";
+
+/** A pool's connection in a block. */
+export interface JoinedPool {
+  block: Block;
+  connection(): Promise<SharedConnection>;
+}
+
+const intercepted = new WeakSet<object>();
+
+/** The scope of a block, with its joined pools and the hooks of their ORMs. */
+export class Block extends Scope {
+  /** These run after the application's code, and can still write. */
+  readonly beforeCommit: (() => Promise<void>)[] = [];
+  /** These run outside the transaction. */
+  readonly afterEnd: ((ending: Ending) => Promise<void>)[] = [];
+  readonly #pools = new Map<object, JoinedPool>();
+
+  constructor() {
+    super("block");
+  }
+
+  /** The innermost block around the running code that has joined the pool. */
+  static joined(core: object): JoinedPool | undefined {
+    for (let scope = currentScope(); scope; scope = scope.parent) {
+      const joined = scope instanceof Block ? scope.#pools.get(core) : undefined;
+      if (joined) return joined;
+    }
+    return undefined;
+  }
+
+  /** From now on, code in this block gets `connection` from the pool. */
+  capture(pool: DriverPool, connection: () => Promise<SharedConnection>): void {
+    if (!intercepted.has(pool.core)) interceptPool(pool);
+    const ambiguous = () =>
+      Promise.reject(
+        new Error("the pool has joined twice: use the connections that `join` returned"),
+      );
+    const isSecond = this.#pools.has(pool.core);
+    this.#pools.set(pool.core, { block: this, connection: isSecond ? ambiguous : connection });
+  }
+
+  /** The scope of the running code, unless it has lost its connection to this block. */
+  get callerScope(): Scope | undefined {
+    const scope = currentScope();
+    return scope?.isWithin(this) ? scope : undefined;
+  }
+
+  /** Runs `work` in this block, wherever it is called from. */
+  enter<T>(work: () => T): T {
+    return this.callerScope ? work() : this.run(work);
+  }
+
+  /** Runs the hooks before the commit, also those that a hook adds. */
+  async runBeforeCommit(): Promise<void> {
+    for (let hook = this.beforeCommit.shift(); hook; hook = this.beforeCommit.shift()) {
+      await this.run(hook);
+    }
+  }
+
+  /** Runs the hooks for the outcome. Their errors are warnings, since they cannot change it. */
+  async end(ending: Ending): Promise<void> {
+    // Otherwise a block that schedules the next one would keep all before it in memory.
+    this.parent = undefined;
+    for (const hook of this.afterEnd.splice(0)) {
+      await outsideTransaction(() => hook(ending)).catch((error: unknown) => {
+        const warning = `a hook failed after the transaction had ended: ${messageOf(error)}`;
+        process.emitWarning(warning, { type: "HandfastWarning", code: "HANDFAST_HOOK" });
+      });
+    }
+  }
+}
+
+/** The pool keeps the lender for ever, so that must not refer to a block. */
+function interceptPool(pool: DriverPool): void {
+  pool.intercept(() =>
+    Block.joined(pool.core)
+      ?.connection()
+      .then((shared) => shared.lend()),
+  );
+  intercepted.add(pool.core);
+}

@@ -1,0 +1,66 @@
+/** A pooled connection, for one transaction that the SDK controls. */
+
+import type { DriverPool } from "./drivers/driver.js";
+import { mariadbPool } from "./drivers/mariadb.js";
+import { mysql2Pool } from "./drivers/mysql2.js";
+import { postgresPool } from "./drivers/postgres.js";
+import { withoutScope } from "./scope.js";
+import { SharedConnection } from "./shared.js";
+
+/** @throws TypeError for anything else, such as a single client or a cluster of pools. */
+export function driverPoolOf(pool: unknown): DriverPool {
+  if (typeof pool === "object" && pool !== null) {
+    if ("connect" in pool && "totalCount" in pool) return postgresPool(pool);
+    if ("getConnection" in pool && "releaseConnection" in pool) return mysql2Pool(pool);
+    if ("getConnection" in pool && "idleConnections" in pool) return mariadbPool(pool);
+  }
+  throw new TypeError(
+    "its writes cannot be kept in the transaction: give a Pool of `pg`, `mysql2` or `mariadb`, " +
+      "or a DataSource of TypeORM, a PrismaClient or a Drizzle database that uses such a pool",
+  );
+}
+
+/** A connection that is out of its pool. It must end with `release`, `close` or `rollBack`. */
+export class Borrowed {
+  /** The guarded connection for the application. */
+  readonly client: object;
+
+  private constructor(readonly shared: SharedConnection) {
+    this.client = shared.join();
+    shared.driver.watch((error) => void shared.seal(error));
+  }
+
+  /** Takes a connection of its own, also inside a block that has joined the pool. */
+  static async from(pool: DriverPool): Promise<Borrowed> {
+    return new Borrowed(new SharedConnection(await withoutScope(() => pool.take())));
+  }
+
+  /** Sends the SDK's statements. Throws if the transaction turns out to be rolled back. */
+  async send(statements: string[]): Promise<void> {
+    for (const statement of statements) await this.shared.driver.query(statement);
+  }
+
+  /** Returns the connection to its pool. No transaction may be open. */
+  release(): void {
+    void this.shared.seal();
+    // The pool may open a connection for somebody who waits.
+    withoutScope(() => this.shared.driver.release());
+  }
+
+  /** Closes the connection, which rolls back all that is not prepared. */
+  close(): Promise<void> {
+    void this.shared.seal();
+    return withoutScope(() => this.shared.driver.close());
+  }
+
+  /** Rolls back, by these statements or else by closing. Never throws. */
+  async rollBack(statements: string[]): Promise<void> {
+    await this.shared.seal();
+    try {
+      await this.send(statements);
+    } catch {
+      return this.close();
+    }
+    this.release();
+  }
+}

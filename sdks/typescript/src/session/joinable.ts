@@ -1,0 +1,49 @@
+/** What a block can join: a pool, or an ORM that uses one. No ORM is imported. */
+
+import type { Connection, ConnectionOf, Pool } from "../database.js";
+import type { Block } from "./block.js";
+import { type Borrowed, driverPoolOf } from "./borrowed.js";
+import type { DriverPool } from "./drivers/driver.js";
+import { drizzle } from "./orms/drizzle.js";
+import { prisma } from "./orms/prisma.js";
+import { typeorm } from "./orms/typeorm.js";
+
+type DataSource<Manager = unknown> = { createQueryRunner: unknown; manager: Manager };
+type OrmClient = { $transaction: unknown } | { select: unknown; transaction: unknown };
+type CallbackPool<P = Pool> = { promise(): P; getConnection: unknown };
+
+/** A pool of `pg`, `mysql2` or `mariadb`, or the main object of TypeORM, Prisma or Drizzle. */
+export type Joinable = Pool | CallbackPool | DataSource | OrmClient;
+
+/** What works inside the transaction: a connection, TypeORM's EntityManager, or the ORM's client. */
+export type Joined<J extends Joinable> =
+  J extends DataSource<infer Manager>
+    ? Manager
+    : J extends OrmClient
+      ? J
+      : J extends CallbackPool<infer P extends Pool>
+        ? ConnectionOf<P>
+        : J extends Pool
+          ? ConnectionOf<J>
+          : Connection;
+
+/** The pool of a joinable object, and how the application works on its connection. */
+export interface JoinTarget {
+  pool: DriverPool;
+  /** Call it after the block has captured the pool. */
+  handle(block: Block, borrowed: Borrowed): Promise<unknown>;
+}
+
+/** @throws TypeError if the writes of `source` cannot be kept in a transaction. */
+export function targetOf(source: object): JoinTarget | Promise<JoinTarget> {
+  const orm = [typeorm, prisma, drizzle].find((one) => one.recognizes(source));
+  const target = (pool: DriverPool): JoinTarget => ({
+    pool,
+    handle: async (block, { client }) =>
+      orm ? await block.enter(() => orm.handle(source, block)) : client,
+  });
+  const pool = orm ? orm.poolOf(source) : source;
+  // Where possible without waiting, so that even a `join` that is not awaited takes effect at once.
+  if (pool instanceof Promise) return pool.then(driverPoolOf).then(target);
+  return target(driverPoolOf(pool));
+}

@@ -1,0 +1,21 @@
+/** What the SDK needs of an ORM, beyond what it does for any user of a joined pool. */
+
+import type { Block } from "../block.js";
+
+/** The support for one ORM. `source` is its main object. */
+export interface Orm {
+  recognizes(source: object): boolean;
+  /** The pool that it takes its connections from, or a promise of that. */
+  poolOf(source: object): unknown;
+  /** An object that works in the block's transaction, wherever it is called from, or a promise. */
+  handle(source: object, block: Block): unknown;
+}
+
+/** Returns a function that calls `change` once for each object. */
+export function oncePerObject<T extends object>(change: (target: T) => void): (target: T) => void {
+  const changed = new WeakSet<T>();
+  return (target) => {
+    if (!changed.has(target)) change(target);
+    changed.add(target);
+  };
+}

@@ -1,0 +1,126 @@
+/** Prisma, with a driver adapter and without its native engine. */
+
+import { type Method, replaceMethod } from "../drivers/driver.js";
+import { Scope, currentScope, outsideTransaction, runCall, withoutScope } from "../scope.js";
+import { type Orm, oncePerObject } from "./orm.js";
+
+interface Pool {
+  ending?: boolean;
+  closed?: boolean;
+}
+
+interface Adapter {
+  underlyingDriver?(): Pool;
+  dispose(): Promise<void>;
+}
+
+interface AdapterFactory {
+  externalPool?: Pool | null;
+  connect(): Promise<Adapter>;
+}
+
+/** Collects the requests of one tick into batches. */
+interface Loader {
+  constructor: new (options: object) => Loader;
+  options: { singleLoader: Method; batchLoader: Method };
+  request: Method;
+}
+
+interface Client {
+  _engine?: { name?: string };
+  _engineConfig?: { adapter?: AdapterFactory };
+  _requestHandler: { dataloader: Loader };
+  $connect?(): Promise<void>;
+  $transaction: Method;
+  $extends(extension: object): Client;
+}
+
+/** The scope of a transaction that is started only to see which adapter gets it. */
+class Probe extends Scope {
+  adapter: Adapter | undefined;
+}
+
+const pools = new WeakMap<AdapterFactory, Pool>();
+
+const reportToProbes = oncePerObject((adapterClass: object) =>
+  replaceMethod(adapterClass, "startTransaction", (start, args, self) => {
+    let scope = currentScope();
+    while (scope?.parent) scope = scope.parent;
+    if (!(scope instanceof Probe)) return start(...args);
+    scope.adapter = self as Adapter;
+    return Promise.reject(new Error("Handfast has found the pool, and needs no transaction"));
+  }),
+);
+
+/** An adapter that is given an address makes its own pool, which the client keeps private. */
+async function findPool(client: Client, factory: AdapterFactory): Promise<Pool | undefined> {
+  const known = factory.externalPool ?? pools.get(factory);
+  if (known && !known.ending && !known.closed) return known;
+  await client.$connect?.();
+  const sample = await factory.connect();
+  reportToProbes(Object.getPrototypeOf(sample) as object);
+  await sample.dispose();
+  const probe = withoutScope(() => new Probe("operation"));
+  const started = probe.run(() => client.$transaction(() => Promise.resolve()));
+  await (started as Promise<void>).catch(() => undefined);
+  const pool = probe.adapter?.underlyingDriver?.();
+  if (pool) pools.set(factory, pool);
+  return pool;
+}
+
+/** A batch runs in the scope of the tick's first request, so each scope needs its own loader. */
+const separateBatches = oncePerObject((shared: Loader) => {
+  const { singleLoader, batchLoader } = shared.options;
+  const options = {
+    ...shared.options,
+    singleLoader: (request: unknown) => runCall("operation", () => singleLoader(request)),
+    batchLoader: (requests: unknown) => runCall("operation", () => batchLoader(requests)),
+  };
+  const loaders = new WeakMap<Scope, Loader>();
+  replaceMethod(shared, "request", (request, args) => {
+    const scope = currentScope();
+    if (!scope) return request(...args);
+    const loader = loaders.get(scope) ?? new shared.constructor(options);
+    loaders.set(scope, loader);
+    return loader.request(...args);
+  });
+});
+
+const scopeTransactions = oncePerObject((clientClass: object) =>
+  replaceMethod(clientClass, "_transactionWithCallback", (run, args) =>
+    runCall("transaction", () => run(...args)),
+  ),
+);
+
+/** `join` returns a client with the same extensions. */
+export const prisma: Orm = {
+  recognizes: (source) => typeof (source as Partial<Client>).$transaction === "function",
+
+  poolOf(source) {
+    const client = source as Client;
+    const factory = client._engineConfig?.adapter;
+    // The native engine calls the adapter from its own threads, where no block is known.
+    if (!factory || client._engine?.name !== "ClientEngine" || !client.$connect) {
+      throw new TypeError(
+        "this Prisma client cannot join: give the PrismaClient itself, with a driver adapter " +
+          'and, in Prisma 6, with `engineType = "client"`',
+      );
+    }
+    return outsideTransaction(() => findPool(client, factory));
+  },
+
+  handle(source, block) {
+    const client = source as Client;
+    separateBatches(client._requestHandler.dataloader);
+    // The client is a proxy, which may hide its prototype.
+    scopeTransactions(client.constructor.prototype as object);
+    const $allOperations = ({ args, query }: { args: unknown; query: Method }) =>
+      block.enter(async () => await query(args));
+    const joined = client.$extends({ name: "handfast", query: { $allOperations } });
+    const transaction: Method = (...args) => block.enter(() => joined.$transaction(...args));
+    return new Proxy(joined, {
+      get: (target, name): unknown =>
+        name === "$transaction" ? transaction : Reflect.get(target, name),
+    });
+  },
+};

@@ -1,0 +1,108 @@
+/** TypeORM. Its subscribers hear of a commit only when the whole transaction has committed. */
+
+import { Block, type Ending, type JoinedPool } from "../block.js";
+import { driverPoolOf } from "../borrowed.js";
+import { replaceMethod } from "../drivers/driver.js";
+import { currentScope, runCall } from "../scope.js";
+import { type Orm, oncePerObject } from "./orm.js";
+
+interface QueryRunner {
+  manager: object;
+  data: unknown;
+  isTransactionActive: boolean;
+  broadcaster: { broadcast(event: string): Promise<void> };
+  connect(): Promise<unknown>;
+  query(sql: string): Promise<unknown>;
+  release(): Promise<void>;
+}
+
+interface DataSource {
+  isInitialized: boolean;
+  options: { isolationLevel?: string };
+  driver: { master?: object; pool?: object };
+  manager: object;
+  createQueryRunner(): QueryRunner;
+}
+
+const poolOf = ({ driver }: DataSource): unknown => driver.master ?? driver.pool;
+
+function scopeCalls(manager: object): void {
+  replaceMethod(manager, "transaction", (call, args) =>
+    runCall("transaction", () => call(...args)),
+  );
+  for (const name of ["save", "remove", "softRemove", "recover"]) {
+    replaceMethod(manager, name, (call, args) => runCall("operation", () => call(...args)));
+  }
+}
+
+/** Tells the subscribers how a runner's transaction has ended. They can query, on a new connection. */
+async function announce(runner: QueryRunner, data: unknown, ending: Ending): Promise<void> {
+  await runner.release();
+  if (ending === "unknown") return;
+  const unused = { databaseConnection: undefined, databaseConnectionPromise: undefined };
+  const state = { data, isReleased: false, isTransactionActive: false, transactionDepth: 0 };
+  Object.assign(runner, unused, state);
+  const rollback = ["BeforeTransactionRollback", "AfterTransactionRollback"];
+  try {
+    for (const event of ending === "committed" ? ["AfterTransactionCommit"] : rollback) {
+      await runner.broadcaster.broadcast(event);
+    }
+  } finally {
+    await runner.release();
+  }
+}
+
+/** What TypeORM takes for a commit has only released a savepoint. */
+function delayAfterCommit(runner: QueryRunner, joined: JoinedPool): void {
+  let hasEnded = false;
+  joined.block.afterEnd.push(() => Promise.resolve(void (hasEnded = true)));
+  replaceMethod(runner.broadcaster, "broadcast", async (broadcast, args) => {
+    const isCommit = args[0] === "AfterTransactionCommit" && !runner.isTransactionActive;
+    if (!isCommit || hasEnded) return broadcast(...args);
+    const { data } = runner;
+    let isRolledBack = false;
+    for (const savepoint of (await joined.connection()).savepointsAround(currentScope())) {
+      savepoint.onRollback.push(() => (isRolledBack = true));
+    }
+    joined.block.afterEnd.push((end) => announce(runner, data, isRolledBack ? "aborted" : end));
+  });
+}
+
+const adapt = oncePerObject((source: DataSource) => {
+  scopeCalls(source.manager);
+  replaceMethod(source, "createQueryRunner", (create, args) => {
+    const pool = currentScope() && poolOf(source);
+    const joined = pool ? Block.joined(driverPoolOf(pool).core) : undefined;
+    if (!joined) return create(...args);
+    // A replica would not show the block's own writes.
+    const runner = create("master") as QueryRunner;
+    scopeCalls(runner.manager);
+    delayAfterCommit(runner, joined);
+    return runner;
+  });
+});
+
+/** `join` returns an EntityManager in a transaction, as `dataSource.transaction` gives one. */
+export const typeorm: Orm = {
+  recognizes: (source) => "createQueryRunner" in source && "driver" in source,
+
+  poolOf(source) {
+    if ((source as DataSource).isInitialized) return poolOf(source as DataSource);
+    throw new TypeError("the DataSource has no pool yet: await its `initialize()` before `join`");
+  },
+
+  async handle(given, block) {
+    const source = given as DataSource;
+    adapt(source);
+    const runner = source.createQueryRunner();
+    await runner.connect();
+    Object.assign(runner, { isTransactionActive: true, transactionDepth: 1 });
+    block.afterEnd.push((ending) => announce(runner, runner.data, ending));
+    block.beforeCommit.push(() => runner.broadcaster.broadcast("BeforeTransactionCommit"));
+    await runner.broadcaster.broadcast("BeforeTransactionStart");
+    const level = source.options.isolationLevel;
+    if (level) await runner.query(`SET TRANSACTION ISOLATION LEVEL ${level}`);
+    await runner.broadcaster.broadcast("AfterTransactionStart");
+    return runner.manager;
+  },
+};

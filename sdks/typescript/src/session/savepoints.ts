@@ -1,0 +1,111 @@
+/** The open savepoints of a connection that several borrowers share. */
+
+import type { Scope } from "./scope.js";
+
+/** Who sends a statement: the borrower of the connection, and the code that calls it. */
+export interface Sender {
+  borrower: object;
+  scope: Scope | undefined;
+}
+
+/** A savepoint of the application, or one that stands for a transaction of an ORM. */
+export class Savepoint {
+  isOpen = true;
+  /** Whether a rollback would also undo work that is not its own. */
+  hasOtherWork = false;
+  readonly onRollback: (() => void)[] = [];
+  /** `undefined` after the borrower has left it open: then it is everybody's. */
+  borrower: object | undefined;
+  /** The call of an ORM that it stands for, if that is known. */
+  readonly call: Scope | undefined;
+
+  /**
+   * @param id The name at the database. Those of two borrowers could collide.
+   * @param name The application's name; `undefined` for a transaction.
+   */
+  constructor(
+    readonly id: string,
+    readonly name: string | undefined,
+    { borrower, scope }: Sender,
+  ) {
+    this.borrower = borrower;
+    const fits = scope?.kind === "transaction" || (scope?.kind === "operation" && !name);
+    this.call = fits && !scope.hasSavepoint ? scope : undefined;
+    if (this.call) this.call.hasSavepoint = true;
+  }
+
+  contains({ borrower, scope }: Sender): boolean {
+    if (this.call) return scope?.isWithin(this.call) ?? false;
+    return this.borrower === undefined || this.borrower === borrower;
+  }
+}
+
+/** The savepoints in the order of their creation. It sends no statements. */
+export class Savepoints {
+  #stack: Savepoint[] = [];
+  #count = 0;
+
+  get hasTransaction(): boolean {
+    return this.#stack.some(({ name }) => name === undefined);
+  }
+
+  /** Makes a savepoint, which counts from {@link push} on. */
+  create(name: string | undefined, sender: Sender): Savepoint {
+    this.#count += 1;
+    return new Savepoint(`handfast_nested_${this.#count}`, name, sender);
+  }
+
+  push(savepoint: Savepoint): void {
+    this.#stack.push(savepoint);
+  }
+
+  /** The borrower's transaction, or the newest savepoint of this name that it can use. */
+  find(name: string | undefined, borrower: object): Savepoint | undefined {
+    const named = this.#stack.filter((one) => one.name === name);
+    const own = named.findLast((one) => one.borrower === borrower);
+    return own ?? (name === undefined ? undefined : named.at(-1));
+  }
+
+  /** Notes a statement. One that ends a savepoint is that savepoint's own, whoever sends it. */
+  noteStatement(sender: Sender, ends?: Savepoint): void {
+    const below = ends ? this.#stack.indexOf(ends) + 1 : 0;
+    for (const one of this.#stack.slice(below)) one.hasOtherWork ||= !one.contains(sender);
+  }
+
+  /**
+   * The savepoints around code that sends no statement. Where no call of an ORM is known, that is a
+   * guess from the time, which does not hold while other work is in progress.
+   */
+  around(scope: Scope | undefined, isBusy: boolean): Savepoint[] {
+    const all = this.#stack.filter(({ call }) => !call || !scope || scope.isWithin(call));
+    const guessed = all.filter(({ call }) => !call || !scope);
+    const borrowers = new Set(guessed.flatMap(({ borrower }) => borrower ?? []));
+    for (const one of guessed) one.hasOtherWork ||= isBusy || borrowers.size > 1;
+    return all;
+  }
+
+  /** The later savepoints of other borrowers, which a release at the database would end too. */
+  othersAbove(savepoint: Savepoint): Savepoint[] {
+    const above = this.#stack.slice(this.#stack.indexOf(savepoint) + 1);
+    return above.filter(({ borrower }) => borrower && borrower !== savepoint.borrower);
+  }
+
+  /** Ends a savepoint and those inside it. */
+  remove(savepoint: Savepoint): void {
+    const others = this.othersAbove(savepoint);
+    const ended = this.#stack.splice(this.#stack.indexOf(savepoint));
+    for (const one of ended) one.isOpen = others.includes(one);
+    this.#stack.push(...others);
+  }
+
+  /** Notes a rollback to a savepoint, which stays open. */
+  rolledBack(savepoint: Savepoint): void {
+    for (const one of this.#stack.splice(this.#stack.indexOf(savepoint) + 1)) one.isOpen = false;
+    for (const undo of savepoint.onRollback.splice(0)) undo();
+  }
+
+  /** Notes that a borrower has returned the connection. */
+  disown(borrower: object): void {
+    for (const one of this.#stack) if (one.borrower === borrower) one.borrower = undefined;
+  }
+}

@@ -1,0 +1,44 @@
+/** Which block, and which call of an ORM, the running code belongs to. It follows `await`. */
+
+import { AsyncLocalStorage } from "node:async_hooks";
+
+const storage = new AsyncLocalStorage<Scope | undefined>();
+
+/** A block, or one call of an ORM inside a block. */
+export class Scope {
+  parent = storage.getStore();
+  /** Whether the call has begun its savepoint. */
+  hasSavepoint = false;
+
+  /** @param kind An `operation`, such as a save, may begin a transaction but no named savepoint. */
+  constructor(readonly kind: "block" | "transaction" | "operation") {}
+
+  isWithin(outer: Scope): boolean {
+    return this === outer || (this.parent?.isWithin(outer) ?? false);
+  }
+
+  run<T>(work: () => T): T {
+    return storage.run(this, work);
+  }
+}
+
+/** The scope of the running code, if it is inside a block. */
+export function currentScope(): Scope | undefined {
+  return storage.getStore();
+}
+
+/** Runs a call of an ORM, so that its savepoint can be told from the work beside it. */
+export function runCall<T>(kind: "transaction" | "operation", call: () => T): T {
+  return currentScope() ? new Scope(kind).run(call) : call();
+}
+
+/** Runs `work` as if there were no block: joined pools give it ordinary connections. */
+export function outsideTransaction<T>(work: () => T | PromiseLike<T>): Promise<T> {
+  // The queries of Prisma and Drizzle start only when they are awaited.
+  return withoutScope(async () => await work());
+}
+
+/** As {@link outsideTransaction}, for a function with a callback. */
+export function withoutScope<T>(work: () => T): T {
+  return storage.run(undefined, work);
+}

@@ -1,0 +1,211 @@
+/**
+ * The connection of one transaction, as the application and its ORMs use it together. Their own
+ * transactions become savepoints, and none of them can end the real one. It catches mistakes, not
+ * attacks.
+ */
+
+import {
+  CURE,
+  type DriverConnection,
+  type Loan,
+  ROLLED_BACK,
+  type Send,
+} from "./drivers/driver.js";
+import { type Savepoint, Savepoints, type Sender } from "./savepoints.js";
+import { type Scope, currentScope } from "./scope.js";
+import { type Control, LEVELS, controlOf, split } from "./statements.js";
+
+const ENDED =
+  "the transaction has ended: await every statement inside its block, and start work that " +
+  "continues after the block in `outsideTransaction`";
+const OVERLAP =
+  "a nested transaction or savepoint was rolled back while other work used the same database, " +
+  "which would be lost with it: run them one after another, and join the ORM, not its pool";
+const UNFINISHED = "a nested transaction is still open: await it inside the block";
+/** PostgreSQL's code for every statement after the one that has failed. */
+const IN_FAILED_TRANSACTION = "25P02";
+
+/** Each statement waits for the one before it, so that the savepoints are always known. */
+export class SharedConnection {
+  readonly #savepoints = new Savepoints();
+  #queue: Promise<unknown> = Promise.resolve();
+  #unfinishedStatements = 0;
+  /** Why no more statements are accepted. */
+  #refusal: Error | undefined;
+  /** Why the transaction must not commit. */
+  #failure: Error | undefined;
+  /** The error that has left PostgreSQL's transaction failed. */
+  #statementError: unknown;
+
+  constructor(readonly driver: DriverConnection) {}
+
+  /** A guarded connection for the application, which cannot return it to the pool. */
+  join(): object {
+    return this.driver.joined(this.#loan(false));
+  }
+
+  /** A guarded connection for code that asks the joined pool for one. */
+  lend(): object {
+    return this.driver.lent(this.#loan(true));
+  }
+
+  /** The open savepoints around code in this scope. */
+  savepointsAround(scope: Scope | undefined): Savepoint[] {
+    return this.#savepoints.around(scope, this.#unfinishedStatements > 0);
+  }
+
+  /** Refuses all further statements, and waits for those that were accepted. Never throws. */
+  async seal(refusal?: Error): Promise<void> {
+    this.#refusal ??= refusal ?? new Error(ENDED);
+    await this.#queue;
+  }
+
+  /** Seals the connection. Throws if its work must not be committed. */
+  async finish(): Promise<void> {
+    await this.seal();
+    if (this.#failure) throw this.#failure;
+    if (this.#statementError) throw new Error(ROLLED_BACK, { cause: this.#statementError });
+    if (this.#savepoints.hasTransaction) throw new Error(UNFINISHED);
+  }
+
+  #loan(isFromPool: boolean): Loan {
+    const loan: Loan = {
+      run: (sql, send) => {
+        if (this.#refusal) return Promise.reject(this.#refusal);
+        const sender = { borrower: loan, scope: currentScope() };
+        this.#unfinishedStatements += 1;
+        return this.#inTurn(() =>
+          this.#text(sql, sender, send).finally(() => (this.#unfinishedStatements -= 1)),
+        );
+      },
+      release: isFromPool ? () => this.#takeBack(loan) : undefined,
+    };
+    return loan;
+  }
+
+  /** As a real pool would, this rolls back a transaction that the borrower has left open. */
+  #takeBack(borrower: Loan): void {
+    if (this.#refusal) return;
+    const sender = { borrower, scope: currentScope() };
+    const returned = this.#inTurn(async () => {
+      const open = this.#savepoints.find(undefined, borrower);
+      if (open) await this.#rollBack(open, sender, (sql = "") => this.driver.query(sql));
+      this.#savepoints.disown(borrower);
+    });
+    returned.catch(() => undefined);
+  }
+
+  #inTurn<T>(work: () => Promise<T>): Promise<T> {
+    const result = this.#queue.then(() => (this.#failure ? Promise.reject(this.#failure) : work()));
+    this.#queue = result.catch((cause: unknown) => this.#noteError(cause));
+    return result;
+  }
+
+  /** In MySQL, a deadlock ends the transaction, and later statements would commit by themselves. */
+  async #noteError(cause: unknown): Promise<void> {
+    if (this.#failure || (await this.driver.isInTransaction().catch(() => false))) return;
+    this.#failure = new Error(ROLLED_BACK, { cause });
+  }
+
+  async #text<T>(sql: string, sender: Sender, send: Send<T>): Promise<T> {
+    const { dialect } = this.driver;
+    const statements = split(sql, dialect);
+    const controls = statements.map((statement) => controlOf(statement, dialect));
+    const control = controls.find((one) => one !== undefined);
+    if (!control || statements.length === 1) return this.#statement(control, sender, send);
+    if (dialect === "mysql") throw new Error(`send \`${control.words}\` as a statement of its own`);
+    // As node-postgres does, this returns a list of results.
+    const results: T[] = [];
+    for (const [at, statement] of statements.entries()) {
+      results.push(await this.#statement(controls[at], sender, (sql) => send(sql ?? statement)));
+    }
+    return results as T;
+  }
+
+  async #statement<T>(control: Control | undefined, sender: Sender, send: Send<T>): Promise<T> {
+    if (!control) return this.#work(sender, send);
+    const refusal = () => new Error(`\`${control.words}\` is not allowed here. ${CURE}`);
+    const find = (name?: string) => this.#savepoints.find(name, sender.borrower);
+    switch (control.kind) {
+      case "forbidden":
+        throw refusal();
+      case "isolation":
+        await this.#requireLevel(control.level);
+        return send(this.#nothing());
+      case "begin":
+        if (find()) throw new Error("this connection is in a nested transaction already");
+        await this.#requireLevel(control.level);
+        return this.#begin(undefined, sender, send);
+      case "savepoint":
+        return this.#begin(control.name, sender, send);
+    }
+    const savepoint = find(control.name);
+    // The database reports the unknown name.
+    if (!savepoint && control.name !== undefined) return this.#work(sender, send);
+    // The application wants its work undone, so it must not commit, even if it ignores the error.
+    if (!savepoint) throw control.kind === "rollback" ? (this.#failure = refusal()) : refusal();
+    if (control.kind.startsWith("rollback")) return this.#rollBack(savepoint, sender, send);
+    const isLast = this.#savepoints.othersAbove(savepoint).length === 0;
+    this.#savepoints.noteStatement(sender, savepoint);
+    const result = await send(isLast ? `RELEASE SAVEPOINT ${savepoint.id}` : this.#nothing());
+    this.#savepoints.remove(savepoint);
+    return result;
+  }
+
+  async #work<T>(sender: Sender, send: () => Promise<T>): Promise<T> {
+    this.#savepoints.noteStatement(sender);
+    try {
+      return await send();
+    } catch (error) {
+      const { code, severity } = error as { code?: unknown; severity?: unknown };
+      const isOfServer = this.driver.dialect === "postgres" && severity !== undefined;
+      if (isOfServer && code !== IN_FAILED_TRANSACTION) this.#statementError = error;
+      throw error;
+    }
+  }
+
+  async #begin<T>(name: string | undefined, sender: Sender, send: Send<T>): Promise<T> {
+    const savepoint = this.#savepoints.create(name, sender);
+    const result = await this.#work(sender, () => send(`SAVEPOINT ${savepoint.id}`));
+    this.#savepoints.push(savepoint);
+    return result;
+  }
+
+  async #rollBack<T>(savepoint: Savepoint, sender: Sender, send: Send<T>): Promise<T> {
+    try {
+      const others = this.#savepoints.othersAbove(savepoint);
+      const endsOthers = others.some(({ name }) => name === undefined);
+      if (savepoint.hasOtherWork || endsOthers) throw new Error(OVERLAP);
+      this.#savepoints.noteStatement(sender, savepoint);
+      const result = await send(`ROLLBACK TO SAVEPOINT ${savepoint.id}`);
+      this.#statementError = undefined;
+      this.#savepoints.rolledBack(savepoint);
+      if (savepoint.name !== undefined) return result;
+      await this.driver.query(`RELEASE SAVEPOINT ${savepoint.id}`);
+      this.#savepoints.remove(savepoint);
+      return result;
+    } catch (error) {
+      // ORMs ignore the error of a rollback.
+      throw (this.#failure = error as Error);
+    }
+  }
+
+  /** The transaction has begun, so its level can only be checked. A stronger one is enough. */
+  async #requireLevel(wanted: string | undefined): Promise<void> {
+    if (wanted === undefined) return;
+    const rows = await this.driver.query(
+      this.driver.dialect === "postgres"
+        ? "SHOW transaction_isolation"
+        : "SHOW SESSION VARIABLES WHERE variable_name IN ('tx_isolation', 'transaction_isolation')",
+    );
+    const shown = JSON.stringify(rows).toLowerCase().replaceAll("-", " ");
+    if (LEVELS.slice(LEVELS.indexOf(wanted)).some((level) => shown.includes(level))) return;
+    const cure = "make it the default of the pool's connections";
+    throw new Error(`the transaction has begun with a weaker level than ${wanted}: ${cure}`);
+  }
+
+  /** A statement without effect, which gives the caller a result of its driver. */
+  #nothing(): string {
+    return this.driver.dialect === "postgres" ? "SELECT" : "DO 0";
+  }
+}

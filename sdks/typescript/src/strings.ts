@@ -1,0 +1,207 @@
+/** The places of a request in which the node reads templates, and how strings are written there. */
+
+import { Decimal } from "./json.js";
+import { Template, escapeTemplate } from "./template.js";
+import type * as wire from "./wire.js";
+
+/** The type `T` of the API, with a {@link Template} allowed in place of any free text. */
+export type Templated<T> = T extends string
+  ? T | (string extends T ? Template : never)
+  : T extends object
+    ? { [Field in keyof T]: Templated<T[Field]> }
+    : T;
+
+type TemplateField = "do" | "undo" | "try" | "confirm" | "cancel" | "message" | "until";
+
+/** A branch of the API, whose calls and messages can have templates. */
+export type Branch = Omit<wire.Branch, TemplateField> & Templated<Pick<wire.Branch, TemplateField>>;
+
+/** A request of the API that begins a transaction, with such branches. */
+export type TransactionRequest = Omit<wire.BeginTransaction, "branches" | "ask"> & {
+  branches?: Branch[];
+  ask?: { resource: string; call: Templated<wire.Call> };
+};
+
+type Encode = (value: string) => string;
+type Write = (value: unknown) => unknown;
+
+const WHOLE = /^\{\{[^{}]*\}\}$/;
+/** In the data of events, the node leaves all other braces alone. */
+const READ_IN_EVENTS = /^\{\{[^{}]*\}\}$|\{\{\s*['"][{}]/;
+
+function isObject(value: unknown): value is Record<string, unknown> {
+  return typeof value === "object" && value !== null && !(value instanceof Template);
+}
+
+/** Rewrites these fields of an object, or of each in a list. The node explains other shapes. */
+function mapFields(value: unknown, writers: Record<string, Write>): unknown {
+  if (Array.isArray(value)) return value.map((item) => mapFields(item, writers));
+  if (!isObject(value)) return value;
+  const present = Object.entries(writers).filter(([field]) => value[field] !== undefined);
+  const written = present.map(([field, write]) => [field, write(value[field])] as const);
+  return { ...value, ...Object.fromEntries(written) };
+}
+
+/** Rewrites each string that `JSON.stringify` would write as a value. */
+function mapStrings(given: unknown, write: (text: string | Template) => string): unknown {
+  if (given instanceof Decimal) return given;
+  const hasJson = isObject(given) && typeof given.toJSON === "function";
+  const value = hasJson ? (given as { toJSON(): unknown }).toJSON() : given;
+  if (typeof value === "string" || value instanceof Template) return write(value);
+  if (value instanceof String) return write(value.valueOf());
+  if (Array.isArray(value)) return value.map((item) => mapStrings(item, write));
+  if (!isObject(value) || value instanceof Number || value instanceof Boolean) return value;
+  return Object.fromEntries(Object.entries(value).map(([key, v]) => [key, mapStrings(v, write)]));
+}
+
+function inPath(value: string): string {
+  if (/^\.{0,2}$/.test(value)) throw new TypeError("a value in a path cannot be empty, . or ..");
+  return encodeURIComponent(value);
+}
+
+/** A body that is one text has the syntax of its content type. */
+function bodyEncoding({ body, headers }: Record<string, unknown>): Encode {
+  if (!(body instanceof Template) || !isObject(headers)) return String;
+  const [, type] = Object.entries(headers).find(([name]) => /^content-type$/i.test(name)) ?? [];
+  if (typeof type !== "string") return String;
+  if (/^\s*application\/x-www-form-urlencoded/i.test(type)) return encodeURIComponent;
+  if (!/^[^;]*[/+]xml\s*(;|$)/i.test(type)) return String;
+  return (value) => value.replace(/[&<>"']/g, (sign) => `&#${sign.charCodeAt(0)};`);
+}
+
+function wholeExpression(template: Template, place: string): string {
+  const [expression] = template.expressions;
+  if (expression !== undefined && WHOLE.test(template.source())) return expression;
+  throw new TypeError(`a template in \`${place}\` must be one whole value, such as {{pay.id}}`);
+}
+
+/** Writes the strings of a client's requests. */
+export class Strings {
+  /** The places that have had their warning. */
+  readonly #warned = new Set<string>();
+
+  /** @param isLiteral Whether plain strings are text. */
+  constructor(readonly isLiteral: boolean) {}
+
+  branch(branch: Branch | Templated<wire.Branch>): wire.Branch {
+    const calls = ["do", "undo", "try", "confirm", "cancel"].map(
+      (field) => [field, (call: unknown) => this.#call(call, field)] as const,
+    );
+    const data = (value: unknown) => mapStrings(value, (text) => this.#inEvent(text));
+    return mapFields(branch, {
+      ...Object.fromEntries(calls),
+      message: (message) => this.message(message, "message"),
+      until: this.texts("until"),
+      sql: (statements) => this.#statements(statements, false),
+      events: (events) => mapFields(events, { data, metadata: data }),
+    }) as wire.Branch;
+  }
+
+  ask(ask: TransactionRequest["ask"]): wire.Ask | undefined {
+    return mapFields(ask, { call: (call) => this.#call(call, "ask") }) as wire.Ask | undefined;
+  }
+
+  protected message(message: unknown, place: string): unknown {
+    if (!isObject(message)) return message;
+    const writers = Object.keys(message).map(
+      (field) =>
+        [field, this.texts(`${place}.${field}`, field === "path" ? inPath : String)] as const,
+    );
+    return mapFields(message, Object.fromEntries(writers));
+  }
+
+  protected texts(place: string, encode: Encode = String): Write {
+    return (value) => mapStrings(value, (text) => this.#text(text, place, encode));
+  }
+
+  protected parameter(parameter: unknown, isStep: boolean): unknown {
+    if (parameter instanceof Template) return { output: wholeExpression(parameter, "sql") };
+    // The node refuses a parameter of a step that looks like a template.
+    const isAlike = isStep && typeof parameter === "string" && WHOLE.test(parameter);
+    return isAlike && this.isLiteral ? { text: parameter } : parameter;
+  }
+
+  /** The warning about a plain string with braces. It never quotes the string. */
+  protected warning(place: string): string | undefined {
+    if (this.isLiteral) return undefined;
+    const cure = "create the client with `literalStrings: true`, and write `template(…)`";
+    return `a plain string in \`${place}\` has \`{{\`, so the node reads it as a template: ${cure}`;
+  }
+
+  #text(text: string | Template, place: string, encode?: Encode): string {
+    if (text instanceof Template) return text.source(encode);
+    const hasBraces = text.replaceAll("{{'{{'}}", "").includes("{{");
+    const warning = hasBraces && !this.#warned.has(place) && this.warning(place);
+    if (warning) {
+      this.#warned.add(place);
+      process.emitWarning(warning, { type: "HandfastWarning", code: "HANDFAST_TEMPLATE" });
+    }
+    return this.isLiteral ? escapeTemplate(text) : text;
+  }
+
+  #inEvent(text: string | Template): string {
+    if (typeof text === "string")
+      return READ_IN_EVENTS.test(text) ? this.#text(text, "events") : text;
+    if (text.expressions.length > 0) wholeExpression(text, "events");
+    return text.source();
+  }
+
+  #call(call: unknown, place: string): unknown {
+    if (!isObject(call)) return this.texts(place, inPath)(call);
+    return mapFields(call, {
+      call: this.texts(`${place}.call`, inPath),
+      headers: this.texts(`${place}.headers`),
+      body: this.texts(`${place}.body`, bodyEncoding(call)),
+      message: (message) => this.message(message, `${place}.message`),
+      sql: (statements) => this.#statements(statements, true),
+    });
+  }
+
+  #statements(statements: unknown, isStep: boolean): unknown {
+    const write = (part: unknown, at: number): unknown =>
+      at === 1 && Array.isArray(part) ? part.map((one) => this.parameter(one, isStep)) : part;
+    if (!Array.isArray(statements)) return statements;
+    return statements.map((one: unknown) => (Array.isArray(one) ? one.map(write) : one));
+  }
+}
+
+/** The settings for storing a definition. */
+export interface DefinitionOptions {
+  /** Why it is stored, for the audit trail. */
+  reason?: string;
+  /** Replaces the client's option. Give `false` for a file, whose strings are templates. */
+  literalStrings?: boolean;
+}
+
+/** Writes the strings of a stored definition, which has templates in more places. */
+export class DefinitionStrings extends Strings {
+  saga(definition: Templated<wire.SagaDefinition>): wire.SagaDefinition {
+    const branches = definition.branches.map((branch) => this.#names(this.branch(branch)));
+    const locks = this.texts("locks");
+    return mapFields({ ...definition, branches }, { locks }) as wire.SagaDefinition;
+  }
+
+  flow(definition: Templated<wire.FlowDefinition>): wire.FlowDefinition {
+    const message = (value: unknown) => this.message(value, "on_overdue.message");
+    const on_overdue = (action: unknown) => mapFields(action, { message });
+    return mapFields(definition, { on_overdue }) as wire.FlowDefinition;
+  }
+
+  protected override parameter(parameter: unknown, isStep: boolean): unknown {
+    if (typeof parameter === "string") return this.texts("sql")(parameter);
+    return super.parameter(parameter, isStep);
+  }
+
+  /** A definition is its author's text, so it is the escaping that may be a surprise. */
+  protected override warning(place: string): string | undefined {
+    if (!this.isLiteral) return undefined;
+    const cure = "write `template(…)`, or store a file with `literalStrings: false`";
+    return `a plain string in \`${place}\` has \`{{\`, and is stored as text: ${cure}`;
+  }
+
+  readonly #names = (value: unknown): unknown => {
+    const texts = ["order_key", "stream", "id", "tags", "prefix"].map((f) => [f, this.texts(f)]);
+    const inner = ["events", "checks", "read", "query"].map((field) => [field, this.#names]);
+    return mapFields(value, Object.fromEntries([...texts, ...inner]) as Record<string, Write>);
+  };
+}
