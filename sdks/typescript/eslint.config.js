@@ -6,7 +6,9 @@ export default ts.config(
   js.configs.recommended,
   ts.configs.strict,
   {
-    languageOptions: { globals: { console: "readonly", process: "readonly", URL: "readonly" } },
+    languageOptions: {
+      globals: { console: "readonly", process: "readonly", URL: "readonly", fetch: "readonly" },
+    },
   },
   {
     files: ["src/**/*.ts"],
@@ -14,6 +16,11 @@ export default ts.config(
     extends: [ts.configs.recommendedTypeChecked],
     languageOptions: { parserOptions: { projectService: true } },
     rules: { "max-lines": ["error", 500], "max-lines-per-function": ["error", 60] },
+  },
+  {
+    files: ["orms/jest/*.cjs"],
+    languageOptions: { globals: { require: "readonly", test: "readonly", expect: "readonly" } },
+    rules: { "@typescript-eslint/no-require-imports": "off" },
   },
   { files: ["test/**/*.ts"], rules: { "@typescript-eslint/no-non-null-assertion": "off" } },
 );

@@ -35,13 +35,16 @@ test("the packed package works in an empty directory", (t) => {
   const { exports } = JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
   const paths = Object.keys(exports).filter((path) => path !== "./package.json");
   const names = paths.map((path) => JSON.stringify(join("handfast", path)));
+  const requires = names.map((name) => `require(${name});`).join("");
+  run(empty, "node", "-e", requires);
   if (process.features.require_module) {
-    run(empty, "node", "-e", names.map((name) => `require(${name});`).join(""));
+    run(empty, "node", "--no-experimental-require-module", "-e", requires);
   }
 
   // The declarations need neither a driver's nor a framework's types.
-  writeFileSync(join(empty, "user.mts"), names.map((name) => `import ${name};`).join(""));
+  const imports = names.map((name, at) => `export * as m${at} from ${name};`).join("");
+  for (const file of ["user.mts", "user.cts"]) writeFileSync(join(empty, file), imports);
   const types = ["--typeRoots", join(root, "node_modules/@types"), "--types", "node"];
-  const flags = ["--noEmit", "--strict", "--module", "nodenext", "--target", "es2022", ...types];
-  run(empty, join(root, "node_modules/.bin/tsc"), ...flags, "user.mts");
+  const flags = ["--noEmit", "--strict", "--module", "node16", "--target", "es2022", ...types];
+  run(empty, join(root, "node_modules/.bin/tsc"), ...flags, "user.mts", "user.cts");
 });
