@@ -1,20 +1,24 @@
 // The code of the manual and the README, so that tsc checks it. A test compares the texts.
 
 import { eq } from "drizzle-orm";
-import { drizzle } from "drizzle-orm/node-postgres";
+import { type NodePgDatabase, drizzle } from "drizzle-orm/node-postgres";
 import { integer, pgTable, text } from "drizzle-orm/pg-core";
-import { Handfast } from "handfast";
+import { Handfast, template } from "handfast";
 import { startNode } from "handfast/testing";
 import type pg from "pg";
 
 declare const hf: Handfast;
 declare const pool: pg.Pool;
+declare const orm: NodePgDatabase;
 declare const ledgerPool: pg.Pool;
 declare function writeReport(options: { fence: number; signal: AbortSignal }): Promise<void>;
 const accounts = pgTable("account", { id: text().primaryKey(), balance: integer().notNull() });
 
 export function connect(): Handfast {
-  const hf = new Handfast(["https://a:7400", "https://b:7400"], { token: process.env.TOKEN });
+  const hf = new Handfast(["https://a:7400", "https://b:7400"], {
+    token: process.env.TOKEN,
+    literalStrings: true,
+  });
   return hf;
 }
 
@@ -27,7 +31,7 @@ export async function outcomes(): Promise<void> {
 
 export async function block(): Promise<void> {
   const order = await hf.transaction("order-42", async (tx) => {
-    const db = drizzle(await tx.join("ledger", pool));
+    const db = await tx.join("ledger", orm);
     const alice = eq(accounts.id, "alice");
     const [account] = await db.select().from(accounts).where(alice).for("update");
     if (!account || account.balance < 100) throw new Error("no credit");
@@ -38,6 +42,29 @@ export async function block(): Promise<void> {
     return balance;
   });
   if (order.ran) console.log(order.value);
+}
+
+export async function texts(customer: { name: string; note: string }): Promise<void> {
+  await hf.transaction("order-46", async (tx) => {
+    await tx.step("pay", "payments", { do: "POST /charges", undo: "POST /refunds" });
+    const call = template`POST /customers/${customer.name}/receipts/{{pay.id}}`;
+    const body = { note: customer.note, charge: template("{{pay.id}}") };
+    await tx.deliver("receipt", "mailer", { do: { call, body } });
+  });
+}
+
+export async function savepoint(): Promise<void> {
+  await hf.transaction("order-47", async (tx) => {
+    const db = await tx.join("ledger", pool);
+    await db.query("SAVEPOINT bonus");
+    try {
+      await tx.deliver("congratulate", "mailer", { message: { type: "BonusGranted" } });
+      await db.query("INSERT INTO bonus VALUES ($1)", ["alice"]);
+      await db.query("RELEASE SAVEPOINT bonus");
+    } catch {
+      await db.query("ROLLBACK TO SAVEPOINT bonus"); // The message is not sent.
+    }
+  });
 }
 
 export async function whole(): Promise<void> {
@@ -52,9 +79,9 @@ export async function whole(): Promise<void> {
 
 export async function outbox(): Promise<void> {
   const ask = { resource: "shop", call: "POST /handfast/ask" };
-  const deliver = [{ name: "tell", resource: "mailer", message: { type: "OrderPlaced" } }];
-  await hf.outbox("order-44", pool, { ask, deliver }, async (db) => {
+  await hf.outbox("order-44", pool, { ask }, async (db, outbox) => {
     await db.query("INSERT INTO orders VALUES ($1)", [44]);
+    await outbox.deliver("tell", "mailer", { message: { type: "OrderPlaced" } });
   });
 }
 
@@ -70,7 +97,7 @@ export async function testing(): Promise<void> {
 }
 
 export async function readme(): Promise<void> {
-  const hf = new Handfast("http://127.0.0.1:7400");
+  const hf = new Handfast("http://127.0.0.1:7400", { literalStrings: true });
 
   await hf.transaction("order-42", async (tx) => {
     const ledger = await tx.join("ledger", ledgerPool);

@@ -8,7 +8,8 @@ const squeezed = (code: string) => code.replaceAll(/^import .*;$/gm, "").replace
 
 test("the manual's code is in the examples, which tsc checks", () => {
   const files = readdirSync(new URL("examples", root)).filter((name) => name.endsWith(".ts"));
-  const checked = squeezed(files.map((name) => read(`examples/${name}`)).join("\n"));
+  const paths = [...files.map((name) => `examples/${name}`), "orms/manual.ts"];
+  const checked = squeezed(paths.map(read).join("\n"));
   for (const page of ["README.md", "../../docs/reference/typescript.md"]) {
     const blocks = [...read(page).matchAll(/^```ts\n([^]*?)^```/gm)];
     assert.notEqual(blocks.length, 0);

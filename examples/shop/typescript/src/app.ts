@@ -8,15 +8,15 @@ import { AbortedError, Handfast, type Transaction, UnknownError } from "handfast
 import { connect, setting } from "./settings.js";
 import { items, orders } from "./tables.js";
 
-const hf = new Handfast(setting("HANDFAST_URL"));
-const pools = { stock: connect("STOCK"), orders: connect("ORDERS") };
+const hf = new Handfast(setting("HANDFAST_URL"), { literalStrings: true });
+const databases = { stock: drizzle(connect("STOCK")), orders: drizzle(connect("ORDERS")) };
 
 type Order = { id: string; item: string; count: number; card: string };
 
 class SoldOut extends Error {}
 
-async function place(tx: Transaction, { id, item: name, count }: Order): Promise<void> {
-  const stock = drizzle(await tx.join("stock", pools.stock));
+async function place(tx: Transaction, { id, item: name, count, card }: Order): Promise<void> {
+  const stock = await tx.join("stock", databases.stock);
   const [item] = await stock.select().from(items).where(eq(items.name, name)).for("update");
   if (!item || item.stock < count) throw new SoldOut();
   await stock
@@ -25,10 +25,10 @@ async function place(tx: Transaction, { id, item: name, count }: Order): Promise
     .where(eq(items.name, name));
 
   const total = item.price * count;
-  const books = drizzle(await tx.join("orders", pools.orders));
+  const books = await tx.join("orders", databases.orders);
   await books.insert(orders).values({ id, item: name, count, total });
 
-  const body = { card: "{{input.card}}", amount: total };
+  const body = { card, amount: total };
   await tx.step("pay", "payments", {
     do: { call: "POST /charges", body },
     undo: { call: "POST /refunds", body },
@@ -52,8 +52,7 @@ app.post("/orders", express.json(), async (request, response) => {
   }
   try {
     // The gid makes it safe to send the order again: it gets the outcome of the first time.
-    const options = { input: { card: order.card }, deadlineMs: 5000 };
-    await hf.transaction(`order-${order.id}`, (tx) => place(tx, order), options);
+    await hf.transaction(`order-${order.id}`, (tx) => place(tx, order), { deadlineMs: 5000 });
     response.status(201).json({ outcome: "committed" });
   } catch (error) {
     if (error instanceof UnknownError) response.status(202).json({ outcome: "unknown" });

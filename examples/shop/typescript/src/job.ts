@@ -8,7 +8,7 @@ import { createFenceTable, guard, Handfast, localTransaction } from "handfast";
 import { connect, setting } from "./settings.js";
 import { orders, revenue } from "./tables.js";
 
-const hf = new Handfast(setting("HANDFAST_URL"));
+const hf = new Handfast(setting("HANDFAST_URL"), { literalStrings: true });
 const pool = connect("ORDERS");
 await createFenceTable(pool);
 
