@@ -8,13 +8,13 @@ mod kafka;
 mod kinds;
 mod nats;
 mod patroni;
+mod ports;
 mod rabbitmq;
 mod standby;
 mod user;
 
 use std::{
     fs::{self, File},
-    net::TcpListener,
     os::unix::fs::PermissionsExt as _,
     path::Path,
     process::{Command, ExitStatus, Stdio},
@@ -26,7 +26,7 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tempfile::TempDir;
 
 use self::{
-    kinds::{KINDS, NEWEST_VARIABLE, Recipe, Site},
+    kinds::{DATABASES, NEWEST_VARIABLE, Recipe, SHARED, Site},
     user::User,
 };
 use crate::{
@@ -39,6 +39,7 @@ pub use self::{
     kinds::{BROKERS, ETCD, Kind, MARIADB, NEWEST, OPTIONAL, POSTGRES, REDIS, ZOOKEEPER},
     nats::NATS,
     patroni::Patroni,
+    ports::free_port,
     rabbitmq::RABBITMQ,
 };
 
@@ -63,14 +64,28 @@ pub struct Options {
 /// What all tests together need, but the brokers.
 impl Default for Options {
     fn default() -> Self {
-        Self::of(KINDS.iter().flat_map(|kind| vec![*kind; kind.count]))
+        Self::for_tests(&[&DATABASES[..], &SHARED].concat())
     }
 }
 
 impl Options {
-    /// What the second round of the tests needs: MySQL and the newest PostgreSQL.
+    /// PostgreSQL and MariaDB, of which each worker of the tests has its own.
+    pub fn databases() -> Self {
+        Self::for_tests(&DATABASES)
+    }
+
+    /// What takes their place in the round on the newest databases.
     pub fn newest() -> Self {
-        Self::of(NEWEST.iter().flat_map(|kind| vec![*kind; kind.count]))
+        Self::for_tests(&NEWEST)
+    }
+
+    /// What all workers of the tests share, but the brokers.
+    pub fn shared() -> Self {
+        Self::for_tests(&SHARED)
+    }
+
+    fn for_tests(kinds: &[&'static Kind]) -> Self {
+        Self::of(kinds.iter().flat_map(|kind| vec![*kind; kind.count]))
     }
 
     /// Only these servers.
@@ -320,9 +335,4 @@ impl Server {
             thread::sleep(Duration::from_millis(20));
         }
     }
-}
-
-/// A port that is free now.
-pub fn free_port() -> Result<u16> {
-    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
 }

@@ -14,7 +14,6 @@ use std::{
     collections::BTreeSet,
     fmt::Write as _,
     fs,
-    net::TcpListener,
     os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
     process::{Command, Stdio},
@@ -25,7 +24,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use xtask::{
     install::{Needs, find_in_path, install},
     process::Interrupt,
-    servers::{MARIADB, Options, POSTGRES, Servers},
+    servers::{MARIADB, Options, POSTGRES, Servers, free_port},
 };
 
 use crate::{HANDFAST, program};
@@ -81,8 +80,7 @@ fn tutorials_and_guides_work() {
 
     let mut checked = 0;
     for page in pages() {
-        let listeners = PORTS.map(|_| TcpListener::bind("127.0.0.1:0").unwrap());
-        let free = listeners.map(|listener| listener.local_addr().unwrap().port().to_string());
+        let free = PORTS.map(|_| free_port().unwrap().to_string());
         let ports: Vec<_> = PORTS.into_iter().zip(free).chain(databases.clone()).collect();
         let directory = root.path().join(page.file_stem().unwrap());
         let mut text = fs::read_to_string(&page).unwrap();

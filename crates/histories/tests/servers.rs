@@ -3,7 +3,6 @@
 use std::{
     env,
     fs::OpenOptions,
-    net::TcpListener,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     sync::atomic::{AtomicU32, Ordering},
@@ -146,16 +145,9 @@ impl Drop for Process {
     }
 }
 
-/// A free address. Its port is below those of outgoing connections, one of which could take it
-/// while its process is down.
+/// An address that no other test gets.
 pub fn free_address() -> String {
-    loop {
-        let port = 18_000 + (std::process::id() % 2_000 * 97 + next()) % 2_000;
-        let address = format!("127.0.0.1:{port}");
-        if TcpListener::bind(&address).is_ok() {
-            return address;
-        }
-    }
+    format!("127.0.0.1:{}", xtask::servers::free_port().unwrap())
 }
 
 fn next() -> u32 {

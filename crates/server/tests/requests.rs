@@ -213,6 +213,7 @@ impl Lines {
 pub fn nowhere() -> String {
     static GIVEN: AtomicU16 = AtomicU16::new(0);
     let [high, low] = GIVEN.fetch_add(1, Ordering::Relaxed).to_be_bytes();
-    let socket = std::net::TcpListener::bind((Ipv4Addr::new(127, 1, high, low), 0)).unwrap();
+    let process = u8::try_from(1 + std::process::id() % 254).unwrap();
+    let socket = std::net::TcpListener::bind((Ipv4Addr::new(127, process, high, low), 0)).unwrap();
     socket.local_addr().unwrap().to_string()
 }

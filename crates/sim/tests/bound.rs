@@ -43,7 +43,7 @@ impl Bound {
             Some(old) if !is_long() => assert_eq!(
                 old,
                 page::line(&cells),
-                "stale: run `HANDFAST_BLESS=1 HANDFAST_TEST_LONG=1 cargo test -p handfast-sim`"
+                "stale: run `HANDFAST_BLESS=1 HANDFAST_TEST_LONG=1 cargo suite sim-tests`"
             ),
             _ => page::row(TABLE, &cells),
         }

@@ -1,12 +1,7 @@
 //! Tables of docs/internals/proof.md, which come from the tests: compared, or written anew with
 //! HANDFAST_BLESS=1.
 
-use std::sync::Mutex;
-
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/internals/proof.md");
-
-/// Tests run in parallel, and write the same page.
-static WRITING: Mutex<()> = Mutex::new(());
 
 /// Compares or replaces the table with this name.
 pub fn table(name: &str, table: &str) {
@@ -42,7 +37,9 @@ pub fn find(name: &str, first: &str) -> Option<String> {
 }
 
 fn between(name: &str, renew: impl FnOnce(&str) -> String) {
-    let _alone = WRITING.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+    // Tests in several processes read and write the page.
+    let lock = std::fs::File::open(PAGE).unwrap();
+    lock.lock().unwrap();
     let page = std::fs::read_to_string(PAGE).unwrap();
     let begin = format!("<!-- {name}: made by the tests with HANDFAST_BLESS=1 -->\n");
     let end = format!("<!-- end of the {name} -->\n");

@@ -2,17 +2,15 @@
 
 use std::{
     env, fs,
-    net::TcpListener,
     path::Path,
     process::{Command, Stdio},
-    sync::atomic::{AtomicU32, Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
 use handfast_client::{Handfast, wire::EventFilter};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
-use xtask::process::Running;
+use xtask::{process::Running, servers::free_port};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_choreography");
 /// Only a test that fails waits so long.
@@ -28,7 +26,7 @@ pub struct Shop {
 
 impl Shop {
     pub async fn up(broker: Option<&str>) -> Self {
-        let (directory, port) = (TempDir::new().unwrap(), free_port());
+        let (directory, port) = (TempDir::new().unwrap(), free_port().unwrap());
         let beside = Path::new(PROGRAM).with_file_name("handfast");
         let log = fs::File::create(directory.path().join("up.log")).unwrap();
         let mut up = command(directory.path(), port);
@@ -118,15 +116,4 @@ fn command(directory: &Path, port: u16) -> Command {
     command.arg("--data").arg(directory).args(["--port", &port.to_string()]);
     command.env_remove("SHOP_BROKER").stdin(Stdio::null());
     command
-}
-
-/// Below the ports that the system hands out, so that nobody gets it while the node is dead.
-fn free_port() -> u16 {
-    static TRIED: AtomicU32 = AtomicU32::new(0);
-    loop {
-        let port = 14_000 + ((std::process::id() * 4 + TRIED.fetch_add(1, Relaxed)) % 4_000) as u16;
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            return port;
-        }
-    }
 }

@@ -19,8 +19,11 @@ use crate::{
     process::output,
 };
 
-/// Every kind that tests use, but the [`OPTIONAL`]. Another needs an entry here, and nothing else.
-pub const KINDS: [&Kind; 6] = [&POSTGRES, &MARIADB, &REDIS, &ZOOKEEPER, &ETCD, &HANDFAST];
+/// The kinds of which each worker of the tests has its own servers.
+pub const DATABASES: [&Kind; 2] = [&POSTGRES, &MARIADB];
+
+/// The other kinds that tests use, but the [`OPTIONAL`]. A new kind needs only an entry here.
+pub const SHARED: [&Kind; 4] = [&REDIS, &ZOOKEEPER, &ETCD, &HANDFAST];
 
 /// The message brokers.
 pub const BROKERS: [&Kind; 3] = [&KAFKA, &RABBITMQ, &NATS];

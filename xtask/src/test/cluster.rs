@@ -1,16 +1,12 @@
 //! Which tests of the server's API run again on a cluster, over PostgreSQL.
 
-/// The suite that has them.
-pub const SUITE: &str = "handfast-server tests";
-/// Tells their harness which cluster to start.
-pub const SWITCH: &str = "HANDFAST_TEST_STORAGE";
-/// Its values, each with the words for the summary. A test runs on one of them.
-pub const STORAGES: [(&str, &str); 2] =
-    [("spread", "on a spread cluster"), ("postgres", "through a standby")];
-/// Tests at a time. Each has up to three nodes, and all share the connections of one server.
-pub const THREADS: &str = "3";
+use super::job::Round;
 
-const MODULES: [&str; 24] = [
+/// The suite that has them.
+pub const SUITE: &str = "server-tests";
+
+/// Their modules.
+pub const MODULES: [&str; 24] = [
     "api",
     "audit",
     "bulk",
@@ -91,10 +87,21 @@ const NOT_SPREAD: &[&str] = &[
     "sessions::strays::a_later_branch_of_a_node_stops_this_one",
 ];
 
-/// On which of the [`STORAGES`] the test with this path runs again, if at all.
-pub fn storage(test: &str) -> Option<&'static str> {
+/// Whether the test with this path runs again in a round on a cluster.
+pub fn runs_in(round: Round, test: &str) -> bool {
     let is_among = |starts: &[&str]| starts.iter().any(|start| test.starts_with(start));
-    let is_wanted = test.split_once("::").is_some_and(|(module, _)| MODULES.contains(&module));
-    let storage = if is_among(NOT_SPREAD) { "postgres" } else { "spread" };
-    (is_wanted && !is_among(ON_FILES) && !is_among(IN_PROCESS)).then_some(storage)
+    test.split_once("::").is_some_and(|(module, _)| MODULES.contains(&module))
+        && !is_among(ON_FILES)
+        && !is_among(IN_PROCESS)
+        && !(round == Round::Spread && is_among(NOT_SPREAD))
+}
+
+/// The environment variable that tells the tests' harness which cluster to start.
+pub fn storage_variable(round: Round) -> Option<(&'static str, &'static str)> {
+    let storage = match round {
+        Round::First | Round::Newest => return None,
+        Round::Standby => "postgres",
+        Round::Spread => "spread",
+    };
+    Some(("HANDFAST_TEST_STORAGE", storage))
 }

@@ -1,40 +1,96 @@
 //! The suites in other languages than Rust. Each is a script that installs its libraries.
 
-use std::process::Command;
+use std::{process::Command, time::Duration};
 
+use super::job::{Job, Program};
 use crate::{
     Result,
     install::{find_in_path, install},
     prepare::BROWSER,
+    process::{Interrupt, follow, output},
     repo,
 };
 
-/// Each script, and the programs that it needs.
-const SCRIPTS: [(&str, &[&str]); 6] = [
-    ("sdks/python/check", &["python3"]),
-    ("examples/shop/python/start", &["python3"]),
-    ("sdks/typescript/check", &["npm"]),
-    ("examples/shop/typescript/start", &["npm"]),
-    ("sdks/conformance/check", &["python3", "npm"]),
-    ("web/check", &["npm", "chromium"]),
+const INSTALL_WITHIN: Duration = Duration::from_secs(30 * 60);
+
+/// A script that takes the arguments `install` and `test FILE`.
+pub struct Script {
+    /// Its path from the root.
+    pub path: &'static str,
+    /// The directory of its tests, from that of the script.
+    directory: &'static str,
+    /// The names of their files; `*` is any text.
+    pattern: &'static str,
+    /// The programs that it needs.
+    needs: &'static [&'static str],
+}
+
+/// Every such script. The suites with the longest files come first.
+pub static SCRIPTS: [Script; 6] = [
+    Script::new("sdks/conformance/check", "scenarios", "test_*.py", &["python3", "npm"]),
+    Script::new("examples/shop/python/start", "", "test_*.py", &["python3"]),
+    Script::new("examples/shop/typescript/start", "test", "*.test.ts", &["npm"]),
+    Script::new("web/check", "test", "*.test.js", &["npm", "chromium"]),
+    Script::new("sdks/python/check", "tests", "test_*.py", &["python3"]),
+    Script::new("sdks/typescript/check", "test", "*.test.ts", &["npm"]),
 ];
 
-/// The two longest. They run at the same time: they share no files, and each leaves a core idle.
-pub const TOGETHER: [&str; 2] = ["sdks/conformance/check", "web/check"];
-
-/// The command of each suite by its name, or the program that is missing for it.
-pub fn all() -> Result<Vec<(&'static str, std::result::Result<Command, &'static str>)>> {
-    if std::env::var_os("CI").is_some() {
-        install(&[BROWSER])?;
+impl Script {
+    const fn new(
+        path: &'static str,
+        directory: &'static str,
+        pattern: &'static str,
+        needs: &'static [&'static str],
+    ) -> Self {
+        Self { path, directory, pattern, needs }
     }
-    let binary = repo::target_directory()?.join("debug/handfast");
-    let one = |(script, needs): (&'static str, &[&'static str])| {
-        let mut command = Command::new(repo::root().join(script));
-        command.arg("test").env("HANDFAST_BINARY", &binary);
-        let missing = needs.iter().copied().find(|program| find_in_path(program).is_none());
-        (script, missing.map_or(Ok(command), Err))
-    };
-    Ok(SCRIPTS.map(one).into())
+
+    /// Its files of tests, relative to the script, in order.
+    pub fn test_files(&self) -> Result<Vec<String>> {
+        let mut find = Command::new("find");
+        find.current_dir(repo::root().join(self.path).with_file_name(""));
+        find.arg(format!("./{}", self.directory));
+        find.args(["-name", "node_modules", "-prune", "-o", "-name", self.pattern, "-print"]);
+        let found = output(&mut find)?;
+        let mut files: Vec<String> =
+            found.lines().map(|file| file.trim_start_matches(['.', '/']).into()).collect();
+        if files.is_empty() {
+            return Err(format!("`{}` has no tests", self.path).into());
+        }
+        files.sort();
+        Ok(files)
+    }
+
+    pub fn command(&self, verb: &str) -> Command {
+        let mut command = Command::new(repo::root().join(self.path));
+        command.arg(verb);
+        command
+    }
+}
+
+/// Installs and builds what the jobs' scripts need, one script at a time, because they share files.
+/// Removes the jobs of a script that lacks a program, and returns the reasons.
+pub fn install_libraries(jobs: &mut Vec<Job>, interrupt: &Interrupt) -> Result<Vec<String>> {
+    let mut left_out = Vec::new();
+    for script in &SCRIPTS {
+        let is_its = |job: &Job| matches!(job.program, Program::Script { script: its, .. } if its.path == script.path);
+        if !jobs.iter().any(is_its) {
+            continue;
+        }
+        if std::env::var_os("CI").is_some() {
+            install(&[BROWSER])?;
+        }
+        if let Some(missing) = script.needs.iter().find(|name| find_in_path(name).is_none()) {
+            left_out.push(format!("{}: `{missing}` is not installed", script.path));
+            jobs.retain(|job| !is_its(job));
+            continue;
+        }
+        let mut command = script.command("install");
+        if !follow(&mut command, interrupt, INSTALL_WITHIN, |_, it| eprintln!("{it}"))?.success() {
+            return Err(format!("`{} install` failed", script.path).into());
+        }
+    }
+    Ok(left_out)
 }
 
 /// The counts in a line of the summary of pytest or `node --test`, in the words of Rust's.

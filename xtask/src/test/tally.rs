@@ -1,38 +1,45 @@
-//! Counts the results in the output of a suite.
+//! Counts the results in the output of a job.
 
-use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::scripts;
 
-/// The counts of a suite, read from its output.
+/// The counts of a job, read from its output.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     pub passed: u64,
     pub failed: u64,
     pub ignored: u64,
-    /// Tests that passed, by the first word of their path.
-    pub areas: BTreeMap<String, u64>,
-    /// Lines in which a suite says that it did not run, or that a test failed.
-    pub loud: Vec<String>,
     pub not_run: u64,
+    /// Lines in which a test says that it did not run, or that it failed.
+    pub problems: Vec<String>,
+    /// How long each test took.
+    pub times: Vec<(Duration, String)>,
 }
 
 impl Tally {
-    pub fn read(&mut self, line: &str) {
+    /// Reads a line that came so long after the job's start.
+    pub fn read(&mut self, line: &str, since_start: Duration) {
         let not_run = line.contains("NOT RUN");
-        if not_run || line.strip_prefix("test ").is_some_and(|test| test.ends_with("... FAILED")) {
-            self.loud.push(line.trim().into());
+        let result = line.strip_prefix("test ").and_then(|test| test.split_once(" ... "));
+        if not_run || result.is_some_and(|(_, word)| word == "FAILED") {
+            self.problems.push(line.trim().into());
             self.not_run += u64::from(not_run);
         }
         if let Some(counts) = line.strip_prefix("test result: ") {
             self.add(counts);
         } else if let Some(counts) = scripts::counts(line) {
             self.add(&counts);
+        } else if let Some((test, _)) = result {
+            // The tests of a job run one after the other.
+            let earlier: Duration = self.times.iter().map(|(took, _)| *took).sum();
+            self.times.push((since_start.saturating_sub(earlier), test.into()));
         }
-        let passed = line.strip_prefix("test ").and_then(|test| test.strip_suffix(" ... ok"));
-        if let Some((area, _)) = passed.and_then(|path| path.split_once("::")) {
-            *self.areas.entry(area.into()).or_default() += 1;
-        }
+    }
+
+    /// Whether every test ran and passed.
+    pub fn is_clean(&self) -> bool {
+        self.failed + self.ignored + self.not_run == 0
     }
 
     /// Adds `ok. 3 passed; 0 failed; 0 ignored; …`.
@@ -57,21 +64,22 @@ mod tests {
     #[test]
     fn results_are_summed_and_silence_is_heard() {
         let mut tally = Tally::default();
-        for line in [
+        for (second, line) in (1..).zip([
             "test postgres::prepares ... ok",
             "test postgres::refuses ... FAILED",
             "test result: FAILED. 1 passed; 1 failed; 0 ignored; 0 measured; 2 filtered out; \
              finished in 0.10s",
             "test result: ok. 4 passed; 0 failed; 3 ignored; 0 measured; 0 filtered out",
             "postgres: NOT RUN, no server",
-        ] {
-            tally.read(line);
+        ]) {
+            tally.read(line, Duration::from_secs(second * second));
         }
         assert_eq!((tally.passed, tally.failed, tally.ignored), (5, 1, 3));
-        assert_eq!(tally.areas, BTreeMap::from([("postgres".into(), 1)]));
+        let times = [(1, "postgres::prepares"), (3, "postgres::refuses")];
+        assert_eq!(tally.times, times.map(|(took, test)| (Duration::from_secs(took), test.into())));
         assert_eq!(tally.not_run, 1);
         assert_eq!(
-            tally.loud,
+            tally.problems,
             ["test postgres::refuses ... FAILED", "postgres: NOT RUN, no server"]
         );
     }

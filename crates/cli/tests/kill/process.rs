@@ -2,12 +2,10 @@
 
 use std::{
     fs::OpenOptions,
-    net::TcpListener,
     os::unix::process::ExitStatusExt as _,
     path::Path,
     path::PathBuf,
     process::{ExitStatus, Stdio},
-    sync::atomic::{AtomicU16, Ordering},
     time::Instant,
 };
 
@@ -171,19 +169,7 @@ impl Process {
     }
 }
 
-/// A port that nobody listens on. Not from the range of outgoing connections: a client that calls
-/// a dead server might be given the server's own port there, and keep it from coming back.
+/// A port that nobody listens on, and that no other test gets.
 pub fn free_port() -> u16 {
-    const FIRST: u16 = 10_000;
-    const COUNT: u16 = 8_000;
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    // Runs that begin at the same time have neighbouring ids, and must begin far apart.
-    let start = (std::process::id().wrapping_mul(997) % u32::from(COUNT)) as u16;
-    loop {
-        let step = NEXT.fetch_add(1, Ordering::Relaxed) % COUNT;
-        let port = FIRST + (start + step) % COUNT;
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            return port;
-        }
-    }
+    xtask::servers::free_port().unwrap()
 }

@@ -1,10 +1,6 @@
 //! The tables in docs/internals/testing.md: written by the tests, and compared with what they find.
 
-use std::{
-    collections::BTreeMap,
-    fmt::Write as _,
-    sync::{Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, fmt::Write as _, fs::File};
 
 use super::{
     stops::{Kind, STOPS, Victim},
@@ -17,15 +13,12 @@ pub const TRANSFERS: &str = "kill table";
 pub const SERVICES: &str = "service kill table";
 const VICTIMS: [Victim; 3] = [Victim::Node, Victim::Debit, Victim::Credit];
 
-/// Several tests read and write one page.
-static WRITING: Mutex<()> = Mutex::new(());
-
 /// Results by row, pair and victim.
 pub type Cells = BTreeMap<(usize, world::Kind, Victim), String>;
 
 /// Fails if the page has another table; HANDFAST_BLESS rewrites it. Times are left out.
 pub fn compare(name: &str, new: &str) {
-    let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
+    let _lock = lock_page();
     let [before, old, after] = parts(name);
     let new = without_times(new);
     if std::env::var_os("HANDFAST_BLESS").is_some() {
@@ -37,13 +30,20 @@ pub fn compare(name: &str, new: &str) {
 
 /// Fails if a cell that the new table has is another one on the page.
 pub fn agrees(name: &str, new: &str) {
-    let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
+    let _lock = lock_page();
     let ([_, old, _], new) = (parts(name), without_times(new));
     let differs = |(old, new): &(&str, &str)| {
         old.split('|').zip(new.split('|')).any(|(old, new)| new != " – " && new != old)
     };
     let rows: Vec<_> = old.lines().zip(new.lines()).filter(differs).collect();
     assert!(rows.is_empty(), "after a restart, and after a take-over: {rows:#?}");
+}
+
+/// Tests in several processes read and write the page.
+fn lock_page() -> File {
+    let page = File::open(PAGE).unwrap();
+    page.lock().unwrap();
+    page
 }
 
 /// The page before a table, the table, and the page after it.

@@ -8,7 +8,7 @@ use handfast_participants::{Level, Participant, Settings, TlsMode};
 
 use super::{
     bed::{Postgres, bed},
-    server::{Server, free_port},
+    server::Server,
 };
 use crate::conformance::{AMPLE, Bed, START, ask, branch, no, plain, until_known, work, yes};
 
@@ -53,7 +53,8 @@ async fn pooler(server: &Server, mode: &str) -> (Pooler, String) {
     let places = ["/usr/sbin/pgbouncer", "/usr/bin/pgbouncer", "/usr/local/bin/pgbouncer"];
     let program = places.iter().map(Path::new).find(|place| place.exists());
     let program = program.expect("pgbouncer is installed; `cargo xtask test` does that");
-    let (port, file) = (free_port(), server.directory().join(format!("{mode}.ini")));
+    let (port, file) =
+        (xtask::servers::free_port().unwrap(), server.directory().join(format!("{mode}.ini")));
     let config = format!(
         "[databases]\npostgres = host=127.0.0.1 port={} dbname=postgres user=postgres\n\
          [pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\n\

@@ -2,7 +2,6 @@
 
 use std::{
     fs,
-    net::TcpListener,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
@@ -11,6 +10,7 @@ use std::{
 
 use tempfile::TempDir;
 use tokio_postgres::Client;
+use xtask::servers::free_port;
 
 use super::bed;
 
@@ -49,7 +49,7 @@ impl Server {
             let own = Command::new("chown").arg("nobody").arg(directory.path()).status();
             assert!(own.unwrap().success());
         }
-        Self { programs, directory, port: free_port(), process: None }
+        Self { programs, directory, port: free_port().unwrap(), process: None }
     }
 
     fn data(&self) -> PathBuf {
@@ -154,11 +154,6 @@ impl Drop for Server {
     fn drop(&mut self) {
         self.crash();
     }
-}
-
-/// A port that is free now.
-pub fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
 fn is_root() -> bool {

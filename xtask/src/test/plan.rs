@@ -1,0 +1,173 @@
+//! Which tests run in which round, how they are divided into jobs, and in which order.
+
+use super::{
+    cluster,
+    job::{Job, Program, Round},
+    scripts::SCRIPTS,
+    suites::Suite,
+};
+use crate::Result;
+
+/// Tests, each entry as a suite and the beginning of a path.
+type Selection = &'static [(&'static str, &'static str)];
+
+/// The most tests of one job. They share the start of a process, and its caches.
+const TESTS_PER_JOB: usize = 12;
+
+/// The tests that run again on MySQL and on the newest PostgreSQL.
+const ON_NEWEST: Selection = &[
+    ("participants-tests", "mysql::"),
+    ("participants-tests", "postgres::"),
+    ("participants-tests", "waits::"),
+    ("cli-tests", "start::"),
+    ("cli-tests", "init::servers::"),
+];
+
+/// The tests of the first round that only `--all` runs.
+const ONLY_IN_ALL: Selection = &[("cli-tests", "kill::cluster::"), ("sim-tests", "")];
+
+/// What the summary says about the tests that only `--all` runs.
+pub const NOT_IN_QUICK: &str = "`cargo xtask test --all` also repeats tests on clusters, on MySQL \
+    and on the newest PostgreSQL, and runs the model checker's explorations.";
+
+/// Tests that take long. Each is a job of its own, and they start first, in this order, so that the
+/// run does not end with one of them alone.
+const SLOW: Selection = &[
+    ("cli-tests", "manual::"),
+    ("cli-tests", "kill::matrix::"),
+    ("cli-tests", "kill::"),
+    ("histories-tests", "random::"),
+    ("example-choreography-tests", ""),
+];
+
+/// The suite that only computes.
+const IDLE_WORK: &str = "sim-tests";
+
+/// Which part of all tests runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    /// Every feature once.
+    Quick,
+    /// The tests that are not in [`Self::Quick`].
+    Rest,
+    All,
+}
+
+impl Scope {
+    fn has(self, round: Round, suite: &str, test: &str) -> bool {
+        let is_quick = round == Round::First && position(ONLY_IN_ALL, suite, test).is_none();
+        self == Self::All || is_quick == (self == Self::Quick)
+    }
+}
+
+/// The jobs for the tests whose suite and path contain the filter, in the order of their start.
+pub fn jobs(suites: &[Suite], scope: Scope, filter: Option<&str>) -> Result<Vec<Job>> {
+    let is_wanted = |round, suite: &str, test: &str| {
+        scope.has(round, suite, test) && format!("{suite} {test}").contains(filter.unwrap_or(""))
+    };
+    let job = |suite: &str, round, program| Job {
+        suite: suite.into(),
+        round,
+        program,
+        is_idle_work: suite == IDLE_WORK,
+    };
+    let mut jobs = Vec::new();
+    for script in &SCRIPTS {
+        let mut files = script.test_files()?;
+        files.retain(|file| is_wanted(Round::First, script.path, file));
+        let programs = files.into_iter().map(|file| Program::Script { script, file });
+        jobs.extend(programs.map(|program| job(script.path, Round::First, program)));
+    }
+    if is_wanted(Round::First, "documentation", "") {
+        jobs.push(job("documentation", Round::First, Program::Documentation));
+    }
+    for round in [Round::First, Round::Spread, Round::Standby, Round::Newest] {
+        for suite in suites {
+            let Suite { name, executable, directory, tests } = suite;
+            let is_due =
+                |test: &&String| runs_in(round, name, test) && is_wanted(round, name, test);
+            for tests in batches(name, tests.iter().filter(is_due).cloned().collect()) {
+                let (executable, directory) = (executable.clone(), directory.clone());
+                jobs.push(job(name, round, Program::Rust { executable, directory, tests }));
+            }
+        }
+    }
+    jobs.sort_by_key(|job| {
+        let first = job.parts().first().map_or("", String::as_str);
+        position(SLOW, &job.suite, first).unwrap_or(SLOW.len())
+    });
+    Ok(jobs)
+}
+
+fn runs_in(round: Round, suite: &str, test: &str) -> bool {
+    match round {
+        Round::First => true,
+        Round::Newest => position(ON_NEWEST, suite, test).is_some(),
+        Round::Standby | Round::Spread => suite == cluster::SUITE && cluster::runs_in(round, test),
+    }
+}
+
+fn batches(suite: &str, tests: Vec<String>) -> Vec<Vec<String>> {
+    let is_slow = |test: &String| suite == IDLE_WORK || position(SLOW, suite, test).is_some();
+    let (slow, quick): (Vec<_>, Vec<_>) = tests.into_iter().partition(is_slow);
+    slow.chunks(1).chain(quick.chunks(TESTS_PER_JOB)).map(Into::into).collect()
+}
+
+/// The first entry that selects this test.
+fn position(selection: Selection, suite: &str, test: &str) -> Option<usize> {
+    selection.iter().position(|(name, start)| *name == suite && test.starts_with(start))
+}
+
+/// Fails if an entry selects no test, as after a rename, which would silently empty a round.
+pub fn check_selections(suites: &[Suite]) -> Result<()> {
+    let cluster = cluster::MODULES.iter().map(|module| (cluster::SUITE, *module));
+    for (name, start) in [ON_NEWEST, ONLY_IN_ALL, SLOW].concat().into_iter().chain(cluster) {
+        let mut tests = suites.iter().filter(|it| it.name == name).flat_map(|it| &it.tests);
+        if !tests.any(|test| test.starts_with(start)) {
+            return Err(format!("the plan names `{name} {start}`, which has no tests").into());
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn suite(name: &str, tests: &[&str]) -> Suite {
+        let tests = tests.iter().map(|test| (*test).into()).collect();
+        Suite { name: name.into(), executable: name.into(), directory: "/".into(), tests }
+    }
+
+    fn names(scope: Scope, filter: Option<&str>) -> Vec<String> {
+        let suites = [
+            suite("cli-tests", &["kill::cluster::a", "kill::locks::a", "start::a"]),
+            suite("server-tests", &["config::a", "sagas::a"]),
+        ];
+        let mut names: Vec<_> =
+            jobs(&suites, scope, filter).unwrap().iter().flat_map(Job::test_names).collect();
+        names.sort();
+        names
+    }
+
+    #[test]
+    fn the_quick_tests_and_the_rest_are_all_tests_once() {
+        let mut both = [names(Scope::Quick, None), names(Scope::Rest, None)].concat();
+        both.sort();
+        assert_eq!(both, names(Scope::All, None));
+        assert!(both.windows(2).all(|pair| pair[0] != pair[1]));
+    }
+
+    #[test]
+    fn a_filter_keeps_every_round_of_its_tests() {
+        let rounds = [", on a spread cluster", ", through a standby", ""];
+        let wanted = rounds.map(|round| format!("server-tests{round}: sagas::a"));
+        assert_eq!(names(Scope::All, Some("server-tests sagas::")), wanted);
+    }
+
+    #[test]
+    fn a_selection_without_tests_is_refused() {
+        let error = check_selections(&[suite("participants-tests", &["postgres::a"])]);
+        assert!(error.unwrap_err().to_string().contains("`participants-tests mysql::`"));
+    }
+}
