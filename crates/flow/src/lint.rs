@@ -39,7 +39,9 @@ fn error(code: &str, kind: Option<&str>, message: String, better: &str) -> SagaF
 fn nearest<'a>(text: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let lower = text.to_lowercase();
     let distance = |other: &'a str| (strsim::osa_distance(&lower, &other.to_lowercase()), other);
-    let (distance, other) = known.into_iter().map(distance).min()?;
+    // The distance takes time by the product of both lengths.
+    let is_short = |other: &&str| text.len().max(other.len()) <= 256;
+    let (distance, other) = known.into_iter().filter(is_short).map(distance).min()?;
     (distance <= (text.len() / 3).min(2)).then_some(other)
 }
 

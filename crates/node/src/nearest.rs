@@ -1,12 +1,28 @@
 //! Finds the known word that was probably meant by a mistyped one.
 
+/// Longer words are not compared: the distance takes time by the product of both lengths.
+const WORD_BYTES_MAX: usize = 256;
+
 /// The candidate nearest to `word`, unless all are too different.
 pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let far = (word.chars().count() / 3).max(2);
     candidates
         .into_iter()
+        .filter(|candidate| word.len().max(candidate.len()) <= WORD_BYTES_MAX)
         .map(|candidate| (strsim::damerau_levenshtein(word, candidate), candidate))
         .filter(|(distance, _)| *distance <= far)
         .min()
         .map(|(_, candidate)| candidate)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::nearest;
+
+    #[test]
+    fn long_words_are_not_compared() {
+        assert_eq!(nearest("ledgr", ["shop", "ledger"]), Some("ledger"));
+        let long = "x".repeat(300);
+        assert_eq!(nearest(&long, [&long[1..]]), None);
+    }
 }

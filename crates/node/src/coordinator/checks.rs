@@ -15,6 +15,7 @@ use std::{borrow::Cow, collections::BTreeMap, time::Duration};
 
 use handfast_core::{
     id::{Cluster, check_name},
+    limits::NAME_BYTES_MAX,
     plan::{Planned, Terms},
     transaction::Branch,
     work::Work,
@@ -293,6 +294,7 @@ impl Rules {
     }
 
     pub(super) fn unknown_resource(&self, name: &str) -> Problem {
+        let name = &*shortened_name(name);
         let problem =
             Problem::new(&codes::UNKNOWN_RESOURCE, format!("no resource is called {name:?}"));
         match nearest(name, self.resources.keys().map(String::as_str)) {
@@ -312,7 +314,16 @@ impl Rules {
             Ok(()) if name.len() > max => format!("it is longer than {max} bytes"),
             Ok(()) => return Ok(()),
         };
+        let name = shortened_name(name);
         Err(Problem::new(&codes::BAD_NAME, format!("{what} cannot be {name:?}: {problem}")))
+    }
+}
+
+/// Enough of a name for a message, which then has room for the cause, however long the name is.
+fn shortened_name(name: &str) -> Cow<'_, str> {
+    match name.char_indices().nth(2 * NAME_BYTES_MAX) {
+        Some((end, _)) => format!("{}…", &name[..end]).into(),
+        None => name.into(),
     }
 }
 
