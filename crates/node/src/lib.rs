@@ -8,6 +8,7 @@
 //! A module imports only those that are declared before it.
 
 pub mod nearest;
+mod tries;
 
 pub mod config;
 

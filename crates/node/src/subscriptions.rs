@@ -31,7 +31,7 @@ use tokio::task::AbortHandle;
 use self::subscriber::{Counts, Subscriber};
 pub(crate) use self::{
     numbers::exact,
-    runs::{Fate, TRIES_MAX, fate, gid_of},
+    runs::{Fate, fate},
 };
 use crate::{
     config::{Action, Config},

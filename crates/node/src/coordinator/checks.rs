@@ -30,6 +30,7 @@ use crate::{
     locks,
     nearest::nearest,
     problem::{Problem, codes},
+    tries,
 };
 
 pub use commands::{resolve, seen};
@@ -311,7 +312,9 @@ impl Rules {
         let max = self.limits.name_bytes_max;
         let problem = match check_name(name) {
             Err(problem) => problem.to_string(),
-            Ok(()) if name.len() > max => format!("it is longer than {max} bytes"),
+            Ok(()) if tries::without_try(name).len() > max => {
+                format!("it is longer than {max} bytes")
+            }
             Ok(()) => return Ok(()),
         };
         let name = shortened_name(name);

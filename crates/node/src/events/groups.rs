@@ -15,4 +15,7 @@ mod troubles;
 mod view;
 
 pub use self::service::Groups;
-pub(crate) use self::{loops::Seen, subscribed::Side};
+pub(crate) use self::{
+    loops::Seen,
+    subscribed::{MOVING_SUFFIX, Side},
+};

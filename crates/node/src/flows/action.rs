@@ -23,7 +23,8 @@ use crate::{
     host::Partition,
     problem::{Problem, codes},
     sagas::Caused,
-    subscriptions::{Fate, TRIES_MAX, exact, fate, gid_of},
+    subscriptions::{Fate, exact, fate},
+    tries::{TRIES_MAX, gid_of},
 };
 
 /// The first and the longest wait between two looks at a transaction.

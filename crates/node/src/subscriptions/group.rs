@@ -6,7 +6,10 @@ use super::{
     held,
     subscriber::{Subscriber, is},
 };
-use crate::problem::{Problem, codes};
+use crate::{
+    events::groups::MOVING_SUFFIX,
+    problem::{Problem, codes},
+};
 
 /// The first and the longest pause between attempts. They also tell the group of a subscription
 /// from one that a user made for other workers.
@@ -20,9 +23,8 @@ impl Subscriber {
     /// Makes the group, or gives it the present settings. Ends the leases of an earlier worker.
     pub(super) async fn join(&self) -> Result<(), Problem> {
         // A group's settings cannot be changed. This one keeps the position while it is replaced.
-        let (name, spare) = (self.name(), format!("{}:moving", self.name()));
+        let (name, spare) = (self.name(), format!("{}{MOVING_SUFFIX}", self.name()));
         let (group, moving) = (self.group(name).await?, self.group(&spare).await?);
-        let mut from = moving.as_ref().map(|moving| moving.settings.from);
         match group {
             Some(group) if !is_ours(&group) => {
                 self.groups.reserve(name, false);
@@ -35,22 +37,35 @@ impl Subscriber {
                 }
             }
             Some(group) => {
-                from = Some(self.next_of(&group)?);
+                let from = Some(self.next_of(&group)?);
                 if moving.is_some() {
                     self.groups.remove(&spare).await?;
                 }
-                self.groups.create(&spare, self.wanted(from)).await?;
+                self.groups.create_reserved(&spare, self.wanted(from)).await?;
                 self.groups.remove(name).await?;
-                self.groups.create(name, self.wanted(from)).await?;
+                self.groups.create_reserved(name, self.wanted(from)).await?;
                 tracing::info!(subscription = name, ?from, "a subscription has changed");
             }
-            None => drop(self.groups.create(name, self.wanted(from)).await?),
+            None => self.create_group(moving).await?,
         }
         self.groups.reserve(name, true);
         if self.group(&spare).await?.is_some() {
             self.groups.remove(&spare).await?;
         }
         Ok(())
+    }
+
+    /// Creates the missing group, at the position that an interrupted change has left, if any.
+    async fn create_group(&self, moving: Option<wire::ConsumerGroup>) -> Result<(), Problem> {
+        // Release 0.3.0 kept the position under a name that a user's group can have.
+        let old_name = format!("{}:moving", self.name());
+        let old = self.group(&old_name).await?.filter(is_ours);
+        let from = moving.as_ref().or(old.as_ref()).map(|group| group.settings.from);
+        self.groups.create_reserved(self.name(), self.wanted(from)).await?;
+        match old {
+            Some(_) => self.groups.remove(&old_name).await,
+            None => Ok(()),
+        }
     }
 
     /// Where a group with other settings goes on.

@@ -19,10 +19,8 @@ use crate::{
     events::EVENTS,
     problem::{Problem, codes},
     sagas::Caused,
+    tries::{TRIES_MAX, gid_of},
 };
-
-/// Most runs for one message. All their gids are looked for at once.
-pub(crate) const TRIES_MAX: usize = 32;
 
 /// What a run means for its message.
 pub(crate) enum Fate {
@@ -170,10 +168,6 @@ impl Subscriber {
             run => run.map(Some),
         }
     }
-}
-
-pub(crate) fn gid_of(first: &str, tries: usize) -> String {
-    if tries == 1 { first.into() } else { format!("{first}:try{tries}") }
 }
 
 /// The version may differ: a message can come again after a new one was applied.

@@ -202,3 +202,66 @@ async fn trouble_is_shown_with_or_without_a_group() {
     let metrics = world.node.metrics().await;
     assert!(metrics.contains("handfast_subscription_blocked{subscription=\"far\"} 1"), "{metrics}");
 }
+
+fn copying(types: &str) -> String {
+    format!(
+        "subscriptions.orders = {{ resource = 'events', from = 'in', types = '{types}', \
+         append = 'out-{{{{data}}}}' }}"
+    )
+}
+
+async fn copied(world: &World) -> Vec<String> {
+    world.settled("orders", 0).await;
+    world.events("out").await.into_iter().map(|it| it.stream).collect()
+}
+
+#[tokio::test]
+async fn a_subscription_leaves_the_groups_of_users_alone() {
+    let mut world = World::new("").await;
+    world.append("in", "A", json!("first")).await;
+    let theirs = wire::GroupSettings { from: wire::GroupStart::Position(2), ..Default::default() };
+    world.node.groups().create("orders:moving", theirs.clone()).await.unwrap();
+    assert!(world.node.groups().create("orders~moving", theirs.clone()).await.is_err());
+    world.restart(&copying("A")).await;
+    assert_eq!(copied(&world).await, ["out-first"]);
+
+    world.restart(&copying("A,B")).await;
+    world.group("orders", |it| it.settings.types.len() == 2).await;
+    assert_eq!(world.group("orders:moving", |_| true).await.settings, theirs);
+}
+
+#[tokio::test]
+async fn a_change_that_an_earlier_release_has_begun_is_finished() {
+    let mut world = World::new("").await;
+    world.append("in", "A", json!("handled")).await;
+    world.append("in", "A", json!("next")).await;
+    let retry = wire::GroupRetry { first_ms: 200, cap_ms: 51_200, ..Default::default() };
+    let from = wire::GroupStart::Position(2);
+    let left = wire::GroupSettings { from, retry, ..Default::default() };
+    world.node.groups().create("orders:moving", left).await.unwrap();
+    world.restart(&copying("A")).await;
+    assert_eq!(copied(&world).await, ["out-next"]);
+    assert!(world.node.groups().show("orders:moving", Default::default()).await.is_err());
+}
+
+#[tokio::test]
+async fn a_run_with_the_longest_gid_runs_again_and_gets_the_signal() {
+    for longest in [64, 20] {
+        let world = World::new(&format!("limits.name_bytes_max = {longest}\n{ORDERS}")).await;
+        let order = "7".repeat(longest - "o-".len());
+        world.apply(1, &[paid()]).await;
+        world.desk.is_down.store(true, SeqCst);
+        world.append("a", "Placed", json!({ "o": order, "n": "one" })).await;
+        assert_each(&world.settled("orders", 1).await, &["aborted"]);
+
+        world.desk.is_down.store(false, SeqCst);
+        world.retry("orders").await;
+        world.settled("orders", 0).await;
+        world.append("b", "Paid", json!({ "o": order })).await;
+        world.append("c", "Placed", json!({ "o": order, "n": "one" })).await;
+        world.settled("pay", 0).await;
+        world.settled("orders", 0).await;
+        assert_eq!(world.done(), ["one"]);
+        assert_eq!(world.count("pay", "done").await, 1);
+    }
+}

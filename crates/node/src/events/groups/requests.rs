@@ -6,8 +6,12 @@ use std::sync::Arc;
 use handfast_core::group::{Answer, Ask};
 use handfast_wire as wire;
 
-use super::{Groups, checks, view};
-use crate::{context::Permit, operator::needed_reason, problem::Problem};
+use super::{Groups, checks, subscribed::MOVING_SUFFIX, view};
+use crate::{
+    context::Permit,
+    operator::needed_reason,
+    problem::{Problem, codes},
+};
 
 impl Groups {
     /// Checks that the node may act, and the name of a group.
@@ -34,6 +38,10 @@ impl Groups {
         mut settings: wire::GroupSettings,
     ) -> Result<(wire::ConsumerGroup, bool), Problem> {
         let name = self.admit_name(name).await?;
+        if name.ends_with(MOVING_SUFFIX) {
+            let detail = format!("names that end with `{MOVING_SUFFIX}` are the node's own");
+            return Err(Problem::new(&codes::BAD_GROUP, detail).cure("Choose another name."));
+        }
         self.narrow(&mut settings)?;
         let is_new = self.add(&name, settings).await?;
         Ok((self.state(&name, wire::FailingFilter::default()).await?, is_new))

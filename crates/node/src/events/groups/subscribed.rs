@@ -8,6 +8,10 @@ use crate::{
     problem::{Problem, codes},
 };
 
+/// Ends the name of the group that keeps a subscription's position while its own group is replaced.
+/// Users cannot create a group with `~` in its name.
+pub(crate) const MOVING_SUFFIX: &str = "~moving";
+
 /// A part of a subscription. One may go on working while another fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Side {
@@ -47,6 +51,16 @@ impl Groups {
         let detail = format!("`{name}` is the group of a subscription, and the node is its worker");
         let cure = "Use another group, or remove the subscription from the settings and restart.";
         Err(Problem::new(&codes::BAD_GROUP, detail).cure(cure))
+    }
+
+    /// As [`Groups::create`], for the subscription itself.
+    pub(crate) async fn create_reserved(
+        &self,
+        name: &str,
+        settings: wire::GroupSettings,
+    ) -> Result<(), Problem> {
+        self.0.events.ownership().check().await?;
+        self.add(&checks::name(name)?, settings).await.map(drop)
     }
 
     /// As [`Groups::take`], for the subscription itself.
