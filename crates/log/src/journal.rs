@@ -34,6 +34,7 @@ use crate::{
     watermark::{Mark, Watermark, Witness},
 };
 
+mod erase;
 mod file;
 mod frame;
 mod reclaim;

@@ -58,6 +58,21 @@ pub trait NodeLog: Log + Send {
     /// As for [`Log::append`].
     fn release(&mut self, stream: &str) -> Result<(), LogError>;
 
+    /// Whether the engine has [`NodeLog::overwrite`].
+    fn can_overwrite(&self) -> bool {
+        false
+    }
+
+    /// Durably gives the records at these positions other bodies, and erases the old ones from all
+    /// files. Only for streams that are not open. Returns false if old bodies are left, as while a
+    /// backup reads the log; the call must then be repeated.
+    ///
+    /// # Errors
+    /// As for [`Log::append`].
+    fn overwrite(&mut self, _records: &[Entry]) -> Result<bool, LogError> {
+        Ok(false)
+    }
+
     /// Visits each of the [`Log::open_streams`] with its line of a list, in any order. An engine
     /// should not hold them all in memory: there may be millions.
     ///

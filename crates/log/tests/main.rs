@@ -5,6 +5,7 @@ mod scratch;
 
 mod damage;
 mod engines;
+mod erasing;
 mod following;
 mod opening;
 mod reader;

@@ -20,6 +20,7 @@ mod cuts;
 mod deadlocks;
 mod dispatch;
 mod dry_run;
+mod erasure;
 mod event_store;
 mod filling;
 mod gates;

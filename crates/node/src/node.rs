@@ -257,6 +257,7 @@ impl Features {
         let coordinator = Coordinator::open(context, settings)?;
         opened.coordinator = Some(coordinator.clone());
         events.begin_maintenance();
+        coordinator.erase_deleted_events(&events);
         let transactions = Transactions::new(config, coordinator.clone());
         transactions.consume_replies();
         let sagas = Definitions::new(sagas, transactions.clone());

@@ -13,6 +13,7 @@ mod console;
 mod contract;
 mod deadlocks;
 mod door;
+mod erasure;
 mod escapes;
 mod event_branches;
 mod events;

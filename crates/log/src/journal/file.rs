@@ -39,6 +39,19 @@ pub(super) struct SegmentFile {
 }
 
 impl SegmentFile {
+    /// Durably overwrites all of a plain file but its head. `length` is the segment's.
+    pub(super) fn fill_with_zeros(&self, length: u64) -> io::Result<()> {
+        // Small writes, as when the segment was created, keep later syncs small.
+        const PIECE: u64 = 16 << 10;
+        let mut at = SEGMENT_HEAD;
+        while at < length {
+            let count = (length - at).min(PIECE - at % PIECE);
+            self.file.write_all_at(&[0; PIECE as usize][..count as usize], at)?;
+            at += count;
+        }
+        self.file.sync_data()
+    }
+
     /// Reads the head of the segment that begins at `start`.
     pub fn new(file: File, path: &Path, start: Address) -> Result<Self, LogError> {
         let size = file.metadata().map_err(fault("read", path))?.len();

@@ -166,6 +166,11 @@ impl Segments {
         self.list().into_iter().try_for_each(|segment| self.remove(segment))
     }
 
+    /// Removes the released segments that wait to be used again.
+    pub(super) fn remove_spares(&self) -> Result<(), LogError> {
+        self.spare.lock().drain(..).try_for_each(|segment| self.remove(segment))
+    }
+
     fn remove(&self, segment: Segment) -> Result<(), LogError> {
         let path = self.path(segment);
         fs::remove_file(&path).map_err(fault("remove", &path))

@@ -17,6 +17,7 @@ use parking_lot::{Mutex, MutexGuard};
 use rusqlite::{Connection, ErrorCode};
 
 use super::{
+    BUSY_WAIT,
     fault::fault,
     names::Names,
     opening::keep_wal,
@@ -139,6 +140,28 @@ impl Index {
             let _ = self.segments.release(tables.at);
         }
         Ok(())
+    }
+
+    /// Moves the write-ahead file into the database and truncates it, so that no old page is left.
+    /// Returns false at once if a reader is in the way.
+    ///
+    /// # Errors
+    /// The checkpoint has failed. There is no other before the next start; see [`Index::run`].
+    pub fn empty_wal(&self) -> Result<bool, LogError> {
+        let _moving = self.moving.lock();
+        self.with(|Tables { connection, file, .. }| {
+            let truncate = || {
+                connection.busy_timeout(Duration::ZERO)?;
+                let sql = "PRAGMA wal_checkpoint(TRUNCATE)";
+                let is_busy: bool = connection.query_row(sql, [], |row| row.get(0))?;
+                connection.busy_timeout(BUSY_WAIT).map(|()| !is_busy)
+            };
+            truncate().map_err(|error| {
+                self.is_closing.store(true, SeqCst);
+                let _ = keep_wal(connection, true);
+                fault("move the write-ahead file into", file)(error)
+            })
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Tables>> {

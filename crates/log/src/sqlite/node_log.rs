@@ -3,10 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use handfast_core::id::Cluster;
+use rusqlite::params;
 
-use super::{AcceptedLoss, Line, Readers, Sqlite, fault::fault, from_sql};
+use super::{
+    AcceptedLoss, Line, Readers, Recent, Sqlite, fault::fault, from_sql, records::checksum, to_sql,
+};
 use crate::{
-    log::{Log, LogError, Position},
+    log::{Entry, Log, LogError, Position},
     node_log::{LogReader, NodeLog},
 };
 
@@ -51,6 +54,28 @@ impl NodeLog for Sqlite {
 
     fn release(&mut self, stream: &str) -> Result<(), LogError> {
         Self::release(self, stream)
+    }
+
+    fn can_overwrite(&self) -> bool {
+        true
+    }
+
+    fn overwrite(&mut self, records: &[Entry]) -> Result<bool, LogError> {
+        self.change(|tables| {
+            let change = tables.connection.transaction()?;
+            for Entry { position, body, .. } in records {
+                let sql = "UPDATE record SET body = ?2, crc = ?3 WHERE position = ?1";
+                change.execute(sql, params![to_sql(*position), body, checksum(body)])?;
+            }
+            change.commit()
+        })?;
+        self.recent = Recent::default();
+        // The journal is not needed once the database's own file has all of it.
+        let is_emptied = self.follower.index().empty_wal()?;
+        if is_emptied {
+            self.journal.erase_all()?;
+        }
+        Ok(is_emptied)
     }
 
     fn visit_open(&mut self, visit: &mut dyn FnMut(Line)) -> Result<(), LogError> {

@@ -89,6 +89,9 @@ async fn change(
         Err(Refusal::Conflict(conflicts)) => return Err(unchanged(&name, conflicts, &parts)),
         Err(refusal) => return Err(refused(refusal, &parts)),
     }
+    if deletes {
+        events.report_deletion(&name).await;
+    }
     let found = name.clone();
     let read = move |owner: &Events, store: &dyn NodeStore| {
         // It was computed from the deleted events.

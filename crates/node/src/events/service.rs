@@ -25,7 +25,7 @@ use prometheus_client::{
 };
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
-    sync::{Notify, Semaphore, oneshot, watch},
+    sync::{Notify, Semaphore, mpsc, oneshot, watch},
     task::block_in_place,
 };
 
@@ -46,6 +46,8 @@ use crate::{
 
 /// Most pages that are read at once. Only a page that is complete counts in the memory budget.
 const PAGES_MAX: usize = 16;
+/// Most deleted streams that wait for the erasure of their copies. Further deletions wait too.
+const DELETIONS_MAX: usize = 100_000;
 
 /// The event store of a node. Cheap to clone.
 #[derive(Clone)]
@@ -70,6 +72,8 @@ struct Shared {
     slow_searches: Arc<Semaphore>,
     /// Whether followers must end.
     ending: watch::Sender<bool>,
+    /// Gets the name of each stream that a request deletes or cuts.
+    deletions: Mutex<Option<mpsc::Sender<String>>>,
 }
 
 /// What happens when a command is done. It is no part of [`Shared`], because the store's own thread
@@ -166,8 +170,24 @@ impl Events {
             pages: Arc::new(Semaphore::new(PAGES_MAX)),
             slow_searches: Arc::new(Semaphore::new(1)),
             ending: watch::Sender::new(false),
+            deletions: Mutex::default(),
         };
         Ok(Self(Arc::new(shared), Scope::ALL))
+    }
+
+    /// The names of the streams that requests delete or cut from now on.
+    pub(crate) fn report_deletions(&self) -> mpsc::Receiver<String> {
+        let (sender, names) = mpsc::channel(DELETIONS_MAX);
+        *self.0.deletions.lock() = Some(sender);
+        names
+    }
+
+    pub(super) async fn report_deletion(&self, stream: &str) {
+        let sender = self.0.deletions.lock().clone();
+        if let Some(sender) = sender {
+            // Nobody receives it while the node stops.
+            let _ = sender.send(stream.into()).await;
+        }
     }
 
     /// The same store for a token: requests outside its scope are refused, and reads show nothing
