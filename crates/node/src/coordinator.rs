@@ -74,14 +74,14 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{FutureExt as _, future::join_all};
+use futures_util::future::join_all;
 use handfast_core::{
     id::Cluster,
-    transaction::{AckWhen, Answer, Branch, Live, Saved, Transaction},
+    transaction::{Branch, Live, Saved, Transaction},
     work::Work,
 };
 use handfast_log::{LogError, LogReader};
-use handfast_runtime::{Callers, Waiting};
+use handfast_runtime::Callers;
 use handfast_wire as wire;
 use prometheus_client::registry::Registry;
 
@@ -92,7 +92,7 @@ use crate::{
     tasks::Tasks,
 };
 use admission::Admission;
-use callers::{Answered, Results, Told, Wants};
+use callers::{Answered, RecordedRequests, Results, Wants};
 use deadlocks::Deadlocks;
 use loss::Loss;
 use metrics::Metrics;
@@ -132,6 +132,7 @@ struct Inner {
     driver: Driver<Transaction>,
     cluster: Cluster,
     callers: Callers<Wants, Answered>,
+    recorded: RecordedRequests,
     results: Results,
     runs: Runs,
     moves: moves::Moves,
@@ -200,49 +201,6 @@ impl Coordinator {
             Some(branch) => Err(Rejected::NoSuchResource(branch.resource.clone())),
             None => Ok(()),
         }
-    }
-
-    /// Waits for the answer, or returns the current state when the wait is over. The request is
-    /// queued, so from here on only the machine itself can refuse it: no other error may be
-    /// reported as a refusal.
-    async fn outcome(
-        &self,
-        gid: &Arc<str>,
-        answered: &mut Waiting<Wants, Answered>,
-        wait_ms: u64,
-        ack: AckWhen,
-        fingerprint: &str,
-    ) -> Result<wire::Transaction, Rejected> {
-        let wait = Duration::from_millis(wait_ms);
-        let told = match wait_ms {
-            0 => answered.now_or_never().flatten(),
-            _ => match tokio::time::timeout(wait, answered).await {
-                Ok(Some(told)) => Some(told),
-                // The partition ended without an answer: whether it was decided is not known.
-                Ok(None) => return Ok(view::unknown(gid)),
-                Err(_) => None,
-            },
-        };
-        // For a stuck transaction, the current state says more than this answer.
-        let told = told.filter(|told| !matches!(told, Ok(Told { answer: Answer::Stuck, .. })));
-        if let Some(told) = told {
-            let Told { answer, known } = told?;
-            let branches = match known.map(|known| known.view) {
-                // The answer alone would not say what it waits for.
-                Some(view) if !view.waiting.is_empty() && view.reason.is_none() => return Ok(view),
-                view => view.map(|view| view.branches).unwrap_or_default(),
-            };
-            return Ok(wire::Transaction { branches, ..view::answered(gid, answer, ack)? });
-        }
-        let mut view = match self.known(gid, fingerprint).await {
-            Err(Rejected::OtherContent) => return Err(Rejected::OtherContent),
-            Ok(Some(view)) => view,
-            Ok(None) | Err(_) => return Ok(view::unknown(gid)),
-        };
-        if ack == AckWhen::Applied && view.outcome == wire::Outcome::Committed {
-            view.outcome = wire::Outcome::Unknown;
-        }
-        Ok(view)
     }
 
     /// The current state of a transaction, with its timeline.

@@ -6,7 +6,7 @@ use axum::{
 };
 use handfast_client::wire::{self, Outcome};
 
-use crate::http::{Problem, body::Json};
+use crate::http::{Problem, body::Json, codes};
 
 /// Bulk commands. [`handfast_node::coordinator::Transactions::bulk`] gives them.
 pub mod bulk {
@@ -35,4 +35,18 @@ pub fn outcome(transaction: wire::Transaction) -> Response {
             response
         }
     }
+}
+
+/// Refuses to show a transaction of which the node knows only the gid. Callers take 202 for "it has
+/// begun" and 200 for "it is done", and the problem has no `transaction` for the same reason.
+pub(crate) fn confirmed(known: wire::Transaction) -> Result<wire::Transaction, Problem> {
+    let is_bare = known.state == wire::State::Preparing && known.branches.is_empty();
+    if !is_bare || known.outcome != Outcome::Unknown || known.stuck {
+        return Ok(known);
+    }
+    let detail = format!(
+        "the node stopped or lost its store before it could confirm this request for the gid {}",
+        known.gid
+    );
+    Err(Problem::new(&codes::UNKNOWN, detail).cure("Send the same request again, with this gid."))
 }

@@ -1,21 +1,44 @@
 //! The way of a checked request to its machine, and of the answer back.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
+use futures_util::FutureExt as _;
 use handfast_core::{
     machine::{Machine as _, Output},
-    transaction::{AckWhen, Branch, Input, Live, Saved, Transaction},
+    transaction::{AckWhen, Answer, Branch, Input, Live, Saved, Transaction},
     work::Work,
 };
-use handfast_runtime::{Addressed, stop_point};
+use handfast_runtime::{Addressed, Waiting, stop_point};
 use handfast_wire as wire;
 
-use super::{Begin, Coordinator, Rejected, callers::Wants, checks::Trace};
+use super::{
+    Begin, Coordinator, Inner, Rejected,
+    callers::{Answered, Told, TrackedRequest, Wants},
+    checks::Trace,
+    view,
+};
+
+/// For how many turns a request without an answer is looked for. A look can overtake requests in a
+/// long queue.
+const LOOKS_MAX: usize = 64;
+
+/// A request that was sent to its machine.
+struct SentRequest<'a> {
+    waiting: Waiting<Wants, Answered>,
+    tracked: TrackedRequest<'a>,
+}
+
+impl<'a> SentRequest<'a> {
+    fn new(inner: &'a Inner) -> Self {
+        let waiting = inner.callers.wait(Wants::Outcome);
+        Self { tracked: inner.recorded.track(waiting.request), waiting }
+    }
+}
 
 impl Coordinator {
     /// Runs a transaction. Answers when it is decided or applied, or with outcome `unknown` when
     /// the wait is over. A request with a known gid and the same content attaches to that
-    /// transaction.
+    /// transaction. The state `preparing` without any branch means that it may not have begun.
     ///
     /// # Errors
     /// Nothing has happened.
@@ -47,14 +70,14 @@ impl Coordinator {
         inner.spans.begun(run, &begin, trace, began);
         let branches = begin.branches;
         let has_rows = branches.iter().any(|branch| !matches!(branch.planned.work, Work::Calls(_)));
-        let mut waiting = inner.callers.wait(Wants::Outcome);
+        let request = SentRequest::new(inner);
         let rows = has_rows.then(|| inner.results.collect(run));
         let names: Vec<String> = branches.iter().map(|branch| branch.name.clone()).collect();
         let ack = ack_when(begin.ack);
         let has_outputs = begin.terms.is_some() || appends(&branches);
         let protocol = terms.map(|terms| terms.protocol(&inner.cluster, run, &gid, &branches));
         let input = Input::Begin(handfast_core::transaction::Begin {
-            request: waiting.request,
+            request: request.waiting.request,
             run,
             fingerprint: begin.fingerprint.clone(),
             one_phase: has_rows && inner.commits_in_one_phase(&branches),
@@ -72,8 +95,8 @@ impl Coordinator {
         self.submit(sent, run, taken)?;
         drop(under_way);
         let mut transaction =
-            self.outcome(&gid, &mut waiting, begin.wait_ms, ack, &begin.fingerprint).await?;
-        if has_outputs && transaction.branches.is_empty() {
+            self.outcome(&gid, request, begin.wait_ms, ack, &begin.fingerprint).await?;
+        if has_outputs && transaction.branches.is_empty() && transaction != view::unknown(&gid) {
             transaction.branches = self.with_outputs(&gid).await.unwrap_or_default();
         }
         inner.add_outputs(&mut transaction).await;
@@ -83,6 +106,54 @@ impl Coordinator {
             self.date_abort(&mut transaction, run).await;
         }
         Ok(transaction)
+    }
+
+    /// Waits for the answer, or returns the current state when the wait is over. The request is
+    /// queued, so from here on only the machine itself can refuse it: no other error may be
+    /// reported as a refusal.
+    async fn outcome(
+        &self,
+        gid: &Arc<str>,
+        SentRequest { mut waiting, tracked }: SentRequest<'_>,
+        wait_ms: u64,
+        ack: AckWhen,
+        fingerprint: &str,
+    ) -> Result<wire::Transaction, Rejected> {
+        // The log of a fenced node is not the one that counts.
+        let unanswered = || match tracked.is_recorded() && !self.inner.ownership.is_fenced() {
+            true => view::recorded(gid),
+            false => view::unknown(gid),
+        };
+        let mut answer = match wait_ms {
+            0 => (&mut waiting).now_or_never(),
+            _ => tokio::time::timeout(Duration::from_millis(wait_ms), &mut waiting).await.ok(),
+        };
+        for _ in 0..LOOKS_MAX {
+            let is_stuck = match answer {
+                // The partition ended without an answer: whether it was decided is not known.
+                Some(None) => break,
+                // The current state says more than this answer.
+                Some(Some(Ok(Told { answer: Answer::Stuck, .. }))) => true,
+                Some(Some(told)) => return answer_view(gid, told?, ack),
+                None => false,
+            };
+            let has_looked = match self.known(gid, fingerprint).await {
+                Err(Rejected::OtherContent) => return Err(Rejected::OtherContent),
+                Ok(Some(mut view)) => {
+                    if ack == AckWhen::Applied && view.outcome == wire::Outcome::Committed {
+                        view.outcome = wire::Outcome::Unknown;
+                    }
+                    return Ok(view);
+                }
+                _ if is_stuck => return view::answered(gid, Answer::Stuck, ack),
+                looked => looked.is_ok(),
+            };
+            answer = (&mut waiting).now_or_never();
+            if answer.is_none() && !has_looked {
+                break;
+            }
+        }
+        Ok(unanswered())
     }
 
     /// The branches of a transaction. If it has moved since its answer, they are read from the log.
@@ -99,6 +170,19 @@ impl Coordinator {
         Transaction::restart(&saved, &mut live, &mut Output::new());
         Some(self.inner.view(gid, &saved, &live)?.branches)
     }
+}
+
+fn answer_view(
+    gid: &str,
+    Told { answer, known }: Told,
+    ack: AckWhen,
+) -> Result<wire::Transaction, Rejected> {
+    let branches = match known.map(|known| known.view) {
+        // The answer alone would not say what it waits for.
+        Some(view) if !view.waiting.is_empty() && view.reason.is_none() => return Ok(view),
+        view => view.map(|view| view.branches).unwrap_or_default(),
+    };
+    Ok(wire::Transaction { branches, ..view::answered(gid, answer, ack)? })
 }
 
 fn ack_when(ack: wire::AckWhen) -> AckWhen {

@@ -234,9 +234,8 @@ async fn run_one(
                 let wait_ms = transactions.rules().limits.wait_ms_max;
                 let known =
                     transactions.coordinator().command(gid, command.clone(), why, wait_ms).await;
-                let is_share = transactions.coordinator().inner.members().is_some();
-                if is_share && known.as_ref().is_ok_and(|known| *known == view::unknown(gid)) {
-                    let detail = "the transaction moved to another node before its node answered";
+                if known.as_ref().is_ok_and(|known| *known == view::unknown(gid)) {
+                    let detail = "the node stopped, lost its store or gave the transaction away";
                     return Err(Problem::new(&codes::UNKNOWN, detail));
                 }
                 known.and_then(|known| check_outcome(&command, known.outcome))

@@ -6,16 +6,17 @@ use std::{
 };
 
 use handfast_core::{
-    id::RunId,
+    id::{RequestId, RunId},
     transaction::{Answer, Index, Input, Transaction},
     work::Rows,
 };
 use handfast_log::Entry;
-use handfast_runtime::Refused;
+use handfast_runtime::{Effects, Refused};
 use handfast_wire as wire;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::{Inner, Rejected, attempts::Attempt, view};
+use crate::host::Partition;
 
 /// What a caller needs besides the machine's answer.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -50,6 +51,54 @@ impl Shown {
         view::add_timeline(&mut view, entries);
         view::add_attempts(&mut view, &attempts);
         view
+    }
+}
+
+/// For each caller that waits for an outcome, whether its transaction is in the log. If its wait
+/// ends without an answer, only this tells whether the transaction exists.
+#[derive(Default)]
+pub(super) struct RecordedRequests(Mutex<HashMap<RequestId, bool>>);
+
+/// One request in [`RecordedRequests`]. It is removed when this is dropped.
+pub(super) struct TrackedRequest<'a> {
+    request: RequestId,
+    all: &'a RecordedRequests,
+}
+
+impl RecordedRequests {
+    pub(super) fn track(&self, request: RequestId) -> TrackedRequest<'_> {
+        self.0.lock().insert(request, false);
+        TrackedRequest { request, all: self }
+    }
+
+    /// Notes that the transaction of this request is in the log.
+    pub(super) fn note(&self, request: RequestId) {
+        self.0.lock().entry(request).and_modify(|is_recorded| *is_recorded = true);
+    }
+
+    /// Notes the callers that wait for recorded transactions, after a turn was committed.
+    pub(super) fn follow(
+        &self,
+        partition: &Partition<Transaction>,
+        effects: &Effects<Transaction>,
+    ) {
+        for (gid, _) in effects.iter() {
+            let recorded = partition.machine(gid).filter(|(saved, _)| saved.known.is_some());
+            let waiters = recorded.iter().flat_map(|(_, live)| &live.waiters);
+            waiters.for_each(|(request, _)| self.note(*request));
+        }
+    }
+}
+
+impl TrackedRequest<'_> {
+    pub(super) fn is_recorded(&self) -> bool {
+        self.all.0.lock().get(&self.request) == Some(&true)
+    }
+}
+
+impl Drop for TrackedRequest<'_> {
+    fn drop(&mut self) {
+        self.all.0.lock().remove(&self.request);
     }
 }
 

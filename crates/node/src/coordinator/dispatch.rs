@@ -66,6 +66,7 @@ pub(super) fn dispatcher(
             });
         }
         stuck_log.follow(partition.blocks(), |run| inner.runs.gid(run).is_some());
+        inner.recorded.follow(partition, &effects);
         inner.serial.follow(partition, &effects);
         inner.follow_spans(partition, &effects);
         let (prepares, checks, stuck_log) = (&prepares, &checks, &mut stuck_log);
@@ -145,6 +146,10 @@ impl Turn<'_> {
             _ => {}
         }
         if tells_outcome(&answer) && self.is_held(&gid) {
+            // A caller who opens a transaction would take "recorded" for "open".
+            if !self.was_opened(&gid) {
+                self.inner.recorded.note(request);
+            }
             return self.inner.callers.leave(request);
         }
         let known = match self.inner.callers.wants(request) {
@@ -159,6 +164,12 @@ impl Turn<'_> {
     fn is_held(&self, gid: &str) -> bool {
         let known = self.partition.machine(gid).and_then(|(saved, _)| saved.known.as_ref());
         known.is_some_and(|known| self.inner.loss.holds(gid, known.run))
+    }
+
+    /// Whether the transaction was begun with `open`.
+    fn was_opened(&self, gid: &str) -> bool {
+        let known = self.partition.machine(gid).and_then(|(saved, _)| saved.known.as_ref());
+        known.and_then(|known| known.plan.as_ref()).is_some_and(|plan| plan.terms.open)
     }
 
     /// The current state of a transaction with a plan: its caller gets the branches, too.

@@ -28,7 +28,8 @@ use crate::{
 /// Runs and shows transactions, and gives them commands. Cheap to clone.
 ///
 /// A [`wire::Transaction`] that is returned says in its `outcome` what is known. An abort is an
-/// outcome, and no error.
+/// outcome, and no error. If it has the state `preparing` and no branches, the node has stopped or
+/// lost its store, and the request may not have taken effect: send it again.
 #[derive(Clone)]
 pub struct Transactions {
     coordinator: Coordinator,

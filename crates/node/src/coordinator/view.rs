@@ -29,9 +29,14 @@ pub(super) use list::{Latest, List, VotingLines, merge};
 pub(super) use timeline::{add_attempts, add_timeline, dry_record};
 pub(super) use values::add_values;
 
-/// A transaction of which only the gid is known here.
+/// A transaction of which only the gid is known here. It may not exist.
 pub(super) fn unknown(gid: &str) -> wire::Transaction {
     bare(gid, wire::Outcome::Unknown, wire::State::Preparing)
+}
+
+/// A transaction that is in the log, and whose state is not known here.
+pub(super) fn recorded(gid: &str) -> wire::Transaction {
+    bare(gid, wire::Outcome::Unknown, wire::State::Running)
 }
 
 /// A transaction that waits for its turn. Its branches have no ids yet.
@@ -116,7 +121,7 @@ pub(super) fn answered(
         | Answer::Taken
         | Answer::InquiryCommit
         | Answer::InquiryAbort
-        | Answer::InquiryPending => Ok(unknown(gid)),
+        | Answer::InquiryPending => Ok(recorded(gid)),
     }
 }
 

@@ -29,7 +29,7 @@ use crate::{
         door::{Access, Gid, Place, Routes},
         path_param::PathParam,
     },
-    transactions::outcome,
+    transactions::{confirmed, outcome},
 };
 
 /// What one transaction can be told, and the roles that this needs.
@@ -135,7 +135,7 @@ async fn begin(
 /// The response to a request that begins a transaction, and gave it the name `gid`. If it is no
 /// success, it names the transaction for the log.
 pub(super) fn begun(began: Result<wire::Transaction, Problem>, gid: Option<String>) -> Response {
-    let (mut response, gid) = match began {
+    let (mut response, gid) = match began.and_then(confirmed) {
         Ok(known) if known.outcome != Outcome::Aborted => return outcome(known),
         Ok(aborted) => {
             let gid = aborted.gid.clone();
@@ -416,5 +416,5 @@ async fn rerun(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
 }
 
 fn as_known(transaction: wire::Transaction) -> Response {
-    Json(transaction).into_response()
+    confirmed(transaction).map(Json).into_response()
 }
