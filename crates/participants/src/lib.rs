@@ -44,7 +44,7 @@ pub use epochs::{Epoch, EpochClaim};
 pub use finding::{Finding, Level};
 pub use http::claim::Claimant;
 pub use marks::Start;
-pub use postgres::postgres_address;
+pub use postgres::{may_concern_commit, postgres_address};
 pub use reader::{Reader, Shared};
 use refusal::WRONG_WORK;
 pub use refusal::refusal;

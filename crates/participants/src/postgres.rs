@@ -44,7 +44,7 @@ use handfast_core::{
 };
 use tokio::time::{Instant, timeout, timeout_at};
 
-pub use self::connect::postgres_address;
+pub use self::connect::{may_concern_commit, postgres_address};
 use self::{
     claim::Claimer,
     errors::{Fault, READ_ONLY},

@@ -8,6 +8,7 @@ mod epochs;
 mod holders;
 mod leases;
 mod owned;
+mod promotion;
 mod share;
 mod silence;
 mod spread;

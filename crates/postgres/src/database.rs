@@ -17,6 +17,7 @@ use crate::{
     args::Arg,
     clock::Clock,
     link::{Link, Wait},
+    primary::Primary,
     schema,
     trouble::Trouble,
 };
@@ -36,6 +37,10 @@ pub(crate) struct Server {
     pub address: Address,
     /// The host to try first.
     pub preferred: AtomicUsize,
+    /// `None` after a failure there.
+    pub primary: Mutex<Option<Primary>>,
+    /// When a harmless warning of the server was last logged.
+    pub warned_at: Mutex<Option<Instant>>,
     clock: Clock,
     /// The schema's name, quoted.
     schema: String,
@@ -96,6 +101,8 @@ impl Database {
             settings: settings.clone(),
             address,
             preferred: AtomicUsize::new(0),
+            primary: Mutex::default(),
+            warned_at: Mutex::default(),
             clock: Clock::default(),
             schema: schema::quoted(&settings.schema),
             runtime: Some(runtime),
@@ -122,6 +129,15 @@ impl Database {
         self.server.address.hosts.len()
     }
 
+    pub(crate) fn host_name(&self, host: usize) -> &str {
+        &self.server.address.hosts[host].0
+    }
+
+    /// Lets all connections move to this server.
+    pub(crate) fn change_primary(&self, primary: Primary) {
+        *self.server.primary.lock() = Some(primary);
+    }
+
     /// The error for a caller that does not try again.
     pub(crate) fn error(&self, trouble: Trouble) -> LogError {
         trouble.at(self.location())
@@ -146,8 +162,10 @@ impl Database {
         let until = Instant::now() + TRIES_FOR;
         let mut idle = self.pool.idle.lock();
         self.pool.returned.wait_while_until(&mut idle, |idle| idle.is_empty(), until);
-        let link = idle.pop().ok_or_else(|| Trouble::Passing("all connections are busy".into()))?;
+        let mut link =
+            idle.pop().ok_or_else(|| Trouble::Passing("all connections are busy".into()))?;
         drop(idle);
+        link.follow_primary();
         let mut lent = Lent { link: Some(link), pool: &self.pool };
         loop {
             match attempt(lent.link.as_mut().expect("it is taken only when dropped")) {

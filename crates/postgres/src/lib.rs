@@ -19,6 +19,7 @@ mod link;
 mod schema;
 
 mod heartbeat;
+mod primary;
 mod progress;
 mod reader;
 mod tenure;

@@ -122,7 +122,7 @@ impl Log for StoreLog {
         }
         let changes = Changes::new(self.kind, batch, before.position, now_ms);
         let position = changes.last_position();
-        let reached = Reached { position, stamp: before.stamp.max(now_ms), ..before };
+        let reached = Reached { position, stamp: now_ms, ..before };
         self.write(reached, "add_records", &changes.args())?;
         Ok(before.position + 1..position + 1)
     }

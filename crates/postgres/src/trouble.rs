@@ -12,6 +12,8 @@ pub(crate) enum Trouble {
     Passing(String),
     /// No answer came in time. A write may have happened, or may still happen.
     Silent(String),
+    /// Another session has held a lock for too long. The statement was rolled back.
+    LockTimeout,
     /// The operator must act. A node that starts gives up. An owner waits, and so loses nothing.
     Refused { cause: String, cure: String },
     /// Sending it again cannot help.
@@ -31,6 +33,9 @@ const RIGHTS: &str = "Let the node's role own the schema, or create it. For a sc
 pub(crate) const READ_ONLY: &str = "it is read-only. Unless a fail-over is under way, put the \
     primary into `store.url`, or turn `default_transaction_read_only` off";
 
+const LOCK_TIMEOUT: &str = "a lock was not granted in time: an earlier write may wait for a \
+    synchronous standby, or another session holds the lock";
+
 impl Trouble {
     pub(crate) fn refused(cause: impl Into<String>, cure: impl Into<String>) -> Self {
         Self::Refused { cause: cause.into(), cure: cure.into() }
@@ -43,7 +48,7 @@ impl Trouble {
 
     /// Whether the same statement may succeed soon, without an operator.
     pub(crate) fn may_pass(&self) -> bool {
-        matches!(self, Self::Passing(_) | Self::Silent(_) | Self::Behind(_))
+        matches!(self, Self::Passing(_) | Self::Silent(_) | Self::LockTimeout | Self::Behind(_))
     }
 
     /// The error for a caller that does not try again.
@@ -56,6 +61,7 @@ impl Trouble {
             Self::Refused { cause, cure } | Self::Final { cause, cure } => {
                 LogError::Unusable { location, cause, cure }
             }
+            Self::LockTimeout => LogError::Unavailable { location, cause: LOCK_TIMEOUT.into() },
             Self::Deposed => LogError::Deposed { location },
             Self::Interrupted => {
                 LogError::Unavailable { location, cause: "this node has stopped using it".into() }
@@ -70,6 +76,7 @@ impl Trouble {
             Self::Refused { cause, cure } | Self::Final { cause, cure } => {
                 format!("{cause}. {cure}")
             }
+            Self::LockTimeout => LOCK_TIMEOUT.into(),
             Self::Deposed => "another node has taken over".into(),
             Self::Interrupted => "this node has stopped using it".into(),
         }
@@ -115,9 +122,7 @@ impl Trouble {
                 "its disk is full ({message}). Free space there; nothing acknowledged is lost"
             )),
             "53300" => Self::Passing(format!("{message}. Raise its limit of connections")),
-            "55P03" => Self::Passing(
-                "an earlier write has not ended, as when it waits for a synchronous standby".into(),
-            ),
+            "55P03" => Self::LockTimeout,
             _ => Self::of_class(code, message),
         }
     }

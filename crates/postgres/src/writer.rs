@@ -27,7 +27,7 @@ const ANSWER_WITHIN_MAX: Duration = Duration::from_secs(80);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Reached {
     pub position: u64,
-    /// The highest time of a record, in milliseconds since 1970.
+    /// The time of its last record, in milliseconds since 1970.
     pub stamp: u64,
     /// How long the partition was open, in all epochs.
     pub open_ms: u64,
@@ -206,7 +206,7 @@ impl Writer {
                 // An earlier attempt may hold the batch's key, and never hear that we have left.
                 link.query("SELECT {s}.end_stuck(1000)", &[], wait)?;
             }
-            link.query(sql, args, wait)
+            link.query(sql, args, wait).inspect(|_| link.note_commit())
         })
     }
 
@@ -217,6 +217,7 @@ impl Writer {
     ) -> Result<T, LogError> {
         let (tenure, began) = (self.tenure.clone(), Instant::now());
         let (mut within, mut failures, mut behind) = (ANSWER_WITHIN, 0_u64, 0);
+        self.link.follow_primary();
         loop {
             tenure.check()?;
             let mut trouble = match attempt(&mut self.link, tenure.wait(within)) {
@@ -234,7 +235,10 @@ impl Writer {
                 (trouble, behind) = (self.judge_loss(trouble, tenure.wait(within)), 0);
             }
             match &trouble {
-                Trouble::Passing(_) | Trouble::Refused { .. } | Trouble::Behind(_) => {}
+                Trouble::Passing(_)
+                | Trouble::LockTimeout
+                | Trouble::Refused { .. }
+                | Trouble::Behind(_) => {}
                 Trouble::Silent(_) => within = ANSWER_WITHIN_MAX.min(2 * within),
                 Trouble::Final { .. } | Trouble::Deposed | Trouble::Interrupted => {
                     return Err(tenure.end(trouble));

@@ -16,6 +16,7 @@ use xtask::{
 };
 
 mod losses;
+mod promotion;
 mod refusals;
 mod relay;
 mod restores;

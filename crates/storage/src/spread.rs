@@ -62,9 +62,9 @@ pub trait Spread: Send + Sync {
         visit: &mut dyn FnMut(Line),
     ) -> Result<(), LogError>;
 
-    /// The time of the cluster, in ms since 1970: a hybrid logical clock. It follows the store's
-    /// clock, never goes back, and is never below a time that this node has read from the store.
-    /// Does not block.
+    /// The time of the cluster, in ms since 1970: the store's clock, kept above the times of
+    /// recent records. It goes back only if that clock was set back by more than a second. Does not
+    /// block.
     fn now_ms(&self) -> u64;
 
     /// Rises whenever a definition is stored or removed. This is the value as of the last

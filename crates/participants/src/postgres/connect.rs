@@ -19,7 +19,7 @@ use tokio::{
 use tokio_postgres::{
     AsyncMessage, Client, Config, NoTls,
     config::{Host, SslMode, TargetSessionAttrs},
-    error::Severity,
+    error::{DbError, Severity},
 };
 use tokio_postgres_rustls::MakeRustlsConnect;
 
@@ -48,7 +48,7 @@ pub(super) struct Connector {
 /// on the server, but nothing more can be asked through it.
 pub(super) struct Connection {
     pub(super) client: Arc<Client>,
-    /// Whether the server has warned of anything. A commit is answered with success, and a warning,
+    /// Whether the server has warned of a commit. That is answered with success, and a warning,
     /// when its wait for a synchronous standby was cancelled.
     pub(super) warned: Arc<AtomicBool>,
     driver: AbortHandle,
@@ -269,12 +269,23 @@ where
         while let Some(Ok(said)) = poll_fn(|cx| driver.poll_message(cx)).await {
             if let AsyncMessage::Notice(notice) = said
                 && notice.parsed_severity() == Some(Severity::Warning)
+                && may_concern_commit(&notice)
             {
                 warns.store(true, Relaxed);
             }
         }
     });
     Connection { client: Arc::new(client), warned, driver: driver.abort_handle() }
+}
+
+/// Whether a warning of PostgreSQL may say that a commit has not reached the synchronous standby.
+///
+/// The warning of a cancelled wait for the standby has no code of its own, and its text is
+/// translated. So its origin decides, and a warning without an origin counts, too.
+#[doc(hidden)]
+pub fn may_concern_commit(warning: &DbError) -> bool {
+    warning.file().is_none_or(|file| file.ends_with("syncrep.c"))
+        || warning.routine().is_some_and(|routine| routine.starts_with("SyncRep"))
 }
 
 /// Most time for a second connection. One that has to wait for the first proves that the session is

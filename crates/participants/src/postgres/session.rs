@@ -388,7 +388,7 @@ impl Session {
         }
     }
 
-    /// As [`Session::confirm`], if the server warned of anything since it was last asked.
+    /// As [`Session::confirm`], if the server warned of a commit since it was last asked.
     pub(super) async fn confirm_warned(&self) -> Result<(), Fault> {
         match self.connection.warned.load(Relaxed) {
             true => self.confirm().await,

@@ -10,10 +10,17 @@ use super::Member;
 use crate::{args::blocks, database::Database};
 
 /// A row for each living share, or one with nulls.
+///
+/// `stamp` is the time of the newest record. One that is more than a second ahead was written
+/// under a wrong clock, and does not count.
 pub(super) const MAP: &str = "SELECT m.version AS map_version, \
         greatest(m.last_epoch, (SELECT epoch_floor FROM {s}.meta)) AS last_epoch, \
         (SELECT (extract(epoch FROM clock_timestamp()) * 1000000)::bigint) AS now_us, \
-        (SELECT {s}.last_stamp()) AS stamp, {s}.last_batch(100 + s.number) AS beat, \
+        (SELECT coalesce(max(b.stamp), 0) FROM {s}.partition p, LATERAL ( \
+            SELECT stamp FROM {s}.batch WHERE partition = p.id ORDER BY number DESC LIMIT 1 \
+        ) AS b WHERE p.id BETWEEN 1 AND 399 \
+            AND b.stamp <= extract(epoch FROM clock_timestamp()) * 1000 + 1000) AS stamp, \
+        {s}.last_batch(100 + s.number) AS beat, \
         s.number, s.epoch, s.id, s.node, s.address, s.version, s.lease_ms, s.after_beat, \
         s.blocks::text, s.is_leaving \
     FROM {s}.map m LEFT JOIN {s}.share s ON NOT s.has_ended";

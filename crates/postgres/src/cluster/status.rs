@@ -93,6 +93,8 @@ pub struct Health {
     pub standbys: u32,
     /// Whether it refuses writes.
     pub is_read_only: bool,
+    /// Whether its disk has no room for a heartbeat.
+    pub is_full: bool,
     /// How long it took to tell this.
     pub latency: Duration,
 }
@@ -113,6 +115,7 @@ const HEALTH: &str = "SELECT coalesce(host(inet_server_addr()), 'localhost') AS 
         current_setting('port') AS port, current_setting('server_version') AS version, \
         current_setting('synchronous_standby_names') AS names, \
         current_setting('transaction_read_only')::boolean AS is_read_only, \
+        (SELECT {s}.is_full()) AS is_full, \
         count(*) AS standbys, count(sync_state) AS shown, \
         count(*) FILTER (WHERE sync_state IN ('sync', 'quorum')) AS synchronous \
     FROM pg_stat_replication";
@@ -174,6 +177,7 @@ fn health(row: &Row, latency: Duration) -> Health {
         synchronous_standbys: is_known.then(|| small(row, "synchronous")),
         standbys,
         is_read_only: row.get("is_read_only"),
+        is_full: row.get("is_full"),
         latency,
     }
 }

@@ -12,6 +12,7 @@ use super::{
     Member,
     holders::{Holders, MAP, Newest},
     leases::{Leases, Silent},
+    promotion::PromotionSearch,
     silence::Silence,
     state,
 };
@@ -20,6 +21,7 @@ use crate::{
     args::{arg, random},
     database::Database,
     link::{Link, Wait},
+    primary::ServerId,
     schema::{self, SPREAD},
     trouble::Trouble,
 };
@@ -99,8 +101,8 @@ pub(super) struct Watcher {
     /// The id in `meta` when this node connected.
     store: i64,
     silence: Silence,
-    /// When the server that answered last was started.
-    server: Option<u64>,
+    /// The server that answered last.
+    server: Option<ServerId>,
     acknowledged: Acknowledged,
     /// How many servers in a row have lacked that.
     behind: usize,
@@ -110,6 +112,7 @@ pub(super) struct Watcher {
     pub polled_at: Option<Instant>,
     pub leases: Leases,
     newest: Newest,
+    promotion: PromotionSearch,
 }
 
 impl Watcher {
@@ -127,6 +130,7 @@ impl Watcher {
             polled_at: None,
             leases: Leases::default(),
             newest: newest.clone(),
+            promotion: PromotionSearch::default(),
         }
     }
 
@@ -146,10 +150,14 @@ impl Watcher {
         let (asked, watched) = (Instant::now(), self.leases.watched());
         self.polled_at = Some(asked);
         let known = self.acknowledged;
+        self.link.follow_primary();
         let row = self.read(&watched).map_err(|trouble| self.failed(trouble, known))?;
         self.check_identity(&row)?;
-        let server = row.get::<_, f64>("server").to_bits();
-        if self.server.replace(server).is_some_and(|before| before != server) {
+        let server = ServerId::of(&row);
+        let is_new = self.server.replace(server).is_some_and(|before| before != server);
+        // A poll proves less than a commit, since a former primary answers it, too.
+        self.link.note_primary(server, is_new);
+        if is_new {
             self.outage();
         }
         let format = row.get::<_, i32>("format").unsigned_abs();
@@ -160,6 +168,9 @@ impl Watcher {
         }
         self.behind = 0;
         let seen = self.observe(&row).map_err(|trouble| self.failed(trouble, known))?;
+        if self.promotion.is_due((seen.epoch_id, row.get("beat"))) {
+            self.promotion.start(&self.database, &mut self.link, self.store, self.acknowledged);
+        }
         let holders = self.leases.holders.clone();
         Ok(Observation { format, holders, silent: self.leases.silent(), ..seen })
     }

@@ -124,7 +124,7 @@ impl StoreLog {
         let places = self.shared.as_mut().map(|shared| std::mem::take(&mut shared.places));
         let places = places.unwrap_or_default().of(batch);
         let args = [&changes.args()[..], &places.args()].concat();
-        let reached = Reached { stamp: before.stamp.max(now_ms), ..before };
+        let reached = Reached { stamp: now_ms, ..before };
         let row = self.writer.append_for_result(reached, "add_shared_records", &args)?;
         self.note_pulse();
         let (first, last) = match row.get::<_, Option<Vec<i64>>>(0).as_deref() {

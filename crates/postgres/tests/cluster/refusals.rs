@@ -115,3 +115,23 @@ fn the_documented_rights_are_enough() {
     assert_eq!(b.status().unwrap().health.synchronous_standbys, Some(0));
     next.close().unwrap();
 }
+
+#[test]
+fn warnings_at_the_login_and_in_a_write_are_no_lost_answers() {
+    let bed = Bed::new();
+    let role = Role::new(&bed);
+    bed.connect().unwrap();
+    bed.sql(
+        "GRANT USAGE ON SCHEMA {s} TO {s}; \
+         GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA {s} TO {s}; \
+         ALTER ROLE {s} SET default_text_search_config = 'removed'; \
+         CREATE FUNCTION {s}.warn() RETURNS trigger LANGUAGE plpgsql \
+             AS $$ BEGIN RAISE WARNING 'must be vacuumed'; RETURN NULL; END $$; \
+         CREATE TRIGGER warn AFTER INSERT ON {s}.batch EXECUTE FUNCTION {s}.warn()",
+    );
+    let login = std::process::Command::new("psql").args(["-Xc", "", &role.1]).output().unwrap();
+    assert!(String::from_utf8_lossy(&login.stderr).contains("WARNING"), "{login:?}");
+    let node = bed.node_at("a", &role.1);
+    let written = super::meanwhile(move || super::put(&node.take_now().unwrap(), "written"));
+    written().unwrap();
+}

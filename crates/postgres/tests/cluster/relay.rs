@@ -27,6 +27,8 @@ pub enum Fault {
 
 #[derive(Default)]
 struct State {
+    /// The host and port that new connections go to.
+    server: Mutex<String>,
     planned: Mutex<Option<(&'static str, Fault)>>,
     has_happened: AtomicBool,
     is_stopped: AtomicBool,
@@ -42,15 +44,21 @@ impl Relay {
         let server = url.rsplit('@').next().unwrap().split('/').next().unwrap().to_owned();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = url.replace(&server, &listener.local_addr().unwrap().to_string());
-        let state = Arc::<State>::default();
+        let state = Arc::new(State { server: server.into(), ..State::default() });
         let shared = Arc::clone(&state);
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
-                let (state, server) = (Arc::clone(&shared), TcpStream::connect(&server));
+                let (state, server) =
+                    (Arc::clone(&shared), TcpStream::connect(&*shared.server.lock()));
                 thread::spawn(move || serve(&state, &client, &server.ok()?));
             }
         });
         Self { url, state }
+    }
+
+    /// Lets new connections go to another server. The open ones stay.
+    pub fn lead_to(&self, server: &str) {
+        *self.state.server.lock() = server.into();
     }
 
     /// Breaks the next statement that has this text.

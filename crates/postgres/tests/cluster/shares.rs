@@ -206,12 +206,12 @@ fn a_share_reads_definitions_epochs_and_the_time() {
         assert!(!asking.has_reached(number, progress + 100_000).unwrap());
     }
 
-    // Another node's clock was an hour ahead.
+    // The store's clock was an hour ahead when a record was written.
     let ahead = holding(&share).now_ms() + 3_600_000;
     assert!(ahead > bed.sql("SELECT extract(epoch FROM now())::bigint * 1000").parse().unwrap());
     bed.sql(&format!("UPDATE {{s}}.batch SET stamp = {ahead} WHERE partition = 3"));
     holding(&share).take(Blocks::ALL).unwrap();
-    assert!(holding(&share).now_ms() >= ahead);
+    assert!(holding(&share).now_ms() < ahead - 1_800_000);
 }
 
 #[test]

@@ -1,6 +1,10 @@
 //! The change from format 1 to format 2, and commands on a spread store.
 
-use std::time::Duration;
+use std::{
+    io::Write as _,
+    process::{Command, Stdio},
+    time::Duration,
+};
 
 use handfast_core::share::Blocks;
 use handfast_log::LogError;
@@ -75,6 +79,24 @@ fn a_living_node_of_format_1_holds_the_store_back() {
     bed.sql("UPDATE {s}.node SET seen_at = now() - interval '1 minute' WHERE name = 'old'");
     a.spread().unwrap();
     assert_eq!(a.status().unwrap().format, 2);
+}
+
+#[test]
+fn a_lock_that_stops_the_migration_is_named() {
+    let bed = Bed::new();
+    let node = bed.node("a");
+    let mut psql = Command::new("psql");
+    let mut psql = psql.args(["-Xq", &bed.settings.url]).stdin(Stdio::piped()).spawn().unwrap();
+    // As `VACUUM` and `CREATE INDEX CONCURRENTLY` do.
+    let (session, schema) = (psql.stdin.as_mut().unwrap(), &bed.settings.schema);
+    writeln!(session, "BEGIN; LOCK {schema}.stream IN SHARE UPDATE EXCLUSIVE MODE;").unwrap();
+    let is_held = "SELECT granted FROM pg_locks WHERE relation = '{s}.stream'::regclass";
+    until(|| (bed.sql(is_held) == "t").then_some(()));
+    let refused = node.spread();
+    // This closes its input.
+    psql.wait().unwrap();
+    assert_refused(refused, &["a lock on its tables is held by another session"]);
+    node.spread().unwrap();
 }
 
 #[test]

@@ -1,6 +1,11 @@
 //! A node's handle on a spread store: spreading it, joining it, and ending silent shares.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    thread,
+    time::{Duration, Instant},
+};
 
 use handfast_log::LogError;
 use ring::hmac;
@@ -14,7 +19,7 @@ use crate::{
         share::end,
         watch::{Attempts, passing},
     },
-    database::ANSWER_WITHIN,
+    database::{ANSWER_WITHIN, Database, PAUSE},
     link::Wait,
     schema::{self, SPREAD},
     tenure::{Role, Tenure},
@@ -29,12 +34,25 @@ const MAY_ALTER: &str = "SELECT FROM pg_catalog.pg_class WHERE oid = \
     (SELECT tableoid FROM {s}.meta) AND pg_has_role(relowner, 'USAGE') \
     AND has_schema_privilege(relnamespace, 'CREATE')";
 
+/// The `lock_timeout` of the migration.
+const LOCK_WITHIN: Duration = Duration::from_secs(2);
+
+/// The other transactions that have locked a table which the migration alters, with their sessions.
+const LOCK_HOLDERS: &str = "SELECT DISTINCT l.virtualtransaction, \
+        coalesce('process ' || l.pid || coalesce(' (' || nullif(a.application_name, '') || ')', \
+            ''), 'a prepared transaction') \
+    FROM pg_locks l LEFT JOIN pg_stat_activity a USING (pid) \
+    WHERE l.granted AND l.pid IS DISTINCT FROM pg_backend_pid() \
+        AND l.database = (SELECT oid FROM pg_database WHERE datname = current_database()) \
+        AND l.relation IN ('{s}.meta'::regclass, '{s}.lane'::regclass) \
+        AND a.backend_type IS DISTINCT FROM 'autovacuum worker'";
+
 impl Store {
     /// Checks that [`Store::spread`] can succeed. Changes nothing.
     ///
     /// # Errors
-    /// A living node does not read format 2, this role may not change the schema, or the store does
-    /// not answer.
+    /// A living node does not read format 2, this role may not change the schema, another session
+    /// keeps its tables locked, or the store does not answer.
     pub fn check_spread(&self) -> Result<(), LogError> {
         let (database, status) = (&self.0.database, self.status()?);
         if status.format >= SPREAD {
@@ -53,7 +71,10 @@ impl Store {
                 "Let the schema's owner run what `handfast store schema --spread` prints.",
             )));
         }
-        Ok(())
+        match lasting_locks(database)? {
+            holders if holders.is_empty() => Ok(()),
+            holders => Err(database.error(locked_by(&holders.join(", ")))),
+        }
     }
 
     /// Changes the store to format 2, in which nodes share transactions and keys. There is no way
@@ -73,12 +94,19 @@ impl Store {
             "SET LOCAL statement_timeout = 0; SELECT {{s}}.durable({accept});\n{}",
             schema::SPREAD_FILES.join("\n")
         );
-        if let Err(trouble) = database.link().script(&script, Wait::up_to(SPREAD_WITHIN))
+        let mut link = database.link();
+        link.follow_primary();
+        if let Err(trouble) = link.script(&script, Wait::up_to(SPREAD_WITHIN))
             // Another node was faster, or only the answer is lost. The next epoch is acknowledged
             // before anything depends on the format.
-            && schema::format(database)? < SPREAD
+            && !schema::format(database).is_ok_and(|format| format >= SPREAD)
         {
-            return Err(database.error(trouble));
+            let is_locked = trouble == Trouble::LockTimeout;
+            return Err(database.error(if is_locked {
+                locked_by("another session")
+            } else {
+                trouble
+            }));
         }
         self.0.watcher.lock().forget_own_epoch();
         Ok(())
@@ -182,4 +210,27 @@ impl Store {
             false => Err(self.in_use("a node has a share of it".into())),
         }
     }
+}
+
+/// The sessions that hold a lock for longer than the migration would wait. Asking for the lock
+/// instead would make all nodes wait behind the request.
+fn lasting_locks(database: &Database) -> Result<Vec<String>, LogError> {
+    let read = || -> Result<Vec<(String, String)>, LogError> {
+        let rows = database.query(LOCK_HOLDERS, &[])?;
+        Ok(rows.iter().map(|row| (row.get(0), row.get(1))).collect())
+    };
+    let (mut holders, began) = (read()?, Instant::now());
+    while !holders.is_empty() && began.elapsed() < LOCK_WITHIN {
+        thread::sleep(PAUSE);
+        let present = read()?;
+        holders.retain(|holder| present.contains(holder));
+    }
+    Ok(holders.into_iter().map(|(_, session)| session).collect())
+}
+
+fn locked_by(holders: &str) -> Trouble {
+    Trouble::refused(
+        format!("a lock on its tables is held by {holders}, so their format cannot be changed"),
+        "Wait until that has ended, as a `pg_dump` or a backup does, and repeat the command.",
+    )
 }
