@@ -249,12 +249,17 @@ impl Ownership {
             }
         });
         if let Some(known_by) = fenced {
-            self.fence(&known_by);
+            self.has_rival(&known_by);
         }
     }
 
-    /// Fences this node because another one is at work; `known_by` says how that is known.
+    /// Fences this node because a resource shows work that it does not know; `known_by` says what.
     pub(crate) fn fence(&self, known_by: &str) {
+        if self.has_epochs() { self.lacks_history(known_by) } else { self.has_rival(known_by) }
+    }
+
+    /// Fences this node because another one is at work.
+    fn has_rival(&self, known_by: &str) {
         let what = "THIS NODE IS NOT THE ONLY ONE OF ITS CLUSTER";
         let why = format!(
             "another node of this cluster is at work ({known_by}), so this one touches nothing: \
@@ -266,6 +271,10 @@ impl Ownership {
 
     /// Fences this node because its log lacks a start of the node that has used this resource.
     pub(crate) fn lacks_log(&self, resource: &str, start: u32) {
+        if self.has_epochs() {
+            let known_by = format!("epoch {start} has worked at the resource `{resource}`");
+            return self.lacks_history(&known_by);
+        }
         let why = format!(
             "this node's log is lost or an old copy, so it touches nothing: start {start} of this \
              cluster's node has worked at the resource `{resource}`, and the log does not know it. \
@@ -274,6 +283,18 @@ impl Ownership {
              docs/how-to/recover.md says"
         );
         self.stop("THE LOG OF THIS NODE IS LOST OR AN OLD COPY", why);
+    }
+
+    /// Fences a node of a cluster. Its store orders all nodes that use it, so what the store lacks
+    /// was either lost, or done from a copy.
+    fn lacks_history(&self, known_by: &str) {
+        let why = format!(
+            "the store lacks work that this cluster has done ({known_by}), so this node touches \
+             nothing: the store was put back to an older state, or is a copy. Stop all nodes, and \
+             bring back the newest store, or correct `store.url`. If it is gone for good, do as \
+             \"A lost log\" in docs/how-to/recover.md says"
+        );
+        self.stop("THE STORE OF THIS NODE IS AN OLDER STATE OR A COPY", why);
     }
 
     /// Fences this node until it is restarted, since it does not know what others have decided.

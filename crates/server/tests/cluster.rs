@@ -11,6 +11,7 @@ mod owner;
 pub mod pair;
 mod settings;
 mod spread;
+mod store_faults;
 
 use std::{cell::Cell, collections::BTreeSet};
 

@@ -472,13 +472,12 @@ codes! {
          databases show that some of its branches committed. Or a participant asks about a branch \
          whose decision may be in the lost part. This request did nothing."
         "Check the data of all branches before you send the transaction under another gid.";
-    NOT_ALONE "not_alone" 503 "Another node of this cluster may be active"
+    NOT_ALONE "not_alone" 503 "The node may not have its cluster's latest state"
         "Another session has claimed a resource, or a database has newer state of this cluster \
-         than the node's log: the data directory was copied, lost, or restored from an old copy. \
-         Nothing has happened, and this node's state may be out of date."
-        "Send the request to the active node. If a node has just died, this clears within 20 s. \
-         Otherwise stop one of the two nodes permanently and restart the other; or, if the log is \
-         lost, follow the instructions in `detail`.";
+         than the node's log: the data directory or the store was copied, lost, or restored from \
+         an old copy. Nothing has happened, and this node's state may be out of date."
+        "If a node has just died, this clears within 20 s. Otherwise an operator must follow the \
+         instructions in `detail`.";
     NOT_READY "not_ready" 503 "The node is not ready"
         "The node is still reading its log and searching for prepared branches, or is stopping; or \
          a shard that could be an acceptor has not responded since the node started."

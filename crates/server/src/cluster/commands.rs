@@ -71,9 +71,10 @@ pub(super) async fn spread(
         state.ending_epoch.send_modify(|ending| *ending = epoch.max(*ending));
         // The command is safe to repeat, so the next owner gets it if this one has ended first.
         let result = timeout(state.grace() + state.patience(), result).await;
-        result.ok().and_then(Result::ok).ok_or_else(ended)?.map_err(|error| {
-            Problem::new(&codes::UNKNOWN, format!("the store did not confirm it: {error}"))
-                .cure("See `handfast cluster status`. The same command can be given again.")
+        result.ok().and_then(Result::ok).ok_or_else(ended)?.map_err(|error| match error {
+            LogError::Unusable { .. } => Problem::new(&codes::NOT_SPREAD, error.to_string()),
+            _ => Problem::new(&codes::UNKNOWN, format!("the store did not confirm it: {error}"))
+                .cure("See `handfast cluster status`. The same command can be given again."),
         })?;
         let _ = timeout(SETTLE_WITHIN / 2, until_succeeded(state, epoch)).await;
     }

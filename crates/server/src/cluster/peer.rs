@@ -17,6 +17,7 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use futures_util::stream;
+use handfast_client::wire;
 use handfast_node::context::Permit as _;
 use handfast_participants::http::{CallError, Pool};
 use handfast_postgres::Member;
@@ -34,6 +35,8 @@ use crate::http::{door::Place, listen::Endless};
 
 /// Marks a request that a node has forwarded. It is never forwarded again.
 pub(super) const HOP: HeaderName = HeaderName::from_static("handfast-forwarded");
+/// Lets `/readyz` also report why the node's owner or share cannot work with the store.
+pub(super) const ALL_PARTS: HeaderName = HeaderName::from_static("handfast-all-parts");
 /// Headers that concern one connection, or one address.
 const NOT_PASSED: [HeaderName; 9] = [
     header::CONNECTION,
@@ -193,11 +196,24 @@ impl Peer {
         let sent = self.pool.send(self.addressed(request), &mut false).await;
         let (connection, answer) = sent.map_err(|error| error.to_string())?;
         if !answer.status().is_success() {
-            return Err(format!("it answered {}", answer.status()));
+            let status = answer.status();
+            let body = Limited::new(answer.into_body(), SHORT_BYTES as usize).collect().await;
+            let problem = body.ok().and_then(|it| serde_json::from_slice(&it.to_bytes()).ok());
+            let detail = problem.map(|problem: wire::Problem| format!(": {}", problem.detail));
+            return Err(format!("it answered {status}{}", detail.unwrap_or_default()));
         }
         answer.into_body().collect().await.map_err(|error| error.to_string())?;
         self.pool.give_back(connection);
         Ok(())
+    }
+
+    /// Why a part of its node is not ready. `None` if all are, or if it does not answer.
+    pub async fn why_not_ready(&self) -> Option<wire::Problem> {
+        let mut request = Request::new(Bytes::new());
+        *request.uri_mut() = Uri::from_static("/readyz");
+        request.headers_mut().insert(ALL_PARTS, HeaderValue::from_static("1"));
+        let answer = self.call(request, SHORT_BYTES as usize).await.ok()?;
+        serde_json::from_slice(answer.body()).ok()
     }
 
     /// A fault, with the name and address of the node.

@@ -101,7 +101,8 @@ pub(super) async fn until_taken<T: Answer, F: Future<Output = Result<T, Refusal<
         let has_waited = matches!(cause, Cause::Starting | Cause::FoundAway);
         waited += began.elapsed().min(if has_waited { patience } else { SLOW });
         if waited >= patience {
-            return answer;
+            // A fenced share takes no blocks, which looks like the lack of a node.
+            return state.fenced().map_or(answer, T::of);
         }
         state.hurry.notify_one();
         let began = Instant::now();

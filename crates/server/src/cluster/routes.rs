@@ -11,7 +11,12 @@ use axum::{
 };
 use handfast_node::Node;
 
-use super::{calls, commands, peer::HOP, relay, state::State};
+use super::{
+    calls, commands,
+    peer::{ALL_PARTS, HOP},
+    relay,
+    state::State,
+};
 use crate::{
     about,
     api::{self, Part, audit, cluster, login, system},
@@ -73,6 +78,9 @@ fn own<S: Clone + Send + Sync + 'static>(state: &Arc<State>) -> Routes<S> {
     let [a, b, c] = [(); 3].map(|()| Arc::clone(state));
     // Another node asks about the owner, and a balancer about the whole node.
     let ready = async move |headers: HeaderMap| {
+        if let Some(fault) = headers.contains_key(ALL_PARTS).then(|| a.store_fault()).flatten() {
+            return Err(fault);
+        }
         if !headers.contains_key(HOP) {
             share_readiness(&a).await?;
         }

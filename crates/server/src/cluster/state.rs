@@ -9,6 +9,7 @@ use std::{
 };
 
 use axum::Router;
+use futures_util::FutureExt as _;
 use handfast_node::{Config, Node, Share, keys::KeyBlocks, members::To};
 use handfast_postgres::{Member, Status, Store, StoreSettings};
 use parking_lot::{Mutex, RwLock};
@@ -17,7 +18,11 @@ use rustls::ClientConfig;
 use tokio::sync::{Notify, watch};
 
 use super::{calls::Token, commands::Spreading, contact::Contact, holders::Table, peer::Peer};
-use crate::{api::Part, reload::Reloader};
+use crate::{
+    api::Part,
+    http::{Problem, codes},
+    reload::Reloader,
+};
 
 /// The time that a standby gets to start, after it may take over.
 const START_WITHIN: Duration = Duration::from_millis(3_500);
@@ -231,6 +236,23 @@ impl State {
         }
     }
 
+    /// The refusal of this node's owner or share, if that must not act.
+    pub fn fenced(&self) -> Option<Problem> {
+        self.refusals().find(|problem| problem.wire().code == codes::NOT_ALONE.name)
+    }
+
+    /// The same, or why one of them cannot write to the store.
+    pub fn store_fault(&self) -> Option<Problem> {
+        self.refusals().find(|problem| is_store_fault(&problem.wire().code))
+    }
+
+    fn refusals(&self) -> impl Iterator<Item = Problem> {
+        let of_owner = self.node().map(|node| node.coordinator().clone());
+        let of_share = self.share().map(|share| share.coordinator().clone());
+        let parts = of_owner.into_iter().chain(of_share);
+        parts.filter_map(|part| part.ownership().check().now_or_never()?.err())
+    }
+
     /// Why no owner was reached for as long as a request waits; `None` if one was.
     pub fn why_no_owner(&self) -> Option<String> {
         self.owner_contact.lock().lost(self.patience())
@@ -275,4 +297,9 @@ impl State {
     pub fn close(&self) {
         self.seat_owner(Seat::Closed);
     }
+}
+
+/// Whether a refusal with this code says that a node cannot work with its store.
+pub(super) fn is_store_fault(code: &str) -> bool {
+    [codes::STORE_UNAVAILABLE.name, codes::NOT_ALONE.name].contains(&code)
 }

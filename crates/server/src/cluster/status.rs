@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::join_all;
 use handfast_client::wire::{
     ClusterNode, ClusterStatus, NodeRole, NodeShare, StoreHealth, StorePrimary,
 };
@@ -21,11 +22,14 @@ use tokio::{task::spawn_blocking, time::timeout};
 
 use super::{
     exposition::merged,
-    state::{Seat, State},
+    peer::Peer,
+    state::{Seat, State, is_store_fault},
 };
 
 /// People and monitoring ask most when the store hangs.
 const STORE_WITHIN: Duration = Duration::from_secs(1);
+/// How long the status waits for other nodes to say whether they can use the store.
+const PEERS_WITHIN: Duration = Duration::from_millis(500);
 /// How long the owner's own metrics may take. They may read from the store.
 const NODE_WITHIN: Duration = Duration::from_secs(3);
 
@@ -48,14 +52,33 @@ impl State {
 
     /// A store that answers is of no use if every append is refused, as after the promotion of a
     /// server that has no standby of its own.
-    fn why_unreplicated(&self) -> Option<String> {
+    fn why_unwritable(&self) -> Option<String> {
         let last = self.last_status.lock();
-        let has_none = last.as_ref()?.health.synchronous_standby_names.is_empty();
-        (self.needs_replication && has_none).then(|| {
+        let health = &last.as_ref()?.health;
+        if health.is_full {
+            return Some("its disk is full. Free space there; nothing acknowledged is lost".into());
+        }
+        (self.needs_replication && health.synchronous_standby_names.is_empty()).then(|| {
             "`synchronous_standby_names` is empty, so nothing is written: give the primary a \
              synchronous standby"
                 .into()
         })
+    }
+
+    /// Why the owner or a share cannot work with a store that answers. Only they know: a disk may
+    /// have room for a heartbeat and none for their records, or a resource shows a later epoch.
+    async fn why_not_working(&self) -> Option<String> {
+        if let Some(fault) = self.store_fault() {
+            return Some(fault.wire().detail.clone());
+        }
+        let table = self.table.borrow().clone();
+        let mut peers: Vec<_> = table.iter().flat_map(|it| it.peers.values().cloned()).collect();
+        if let Seat::Elsewhere(owner) = &*self.seat.borrow()
+            && peers.iter().all(|share| share.member != owner.member)
+        {
+            peers.push(Arc::clone(owner));
+        }
+        join_all(peers.into_iter().map(store_fault_of)).await.into_iter().flatten().next()
     }
 
     /// Whether another node is alive. The error says why the store cannot tell.
@@ -73,8 +96,20 @@ impl State {
     }
 
     pub async fn status(self: &Arc<Self>) -> ClusterStatus {
+        let (refreshed, fault) = tokio::join!(self.refresh(), self.why_not_working());
+        self.last_known(refreshed.err().or_else(|| self.why_unwritable()).or(fault))
+    }
+
+    /// As [`State::status`], without asking other nodes: each has metrics of its own.
+    async fn own_status(self: &Arc<Self>) -> ClusterStatus {
+        let error = self.refresh().await.err().or_else(|| self.why_unwritable());
+        self.last_known(error)
+    }
+
+    /// `error` says why the store is of no use.
+    fn last_known(&self, error: Option<String>) -> ClusterStatus {
         let mut health = StoreHealth::default();
-        health.error = self.refresh().await.err().or_else(|| self.why_unreplicated());
+        health.error = error;
         health.is_up = health.error.is_none();
         let mut status = ClusterStatus::default();
         status.node.clone_from(&self.me.name);
@@ -107,7 +142,7 @@ impl State {
     pub async fn metrics(self: &Arc<Self>) -> String {
         let of_node = async { timeout(NODE_WITHIN, self.node()?.metrics()).await.ok() };
         let of_share = async { timeout(NODE_WITHIN, self.share()?.metrics()).await.ok() };
-        let (status, of_node, of_share) = tokio::join!(self.status(), of_node, of_share);
+        let (status, of_node, of_share) = tokio::join!(self.own_status(), of_node, of_share);
         let mut registry = Registry::with_prefix("handfast");
         let help = "Times that this node has become the owner";
         registry.register("cluster_takeovers", help, self.takeovers.clone());
@@ -126,6 +161,11 @@ impl State {
         text += of_node.as_deref().unwrap_or("# EOF\n");
         of_share.map(|of_share| merged(&text, &of_share)).unwrap_or(text)
     }
+}
+
+async fn store_fault_of(peer: Arc<Peer>) -> Option<String> {
+    let problem = timeout(PEERS_WITHIN, peer.why_not_ready()).await.ok()??;
+    is_store_fault(&problem.code).then(|| peer.describe(&problem.detail))
 }
 
 fn register(status: &ClusterStatus, registry: &mut Registry) {

@@ -6,8 +6,9 @@ codes! {
     OF_FORWARDING:
     UNKNOWN "unknown" 500 "The outcome of the request is unknown"
         "The node forwarded the request to the owner or, in a spread cluster, to another node, and \
-         got no valid response: that node died, hangs, or is unreachable. Or the store did not \
-         confirm `handfast cluster spread`. The request may have taken effect, or may still do so."
+         got no valid response: that node died, hangs, or is unreachable. Or the node stopped \
+         or lost its store before the request was confirmed. The request may have taken effect, \
+         or may still do so."
         "Look up the result, or send the request again with the same gid, event ids or `request`, \
          so that it takes effect only once. Never retry it with a new gid or id.";
     NO_OWNER "no_owner" 503 "No node is available for the request"
@@ -21,8 +22,9 @@ codes! {
          changed: the previous configuration stays in effect."
         "Correct the errors in `detail`. The node then reloads automatically.";
     NOT_SPREAD "not_spread" 409 "The cluster cannot be spread"
-        "A running node has too old a version, the store's role may not change its tables, or the \
-         node runs on a data directory. Nothing has changed."
+        "A running node has too old a version, the store's role may not change its tables, \
+         another session such as `pg_dump` holds a lock on them, or the node runs on a data \
+         directory. Nothing has changed."
         "Correct the cause in `detail`, and repeat the command.";
     NO_STANDBY "no_standby" 409 "No node could take over"
         "The cluster has no running standby, or the node runs on a data directory. Nothing has \

@@ -35,8 +35,8 @@ effect are undone. |
 participant found the error, and the transaction is aborted. |
 | other 4xx | The request was refused: nothing happened. |
 | 503 | The node did not accept the request: nothing happened. Send it again after `Retry-After`. |
-| 500 | The outcome is unknown, because of a bug, a storage fault, or a lost response between \
-nodes. Look up the transaction by its gid. |
+| 500 | The outcome is unknown, because of a bug, a storage fault, a stop of the node, or a lost \
+response between nodes. Look up the transaction by its gid. |
 
 The body of an error is `application/problem+json` with `code`, `detail` (the specific cause), \
 `cure`, `retryable`, and `branch` if the error concerns one branch.
