@@ -70,6 +70,16 @@ pub trait Log {
         pages.collect()
     }
 
+    /// Names the streams that will be read next, in place of those named before. An engine on a
+    /// network reads them together, and in a round trip that it makes anyway if it can. This must
+    /// never change the result of a read.
+    fn read_ahead(&mut self, _streams: Vec<Arc<str>>) {}
+
+    /// Whether reading this stream now takes a round trip that [`Log::read_ahead`] may save.
+    fn needs_round_trip(&self, _stream: &str) -> bool {
+        false
+    }
+
     /// A stream's records from its last snapshot on: all pages at once.
     ///
     /// # Errors

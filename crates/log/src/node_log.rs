@@ -188,6 +188,14 @@ impl Log for Box<dyn NodeLog> {
         (**self).first_pages(streams, limit)
     }
 
+    fn read_ahead(&mut self, streams: Vec<Arc<str>>) {
+        (**self).read_ahead(streams);
+    }
+
+    fn needs_round_trip(&self, stream: &str) -> bool {
+        (**self).needs_round_trip(stream)
+    }
+
     fn read(&mut self, stream: &str) -> Result<Vec<Entry>, LogError> {
         (**self).read(stream)
     }

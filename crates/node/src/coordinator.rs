@@ -319,9 +319,11 @@ impl Coordinator {
     }
 
     async fn look(&self, gid: &str) -> Result<Option<(Saved, Live)>, Rejected> {
-        let gid = gid.to_owned();
-        let inner = Arc::clone(&self.inner);
-        let looked = self.ask(move |partition| inner.holds(&gid).then(|| partition.look(&gid)));
+        let (inner, gid) = (Arc::clone(&self.inner), Arc::<str>::from(gid));
+        let looked = self.inner.driver.ask_about(Arc::clone(&gid), move |partition| {
+            inner.holds(&gid).then(|| partition.look(&gid))
+        });
+        let looked = host::while_available(&self.inner.ownership, looked);
         looked.await?.ok_or(Rejected::Stopping)?.map_err(Rejected::from)
     }
 

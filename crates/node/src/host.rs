@@ -103,6 +103,14 @@ pub(crate) async fn ask<M: Machine, T: Send + 'static>(
     driver: &Driver<M>,
     job: impl FnOnce(&mut Partition<M>) -> T + Send + 'static,
 ) -> Result<T, NotTaken> {
+    while_available(ownership, driver.ask(job)).await
+}
+
+/// Waits for a job that only reads, unless the store is down.
+pub(crate) async fn while_available<T>(
+    ownership: &Ownership,
+    job: impl Future<Output = Result<T, NotTaken>>,
+) -> Result<T, NotTaken> {
     ownership.check_available().map_err(|_| NotTaken::Full)?;
-    ownership.unless_down(driver.ask(job)).await.ok_or(NotTaken::Full)?
+    ownership.unless_down(job).await.ok_or(NotTaken::Full)?
 }

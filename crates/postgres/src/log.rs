@@ -15,9 +15,9 @@ use handfast_log::{
 use handfast_storage::{LogName, Part};
 use tokio_postgres::Row;
 
-use self::{blocks::Shared, changes::Changes, lists::Lists, rows::Rows};
+use self::{blocks::Shared, changes::Changes, lists::Lists, read_ahead::ReadAhead, rows::Rows};
 use crate::{
-    args::{Arg, arg, capped},
+    args::{Arg, arg, capped, placeholders},
     tenure::{PartitionId, Pulse, Tenure},
     trouble::Trouble,
     writer::{Reached, Writer},
@@ -30,6 +30,7 @@ mod import;
 mod lanes;
 mod lists;
 pub(crate) mod on_demand;
+mod read_ahead;
 mod rows;
 
 pub(crate) use blocks::visit_open;
@@ -60,7 +61,8 @@ pub(crate) fn open(tenure: &Tenure, name: LogName) -> Result<Box<dyn NodeLog>, L
     let notes = notes.iter().map(rows::age).map(|note| (note.open_ms, note.position)).collect();
     let held = rows.names(&writer.read(rows::HELD, &args)?)?;
     let shared = blocks::is_shared(tenure, name).then(Shared::default);
-    let mut log = StoreLog { writer, name, kind, rows, head, notes, held, shared, pulse: None };
+    let (ahead, pulse) = (ReadAhead::default(), None);
+    let mut log = StoreLog { writer, name, kind, rows, head, notes, held, shared, ahead, pulse };
     if log.shared.is_some() {
         log.begin_shared()?;
     }
@@ -80,6 +82,7 @@ struct StoreLog {
     held: BTreeSet<String>,
     /// Only if several shares write it.
     shared: Option<Shared>,
+    ahead: ReadAhead,
     /// From the first check on, since only a running partition is checked regularly.
     pulse: Option<Pulse>,
 }
@@ -91,6 +94,7 @@ impl StoreLog {
     }
 
     fn write(&mut self, to: Reached, function: &str, args: &[Arg<'_>]) -> Result<(), LogError> {
+        self.ahead.forget_pages();
         self.writer.append_to(to, function, args).inspect(|()| self.note_pulse())
     }
 
@@ -117,13 +121,16 @@ impl Log for StoreLog {
             let next = self.last_position() + 1;
             return self.confirm().map(|()| next..next);
         }
+        self.ahead.forget_streams_of(batch);
         if self.shared.is_some() {
             return self.append_shared(batch, now_ms);
         }
         let changes = Changes::new(self.kind, batch, before.position, now_ms);
         let position = changes.last_position();
         let reached = Reached { position, stamp: now_ms, ..before };
-        self.write(reached, "add_records", &changes.args())?;
+        let args = changes.args();
+        let call = format!("{{s}}.add_records({}) IS NULL", placeholders(1, args.len()));
+        self.write_reading_ahead(reached, &call, &args)?;
         Ok(before.position + 1..position + 1)
     }
 
@@ -133,15 +140,27 @@ impl Log for StoreLog {
         after: Option<&Entry>,
         limit: usize,
     ) -> Result<Vec<Entry>, LogError> {
-        let after = after.map_or(0, |entry| entry.version);
-        self.pages(&[stream], after, limit)?.pop().expect("each name has a page")
+        let mut pages = match after {
+            Some(entry) => self.pages(&[stream], entry.version, limit)?,
+            None => self.first_pages_reading_ahead(&[stream], limit)?,
+        };
+        pages.pop().expect("each name has a page")
     }
 
     fn first_pages(&mut self, streams: &[Arc<str>], limit: usize) -> Result<FirstPages, LogError> {
         if streams.is_empty() {
             return Ok(Vec::new());
         }
-        self.pages(&streams.iter().map(|name| &**name).collect::<Vec<_>>(), 0, limit)
+        let names: Vec<_> = streams.iter().map(|name| &**name).collect();
+        self.first_pages_reading_ahead(&names, limit)
+    }
+
+    fn read_ahead(&mut self, streams: Vec<Arc<str>>) {
+        self.ahead.announce(streams);
+    }
+
+    fn needs_round_trip(&self, stream: &str) -> bool {
+        self.ahead.records(stream).is_none()
     }
 
     fn tail(&mut self, after: Position, limit: usize) -> Result<Vec<(Arc<str>, Entry)>, LogError> {
@@ -190,7 +209,7 @@ impl Log for StoreLog {
     }
 
     fn confirm(&mut self) -> Result<(), LogError> {
-        self.writer.confirm().inspect(|()| self.note_pulse())
+        self.write_reading_ahead(self.writer.reached(), "true", &[]).map(drop)
     }
 
     fn lanes(&mut self) -> Option<&mut dyn Lanes> {

@@ -149,17 +149,6 @@ impl Writer {
         self.send(reached, &call, args, &format!(", {select}"))
     }
 
-    /// As [`Writer::append_to`]. The row has the function's result, or null if an earlier attempt
-    /// has written the batch.
-    pub(crate) fn append_for_result(
-        &mut self,
-        reached: Reached,
-        function: &str,
-        args: &[Arg<'_>],
-    ) -> Result<Row, LogError> {
-        self.send(reached, &format!("{{s}}.{function}({})", placeholders(1, args.len())), args, "")
-    }
-
     /// As [`Reader::read`], but it waits while the store is down.
     pub(crate) fn read(&mut self, sql: &str, args: &[Arg<'_>]) -> Result<Vec<Row>, LogError> {
         let reader = self.reader();
@@ -171,7 +160,9 @@ impl Writer {
         self.link.disconnect();
     }
 
-    fn send(
+    /// Appends a batch whose content is what the expression `call` writes. The row has its result,
+    /// or null if an earlier attempt has written the batch, and then the columns of `more`.
+    pub(crate) fn send(
         &mut self,
         reached: Reached,
         call: &str,

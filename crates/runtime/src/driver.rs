@@ -25,13 +25,13 @@ use handfast_log::{Log, LogError};
 pub use crate::timers::{Armed, CROWD, CROWDED_EVERY, TIMERS_PER_TURN};
 use crate::{
     clock::Clock,
-    inbox::{Inbox, Job},
+    inbox::{Inbox, Job, JobFn},
     partition::{Addressed, Effects, Partition, Refused, Staged},
     timers::Kind,
     worker::Worker,
 };
 
-/// Most inputs of one turn.
+/// Most inputs that one turn takes from the queues.
 pub const TURN_MAX: usize = 1024;
 /// Most callers' requests that wait; one more is refused.
 pub const REQUESTS_MAX: usize = 8192;
@@ -182,12 +182,34 @@ impl<M: Machine, L: Log + Send + 'static> Driver<M, L> {
         &self,
         job: impl FnOnce(&mut Partition<M, L>) -> T + Send + 'static,
     ) -> Result<T, NotTaken> {
+        self.run_job(None, job).await
+    }
+
+    /// As [`Driver::ask`], for a job that looks only at this stream. The streams of all such jobs
+    /// of a turn are read together.
+    ///
+    /// # Errors
+    /// The job was not taken, or the driver stopped first.
+    pub async fn ask_about<T: Send + 'static>(
+        &self,
+        stream: Arc<str>,
+        job: impl FnOnce(&mut Partition<M, L>) -> T + Send + 'static,
+    ) -> Result<T, NotTaken> {
+        self.run_job(Some(stream), job).await
+    }
+
+    async fn run_job<T: Send + 'static>(
+        &self,
+        stream: Option<Arc<str>>,
+        job: impl FnOnce(&mut Partition<M, L>) -> T + Send + 'static,
+    ) -> Result<T, NotTaken> {
         let (sender, result) = oneshot::channel();
         // If the caller no longer waits, the result is dropped.
-        self.add(Box::new(move |partition| {
+        let run: JobFn<M, L> = Box::new(move |partition| {
             drop(sender.send(job(partition)));
             Ok(None)
-        }))?;
+        });
+        self.add(Job { stream, run })?;
         result.await.map_err(|_| NotTaken::Stopped)
     }
 
@@ -207,11 +229,12 @@ impl<M: Machine, L: Log + Send + 'static> Driver<M, L> {
             if queues.stopping {
                 return Err(NotTaken::Stopped);
             }
-            queues.jobs.push_back(Box::new(move |partition| {
+            let run: JobFn<M, L> = Box::new(move |partition| {
                 let (done, staged) = job(partition)?;
                 drop(sender.send(done));
                 Ok(Some(staged))
-            }));
+            });
+            queues.jobs.push(Job { stream: None, run });
             self.0.tell(queues);
         }
         result.await.map_err(|_| NotTaken::Stopped)
@@ -220,7 +243,8 @@ impl<M: Machine, L: Log + Send + 'static> Driver<M, L> {
     /// The blocks for which inputs wait.
     pub fn blocks_with_inputs(&self) -> Blocks {
         let queues = self.0.lock();
-        queues.answers.iter().chain(&queues.requests).map(|input| block(&input.stream)).collect()
+        let inputs = queues.answers.iter().chain(&queues.requests).chain(&queues.deferred.inputs);
+        inputs.map(|input| block(&input.stream)).collect()
     }
 
     /// Disarms all timers of the streams in these blocks.
@@ -231,7 +255,7 @@ impl<M: Machine, L: Log + Send + 'static> Driver<M, L> {
     fn add(&self, job: Job<M, L>) -> Result<(), NotTaken> {
         let mut queues = self.0.lock();
         queues.check_room()?;
-        queues.jobs.push_back(job);
+        queues.jobs.push(job);
         self.0.tell(queues);
         Ok(())
     }

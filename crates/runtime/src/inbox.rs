@@ -1,7 +1,7 @@
 //! The queues for the next turn: answers, requests, jobs and timers.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeSet, VecDeque},
     sync::Arc,
     thread::{JoinHandle, ThreadId},
     time::Instant,
@@ -19,9 +19,39 @@ use crate::{
     timers::{Armed, Kind, Moment, Timers},
 };
 
-/// Runs on the partition's thread between two turns. It may make a turn of its own.
-pub(crate) type Job<M, L> =
+/// Runs on the partition's thread between two turns.
+pub(crate) struct Job<M: Machine, L> {
+    /// The only stream that it looks at, if that is known.
+    pub stream: Option<Arc<str>>,
+    pub run: JobFn<M, L>,
+}
+
+/// The work of a job. It may make a turn of its own.
+pub(crate) type JobFn<M, L> =
     Box<dyn FnOnce(&mut Partition<M, L>) -> Result<Option<Staged<M>>, LogError> + Send>;
+
+/// Inputs, and the jobs that follow them.
+pub(crate) struct Work<M: Machine, L> {
+    pub inputs: Vec<Addressed<M>>,
+    pub jobs: Vec<Job<M, L>>,
+}
+
+impl<M: Machine, L> Work<M, L> {
+    /// Takes out the inputs for these streams, and the jobs that could see them.
+    pub fn split_off(&mut self, streams: &BTreeSet<Arc<str>>) -> Self {
+        let sees = |job: &mut Job<M, L>| job.stream.as_ref().is_none_or(|it| streams.contains(it));
+        Self {
+            inputs: self.inputs.extract_if(.., |it| streams.contains(&it.stream)).collect(),
+            jobs: self.jobs.extract_if(.., sees).collect(),
+        }
+    }
+}
+
+impl<M: Machine, L> Default for Work<M, L> {
+    fn default() -> Self {
+        Self { inputs: Vec::new(), jobs: Vec::new() }
+    }
+}
 
 /// Shared by the partition's thread and all that send to it.
 pub(crate) struct Inbox<M: Machine, L> {
@@ -36,7 +66,9 @@ pub(crate) struct Queues<M: Machine, L> {
     /// Answers to effects. They are taken first, because they finish work, and requests begin it.
     pub answers: VecDeque<Addressed<M>>,
     pub requests: VecDeque<Addressed<M>>,
-    pub jobs: VecDeque<Job<M, L>>,
+    pub jobs: Vec<Job<M, L>>,
+    /// What the last turn has left to the next one.
+    pub deferred: Work<M, L>,
     pub timers: Timers<M::Timer>,
     pub stopping: bool,
     /// `None` until the thread is started.
@@ -49,7 +81,12 @@ pub(crate) struct Queues<M: Machine, L> {
 
 /// What the thread does next.
 pub(crate) enum Next<M: Machine, L> {
-    Turn(Vec<Addressed<M>>, VecDeque<Job<M, L>>),
+    Turn {
+        /// Answers, timers, and what was deferred before.
+        due: Work<M, L>,
+        /// Requests and jobs that may be deferred once.
+        new: Work<M, L>,
+    },
     Flush,
     Check,
     Stop,
@@ -151,7 +188,8 @@ impl<M: Machine, L> Queues<M, L> {
     }
 
     fn has_work(&self) -> bool {
-        !(self.answers.is_empty() && self.requests.is_empty() && self.jobs.is_empty())
+        let has_inputs = !(self.answers.is_empty() && self.requests.is_empty());
+        has_inputs || !self.jobs.is_empty() || !self.deferred.inputs.is_empty()
     }
 
     /// Adds the timeouts that are over to the answers, and returns a turn's share of the other
@@ -175,11 +213,14 @@ impl<M: Machine, L> Queues<M, L> {
         let reserved = self.requests.len().min(due.len() / 2);
         let answers = self.answers.len().min(TURN_MAX - due.len() - reserved);
         let requests = self.requests.len().min(TURN_MAX - due.len() - answers);
-        let mut inputs = Vec::with_capacity(answers + due.len() + requests);
+        let Work { inputs: deferred, jobs } = std::mem::take(&mut self.deferred);
+        let mut inputs = Vec::with_capacity(answers + due.len() + deferred.len() + requests);
         inputs.extend(self.answers.drain(..answers));
         inputs.extend(due);
-        inputs.extend(self.requests.drain(..requests));
-        Next::Turn(inputs, std::mem::take(&mut self.jobs))
+        inputs.extend(deferred);
+        let requests = self.requests.drain(..requests).collect();
+        let new = Work { inputs: requests, jobs: std::mem::take(&mut self.jobs) };
+        Next::Turn { due: Work { inputs, jobs }, new }
     }
 }
 
@@ -188,7 +229,8 @@ impl<M: Machine, L> Default for Queues<M, L> {
         Self {
             answers: VecDeque::new(),
             requests: VecDeque::new(),
-            jobs: VecDeque::new(),
+            jobs: Vec::new(),
+            deferred: Work::default(),
             timers: Timers::default(),
             stopping: false,
             thread_id: None,

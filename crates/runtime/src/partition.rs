@@ -24,7 +24,7 @@ use handfast_core::{
     machine::{Machine, Output},
     share::Blocks,
 };
-use handfast_log::{Batch, Entry, Log, LogError, log::FirstPages};
+use handfast_log::{Batch, Log, LogError};
 
 use self::slot::Slot;
 pub use self::{blocks::GivenUp, length::SNAPSHOT_FACTOR};
@@ -32,6 +32,7 @@ pub use self::{blocks::GivenUp, length::SNAPSHOT_FACTOR};
 mod blocks;
 mod length;
 mod opening;
+mod reading;
 mod slot;
 mod stall;
 
@@ -40,10 +41,6 @@ pub const NOTES_MAX: usize = 4096;
 /// With at most this many machines in memory none is evicted, because reading them back costs more
 /// than the memory is worth. With more, all machines that can be evicted are.
 pub const AWAKE_MAX: usize = 512;
-/// Most records of a long stream that a replay holds in memory at once.
-const PAGE: usize = 1_000;
-/// Most records of each stream when many are read at once. Few streams are longer.
-const FIRST_PAGE: usize = 64;
 
 /// Machines of one kind, and their log. One thread owns a partition. A clone has its own copy of
 /// the log, so only a partition over [`handfast_log::Memory`] can be cloned.
@@ -65,6 +62,8 @@ pub struct Partition<M: Machine, L> {
     touched: Vec<Arc<str>>,
     /// Whether the log failed. Memory is then ahead of it, or behind it.
     broken: bool,
+    /// See [`Partition::allow_deferred_requests`].
+    may_defer: bool,
     on_stall: Option<stall::OnStall<M>>,
     on_change: Vec<OnChange<M>>,
     on_evict: Option<OnEvict<M>>,
@@ -82,12 +81,6 @@ pub type OnEvict<M> =
 /// Gets a machine that is back in memory, before its next step.
 pub type OnWake<M> =
     Arc<dyn Fn(&Arc<str>, &<M as Machine>::Saved, &<M as Machine>::Live) + Send + Sync>;
-
-/// The machines that were read because they were not in memory, and the damaged ones among them.
-struct Absent<M: Machine> {
-    found: BTreeMap<Arc<str>, Box<Slot<M>>>,
-    damaged: BTreeMap<Arc<str>, String>,
-}
 
 /// The saved state and the live state of a machine.
 pub type State<M> = (<M as Machine>::Saved, <M as Machine>::Live);
@@ -164,26 +157,9 @@ impl<M: Machine, L: Log> Partition<M, L> {
         let mut inputs: Vec<_> = inputs.into_iter().collect();
         let mut staged = Staged { refused: self.refuse_others(&mut inputs), ..Staged::default() };
         // Everything that can fail because of the log comes before the first step.
-        let Absent { found, damaged } = self.read_absent(&inputs)?;
-        for (stream, mut slot) in found {
-            let (stream, mut out) = match self.evicted.remove_entry(&stream) {
-                Some((stream, evicted)) => {
-                    slot.live = M::restore(&slot.saved, evicted);
-                    (stream, None)
-                }
-                None => (stream, Some(Output::new())),
-            };
-            if let Some(out) = &mut out {
-                M::restart(&slot.saved, &mut slot.live, out);
-            }
-            if let Some(on_wake) = self.on_wake.as_ref().filter(|_| M::is_open(&slot.saved)) {
-                on_wake(&stream, &slot.saved, &slot.live);
-            }
-            self.machines.insert(Arc::clone(&stream), slot);
-            if let Some(out) = out {
-                self.take(stream, out, &mut staged)?;
-            }
-        }
+        let named = inputs.iter().filter(|input| self.must_read(input));
+        let absent = named.map(|input| Arc::clone(&input.stream)).collect();
+        let damaged = self.wake(absent, &mut staged)?;
         for input in inputs {
             if let Some(why) = damaged.get(&input.stream) {
                 staged.refused.push(Refused { input, why: why.clone() });
@@ -196,6 +172,27 @@ impl<M: Machine, L: Log> Partition<M, L> {
             self.take(stream, out, &mut staged)?;
         }
         Ok(staged)
+    }
+
+    /// As [`Partition::stage`], for one step that no input stands for. `None` if the machine is
+    /// neither in memory nor evicted.
+    ///
+    /// # Errors
+    /// As for [`Partition::stage`].
+    pub fn stage_step(
+        &mut self,
+        stream: &Arc<str>,
+        step: impl FnOnce(&M::Saved, &mut M::Live, &mut Output<M>),
+    ) -> Result<Option<Staged<M>>, LogError> {
+        self.check()?;
+        let (mut staged, mut out) = (Staged::default(), Output::new());
+        if self.evicted.contains_key(stream) {
+            self.wake(vec![Arc::clone(stream)], &mut staged)?;
+        }
+        let Some(slot) = self.machines.get_mut(stream) else { return Ok(None) };
+        step(&slot.saved, &mut slot.live, &mut out);
+        self.take(Arc::clone(stream), out, &mut staged)?;
+        Ok(Some(staged))
     }
 
     /// Makes the forced records durable, then releases the effects. If there is nothing to
@@ -355,68 +352,6 @@ impl<M: Machine, L: Log> Partition<M, L> {
 
     fn check(&self) -> Result<(), LogError> {
         if self.broken { Err(LogError::Broken) } else { Ok(()) }
-    }
-
-    /// Reads the machines that `inputs` name and that are not in memory.
-    fn read_absent(&mut self, inputs: &[Addressed<M>]) -> Result<Absent<M>, LogError> {
-        let (mut found, mut damaged) = (BTreeMap::new(), BTreeMap::new());
-        let absent = inputs.iter().filter(|Addressed { stream, fresh, .. }| {
-            let is_new = *fresh && !self.evicted.contains_key(stream);
-            !is_new && !self.machines.contains_key(stream)
-        });
-        let mut streams: Vec<_> = absent.map(|input| Arc::clone(&input.stream)).collect();
-        if streams.is_empty() {
-            return Ok(Absent { found, damaged });
-        }
-        streams.sort_unstable();
-        streams.dedup();
-        for (stream, page) in streams.iter().zip(self.first_pages(&streams)?) {
-            match page.and_then(|page| self.replay(stream, page, FIRST_PAGE)) {
-                Ok(None) if self.evicted.contains_key(stream) => {
-                    damaged.insert(Arc::clone(stream), "its records are gone".into());
-                }
-                Ok(None) => {}
-                Ok(Some(slot)) => drop(found.insert(Arc::clone(stream), slot)),
-                Err(error @ LogError::DamagedStream { .. }) => {
-                    damaged.insert(Arc::clone(stream), error.to_string());
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(Absent { found, damaged })
-    }
-
-    fn first_pages(&mut self, streams: &[Arc<str>]) -> Result<FirstPages, LogError> {
-        let pages = self.log.first_pages(streams, FIRST_PAGE)?;
-        // A stream without a page would be taken for a new one.
-        assert_eq!(pages.len(), streams.len(), "the log returns one page for each stream");
-        Ok(pages)
-    }
-
-    /// Replays a stream; `None` if there is none.
-    fn read(&mut self, stream: &str) -> Result<Option<Box<Slot<M>>>, LogError> {
-        let page = self.log.page(stream, None, PAGE)?;
-        self.replay(stream, page, PAGE)
-    }
-
-    /// As [`Partition::read`], if the first page was read with this limit.
-    fn replay(
-        &mut self,
-        stream: &str,
-        mut page: Vec<Entry>,
-        mut limit: usize,
-    ) -> Result<Option<Box<Slot<M>>>, LogError> {
-        if page.is_empty() {
-            return Ok(None);
-        }
-        let mut slot = Box::<Slot<M>>::default();
-        loop {
-            page.iter().try_for_each(|entry| slot.fold(stream, entry))?;
-            if page.len() < limit {
-                return Ok(Some(slot));
-            }
-            (page, limit) = (self.log.page(stream, page.last(), PAGE)?, PAGE);
-        }
     }
 
     /// Applies the records of a step, so that the next step sees them, and adds its effects to

@@ -10,7 +10,7 @@ use handfast_core::machine::Machine;
 use handfast_log::{Log, LogError};
 
 use crate::{
-    inbox::{Inbox, Next},
+    inbox::{Inbox, Next, Work},
     partition::{Addressed, Effects, Partition, Refused, Staged},
     stop_point,
     timers::CROWD,
@@ -87,21 +87,12 @@ where
             let next = self.inbox.next(flush_at, self.checked + CHECK_EVERY, is_crowded);
             let since = Instant::now();
             match next {
-                Next::Turn(inputs, jobs) => {
+                Next::Turn { due, new } => {
                     if self.checked.elapsed() > CHECK_BEFORE_TURN {
                         self.check()?;
                         self.partition.was_busy(since.elapsed());
                     }
-                    match inputs.is_empty() {
-                        true => self.partition.confirm()?,
-                        false => self.turn(inputs, !jobs.is_empty())?,
-                    }
-                    for job in jobs {
-                        // At once, because the next job must not see what is not durable.
-                        if let Some(staged) = job(&mut self.partition)? {
-                            self.commit(staged, false)?;
-                        }
-                    }
+                    self.take(due, new)?;
                 }
                 Next::Flush => {
                     stop_point::reach("before_flush");
@@ -121,6 +112,34 @@ where
         self.partition.log().check()?;
         self.checked = Instant::now();
         Ok(())
+    }
+
+    /// Makes a turn, and runs its jobs. Requests whose streams must be read over a network wait for
+    /// the next turn, and are read meanwhile.
+    fn take(&mut self, due: Work<M, L>, mut new: Work<M, L>) -> Result<(), LogError> {
+        let deferred = self.partition.streams_to_defer(&new.inputs);
+        if !deferred.is_empty() {
+            self.inbox.lock().deferred = new.split_off(&deferred);
+        }
+        let Work { mut inputs, mut jobs } = due;
+        inputs.append(&mut new.inputs);
+        jobs.append(&mut new.jobs);
+        let read_next = || deferred.iter().chain(jobs.iter().filter_map(|job| job.stream.as_ref()));
+        self.partition.read_ahead(read_next());
+        if !inputs.is_empty() {
+            self.turn(inputs, !jobs.is_empty())?;
+            // The turn may have dropped some of their machines from memory.
+            self.partition.read_ahead(read_next());
+        } else if !jobs.is_empty() {
+            self.partition.confirm()?;
+        }
+        for job in jobs {
+            // At once, because the next job must not see what is not durable.
+            if let Some(staged) = (job.run)(&mut self.partition)? {
+                self.commit(staged, false)?;
+            }
+        }
+        self.partition.finish_reading_ahead(&deferred)
     }
 
     fn turn(&mut self, inputs: Vec<Addressed<M>>, has_jobs: bool) -> Result<(), LogError> {

@@ -8,7 +8,7 @@ use std::{
 };
 
 use handfast_log::{Batch, Entry, Log, LogError, Memory, Position, Sqlite, log::FirstPages};
-use handfast_runtime::{Driver, Effects, NotTaken, Partition};
+use handfast_runtime::{Addressed, Driver, Effects, NotTaken, Partition};
 use parking_lot::Mutex;
 
 use crate::counter::{self, Counter, Effect, Input, to};
@@ -19,10 +19,14 @@ struct Remote {
     inner: Memory,
     trips: Arc<Mutex<Vec<String>>>,
     is_deposed: bool,
+    announced: Vec<Arc<str>>,
+    /// The announced streams that a round trip has taken along.
+    read_ahead: Vec<Arc<str>>,
 }
 
 impl Remote {
-    fn trip(&self, name: impl Into<String>) -> Result<(), LogError> {
+    fn trip(&mut self, name: impl Into<String>) -> Result<(), LogError> {
+        self.read_ahead.append(&mut self.announced);
         self.trips.lock().push(name.into());
         if self.is_deposed { Err(LogError::Deposed { location: "test".into() }) } else { Ok(()) }
     }
@@ -43,12 +47,25 @@ impl Log for Remote {
         after: Option<&Entry>,
         limit: usize,
     ) -> Result<Vec<Entry>, LogError> {
-        self.trip("page").and_then(|()| self.inner.page(stream, after, limit))
+        if self.needs_round_trip(stream) {
+            self.trip("page")?;
+        }
+        self.inner.page(stream, after, limit)
     }
 
     fn first_pages(&mut self, streams: &[Arc<str>], limit: usize) -> Result<FirstPages, LogError> {
-        self.trip(format!("read {}", streams.len()))?;
+        if streams.iter().any(|stream| self.needs_round_trip(stream)) {
+            self.trip(format!("read {}", streams.len()))?;
+        }
         self.inner.first_pages(streams, limit)
+    }
+
+    fn read_ahead(&mut self, streams: Vec<Arc<str>>) {
+        self.announced = streams;
+    }
+
+    fn needs_round_trip(&self, stream: &str) -> bool {
+        self.read_ahead.iter().all(|read| **read != *stream)
     }
 
     fn tail(&mut self, after: Position, limit: usize) -> Result<Vec<(Arc<str>, Entry)>, LogError> {
@@ -119,6 +136,31 @@ async fn a_job_shares_the_round_trip_of_its_turn() {
         assert_eq!(job.await.unwrap(), ["read 1", last]);
         driver.stop().await;
     }
+}
+
+#[tokio::test]
+async fn requests_and_looks_for_unread_streams_share_the_round_trips_of_others() {
+    let (driver, starter) = Driver::new();
+    driver.try_send(Addressed { fresh: true, ..to("fresh", Input::Add(1)) }).unwrap();
+    for (stream, by) in [("a", 2), ("b", 2), ("a", 4)] {
+        driver.try_send(to(stream, Input::Add(by))).unwrap();
+    }
+    let look = |stream: &'static str| {
+        Box::pin(driver.ask_about(stream.into(), |partition: &mut Partition<Counter, Remote>| {
+            partition.look(stream).unwrap().map(|(saved, _)| saved.sum)
+        }))
+    };
+    let (mut looks, mut last) = (["a", "x", "y"].map(look), pin!(driver.ask(trips)));
+    looks.iter_mut().for_each(|look| begin(look.as_mut()));
+    begin(last.as_mut());
+    let (mut partition, recovered) = Partition::open(Remote::default()).unwrap();
+    partition.allow_deferred_requests();
+    starter.start((partition, recovered), |_, _| {}, |_| {}, |_| {});
+    for (look, sum) in looks.into_iter().zip([Some(6), None, None]) {
+        assert_eq!(look.await, Ok(sum), "no job overtakes a request for its stream");
+    }
+    assert_eq!(last.await.unwrap(), ["append", "append"]);
+    driver.stop().await;
 }
 
 #[tokio::test]

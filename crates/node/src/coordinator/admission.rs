@@ -27,6 +27,7 @@ mod tickets;
 mod tokens;
 
 use std::{
+    pin::pin,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -131,15 +132,17 @@ impl Coordinator {
         let (entry, turn) = admission.enter(gid, needs, deadline, begin);
         let has_steps = calls_first(begin);
         let Some(turn) = turn else { return Ok(entry.step_aside_if(has_steps)) };
-        // A repeated request gets the answer of its transaction, and never a refusal.
-        if !begin.is_new && self.look(gid).await?.is_some() {
-            return Ok(no_entry);
-        }
         let shared_until = turn.deadline().filter(|_| entry.number.is_none());
-        let waited = match entry.number {
-            Some(_) => timeout_at(answer_at.into(), admission.wait(turn)).await.unwrap_or(Ok(true)),
-            None => admission.wait(turn).await,
+        let wait = async {
+            match entry.number {
+                Some(_) => timeout_at(answer_at.into(), admission.wait(turn)).await,
+                None => Ok(admission.wait(turn).await),
+            }
         };
+        let wait = async { wait.await.unwrap_or(Ok(true)) };
+        // Boxed, because every request holds this future, and few come here.
+        let waited = Box::pin(self.wait_unless_repeated(gid, begin.is_new, wait));
+        let Some(waited) = waited.await? else { return Ok(no_entry) };
         let waited_ms = u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX);
         if !has_steps {
             // Either of two requests that share a turn may begin, so it has the time of both.
@@ -154,6 +157,27 @@ impl Coordinator {
             // It waited with the ticket of an equal request, whose caller has left.
             Ok(false) => Box::pin(self.wait_for_turn(gid, begin)).await,
             Err(refusal) => Err(Rejected::Overloaded(refusal.message)),
+        }
+    }
+
+    /// The result of a wait for a turn; `None` if the gid is known. A repeated request gets the
+    /// answer of its transaction, and never a refusal. If the turn comes before that is found out,
+    /// the request goes on: it holds rows and connections, and its machine finds out as well.
+    async fn wait_unless_repeated(
+        &self,
+        gid: &str,
+        is_new: bool,
+        wait: impl Future<Output = Result<bool, Refusal>>,
+    ) -> Result<Option<Result<bool, Refusal>>, Rejected> {
+        let is_known = async { Ok::<_, Rejected>(!is_new && self.look(gid).await?.is_some()) };
+        let (mut is_known, mut wait) = (pin!(is_known), pin!(wait));
+        tokio::select! {
+            biased;
+            is_known = &mut is_known => Ok(if is_known? { None } else { Some(wait.await) }),
+            waited = &mut wait => {
+                let is_repeated = waited != Ok(true) && is_known.await?;
+                Ok((!is_repeated).then_some(waited))
+            }
         }
     }
 

@@ -338,6 +338,7 @@ fn run(
     later: Vec<Arc<str>>,
     retention: Duration,
 ) {
+    recovered.partition.allow_deferred_requests();
     sleep::watch(inner, &mut recovered.partition);
     super::serial::connect(inner);
     super::lanes::watch(inner, &mut recovered.partition);

@@ -17,7 +17,7 @@ use super::{
     rows::{Rows, number},
 };
 use crate::{
-    args::{arg, bits, capped},
+    args::{arg, bits, capped, placeholders},
     tenure::{PartitionId, Tenure},
     trouble::Trouble,
     writer::{Reached, Writer},
@@ -103,6 +103,7 @@ impl StoreLog {
         if std::mem::replace(&mut shared.moved, moved) == moved {
             return Ok(());
         }
+        self.ahead.forget_all();
         self.writer.confirm()
     }
 
@@ -125,8 +126,8 @@ impl StoreLog {
         let places = places.unwrap_or_default().of(batch);
         let args = [&changes.args()[..], &places.args()].concat();
         let reached = Reached { stamp: now_ms, ..before };
-        let row = self.writer.append_for_result(reached, "add_shared_records", &args)?;
-        self.note_pulse();
+        let call = format!("{{s}}.add_shared_records({})", placeholders(1, args.len()));
+        let row = self.write_reading_ahead(reached, &call, &args)?;
         let (first, last) = match row.get::<_, Option<Vec<i64>>>(0).as_deref() {
             Some(&[first, last]) => (first.cast_unsigned(), last.cast_unsigned()),
             _ => self.positions_of(batch)?,

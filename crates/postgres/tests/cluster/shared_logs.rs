@@ -93,6 +93,29 @@ fn names(log: &dyn NodeLog) -> Vec<String> {
 }
 
 #[test]
+fn a_stream_that_was_read_ahead_is_read_again_after_a_write_or_a_move() {
+    let bed = spread(Bed::new());
+    let mut one = Holder::of(&bed.node("one"), &["a", "b", "c", "d"]);
+    let mut two = Holder::of(&bed.node("two"), &["e"]);
+    let count = |holder: &mut Holder, stream| holder.log.read(stream).unwrap().len();
+    write(&mut *one.log, "a").unwrap();
+    assert_eq!(count(&mut one, "a"), 1);
+    one.log.read_ahead(["a", "b", "c", "d"].map(Arc::from).into());
+    write(&mut *one.log, "b").unwrap();
+    let unread = ["a", "b", "c", "d"].map(|stream| one.log.needs_round_trip(stream));
+    assert_eq!(unread, [true, true, false, false]);
+    assert_eq!(count(&mut one, "b"), 1);
+    assert!(!one.log.needs_round_trip("a"), "that read took it along");
+
+    one.log.append(&closed(&[("a", 1), ("c", 1)]), 1).unwrap();
+    assert_eq!(["a", "c", "d"].map(|stream| count(&mut one, stream)), [2, 1, 0]);
+    one.give("d", &two);
+    write(&mut *two.log, "d").unwrap();
+    two.give("d", &one);
+    assert_eq!(count(&mut one, "d"), 1);
+}
+
+#[test]
 fn positions_go_on_from_format_1_in_one_order_and_survive_a_lost_answer() {
     let bed = Bed::new();
     let owned = bed.connect().unwrap().take_now().unwrap();

@@ -8,7 +8,7 @@ use handfast_core::{
 };
 use handfast_log::{Log, LogError};
 
-use super::{FIRST_PAGE, Partition, Staged, slot::Slot};
+use super::{Partition, Staged, reading::FIRST_PAGE, slot::Slot};
 
 /// How many streams an opening reads at once.
 const OPEN_AT_ONCE: usize = 256;
@@ -54,6 +54,7 @@ impl<M: Machine, L: Log> Partition<M, L> {
             forced: false,
             touched: Vec::new(),
             broken: false,
+            may_defer: false,
             on_stall: None,
             on_change: Vec::new(),
             on_evict: None,
