@@ -3,6 +3,7 @@
 
 mod bank;
 mod sessions;
+mod visibility;
 mod waits;
 
 use std::time::Duration;

@@ -133,8 +133,11 @@ impl<S> Branches<S> {
     /// Lets a branch be worked on again, unless this process works on it now.
     pub(crate) fn renew(&self, branch: &BranchId) {
         let mut state = self.0.lock();
-        if !state.active.contains_key(branch) && state.seen.remove(branch) {
-            state.oldest_first.retain(|seen| seen != branch);
+        if !state.active.contains_key(branch)
+            && state.seen.remove(branch)
+            && let Some(at) = state.oldest_first.iter().rposition(|seen| seen == branch)
+        {
+            state.oldest_first.remove(at);
         }
     }
 

@@ -4,6 +4,9 @@
 //! on no row that it has not locked, and on the absence of none. `grammar` reads the text, an
 //! adapter describes the table, and this module judges both. A wrong no costs only speed, and a
 //! wrong yes breaks serializability: whatever is not known to be keyed is not.
+//!
+//! That holds for a statement that succeeds. One that is refused may have locked nothing: see
+//! [`Participant::recheck`](crate::Participant::recheck).
 
 mod grammar;
 #[cfg(test)]

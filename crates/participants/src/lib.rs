@@ -189,6 +189,15 @@ pub trait Participant: Send + Sync {
         Box::pin(async { false })
     }
 
+    /// Checks a refusal of keyed statements, if this system may refuse them because of a commit
+    /// that it does not wait for; otherwise `None`. The future runs them on one snapshot, taken
+    /// when it is polled, and undoes them. A vote no is true of that snapshot. After `ReadOnly`,
+    /// the branch can be prepared once more under its id.
+    fn recheck(&self, branch: Branch, sql: Sql, within: Duration) -> Option<Pending<'_, Prepared>> {
+        let _ = (branch, sql, within);
+        None
+    }
+
     /// Which database it is, as far as its address tells: two participants with the same answer
     /// work on the same data. It never changes, and holds no secret.
     fn database(&self) -> Option<&str> {

@@ -18,6 +18,7 @@ mod marker;
 mod params;
 mod pool;
 mod reader;
+mod recheck;
 mod role;
 mod session;
 mod statements;
@@ -40,7 +41,7 @@ use handfast_core::{
         Cause::{Passing, Request},
         Proof, Refusal, Reply, Vote,
     },
-    work::{Isolation, Rows, Sql, Work},
+    work::{Rows, Sql, Work},
 };
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -144,6 +145,10 @@ impl Participant for Postgres {
     fn is_keyed(&self, sql: &Sql) -> Pending<'_, bool> {
         let shapes = keyed::shapes(Dialect::Postgres, sql);
         Box::pin(self.tables.are_keyed(Dialect::Postgres, shapes, |name| self.describe(name)))
+    }
+
+    fn recheck(&self, branch: Branch, sql: Sql, within: Duration) -> Option<Pending<'_, Prepared>> {
+        Some(Box::pin(self.run_on_one_snapshot(branch, sql, within)))
     }
 
     fn database(&self) -> Option<&str> {
@@ -332,7 +337,7 @@ impl Postgres {
                 Ok(self.vote(lease, prepared, rows))
             }
             Wrote::Nothing => {
-                let end = timeout_at(deadline, lease.session.end(end_of_reads(&sql)));
+                let end = timeout_at(deadline, lease.session.end(text::end_of_reads(&sql)));
                 let ended = end.await.map_err(|_| Prepared::no(late("commit")))?;
                 let refused = |why| Prepared::no(Fault::from(why).refusal());
                 let (_, cleaning) = ended.map_err(refused)?;
@@ -483,17 +488,5 @@ impl Postgres {
                 pool.give_back(lease, None);
             }
         }));
-    }
-}
-
-/// How a branch ends that wrote nothing, so that there is nothing to prepare.
-///
-/// By a rollback: a commit would send its notifications, before the decision and despite an abort.
-/// A serializable reader commits, since only the commit tells whether the state that it saw ever
-/// existed; it may be refused then.
-fn end_of_reads(sql: &Sql) -> &'static str {
-    match sql.isolation {
-        Some(Isolation::Serializable) => text::COMMIT_READS,
-        _ => "ROLLBACK",
     }
 }

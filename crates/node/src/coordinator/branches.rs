@@ -20,7 +20,12 @@ use handfast_runtime::stop_point;
 use tokio::{sync::oneshot, task::AbortHandle};
 
 use super::{
-    Inner, filling::Filling, metrics, rerun, resource::Resource, serial::Start, spans::AttemptSpan,
+    Inner,
+    filling::Filling,
+    metrics, rerun,
+    resource::Resource,
+    serial::{SharedLock, Start},
+    spans::AttemptSpan,
 };
 
 /// Most time for one call that tells a branch the decision.
@@ -55,7 +60,9 @@ impl Call {
         protocol: Option<Protocol>,
     ) {
         let mut vote = VoteOnce::new(&self);
-        if let Some(start) = start.filter(|_| !work.is_session()) {
+        let start = start.filter(|_| !work.is_session());
+        let asking = start.as_ref().and_then(Start::asking);
+        if let Some(start) = start {
             match self.inner.may_prepare(self.run, start).await {
                 Ok(true) => {}
                 // The transaction was aborted while it waited.
@@ -71,9 +78,14 @@ impl Call {
             Some(filling) if !work.is_session() => filling.work(work, resource.reads_texts()),
             _ => Ok(work),
         };
-        let prepared = match filled {
-            Ok(work) => self.work(&resource, work, one_phase, within, protocol).await,
-            Err(missing) => return vote.send(Vote::No(missing)),
+        let shared = asking.and_then(|asking| self.inner.shared_lock(&asking, &self.resource));
+        let prepared = match (filled, shared) {
+            (Ok(Work::Sql(sql)), Some(lock)) => {
+                // Boxed, because every branch holds this future, and few come here.
+                Box::pin(self.keyed_work(&resource, (sql, lock), one_phase, within)).await
+            }
+            (Ok(work), _) => self.work(&resource, work, one_phase, within, protocol).await,
+            (Err(missing), _) => return vote.send(Vote::No(missing)),
         };
         if let Vote::No(refusal) | Vote::Lost(refusal) = &prepared.vote {
             tracing::debug!(
@@ -89,6 +101,36 @@ impl Call {
         }
         self.inner.results.keep(self.run, self.branch, prepared.rows);
         vote.send(prepared.vote);
+    }
+
+    /// As [`Call::work`], beside other holders of the database's lock. A refusal because of the
+    /// data counts only if their commits cannot have caused it. The run's timeout ends the loop.
+    async fn keyed_work(
+        &self,
+        resource: &Arc<Resource>,
+        (sql, lock): (Sql, SharedLock),
+        one_phase: bool,
+        within: Duration,
+    ) -> Prepared {
+        loop {
+            let prepared = self.work(resource, Work::Sql(sql.clone()), one_phase, within, None);
+            let prepared = prepared.await;
+            if !matches!(&prepared.vote, Vote::No(why) if why.cause == Cause::Business) {
+                return prepared;
+            }
+            let id = self.inner.branch_id(self.run, self.branch);
+            let branch = Branch { id, gid: Arc::clone(&self.gid) };
+            let Some(recheck) = resource.participant.recheck(branch, sql.clone(), within) else {
+                return prepared;
+            };
+            if let Err(why) = self.inner.wait_for_commits(&lock).await {
+                return Prepared::no(why);
+            }
+            let rechecked = self.inner.watch(resource, recheck).await;
+            if rechecked.vote != Vote::ReadOnly {
+                return rechecked;
+            }
+        }
     }
 
     /// Does the work and prepares it, or holds it open. If the resource is down, votes no instead.

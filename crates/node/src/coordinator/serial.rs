@@ -4,6 +4,9 @@
 //! has them. It takes its ticket in [the queue](super::admission) only then: with a ticket, it
 //! could keep the holder of a lock waiting while it waits for that lock. A session asks for its
 //! lock before it is recorded. `table` says when locks are released.
+//!
+//! Shared holders rely on row locks, which cover only statements that succeed. So the refusal of a
+//! shared holder counts only if it is repeated when all earlier commits are visible.
 
 mod metrics;
 mod table;
@@ -51,7 +54,25 @@ pub(super) struct Asking {
     /// `None` if it takes no ticket.
     ticket: Option<Wanted>,
     deadline: Instant,
-    answer: OnceCell<Result<(), NotHeld>>,
+    /// The locks that it got, one for each branch.
+    answer: OnceCell<Result<Vec<(Name, Mode)>, NotHeld>>,
+}
+
+/// A lock that a run holds beside others.
+pub(super) struct SharedLock {
+    name: Name,
+    /// Until when the run may wait for other holders.
+    deadline: Instant,
+}
+
+impl Start {
+    /// The run's request for locks, if it makes one.
+    pub(super) fn asking(&self) -> Option<Arc<Asking>> {
+        match self {
+            Self::Turn(_) => None,
+            Self::Locks(asking) => Some(Arc::clone(asking)),
+        }
+    }
 }
 
 pub(super) fn is_serializable(begin: &Begin) -> bool {
@@ -122,7 +143,7 @@ impl Inner {
         };
         // Boxed, because every branch holds this future, and few come here.
         match Box::pin(asking.answer.get_or_init(|| self.lock(&asking))).await {
-            Ok(()) => {}
+            Ok(_) => {}
             Err(NotHeld::Decided) => return Ok(false),
             Err(NotHeld::Refused(why)) => return Err(why.clone()),
         }
@@ -136,8 +157,21 @@ impl Inner {
         }
     }
 
+    /// The lock that a run has got for a resource, unless it is exclusive.
+    pub(super) fn shared_lock(&self, asking: &Asking, resource: &str) -> Option<SharedLock> {
+        let (name, held) = (self.serial.name(resource)?, asking.answer.get()?.as_ref().ok()?);
+        let mode = held.iter().filter(|(held, _)| held == name).map(|(_, mode)| *mode).max()?;
+        (mode == Mode::Shared).then(|| SharedLock { name: name.clone(), deadline: asking.deadline })
+    }
+
+    /// Waits until the database of a lock shows the commits that its holders have decided by now.
+    /// These wait for no lock, so this closes no cycle.
+    pub(super) async fn wait_for_commits(&self, lock: &SharedLock) -> Result<(), Refusal> {
+        self.serial.wait_for_commits(self.members(), &lock.name, lock.deadline).await
+    }
+
     /// Takes the locks of a run.
-    async fn lock(self: &Arc<Self>, asking: &Asking) -> Result<(), NotHeld> {
+    async fn lock(self: &Arc<Self>, asking: &Asking) -> Result<Vec<(Name, Mode)>, NotHeld> {
         // Statements count as not keyed if their database does not tell in this time.
         let within = asking.deadline.saturating_duration_since(Instant::now()) / 2;
         let mut wanted = Vec::new();
@@ -154,7 +188,7 @@ impl Inner {
             });
         }
         let wanted: Vec<_> = join_all(wanted).await.into_iter().collect::<Result<_, _>>()?;
-        self.hold(&asking.gid, &wanted, asking.deadline).await
+        self.hold(&asking.gid, &wanted, asking.deadline).await.map(|()| wanted)
     }
 
     /// Waits until a transaction holds these locks.

@@ -171,6 +171,18 @@ fn behind_comment(text: &str) -> &str {
     }
 }
 
+/// How a branch ends that wrote nothing, so that there is nothing to prepare.
+///
+/// By a rollback: a commit would send its notifications, before the decision and despite an abort.
+/// A serializable reader commits, since only the commit tells whether the state that it saw ever
+/// existed; it may be refused then.
+pub(super) fn end_of_reads(sql: &Sql) -> &'static str {
+    match sql.isolation {
+        Some(Isolation::Serializable) => COMMIT_READS,
+        _ => "ROLLBACK",
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

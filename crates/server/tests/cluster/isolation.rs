@@ -74,6 +74,27 @@ async fn serializable_transactions_of_all_nodes_take_turns() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn keyed_statements_see_the_acknowledged_commits_of_all_nodes() {
+    let last_id = Cell::new(2);
+    let work = async |at: &Member, databases: &[Database; 2], _| {
+        let id = last_id.replace(last_id.get() + 1) + 1;
+        let keyed = |statement: &str| {
+            let branches = [0, 1].map(|number| {
+                let (name, table) = (format!("d{number}"), &databases[number].table);
+                let sql = json!([statement.replace("account", table), [id], { "rows": 1 }]);
+                json!({ "name": name, "resource": name, "sql": [sql] })
+            });
+            json!({ "isolation": "serializable", "timeout_ms": 60_000, "branches": branches })
+        };
+        let take = keyed("UPDATE account SET n = n - 1 WHERE id = $1 AND n >= 1");
+        committed(at, keyed("INSERT INTO account VALUES ($1, 1)")).await;
+        committed(at, take.clone()).await;
+        assert_eq!(at.post("/v1/transactions", take).await.body["code"], "rows_mismatch");
+    };
+    while_moving(1, work).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_has_each_transfer_of_any_node_whole_or_not_at_all() {
     let applied = Cell::new(0);
     let work = async |at: &Member, [d0, d1]: &[Database; 2], kind| {

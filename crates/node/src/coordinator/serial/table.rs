@@ -5,6 +5,7 @@
 //! without it.
 
 mod across;
+mod commits;
 
 use std::{
     collections::{BTreeMap, HashMap},

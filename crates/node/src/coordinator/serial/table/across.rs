@@ -68,6 +68,7 @@ pub(crate) struct KeepLocks(Vec<Holder>);
 /// Asks a share for all its holders.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct PollLocks {
+    /// The owner's epoch; 0 if a share asks.
     owner: u32,
 }
 
@@ -98,12 +99,22 @@ pub(super) struct Across {
     asking: Semaphore,
     /// At the owner: whether it has heard of every block, and is still polling.
     may_grant: watch::Sender<bool>,
+    /// At a share: its last poll of all shares. Locked during a poll, so that callers share one.
+    last_poll: tokio::sync::Mutex<Option<Poll>>,
+}
+
+/// The decided holders of all shares.
+struct Poll {
+    began: Instant,
+    /// `None` if some blocks were not heard of.
+    decided: Option<Vec<Holder>>,
 }
 
 impl Default for Across {
     fn default() -> Self {
         let (asking, may_grant) = (Semaphore::new(ASKING_MAX), watch::Sender::new(false));
-        Self { has_work: Notify::new(), is_share: AtomicBool::new(false), asking, may_grant }
+        let (has_work, is_share, last_poll) = Default::default();
+        Self { has_work, is_share, asking, may_grant, last_poll }
     }
 }
 
@@ -261,6 +272,31 @@ impl Serial {
             member.granted_by = if is_all { owner } else { 0 };
         }
         Ok(true)
+    }
+
+    /// The transactions of all shares that keep a lock for their commits, at some time during this
+    /// call; `None` if a share does not tell. The owner's table learns of a decision only after
+    /// the caller has, so the shares are asked.
+    pub(super) async fn committing_at_shares(
+        &self,
+        members: &Members,
+        name: &Name,
+    ) -> Option<Vec<Gid>> {
+        let called = Instant::now();
+        let mut last = self.across.last_poll.lock().await;
+        if last.as_ref().is_none_or(|poll| poll.began <= called) {
+            let (began, map) = (Instant::now(), members.spread.map());
+            let answers = timeout(ANSWER_WITHIN, members.call_all(&map, PollLocks { owner: 0 }));
+            let (mut heard_of, mut decided) = (Blocks::NONE, Vec::new());
+            for (blocks, holders) in answers.await.into_iter().flatten().flatten() {
+                heard_of = heard_of.with(blocks);
+                decided.extend(holders.into_iter().filter(|holder| holder.is_decided));
+            }
+            *last = Some(Poll { began, decided: (heard_of == Blocks::ALL).then_some(decided) });
+        }
+        let keeps = |holder: &&Holder| holder.locks.iter().any(|it| self.own_name(it) == *name);
+        let decided = last.as_ref()?.decided.as_ref()?;
+        Some(decided.iter().filter(keeps).map(|holder| gid_in(&holder.key).into()).collect())
     }
 
     /// Forgets the transactions of blocks that leave. The owner keeps their locks meanwhile.
