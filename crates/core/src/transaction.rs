@@ -66,6 +66,7 @@ mod effects;
 mod evicted;
 mod live;
 mod lost;
+mod lost_commit;
 mod messages;
 mod no_return;
 mod operate;

@@ -86,9 +86,16 @@ fn text(loss: &wire::Loss) -> String {
     if !loss.held.is_empty() {
         text += "\nThese were unfinished, and may have gone on. Look at their participants, then \
                  use `handfast tx retry` or `tx resolve`:\n";
-        text.extend(loss.held.iter().map(|gid| format!("  {}\n", clean(gid))));
+        for gid in &loss.held {
+            let has_committed = |it: &LostBranch| it.committed && it.gid.as_ref() == Some(gid);
+            let evidence = match loss.branches.iter().any(has_committed) {
+                true => "  (a branch has COMMITTED, so `tx retry` commits the rest)",
+                false => "",
+            };
+            let _ = writeln!(text, "  {}{evidence}", clean(gid));
+        }
     }
-    text += &branches(&loss.branches);
+    text += &branches(&loss.branches, &loss.held);
     text.extend(loss.incomplete.iter().map(|why| format!("\nIncomplete: {}\n", clean(why))));
     if !loss.on_hold.is_empty() {
         let _ = writeln!(
@@ -101,7 +108,7 @@ fn text(loss: &wire::Loss) -> String {
 }
 
 /// The committed branches, then the prepared ones: the operator sees the end of a long text.
-fn branches(all: &[LostBranch]) -> String {
+fn branches(all: &[LostBranch], held: &[String]) -> String {
     let (committed, prepared): (Vec<_>, Vec<_>) = all.iter().partition(|branch| branch.committed);
     let row = |branch: &LostBranch| {
         let gid = branch.gid.clone().unwrap_or_else(|| "?".into());
@@ -109,7 +116,7 @@ fn branches(all: &[LostBranch]) -> String {
     };
     let mut text = String::new();
     if !committed.is_empty() {
-        text += "\nThese have committed, and the node's log lacks their transactions:\n";
+        text += "\nThese have committed, and the node's log lacks their commit:\n";
         let rows: Vec<_> = committed.into_iter().map(row).collect();
         text += &table(&["RESOURCE", "BRANCH", "GID"], &rows);
     }
@@ -125,8 +132,14 @@ fn branches(all: &[LostBranch]) -> String {
     text += &table(&["RESOURCE", "BRANCH", "GID", "COMMITTED IN THE SAME RUN"], &rows);
     text += "\nOne command ends all branches of a run:\n";
     let mut runs = BTreeSet::new();
-    for LostBranch { id, committed_sibling, .. } in prepared {
-        if runs.insert(run_of(id)) {
+    for LostBranch { id, gid, committed_sibling, .. } in prepared {
+        if !runs.insert(run_of(id)) {
+            continue;
+        }
+        let held = gid.as_ref().filter(|gid| held.contains(gid));
+        if let Some(gid) = held.filter(|_| committed_sibling.is_some()) {
+            let _ = writeln!(text, "  handfast tx retry {}", clean(gid));
+        } else {
             let outcome = if committed_sibling.is_some() { "committed" } else { "…" };
             let id = clean(id);
             let _ = writeln!(text, "  handfast loss end {id} --outcome {outcome} --reason …");

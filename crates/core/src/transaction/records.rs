@@ -21,7 +21,8 @@ records! {
     pub enum Record {
         /// The only writing branch was asked to commit in one phase: its outcome is the decision.
         Delegated(Case),
-        /// Commit or abort, final. Its sync is the commit point.
+        /// Commit or abort, final. Its sync is the commit point. Only after the log has lost its
+        /// end can a commit replace an abort: see [`super::Transaction::recover_commit`].
         Decided {
             /// The decision.
             decision: Decision,

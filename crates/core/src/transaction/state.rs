@@ -332,7 +332,7 @@ impl Known {
             self.end_periods(record);
         }
         match record {
-            Record::Decided { decision, case } if self.decision.is_none() => {
+            Record::Decided { decision, case } if self.takes_decision(decision) => {
                 self.decision = Some(decision.clone());
                 // The records before the decision do not contain the votes.
                 if let Some(case) = case.as_ref().filter(|case| case.run == self.run) {

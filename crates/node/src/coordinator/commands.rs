@@ -16,6 +16,7 @@ use handfast_wire as wire;
 use super::{
     Coordinator, Present, Rejected,
     callers::{Answered, Told, Wants, first},
+    lost::Handling,
     view,
 };
 
@@ -33,6 +34,16 @@ impl Coordinator {
         wait_ms: u64,
     ) -> Result<wire::Transaction, Rejected> {
         self.check_begun(gid).await?;
+        // Boxed, because every command holds this future, and few come far.
+        match Box::pin(self.check_lost_period(gid, &command)).await? {
+            Handling::AsUsual => {}
+            Handling::Withhold => return self.transaction(gid).await,
+            Handling::Commit(found) => {
+                tracing::info!(gid, by, command = command.name(), reason, "a command");
+                self.commit_lost(gid, found, by).await?;
+                return Ok(self.transaction(gid).await.unwrap_or_else(|_| view::unknown(gid)));
+            }
+        }
         if matches!(command, Command::Retry { .. } | Command::Edit { .. }) {
             self.inner.release(gid, command.branch()).await?;
         }

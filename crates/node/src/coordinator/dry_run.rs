@@ -21,6 +21,7 @@ use super::{
     Command, Coordinator, Inner, Rejected,
     commands::{check_outcome, input},
     filling::Filling,
+    lost::Handling,
     ordered,
     verdicts::verdict,
     view,
@@ -47,17 +48,28 @@ impl Coordinator {
         command: Command,
         (reason, by): (&str, &str),
     ) -> Result<DryRun, Rejected> {
+        let handling = self.check_lost_period(gid, &command).await?;
         let (mut saved, mut live) = self.look(gid).await?.ok_or(Rejected::NoSuchTransaction)?;
         let before = saved.known.clone();
-        let warning = already(&command, before.as_ref());
+        let warning = handling.warning().or_else(|| already(&command, before.as_ref()));
         let mut foreseen = Foreseen { warning, ..Foreseen::default() };
-        let mut inputs = VecDeque::from([input(NOBODY, command.clone(), reason, by)]);
+        let mut inputs = VecDeque::new();
+        // These are copies: no record is written, and no effect leaves.
+        let mut out = Output::new();
+        match handling {
+            Handling::AsUsual => {
+                Transaction::step(
+                    &saved,
+                    &mut live,
+                    input(NOBODY, command.clone(), reason, by),
+                    &mut out,
+                );
+            }
+            Handling::Withhold => {}
+            Handling::Commit(found) => found.step(by)(&saved, &mut live, &mut out),
+        }
         for at in 0..TURNS_MAX {
-            let Some(input) = inputs.pop_front() else { break };
-            // These are copies: no record is written, and no effect leaves.
-            let mut out = Output::new();
-            Transaction::step(&saved, &mut live, input, &mut out);
-            let (records, effects, _) = out.into_parts();
+            let (records, effects, _) = std::mem::replace(&mut out, Output::new()).into_parts();
             if at == 0 {
                 is_taken(gid, &command, &effects)?;
             }
@@ -75,6 +87,8 @@ impl Coordinator {
                 let leaving = Leaving::of(&self.inner, saved.known.as_ref(), effect);
                 inputs.extend(leaving.and_then(|leaving| foreseen.add(leaving)));
             }
+            let Some(input) = inputs.pop_front() else { break };
+            Transaction::step(&saved, &mut live, input, &mut out);
         }
         if let (Some(before), Some(after)) = (&before, &saved.known) {
             for leaving in set_free(&self.inner, gid, before, after) {

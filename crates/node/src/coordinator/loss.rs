@@ -21,7 +21,7 @@ use handfast_core::{
     transaction::{Branch, Decision, Known, Timer, Transaction, WaitsFor},
     work::Work,
 };
-use handfast_log::{Position, sqlite::AcceptedLoss};
+use handfast_log::{LogError, Position, sqlite::AcceptedLoss};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::{Begin, Coordinator, Inner, Rejected, lost::LISTED_MAX, resource::Resource};
@@ -138,6 +138,20 @@ impl Loss {
         if known.is_some_and(is_proved) && partition.log().release(gid).is_ok() {
             self.lock().remove(gid);
         }
+    }
+
+    /// Lets go of a transaction whose commit is recorded again. Its timers could only abort it.
+    pub(super) fn recovered(
+        &self,
+        partition: &mut Partition<Transaction>,
+        gid: &str,
+    ) -> Result<(), LogError> {
+        partition.log().release(gid).map(|()| drop(self.lock().remove(gid)))
+    }
+
+    /// Whether any transaction waits for an operator because of the loss.
+    pub(super) fn holds_any(&self) -> bool {
+        !self.lock().is_empty()
     }
 
     /// Whether the lost part may hold another decision about a run than the log: the log does not
@@ -308,8 +322,9 @@ impl Inner {
             return Ok(());
         }
         let name = Arc::clone(gid);
-        let known =
-            self.ask(move |partition| partition.look(&name).is_ok_and(|seen| seen.is_some()));
+        let known = self.driver.ask_about(Arc::clone(gid), move |partition| {
+            partition.look(&name).is_ok_and(|seen| seen.is_some())
+        });
         if known.await? {
             return Ok(());
         }

@@ -1,6 +1,7 @@
 //! What the resources show of the time that the log has lost, and of a log that is not here.
 
 mod ending;
+mod held;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,7 +13,7 @@ use futures_util::future::join_all;
 use handfast_core::{
     id::{BranchId, RunId},
     limits::BRANCHES_MAX,
-    transaction::Known,
+    transaction::{Decision, Known},
     vote::Proof,
 };
 use handfast_log::ListQuery;
@@ -21,7 +22,12 @@ use handfast_wire as wire;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use super::{Coordinator, Inner, Rejected, recovery::gid_of, resource::Resource};
+pub(super) use self::held::Handling;
+use super::{
+    Coordinator, Inner, Rejected,
+    recovery::{gid_of, known},
+    resource::Resource,
+};
 use crate::members::Members;
 
 /// Most entries of one list.
@@ -37,7 +43,7 @@ const ASKED_MAX: usize = 20;
 const WITHIN: Duration = Duration::from_secs(5);
 
 impl Coordinator {
-    /// Adds the branches of transactions that the log lacks.
+    /// Adds the branches whose decision the log lacks.
     pub(crate) async fn add_lost(&self, loss: &mut wire::Loss) -> Result<(), Rejected> {
         let inner = &self.inner;
         let Some(position) = inner.loss.position() else { return Ok(()) };
@@ -47,7 +53,7 @@ impl Coordinator {
             loss.from_ms = last.lines.first().map(|line| line.changed_at_ms);
         }
         let since_ms = loss.from_ms.unwrap_or_default().saturating_sub(EARLIER_MS);
-        let (mut prepared, mut committed) = (Vec::new(), Vec::new());
+        let (mut prepared, mut committed) = (Vec::new(), Vec::<wire::LostBranch>::new());
         let asked = preparing(inner).map(async |resource| {
             let asked = async {
                 let prepared = resource.scan().await?.own;
@@ -78,6 +84,13 @@ impl Coordinator {
             committed.extend(marks.into_iter().take(LISTED_MAX).map(|(id, gid)| {
                 wire::LostBranch { committed: true, ..listed(resource, &id, Some(gid)) }
             }));
+        }
+        for (run, branch) in held::committed(inner, &mut loss.incomplete).await? {
+            let sibling = format!("{} at `{}`", branch.id, branch.resource);
+            marked.entry(run).or_insert((branch.gid.clone().unwrap_or_default(), sibling));
+            if committed.iter().all(|there| there.id != branch.id) {
+                committed.push(branch);
+            }
         }
         add_prepared(inner, loss, prepared, &marked).await;
         loss.branches.extend(committed);
@@ -119,25 +132,36 @@ async fn add_prepared(
 
 /// A committed branch of each of these runs that has left a mark, and why resources did not tell.
 async fn committed_of(inner: &Inner, runs: &[RunId]) -> (BTreeMap<RunId, String>, Vec<String>) {
+    let (found, silent) = marked_at(inner, preparing(inner).collect(), runs).await;
+    (found.iter().map(|(resource, id)| (id.run, at(id, &resource.name))).collect(), silent)
+}
+
+/// The branches of these runs that have left marks at these resources, and why some did not tell.
+async fn marked_at(
+    inner: &Inner,
+    resources: Vec<&Arc<Resource>>,
+    runs: &[RunId],
+) -> (Vec<(Arc<Resource>, BranchId)>, Vec<String>) {
     let of_run = |run: &RunId| {
         let run = *run;
         (0..=u8::MAX).take(BRANCHES_MAX).map(move |index| inner.branch_id(run, index))
     };
     let ids: Vec<_> = runs.iter().flat_map(of_run).collect();
-    let asked = preparing(inner).filter(|_| !ids.is_empty()).map(async |resource| {
+    let asked = resources.into_iter().filter(|_| !ids.is_empty()).map(async |resource| {
         let asked = ids.iter().map(|id| (id.clone(), Proof::default())).collect();
         let marks = timeout(WITHIN, resource.participant.marks(asked)).await;
         let marks = marks.map_err(|_| "it is too slow".to_owned());
-        (&resource.name, marks.and_then(|marks| marks.map_err(|fault| fault.0)))
+        (resource, marks.and_then(|marks| marks.map_err(|fault| fault.0)))
     });
-    let (mut found, mut silent) = (BTreeMap::new(), Vec::new());
+    let (mut found, mut silent) = (Vec::new(), Vec::new());
     for (resource, marks) in join_all(asked).await {
         match marks {
             Ok(marks) => {
                 let present = ids.iter().zip(marks).filter(|(_, mark)| *mark == Mark::Present);
-                found.extend(present.map(|(id, _)| (id.run, at(id, resource))));
+                found.extend(present.map(|(id, _)| (Arc::clone(resource), id.clone())));
             }
             Err(why) => {
+                let resource = &resource.name;
                 silent.push(format!("`{resource}` did not list its committed branches: {why}"));
             }
         }
@@ -209,16 +233,23 @@ async fn unclear(
     Ok(unclear)
 }
 
-/// Those branches that are from before the loss, and whose runs the log lacks.
+/// Those branches that are from before the loss, and whose runs the log lacks or has not committed.
 async fn unknown(
     inner: &Inner,
     mut before: Vec<(BranchId, String)>,
 ) -> Result<Vec<(BranchId, String)>, Rejected> {
     before.retain(|(id, _)| inner.loss.is_before(id.run));
+    let is_held = |(id, gid): &(BranchId, String)| inner.loss.holds(gid, id.run);
+    let before: Vec<_> = before.into_iter().map(|branch| (is_held(&branch), branch)).collect();
     let unknown = inner.read(move |reader| {
         let mut unknown = Vec::new();
-        for branch in before {
-            if reader.marked(&Known::mark(branch.0.run))?.is_none() {
+        for (is_held, branch) in before {
+            let is_unknown = match reader.marked(&Known::mark(branch.0.run))? {
+                Some(gid) if is_held => known(&reader.stream(&gid)?)
+                    .is_none_or(|known| known.decision != Some(Decision::Commit)),
+                gid => gid.is_none(),
+            };
+            if is_unknown {
                 unknown.push(branch);
             }
         }

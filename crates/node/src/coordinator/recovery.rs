@@ -22,7 +22,7 @@ use futures_util::{
 use handfast_core::{
     id::{BranchId, RunId},
     orphans::{Judged, Listed},
-    transaction::{Activity, Decision, Fate, Known, Live, Record, Saved},
+    transaction::{Activity, Decision, Fate, Known, Live, Saved},
     vote::{Ack, Proof},
 };
 use handfast_log::{Entry, LogError};
@@ -325,20 +325,15 @@ pub(super) fn known(entries: &[Entry]) -> Option<Known> {
 
 /// The decision about a run, and the proofs of its branches.
 fn decision(run: RunId, entries: &[Entry]) -> Option<Told> {
-    let mut saved = Saved::default();
-    for entry in entries {
-        let record = serde_json::from_str(&entry.body).ok()?;
-        saved.apply(&record);
-        if matches!(record, Record::Decided { .. }) {
-            return told(saved.known.as_ref().filter(|known| known.run == run)?);
-        }
-    }
-    None
+    told(&known(entries).filter(|known| known.run == run)?)
 }
 
 #[cfg(test)]
 mod tests {
-    use handfast_core::{id::Cluster, transaction::Progress};
+    use handfast_core::{
+        id::Cluster,
+        transaction::{Progress, Record},
+    };
     use serde_json::json;
 
     use super::*;

@@ -85,7 +85,10 @@ impl Coordinator {
 }
 
 /// The prepared branches of a run, and why resources did not tell.
-async fn prepared_of(inner: &Inner, run: RunId) -> (Vec<(Arc<Resource>, BranchId)>, Vec<String>) {
+pub(super) async fn prepared_of(
+    inner: &Inner,
+    run: RunId,
+) -> (Vec<(Arc<Resource>, BranchId)>, Vec<String>) {
     let asked = preparing(inner).map(async |resource| (resource, resource.scan().await));
     let (mut prepared, mut silent) = (Vec::new(), Vec::new());
     for (resource, found) in join_all(asked).await {
@@ -127,7 +130,7 @@ async fn check_evidence(
     Err(Problem::new(&codes::UNREACHABLE, why.as_str()).cure(cure))
 }
 
-async fn end(resource: &Resource, id: BranchId, commits: bool) -> Ack {
+pub(super) async fn end(resource: &Resource, id: BranchId, commits: bool) -> Ack {
     let _call = resource.calling(if commits { Call::Commit } else { Call::Abort });
     let ack = within(match commits {
         true => resource.participant.commit(id, Proof::default()),

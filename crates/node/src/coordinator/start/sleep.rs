@@ -90,7 +90,7 @@ pub(in crate::coordinator) fn report(damaged: &[LogError], metrics: &Metrics) {
 }
 
 /// The run in a line's [`Known::mark`].
-fn run_of(line: &Line) -> Option<RunId> {
+pub(in crate::coordinator) fn run_of(line: &Line) -> Option<RunId> {
     let (epoch, number) = line.label.split(' ').next()?.strip_prefix('!')?.split_once('.')?;
     Some(RunId { epoch: epoch.parse().ok()?, number: number.parse().ok()? })
 }
