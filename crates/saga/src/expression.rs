@@ -8,6 +8,7 @@ mod functions;
 mod number;
 mod pattern;
 mod syntax;
+mod times;
 mod tree;
 mod value;
 
@@ -19,6 +20,7 @@ use std::{
 use handfast_wire::template::Name;
 use parking_lot::Mutex;
 
+pub use self::value::ABSENT_FIELDS;
 use self::{evaluate::Run, tree::Node, value::Value};
 
 /// The maximum length of an expression, in bytes.
@@ -44,6 +46,7 @@ struct Kept {
 pub struct Expression {
     root: Node,
     reads: Vec<Read>,
+    key_tests: Vec<Read>,
     /// An estimate of its memory.
     bytes: usize,
 }
@@ -96,6 +99,12 @@ impl Expression {
     /// The values that it reads, in the order of the text.
     pub fn reads(&self) -> &[Read] {
         &self.reads
+    }
+
+    /// The keys that it asks for, as in `"error" in pay`. [`Self::reads`] has only `pay`, since
+    /// that may as well be a list.
+    pub fn key_tests(&self) -> &[Read] {
+        &self.key_tests
     }
 
     /// Evaluates it. `input` and the `outputs`, by name of their branch, are JSON. An empty text

@@ -21,6 +21,8 @@ pub mod words;
 pub use begin::begin;
 pub use check::{known, validate, without_kind};
 pub use conditions::foresee;
+#[doc(hidden)]
+pub use expression::ABSENT_FIELDS;
 pub use expression::{EXPRESSION_BYTES_MAX, Expression, Read};
 pub use fields::{Fault, check_branch, check_together, is_plain};
 pub use graph::{graph, graph_of};

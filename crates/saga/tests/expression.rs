@@ -81,8 +81,73 @@ fn what_does_not_fit_fails_and_is_never_false() {
         ("string(1 / 3) == ''", "do not end"),
         ("has(long.error)", "too long to be kept"),
         ("size(long.l) == 1", "too long to be kept"),
-        ("timestamp(input.at).getHours('Mars') == 1", "no such time, duration or zone"),
+        ("timestamp(input.at).getHours('Mars') == 1", "no such zone"),
     ]);
+}
+
+#[test]
+fn conversions_times_and_durations_follow_the_language_definition() {
+    for text in [
+        "duration('4.1s') == duration('4100ms') && duration('-1.5h') == duration('-90m')",
+        "duration('0') == duration('-0s')",
+        "duration('+.5s') + duration('1.s') == duration('1.5s')",
+        "duration('1h34us') == duration('3600000034\u{b5}s')",
+        "duration('1.9ns') == duration('1ns')",
+        "string(duration('1m1ms')) == '60.001s' && string(duration('-0.5s')) == '-0.5s'",
+        "string(duration('315576000000.999999999s')) == '315576000000.999999999s'",
+        "string(duration('0')) == '0s' && string(duration(duration('100s'))) == '100s'",
+        "duration('1.234s').getMilliseconds() == 234 && duration('-1h30m').getHours() == -1",
+        "duration('-1.234s').getMilliseconds() == -234 && duration('1m30.9s').getSeconds() == 90",
+        "string(timestamp('2030-01-31T10:00:00.250+01:00')) == '2030-01-31T09:00:00.25Z'",
+        "string(timestamp(timestamp(-62135596800))) == '0001-01-01T00:00:00Z'",
+        "int(timestamp('1969-12-31T23:59:59.5Z')) == -1 && int('9.5') == 9",
+        "timestamp('2023-12-25T00:00:00+01:00').getDayOfYear() == 357",
+        "timestamp('2023-12-25T00:00:00Z').getDayOfMonth('America/Los_Angeles') == 23",
+        "timestamp('2023-12-25T00:00:00Z').getMinutes('-00:20') == 40",
+    ] {
+        assert_eq!(run(text, INPUT), Ok(true), "{text}");
+    }
+    for ms in 0..2000 {
+        let input =
+            json!({ "a": format!("{}.{:03}s", ms / 1000, ms % 1000), "b": format!("{ms}ms") });
+        assert_eq!(run("duration(input.a) == duration(input.b)", &input.to_string()), Ok(true));
+    }
+    for text in ["", "-", "1", "s", ".s", "1..s", "1d", "1s ", "1e3s", "--1s", "1s-1s", "00"] {
+        fails(&[(&format!("duration('{text}') > duration('0')"), "a duration is written like")]);
+    }
+    fails(&[
+        ("duration('315576000001s') != null", "10,000 years"),
+        (&format!("duration('{}h') != null", "9".repeat(40)), "10,000 years"),
+        ("duration('200000000000s') + duration('200000000000s') != null", "10,000 years"),
+        ("timestamp(1800000000000) != null", "whole seconds"),
+        ("timestamp('0000-12-31T23:59:59Z') != null", "years 1 to 9999"),
+        ("timestamp('9999-12-31T23:59:59Z') + duration('1s') != null", "years 1 to 9999"),
+        ("timestamp('2016-12-31T23:59:60Z') != null", "leap second"),
+        ("duration('1h').getDate() == 0", "does not take a duration"),
+        ("{'a': 1, 'a': 2}.a == 2", "a key twice"),
+    ]);
+}
+
+#[test]
+fn two_times_in_texts_are_ordered_by_time() {
+    let order = |text, a, b| run(text, &json!({ "a": a, "b": b }).to_string());
+    for (earlier, later) in [
+        ("2027-01-31T10:30:00+02:00", "2027-01-31T09:00:00Z"),
+        ("2027-01-31T09:00:00Z", "2027-01-31T09:00:00.5Z"),
+        ("2027-02-01 00:30:00+02", "2027-01-31t23:00:00z"),
+        ("2027-01-31T10:30+0200", "2027-01-31T09:00Z"),
+        ("2027-01-31T09:00:00", "2027-01-31 10:00:00"),
+        ("2027-01-31T09:00:00Z", "2027-01-31 10:00:00"),
+        ("2027-01-31", "2027-01-31T00:00:00+02:00"),
+        ("2027-01-31 a", "2027-01-31 b"),
+    ] {
+        assert_eq!(order("input.a < input.b", earlier, later), Ok(true), "{earlier}");
+        assert_eq!(order("input.a <= input.b", later, earlier), Ok(false), "{earlier}");
+    }
+    let (paris, utc) = ("2027-01-31T10:00:00+01:00", "2027-01-31T09:00:00Z");
+    assert_eq!(order("input.a <= input.b && input.a != input.b", paris, utc), Ok(true));
+    let unknown = order("input.a < input.b", paris, "2027-01-31T09:30:00");
+    assert!(unknown.is_err_and(|why| why.contains("without a zone")));
 }
 
 #[test]

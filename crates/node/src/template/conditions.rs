@@ -16,15 +16,16 @@ pub(crate) fn evaluate(
     outputs: &[(String, Proof)],
 ) -> Result<bool, String> {
     let expression = Expression::compile(expression)?;
-    let values = Values::of(input, outputs);
-    // On a shortened output, `has` and `size` would give a wrong answer and no error.
-    for read in expression.reads().iter().filter(|read| read.root != Name::INPUT) {
-        let name = Name { root: &read.root, path: read.path.iter().map(String::as_str).collect() };
-        let not_kept = shorten::not_kept(&name);
-        if values.find(&name).is_err_and(|why| why == not_kept) {
-            return Err(not_kept);
-        }
-    }
-    let outputs: Vec<_> = outputs.iter().map(|(name, output)| (&**name, &*output.0)).collect();
-    expression.evaluate(input, &outputs)
+    let texts: Vec<_> = outputs.iter().map(|(name, output)| (&**name, &*output.0)).collect();
+    expression.evaluate(input, &texts).map_err(|why| {
+        // The evaluator knows neither the limits of outputs, nor the name of what is not kept.
+        let values = Values::of(input, outputs);
+        let mut reads = expression.reads().iter().filter(|read| !read.is_test);
+        let not_kept = reads.find_map(|read| {
+            let path = read.path.iter().map(String::as_str).collect();
+            let name = Name { root: &read.root, path };
+            values.find(&name).err().filter(|error| *error == shorten::not_kept(&name))
+        });
+        not_kept.map_or(why.clone(), |not_kept| format!("{why} ({not_kept})"))
+    })
 }

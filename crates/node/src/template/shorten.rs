@@ -2,7 +2,8 @@
 //!
 //! The values that the plan uses are kept first. Short fields follow, for callers, and for calls
 //! that are added or edited later. An object or list that is kept in part becomes an object that
-//! begins like [`OMITTED`], so that no template takes the part for the whole.
+//! begins like [`OMITTED`], so that no template takes the part for the whole. If a condition asks
+//! for a field that such an object never had, the field's name is listed in [`ABSENT_FIELDS`].
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -16,7 +17,7 @@ use handfast_core::{
     work::{Param, Sql, Work},
 };
 use handfast_participants::service::{ANSWER_BYTES_MAX, OMITTED};
-use handfast_saga::{Expression, template::strings_in};
+use handfast_saga::{ABSENT_FIELDS, Expression, template::strings_in};
 use handfast_wire::template::{Name, Piece, pieces};
 use serde_json::value::RawValue;
 
@@ -36,25 +37,56 @@ pub(crate) fn shorten(answer: &str, branch: &str, plan: &Plan) -> String {
     let names = names(plan);
     let names = names.iter().filter_map(|name| Name::parse(name));
     let expressions = expressions(plan);
-    let reads = expressions.iter().flat_map(|expression| expression.reads()).map(|read| Name {
-        root: &read.root,
-        path: read.path.iter().map(String::as_str).collect(),
-    });
-    let mut used = Vec::new();
-    for Name { path, .. } in names.chain(reads).filter(|name| name.root == branch) {
-        let value = path.iter().try_fold(whole, |value, part| fields.get(value, part));
-        used.extend(value.map(|value| (path, value)));
+    let reads = expressions.iter().flat_map(|one| one.reads().iter().chain(one.key_tests()));
+    let (mut used, mut absent) = (Vec::new(), BTreeMap::<_, BTreeSet<&str>>::new());
+    for read in reads.filter(|read| read.root == branch) {
+        let path: Vec<_> = read.path.iter().map(String::as_str).collect();
+        let (found, value) = follow(&fields, whole, &path);
+        match path.get(found) {
+            Some(field) if value.get().starts_with('{') => {
+                absent
+                    .entry([&path[..found], &[ABSENT_FIELDS]].concat())
+                    .or_default()
+                    .insert(*field);
+            }
+            _ => used.push((path[..found].to_vec(), value)),
+        }
+    }
+    let absent = absent
+        .into_iter()
+        .filter_map(|(path, names)| Some((path, serde_json::value::to_raw_value(&names).ok()?)));
+    let absent: Vec<_> = absent.collect();
+    let (mut kept, mut room) = (Kept::Part(BTreeMap::new()), OUTPUT_BYTES_MAX - OMITTED.len());
+    // Conditions can ask whether a value is there, however long it is.
+    for (path, names) in &absent {
+        kept.add(path, Some(&**names), &mut room);
+    }
+    for (path, _) in used.iter().filter(|(_, value)| value.get().len() > OMITTED.len()) {
+        kept.add(path, None, &mut room);
+    }
+    for Name { path, .. } in names.filter(|name| name.root == branch) {
+        let (found, value) = follow(&fields, whole, &path);
+        used.extend((found == path.len()).then_some((path, value)));
     }
     // Ids, which undos need, must not give way to one long value.
     used.sort_by_key(|(_, value)| value.get().len());
-    let (mut kept, mut room) = (Kept::Part(BTreeMap::new()), OUTPUT_BYTES_MAX - OMITTED.len());
     for (path, value) in used {
-        kept.add(&path, value, &mut room);
+        kept.add(&path, Some(value), &mut room);
     }
     for (path, value) in short_fields(whole) {
-        kept.add(&path.iter().map(String::as_str).collect::<Vec<_>>(), value, &mut room);
+        kept.add(&path.iter().map(String::as_str).collect::<Vec<_>>(), Some(value), &mut room);
     }
     kept.json()
+}
+
+/// How many parts of a path exist, and the value at the last of them.
+fn follow<'a>(fields: &Fields<'a>, whole: &'a RawValue, path: &[&str]) -> (usize, &'a RawValue) {
+    let mut value = whole;
+    for (found, part) in path.iter().enumerate() {
+        let Some(inner) = fields.get(value, part) else { return (found, value) };
+        value = inner;
+    }
+    (path.len(), value)
 }
 
 /// Whether a value lacks parts that were in the answer.
@@ -153,9 +185,11 @@ enum Kept<'a> {
 
 impl<'a> Kept<'a> {
     /// Adds the value at a path, if the JSON grows by at most `room`. Takes that from `room`.
-    fn add(&mut self, path: &[&str], value: &'a RawValue, room: &mut usize) -> bool {
+    /// Without a value, it only notes that there was one.
+    fn add(&mut self, path: &[&str], value: Option<&'a RawValue>, room: &mut usize) -> bool {
         let Self::Part(fields) = self else { return true };
         let Some((first, rest)) = path.split_first() else {
+            let Some(value) = value else { return true };
             let Some(left) = (*room + self.len()).checked_sub(value.get().len()) else {
                 return false;
             };

@@ -10,7 +10,7 @@ use handfast_schema::shortened;
 use super::{
     Stop,
     tree::{Each, Node},
-    value::{Fields, NOT_KEPT, Value},
+    value::{Fields, NOT_KEPT, Value, has_field},
 };
 
 /// The steps that building the message of a failure costs.
@@ -53,8 +53,7 @@ impl<'a> Run<'a> {
                 // The output of a skipped branch has no fields.
                 Value::Null => Ok(Value::Bool(false)),
                 Value::Object(fields) => Ok(Value::Bool(fields.contains_key(field))),
-                Value::Part(fields) if fields.contains_key(field) => Ok(Value::Bool(true)),
-                Value::Part(_) => Err(Stop::Failed(NOT_KEPT.into())),
+                Value::Part(fields) => has_field(&fields, field).map(Value::Bool),
                 other => Err(Stop::Failed(format!("{} is {}", named(of), other.kind()))),
             },
             Node::List(items) => Ok(Value::List(self.values(items)?.into())),

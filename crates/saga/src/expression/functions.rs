@@ -7,15 +7,15 @@ use std::{
 };
 
 use cel::common::ast::{CallExpr, Expr, IdedExpr, operators as op};
-use chrono::DateTime;
-use regex::Regex;
+use chrono::{DateTime, FixedOffset};
 
 use super::{
     Stop,
     evaluate::Run,
     nearest,
     number::Number,
-    value::{NOT_KEPT, Value},
+    times::{self, duration, timestamp},
+    value::{NOT_KEPT, Value, has_field},
 };
 
 /// An operator or function. `a.f(b)` is the same as `f(a, b)`.
@@ -106,14 +106,10 @@ const FORMS: [(&str, &str); 7] = [
     ("filter", "input.items.filter(i, i.count > 0)"),
 ];
 
-/// The steps that a call of the library costs.
-const LIBRARY_STEPS: usize = 64;
+/// The steps that an operation on times costs.
+const TIME_STEPS: usize = 64;
 
 static LIBRARY: LazyLock<Arc<cel::Env>> = LazyLock::new(|| Arc::new(cel::Env::stdlib()));
-/// The library ignores what follows a duration, and would read `1h30` as an hour.
-static DURATION: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(r"^-?([0-9]{1,12}(\.[0-9]{1,9})?(h|m|s|ms|us|ns)){1,6}$").expect("it is a pattern")
-});
 
 impl Function {
     /// The function with this name and so many arguments. The error says what may be meant.
@@ -152,11 +148,12 @@ impl Function {
         Ok(match (self, args) {
             (Self::Not, [Bool(truth)]) => Bool(!truth),
             (Self::Equal(wanted), [a, b]) => Bool(equal(a, b, run)? == wanted),
-            (Self::Order(order, wanted), [a, b]) => Bool((compare(a, b)? == order) == wanted),
+            (Self::Order(order, wanted), [a, b]) => Bool((compare(a, b, run)? == order) == wanted),
             (Self::In, [a, List(items)]) => {
                 Bool(run.until(true, items.iter(), |run, item| equal(a, item, run))?)
             }
             (Self::In, [Text(key), Object(fields)]) => Bool(fields.contains_key(&**key)),
+            (Self::In, [Text(key), Value::Part(fields)]) => Bool(has_field(fields, key)?),
             (Self::Size, [Text(text)]) => Number::whole(text.chars().count()).into(),
             (Self::Size, [List(items)]) => Number::whole(items.len()).into(),
             (Self::Size, [Object(fields)]) => Number::whole(fields.len()).into(),
@@ -182,7 +179,7 @@ impl Function {
             _ => match self.of_numbers(args) {
                 Some(result) => result.map_err(failed)?,
                 None => {
-                    run.spend(LIBRARY_STEPS)?;
+                    run.spend(TIME_STEPS)?;
                     self.of_times(args).ok_or_else(|| self.unfit(args))??
                 }
             },
@@ -214,32 +211,36 @@ impl Function {
     fn of_times(self, args: &[Value]) -> Option<Result<Value, Stop>> {
         use Value::{Duration, Text, Time};
         let value = match (self, args) {
-            (Self::Timestamp, [Text(text)]) => {
-                let time = crate::time::parse(text).map(Time);
-                return Some(time.map_err(|why| Stop::Failed(format!("a timestamp {why}"))));
-            }
+            (Self::Timestamp, [Text(text)]) => match crate::time::parse(text) {
+                Ok(time) => timestamp(Some(time)),
+                Err(why) => return Some(Err(Stop::Failed(format!("a timestamp {why}")))),
+            },
             (Self::Timestamp, [Value::Number(seconds)]) => {
                 let time = seconds.as_i64().and_then(|it| DateTime::from_timestamp(it, 0));
-                time.map(|time| Time(time.into()))
+                timestamp(time.map(Into::into))
             }
-            (Self::Duration, [Text(text)]) if !DURATION.is_match(text) => {
-                return Some(Err(failed("a duration is written like `1h30m`, in h, m, s or ms")));
+            (Self::Duration, [Text(text)]) => times::parse_duration(text),
+            (Self::Timestamp, [same @ Time(_)]) | (Self::Duration, [same @ Duration(_)]) => {
+                Ok(same.clone())
             }
-            (Self::Duration, [Text(_)]) => library("duration", None, args),
-            (Self::Int, [Time(time)]) => Some(Number::whole(time.timestamp()).into()),
+            (Self::Int, [Time(time)]) => Ok(Number::whole(time.timestamp()).into()),
+            (Self::String, [Time(time)]) => Ok(times::timestamp_text(time).as_str().into()),
+            (Self::String, [Duration(d)]) => Ok(times::duration_text(d).as_str().into()),
             (Self::Add, [Time(t), Duration(d)] | [Duration(d), Time(t)]) => {
-                t.checked_add_signed(*d).map(Time)
+                timestamp(t.checked_add_signed(*d))
             }
-            (Self::Subtract, [Time(t), Duration(d)]) => t.checked_sub_signed(*d).map(Time),
-            (Self::Subtract, [Time(a), Time(b)]) => Some(Duration(a.signed_duration_since(b))),
-            (Self::Add, [Duration(a), Duration(b)]) => a.checked_add(b).map(Duration),
-            (Self::Subtract, [Duration(a), Duration(b)]) => a.checked_sub(b).map(Duration),
-            (Self::PartOfTime(name), [Time(_) | Duration(_)] | [Time(_), Text(_)]) => {
-                library(name, args.first(), &args[1..])
+            (Self::Subtract, [Time(t), Duration(d)]) => timestamp(t.checked_sub_signed(*d)),
+            (Self::Subtract, [Time(a), Time(b)]) => duration(Some(a.signed_duration_since(b))),
+            (Self::Add, [Duration(a), Duration(b)]) => duration(a.checked_add(b)),
+            (Self::Subtract, [Duration(a), Duration(b)]) => duration(a.checked_sub(b)),
+            (Self::PartOfTime(name), [Duration(d)]) => {
+                Ok(Number::whole(times::part_of_duration(name, d)?).into())
             }
+            (Self::PartOfTime(name), [Time(time)]) => part_of_time(name, time, "UTC"),
+            (Self::PartOfTime(name), [Time(time), Text(zone)]) => part_of_time(name, time, zone),
             _ => return None,
         };
-        Some(value.ok_or_else(|| failed("there is no such time, duration or zone")))
+        Some(value.map_err(failed))
     }
 
     fn unfit(self, args: &[Value]) -> Stop {
@@ -298,7 +299,7 @@ fn equal(a: &Value, b: &Value, run: &mut Run<'_>) -> Result<bool, Stop> {
     }
 }
 
-fn compare(a: &Value, b: &Value) -> Result<Ordering, Stop> {
+fn compare(a: &Value, b: &Value, run: &mut Run<'_>) -> Result<Ordering, Stop> {
     match (a, b) {
         (Value::Number(a), Value::Number(b)) => Ok(a.compare(b)),
         (Value::Bool(a), Value::Bool(b)) => Ok(a.cmp(b)),
@@ -308,6 +309,10 @@ fn compare(a: &Value, b: &Value) -> Result<Ordering, Stop> {
         (Value::Text(a), Value::Text(b)) if is_number(a) && is_number(b) => Err(failed(
             "it orders two numbers that are texts; `double(…)` reads a number from a text",
         )),
+        (Value::Text(a), Value::Text(b)) if times::may_be_time(a) && times::may_be_time(b) => {
+            run.spend(TIME_STEPS)?;
+            times::compare_texts(a, b).unwrap_or_else(|| Ok(a.cmp(b))).map_err(failed)
+        }
         (Value::Text(a), Value::Text(b)) => Ok(a.cmp(b)),
         _ => Err(unlike(a, b)),
     }
@@ -329,29 +334,24 @@ fn sum(items: &[Value], run: &mut Run<'_>) -> Result<Value, Stop> {
     Ok(sum.into())
 }
 
-/// Calls a function of the library, which knows durations and zones. It may panic at the ends of
-/// their ranges.
-fn library(name: &str, target: Option<&Value>, args: &[Value]) -> Option<Value> {
+/// Calls a `get…` function of the library, which knows zones. It may panic at the ends of their
+/// ranges.
+fn part_of_time(
+    function: &str,
+    time: &DateTime<FixedOffset>,
+    zone: &str,
+) -> Result<Value, &'static str> {
     let call = || {
         let mut context = cel::Context::with_env(Arc::clone(&LIBRARY));
-        let mut variable = |name: &str, value: &Value| {
-            let value = match value {
-                Value::Text(text) => cel::Value::String(Arc::new(text.to_string())),
-                Value::Time(time) => cel::Value::Timestamp(time.to_utc().into()),
-                Value::Duration(duration) => cel::Value::Duration(*duration),
-                _ => cel::Value::Null,
-            };
-            context.add_variable_from_value(name, value);
-            IdedExpr { id: 0, expr: Expr::Ident(name.into()) }
-        };
-        let target = target.map(|target| Box::new(variable("a", target)));
-        let args = args.first().map(|arg| variable("b", arg)).into_iter().collect();
-        let expr = Expr::Call(CallExpr { func_name: name.into(), target, args });
-        match context.resolve(&IdedExpr { id: 0, expr }).ok()? {
-            cel::Value::Int(number) => Some(Number::whole(number).into()),
-            cel::Value::Duration(duration) => Some(Value::Duration(duration)),
-            _ => None,
-        }
+        context.add_variable_from_value("time", cel::Value::Timestamp(time.to_utc().into()));
+        context.add_variable_from_value("zone", cel::Value::String(Arc::new(zone.into())));
+        let variable = |name: &str| IdedExpr { id: 0, expr: Expr::Ident(name.into()) };
+        let (target, args) = (Some(Box::new(variable("time"))), vec![variable("zone")]);
+        let expr = Expr::Call(CallExpr { func_name: function.into(), target, args });
+        context.resolve(&IdedExpr { id: 0, expr })
     };
-    panic::catch_unwind(panic::AssertUnwindSafe(call)).ok().flatten()
+    match panic::catch_unwind(panic::AssertUnwindSafe(call)) {
+        Ok(Ok(cel::Value::Int(number))) => Ok(Number::whole(number).into()),
+        _ => Err("there is no such zone"),
+    }
 }

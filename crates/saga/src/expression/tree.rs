@@ -1,5 +1,7 @@
 //! Turns the parser's tree into one in which every name and function is known.
 
+use std::collections::BTreeSet;
+
 use cel::common::ast::{
     CallExpr, ComprehensionExpr, EntryExpr, Expr, IdedExpr, LiteralValue, SourceInfo, operators,
 };
@@ -84,8 +86,8 @@ impl Node {
 }
 
 pub(super) fn build(parsed: &IdedExpr, source: &SourceInfo) -> Result<Expression, String> {
-    let mut builder =
-        Builder { source, items: Vec::new(), reads: Vec::new(), patterns: Vec::new() };
+    let (reads, key_tests) = (Vec::new(), Vec::new());
+    let mut builder = Builder { source, items: Vec::new(), reads, key_tests, patterns: Vec::new() };
     let root = builder.node(parsed)?;
     if !root.may_be_bool() {
         let cure = match root {
@@ -95,7 +97,7 @@ pub(super) fn build(parsed: &IdedExpr, source: &SourceInfo) -> Result<Expression
         return Err(format!("it is never true or false: {cure}"));
     }
     let bytes = source.source.len() * BYTES_PER_BYTE + builder.patterns.iter().sum::<usize>();
-    Ok(Expression { root, reads: builder.reads, bytes })
+    Ok(Expression { root, reads: builder.reads, key_tests: builder.key_tests, bytes })
 }
 
 struct Builder<'a> {
@@ -103,6 +105,7 @@ struct Builder<'a> {
     /// The variables of the loops around the current part.
     items: Vec<&'a str>,
     reads: Vec<Read>,
+    key_tests: Vec<Read>,
     /// The memory of each pattern.
     patterns: Vec<usize>,
 }
@@ -139,7 +142,11 @@ impl<'a> Builder<'a> {
             Expr::List(list) => self.nodes(&list.elements).map(Node::List),
             Expr::Map(map) => {
                 let fields = map.entries.iter().map(|entry| self.field(part, &entry.expr));
-                fields.collect::<Result<_, _>>().map(Node::Object)
+                let fields = fields.collect::<Result<Vec<_>, _>>()?;
+                if fields.iter().map(|(key, _)| key).collect::<BTreeSet<_>>().len() < fields.len() {
+                    return Err(self.wrong(part, "an object has a key twice"));
+                }
+                Ok(Node::Object(fields))
             }
             Expr::Call(call) => self.call(part, call),
             Expr::Comprehension(each) => {
@@ -247,6 +254,12 @@ impl<'a> Builder<'a> {
             && let (Some(_), Some(read)) = (named.name(), self.reads.last_mut())
         {
             read.is_test = true;
+        }
+        if let (Function::In, [Node::Value(Value::Text(key)), named]) = (it, &args[..])
+            && let (Some(_), Some(read)) = (named.name(), self.reads.last())
+        {
+            let path = [&read.path[..], &[key.to_string()]].concat();
+            self.key_tests.push(Read { path, is_test: true, ..read.clone() });
         }
         let is_constant = args.iter().all(|arg| matches!(arg, Node::Value(_)));
         let call = Node::Call(it, args);

@@ -14,6 +14,8 @@ use super::{
 const DEPTH_MAX: usize = 32;
 /// The field that marks an object or list of which the node has kept only a part.
 const OMITTED: &str = "handfast.omitted";
+/// The field of such an object that lists fields which the whole object did not have.
+pub const ABSENT_FIELDS: &str = "handfast.absent";
 /// Why such a value cannot be used as a whole.
 pub(super) const NOT_KEPT: &str = "it needs a part of an answer that was too long to be kept";
 
@@ -100,6 +102,19 @@ impl Value {
             Self::Text(text) => text.len() / 16,
             _ => 0,
         }
+    }
+}
+
+/// Whether the object had a field, of which only these fields were kept.
+pub(super) fn has_field(kept: &Fields, field: &str) -> Result<bool, Stop> {
+    // The items of a list are kept under their positions.
+    if kept.contains_key(field) && field.parse::<usize>().is_err() {
+        return Ok(true);
+    }
+    let is_it = |name: &Value| matches!(name, Value::Text(name) if **name == *field);
+    match kept.get(ABSENT_FIELDS) {
+        Some(Value::List(names)) if names.iter().any(is_it) => Ok(false),
+        _ => Err(Stop::Failed(NOT_KEPT.into())),
     }
 }
 

@@ -60,6 +60,29 @@ async fn what_an_expression_uses_is_kept_of_a_long_answer() {
 }
 
 #[tokio::test]
+async fn a_condition_can_ask_what_a_long_answer_has() {
+    let long = json!({ "text": "x".repeat(100_000), "none": null,
+        "data": { "ids": vec!["7"; 30_000] } });
+    let (world, _service) = over(move |_| (200, long.clone())).await;
+    let require = |that| json!([step("big"), wait("check", json!({ "require": that }))]);
+    for (at, that) in [
+        "!has(big.error)",
+        "big != null && has(big.text) && big.data.ids != null && 'data' in big",
+        "!('error' in big) && !('error' in big.data) && !has(big.data.fault)",
+        "!has(big.error) || big.error.code == 0",
+        "has(big.none) && !has(big.none.code)",
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        expect(&begin(&world, &format!("t{at}"), require(that)).await, 200, "");
+    }
+    for (gid, that) in [("list", "'0' in big.data.ids"), ("text", "big.text != ''")] {
+        expect(&begin(&world, gid, require(that)).await, 409, "condition_failed");
+    }
+}
+
+#[tokio::test]
 async fn a_branch_that_the_input_skips_needs_none_of_its_values() {
     let (world, service) = over(well).await;
     let coupon = json!({ "if": "has(input.coupon)", "do": "POST /use/{{input.coupon}}" });
