@@ -65,3 +65,25 @@ it("a signal is sent, and a delayed delivery is cancelled", { role: "write" }, a
   assert.deepEqual(branches[1].output, { note: MARKUP });
   assert.ok(!JSON.stringify(stage.services.mail.calls).includes("/ask"));
 });
+
+it("a delivery that is stuck for its time gets another one", { role: "operate" }, async (tab) => {
+  const { page, open, stage, axe } = tab;
+  const branches = [
+    { name: "pause", kind: "wait", signal: "go" },
+    { name: "tell", resource: "mail", kind: "deliver", do: "POST /tell", until: "{{pause.at}}" },
+  ];
+  await stage.api("POST /v1/transactions", { gid: "third", branches });
+  await stage.api("POST /v1/transactions/third:signal", { name: "go", data: { at: "soon" } });
+  const dialog = page.getByRole("dialog");
+  await open("/transactions/third");
+  await page.getByRole("button", { name: "Edit" }).first().click();
+  await dialog.getByLabel("Time (until)").fill("tomorrow");
+  await shows(dialog, "is not a time");
+  await dialog.getByLabel("Time (until)").fill("2020-01-01T00:00:00Z");
+  await dialog.getByLabel("Reason").fill("the signal had no time");
+  await axe();
+  await dialog.getByRole("button", { name: "Edit", exact: true }).click();
+  await shows(dialog, "The edit is recorded");
+  await dialog.getByRole("button", { name: "Close" }).last().click();
+  await shows(line(page, "tell"), "Delivered");
+});

@@ -1,6 +1,7 @@
 //! `tx` for steps, deliveries and open transactions, against a node whose answers are given.
 
 mod dry_run;
+mod repairs;
 mod waits;
 
 use std::{io::Write as _, process::Stdio};

@@ -57,6 +57,7 @@
 use alloc::{format, string::String, vec::Vec};
 
 mod again;
+mod before_commit;
 mod branch;
 mod command;
 mod course;
@@ -74,6 +75,7 @@ mod paxos;
 mod peers;
 mod queued;
 mod records;
+mod repair;
 mod replies;
 mod session;
 mod signals;
@@ -350,7 +352,7 @@ impl Step<'_> {
         if delegate {
             self.delegate();
         } else {
-            self.decide(Decision::Commit);
+            self.commit_after_checks();
         }
     }
 

@@ -2,7 +2,9 @@
 
 mod conditions;
 mod no_return;
+mod null_outputs;
 mod refusals;
+mod repairs;
 mod replies;
 mod signals;
 mod sql;

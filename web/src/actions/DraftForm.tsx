@@ -9,6 +9,7 @@ import {
   type Draft,
   type DraftCall,
   type DraftHeader,
+  type DraftRules,
   faultOf,
   isSameDraft,
   lossesOf,
@@ -87,7 +88,43 @@ function CallForm({ call, onChange }: { call: DraftCall; onChange: (call: DraftC
   );
 }
 
+function RulesForm(props: {
+  rules: DraftRules;
+  isDelivery: boolean;
+  onChange: (rules: DraftRules) => void;
+}) {
+  const { rules, isDelivery, onChange } = props;
+  const field = (name: keyof DraftRules, label: string, hint: string) => (
+    <Text
+      label={label}
+      hint={hint}
+      value={rules[name]}
+      onInput={(text) => onChange({ ...rules, [name]: text })}
+    />
+  );
+  return (
+    <>
+      {field("if", "Condition (if)", "“false” skips the branch.")}
+      {!isDelivery && field("require", "Requirement (require)", "It must be true.")}
+      {field("until", "Time (until)", "Such as 2027-01-31T09:00:00Z. A past time means now.")}
+      <p class="muted small">
+        The branch is stuck because of its conditions or its time. Empty fields and the calls stay
+        as they are.
+      </p>
+    </>
+  );
+}
+
 function DraftForm({ draft, onChange }: { draft: Draft; onChange: (draft: Draft) => void }) {
+  if (draft.rules) {
+    return (
+      <RulesForm
+        rules={draft.rules}
+        isDelivery={draft.kind === "deliver"}
+        onChange={(rules) => onChange({ ...draft, rules })}
+      />
+    );
+  }
   const has = (field: string) => draft.calls.some((call) => call.field === field);
   const publishes = draft.calls.some((call) => call.form === "published");
   return (
@@ -143,7 +180,8 @@ export function useDraft(gid: string | undefined, name: string) {
   }, [gid, name, key]);
   const { original, draft, fault = "Reading the calls…" } = state.key === key ? state : {};
   if (!draft) return { command: fault, losses: [] };
-  const unchanged = isSameDraft(draft, original) ? "Change a call." : undefined;
+  const toChange = draft.rules ? "Change a condition, or give a time." : "Change a call.";
+  const unchanged = isSameDraft(draft, original) ? toChange : undefined;
   const command: Command | string = faultOf(draft) ??
     unchanged ?? { verb: "edit", branch: name, edited: branchOf(draft) };
   const form = <DraftForm draft={draft} onChange={(next) => setState({ ...state, draft: next })} />;

@@ -24,7 +24,7 @@ import { LABELS, mannerOf, MEANINGS, warningsOf } from "./wording";
 
 const TAKEN: Record<Verb, string> = {
   retry: "The calls are being made again",
-  edit: "The new calls are recorded, and are being made",
+  edit: "The edit is recorded, and the branch is being retried",
   rerun: "The lost work is being run again",
   resolve: "Your declaration is recorded",
   commit: "Commit is decided",

@@ -28,6 +28,11 @@ export function mayBeLost(transaction: Transaction, branch: BranchView): boolean
 export const sendsCalls = ({ calls = [] }: BranchView): boolean =>
   calls.some((call) => !call.sql?.length);
 
+/** Whether a branch is stuck because of its conditions or its time: the error's code says so. */
+export const isStuckAtRules = ({ state, last_answer }: BranchView): boolean =>
+  state === "stuck" &&
+  /^(condition_failed|require_failed|bad_time|missing_output): /.test(last_answer ?? "");
+
 /** The commands that apply to a branch. */
 export function verbsOfBranch(transaction: Transaction, branch: BranchView): Verb[] {
   if (ENDED.includes(transaction.state)) return [];
@@ -38,7 +43,7 @@ export function verbsOfBranch(transaction: Transaction, branch: BranchView): Ver
   const isCallable = !last_answer?.startsWith("it could not be called");
   const applies: [Verb, boolean][] = [
     ["retry", isOpen && isCallable && transaction.state !== "preparing"],
-    ["edit", isOpen && canChange && sendsCalls(branch)],
+    ["edit", isOpen && canChange && (sendsCalls(branch) || isStuckAtRules(branch))],
     ["rerun", mayBeLost(transaction, branch)],
     ["resolve", (isOpen && canChange) || state === "heuristic"],
   ];

@@ -1,4 +1,4 @@
-/** The calls of a branch while an operator edits them. */
+/** The calls of a branch, or its conditions and time, while an operator edits them. */
 
 import {
   type BranchView,
@@ -10,6 +10,7 @@ import {
   stringifyJson,
   type Transaction,
 } from "../api";
+import { isStuckAtRules } from "./applies";
 
 export interface DraftHeader {
   name: string;
@@ -30,6 +31,14 @@ export interface DraftCall {
   body: string;
 }
 
+/** New conditions and a new time. An empty one stays as it is. */
+export interface DraftRules {
+  if: string;
+  require: string;
+  /** Empty at first: the node does not show it. */
+  until: string;
+}
+
 export interface Draft {
   name: string;
   resource: string;
@@ -38,6 +47,8 @@ export interface Draft {
   /** The node does not show this and the next, and an edit replaces both. */
   orderKey: string;
   absentIsUndone: boolean;
+  /** Of a branch that is stuck because of them. Its calls stay, so the draft has none. */
+  rules?: DraftRules;
 }
 
 /** The node keeps this header through an edit. */
@@ -75,10 +86,14 @@ export async function readDraft(gid: string, name: string): Promise<Draft | unde
   const address = path`v1/transactions/${gid}`;
   const { branches } = await request<Transaction>("GET", address, { exact: true });
   const branch = branches?.find((one) => one.name === name);
-  if (!branch?.calls?.length) return undefined;
-  const calls = branch.calls.map((view) => draftCall(view, `${gid}/${name}`));
+  if (!branch) return undefined;
   const { resource, kind = "prepare" } = branch;
-  return { name, resource, kind, calls, orderKey: "", absentIsUndone: false };
+  const draft = { name, resource, kind, calls: [], orderKey: "", absentIsUndone: false };
+  if (isStuckAtRules(branch)) {
+    return { ...draft, rules: { if: branch.if ?? "", require: branch.require ?? "", until: "" } };
+  }
+  if (!branch.calls?.length) return undefined;
+  return { ...draft, calls: branch.calls.map((view) => draftCall(view, `${gid}/${name}`)) };
 }
 
 export function isSameDraft(one: Draft | undefined, other: Draft | undefined): boolean {
@@ -118,7 +133,8 @@ function roundedNumbers(json: string): string[] {
 }
 
 /** What is lost if the draft is sent. */
-export function lossesOf({ calls, kind, orderKey }: Draft): string[] {
+export function lossesOf({ calls, kind, orderKey, rules }: Draft): string[] {
+  if (rules) return [];
   const losses = calls.flatMap(({ field, headers, body }) => [
     ...headers.flatMap(({ name, isDropped }) =>
       isDropped ? [`“${field}” is sent without its header ${name}.`] : [],
@@ -145,7 +161,13 @@ function callOf({ field, form, call, headers, body }: DraftCall): object {
 }
 
 /** The new branch, from a draft without a fault. */
-export function branchOf({ name, resource, kind, calls, orderKey, absentIsUndone }: Draft): object {
+export function branchOf(draft: Draft): object {
+  const { name, resource, kind, calls, orderKey, absentIsUndone, rules } = draft;
+  if (rules) {
+    const given = Object.entries({ ...rules }).filter(([, text]) => text.trim());
+    // Only a wait has no resource.
+    return { name, ...(resource ? { resource } : { kind: "wait" }), ...Object.fromEntries(given) };
+  }
   return {
     name,
     resource,

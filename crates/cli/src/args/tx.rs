@@ -246,8 +246,19 @@ pub struct Edit {
     #[arg(conflicts_with = "gid")]
     pub in_each: Option<String>,
     /// The new call: method and path. Give --body or --no-body, too.
-    #[arg(long = "do", value_name = "CALL", required_unless_present = "branch_file")]
+    #[arg(long = "do", value_name = "CALL")]
+    #[arg(required_unless_present_any = ["branch_file", "only_if", "require", "until"])]
     pub act: Option<String>,
+    /// A new `if`, for a branch that is stuck because of its conditions or its time. Without --do,
+    /// the calls stay.
+    #[arg(long = "if", value_name = "CONDITION", conflicts_with = "branch_file")]
+    pub only_if: Option<String>,
+    /// A new `require` for such a branch.
+    #[arg(long, value_name = "CONDITION", conflicts_with = "branch_file")]
+    pub require: Option<String>,
+    /// A new `until` for such a branch, in RFC 3339. A time in the past means now.
+    #[arg(long, value_name = "TIME", conflicts_with = "branch_file")]
+    pub until: Option<String>,
     /// The new call that undoes the step: method and path.
     #[arg(long, value_name = "CALL", requires = "act")]
     pub undo: Option<String>,

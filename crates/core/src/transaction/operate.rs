@@ -150,7 +150,8 @@ impl Step<'_> {
         self.retry(known.run, branch);
     }
 
-    /// Replaces the calls of a branch, and the outputs that they use.
+    /// Replaces the calls of a branch, the outputs that they use, and
+    /// [perhaps its rules](super::repair).
     pub(super) fn edit(
         &mut self,
         request: RequestId,
@@ -161,10 +162,24 @@ impl Step<'_> {
         let Some(known) = self.known else {
             return self.reply(request, Answer::NoSuchTransaction);
         };
-        let (Work::Calls(calls), Some(before)) = (work, known.calls(branch)) else {
+        let (Work::Calls(mut calls), Some(before)) = (work, known.calls(branch)) else {
             return self.reply(request, Answer::WrongState(NOT_EDITABLE));
         };
-        self.call_anew(request, branch, (calls.replacing(before), uses), reason);
+        let old_rules = known.rules(branch).cloned().unwrap_or_default();
+        let new_rules = calls.take_rules(&old_rules);
+        let mut calls = calls.replacing(before);
+        if let Some(new_rules) = new_rules {
+            if !known.branches[usize::from(branch)].is_stuck_at_rules(&old_rules) {
+                let state = "the branch is no longer stuck because of its conditions or its time";
+                return self.reply(request, Answer::WrongState(state));
+            }
+            // The verdict on the old rules would be taken for one on the new rules.
+            if self.progress(known, branch).is_checked {
+                return self.reply(request, Answer::CallUnderWay);
+            }
+            calls = calls.with_rules(&new_rules);
+        }
+        self.call_anew(request, branch, (calls, uses), reason);
     }
 
     /// Records the new calls of a branch, and makes them.
@@ -181,7 +196,8 @@ impl Step<'_> {
             Some(voting) => is_step && voting.vote(branch).is_none(),
             None => !known.finished && known.is_pending(branch),
         };
-        if !can_be || known.is_wait(branch) || !known.keeps_undo(branch, &calls) {
+        let has_no_effect = known.is_wait(branch) && !calls.has_rules();
+        if !can_be || has_no_effect || !known.keeps_undo(branch, &calls) {
             return self.reply(request, Answer::WrongState(NOT_EDITABLE));
         }
         if !uses.iter().all(|used| known.may_use(branch, *used)) {

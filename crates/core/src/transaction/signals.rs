@@ -131,7 +131,7 @@ impl Step<'_> {
         let Some(known) = self.known else { return };
         let fate = &known.branches[usize::from(branch)].fate;
         let is_delayed = known.rules(branch).is_some_and(|rules| rules.time.is_some());
-        // Its condition cannot be evaluated, and cannot be edited.
+        // Its condition or its time cannot be evaluated.
         let is_stuck = matches!(fate, Fate::Stuck(_)) && known.is_held_back(branch);
         let answer = match known.skipped(branch) {
             Some(Skip::Cancelled) => known.receipt(branch, Receipt::Repeated { differs: false }),

@@ -411,8 +411,15 @@ impl Known {
 
     fn edit(&mut self, branch: Index, work: &Work, uses: Option<&Vec<Index>>) {
         let Some(plan) = &mut self.plan else { return };
-        if let Some(planned) = Arc::make_mut(plan).branches.get_mut(usize::from(branch)) {
+        let Plan { branches, terms, .. } = Arc::make_mut(plan);
+        if let Some(planned) = branches.get_mut(usize::from(branch)) {
             planned.work = work.clone();
+            if let Work::Calls(calls) = &mut planned.work
+                && let Some((_, rules)) = terms.rules.iter_mut().find(|(at, _)| *at == branch)
+                && let Some(repaired) = calls.take_rules(rules)
+            {
+                *rules = repaired;
+            }
             if let Some(uses) = uses {
                 planned.uses = uses.clone();
             }

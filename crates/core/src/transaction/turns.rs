@@ -55,7 +55,7 @@ impl<'a> Step<'a> {
         true
     }
 
-    fn check(&mut self, known: &Known, branch: Index) {
+    pub(super) fn check(&mut self, known: &Known, branch: Index) {
         let Some(plan) = &known.plan else { return };
         let progress = self.progress(known, branch);
         if core::mem::replace(&mut progress.is_checked, true) {
@@ -83,6 +83,9 @@ impl<'a> Step<'a> {
         let progress = self.live.progress.get_mut(usize::from(branch));
         let Some(progress) = progress.filter(|progress| progress.is_checked) else { return };
         *progress = Progress::default();
+        if known.decision.is_none() && known.kind(branch) == Kind::Deliver {
+            return self.checked_before_commit(known, branch, verdict);
+        }
         // An operator may have resolved a delivery in the meantime.
         if known.decision.is_some() && !known.is_pending(branch) {
             return;
@@ -122,13 +125,15 @@ impl<'a> Step<'a> {
 
     /// Records that a branch is never called, and goes on without it.
     pub(super) fn skip(&mut self, branch: Index, cancelled: Option<String>) {
-        if let Some(progress) = self.live.progress.get_mut(usize::from(branch)) {
-            *progress = Progress::default();
-        }
+        let progress = self.live.progress.get_mut(usize::from(branch)).map(core::mem::take);
         self.promise(Record::Skipped { branch, cancelled }, |step| {
             let Some(known) = step.known else { return };
             if known.decision.is_some() {
                 return step.announce(known);
+            }
+            if progress.is_some_and(|it| it.is_checked) && known.kind(branch) == Kind::Deliver {
+                // The commit has waited for its check.
+                return step.commit_after_checks();
             }
             step.answer_adders(branch, &null());
             step.voted(known.run, branch, Vote::ReadOnly);

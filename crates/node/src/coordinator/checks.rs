@@ -5,6 +5,7 @@ mod commands;
 mod fence;
 mod messages;
 mod plan;
+mod repair;
 mod retry;
 mod rules;
 mod snapshot;

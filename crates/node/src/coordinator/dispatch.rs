@@ -323,7 +323,8 @@ impl Turn<'_> {
     fn check(&self, gid: Arc<str>, run: RunId, branch: Index, context: CallContext) {
         let filling = Filling::new(self.partition, &gid, context);
         let is_delayed = filling.rules(branch).is_some_and(|rules| rules.time.is_some());
-        let key = filling.calls(branch).and_then(ordered::key).filter(|_| !is_delayed);
+        let is_due = !is_delayed && !filling.is_delivery_before_commit(branch);
+        let key = filling.calls(branch).and_then(ordered::key).filter(|_| is_due);
         // At a share, the place was written with the record.
         let queued_at = key.filter(|_| self.inner.members().is_none()).and_then(|key| {
             let known = self.partition.machine(&gid)?.0.known.as_ref()?;

@@ -1,5 +1,7 @@
 //! The values for a call: the plan, and the outputs of earlier branches.
 
+mod null_outputs;
+
 use std::{sync::Arc, time::Duration};
 
 use handfast_core::{
@@ -28,6 +30,9 @@ pub(super) struct Filling {
     outputs: Vec<(String, Proof)>,
     /// The names of all branches, if one of them uses an output or has rules.
     names: Vec<String>,
+    /// The branches that were skipped, and the waits that ended without a signal.
+    null_outputs: Box<[Index]>,
+    is_undecided: bool,
     /// The call undoes a SQL step that is recorded as done.
     is_known_done: bool,
     attempt: u32,
@@ -49,14 +54,40 @@ impl Filling {
     /// `known` is the recorded state of the transaction. It names the branches, so without it there
     /// are no outputs.
     pub(super) fn of(known: Option<&Known>, context: CallContext) -> Self {
-        let CallContext { plan, outputs, attempt, is_early, is_repeated } = context;
+        let CallContext { plan, mut outputs, attempt, is_early, is_repeated } = context;
+        let all = || (0..).zip(&plan.branches).map(|(at, _): (Index, _)| at);
+        let is_null = |at: &Index| known.is_some_and(|known| known.has_null_output(*at));
+        let null_outputs: Box<[_]> = all().filter(is_null).collect();
+        // The point of no return checks all later branches, with the outputs that they use.
+        if !null_outputs.is_empty() && plan.no_return().is_some() {
+            let others = all().filter(|at| outputs.iter().all(|(used, _)| used != at));
+            let others = others.filter_map(|at| Some((at, known?.output(at)?.clone())));
+            let others: Vec<_> = others.collect();
+            outputs.extend(others);
+        }
         let named = |(branch, output): (Index, Proof)| {
             Some((known?.branches.get(usize::from(branch))?.name.clone(), output))
         };
         let outputs = outputs.into_iter().filter_map(named).collect();
         let names = known.iter().flat_map(|known| &known.branches);
         let names = names.map(|branch| branch.name.clone()).collect();
-        Self { plan, outputs, names, is_known_done: false, attempt, is_early, is_repeated }
+        let is_undecided = known.is_some_and(|known| known.decision.is_none());
+        Self {
+            plan,
+            outputs,
+            names,
+            null_outputs,
+            is_undecided,
+            is_known_done: false,
+            attempt,
+            is_early,
+            is_repeated,
+        }
+    }
+
+    /// The values for evaluating the rules of a branch whose turn has come.
+    pub(super) fn for_rules(plan: Plan, outputs: Vec<(String, Proof)>) -> Self {
+        Self { plan: Arc::new(plan), outputs, ..Self::default() }
     }
 
     /// Notes whether the SQL step that is undone is done, also if an operator declared that. An
@@ -147,6 +178,9 @@ impl Filling {
         branch: Index,
         as_texts: bool,
     ) -> Result<plan::Call, Refusal> {
+        if matches!(verb, Verb::Do | Verb::Try) {
+            self.check_later_calls(branch)?;
+        }
         let call = self.template(verb, branch);
         let call = call.ok_or_else(|| missing("the plan has no such call".into()))?;
         if let Some(sql) = call.sql.clone() {

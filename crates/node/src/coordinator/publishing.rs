@@ -150,11 +150,14 @@ impl Transactions {
         let (coordinator, resource) = (self.coordinator(), edit.branch.resource.clone());
         let present = coordinator.present(gid).await?;
         let (command, reason) = self.rules().edit(&present, edit, coordinator.now_ms())?;
-        if let Command::Edit { branch, work, .. } = &command
-            && publishes(work)
-        {
+        if let Command::Edit { branch, work: Work::Calls(calls), .. } = &command {
+            let mut calls = calls.clone();
             let values = (&*present.plan.terms.input, &*present.put_out());
-            let checked = Box::pin(coordinator.inner.check_work(&resource, work, values)).await;
+            if is_wanted(calls.take_rules(&Rules::default()).as_ref(), values) == Some(false) {
+                return Ok((command, reason));
+            }
+            let work = Work::Calls(calls);
+            let checked = Box::pin(coordinator.inner.check_work(&resource, &work, values)).await;
             checked.map_err(|problem| problem.branch(branch))?;
         }
         Ok((command, reason))

@@ -178,7 +178,7 @@ impl Scoped<'_> {
     /// Gives a command to one page of the transactions in scope.
     pub async fn bulk(self, command: BulkCommand, by: &str) -> Result<wire::BulkDone, Problem> {
         if let BulkCommand::Edit(edit) = &command {
-            self.scope.check_branch(&edit.branch)?;
+            self.scope.check_text(&[], std::slice::from_ref(&edit.branch))?;
         }
         super::bulk::give(self, command, by).await
     }
@@ -252,7 +252,7 @@ impl Scoped<'_> {
 
     async fn check_command(self, gid: &str, command: &OperatorCommand) -> Result<(), Problem> {
         if let OperatorCommand::Edit(edit) = command {
-            self.scope.check_branch(&edit.branch)?;
+            self.scope.check_text(&[], std::slice::from_ref(&edit.branch))?;
         }
         self.check_told(gid, matches!(command, OperatorCommand::Rerun(_))).await
     }

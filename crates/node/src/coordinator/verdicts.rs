@@ -74,6 +74,10 @@ fn has_texts(rules: &Rules) -> bool {
 
 /// What the rules of a branch say at this time.
 pub(super) fn verdict(filling: &Filling, branch: Index, now_ms: u64) -> Verdict {
+    if filling.is_delivery_before_commit(branch) {
+        let go = |()| Verdict::Go { now_ms, until_ms: None };
+        return filling.check_ahead(branch).map_or_else(Verdict::Refuse, go);
+    }
     let Some(Rules { only_if, require, time, .. }) = filling.rules(branch) else {
         return Verdict::Go { now_ms, until_ms: None };
     };

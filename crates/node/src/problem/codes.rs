@@ -228,7 +228,8 @@ codes! {
         "Use a number within the range.";
     NOT_EDITABLE "not_editable" 422 "An edit cannot change this field"
         "An edit replaces the calls of a step, reservation or delivery. It cannot change the \
-         resource, kind, order, retries, times or conditions, or remove a step's `undo`."
+         resource, kind, order or retries, or remove a step's `undo`. Times and conditions can be \
+         changed only while the branch is stuck because of them."
         "Change only the calls; or resolve the branch, or abort the transaction.";
     BAD_SAGA "bad_saga" 422 "The saga definition is invalid"
         "The message lists the errors, each with a code that docs/reference/sagas.md explains."
@@ -330,7 +331,8 @@ codes! {
         "Correct the call or the service.";
     MISSING_OUTPUT "missing_output" 409 "A field is missing from an earlier branch's output"
         "A call uses a field that an earlier branch's output does not have. The call was not made, \
-         and an edit that uses such a field changes nothing."
+         and an edit that uses such a field changes nothing. Or a later call, such as an undo or a \
+         delivery, would need a field of a branch that was skipped."
         "Use a field that the service returns; `handfast tx show` prints outputs.";
     STEP_TIMEOUT "step_timeout" 409 "A step timed out"
         "Its service did not report success within the limits of `retry`. Steps that may have \

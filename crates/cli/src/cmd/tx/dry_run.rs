@@ -40,8 +40,19 @@ fn edited(branch: &Branch, t: &Transaction) -> String {
     let name = &branch.name;
     let there = t.branches.iter().find(|there| there.name == *name);
     let before = there.map(|there| format!("Branch {name} calls:{}\n", lines(&there.calls)));
-    let wanted = format!("From now on branch {name} would call:{}", lines(&calls(branch)));
-    before.unwrap_or_default() + &wanted
+    let calls = calls(branch);
+    let wanted = format!("From now on branch {name} would call:{}", lines(&calls));
+    let mut parts = Vec::new();
+    if !calls.is_empty() {
+        parts.push(before.unwrap_or_default() + &wanted);
+    }
+    let require = branch.require.as_ref().map(|require| &require.that);
+    for (field, text) in
+        [("if", branch.only_if.as_ref()), ("require", require), ("until", branch.until.as_ref())]
+    {
+        parts.extend(text.map(|text| format!("Its `{field}` would be: {}", clean(text))));
+    }
+    parts.join("\n")
 }
 
 /// A branch's calls, in the form in which the node returns them.

@@ -122,13 +122,23 @@ pub async fn edited(hf: &Handfast, edit: &Edit) -> Result<Branch, Failure> {
     }
 }
 
-/// A branch with the calls that the command line gives.
+/// A branch with the calls, conditions and time that the command line gives.
 fn with_calls(
     edit: &Edit,
     name: String,
     resource: String,
     kind: BranchKind,
 ) -> Result<Branch, Failure> {
+    let rules = Branch {
+        only_if: edit.only_if.clone(),
+        require: edit.require.clone().map(|that| wire::Require { that, reason: None }),
+        until: edit.until.clone(),
+        ..Branch::default()
+    };
+    if edit.act.is_none() {
+        // Only a wait has no resource.
+        return Ok(Branch { wait: resource.is_empty(), name, resource, ..rules });
+    }
     let usage = |message: String| Failure::new(Exit::Usage, message);
     let call = |call: &String, flag: &str, body: &Option<String>| {
         let body = body.as_ref().map(|body| file::given(flag, body)).transpose()?;
@@ -161,6 +171,6 @@ fn with_calls(
         act,
         undo,
         absent_is_undone: edit.absent_is_undone,
-        ..Branch::default()
+        ..rules
     })
 }

@@ -2,13 +2,14 @@
 
 use handfast_core::{
     plan::{Kind, Planned},
+    rules::Rules as BranchRules,
     transaction::{Branch, Index, KnownBranch, Voted},
     vote::Proof,
     work::{Sql, Work},
 };
 use handfast_wire::{self as wire, BranchKind};
 
-use super::{Rules, calls, codes, fence, plan, retry, rules, within};
+use super::{Rules, calls, codes, fence, plan, repair, retry, rules, within};
 use crate::{
     coordinator::{Command, Present},
     operator::needed_reason,
@@ -18,7 +19,7 @@ use crate::{
 impl Present {
     /// The first `count` branches as a request would describe them, as far as others depend on
     /// them.
-    fn described(&self, count: usize) -> Vec<wire::Branch> {
+    pub(super) fn described(&self, count: usize) -> Vec<wire::Branch> {
         let one = |(at, (branch, planned)): (Index, (&KnownBranch, &Planned))| {
             let name_of = |at: &u8| Some(self.branches.get(usize::from(*at))?.name.clone());
             let (sql, is_called) = match &planned.work {
@@ -58,10 +59,8 @@ impl Present {
 
     /// The output of a branch as JSON: empty if it has none, and `None` if it is not known yet.
     fn output(&self, branch: &KnownBranch) -> Option<Proof> {
-        match branch.vote {
-            Voted::Yes => Some(branch.proof.clone()),
-            _ => self.is_decided.then(Proof::default),
-        }
+        let is_known = branch.vote == Voted::Yes || !branch.proof.0.is_empty() || self.is_decided;
+        is_known.then(|| branch.proof.clone())
     }
 
     fn position(&self, name: &str) -> Option<usize> {
@@ -194,7 +193,7 @@ impl Rules {
         Ok(planned)
     }
 
-    /// The command that gives a branch other calls, and its reason.
+    /// The command that gives a branch other calls, conditions or times, and its reason.
     ///
     /// # Errors
     /// What is wrong with the command. Nothing has happened.
@@ -211,17 +210,42 @@ impl Rules {
             let at = present.position(&name).ok_or_else(|| {
                 Problem::new(&codes::NO_SUCH_BRANCH, "the transaction has no such branch")
             })?;
-            let (work, uses) = self.edited(present, at, branch, now_ms)?;
+            let (work, uses) = match repair::new_rules(present, plan::index(at), &branch) {
+                Some(new) => self.repaired(present, at, (branch, &new), now_ms)?,
+                None => self.edited(present, at, (branch, None), now_ms)?,
+            };
             Ok((Command::Edit { branch: name.clone(), work, uses }, reason))
         };
         edited().map_err(|problem: Problem| problem.branch(&name))
+    }
+
+    /// The work of a branch that gets `new` rules, and perhaps new calls.
+    fn repaired(
+        &self,
+        present: &Present,
+        at: usize,
+        (branch, new): (wire::Branch, &BranchRules),
+        now_ms: u64,
+    ) -> Result<(Work, Vec<Index>), Problem> {
+        let was = &present.plan.branches[at];
+        let is_same = branch.resource == present.branches[at].resource
+            && (branch.kind.is_none() || branch.kind == present.described(at + 1)[at].kind);
+        let (work, uses) = match is_same && repair::keeps_calls(&branch, new) {
+            true => (was.work.clone(), repair::uses(present, at, new)?),
+            false => self.edited(present, at, (branch, Some(new)), now_ms)?,
+        };
+        repair::check_result(present, plan::index(at), new, now_ms)?;
+        Ok(match work {
+            Work::Calls(calls) => (Work::Calls(calls.with_rules(new).into()), uses),
+            work => (work, uses),
+        })
     }
 
     fn edited(
         &self,
         present: &Present,
         at: usize,
-        branch: wire::Branch,
+        (branch, new_rules): (wire::Branch, Option<&BranchRules>),
         now_ms: u64,
     ) -> Result<(Work, Vec<Index>), Problem> {
         let was = &present.plan.branches[at];
@@ -233,19 +257,16 @@ impl Rules {
         if branch.resource != present.branches[at].resource {
             return changed("resource");
         }
+        let mut branch = match new_rules {
+            Some(new) => rules::described(branch, Some(new)),
+            None => with_same_rules(branch, &all[at])?,
+        };
         if plan::kind(&branch) != plan::kind(&all[at]) {
             return changed("kind");
         }
         let Work::Calls(before) = &was.work else {
             return changed("statements: a branch that prepares cannot be edited");
         };
-        let kept = rules::rules_of(&all[at]);
-        // Without its calls, because a command has a time for its reply even if none is given.
-        let given = rules::rules_of(&wire::Branch { act: None, ..branch.clone() });
-        if all[at].wait || given.is_some() && rules::rules_of(&branch) != kept {
-            return changed("waits, times or conditions: leave them out, or give all as they are");
-        }
-        let mut branch = rules::described(branch, kept.as_ref());
         let (retry, undo_retry) = (branch.retry.is_some(), branch.undo_retry.is_some());
         let after = branch.after.take();
         branch.after = after.clone().or_else(|| all[at].after.clone());
@@ -274,6 +295,21 @@ impl Rules {
         plan::check_calls(&branches[at], &wanted.work, input, &outputs)?;
         Ok((wanted.work, wanted.uses))
     }
+}
+
+/// Gives an edited branch the rules that it had `before`, unless the edit has other ones.
+fn with_same_rules(edit: wire::Branch, before: &wire::Branch) -> Result<wire::Branch, Problem> {
+    let kept = rules::rules_of(before);
+    // Without its calls, because a command has a time for its reply even if none is given.
+    let given = rules::rules_of(&wire::Branch { act: None, ..edit.clone() });
+    if before.wait || given.is_some() && rules::rules_of(&edit) != kept {
+        let detail = "an edit cannot change the branch's waits, times or conditions: leave them \
+                      out, or give all as they are";
+        let cure = "`if`, `require` and an existing time can be changed only while the branch is \
+                    stuck because of them.";
+        return Err(Problem::new(&codes::NOT_EDITABLE, detail).cure(cure));
+    }
+    Ok(rules::described(edit, kept.as_ref()))
 }
 
 /// The command that declares how a branch ended, and its reason.

@@ -118,7 +118,7 @@ pub(super) fn has_personal_data(branch: &wire::Branch) -> bool {
 }
 
 /// The branches whose outputs a branch uses. Checks that every value is known by then.
-fn uses(
+pub(super) fn uses(
     branches: &[wire::Branch],
     at: usize,
     order: &Order,
@@ -224,7 +224,7 @@ fn has(value: Option<&Json>, name: &Name<'_>) -> bool {
     value.and_then(|value| name.value_in(value)).is_some()
 }
 
-fn index(at: usize) -> Index {
+pub(super) fn index(at: usize) -> Index {
     Index::try_from(at).expect("there are at most 64 branches")
 }
 

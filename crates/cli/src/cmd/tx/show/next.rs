@@ -147,6 +147,17 @@ fn not_called(b: &BranchView) -> Option<&str> {
     b.last_answer.as_ref()?.strip_prefix("it could not be called: ")
 }
 
+/// The purpose and the flag of an edit, if the branch is stuck because of its conditions or its
+/// time. Its last answer then begins with the code of the error.
+fn new_rules(b: &BranchView) -> Option<(&'static str, &'static str)> {
+    match b.last_answer.as_ref()?.split_once(": ")?.0 {
+        "condition_failed" if b.only_if.is_some() => Some(("give another condition", "--if")),
+        "condition_failed" | "require_failed" => Some(("give another condition", "--require")),
+        "bad_time" | "missing_output" => Some(("give another time", "--until")),
+        _ => None,
+    }
+}
+
 /// Whether the step is known to be done, and not only possibly done.
 fn is_known_done(t: &Transaction, b: &BranchView) -> bool {
     was(t, b, "done") || was(t, b, "declared done")
@@ -200,6 +211,12 @@ fn new_calls(is_decided: bool) -> (&'static str, &'static str) {
     }
 }
 
+fn may_retry_help(t: &Transaction, b: &BranchView) -> bool {
+    // The shards and acceptors that decide have forgotten it, so no retry gets another answer.
+    let is_forgotten = t.state == State::Deciding && t.decide != Decide::Log;
+    not_called(b).is_none() && !is_forgotten && !b.wait
+}
+
 /// A stuck branch, and the commands that apply, ready to copy.
 fn stuck_branch(t: &Transaction, b: &BranchView, now_ms: u64) -> String {
     let (gid, BranchView { name, resource, id, .. }) = (&t.gid, b);
@@ -208,9 +225,9 @@ fn stuck_branch(t: &Transaction, b: &BranchView, now_ms: u64) -> String {
     let whole = format!("edit {gid} --branch-file FILE --reason '…'");
     let mut words = Vec::new();
     let mut word = |when: &str, what: String| words.push((when.to_owned(), what));
-    // The shards and acceptors that decide have forgotten it, so no retry gets another answer.
-    let is_forgotten = t.state == State::Deciding && t.decide != Decide::Log;
-    if not_called(b).is_none() && !is_forgotten && !b.wait {
+    if let Some((when, flag)) = new_rules(b) {
+        word(when, format!("edit {gid} {name} {flag} '…' --reason '…'"));
+    } else if may_retry_help(t, b) {
         word(&format!("{resource} works again"), format!("retry {gid} {name}"));
     }
     match b.kind {
