@@ -2,7 +2,9 @@
 
 use serde_json::{Value as Json, json};
 
-use super::{DAY_MS, advance, deliver, ended, expect, over, start, tell, wait, waiting, with};
+use super::{
+    DAY_MS, advance, begin, deliver, ended, expect, over, start, tell, wait, waiting, with,
+};
 use crate::{
     requests::{Answer, World},
     services::shows,
@@ -59,7 +61,8 @@ async fn a_new_condition_sends_or_skips_a_delivery_and_frees_its_queue() {
     for gid in ["t", "u"] {
         stuck(&world, gid, json!([step("book"), mail(json!({ "if": "book.price > 1" }))])).await;
     }
-    start(&world, "v", json!([mail(json!({ "do": "POST /last" }))])).await;
+    let last = json!([mail(json!({ "do": "POST /last" }))]);
+    expect(&begin(&world, "v", last).await, 200, "");
     expect(&edit(&world, "t", rules(json!({ "if": "book.x > 1" }))).await, 422, "bad_expression");
     let whole = mail(json!({ "if": "book.id == 7", "do": "POST /other" }));
     let body = json!({ "branch": whole, "reason": "it was wrong" });
