@@ -72,7 +72,8 @@ pub enum Verdict {
     Go {
         /// The time now, in ms since 1970.
         now_ms: u64,
-        /// What its [`Time::Until`] gives, in ms since 1970; `None` if it has none.
+        /// What its [`Time::Until`] gives, in ms since 1970. `None` if it has none, or if its
+        /// signal came before that time, which only the driver can know.
         until_ms: Option<u64>,
     },
     /// Its `only_if` is false.

@@ -62,7 +62,7 @@ pub enum Command {
         /// The time now, in ms since 1970. A timeout that is over by then comes first.
         now_ms: u64,
     },
-    /// Cancel a delayed delivery that is not due.
+    /// Cancel a delayed delivery of which no call has arrived.
     Cancel {
         /// The delivery.
         branch: String,

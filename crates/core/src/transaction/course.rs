@@ -51,7 +51,7 @@ pub(super) struct Replies {
 pub enum Skip {
     /// Its condition is false.
     If,
-    /// It is a delivery that was cancelled before it was due.
+    /// It is a delivery that was cancelled before any call of it arrived.
     Cancelled,
 }
 
@@ -90,7 +90,7 @@ impl WaitsFor {
     }
 }
 
-/// The output of a branch that is skipped, and of a wait that got no data.
+/// The output of a branch that is skipped, and of a wait that got no signal.
 pub(super) fn null() -> Proof {
     Proof("null".into())
 }
@@ -329,6 +329,8 @@ impl Course {
         if refused.is_none() && self.timeouts == 0 {
             *fate = Fate::Open;
         }
+        // A wait begins in spite of a kept signal only if that came too late.
+        self.signal = None;
         (self.period, self.round) = (Some(period), self.round.wrapping_add(1));
     }
 }

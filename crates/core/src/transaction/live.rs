@@ -363,7 +363,8 @@ pub struct Progress {
     pub activity: Activity,
     /// Whether it was started since the node started.
     pub is_begun: bool,
-    /// Whether its do, try or prepare may take effect, whatever is answered from now on.
+    /// Whether its do, try or prepare may take effect, whatever is answered from now on. For a
+    /// delayed delivery that is begun: whether a call may have arrived.
     pub may_be_done: bool,
     /// Whether a do or try was sent, or may have been, and has no final answer. It may still
     /// arrive, unless one is known to be done.

@@ -228,6 +228,11 @@ impl Step<'_> {
 }
 
 impl Known {
+    /// The reason of the reply that has refused a step's do or undo.
+    pub fn refusal_in_reply(&self, branch: Index, undo: bool) -> Option<&str> {
+        self.course(branch)?.replies[usize::from(undo)].refused.as_deref()
+    }
+
     /// Whether a branch is a step whose service may reply later.
     pub(super) fn is_replying(&self, branch: Index) -> bool {
         self.rules(branch).is_some_and(|rules| rules.reply_within_ms.is_some())

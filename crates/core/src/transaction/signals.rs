@@ -4,7 +4,7 @@
 
 use alloc::string::String;
 
-use super::{Answer, Decision, Fate, Index, Known, Record, Skip, Step, course::null};
+use super::{Answer, Decision, Fate, Index, Known, Progress, Record, Skip, Step, course::null};
 use crate::{id::RequestId, plan::Kind, vote::Proof};
 
 /// What became of a signal, a reply or a cancel.
@@ -30,13 +30,23 @@ pub enum Late {
     Aborted,
     /// The branch is skipped.
     Skipped,
-    /// The delivery was due, so its call may have left.
+    /// A call of the delivery may have arrived.
     Left,
     /// The branch has ended otherwise, such as by an operator's declaration.
     Over,
 }
 
+/// The output of a wait that got these data. It is never null, which stands for a timeout.
+pub(super) fn signal_output(data: &Proof) -> Proof {
+    if *data == null() { Proof("{}".into()) } else { data.clone() }
+}
+
 impl Known {
+    /// The data of the signal that a wait has taken or kept; `null` if it had none.
+    pub fn signal_data(&self, branch: Index) -> Option<&Proof> {
+        self.course(branch)?.signal.as_ref()
+    }
+
     /// Why a branch that waits no more is over.
     pub(super) fn why_late(&self, branch: Index) -> Late {
         let name = &self.branches[usize::from(branch)].name;
@@ -78,11 +88,14 @@ impl Step<'_> {
 
     fn signalled(&mut self, known: &Known, request: RequestId, branch: Index, data: Proof) {
         let told = &known.branches[usize::from(branch)];
-        let first = known.course(branch).and_then(|course| course.signal.as_ref());
-        let repeated = |first: &Proof| Receipt::Repeated { differs: *first != data };
+        let first = known.signal_data(branch);
+        let repeated = |first: &Proof| Receipt::Repeated {
+            differs: signal_output(first) != signal_output(&data),
+        };
         if known.decision.is_some() || !told.is_to_vote() {
             // A signal that was kept for a wait that never came has not counted.
-            let answer = match first.filter(|first| **first == told.proof) {
+            let has_counted = |first: &&Proof| signal_output(first) == signal_output(&told.proof);
+            let answer = match first.filter(has_counted) {
                 Some(first) => known.receipt(branch, repeated(first)),
                 None => Answer::TooLate(known.why_late(branch)),
             };
@@ -92,7 +105,7 @@ impl Step<'_> {
         if let Some(first) = first {
             self.reply(request, known.receipt(branch, repeated(first)));
             if waits {
-                self.done(known.run, branch, first.clone(), None);
+                self.done(known.run, branch, signal_output(first), None);
             }
             return;
         }
@@ -100,7 +113,7 @@ impl Step<'_> {
         self.promise(Record::Signalled { branch, data: data.clone() }, |step| {
             step.reply(request, known.receipt(branch, status));
             if waits {
-                step.done(known.run, branch, data, None);
+                step.done(known.run, branch, signal_output(&data), None);
             }
         });
     }
@@ -126,13 +139,17 @@ impl Step<'_> {
         then(&mut Step { known: Some(&after), live: self.live, out: self.out }, &after);
     }
 
-    /// Cancels a delivery. Only the record `Reached` says whether its call may have left.
+    /// Cancels a delivery of which no call can have arrived. After the record `Reached`, only the
+    /// process that wrote it can know that: calls are not recorded.
     pub(super) fn cancel(&mut self, request: RequestId, branch: Index, reason: String) {
         let Some(known) = self.known else { return };
         let fate = &known.branches[usize::from(branch)].fate;
         let is_delayed = known.rules(branch).is_some_and(|rules| rules.time.is_some());
         // Its condition or its time cannot be evaluated.
         let is_stuck = matches!(fate, Fate::Stuck(_)) && known.is_held_back(branch);
+        let progress = self.live.progress.get(usize::from(branch));
+        let is_unsent = |progress: &Progress| progress.is_begun && !progress.may_be_done;
+        let may_have_arrived = known.is_reached(branch) && !progress.is_some_and(is_unsent);
         let answer = match known.skipped(branch) {
             Some(Skip::Cancelled) => known.receipt(branch, Receipt::Repeated { differs: false }),
             _ if known.kind(branch) != Kind::Deliver || !(is_delayed || is_stuck) => {
@@ -140,8 +157,9 @@ impl Step<'_> {
             }
             Some(Skip::If) => Answer::TooLate(Late::Skipped),
             None if known.is_aborted() => Answer::TooLate(Late::Aborted),
-            None if known.is_reached(branch) => Answer::TooLate(Late::Left),
+            None if may_have_arrived => Answer::TooLate(Late::Left),
             None if matches!(fate, Fate::Resolved { .. }) => Answer::TooLate(Late::Over),
+            None if self.live.activity(branch).is_called() => Answer::CallUnderWay,
             None => {
                 self.reply(request, known.receipt(branch, Receipt::Taken));
                 return self.skip(branch, Some(reason));

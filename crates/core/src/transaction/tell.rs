@@ -92,6 +92,9 @@ impl<'a> Step<'a> {
             return;
         }
         progress.activity = Activity::Idle;
+        if progress.is_begun && known.kind(branch) == Kind::Deliver {
+            progress.may_be_done |= !matches!(ack, Ack::Unsent(_));
+        }
         if !matches!(ack, Ack::InProgress(_)) {
             progress.tried = Some(Tried::again(progress.tried, took_ms));
         }

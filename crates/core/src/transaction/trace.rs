@@ -197,7 +197,7 @@ impl Display for Late {
             Self::TimedOut => "the branch has timed out",
             Self::Aborted => "the transaction is aborted",
             Self::Skipped => "the branch is skipped",
-            Self::Left => "the delivery was due, and has left or is leaving",
+            Self::Left => "the delivery was due, and a call may have reached its receiver",
             Self::Over => "the branch has ended otherwise",
         })
     }

@@ -10,7 +10,8 @@
 //! ```
 //!
 //! * `Reached` is forced before the first call. So a branch without it was never called: it is not
-//!   undone, and it can be cancelled. No clock has a say in that.
+//!   undone, and it can be cancelled. No clock has a say in that. With it, a delivery can be
+//!   cancelled until a call may have arrived or the node restarts.
 //! * `Waiting` holds absolute times, and is forced: a restart does not begin the wait anew.
 //! * A branch that waits has no live state. Its timer is armed with the record, and at a restart.
 
@@ -21,6 +22,7 @@ use super::{
     WaitsFor,
     course::null,
     indices,
+    signals::signal_output,
     tell::{self, Failed},
 };
 use crate::{
@@ -71,6 +73,10 @@ impl<'a> Step<'a> {
 
     /// Records that a branch may be called, and calls it.
     fn reach(&mut self, branch: Index) {
+        if let Some(known) = self.known.filter(|known| known.kind(branch) == Kind::Deliver) {
+            // The live state sees all its calls.
+            self.progress(known, branch).is_begun = true;
+        }
         self.promise(Record::Reached { branch }, |step| {
             step.take_turns();
             step.tell_all();
@@ -108,12 +114,13 @@ impl<'a> Step<'a> {
 
     fn go(&mut self, known: &Known, branch: Index, now_ms: u64, until_ms: Option<u64>) {
         let Some(rules) = known.rules(branch) else { return };
+        let is_over = until_ms.is_some_and(|until_ms| until_ms <= now_ms);
         let until_ms = rules.time.as_ref().map(|time| match time {
             Time::AfterMs(after_ms) => now_ms.saturating_add(*after_ms),
             Time::Until(_) => until_ms.unwrap_or(u64::MAX),
         });
-        if let Some(data) = known.course(branch).and_then(|course| course.signal.clone()) {
-            self.done(known.run, branch, data, None);
+        if let Some(data) = known.signal_data(branch).filter(|_| !is_over) {
+            self.done(known.run, branch, signal_output(data), None);
         } else if until_ms.is_some() || rules.signal.is_some() {
             self.begin_period(branch, false, now_ms, until_ms);
         } else if rules.wait {
@@ -187,8 +194,8 @@ impl<'a> Step<'a> {
             return;
         }
         // Its sender was not answered if only this record has reached the log.
-        if let Some(data) = known.course(branch).and_then(|course| course.signal.clone()) {
-            return self.done(known.run, branch, data, None);
+        if let Some(data) = known.signal_data(branch) {
+            return self.done(known.run, branch, signal_output(data), None);
         }
         let signal = rules.signal.as_deref().unwrap_or_default();
         let message = format!("the signal `{signal}` did not come in time");

@@ -12,7 +12,7 @@ use handfast_core::{
     id::RunId,
     limits::REASON_BYTES_MAX,
     plan::{self, Verb},
-    transaction::{Index, Input},
+    transaction::{Index, Input, Known},
     vote::{Ack, Cause, Refusal, Reply},
 };
 use handfast_participants::Branch;
@@ -57,6 +57,20 @@ pub(super) fn leave(inner: &Arc<Inner>, resource: &Arc<Resource>, request: Reque
             Asked { inner, resource: Some(resource), request, since, answered: false }
                 .answer(Reply::Unsent(fault));
         }
+    }
+}
+
+/// Answers a delivery's call as not sent, if it waits in its ordered queue. It keeps its place.
+pub(super) fn withdraw(inner: &Arc<Inner>, gid: &str, known: &Known, branch: Index) {
+    let name = known.branches.get(usize::from(branch)).map(|branch| &branch.resource);
+    let queued = match inner.members() {
+        Some(_) => inner.lanes.withdraw(gid, branch),
+        None => name.and_then(|name| inner.resources.get(name)?.ordered.withdraw(gid, branch)),
+    };
+    if let Some(request) = queued {
+        let mut asked =
+            Asked { inner, resource: None, request, since: Instant::now(), answered: false };
+        asked.answer(Reply::Unsent("it waited for an earlier delivery".into()));
     }
 }
 

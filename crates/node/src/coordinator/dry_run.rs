@@ -8,6 +8,7 @@ use handfast_core::{
     id::RequestId,
     machine::{Machine, Output},
     plan::{Kind, Planned},
+    rules::Verdict,
     transaction::{
         AckWhen, Decision, Effect, Fate, Index, Input, Known, KnownBranch, Live, Record, Saved,
         Transaction,
@@ -80,7 +81,12 @@ impl Coordinator {
             for effect in effects {
                 if let Effect::Check { run, branch, context } = effect {
                     let filling = Filling::of(saved.known.as_ref(), context);
-                    let verdict = verdict(&filling, branch, self.now_ms());
+                    let mut verdict = verdict(&filling, branch, self.now_ms());
+                    let kept = saved.known.as_ref().and_then(|known| known.signal_data(branch));
+                    if let (Verdict::Go { until_ms, .. }, Some(_)) = (&mut verdict, kept) {
+                        // A signal that is known to be late is not kept.
+                        *until_ms = None;
+                    }
                     inputs.push_back(Input::Checked { run, branch, verdict });
                     continue;
                 }

@@ -131,6 +131,13 @@ impl Lanes {
         None
     }
 
+    /// Takes back the request of a delivery that waits for its turn. It keeps its place.
+    pub(super) fn withdraw(&self, gid: &str, branch: Index) -> Option<Request> {
+        let mut state = self.state.lock();
+        let place = state.places.get_mut(gid)?.iter_mut().find(|place| place.branch == branch)?;
+        place.call.take().map(|(_, request)| request)
+    }
+
     /// The gid of the first in a delivery's queue, if that was another one at the last look.
     pub(super) fn first_before(&self, gid: &str, branch: Index) -> Option<Arc<str>> {
         let front = self.state.lock().front(gid, branch).filter(|it| !is_first(it, gid, branch))?;

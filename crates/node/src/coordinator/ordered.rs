@@ -73,6 +73,13 @@ impl OrderedQueues {
         self.lock().reserve(key, gid, delivery);
     }
 
+    /// Takes back the request of a delivery that waits for its turn. It keeps its place.
+    pub(super) fn withdraw(&self, gid: &str, branch: Index) -> Option<Request> {
+        let State { ordered, places, .. } = &mut *self.lock();
+        let place = places.get(gid)?.iter().find(|place| place.branch == branch)?;
+        ordered.get_mut(&place.key)?.get_mut(&place.number)?.1.take()
+    }
+
     /// The gid that a delivery waits for: that of the first in its queue. `None` if it is the
     /// first.
     pub(super) fn first_before(

@@ -4,13 +4,15 @@ use std::{
     num::NonZero,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
+    time::Duration,
 };
 
 use handfast_core::{
     id::RunId,
     limits::REASON_BYTES_MAX,
+    plan::CallContext,
     rules::{Require, Rules, Time, Verdict},
-    transaction::{Index, Input},
+    transaction::{Index, Input, Known, Record},
     vote::{Cause, Refusal},
 };
 use handfast_saga::{WAIT_MS_MAX, time_ms};
@@ -18,6 +20,9 @@ use tokio::sync::Semaphore;
 
 use super::{Inner, calls, filling::Filling, resource::Resource};
 use crate::problem::codes::{self, Code};
+
+/// The pause before the log is read again after a failure.
+const READ_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// Limits how many checks run at once, so that they leave processors to commits.
 pub(super) struct Checks(Arc<Semaphore>);
@@ -42,23 +47,51 @@ impl Checks {
     /// first, the next one checks again.
     pub(super) fn start(&self, inner: &Arc<Inner>, check: Check) {
         if !check.filling.rules(check.branch).is_some_and(has_texts) {
-            return check.answer(inner);
+            let verdict = verdict(&check.filling, check.branch, inner.now_ms());
+            return check.answer(inner, verdict);
         }
         let (places, for_task) = (Arc::clone(&self.0), Arc::clone(inner));
         let under_way = inner.under_way(&check.gid);
         inner.tasks.spawn(async move {
             let _under_way = under_way;
-            let _place = places.acquire().await;
-            let inner = Arc::clone(&for_task);
-            for_task.tasks.blocking(move || check.answer(&inner)).await;
+            let place = places.acquire().await;
+            let now_ms = for_task.now_ms();
+            let evaluate = move || (verdict(&check.filling, check.branch, now_ms), check);
+            let Some((verdict, check)) = for_task.tasks.blocking(evaluate).await else { return };
+            drop(place);
+            let verdict = check.with_kept_signal(&for_task, verdict).await;
+            check.answer(&for_task, verdict);
         });
     }
 }
 
 impl Check {
-    fn answer(self, inner: &Arc<Inner>) {
-        let Self { gid, run, branch, filling, queued_at } = self;
-        let verdict = verdict(&filling, branch, inner.now_ms());
+    /// An `until` that has passed does not matter if the wait's signal came before it. The time of
+    /// a signal is that of its entry in the log.
+    async fn with_kept_signal(&self, inner: &Inner, verdict: Verdict) -> Verdict {
+        let has_signal = self.filling.rules(self.branch).is_some_and(|it| it.signal.is_some());
+        let (now_ms, until_ms) = match verdict {
+            Verdict::Go { now_ms, until_ms: Some(at_ms) } if has_signal && at_ms <= now_ms => {
+                (now_ms, at_ms)
+            }
+            other => return other,
+        };
+        let entries = loop {
+            let gid = Arc::clone(&self.gid);
+            match inner.read(move |reader| reader.stream(&gid)).await {
+                Ok(entries) => break entries,
+                Err(_) => tokio::time::sleep(READ_AGAIN_AFTER).await,
+            }
+        };
+        let is_in_time = entries.iter().filter(|entry| entry.at_ms < until_ms).any(|entry| {
+            let record = serde_json::from_str(&entry.body);
+            matches!(record, Ok(Record::Signalled { branch, .. }) if branch == self.branch)
+        });
+        Verdict::Go { now_ms, until_ms: (!is_in_time).then_some(until_ms) }
+    }
+
+    fn answer(self, inner: &Arc<Inner>, verdict: Verdict) {
+        let Self { gid, run, branch, queued_at, .. } = self;
         if let (Verdict::Skip, Some(resource)) = (&verdict, &queued_at) {
             for next in resource.ordered.settle(&gid, |_, other, _| other != branch) {
                 calls::leave(inner, resource, next);
@@ -100,6 +133,19 @@ pub(super) fn verdict(filling: &Filling, branch: Index, now_ms: u64) -> Verdict 
         Ok(Verdict::Go { now_ms, until_ms })
     };
     checked().unwrap_or_else(Verdict::Refuse)
+}
+
+/// Whether the `until` of a wait has passed before its turn. False if it needs an output that does
+/// not exist yet.
+pub(super) fn is_over_before_turn(known: &Known, branch: Index, now_ms: u64) -> bool {
+    let Some(plan) = known.plan.clone() else { return false };
+    let Some(Time::Until(time)) = known.rules(branch).and_then(|it| it.time.as_ref()) else {
+        return false;
+    };
+    let uses = plan.branches.get(usize::from(branch)).into_iter().flat_map(|it| &it.uses);
+    let outputs = uses.filter_map(|used| Some((*used, known.output(*used)?.clone()))).collect();
+    let context = CallContext { plan, outputs, attempt: 1, is_early: false, is_repeated: false };
+    until_ms(&Filling::of(Some(known), context), time, now_ms).is_ok_and(|at_ms| at_ms <= now_ms)
 }
 
 fn holds(filling: &Filling, field: &str, expression: &str) -> Result<bool, Refusal> {

@@ -3,7 +3,8 @@
 use serde_json::{Value as Json, json};
 
 use super::{
-    DAY_MS, advance, begin, deliver, ended, expect, over, receipt, says, tell, wait, waiting, with,
+    DAY_MS, advance, begin, deliver, ended, expect, over, receipt, says, tell, times::new_year,
+    wait, waiting, with,
 };
 use crate::steps::{step, well};
 
@@ -117,4 +118,90 @@ async fn a_wait_is_added_to_an_open_transaction() {
     expect(&add(with(step("ship"), ship)).await, 200, "");
     expect(&tell(&world, "t", "commit", json!({})).await, 200, "");
     assert_eq!(service.calls(), ["do POST /ship/3"]);
+}
+
+#[tokio::test]
+async fn a_signal_without_data_is_no_timeout() {
+    let (world, service) = over(well).await;
+    let paid = payment(json!({ "within_ms": DAY_MS, "on_timeout": "continue" }));
+    let remind = deliver("remind", json!({ "if": "paid == null" }));
+    let thank = deliver("thank", json!({ "if": "paid != null && !has(paid.id)" }));
+    let branches = json!([wait("first", json!({ "signal": "go" })), paid, remind, thank]);
+    for (gid, order) in [("taken", ["go", "payment"]), ("kept", ["payment", "go"])] {
+        expect(&begin(&world, gid, branches.clone()).await, 202, "");
+        for name in order {
+            expect(&tell(&world, gid, "signal", json!({ "name": name })).await, 200, "");
+        }
+        assert_eq!(ended(&world, gid, "committed").await["branches"][1]["output"], json!({}));
+        let again = tell(&world, gid, "signal", json!({ "name": "payment", "data": null })).await;
+        receipt(&again, "paid", "repeated");
+        assert_eq!(again.body["differs"], Json::Null);
+    }
+    assert_eq!(service.calls(), ["do POST /thank"; 2]);
+}
+
+#[tokio::test]
+async fn a_signal_counts_only_before_its_until_however_late_the_turn_comes() {
+    let (world, _service) = over(well).await;
+    let at = format!("{}-01-02T00:00:00Z", new_year(&world).await);
+    let signal = async |gid: &str, name: &str| {
+        tell(&world, gid, "signal", json!({ "name": name, "data": { "at": at } })).await
+    };
+    for (source, until) in [("fixed", at.as_str()), ("output", "{{first.at}}")] {
+        let first = wait("first", json!({ "signal": "go" }));
+        let branches = json!([first, payment(json!({ "until": until }))]);
+        for gid in ["early", "late"] {
+            expect(&begin(&world, &format!("{source}-{gid}"), branches.clone()).await, 202, "");
+        }
+        receipt(&signal(&format!("{source}-early"), "payment").await, "paid", "kept");
+    }
+    advance(&world, DAY_MS + DAY_MS / 6).await;
+    receipt(&signal("fixed-early", "payment").await, "paid", "repeated");
+    expect(&signal("fixed-late", "payment").await, 409, "too_late");
+    receipt(&signal("output-late", "payment").await, "paid", "kept");
+    let world = world.restart().await;
+    // A restart sets the test clock back.
+    new_year(&world).await;
+    advance(&world, 3 * DAY_MS).await;
+    for gid in ["fixed-early", "fixed-late", "output-early", "output-late"] {
+        let go = json!({ "name": "go", "data": { "at": at } });
+        receipt(&tell(&world, gid, "signal", go).await, "first", "taken");
+        if gid.ends_with("early") {
+            ended(&world, gid, "committed").await;
+        } else {
+            assert_eq!(ended(&world, gid, "aborted").await["reason"]["code"], "wait_timeout");
+            let again = tell(&world, gid, "signal", json!({ "name": "payment" })).await;
+            expect(&again, 409, "too_late");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_repeat_is_compared_as_json() {
+    let (world, _service) = over(|_| (202, Json::Null)).await;
+    let later = with(step("later"), json!({ "reply_within_ms": DAY_MS }));
+    super::start(&world, "t", json!([payment(json!({})), later])).await;
+    waiting(&world, "t", "paid").await;
+    let data = [
+        (r#"{"a":[{"x":"é","y":10.50}],"b":12345678901234567890123,"c":0}"#, false),
+        (r#"{"c":-0.0,"b":12345678901234567890123,"a":[{"y":1.05e1,"x":"\u00e9"}]}"#, false),
+        (r#"{"a":[{"x":"é","y":10.50}],"b":12345678901234567890124,"c":0}"#, true),
+        (r#"{"a":[{"x":"é","y":105}],"b":12345678901234567890123,"c":0}"#, true),
+        (r#"{"a":[{"x":"é","y":"10.50"}],"b":12345678901234567890123,"c":0}"#, true),
+        (r#"{"a":[{"x":"é","y":10.50}],"b":12345678901234567890123}"#, true),
+    ];
+    let commands =
+        [("signal", r#""name":"payment","data""#), ("reply", r#""branch":"later","output""#)];
+    for (verb, fields) in commands {
+        for (data, differs) in data {
+            let (path, body) =
+                (format!("/v1/transactions/t:{verb}"), format!("{{{fields}:{data}}}"));
+            let answer = world.post(&path, body).await;
+            expect(&answer, 200, "");
+            assert_eq!(answer.body["differs"] == true, differs, "{verb} {data}");
+        }
+        if verb == "signal" {
+            waiting(&world, "t", "later").await;
+        }
+    }
 }

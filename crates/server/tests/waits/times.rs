@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// Sets the clock to the next new year, and returns that year.
-async fn new_year(world: &World) -> u64 {
+pub(super) async fn new_year(world: &World) -> u64 {
     let now_ms = advance(world, 1).await;
     let (mut year, mut at_ms) = (1970, 0);
     while at_ms <= now_ms + DAY_MS / 24 {
@@ -118,6 +118,46 @@ async fn a_delayed_delivery_is_cancelled_before_or_after_the_decision() {
     receipt(&cancel("b").await, "b", "repeated");
     advance(&world, DAY_MS).await;
     assert_eq!(service.calls(), [""; 0]);
+}
+
+#[tokio::test]
+async fn a_due_delivery_is_cancelled_while_no_call_can_have_arrived() {
+    // The port is taken, and refuses connections.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let url = format!("service+http://{}", socket.local_addr().unwrap());
+    let world = World::new(&[("resources.svc.url", &url), ("test_clock", "true")]);
+    let fails = |shown: &serde_json::Value| shown["branches"][0]["last_answer"].is_string();
+    let is_due = |shown: &serde_json::Value| shown["branches"][0]["state"] != "waiting";
+    for gid in ["first", "second", "third"] {
+        let later = deliver("a", json!({ "delay_ms": DAY_MS, "order_key": "k" }));
+        expect(&begin(&world, gid, json!([later])).await, 200, "");
+        waiting(&world, gid, "a").await;
+        advance(&world, DAY_MS).await;
+        shows(&world, gid, is_due).await;
+    }
+    shows(&world, "first", fails).await;
+    let cancel = json!({ "branch": "a" });
+    for gid in ["second", "first"] {
+        receipt(&tell(&world, gid, "cancel", cancel.clone()).await, "a", "taken");
+        assert_eq!(ended(&world, gid, "committed").await["branches"][0]["skipped"], "cancelled");
+    }
+    shows(&world, "third", fails).await;
+    let world = world.restart().await;
+    receipt(&tell(&world, "first", "cancel", cancel.clone()).await, "a", "repeated");
+    let unknown = tell(&world, "third", "cancel", cancel).await;
+    expect(&unknown, 409, "too_late");
+    says(&unknown, "may have reached");
+}
+
+#[tokio::test]
+async fn a_delivery_whose_call_has_failed_or_is_under_way_is_not_cancelled() {
+    for status in [500, 0] {
+        let (world, service) = over(move |_| (status, json!({}))).await;
+        expect(&begin(&world, "t", json!([deliver("a", json!({ "delay_ms": 1 }))])).await, 200, "");
+        service.hears(1).await;
+        expect(&tell(&world, "t", "cancel", json!({ "branch": "a" })).await, 409, "too_late");
+    }
 }
 
 #[tokio::test]

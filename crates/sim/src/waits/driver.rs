@@ -72,6 +72,7 @@ impl Check {
             Action::Unsent(at, op) => {
                 state.left.drops -= 1;
                 state.services[usize::from(at)].take(op, None);
+                state.seen[usize::from(at)].is_unsent |= self.part(at).does == Does::Delayed;
                 self.end(state, at, op, End::Unsent);
             }
             _ => self.person(state, action),
@@ -138,13 +139,19 @@ impl Check {
 
     fn judge(&self, state: &mut State, branch: Index, truth: Truth) {
         state.checks.remove(&branch);
-        let until_ms = (self.part(branch).does == Does::Until).then_some(TICK_MS);
+        let until_ms = self.part(branch).has_until().then_some(TICK_MS);
+        let seen = &mut state.seen[usize::from(branch)];
+        if truth == Truth::Holds && seen.drop_late_signal() {
+            self.reach("a kept signal was too late");
+        }
         let verdict = match truth {
-            Truth::Holds => Verdict::Go { now_ms: state.now_ms, until_ms },
+            Truth::Holds => {
+                let until_ms = until_ms.filter(|_| !seen.has_signal());
+                Verdict::Go { now_ms: state.now_ms, until_ms }
+            }
             Truth::Skips => Verdict::Skip,
             Truth::Fails => Verdict::Refuse(refusal("condition_failed")),
         };
-        let seen = &mut state.seen[usize::from(branch)];
         seen.truth = Some(truth);
         if truth == Truth::Holds && self.part(branch).is_timed() && !seen.is_armed {
             seen.due_ms = Some(until_ms.unwrap_or(state.now_ms + TICK_MS));

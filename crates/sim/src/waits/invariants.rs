@@ -55,6 +55,8 @@ pub(super) struct Seen {
     pub is_armed: bool,
     /// The calls that the node heard accepted, each with the time for its reply.
     pub accepted: BTreeMap<Op, u64>,
+    /// Whether a call of a delayed delivery could not leave.
+    pub is_unsent: bool,
     /// Whether an operator has done its work.
     pub is_by_hand: bool,
     /// The data of the signal, the reply to its do, or the cancellation that counted.
@@ -63,6 +65,23 @@ pub(super) struct Seen {
     is_closed: bool,
     /// Whether the signal came before its wait, and the run has not gone on with it yet.
     is_kept: bool,
+    /// Whether the kept signal came after its wait's fixed time, which was not known then.
+    is_kept_late: bool,
+}
+
+impl Seen {
+    pub fn has_signal(&self) -> bool {
+        self.counted.is_some()
+    }
+
+    /// The wait's time is known now. True if its kept signal does not count for that reason.
+    pub fn drop_late_signal(&mut self) -> bool {
+        let is_late = std::mem::take(&mut self.is_kept_late);
+        if is_late {
+            (self.counted, self.is_kept) = (None, false);
+        }
+        is_late
+    }
 }
 
 impl State {
@@ -120,6 +139,8 @@ impl Check {
                 state.require(!is_late, LATE, at, "it is taken, though it is too late");
                 let seen = &mut state.seen[usize::from(at)];
                 (seen.counted, seen.is_kept) = (Some(number), *status == Receipt::Kept);
+                seen.is_kept_late =
+                    seen.is_kept && self.part(at).has_until() && state.now_ms >= TICK_MS;
                 self.counts(state, action, *status == Receipt::Kept);
             }
             Some(Answer::TooLate(why)) => {
@@ -132,6 +153,10 @@ impl Check {
                 state.seen[usize::from(at)].is_closed = true;
                 self.reach("too late");
             }
+            Some(Answer::CallUnderWay) => {
+                let is_called = !state.services[usize::from(at)].calls.is_empty();
+                state.require(is_called, COUNTS, at, "no call is under way");
+            }
             other => state.require(!is_final, COUNTS, at, &format!("the answer is {other:?}")),
         }
     }
@@ -143,6 +168,9 @@ impl Check {
                 let is_by_hand = state.seen[usize::from(at)].is_by_hand;
                 state.require(!has_left || is_by_hand, CANCELLED, at, "it has left");
                 self.reach("cancelled");
+                if state.is_due(at) && state.seen[usize::from(at)].is_unsent {
+                    self.reach("cancelled after a call that was not sent");
+                }
             }
             Action::Reply(at, op) => {
                 let calls = &state.services[usize::from(at)].calls;
@@ -159,7 +187,12 @@ impl Check {
             Late::TimedOut => state.is_due(at) || state.is_reply_overdue(at, Op::Do),
             Late::Aborted => node.aborted().is_some(),
             Late::Skipped => seen.truth == Some(Truth::Skips),
-            Late::Left => state.is_due(at) || seen.is_by_hand,
+            Late::Left => {
+                // A restart forgets which calls were made.
+                let is_unknown = state.left.crashes < self.case.budget.crashes;
+                let may_have_left = is_unknown || state.services[usize::from(at)].may_be_done();
+                state.is_due(at) && may_have_left || seen.is_by_hand
+            }
             Late::Over => seen.is_by_hand || state.services[usize::from(at)].did.is_some(),
         }
     }

@@ -78,14 +78,21 @@ impl Part {
         matches!(self.does, Does::Sleep | Does::Until | Does::Signal(_))
     }
 
+    /// Whether its time is a fixed one, which may have passed when its turn comes. A signal's
+    /// timeout is such a time if the wait has a condition.
+    pub(super) fn has_until(&self) -> bool {
+        let times_out = matches!(self.does, Does::Signal(_)) && self.is_timed();
+        self.does == Does::Until || times_out && self.has_condition
+    }
+
     pub(super) fn is_timed(&self) -> bool {
         self.does == Does::Delayed || self.is_wait() && self.does != Does::Signal(Timeout::Never)
     }
 
     fn rules(&self, at: Index) -> Rules {
-        let time = match self.does {
-            Does::Until => Some(Time::Until(String::new())),
-            _ => self.is_timed().then_some(Time::AfterMs(TICK_MS)),
+        let time = match self.has_until() {
+            true => Some(Time::Until(String::new())),
+            false => self.is_timed().then_some(Time::AfterMs(TICK_MS)),
         };
         Rules {
             only_if: self.has_condition.then(String::new),

@@ -6,6 +6,7 @@ use handfast_core::{
     transaction::{
         Answer, Command, Effect, Input, Late, Live, Receipt, Record, Saved, Timer, Transaction,
     },
+    vote::Ack,
 };
 use handfast_sim::{
     mutants::{Functions, Step},
@@ -205,6 +206,37 @@ pub static ALL: &[(&str, &str, Functions<Transaction>)] = &[
         effects!(Effect::Reply {
             answer: answer @ Answer::TooLate(Late::Left), ..
         } => *answer = taken()),
+    ),
+    (
+        "A call without an answer counts as not sent.",
+        DELAYED,
+        misheard!(Input::Acked { run, branch, ack: Ack::Unknown(why), took_ms } => {
+            Input::Acked { run, branch, ack: Ack::Unsent(why), took_ms }
+        }),
+    ),
+    (
+        "A restart assumes that no call has arrived.",
+        DELAYED,
+        Functions {
+            restart: |saved, live, out| {
+                Transaction::restart(saved, live, out);
+                let is_decided = saved.known.as_ref().is_some_and(|it| it.decision.is_some());
+                live.progress.iter_mut().for_each(|progress| progress.is_begun |= is_decided);
+            },
+            ..Functions::RIGHT
+        },
+    ),
+    (
+        "A signal that was kept counts, though it came after the wait's time.",
+        "a signal until a fixed time, after another wait",
+        step(|saved, live, mut input, out| {
+            if let Input::Checked { branch, verdict: Verdict::Go { until_ms, .. }, .. } = &mut input
+                && saved.known.as_ref().is_some_and(|known| known.signal_data(*branch).is_some())
+            {
+                *until_ms = None;
+            }
+            Transaction::step(saved, live, input, out);
+        }),
     ),
     ("A delivery leaves before it is durably due.", DELAYED, unsynced!(Record::Reached { .. })),
     ("An abort is told before its sync.", POINT, unsynced!(Record::Decided { .. })),
