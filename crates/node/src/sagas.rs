@@ -5,6 +5,7 @@ mod copies;
 mod counts;
 mod delete;
 mod messages;
+mod run;
 mod scoped;
 mod store;
 mod window;
@@ -14,6 +15,7 @@ use std::sync::Arc;
 use handfast_runtime::now_ms;
 use handfast_wire as wire;
 
+use self::run::RunRequest;
 pub use self::store::{BYTES_MAX, Kept, NotDone, NotKept, Sagas};
 pub(crate) use self::{at_holder::RunSaga, counts::CountRuns};
 pub(crate) use self::{copies::SagasChanged, messages::Caused};
@@ -171,39 +173,10 @@ impl Definitions {
             let run = RunSaga { name: name.into(), wanted, caused, trace, scope };
             return Box::pin(run.ask(shares, holder)).await;
         }
-        let wire::RunSaga { gid, input, version, wait, ack } = wanted;
         self.scope.check_saga("name", name)?;
-        gid.iter().try_for_each(|gid| self.scope.check_name("gid", gid))?;
+        wanted.gid.iter().try_for_each(|gid| self.scope.check_name("gid", gid))?;
         self.refresh().await?;
-        let saga = self.find(name, version);
-        if saga.is_err() {
-            // With a definition, the log confirms the run.
-            self.ownership().confirm().await?;
-        }
-        let saga = match saga {
-            Ok(saga) => saga,
-            Err(missing) => return Err(self.not_run(name, gid.as_deref(), missing).await),
-        };
-        let wanted = match saga.begins_quickly(input.as_ref()) {
-            true => saga.begin(gid, input),
-            false => {
-                let saga = Arc::clone(&saga);
-                let if_panicked = "the input could not be checked; nothing has begun";
-                self.aside(move || saga.begin(gid, input), if_panicked).await?
-            }
-        };
-        let wanted = wanted.map_err(|findings| found(&codes::BAD_INPUT, &findings))?;
-        self.check_names(&saga.saga.definition, &wanted)?;
-        let mut wanted = wire::BeginTransaction { wait, ack, ..wanted };
-        let is_new = crate::context::fill_gid(&mut wanted.gid, &self.scope, permit);
-        let mut begin = self.transactions.checked_begin(wanted, trace, permit)?;
-        begin.is_new = is_new;
-        if let Some(terms) = &mut begin.terms {
-            let wire::SagaDefinition { name, version, .. } = &saga.saga.definition;
-            terms.saga = Some(format!("{name}@{version}"));
-        }
-        caused.pass_on(&saga.saga.definition, &mut begin);
-        self.transactions.run_under(begin, trace).await
+        RunRequest { definitions: self, name, caused, trace, permit }.run(wanted).await
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {

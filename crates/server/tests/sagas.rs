@@ -64,6 +64,31 @@ async fn a_saga_is_applied_shown_and_run() {
 }
 
 #[tokio::test]
+async fn a_repeated_run_is_found_whatever_later_versions_say() {
+    let service = Service::start(|_| (200, Json::Null)).await;
+    let world = World::new(&[("resources.svc.url", &service.url)]);
+    let run = async |body: &Json| {
+        let answer = world.post("/v1/sagas/order:run", body).await;
+        (answer.status.as_u16(), answer.code().to_owned())
+    };
+    let first = json!({ "gid": "r1", "input": { "room": 7 } });
+    let pinned = json!({ "gid": "r1", "input": { "room": 7 }, "version": 1 });
+    let (mut other_call, mut stricter) = (order(2), order(3));
+    other_call["branches"][0]["do"] = json!("POST /second/{{input.room}}");
+    stricter["input"]["required"] = json!(["room", "guest"]);
+    for definition in [order(1), other_call, stricter] {
+        assert_eq!(apply(&world, &definition).await.status.as_u16(), 200);
+        assert_eq!(run(&first).await, (200, String::new()), "{definition}");
+        assert_eq!(run(&pinned).await, (200, String::new()), "{definition}");
+    }
+    assert_eq!(service.calls(), ["do POST /book/7"]);
+    let other_input = json!({ "gid": "r1", "input": { "room": 8 } });
+    assert_eq!(run(&other_input).await, (422, "other_content".into()));
+    let new = json!({ "gid": "r2", "input": { "room": 7 } });
+    assert_eq!(run(&new).await, (422, "bad_input".into()));
+}
+
+#[tokio::test]
 async fn runs_of_a_saga_are_listed() {
     let service = Service::start(|heard| match heard.call.as_str() {
         "POST /book/9" => (500, Json::Null),

@@ -156,6 +156,19 @@ impl Coordinator {
         Ok(unanswered())
     }
 
+    /// The saga of which a transaction is a run, as `name@version`, and its fingerprint.
+    ///
+    /// # Errors
+    /// The node cannot look now, or the transaction is about to begin.
+    pub(crate) async fn saga_of(&self, gid: &str) -> Result<Option<(String, String)>, Rejected> {
+        self.check_begun(gid).await?;
+        let Some((saved, live)) = self.look(gid).await? else { return Ok(None) };
+        let recorded = saved.known.as_ref().and_then(|known| known.plan.as_ref());
+        let plan = recorded.or_else(|| live.voting.as_ref()?.plan.as_ref());
+        let saga = plan.and_then(|plan| plan.terms.saga.clone());
+        Ok(saga.zip(view::fingerprint(&saved, &live).map(str::to_owned)))
+    }
+
     /// The branches of a transaction. If it has moved since its answer, they are read from the log.
     async fn with_outputs(&self, gid: &Arc<str>) -> Option<Vec<wire::BranchView>> {
         if let Some(view) = self.known_view(gid).await {

@@ -1,0 +1,102 @@
+//! Begins a run of a saga, or finds the run that a request repeats.
+//!
+//! A request is first tried with the version that it means today, so that a new run costs no
+//! lookup. If that is refused and the gid has a run, it is tried with the version of that run.
+
+use std::sync::Arc;
+
+use handfast_wire as wire;
+
+use super::{Caused, Definitions, found};
+use crate::{
+    context::Permit,
+    coordinator::checks::Trace,
+    problem::{Problem, codes},
+};
+
+/// Ends the fingerprint of a run whose request asked for another version than the last one. A
+/// request without a version is no repeat of that.
+const OLDER_VERSION: &str = "-older";
+
+/// What all tries of one request share.
+pub(super) struct RunRequest<'a> {
+    pub(super) definitions: &'a Definitions,
+    pub(super) name: &'a str,
+    pub(super) caused: &'a Caused,
+    pub(super) trace: &'a Trace,
+    pub(super) permit: &'a dyn Permit,
+}
+
+impl RunRequest<'_> {
+    pub(super) async fn run(&self, wanted: wire::RunSaga) -> Result<wire::Transaction, Problem> {
+        let Self { definitions, name, .. } = *self;
+        let versions = definitions.sagas.line(name).map(|line| line.versions).unwrap_or_default();
+        let version = wanted.version.or(versions.last().copied());
+        let is_older = version != versions.last().copied();
+        let has_changed = versions.len() > 1 || definitions.sagas.highest_deleted(name).is_some();
+        let repeat = (has_changed && wanted.gid.is_some()).then(|| wanted.clone());
+        let refusal = match self.begin(wanted, is_older).await {
+            Err(refusal) if refusal.wire().status < 500 => refusal,
+            result => return result,
+        };
+        let Some(repeat) = repeat else { return Err(refusal) };
+        match self.first_version(&repeat).await? {
+            Some(first) if (Some(first.0), first.1) != (version, is_older) => {
+                let repeat = wire::RunSaga { version: Some(first.0), ..repeat };
+                Box::pin(self.begin(repeat, first.1)).await
+            }
+            _ => Err(refusal),
+        }
+    }
+
+    /// The version of the run that this request may repeat, and whether it was an older one then.
+    async fn first_version(&self, wanted: &wire::RunSaga) -> Result<Option<(u32, bool)>, Problem> {
+        let Some(gid) = &wanted.gid else { return Ok(None) };
+        let run = self.definitions.transactions.coordinator().saga_of(gid).await?;
+        Ok(run.and_then(|(saga, fingerprint)| {
+            let version = saga.strip_prefix(self.name)?.strip_prefix('@')?.parse().ok()?;
+            let is_older = fingerprint.ends_with(OLDER_VERSION);
+            let is_meant = wanted.version.map_or(!is_older, |wanted| wanted == version);
+            is_meant.then_some((version, is_older))
+        }))
+    }
+
+    async fn begin(
+        &self,
+        wire::RunSaga { gid, input, version, wait, ack }: wire::RunSaga,
+        is_older: bool,
+    ) -> Result<wire::Transaction, Problem> {
+        let Self { definitions, name, caused, trace, permit } = *self;
+        let saga = match definitions.find(name, version) {
+            Ok(saga) => saga,
+            Err(missing) => {
+                // With a definition, the log confirms the run.
+                definitions.ownership().confirm().await?;
+                return Err(definitions.not_run(name, gid.as_deref(), missing).await);
+            }
+        };
+        let wanted = match saga.begins_quickly(input.as_ref()) {
+            true => saga.begin(gid, input),
+            false => {
+                let saga = Arc::clone(&saga);
+                let if_panicked = "the input could not be checked; nothing has begun";
+                definitions.aside(move || saga.begin(gid, input), if_panicked).await?
+            }
+        };
+        let wanted = wanted.map_err(|findings| found(&codes::BAD_INPUT, &findings))?;
+        definitions.check_names(&saga.saga.definition, &wanted)?;
+        let mut wanted = wire::BeginTransaction { wait, ack, ..wanted };
+        let is_new = crate::context::fill_gid(&mut wanted.gid, &definitions.scope, permit);
+        let mut begin = definitions.transactions.checked_begin(wanted, trace, permit)?;
+        begin.is_new = is_new;
+        if is_older {
+            begin.fingerprint += OLDER_VERSION;
+        }
+        if let Some(terms) = &mut begin.terms {
+            let wire::SagaDefinition { name, version, .. } = &saga.saga.definition;
+            terms.saga = Some(format!("{name}@{version}"));
+        }
+        caused.pass_on(&saga.saga.definition, &mut begin);
+        definitions.transactions.run_under(begin, trace).await
+    }
+}
