@@ -21,6 +21,7 @@ use handfast_core::{
 use handfast_participants::{
     http::{BODY_BYTES_MAX, content::is_json_type},
     service::check_rendered_call,
+    template_value::{OFFSETS, TemplateValue, as_bytes, as_param},
 };
 use handfast_saga::template::{is_key, strings_in};
 use handfast_wire::template::{Name, Piece, pieces};
@@ -33,7 +34,7 @@ pub(crate) use self::{
 };
 use self::{
     fields::Fields,
-    put::{as_bytes, as_param, as_text, in_destination, in_header, in_path, in_text},
+    put::{as_text, in_destination, in_header, in_path, in_text},
 };
 
 /// Longest path or header. Servers refuse longer ones.
@@ -89,8 +90,9 @@ pub(crate) fn foresee(
     Values { unknown: Some(something), ..Values::of(input, outputs) }.call(call)
 }
 
-/// Replaces the parameters that name a value. With `as_texts`, numbers and truth values become
-/// texts, which PostgreSQL converts to the type that their place needs.
+/// Replaces the parameters that name a value, to show them or to tell which rows they name. With
+/// `as_texts`, numbers and truth values become texts, which PostgreSQL converts to the type that
+/// their place needs.
 ///
 /// # Errors
 /// Says what is missing. The statements must not be run then.
@@ -100,11 +102,17 @@ pub(crate) fn fill(
     outputs: &[(String, Proof)],
     as_texts: bool,
 ) -> Result<(), String> {
-    fill_from_rows(sql, (input, outputs), as_texts, |_| false)
+    fill_from_rows(sql, (input, outputs), as_texts, |_| false)?;
+    for param in sql.statements.iter_mut().flat_map(|statement| &mut statement.params) {
+        if let Some(value) = TemplateValue::of(param) {
+            *param = Param::Text(value.text().into());
+        }
+    }
+    Ok(())
 }
 
-/// As [`fill`]. `has_rows` tells the branches whose outputs are rows: their binary columns become
-/// bytes again.
+/// As [`fill`], to run the statements. `has_rows` tells the branches whose outputs are rows: their
+/// binary columns become bytes again, and their timestamps get their offsets.
 ///
 /// # Errors
 /// Says what is missing. The statements must not be run then.
@@ -123,9 +131,15 @@ pub(crate) fn fill_from_rows(
             Param::Bool(_) | Param::Int(_) | Param::Real(_) if as_texts => {
                 Param::Text(value.get().into())
             }
-            param @ Param::Text(_) if value.get().starts_with('{') && has_rows(name.root) => {
-                as_bytes(value).map_or(param, Param::Bytes)
+            param @ Param::List(_) if has_rows(name.root) => {
+                as_bytes(value.get()).map_or(param, Param::Bytes)
             }
+            Param::Text(local) if has_rows(name.root) => match values.offset(&name) {
+                Some(offset) => {
+                    TemplateValue::Timestamp { local: &local, offset: offset.as_deref() }.into()
+                }
+                None => Param::Text(local),
+            },
             param => param,
         };
     }
@@ -219,6 +233,18 @@ impl<'a> Values<'a> {
             Ok(last) | Err(last) if shorten::is_partial(last) => Err(shorten::not_kept(name)),
             value => value.map_err(|_| missing()),
         }
+    }
+
+    /// The UTC offset of a value in rows, if it is known; `None` if its column is no `TIMESTAMP`.
+    fn offset(&self, name: &Name<'_>) -> Option<Option<String>> {
+        let (row, column) = match name.path[..] {
+            [column] => ("0", column),
+            ["rows", row, column] => (row, column),
+            _ => return None,
+        };
+        let offsets = self.find(&Name { root: name.root, path: vec![OFFSETS, column] }).ok()?;
+        let offset = self.fields.get(offsets, row);
+        Some(offset.and_then(|offset| serde_json::from_str(offset.get()).ok()))
     }
 
     /// Fills in a path or header. `put` writes a value into it, or says why the value does not fit.

@@ -26,6 +26,8 @@ mod sharing;
 mod sql;
 mod step;
 pub mod table;
+#[doc(hidden)]
+pub mod template_value;
 pub mod tls;
 mod trial;
 

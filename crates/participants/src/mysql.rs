@@ -29,6 +29,7 @@ mod sessions;
 mod statements;
 mod step;
 pub(crate) mod table;
+mod timestamps;
 mod tokens;
 mod tunnel;
 mod values;

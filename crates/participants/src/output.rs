@@ -3,16 +3,20 @@
 //! No size and no type makes a branch fail. What cannot be kept is left out, and its object then
 //! begins like [`OMITTED`], so that nobody takes the part for the whole.
 
-use std::{collections::HashMap, mem};
+use std::{
+    collections::{BTreeMap, HashMap},
+    mem,
+};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use handfast_core::work::Param;
 use parking_lot::Mutex;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::{
     service::{OMITTED, valid_json},
     sql::RESULT_BYTES_MAX,
+    template_value::OFFSETS,
 };
 
 /// The field with all rows.
@@ -27,11 +31,13 @@ pub(crate) struct Returns {
     /// Only the first one, once they are too many.
     rows: Vec<Vec<Cell>>,
     bytes: usize,
+    /// The UTC offsets in the first rows, by the positions of the columns that have any.
+    offsets: BTreeMap<usize, Value>,
 }
 
 impl Returns {
     pub(crate) fn new(columns: Vec<String>) -> Self {
-        Self { columns, rows: Vec::new(), bytes: 0 }
+        Self { columns, rows: Vec::new(), bytes: 0, offsets: BTreeMap::new() }
     }
 
     /// Adds a row. It is not even read if there are too many.
@@ -55,6 +61,16 @@ impl Returns {
                 *cell = json(text);
             }
         }
+    }
+
+    /// The texts of a column, row by row; `None` for any other value.
+    pub(crate) fn texts(&self, column: usize) -> impl Iterator<Item = Option<String>> {
+        self.rows.iter().map(move |row| serde_json::from_str(row.get(column)?.as_ref()?).ok())
+    }
+
+    /// Notes the UTC offsets of a column's times, row by row.
+    pub(crate) fn set_offsets(&mut self, column: usize, offsets: Vec<Option<String>>) {
+        self.offsets.insert(column, offsets.into());
     }
 
     fn is_cut(&self) -> bool {
@@ -123,15 +139,21 @@ fn size(name: &str, cell: &Cell) -> usize {
 
 /// Gathers the output of one branch while its statements run.
 #[derive(Default)]
-pub(crate) struct Output(Mutex<(Fields, Option<Returns>)>);
+pub(crate) struct Output(Mutex<(Fields, Option<Returns>, Map<String, Value>)>);
 
 impl Output {
     /// Adds what the next statement returned.
     pub(crate) fn add(&self, returns: Returns) {
-        let (fields, last) = &mut *self.0.lock();
+        let (fields, last, offsets) = &mut *self.0.lock();
         if let Some(first) = returns.rows.first() {
             fields.extend(&returns.columns, first);
             fields.fit();
+            for (at, name) in returns.columns.iter().enumerate() {
+                match returns.offsets.get(&at) {
+                    Some(list) => offsets.insert(name.clone(), list.clone()),
+                    None => offsets.remove(name),
+                };
+            }
         }
         *last = Some(returns);
     }
@@ -143,10 +165,14 @@ impl Output {
 
     /// The columns of each first row, and the rows of the last statement that has columns.
     pub(crate) fn json(&self) -> String {
-        let (fields, last) = &*self.0.lock();
+        let (fields, last, offsets) = &*self.0.lock();
         let mut fields = fields.clone();
         if let Some(last) = last.as_ref().filter(|_| !fields.places.contains_key(ROWS)) {
             fields.extend(&[ROWS.into()], &[last.list()]);
+            fields.fit();
+        }
+        if !offsets.is_empty() {
+            fields.extend(&[OFFSETS.into()], &[Some(Value::from(offsets.clone()).to_string())]);
             fields.fit();
         }
         fields.object()

@@ -1,5 +1,8 @@
 //! Statements: what is the same for all databases.
 
+pub(crate) mod token;
+pub(crate) mod usage;
+
 use handfast_core::{vote::Vote, work::Isolation};
 
 use crate::{Prepared, output::Output};

@@ -215,6 +215,9 @@ pub fn stray(branch: &Branch, branches: &[Branch]) -> Option<(&'static str, Stri
         texts.push((field, statement.0.as_str()));
         let params = statement.1.iter().filter_map(Value::as_str);
         texts.extend(params.filter(|text| whole(text).is_none()).map(|text| (field, text)));
+        for list in statement.1.iter().filter(|param| param.is_array()) {
+            strings(field, Some(list), &mut texts);
+        }
     }
     if let Some((field, text)) = texts.into_iter().find(|(_, text)| names(text)) {
         let why = "a value can replace only a whole SQL parameter: give it as `{\"output\": \

@@ -9,6 +9,7 @@ mod replies;
 mod signals;
 mod sql;
 mod times;
+mod values;
 
 use serde_json::{Value as Json, json};
 

@@ -1,9 +1,7 @@
-//! Writes values into paths, headers, bodies and statements.
+//! Writes values into paths, headers and bodies.
 
-use std::{borrow::Cow, collections::BTreeMap};
+use std::borrow::Cow;
 
-use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
-use handfast_core::work::Param;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::value::RawValue;
 
@@ -78,33 +76,6 @@ pub(super) fn in_text(text: &str, media: &str, body: &mut String) {
             '"' => body.push_str("&quot;"),
             '\'' => body.push_str("&#39;"),
             _ => body.push(letter),
-        }
-    }
-}
-
-/// The bytes of `{"bytes": "<base64>"}`, as which a binary column is put out.
-pub(super) fn as_bytes(value: &RawValue) -> Option<Vec<u8>> {
-    let fields: BTreeMap<String, String> = serde_json::from_str(value.get()).ok()?;
-    BASE64.decode(fields.get("bytes").filter(|_| fields.len() == 1)?).ok()
-}
-
-/// Converts a value to a parameter. A number that does not fit into 64 bits becomes a text, with
-/// all its digits.
-pub(super) fn as_param(value: &RawValue) -> Param {
-    let text = value.get();
-    match text.as_bytes().first() {
-        Some(b'n') => Param::Null,
-        Some(b't') => Param::Bool(true),
-        Some(b'f') => Param::Bool(false),
-        Some(b'"' | b'{' | b'[') => Param::Text(as_text(value).into_owned()),
-        _ => {
-            let int = || text.parse().ok().map(Param::Int);
-            let real = || {
-                let real: f64 = text.parse().ok()?;
-                // If the number is not written back as the same text, digits would be lost.
-                (real.to_string() == text).then(|| Param::Real(real.into()))
-            };
-            int().or_else(real).unwrap_or_else(|| Param::Text(text.into()))
         }
     }
 }

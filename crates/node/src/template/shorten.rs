@@ -16,7 +16,10 @@ use handfast_core::{
     rules::{Rules, Time},
     work::{Param, Sql, Work},
 };
-use handfast_participants::service::{ANSWER_BYTES_MAX, OMITTED};
+use handfast_participants::{
+    service::{ANSWER_BYTES_MAX, OMITTED},
+    template_value::OFFSETS,
+};
 use handfast_saga::{ABSENT_FIELDS, Expression, template::strings_in};
 use handfast_wire::template::{Name, Piece, pieces};
 use serde_json::value::RawValue;
@@ -70,6 +73,8 @@ pub(crate) fn shorten(answer: &str, branch: &str, plan: &Plan) -> String {
     }
     // Ids, which undos need, must not give way to one long value.
     used.sort_by_key(|(_, value)| value.get().len());
+    // Without them, a timestamp would be read in another time zone.
+    used.splice(..0, fields.get(whole, OFFSETS).map(|offsets| (vec![OFFSETS], offsets)));
     for (path, value) in used {
         kept.add(&path, Some(value), &mut room);
     }

@@ -12,7 +12,10 @@ use handfast_core::{
 use mysql_async::{Column, Conn, Params, Row, prelude::Queryable};
 use tokio::time::timeout;
 
-use super::{errors, lists, numbers, sessions::Session, statements, values, warnings, work::Fault};
+use super::{
+    errors, lists, numbers, sessions::Session, statements, timestamps, values, warnings,
+    work::Fault,
+};
 use crate::{
     output::{Output, Returns},
     refusal::{self, bounded, refusal},
@@ -41,7 +44,8 @@ pub(super) async fn run(
     room: &mut usize,
     output: Option<&Output>,
 ) -> Result<Option<Rows>, Fault> {
-    let expanded = lists::expand(statement, session.server.backslash).map_err(Fault::Refused)?;
+    let converted = timestamps::in_session_zone(session, statement).await?;
+    let expanded = lists::expand(&converted, session.server.backslash).map_err(Fault::Refused)?;
     let text = numbers::with_exact_decimals(&expanded, session.server.backslash)
         .map_err(Fault::Refused)?;
     let params = values::bound(&expanded.params).map_err(Fault::Refused)?;
@@ -64,6 +68,7 @@ pub(super) async fn run(
                 returns.read_as_json(at);
             }
         }
+        timestamps::add_offsets(session, &columns, &mut returns).await?;
         output.add(returns);
     }
     match statement.rows {

@@ -13,13 +13,20 @@ use super::tokens::{
 };
 use crate::{
     refusal::{self, refusal},
-    sql::excerpt,
+    sql::{excerpt, usage::Usage},
+    template_value::{TemplateValue, as_list},
 };
 
 /// The most parameters of a prepared statement.
 const PARAMS_MAX: usize = 65_535;
 
-/// The statement with the items of its lists as parameters of their own.
+const NO_VALUES: &str = "`IN (?)` needs a value or a list of values, and its template gives an \
+    object or a list of objects; use JSON_TABLE for those";
+const COMPARED: &str = "a template gives a list or an object, which would be compared as one \
+    text; write `IN (?)` to compare with its items, or read it with a JSON function";
+
+/// The statement with the items of its lists as parameters of their own. A list or object from a
+/// template that is not compared becomes JSON text.
 ///
 /// # Errors
 /// A list is not the only content of an `IN (…)`, or the items are too many.
@@ -42,9 +49,16 @@ pub(super) fn expand(
     }
     let (mut expanded, mut done) = (Statement::default(), 0);
     for (at, param) in marks.into_iter().zip(params) {
-        if let Param::List(items) = param {
-            let is_in = matches!(tokens[..at], [.., word, Sign('(')] if word.is("IN"));
-            if !is_in || tokens.get(at + 1) != Some(&Sign(')')) {
+        let is_in = matches!(tokens[..at], [.., word, Sign('(')] if word.is("IN"))
+            && tokens.get(at + 1) == Some(&Sign(')'));
+        let param = match TemplateValue::of(param).map(TemplateValue::text) {
+            Some(json) if is_in => as_list(json).ok_or_else(|| refused(NO_VALUES))?,
+            Some(json) if Usage::of(&tokens, at).takes(json) => Param::Text(json.into()),
+            Some(_) => return Err(refused(COMPARED)),
+            None => param.clone(),
+        };
+        if let Param::List(items) = &param {
+            if !is_in {
                 return Err(refused("a list is allowed only in `IN (?)`; send JSON as a string"));
             }
             expanded.text += &text[done..places[at]];
@@ -55,7 +69,7 @@ pub(super) fn expand(
                 false => write_items(items, &mut expanded),
             }
         } else {
-            expanded.params.push(param.clone());
+            expanded.params.push(param);
         }
     }
     expanded.text += &text[done..];

@@ -83,6 +83,8 @@ pub(super) struct Session {
     pub(super) has_temporary_tables: bool,
     /// A caller's statements ran on it.
     pub(super) worked: bool,
+    /// How many queries of our own ran between the statements of the branch.
+    pub(super) own_selects: u64,
     conn: Conn,
     // Declared after the connection: that is closed before its permit is given to another.
     kill: KillOnDrop,
@@ -274,6 +276,7 @@ impl Sessions {
             reused,
             is_tainted,
             has_temporary_tables,
+            own_selects: 0,
             worked,
             conn,
             kill,

@@ -3,42 +3,7 @@
 //! This is no parser. It tells strings and comments from the rest, which is enough to find
 //! parameters, keywords and names.
 
-/// One word of a statement.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Token<'a> {
-    /// A keyword, a name, or digits.
-    Word(&'a str),
-    /// A name in backticks.
-    Quoted(&'a str),
-    /// A string; where the server says so, a name in double quotes.
-    Text,
-    /// A parameter: `?`.
-    Param,
-    /// The start of a comment whose content is executed.
-    Executable,
-    /// Any other character.
-    Sign(char),
-}
-
-impl<'a> Token<'a> {
-    /// Whether it is this keyword, given in capitals.
-    pub(super) fn is(self, keyword: &str) -> bool {
-        matches!(self, Self::Word(word) if word.eq_ignore_ascii_case(keyword))
-    }
-
-    /// Whether it is one of these keywords, given in capitals.
-    pub(super) fn is_any(self, keywords: &[&str]) -> bool {
-        keywords.iter().any(|keyword| self.is(keyword))
-    }
-
-    /// The name that it may be.
-    pub(super) fn name(self) -> Option<&'a str> {
-        match self {
-            Self::Word(name) | Self::Quoted(name) => Some(name),
-            _ => None,
-        }
-    }
-}
+pub(super) use crate::sql::token::Token;
 
 /// Reads a text; every token comes with its place. `backslash`: whether a backslash in a string
 /// escapes what comes after it.

@@ -10,7 +10,7 @@ use super::{
     connect::{WARNINGS_KEPT, Warnings},
     errors, numbers,
     sessions::Session,
-    statements,
+    statements, timestamps,
     tokens::tokens,
     work::Fault,
     xa,
@@ -42,6 +42,11 @@ pub(super) async fn check(session: &mut Session, statement: &Statement) -> Resul
         return Ok(());
     }
     let sets = session.batch("SHOW WARNINGS").await?;
+    if reads {
+        let messages = sets.iter().flatten().filter_map(|row| row.get_opt(2)?.ok());
+        let messages: Vec<String> = messages.collect();
+        timestamps::check_ignored_offsets(session, statement, &messages).await?;
+    }
     let is_note = |row: &Row| row.get_opt(0).and_then(Result::ok) == Some("Note".to_owned());
     // Outside of its strict mode, MySQL cuts a text that is no decimal with the same note with
     // which it rounds one.

@@ -166,6 +166,7 @@ impl<'a> Task<'a> {
         let is_marked = self.branch.is_trial() || self.way.is_step();
         let reads_only = !locks && !is_marked && statements.iter().all(statements::only_reads);
         session.has_temporary_tables = statements.iter().any(statements::makes_temporary_table);
+        session.own_selects = 0;
         session.is_tainted |= !statements.iter().all(statements::is_tidy);
         let known = self.db.witness.get(&session.identity).filter(|_| self.way.is_held());
         let made = self.way.is_held() && known.is_none() && !reads_only;
@@ -268,7 +269,7 @@ impl<'a> Task<'a> {
     ) -> Result<bool, Fault> {
         let Some(before) = begun.done else { return Ok(true) };
         let after = done(&session.batch(DONE).await?);
-        Ok(after != before + self.sql.statements.len() as u64)
+        Ok(after != before + self.sql.statements.len() as u64 + session.own_selects)
     }
 
     /// Whether the session has locks of its own for the branch, and so must be kept until the end.

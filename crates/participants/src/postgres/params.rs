@@ -2,6 +2,8 @@
 //!
 //! They travel as text and the server reads them as the types it inferred, so every type works.
 
+mod tokens;
+
 use std::fmt::{self, Write};
 
 use bytes::{BufMut, BytesMut};
@@ -15,11 +17,16 @@ use tokio_postgres::{
     types::{Format, IsNull, Kind, ToSql, Type, to_sql_checked},
 };
 
+use self::tokens::tokens;
 use super::{
     errors::Fault,
     values::{Failure, base, is_real, is_returned, is_text, is_whole},
 };
-use crate::{refusal, sql::excerpt};
+use crate::{
+    refusal,
+    sql::{excerpt, token::Token, usage::Usage},
+    template_value::{TemplateValue, as_bytes, as_list},
+};
 
 /// The most dimensions of an array.
 const DIMENSIONS_MAX: usize = 6;
@@ -31,6 +38,10 @@ pub(super) fn check_types(ask: &Asked, known: &Statement) -> Result<(), Fault> {
         return Err(refused(ask, &format!("{wanted} parameters are wanted, {given} given")));
     }
     for ((ty, param), at) in known.params().iter().zip(&ask.params).zip(1..) {
+        if let Some(value) = TemplateValue::of(param) {
+            check_template_value(ask, at, value, ty)?;
+            continue;
+        }
         let Some((is, wanted)) = misfit(param, ty) else { continue };
         let (verb, cure) = match (param, element(ty)) {
             (Param::List(_), None) => ("is", format!("compare with `= ANY(${at})`")),
@@ -47,6 +58,69 @@ pub(super) fn check_types(ask: &Asked, known: &Statement) -> Result<(), Fault> {
         return Err(Fault::ours(refusal::RESULT_TYPE, Request, message));
     }
     Ok(())
+}
+
+/// Refuses a value that the server would read without an error, but not as it is meant. `number`
+/// is that of its parameter.
+fn check_template_value(
+    ask: &Asked,
+    number: usize,
+    value: TemplateValue<'_>,
+    ty: &Type,
+) -> Result<(), Fault> {
+    let takes_any_text = |ty| is_text(base(ty)) && !is_json(base(ty)) || *base(ty) == Type::BYTEA;
+    let (usage, name) = (|| usage(&ask.text, number), ty.name());
+    let what = match (value, element(ty)) {
+        (TemplateValue::Timestamp { local, offset: None }, _) if *base(ty) == Type::TIMESTAMPTZ => {
+            format!("is the TIMESTAMP {local}, whose offset is not known (pass UNIX_TIMESTAMP(…))")
+        }
+        (TemplateValue::Timestamp { .. }, _) => return Ok(()),
+        (TemplateValue::Json(json), None) => {
+            if !takes_any_text(ty) || bytes(json, ty).is_some() || usage().takes(json) {
+                return Ok(());
+            }
+            let is = if json.starts_with('[') { "a list" } else { "an object" };
+            format!("is {is}, but {name} is wanted (compare a list with `= ANY(${number})`)")
+        }
+        (TemplateValue::Json(json), Some(element)) => {
+            if !takes_any_text(element) || as_list(json).is_some() || usage() == Usage::Document {
+                return Ok(());
+            }
+            format!("holds objects, but {} is wanted (pass a list of values)", element.name())
+        }
+    };
+    Err(refused(ask, &format!("${number} {what}")))
+}
+
+/// The strictest use of the parameter with this number.
+fn usage(text: &str, number: usize) -> Usage {
+    let (texts, tokens): (Vec<_>, Vec<_>) = tokens(text).into_iter().unzip();
+    let is_it = |at: &usize| tokens[*at] == Token::Param && texts[*at][1..].parse() == Ok(number);
+    let uses = (0..tokens.len()).filter(is_it).map(|at| Usage::of(&tokens, at));
+    uses.max().unwrap_or(Usage::Document)
+}
+
+/// The bytes of `{"bytes": …}`, if the type takes bytes.
+fn bytes(json: &str, ty: &Type) -> Option<Vec<u8>> {
+    (*base(ty) == Type::BYTEA).then(|| as_bytes(json)).flatten()
+}
+
+/// A template's value as what this type reads.
+fn resolved(value: TemplateValue<'_>, ty: &Type) -> Param {
+    match value {
+        TemplateValue::Timestamp { local, offset: Some(offset) }
+            if *base(ty) == Type::TIMESTAMPTZ =>
+        {
+            Param::Text(format!("{local}{offset}"))
+        }
+        TemplateValue::Json(json) => {
+            let of_bytes = element(ty).filter(|element| *base(element) == Type::BYTEA);
+            let binary = of_bytes.and_then(|_| as_list(json));
+            let binary = binary.or_else(|| bytes(json, ty).map(Param::Bytes));
+            binary.unwrap_or_else(|| Param::Text(json.into()))
+        }
+        _ => Param::Text(value.text().into()),
+    }
 }
 
 /// Fails if the server infers other types of parameters now than when the statement was cached.
@@ -134,6 +208,9 @@ impl fmt::Debug for Bound<'_> {
 
 impl ToSql for Bound<'_> {
     fn to_sql(&self, ty: &Type, out: &mut BytesMut) -> Result<IsNull, Failure> {
+        if let Some(value) = TemplateValue::of(self.0) {
+            return Bound(&resolved(value, ty)).to_sql(ty, out);
+        }
         let is_array = element(ty).is_some();
         match self.0 {
             Param::Null => return Ok(IsNull::Yes),
@@ -151,8 +228,12 @@ impl ToSql for Bound<'_> {
         true
     }
 
-    fn encode_format(&self, _: &Type) -> Format {
-        if matches!(self.0, Param::Bytes(_)) { Format::Binary } else { Format::Text }
+    fn encode_format(&self, ty: &Type) -> Format {
+        let is_bytes = match TemplateValue::of(self.0) {
+            Some(value) => bytes(value.text(), ty).is_some(),
+            None => matches!(self.0, Param::Bytes(_)),
+        };
+        if is_bytes { Format::Binary } else { Format::Text }
     }
 
     to_sql_checked!();

@@ -153,7 +153,7 @@ fn first_word(text: &str) -> &str {
 }
 
 /// What follows a block comment; these nest.
-fn behind_comment(text: &str) -> &str {
+pub(super) fn behind_comment(text: &str) -> &str {
     let mut depth = 0usize;
     let mut rest = text;
     loop {

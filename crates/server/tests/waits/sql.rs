@@ -8,8 +8,8 @@ use serde_json::{Value as Json, json};
 use super::{DAY_MS, advance, begin, deliver, ended, expect, receipt, tell, wait, waiting, with};
 use crate::{deadlocks::Database, requests::World, service::Service, services::shows, steps::well};
 
-const POSTGRES: &str = "HANDFAST_TEST_POSTGRES";
-const BOTH: [&str; 2] = [POSTGRES, "HANDFAST_TEST_MYSQL"];
+pub(super) const POSTGRES: &str = "HANDFAST_TEST_POSTGRES";
+pub(super) const BOTH: [&str; 2] = [POSTGRES, "HANDFAST_TEST_MYSQL"];
 
 /// A saga as a user writes it. `ITEM` is the table.
 const ORDER: &str = r#"
@@ -39,7 +39,7 @@ branches:
 "#;
 
 /// A node with four connections to a database, `db`, and with a service.
-async fn over(variable: &str) -> Option<(World, Database, Service)> {
+pub(super) async fn over(variable: &str) -> Option<(World, Database, Service)> {
     let (database, service) = (Database::new(variable, 0).await?, Service::start(well).await);
     let world = World::new(&[
         ("resources.db.url", &database.url),
