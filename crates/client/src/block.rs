@@ -30,7 +30,7 @@ pub(crate) async fn run<T, E>(
         return Err(Error::Setup(why.into()));
     }
     (begin.open, begin.owner) = (true, Some(Uuid::now_v7().to_string()));
-    let (gid, call) = handfast.send_begin(&begin, is_made).await;
+    let (gid, call) = handfast.send_begin(&begin, is_made).await?;
     // An error would say that nothing can happen, so from here on it becomes an unknown outcome.
     let unknown = |error: Error| Outcome::Unknown(handfast.unknown(&gid, error.to_string()));
     let skipped = |outcome| Ok(Ran { outcome, returned: None });

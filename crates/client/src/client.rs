@@ -93,6 +93,13 @@ impl Handfast {
         Self { link, locks: self.locks.clone() }
     }
 
+    /// The same client with [`literal_strings`](Builder::literal_strings).
+    pub fn with_literal_strings(&self) -> Self {
+        let mut client = self.clone();
+        client.link.strings.are_literal = true;
+        client
+    }
+
     /// A transaction with a gid chosen by the caller. The same gid with the same content is the
     /// same transaction, also after a crash of the client or the node.
     pub fn transaction(&self, gid: impl Into<String>) -> Transaction {
@@ -207,7 +214,7 @@ impl Handfast {
         begin: &BeginTransaction,
         is_made: bool,
     ) -> Result<Outcome, Error> {
-        let (gid, mut call) = self.send_begin(begin, is_made).await;
+        let (gid, mut call) = self.send_begin(begin, is_made).await?;
         let problem = || call.last.as_ref().ok()?.problem();
         let is_snapshot = begin.isolation == Some(wire::TransactionIsolation::Snapshot);
         if is_snapshot && problem().is_none_or(|problem| problem.transaction.is_none()) {
@@ -223,13 +230,15 @@ impl Handfast {
         &self,
         begin: &BeginTransaction,
         is_made: bool,
-    ) -> (String, Call) {
+    ) -> Result<(String, Call), Error> {
+        let mut encoded = begin.clone();
+        self.link.strings.encode_transaction(&mut encoded)?;
         let send = |gid| {
-            let body = Some(json(&BeginTransaction { gid: Some(gid), ..begin.clone() }));
+            let body = Some(json(&BeginTransaction { gid: Some(gid), ..encoded.clone() }));
             let path = "/v1/transactions".into();
             self.link.call_within(Method::POST, path, body, until_decided(begin))
         };
-        self.send_named(begin.gid.as_deref(), is_made, send).await
+        Ok(self.send_named(begin.gid.as_deref(), is_made, send).await)
     }
 
     /// Turns the answer to a call that may have changed a transaction into a result. It is an error

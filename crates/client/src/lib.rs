@@ -4,7 +4,7 @@
 //! use handfast_client::{Handfast, Outcome, params};
 //!
 //! # async fn transfer() -> Result<(), handfast_client::Error> {
-//! let hf = Handfast::connect("http://127.0.0.1:7400").await?;
+//! let hf = Handfast::connect("http://127.0.0.1:7400").await?.with_literal_strings();
 //! let outcome = hf
 //!     .transaction("order-42")
 //!     .sql("debit", "checking", "UPDATE account SET balance = balance - $1 WHERE id = $2",
@@ -71,6 +71,7 @@ mod shard;
 #[cfg(feature = "signature")]
 pub mod signature;
 mod sql_file;
+mod strings;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod transaction;
@@ -95,5 +96,6 @@ pub use outcome::{Abort, Error, NoOutput, Outcome, Unknown};
 pub use params::{Value, bytes, output};
 pub use saga::Sagas;
 pub use shard::{Shard, ShardValue};
+pub use strings::{path_segment, template};
 pub use transaction::Transaction;
 pub use wire::{Call, Message, Retry};

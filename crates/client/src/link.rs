@@ -17,6 +17,7 @@ use serde::de::DeserializeOwned;
 use crate::{
     Error, Handfast, Shard,
     http::{ATTEMPT_LEAST, Answer, Ask, Call, Carrier, Fault, Pool, Transport, UNKNOWN},
+    strings::{Strings, untagged},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -35,11 +36,13 @@ pub struct Builder {
     token: Option<String>,
     ca_file: Option<PathBuf>,
     timeout: Duration,
+    strings: Strings,
 }
 
 impl Builder {
     pub(crate) fn new(url: &str) -> Self {
-        Self { url: url.into(), service: None, token: None, ca_file: None, timeout: TIMEOUT }
+        let (url, strings) = (url.into(), Strings::default());
+        Self { url, service: None, token: None, ca_file: None, timeout: TIMEOUT, strings }
     }
 
     pub(crate) fn in_process(service: Carrier) -> Self {
@@ -62,6 +65,14 @@ impl Builder {
     /// own timeout is added. Default 10 s; zero means one attempt at each address.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
+        self
+    }
+
+    /// Whether plain strings in transactions arrive unchanged, so that `{{` in a user's text is
+    /// safe. Only the results of [`template()`](crate::template()) are templates then. Default
+    /// false: the node reads `{{` in any call, message or event as a template.
+    pub fn literal_strings(mut self, are_literal: bool) -> Self {
+        self.strings.are_literal = are_literal;
         self
     }
 
@@ -92,7 +103,8 @@ impl Builder {
             None => Carrier::Network(pool(self.ca_file)?.into()),
         };
         let transport = Transport::new(carrier, bases, authorization);
-        Ok(Link { transport, timeout: self.timeout, traceparent: None, reason: None })
+        let (timeout, strings) = (self.timeout, self.strings);
+        Ok(Link { transport, timeout, traceparent: None, reason: None, strings })
     }
 }
 
@@ -130,6 +142,7 @@ pub(crate) struct Link {
     pub timeout: Duration,
     pub traceparent: Option<HeaderValue>,
     pub reason: Option<HeaderValue>,
+    pub strings: Strings,
 }
 
 impl Link {
@@ -286,7 +299,7 @@ fn tls(ca_file: Option<PathBuf>) -> Result<Tls, Error> {
 }
 
 pub(crate) fn json<T: serde::Serialize>(value: &T) -> Bytes {
-    serde_json::to_vec(value).expect("wire types have string keys only").into()
+    untagged(serde_json::to_string(value).expect("wire types have string keys only")).into()
 }
 
 /// The query of an address, with a `?` before it unless it is empty.

@@ -1,9 +1,13 @@
 //! An open transaction, to which branches are added while the caller's code runs.
 
-use std::{pin::Pin, time::Duration};
+pub(crate) mod progress;
+
+use std::{pin::Pin, sync::Arc, time::Duration};
 
 use hyper::Method;
+use parking_lot::Mutex;
 
+use self::progress::{Progress, Unconfirmed};
 use crate::{
     Abort, Error, Handfast, Outcome, Unknown, Value,
     backoff::Backoff,
@@ -12,7 +16,13 @@ use crate::{
     wire::{self, BeginTransaction, Branch, BranchKind, BranchState, Call, KeyOp, Message},
 };
 
+/// The reason of an abort that takes the place of a commit.
+const INCOMPLETE: &str = "the caller failed to add a branch, or to end a savepoint";
+
 /// An open transaction.
+///
+/// If adding a branch fails or is cancelled, the transaction can only abort, unless the same branch
+/// is then added with success.
 ///
 /// If it is neither committed nor aborted, it aborts at its deadline. For a two-phase message,
 /// Handfast first asks whether the local transaction has committed.
@@ -23,6 +33,9 @@ pub struct Open {
     gid: String,
     /// The time in which its branches must prepare.
     timeout_ms: u64,
+    /// Whether it is a two-phase message, which the caller's local transaction decides.
+    has_ask: bool,
+    pub(crate) progress: Arc<Mutex<Progress>>,
 }
 
 /// Why a branch is not done, or a transaction is not open.
@@ -38,7 +51,7 @@ pub enum NotDone {
     /// It is not known whether it is done. Repeat the call, which does nothing twice, or abort.
     #[error("it is not known whether it is done: {}", .0.why)]
     Unknown(Box<Unknown>),
-    /// The transaction is as it was before the call.
+    /// The branch is not added. Repeat the call, or abort.
     #[error(transparent)]
     Error(#[from] Error),
 }
@@ -47,7 +60,8 @@ impl Handfast {
     /// An open transaction that was begun elsewhere, or before this process started.
     pub fn opened(&self, gid: impl Into<String>) -> Open {
         let timeout_ms = crate::client::TRANSACTION_TIMEOUT_MS;
-        Open { handfast: self.clone(), gid: gid.into(), timeout_ms }
+        let (handfast, gid) = (self.clone(), gid.into());
+        Open { handfast, gid, timeout_ms, has_ask: false, progress: Arc::default() }
     }
 }
 
@@ -70,7 +84,8 @@ impl Open {
         let timeout_ms = begin.timeout_ms.unwrap_or(crate::client::TRANSACTION_TIMEOUT_MS);
         match outcome {
             Outcome::Unknown(Unknown { gid, transaction: Some(_), .. }) => {
-                Ok(Self { handfast, gid, timeout_ms })
+                let has_ask = begin.ask.is_some();
+                Ok(Self { handfast, gid, timeout_ms, has_ask, progress: Arc::default() })
             }
             outcome => Err(NotDone::of(outcome)),
         }
@@ -139,33 +154,64 @@ impl Open {
     pub async fn session(&self, branch: &str, resource: &str) -> Result<wire::Session, NotDone> {
         let Self { handfast, gid, .. } = self;
         let path = format!("/v1/transactions/{}/branches", escape(gid));
-        let body = Some(json(&wire::SessionBranch::new(branch, resource)));
+        let body = json(&wire::SessionBranch::new(branch, resource));
+        let addition = Unconfirmed::Addition(body.clone());
+        self.progress.lock().start(&addition);
         let within = Duration::from_millis(self.timeout_ms);
-        let call = handfast.link.call_within(Method::POST, path, body, within).await;
+        let call = handfast.link.call_within(Method::POST, path, Some(body), within).await;
         let answer = call.last.as_ref().ok().filter(|answer| answer.status == 200);
         match answer.and_then(|answer| serde_json::from_slice(&answer.body).ok()) {
-            Some(session) => Ok(session),
+            Some(session) => {
+                self.progress.lock().confirm(&addition);
+                Ok(session)
+            }
             None => Err(NotDone::of(handfast.outcome_of(gid, call)?)),
         }
     }
 
     /// Commits the transaction: the branches that prepare do so now, and their votes decide it. If
-    /// it is already decided, the result is its outcome.
+    /// it is already decided, the result is its outcome. If a branch could not be added, it aborts.
     ///
     /// # Errors
     /// The command had no effect: for example, the node does not know the gid, or cannot be
     /// reached.
     pub async fn commit(&self) -> Result<Outcome, Error> {
-        let within = Duration::from_millis(self.timeout_ms);
-        self.handfast.decide(&self.gid, "commit", "", within).await
+        match self.has_ask || self.is_complete() {
+            true => self.submit().await,
+            false => self.abort(INCOMPLETE).await,
+        }
     }
 
-    /// Commits a two-phase message. Call this when the local transaction has committed.
+    /// Commits a two-phase message. Call this when the local transaction has committed. If you add
+    /// branches after `prepare`, use [`submit_after`](Self::submit_after).
     ///
     /// # Errors
     /// As [`commit`](Self::commit). Nothing is lost then, because Handfast asks at the deadline.
     pub async fn submit(&self) -> Result<Outcome, Error> {
-        self.commit().await
+        let within = Duration::from_millis(self.timeout_ms);
+        self.decide("commit", "", within).await
+    }
+
+    /// Commits the local transaction of a two-phase message, and then the message:
+    /// `message.submit_after(tx.commit())`. If a branch could not be added, the message aborts, and
+    /// `local_commit` is dropped, which rolls the local transaction back.
+    ///
+    /// # Errors
+    /// The error of `local_commit`. It may have committed all the same, so do not abort: Handfast
+    /// asks at the deadline.
+    pub async fn submit_after<E>(
+        &self,
+        local_commit: impl Future<Output = Result<(), E>>,
+    ) -> Result<Outcome, E> {
+        let outcome = if self.is_complete() {
+            local_commit.await?;
+            self.submit().await
+        } else {
+            drop(local_commit);
+            self.abort(INCOMPLETE).await
+        };
+        let unknown = |error: Error| self.handfast.unknown(&self.gid, error.to_string());
+        Ok(outcome.unwrap_or_else(|error| Outcome::Unknown(unknown(error))))
     }
 
     /// Aborts the transaction, and undoes its steps. If it is already decided, the result is its
@@ -174,7 +220,20 @@ impl Open {
     /// # Errors
     /// As [`commit`](Self::commit).
     pub async fn abort(&self, reason: &str) -> Result<Outcome, Error> {
-        self.handfast.abort(&self.gid, reason).await
+        self.decide("abort", reason, Duration::ZERO).await
+    }
+
+    fn is_complete(&self) -> bool {
+        self.progress.lock().is_complete()
+    }
+
+    async fn decide(&self, verb: &str, reason: &str, within: Duration) -> Result<Outcome, Error> {
+        let mut outcome = self.handfast.decide(&self.gid, verb, reason, within).await?;
+        if let Outcome::Aborted(abort) = &mut outcome {
+            // The node does not see why a session failed to prepare.
+            abort.retryable |= self.progress.lock().has_conflict;
+        }
+        Ok(outcome)
     }
 }
 
@@ -195,13 +254,26 @@ impl Adding<'_> {
     }
 
     async fn done(self) -> Result<Value, NotDone> {
-        let Self { open: Open { handfast, gid, .. }, branch } = self;
+        let Self { open, mut branch } = self;
+        if branch.kind != Some(BranchKind::Step) && progress::hold(&open.gid, &branch) {
+            return Ok(Value::Null);
+        }
+        let addition = Unconfirmed::Addition(json(&branch));
+        open.progress.lock().start(&addition);
+        open.handfast.link.strings.encode_branch(&mut branch)?;
+        let output = Self::send(open, branch).await?;
+        open.progress.lock().confirm(&addition);
+        Ok(output)
+    }
+
+    async fn send(open: &Open, branch: Branch) -> Result<Value, NotDone> {
+        let Open { handfast, gid, .. } = open;
         let within = crate::client::step_time(&branch);
         let patience = within.saturating_add(handfast.link.timeout);
         let mut backoff = Backoff::polling().within(patience);
         let path = format!("/v1/transactions/{}/branches", escape(gid));
-        let body = Some(json(&branch));
-        let call = handfast.link.call_within(Method::POST, path, body, within).await;
+        let body = json(&branch);
+        let call = handfast.link.call_within(Method::POST, path, Some(body), within).await;
         let mut seen = handfast.outcome_of(gid, call)?;
         while let Outcome::Unknown(unknown) = &seen {
             if let Some(output) = unknown.transaction.as_ref().and_then(|t| output(t, &branch)) {

@@ -20,6 +20,8 @@ macro_rules! params {
 }
 
 /// A parameter whose value is the output of an earlier branch: `branch`, or `branch.path.to.field`.
+/// A client with [`literal_strings`](crate::Builder::literal_strings) takes
+/// [`template("{{branch}}")`](crate::template()) instead.
 ///
 /// ```
 /// let params = handfast_client::params![handfast_client::output("book.id")];

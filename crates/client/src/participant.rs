@@ -36,6 +36,7 @@ pub use self::{commit::Commit, incoming::Incoming};
 use crate::{
     Handfast, Message, Outcome, Value,
     barrier::{self, Call, CallKind, Ref, Settled, Verdict, call},
+    template,
     wire::{AppendEvents, ConsumerGroup, GroupSettings, NewEvent, RawJson},
 };
 
@@ -224,11 +225,11 @@ impl Participant {
         about["events"] = serde_json::to_value(events)?;
         let mut deliveries = self.hf.transaction(gid).input(about);
         for (at, event) in events.iter().enumerate() {
-            let field = |name: &str| format!("{{{{input.events.{at}.{name}}}}}");
+            let field = |name: &str| template(&format!("{{{{input.events.{at}.{name}}}}}"));
             let message = Message {
                 subject: Some(field("stream")),
-                correlationid: Some("{{input.correlationid}}".into()),
-                causationid: Some("{{input.causationid}}".into()),
+                correlationid: Some(template("{{input.correlationid}}")),
+                causationid: Some(template("{{input.causationid}}")),
                 ..Message::new(&field("type"), field("data")).to(to)
             };
             deliveries =

@@ -17,10 +17,14 @@
 //! # }
 //! ```
 
+mod driver;
 #[cfg(feature = "barrier-sqlx-mysql")]
 mod mysql;
 #[cfg(feature = "barrier-sqlx-postgres")]
 mod postgres;
+#[cfg(any(feature = "barrier-sqlx-postgres", feature = "barrier-tokio-postgres"))]
+mod read_only;
+mod savepoint;
 #[cfg(feature = "barrier-tokio-postgres")]
 mod tokio_postgres;
 
@@ -29,7 +33,8 @@ use std::{
     ops::{Deref, DerefMut},
 };
 
-use self::driver::{Local, Source};
+use self::driver::{Borrowed, Local, Source};
+pub use self::savepoint::Connection;
 use crate::{Cut, NotDone, Open};
 
 /// What a session branch takes its connection from: `&sqlx::PgPool`, `&sqlx::MySqlPool` or
@@ -37,33 +42,6 @@ use crate::{Cut, NotDone, Open};
 pub trait Database: Source {}
 
 impl<S: Source> Database for S {}
-
-/// Not for users: these traits cannot be named outside of this crate.
-mod driver {
-    use super::Error;
-
-    pub trait Source {
-        /// As in [`Session::database`](crate::wire::Session::database).
-        const DIALECT: &'static str;
-        type Local: Local;
-
-        /// Takes a connection and sends the statements. It may be dropped at any moment.
-        fn start(self, sql: &[String]) -> impl Future<Output = Result<Self::Local, Error>> + Send;
-    }
-
-    /// A connection with a begun branch. Dropping it must end the work, and must not leave the
-    /// connection to others inside a transaction.
-    pub trait Local {
-        type Connection;
-
-        fn connection(&self) -> &Self::Connection;
-
-        fn connection_mut(&mut self) -> &mut Self::Connection;
-
-        /// Sends the statements, and gives up the connection.
-        fn prepare(self, sql: &[String]) -> impl Future<Output = Result<(), Error>> + Send;
-    }
-}
 
 /// Why a session branch was not begun or prepared.
 #[derive(Debug, thiserror::Error)]
@@ -85,6 +63,34 @@ pub enum Error {
     Database(#[source] Box<dyn StdError + Send + Sync>),
 }
 
+impl Error {
+    /// Whether the same work may succeed under a new gid, as after a serialization failure or a
+    /// deadlock.
+    pub fn is_retryable(&self) -> bool {
+        match self {
+            Self::NotDone(NotDone::Aborted(abort)) => abort.retryable,
+            Self::Database(error) => sql_state(&**error).is_some_and(|s| CONFLICTS.contains(&&*s)),
+            _ => false,
+        }
+    }
+}
+
+/// The SQLSTATEs of a serialization failure, and of a deadlock in PostgreSQL and in XA.
+const CONFLICTS: [&str; 3] = ["40001", "40P01", "XA102"];
+
+#[allow(unused_variables, reason = "only the drivers have errors")]
+fn sql_state(error: &(dyn StdError + 'static)) -> Option<String> {
+    #[cfg(any(feature = "barrier-sqlx-mysql", feature = "barrier-sqlx-postgres"))]
+    if let Some(error) = error.downcast_ref::<sqlx::Error>() {
+        return Some(error.as_database_error()?.code()?.into());
+    }
+    #[cfg(feature = "barrier-tokio-postgres")]
+    if let Some(error) = error.downcast_ref::<::tokio_postgres::Error>() {
+        return Some(error.code()?.code().into());
+    }
+    None
+}
+
 /// A connection that works in a session branch. It dereferences to the connection of sqlx, or to
 /// the transaction of tokio-postgres.
 ///
@@ -92,13 +98,15 @@ pub enum Error {
 /// the whole transaction can only abort.
 #[must_use = "the work is rolled back unless `prepare` is called"]
 pub struct Joined<L> {
-    local: L,
+    open: Open,
+    local: Borrowed<L>,
     prepare: Vec<String>,
 }
 
 impl Open {
     /// Adds a session branch at the database `resource`, and begins it on a connection to that
-    /// database. The work must not commit or roll back; savepoints are allowed.
+    /// database. The work must not commit or roll back; for what may fail, use a
+    /// [`savepoint`](Self::savepoint).
     ///
     /// Use it in [`run_with`](crate::Transaction::run_with), which keeps a second run under the
     /// same gid out.
@@ -116,7 +124,8 @@ impl Open {
             let (resource, dialect) = (resource.into(), session.database);
             return Err(Error::OtherDialect { resource, dialect });
         }
-        Ok(Joined { local: database.start(&session.begin).await?, prepare: session.prepare })
+        let local = database.start(&session.begin).await?;
+        Ok(Joined { open: self.clone(), local, prepare: session.prepare })
     }
 }
 
@@ -125,9 +134,12 @@ impl<L: Local> Joined<L> {
     /// A connection to PostgreSQL is then free for other work; one to MySQL or MariaDB is closed.
     ///
     /// # Errors
-    /// The work may not be prepared. Abort the transaction.
+    /// The work may not be prepared. Abort the transaction. If the error
+    /// [is retryable](Error::is_retryable), so is that abort.
     pub async fn prepare(self) -> Result<(), Error> {
-        self.local.prepare(&self.prepare).await
+        let prepared = L::prepare(self.local, &self.prepare).await;
+        self.open.progress.lock().has_conflict |= prepared.as_ref().is_err_and(Error::is_retryable);
+        prepared
     }
 }
 
@@ -148,7 +160,7 @@ impl<L: Local> DerefMut for Joined<L> {
 /// A connection that reads a [`Cut`], and cannot write. It dereferences as [`Joined`] does.
 /// Dropping it ends its transaction.
 #[must_use = "the connection leaves the cut when this is dropped"]
-pub struct Reading<L>(L);
+pub struct Reading<L>(Borrowed<L>);
 
 impl Cut {
     /// Begins a transaction in the cut, on a connection to the database `resource`.

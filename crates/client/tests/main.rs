@@ -20,6 +20,7 @@ mod saga;
 mod script;
 mod signature;
 mod sql_pages;
+mod strings;
 mod template;
 mod testing;
 mod waiting;

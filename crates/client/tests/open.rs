@@ -258,3 +258,39 @@ async fn one_word_is_said_to_many() {
         json!({ "filter": {}, "outcome": "committed", "reason": "seen", "dry_run": true });
     assert_eq!(heard[4].body, resolve);
 }
+
+#[tokio::test]
+async fn only_the_same_branch_makes_up_for_a_failed_addition() {
+    let added = running(json!([book("done", Value::Null)]));
+    for (again, verb) in [("POST /a", ":commit"), ("POST /b", ":abort")] {
+        let no = answer(400, problem(400, "bad_call"));
+        let (node, open) = open(vec![no, answer(200, added.clone())]).await;
+        open.clone().deliver("book", "courier", "POST /a").await.unwrap_err();
+        open.deliver("book", "courier", again).await.unwrap();
+        let _ = open.commit().await.unwrap();
+        assert!(node.heard()[3].line.contains(verb), "{:?}", node.heard());
+    }
+}
+
+#[tokio::test]
+async fn an_addition_that_is_dropped_aborts() {
+    let (node, open) = open(vec![Step::Silence, answer(200, aborted())]).await;
+    tokio::select! {
+        added = open.deliver("book", "courier", "POST /a").into_future() => panic!("{added:?}"),
+        _ = node.hears(2) => {}
+    }
+    assert!(open.commit().await.unwrap().is_aborted());
+    assert!(node.heard()[2].line.contains(":abort"));
+}
+
+#[tokio::test]
+async fn a_message_is_not_aborted_once_its_local_transaction_may_have_committed() {
+    let no = answer(400, problem(400, "bad_call"));
+    let committed = answer(200, transaction("committed", "committed"));
+    let node = Script::new(vec![answer(202, running(json!([]))), no, committed]).await;
+    let message = node.client().message("t-1").ask("orders", "GET /ask").prepare().await.unwrap();
+    assert_eq!(message.submit_after(async { Err("lost") }).await, Err("lost"));
+    message.deliver("book", "courier", "POST /a").await.unwrap_err();
+    assert!(message.commit().await.unwrap().is_committed());
+    assert!(node.heard()[2].line.contains(":commit"));
+}

@@ -1,12 +1,13 @@
 //! Session branches through the client's drivers, on real databases.
 
 mod bank;
+mod blocks;
 mod cuts;
 
 use std::{future::pending, time::Duration};
 
 use handfast_client::{Error, Handfast, Open, Outcome, Ran, session};
-use sqlx::{Connection as _, MySqlPool, PgPool, query, query_scalar};
+use sqlx::{MySqlPool, PgPool, query, query_scalar};
 use tokio::sync::oneshot;
 
 use self::bank::Bank;
@@ -102,6 +103,7 @@ async fn a_run_that_is_dropped_frees_its_rows_and_connections() {
 }
 
 #[tokio::test]
+#[allow(deprecated, reason = "released programs use `begin`")]
 async fn savepoints_work_and_only_mysql_loses_its_connection() {
     let Some(bank) = Bank::open("nested").await else { return };
     let connections = async || -> (i32, u64) {

@@ -48,7 +48,7 @@ async fn run(Arguments { directory, transfers }: Arguments) -> Result<(), Error>
         .resource("south", south.serve().await?);
     let node = Node::open(settings).await?;
     // With a dedicated node: Handfast::connect("http://127.0.0.1:7400").await?
-    let hf = node.client();
+    let hf = node.client().with_literal_strings();
 
     let work = async {
         let all = stream::iter(1..=transfers).map(|number| transfer(&hf, number));

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use handfast_client::{Call, Handfast, Message, Transaction, output, params, wire::Retry};
+use handfast_client::{Call, Handfast, Message, Transaction, params, template, wire::Retry};
 use handfast_example_kit::Chance;
 use serde_json::{Value, json};
 
@@ -65,22 +65,23 @@ impl Trips {
     ) -> Transaction {
         let input = self.0[number].input(&gid);
         let traveller = input["traveller"].clone();
-        let flight = json!({
-            "trip": "{{input.trip}}", "traveller": "{{input.traveller}}", "day": "{{input.day}}",
-        });
-        let car = json!({ "trip": "{{input.trip}}", "class": "{{input.class}}" });
-        let room = json!({ "trip": "{{input.trip}}", "rooms": "{{input.rooms}}" });
-        let mail = json!({ "to": "{{input.traveller}}", "seat": "{{flight.seat}}" });
+        let (trip, name) = (template("{{input.trip}}"), template("{{input.traveller}}"));
+        let flight = json!({ "trip": trip, "traveller": name, "day": template("{{input.day}}") });
+        let car = json!({ "trip": trip, "class": template("{{input.class}}") });
+        let room = json!({ "trip": trip, "rooms": template("{{input.rooms}}") });
+        let mail = json!({ "to": name, "seat": template("{{flight.seat}}") });
+        let price = template("{{flight.price}}");
         let [pay, invoice] = agency::statements(schema);
-        node.transaction(&gid)
+        node.with_literal_strings()
+            .transaction(&gid)
             .input(input)
             .deadline(Duration::from_secs(60))
             .step("flight", "flight", Call::post("/seats").body(flight))
-            .undo("DELETE /seats/{{input.trip}}")
+            .undo(Call::delete(&template("/seats/{{input.trip}}")))
             .retry(RETRY)
             .undo_retry(RETRY)
             .step("car", "car", Call::post("/rentals").body(car))
-            .undo("DELETE /rentals/{{input.trip}}")
+            .undo(Call::delete(&template("/rentals/{{input.trip}}")))
             .after([])
             .retry(RETRY)
             .undo_retry(RETRY)
@@ -88,17 +89,12 @@ impl Trips {
                 "hotel",
                 "hotel",
                 Call::post("/rooms").body(room),
-                "PUT /rooms/{{input.trip}}/confirmed",
-                "DELETE /rooms/{{input.trip}}",
+                Call::put(&template("/rooms/{{input.trip}}/confirmed")),
+                Call::delete(&template("/rooms/{{input.trip}}")),
             )
-            .sql("invoice", "agency", &pay, params![output("flight.price"), traveller.clone()])
+            .sql("invoice", "agency", &pay, params![price.as_str(), traveller.clone()])
             .expect_rows(1)
-            .sql(
-                "invoice",
-                "agency",
-                &invoice,
-                params![gid.as_str(), traveller, output("flight.price")],
-            )
+            .sql("invoice", "agency", &invoice, params![gid.as_str(), traveller, price.as_str()])
             .expect_rows(1)
             .message(
                 "mail",

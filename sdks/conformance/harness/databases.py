@@ -1,6 +1,8 @@
 """Databases whose users have only the rights that the manual names."""
 
 import secrets
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -34,6 +36,13 @@ class Database:
         """Runs a statement as the administrator."""
         raise NotImplementedError
 
+    def rival(self) -> AbstractContextManager[Callable[[str], object]]:
+        """Runs statements in a transaction that wins every deadlock, and is then rolled back."""
+        raise NotImplementedError
+
+    def is_waiting(self, sql: str) -> bool:
+        raise NotImplementedError
+
     def address(self, user: str) -> str:
         host = f"{self.server.hostname}:{self.server.port}"
         return f"{self.server.scheme}://{self.name}_{user}:secret@{host}/{self.name}"
@@ -65,6 +74,8 @@ class Postgres(Database):
             CREATE ROLE {finisher};
             CREATE USER {app} PASSWORD 'secret' IN ROLE {finisher};
             CREATE USER {node} PASSWORD 'secret' IN ROLE {finisher};
+            CREATE USER {self.name}_serial PASSWORD 'secret' IN ROLE {app};
+            ALTER USER {self.name}_serial SET default_transaction_isolation = serializable;
             CREATE TABLE handfast_marker (
                 branch text PRIMARY KEY, gid text NOT NULL, at timestamptz NOT NULL DEFAULT now());
             GRANT SELECT, INSERT, DELETE ON handfast_marker TO {node};
@@ -72,12 +83,25 @@ class Postgres(Database):
             GRANT CREATE ON SCHEMA public TO {app};
             ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO {app}""")
         self.url = self.address("app")
+        self.serializable_url = self.address("serial")
         self.node_url = f"{self.address('node')}?session_role={finisher}"
 
     def run(self, sql: str) -> list[Any]:
         with psycopg.connect(self.server.geturl(), dbname=self.name, autocommit=True) as db:
             cursor = db.execute(sql.encode())
             return cursor.fetchall() if cursor.description else []
+
+    @contextmanager
+    def rival(self) -> Iterator[Callable[[str], object]]:
+        with psycopg.connect(self.server.geturl(), dbname=self.name) as db:
+            # The victim is the transaction that looks for the deadlock.
+            db.execute("SET deadlock_timeout = '1h'")
+            yield lambda sql: db.execute(sql.encode())
+            db.rollback()
+
+    def is_waiting(self, sql: str) -> bool:
+        waiting = "SELECT query FROM pg_stat_activity WHERE wait_event_type = 'Lock'"
+        return (sql,) in self.run(waiting)
 
 
 class MySql(Database):
@@ -100,9 +124,26 @@ class MySql(Database):
     def run(self, sql: str) -> list[Any]:
         return self.send(self.name, sql)
 
+    @contextmanager
+    def rival(self) -> Iterator[Callable[[str], object]]:
+        with self.connect(self.name) as db, db.cursor() as cursor:
+            db.begin()
+            # The victim is the transaction that has written less.
+            cursor.execute("INSERT INTO entry VALUES " + ", ".join(["('rival', 0)"] * 100))
+            yield cursor.execute
+            db.rollback()
+
+    def is_waiting(self, sql: str) -> bool:
+        return (sql,) in self.run("SELECT info FROM information_schema.processlist")
+
     def send(self, database: str | None, sql: str) -> list[Any]:
+        with self.connect(database) as db, db.cursor() as cursor:
+            cursor.execute(sql)
+            return list(cursor.fetchall())
+
+    def connect(self, database: str | None) -> Any:
         server = self.server
-        db = pymysql.connect(
+        return pymysql.connect(
             host=server.hostname,
             port=server.port or 3306,
             user=server.username,
@@ -110,6 +151,3 @@ class MySql(Database):
             database=database,
             autocommit=True,
         )
-        with db, db.cursor() as cursor:
-            cursor.execute(sql)
-            return list(cursor.fetchall())

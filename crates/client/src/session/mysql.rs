@@ -4,29 +4,34 @@
 //! in MariaDB a reset of the connection would make that commit do nothing.
 
 use sqlx::{
-    AssertSqlSafe, Connection as _, Executor as _, MySql, MySqlConnection, MySqlPool,
-    pool::PoolConnection, raw_sql,
+    AssertSqlSafe, Connection as _, MySql, MySqlConnection, MySqlPool, pool::PoolConnection,
 };
 
-use super::{Error, Local, Source, failed};
+use super::{
+    Error,
+    driver::{Borrowed, Local, Source, Statements as _},
+    failed,
+};
 
 impl Source for &MySqlPool {
     const DIALECT: &'static str = "mysql";
     type Local = PoolConnection<MySql>;
 
-    async fn start(self, sql: &[String]) -> Result<Self::Local, Error> {
+    async fn start(self, sql: &[String]) -> Result<Borrowed<Self::Local>, Error> {
         let mut connection = self.acquire().await.map_err(failed)?;
         connection.close_on_drop();
+        // After a deadlock has rolled the branch back, no statement may commit by itself.
+        connection.send("SET autocommit = 0").await?;
         for statement in sql {
             if statement.starts_with("XA START") {
                 // While sqlx counts a transaction, it makes a savepoint of a `begin` in the work.
                 let begun = connection.begin_with(AssertSqlSafe(statement.as_str())).await;
                 std::mem::forget(begun.map_err(failed)?);
             } else {
-                send(&mut connection, statement).await?;
+                connection.send(statement).await?;
             }
         }
-        Ok(connection)
+        Ok(Borrowed::new(connection, drop))
     }
 }
 
@@ -41,16 +46,13 @@ impl Local for PoolConnection<MySql> {
         self
     }
 
-    async fn prepare(mut self, sql: &[String]) -> Result<(), Error> {
+    async fn prepare(local: Borrowed<Self>, sql: &[String]) -> Result<(), Error> {
+        let mut connection = local.into_inner();
         for statement in sql {
-            send(&mut self, statement).await?;
+            connection.send(statement).await?;
         }
         // After an error, the socket is closed all the same.
-        let _ = self.close().await;
+        let _ = connection.close().await;
         Ok(())
     }
-}
-
-async fn send(on: &mut MySqlConnection, statement: &str) -> Result<(), Error> {
-    on.execute(raw_sql(AssertSqlSafe(statement))).await.map(drop).map_err(failed)
 }

@@ -1,26 +1,53 @@
 //! Session branches in PostgreSQL, for sqlx.
 //!
-//! The branch is a transaction of sqlx, so that sqlx rolls it back when it is dropped, and makes a
-//! savepoint of a `begin` in the work. Otherwise the `commit` of that would commit the branch.
+//! The branch is a transaction of sqlx, so that sqlx makes a savepoint of a `begin` in the work.
+//! Otherwise the `commit` of that would commit the branch.
 
-use sqlx::{AssertSqlSafe, Executor as _, PgConnection, PgPool, Postgres, Transaction, raw_sql};
+use sqlx::{Connection as _, PgConnection, PgPool, Postgres, Transaction};
+use tokio::runtime::Handle;
 
-use super::{Error, Local, Source, failed};
+use super::{
+    Error,
+    driver::{Borrowed, Local, Source, Statements as _},
+    failed, read_only,
+};
+
+/// sqlx sends this setting when it connects, unless it is told that there is a pooler.
+const IS_DIRECT: &str = "'extra_float_digits' = ANY (startup)";
+/// Each attempt can get the error of one earlier statement whose future was dropped.
+const RELEASE_ATTEMPTS: usize = 8;
 
 impl Source for &PgPool {
     const DIALECT: &'static str = "postgres";
     type Local = Transaction<'static, Postgres>;
 
-    async fn start(self, sql: &[String]) -> Result<Self::Local, Error> {
+    async fn start(self, sql: &[String]) -> Result<Borrowed<Self::Local>, Error> {
         // In a task: if sqlx is dropped while it waits for `BEGIN`, it does not roll back.
         let pool = self.clone();
         let begun = tokio::spawn(async move { pool.begin().await });
-        let mut tx = begun.await.map_err(failed)?.map_err(failed)?;
+        let mut tx = Borrowed::new(begun.await.map_err(failed)?.map_err(failed)?, release);
+        tx.connection_mut().send(&read_only::guard(IS_DIRECT)).await?;
         for statement in sql.iter().filter(|statement| *statement != "BEGIN") {
-            send(&mut tx, statement).await?;
+            tx.connection_mut().send(statement).await?;
         }
         Ok(tx)
     }
+}
+
+fn release(mut tx: Transaction<'static, Postgres>) {
+    let Ok(runtime) = Handle::try_current() else { return };
+    runtime.spawn(async move {
+        let connection: &mut PgConnection = &mut tx;
+        for _ in 0..RELEASE_ATTEMPTS {
+            if connection.send(read_only::RELEASE).await.is_ok() {
+                break;
+            }
+        }
+        // After a savepoint has failed to begin, sqlx counts no transaction to roll back.
+        if !connection.is_in_transaction() {
+            let _ = connection.send("ROLLBACK").await;
+        }
+    });
 }
 
 // For any lifetime: otherwise the compiler cannot prove that a block can be sent to another thread.
@@ -35,16 +62,12 @@ impl Local for Transaction<'_, Postgres> {
         self
     }
 
-    async fn prepare(mut self, sql: &[String]) -> Result<(), Error> {
+    async fn prepare(mut tx: Borrowed<Self>, sql: &[String]) -> Result<(), Error> {
         for statement in sql {
-            send(&mut self, statement).await?;
+            tx.connection_mut().send(statement).await?;
         }
-        // The driver now rolls back, and the server would log a warning if there were nothing.
-        let _ = send(&mut self, "BEGIN").await;
+        // The release rolls back, and the server would log a warning if there were nothing.
+        let _ = tx.connection_mut().send("BEGIN").await;
         Ok(())
     }
-}
-
-async fn send(on: &mut PgConnection, statement: &str) -> Result<(), Error> {
-    on.execute(raw_sql(AssertSqlSafe(statement))).await.map(drop).map_err(failed)
 }

@@ -1,20 +1,40 @@
 //! Session branches for tokio-postgres. The driver rolls its transaction back when it is dropped,
 //! before any later statement of the client.
 
+use futures_util::FutureExt as _;
 use tokio_postgres::{Client, Transaction};
 
-use super::{Error, Local, Source, failed};
+use super::{
+    Error,
+    driver::{Borrowed, Local, Source, Statements},
+    failed, read_only,
+};
+
+/// The driver sends only the first setting when it connects. A pooler sends neither, or both.
+const IS_DIRECT: &str = "'client_encoding' = ANY (startup) AND 'DateStyle' <> ALL (startup)";
 
 impl<'c> Source for &'c mut Client {
     const DIALECT: &'static str = "postgres";
     type Local = Transaction<'c>;
 
-    async fn start(self, sql: &[String]) -> Result<Transaction<'c>, Error> {
-        let tx = self.transaction().await.map_err(failed)?;
+    async fn start(self, sql: &[String]) -> Result<Borrowed<Transaction<'c>>, Error> {
+        let mut tx = Borrowed::new(self.transaction().await.map_err(failed)?, release);
+        tx.connection_mut().send(&read_only::guard(IS_DIRECT)).await?;
         for statement in sql.iter().filter(|statement| *statement != "BEGIN") {
-            tx.batch_execute(statement).await.map_err(failed)?;
+            tx.connection_mut().send(statement).await?;
         }
         Ok(tx)
+    }
+}
+
+fn release(tx: Transaction<'_>) {
+    // The first poll sends it.
+    let _ = tx.batch_execute(read_only::RELEASE).now_or_never();
+}
+
+impl Statements for Transaction<'_> {
+    async fn send(&mut self, sql: &str) -> Result<(), Error> {
+        self.batch_execute(sql).await.map_err(failed)
     }
 }
 
@@ -29,12 +49,12 @@ impl Local for Transaction<'_> {
         self
     }
 
-    async fn prepare(self, sql: &[String]) -> Result<(), Error> {
+    async fn prepare(mut tx: Borrowed<Self>, sql: &[String]) -> Result<(), Error> {
         for statement in sql {
-            self.batch_execute(statement).await.map_err(failed)?;
+            tx.connection_mut().send(statement).await?;
         }
-        // The driver now rolls back, and the server would log a warning if there were nothing.
-        let _ = self.batch_execute("BEGIN").await;
+        // The release rolls back, and the server would log a warning if there were nothing.
+        let _ = tx.connection_mut().send("BEGIN").await;
         Ok(())
     }
 }

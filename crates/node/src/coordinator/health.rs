@@ -132,6 +132,20 @@ async fn check(inner: &Inner, resource: &Resource) -> Vec<Finding> {
     findings
 }
 
+/// The node cannot see which tools manage a database's schema, so every database gets this advice.
+fn migrations() -> Finding {
+    Finding {
+        level: Level::Ok,
+        code: "migrations",
+        message: "migration tools can drop the marker, barrier and fence tables, because they \
+                  belong to no model"
+            .into(),
+        cure: "exclude these tables in Alembic (`handfast.alembic.include_name`), Prisma, Django, \
+               Drizzle or TypeORM: see \"Migrations\" in docs/reference/markers.md"
+            .into(),
+    }
+}
+
 /// Runs a trial branch in a database. Only a check that somebody asks for does this.
 async fn trial(inner: Arc<Inner>, resource: Arc<Resource>) -> Finding {
     inner.ownership.why_inactive().await;
@@ -218,6 +232,7 @@ impl Coordinator {
             findings.push(tried.unwrap_or_else(|| Finding::trial_failed("the node is stopping")));
             self.inner.health.checked(resource, &findings);
         }
+        findings.extend(found.can.runs_sql.then(migrations));
         Ok(findings.into_iter().map(view::finding).collect())
     }
 }

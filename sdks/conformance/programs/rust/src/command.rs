@@ -8,7 +8,7 @@ use handfast_client::wire::{
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::Result;
+use crate::{Result, actions::Action};
 
 /// The fields of all commands; each has some of them.
 #[derive(Default, Deserialize)]
@@ -27,6 +27,9 @@ pub struct Command {
     pub isolation: Option<TransactionIsolation>,
     pub swallow: bool,
     pub fail: bool,
+    pub cancel: bool,
+    pub literal: bool,
+    pub actions: Vec<Action>,
     pub database: String,
     pub sql: Vec<String>,
     pub ask: Ask,

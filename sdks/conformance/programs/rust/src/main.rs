@@ -1,6 +1,7 @@
 //! The Rust client's program for the conformance suite. `sdks/conformance/README.md` says what it
 //! must do.
 
+mod actions;
 mod command;
 mod database;
 mod events;
@@ -36,6 +37,9 @@ async fn run(mut hf: Handfast, pools: &Pools, line: &str) -> Result<String> {
     }
     if let Some(traceparent) = &command.traceparent {
         hf = hf.with_traceparent(traceparent);
+    }
+    if command.literal {
+        hf = hf.with_literal_strings();
     }
     // Results that hold numbers of the suite are text, because a `Value` would round them.
     match command.op.as_str() {

@@ -10,6 +10,8 @@ use handfast_client::{
 };
 use serde::Serialize;
 use serde_json::{Value, json};
+use sqlx::{AssertSqlSafe, Executor, MySqlConnection, PgConnection, raw_sql};
+use tokio::sync::Notify;
 
 use crate::{
     Result,
@@ -27,13 +29,13 @@ pub async fn submit(hf: &Handfast, command: &Command) -> Result<String> {
         branches: command.branches.clone(),
         ..BeginTransaction::default()
     };
-    told(&hf.begin(&begin).await?, None)
+    told(&hf.begin(&begin).await?)
 }
 
 pub async fn saga(hf: &Handfast, command: &Command) -> Result<String> {
     let (gid, input) = (command.gid.clone(), command.input.clone());
     let run = RunSaga { gid, input, ..RunSaga::default() };
-    told(&hf.sagas().run(&command.name, &run, SAGA).await?, None)
+    told(&hf.sagas().run(&command.name, &run, SAGA).await?)
 }
 
 pub async fn waiting(hf: &Handfast, command: &Command) -> Result<String> {
@@ -45,70 +47,89 @@ pub async fn waiting(hf: &Handfast, command: &Command) -> Result<String> {
                 Outcome::Unknown(run) if run.is_running() => {
                     Ok(json!({ "started": gid }).to_string())
                 }
-                other => told(&other, None),
+                other => told(&other),
             }
         }
-        "wait" => told(&hf.wait(gid, Duration::from_millis(command.wait_ms)).await?, None),
+        "wait" => told(&hf.wait(gid, Duration::from_millis(command.wait_ms)).await?),
         "signal" => Ok(json!(hf.signal(gid, &command.name, &command.data).await?).to_string()),
         _ => Ok(json!(hf.cancel(gid, &command.branch).await?).to_string()),
     }
 }
 
 pub async fn session(hf: &Handfast, pools: &Pools, command: &Command) -> Result<String> {
-    let block = async |open: &Open| -> Result<()> {
-        command.stop("opened").await?;
-        // As in the other languages, the branches are prepared when the block ends.
-        let (mut postgres, mut mysql) = (Vec::new(), Vec::new());
-        for join in &command.joins {
-            let name = &join.resource;
-            match pools.of(&join.database)? {
-                Pool::Postgres(pool) => {
-                    let mut db = open.join(name, name, &pool).await?;
-                    work(command, join, async |sql| {
-                        execute!(db, [sql]);
-                        Ok(())
-                    })
-                    .await?;
-                    postgres.push(db);
-                }
-                Pool::Mysql(pool) => {
-                    let mut db = open.join(name, name, &pool).await?;
-                    work(command, join, async |sql| {
-                        execute!(db, [sql]);
-                        Ok(())
-                    })
-                    .await?;
-                    mysql.push(db);
-                }
-            }
-        }
-        for branch in &command.branches {
-            open.add(branch.clone()).await?;
-        }
-        command.stop("worked").await?;
-        if command.fail {
-            return Err("the block fails".into());
-        }
-        for db in postgres {
-            db.prepare().await?;
-        }
-        for db in mysql {
-            db.prepare().await?;
-        }
-        Ok(())
+    let (mut raised, cancel) = (Vec::new(), Notify::new());
+    let block = async |open: &Open| block(open, pools, command, (&mut raised, &cancel)).await;
+    let ran = tokio::select! {
+        ran = transaction(hf, command).run_with(block) => ran?,
+        () = cancel.notified() => return Ok(json!({ "cancelled": true }).to_string()),
     };
-    let ran = transaction(hf, command).run_with(block).await?;
-    told(&ran.outcome, Some(ran.returned.is_some()))
+    told_of_block(
+        &ran.outcome,
+        Some(ran.returned.is_some()),
+        (!command.actions.is_empty()).then_some(&raised),
+    )
 }
 
-async fn work(
+async fn block(
+    open: &Open,
+    pools: &Pools,
     command: &Command,
-    join: &Join,
-    mut run: impl AsyncFnMut(&str) -> Result<()>,
+    (raised, cancel): (&mut Vec<String>, &Notify),
 ) -> Result<()> {
+    command.stop("opened").await?;
+    // As in the other languages, the branches are prepared when the block ends.
+    let (mut postgres, mut mysql) = (BTreeMap::new(), BTreeMap::new());
+    for join in &command.joins {
+        let name = join.resource.as_str();
+        match pools.of(&join.database)? {
+            Pool::Postgres(pool) => {
+                let mut db = open.join(name, name, &pool).await?;
+                work(command, join, &mut *db).await?;
+                postgres.insert(name, db);
+            }
+            Pool::Mysql(pool) => {
+                let mut db = open.join(name, name, &pool).await?;
+                work(command, join, &mut *db).await?;
+                mysql.insert(name, db);
+            }
+        }
+    }
+    for branch in &command.branches {
+        open.add(branch.clone()).await?;
+    }
+    for action in &command.actions {
+        let join = action.join.as_deref().unwrap_or_default();
+        match (postgres.get_mut(join), mysql.get_mut(join)) {
+            (Some(db), _) => action.run::<PgConnection>(open, db, raised).await,
+            (_, Some(db)) => action.run::<MySqlConnection>(open, db, raised).await,
+            _ => action.run_alone(open, raised).await,
+        }
+    }
+    command.stop("worked").await?;
+    if command.cancel {
+        cancel.notify_one();
+        std::future::pending::<()>().await;
+    }
+    if command.fail {
+        return Err("the block fails".into());
+    }
+    for db in postgres.into_values() {
+        db.prepare().await?;
+    }
+    for db in mysql.into_values() {
+        db.prepare().await?;
+    }
+    Ok(())
+}
+
+async fn work<C>(command: &Command, join: &Join, db: &mut C) -> Result<()>
+where
+    for<'c> &'c mut C: Executor<'c>,
+{
     command.stop(&format!("joined:{}", join.resource)).await?;
     for sql in &join.sql {
-        run(sql).await.or_else(|error| if command.swallow { Ok(()) } else { Err(error) })?;
+        let done = db.execute(raw_sql(AssertSqlSafe(sql.as_str()))).await.map(drop);
+        done.or_else(|error| if command.swallow { Ok(()) } else { Err(error) })?;
     }
     Ok(())
 }
@@ -119,29 +140,37 @@ pub async fn outbox(hf: &Handfast, pools: &Pools, command: &Command) -> Result<S
     let message = transaction(hf, command).message("message", &command.resource, message);
     let open = match message.ask(&command.ask.resource, command.ask.call.as_str()).prepare().await {
         Ok(open) => open,
-        Err(NotDone::Aborted(abort)) => return told(&Outcome::Aborted(*abort), None),
-        Err(NotDone::Committed(done)) => return told(&Outcome::Committed(*done), None),
-        Err(NotDone::Unknown(unknown)) => return told(&Outcome::Unknown(*unknown), None),
+        Err(NotDone::Aborted(abort)) => return told(&Outcome::Aborted(*abort)),
+        Err(NotDone::Committed(done)) => return told(&Outcome::Committed(*done)),
+        Err(NotDone::Unknown(unknown)) => return told(&Outcome::Unknown(*unknown)),
         Err(NotDone::Error(error)) => return Err(error.into()),
         Err(other) => return Err(other.into()),
     };
     command.stop("opened").await?;
     // After any other error the local outcome is not known here, and the node asks for it.
-    let commits = either!(pool, pool => {
+    let mut raised = Vec::new();
+    let outcome = either!(pool, pool => {
         let mut tx = pool.begin().await?;
         match barrier::mark(open.gid(), &mut tx).await {
-            Err(barrier::Error::Marked) => true,
-            Err(barrier::Error::Late) => false,
+            Err(barrier::Error::Marked) => open.submit().await?,
+            Err(barrier::Error::Late) => open.abort("too late").await?,
             marked => {
                 marked?;
                 execute!(tx, &command.sql);
+                for action in &command.actions {
+                    action.run(&open, &mut *tx, &mut raised).await;
+                }
                 command.stop("worked").await?;
-                if command.fail { tx.rollback().await? } else { tx.commit().await? }
-                !command.fail
+                if command.fail {
+                    tx.rollback().await?;
+                    open.abort("rolled back").await?
+                } else {
+                    open.submit_after(tx.commit()).await?
+                }
             }
         }
     });
-    told(&if commits { open.submit().await? } else { open.abort("rolled back").await? }, None)
+    told_of_block(&outcome, None, (!command.actions.is_empty()).then_some(&raised))
 }
 
 pub async fn lock(hf: &Handfast, pools: &Pools, command: &Command) -> Result<Value> {
@@ -191,10 +220,24 @@ struct Told<'o> {
     outputs: Option<BTreeMap<&'o str, RawJson>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     ran: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    raised: Option<&'o [String]>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    retryable: bool,
 }
 
-fn told(outcome: &Outcome, ran: Option<bool>) -> Result<String> {
-    let plain = |outcome, gid| Told { outcome, gid, code: None, outputs: None, ran };
+fn told(outcome: &Outcome) -> Result<String> {
+    told_of_block(outcome, None, None)
+}
+
+fn told_of_block(
+    outcome: &Outcome,
+    ran: Option<bool>,
+    raised: Option<&[String]>,
+) -> Result<String> {
+    let retryable = matches!(outcome, Outcome::Aborted(abort) if abort.retryable);
+    let plain =
+        |outcome, gid| Told { outcome, gid, code: None, outputs: None, ran, raised, retryable };
     let told = match outcome {
         Outcome::Committed(transaction) => {
             let mut outputs = BTreeMap::new();
