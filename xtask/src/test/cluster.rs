@@ -93,7 +93,7 @@ pub fn runs_in(round: Round, test: &str) -> bool {
     test.split_once("::").is_some_and(|(module, _)| MODULES.contains(&module))
         && !is_among(ON_FILES)
         && !is_among(IN_PROCESS)
-        && !(round == Round::Spread && is_among(NOT_SPREAD))
+        && (round != Round::Spread || !is_among(NOT_SPREAD))
 }
 
 /// The environment variable that tells the tests' harness which cluster to start.
