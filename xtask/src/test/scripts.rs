@@ -19,7 +19,7 @@ pub struct Script {
     pub path: &'static str,
     /// The directory of its tests, from that of the script.
     directory: &'static str,
-    /// The names of their files; `*` is any text.
+    /// The names of their files, as a pattern for `find`.
     pattern: &'static str,
     /// The programs that it needs.
     needs: &'static [&'static str],
@@ -32,7 +32,7 @@ pub static SCRIPTS: [Script; 6] = [
     Script::new("examples/shop/typescript/start", "test", "*.test.ts", &["npm"]),
     Script::new("web/check", "test", "*.test.js", &["npm", "chromium"]),
     Script::new("sdks/python/check", "tests", "test_*.py", &["python3"]),
-    Script::new("sdks/typescript/check", "test", "*.test.ts", &["npm"]),
+    Script::new("sdks/typescript/check", "", "*.test.?s", &["npm"]),
 ];
 
 impl Script {
@@ -50,7 +50,8 @@ impl Script {
         let mut find = Command::new("find");
         find.current_dir(repo::root().join(self.path).with_file_name(""));
         find.arg(format!("./{}", self.directory));
-        find.args(["-name", "node_modules", "-prune", "-o", "-name", self.pattern, "-print"]);
+        find.args(["(", "-name", "node_modules", "-o", "-name", "dist", ")", "-prune"]);
+        find.args(["-o", "-name", self.pattern, "-print"]);
         let found = output(&mut find)?;
         let mut files: Vec<String> =
             found.lines().map(|file| file.trim_start_matches(['.', '/']).into()).collect();
