@@ -42,7 +42,7 @@ async fn every_place_of_templates_is_escaped_and_no_other() {
             "name": "a", "resource": "r", "do": call, "undo": call, "try": call, "confirm": call,
             "cancel": call, "message": message, "until": text, "order_key": NOTE, "events": [event],
         });
-        let ask = json!({ "resource": "r", "call": call });
+        let ask = json!({ "resource": "r", "call": { "call": text, "body": text } });
         let begin =
             json!({ "gid": "t-1", "input": { "a": NOTE }, "ask": ask, "branches": [branch] });
         serde_json::from_str(&begin.to_string()).unwrap()
