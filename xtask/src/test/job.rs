@@ -98,7 +98,8 @@ impl Job {
 
     /// Whether it needs the optional server that has this word in the paths of its tests.
     pub fn needs(&self, word: &str) -> bool {
-        matches!(&self.program, Program::Rust { tests, .. } if tests.iter().any(|it| it.contains(word)))
+        let Program::Rust { tests, .. } = &self.program else { return false };
+        tests.iter().any(|test| test.contains(word))
     }
 
     /// Removes the tests with this word in their path, and returns whether any work is left.

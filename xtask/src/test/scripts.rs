@@ -2,7 +2,7 @@
 
 use std::{process::Command, time::Duration};
 
-use super::job::{Job, Program};
+use super::job::Job;
 use crate::{
     Result,
     install::{find_in_path, install},
@@ -74,7 +74,7 @@ impl Script {
 pub fn install_libraries(jobs: &mut Vec<Job>, interrupt: &Interrupt) -> Result<Vec<String>> {
     let mut left_out = Vec::new();
     for script in &SCRIPTS {
-        let is_its = |job: &Job| matches!(job.program, Program::Script { script: its, .. } if its.path == script.path);
+        let is_its = |job: &Job| job.suite == script.path;
         if !jobs.iter().any(is_its) {
             continue;
         }

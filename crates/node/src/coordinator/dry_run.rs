@@ -59,12 +59,8 @@ impl Coordinator {
         let mut out = Output::new();
         match handling {
             Handling::AsUsual => {
-                Transaction::step(
-                    &saved,
-                    &mut live,
-                    input(NOBODY, command.clone(), reason, by),
-                    &mut out,
-                );
+                let first = input(NOBODY, command.clone(), reason, by);
+                Transaction::step(&saved, &mut live, first, &mut out);
             }
             Handling::Withhold => {}
             Handling::Commit(found) => found.step(by)(&saved, &mut live, &mut out),
