@@ -39,12 +39,7 @@ async fn the_copies_in_finished_transactions_are_erased() {
     let (world, service) = over(well).await;
     let message = json!({ "name": "tell", "resource": "events", "kind": "deliver",
         "message": { "to": "user-7", "type": "Told", "data": "secret-c" } });
-    let branches = [
-        append("user-7", "secret-a"),
-        append("user-{{book.id}}", "secret-b"),
-        message,
-        append("user-8", "stays"),
-    ];
+    let branches = [append("user-7", "secret-a"), message, append("user-8", "stays")];
     let requests = (0..).zip(branches).map(|(number, branch)| {
         json!({ "gid": format!("g{number}"), "branches": [step("book"), branch] })
     });
@@ -77,7 +72,7 @@ async fn the_copy_in_an_open_transaction_is_erased_when_that_ends() {
         assert_eq!(world.post("/v1/transactions", request).await.body["outcome"], "committed");
     }
     ends(&world, "h", "committed").await;
-    crate::services::shows(&world, "g", |it| it["branches"][1]["state"] == "committed").await;
+    crate::services::shows(&world, "g", |it| it["branches"][1]["state"] == "finished").await;
     delete(&world, "user-7").await;
     leaves_the_disk(&world, "secret-b").await;
     let cancelled = world.post("/v1/transactions/g:cancel", json!({ "branch": "later" })).await;

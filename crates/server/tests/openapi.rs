@@ -93,6 +93,7 @@ fn schema_of(example: &Json) -> &'static str {
         _ if has("branches") || has("open") => "BeginTransaction",
         _ if has("filter") && has("outcome") => "BulkResolve",
         _ if has("filter") => "Bulk",
+        _ if example["branch"].is_object() && has("reason") => "Edit",
         _ if example["kind"] == "session" => "SessionBranch",
         _ if has("resource") => "Branch",
         _ if has("rollback") => "Session",

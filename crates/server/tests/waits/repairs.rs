@@ -2,9 +2,7 @@
 
 use serde_json::{Value as Json, json};
 
-use super::{
-    DAY_MS, advance, begin, deliver, ended, expect, over, start, tell, wait, waiting, with,
-};
+use super::{DAY_MS, advance, begin, deliver, ended, expect, over, tell, wait, waiting, with};
 use crate::{
     requests::{Answer, World},
     services::shows,
@@ -14,7 +12,9 @@ use crate::{
 const PAST: &str = "2020-01-01T00:00:00Z";
 
 async fn stuck(world: &World, gid: &str, branches: Json) {
-    start(world, gid, branches).await;
+    // The response is 200 or 202, because the commit may come before it.
+    let body = json!({ "gid": gid, "wait": "none", "branches": branches });
+    assert!(world.post("/v1/transactions", body).await.status.is_success());
     shows(world, gid, |shown| shown["stuck"] == true).await;
 }
 
