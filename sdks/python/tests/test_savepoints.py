@@ -49,6 +49,29 @@ async def test_savepoints_in_plain_sql_count_too(app):
     assert (app.ended(), app.types()) == ("committed", ["Kept"])
 
 
+@over([("postgres", "session"), ("postgres", "psycopg"), ("postgres", "django")])
+async def test_savepoints_count_anywhere_in_a_string(app):
+    async with app.joined() as tx:
+        await app.run("SELECT '; COMMIT' /* ; COMMIT */; SAVEPOINT a; SELECT 1")
+        tx.deliver("bus", "Dropped")
+        await app.run("SELECT 1; ROLLBACK /* all */ TO a; RELEASE a")
+        tx.deliver("bus", "Kept")
+        with pytest.raises(Exception, match="by zero"):
+            await app.run("SAVEPOINT b; SELECT 1 / 0; RELEASE b")
+        tx.deliver("bus", "Failed")
+        await app.run("ROLLBACK TO b")
+    assert (app.ended(), app.types()) == ("committed", ["Kept"])
+    app.gid = uuid.uuid4().hex
+    with pytest.raises(RuntimeError, match="not known"):
+        async with app.joined() as tx:
+            await app.run("SAVEPOINT a")
+            tx.deliver("bus", "Dropped")
+            with pytest.raises(Exception, match="by zero"):
+                await app.run("ROLLBACK TO a; SAVEPOINT b; SELECT 1 / 0")
+            await app.run("ROLLBACK TO b")
+    assert (app.ended(), app.types()) == ("aborted", [])
+
+
 @over([("postgres", "psycopg"), ("postgres", "django")])
 async def test_a_savepoint_can_roll_back_without_an_error(app):
     async with app.joined() as tx, app.savepoint() as savepoint:
@@ -136,7 +159,11 @@ async def test_every_write_after_the_removal_of_a_scoped_session_raises(app, joi
 
 @both("session", "psycopg", "psycopg_autocommit", "async_psycopg", "django")
 async def test_a_statement_cannot_end_the_transaction(app, kind):
-    for sql in ["COMMIT", "-- why\nrollback"] + ["TRUNCATE item"] * (kind == "mysql"):
+    hidden = {
+        "postgres": ["/* /* */ */ COMMIT", "SAVEPOINT a; SELECT $$'$$; END"],
+        "mysql": ["TRUNCATE item", "# why\n/*!COMMIT*/", "BEGIN NOT ATOMIC COMMIT; END"],
+    }
+    for sql in ["COMMIT", "-- why\nrollback", "SELECT 1; COMMIT", *hidden[kind]]:
         app.gid = uuid.uuid4().hex
         with pytest.raises(RuntimeError, match="would end"):
             async with app.outbox():

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import re
+import itertools
 import threading
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+
+from .statements import Statement, parse
 
 ENDED = (
     "the local transaction ended inside the block, so its work is lost: "
@@ -19,18 +21,9 @@ _ENDS_BY_SQL = (
     "this statement would end the local transaction: leave commit and rollback to the block, "
     "and on MariaDB and MySQL change tables outside it"
 )
-
-_COMMENTS = re.compile(r"(?:\s+|--[^\n]*|/\*.*?\*/)*", re.DOTALL)
-_SAVEPOINT = re.compile(
-    r"(?:(?P<begin>SAVEPOINT)|(?P<release>RELEASE)|ROLLBACK\s+(?:(?:WORK|TRANSACTION)\s+)?TO)\s+"
-    r"(?:SAVEPOINT\s+)?(?P<name>\"[^\"]+\"|`[^`]+`|[\w$]+)",
-    re.IGNORECASE,
-)
-_ENDS = re.compile(r"(COMMIT|END|ROLLBACK|ABORT|PREPARE\s+TRANSACTION)\b", re.IGNORECASE)
-_COMMITS_IN_MYSQL = re.compile(
-    r"(?!(CREATE|DROP)\s+(OR\s+REPLACE\s+)?TEMPORARY\b|DROP\s+PREPARE\b|BEGIN\s+NOT\b)"
-    r"(BEGIN|START|CREATE|ALTER|DROP|RENAME|TRUNCATE|LOCK|GRANT|REVOKE|OPTIMIZE)\b",
-    re.IGNORECASE,
+_SAVEPOINTS_UNKNOWN = (
+    "a string of several statements has failed, so the state of its savepoints is not known: "
+    "send each statement about a savepoint by itself"
 )
 
 
@@ -61,6 +54,7 @@ class Watch:
         """Why the transaction takes no more work. Once set, it stays."""
         self._is_mysql = database == "mysql"
         self._is_paused = False
+        self._are_savepoints_unknown = False
 
     @contextlib.contextmanager
     def paused(self) -> Iterator[None]:
@@ -77,31 +71,44 @@ class Watch:
         return RuntimeError(why)
 
     def check(self) -> None:
+        if self._are_savepoints_unknown:
+            self.refuse(_SAVEPOINTS_UNKNOWN)
         if self.refusal:
             raise RuntimeError(self.refusal)
 
     def before_statement(self, sql: str) -> None:
-        """Raises for a statement that would end the transaction, or run outside it."""
-        start = _start_of(sql)
-        # A library that unwinds its savepoints must not hide the error that made it do so.
-        if self._is_paused or _SAVEPOINT.match(sql, start):
+        """Raises if the string would end the transaction, or run outside it."""
+        if self._is_paused:
             return
-        self.check()
-        if _ENDS.match(sql, start) or (self._is_mysql and _COMMITS_IN_MYSQL.match(sql, start)):
+        if self._are_savepoints_unknown:
+            self.refuse(_SAVEPOINTS_UNKNOWN)
+        statements = parse(sql, is_mysql=self._is_mysql)
+        # A library that unwinds its savepoints must not hide the error that made it do so.
+        if not statements or not all(statement.name for statement in statements):
+            self.check()
+        if any(statement.kind == "end" for statement in statements):
             raise self.refuse(_ENDS_BY_SQL)
+        # If the string fails, its first savepoints stay, and its last statement has no effect.
+        # Nothing tells which of the others have run.
+        first = _leading_savepoints(statements)
+        for statement in first:
+            self.begin_savepoint(statement.name)
+        self._are_savepoints_unknown = any(one.name for one in statements[len(first) : -1])
 
     def after_statement(self, sql: str) -> None:
-        """Notes a statement that has succeeded."""
-        if self._is_paused or not (found := _SAVEPOINT.match(sql, _start_of(sql))):
+        """Notes a string that has succeeded."""
+        if self._is_paused:
             return
-        name = found["name"].strip('"`').lower()
-        if found["begin"]:
-            self.begin_savepoint(name)
-        elif found["release"]:
-            self.end_savepoint(name, is_rolled_back=False)
-        elif self.end_savepoint(name, is_rolled_back=True):
-            # In SQL a savepoint outlives a rollback to it.
-            self.begin_savepoint(name)
+        self._are_savepoints_unknown = False
+        statements = parse(sql, is_mysql=self._is_mysql)
+        for kind, name in statements[len(_leading_savepoints(statements)) :]:
+            if kind == "savepoint":
+                self.begin_savepoint(name)
+            elif kind == "release":
+                self.end_savepoint(name, is_rolled_back=False)
+            elif kind == "rollback_to" and self.end_savepoint(name, is_rolled_back=True):
+                # In SQL a savepoint outlives a rollback to it.
+                self.begin_savepoint(name)
 
     def begin_savepoint(self, key: object) -> None:
         self.savepoints.append(Savepoint(key))
@@ -117,6 +124,5 @@ class Watch:
         return False
 
 
-def _start_of(sql: str) -> int:
-    comments = _COMMENTS.match(sql)
-    return comments.end() if comments else 0
+def _leading_savepoints(statements: list[Statement]) -> list[Statement]:
+    return list(itertools.takewhile(lambda one: one.kind == "savepoint", statements[:-1]))

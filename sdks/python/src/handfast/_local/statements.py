@@ -1,0 +1,101 @@
+"""Finds the statements of a string that end a transaction or concern a savepoint."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import NamedTuple
+
+# A semicolon, and everything that can hide one. An unclosed quote reaches to the end.
+_POSTGRES_TOKENS = re.compile(
+    r"(?P<comment>--[^\n\r]*|/\*)|;|\"[^\"]*\"?|"
+    r"(?P<string>(?<![\w$])[eE]'(?:[^'\\]+|\\.|'')*'?|'[^']*'?|"
+    r"(?<![\w$])(?P<tag>\$(?:[^\W\d]\w*)?\$).*?(?:(?P=tag)|\Z))",
+    re.DOTALL,
+)
+# The server runs what is inside `/*! … */`, so only its two ends are comments.
+_MYSQL_TOKENS = re.compile(
+    r"(?P<comment>(?:--(?=\s)|#)[^\n]*|/\*M?!\d*|\*/(?!\*)|/\*.*?(?:\*/|\Z))|;|`[^`]*`?|"
+    r"(?P<string>'(?:[^'\\]+|\\.)*'?|\"(?:[^\"\\]+|\\.)*\"?)",
+    re.DOTALL,
+)
+_COMMENT_MARKS = re.compile(r"/\*|\*/")
+
+_SAVEPOINT = re.compile(
+    r"(?:(?P<begin>SAVEPOINT)|(?P<release>RELEASE)|ROLLBACK\s+(?:(?:WORK|TRANSACTION)\s+)?TO)\b\s*"
+    r"(?:SAVEPOINT\b\s*)?(?P<name>\"[^\"]+\"|`[^`]+`|[\w$]+)",
+    re.IGNORECASE,
+)
+_ENDS = re.compile(r"(COMMIT|END|ROLLBACK|ABORT|PREPARE\s+TRANSACTION)\b", re.IGNORECASE)
+_ENDS_IN_MYSQL = re.compile(
+    r"(?!(CREATE|DROP)\s+(OR\s+REPLACE\s+)?TEMPORARY\b|DROP\s+PREPARE\b)"
+    r"(BEGIN|START|CREATE|ALTER|DROP|RENAME|TRUNCATE|LOCK|GRANT|REVOKE|OPTIMIZE|REPAIR|CHECK|FLUSH|"
+    r"RESET|(UN)?INSTALL|ANALYZE\s+(\w+\s+)?TABLES?|XA\s+(END|PREPARE|COMMIT|ROLLBACK)|"
+    r"SET\s+PASSWORD|SET\b.*(?<![^@]@)\bautocommit(?=\s*:?=(?!\s*(0|OFF)\b)))\b",
+    re.IGNORECASE | re.DOTALL,
+)
+# PostgreSQL only stores such a body. Its last part is `END`.
+_FUNCTION_BODY = re.compile(r"CREATE\b.*\bBEGIN\s+ATOMIC\b(?!\s+END\b)", re.IGNORECASE | re.DOTALL)
+# MariaDB runs such a block at once.
+_COMPOUND = re.compile(r"(BEGIN\s+NOT\s+ATOMIC|IF|CASE|LOOP|WHILE|REPEAT|FOR)\b", re.IGNORECASE)
+_ENDS_IN_COMPOUND = re.compile(
+    r"(?<![\w$@.`])(COMMIT|ROLLBACK|START\s+TRANSACTION|ALTER|RENAME|GRANT|REVOKE|"
+    r"TRUNCATE(?!\s*\()|(CREATE|DROP)(?!\s+(OR\s+REPLACE\s+)?TEMPORARY|\s+PREPARE))(?![\w$])",
+    re.IGNORECASE,
+)
+
+
+class Statement(NamedTuple):
+    """`kind` is `work`, `end`, or one of `savepoint`, `release` and `rollback_to` with a `name`."""
+
+    kind: str
+    name: str | None = None
+
+
+def parse(sql: str, *, is_mysql: bool) -> list[Statement]:
+    """What each statement of the string does to the transaction."""
+    parts = filter(None, (part.strip() for part in _split(sql, is_mysql)))
+    statements = []
+    for code in parts:
+        if is_mysql and _COMPOUND.match(code):
+            # Only a full parser could find its end, so it takes the rest of the string.
+            ends = _ENDS_IN_COMPOUND.search(";".join([code, *parts]))
+            statements.append(Statement("end" if ends else "work"))
+            break
+        if not is_mysql and _FUNCTION_BODY.match(code):
+            next((part for part in parts if part.upper() == "END"), None)
+        statements.append(_classify(code, is_mysql))
+    return statements
+
+
+def _classify(code: str, is_mysql: bool) -> Statement:
+    if found := _SAVEPOINT.match(code):
+        kind = "savepoint" if found["begin"] else "release" if found["release"] else "rollback_to"
+        return Statement(kind, found["name"].strip('"`').lower())
+    ends = _ENDS.match(code) or (is_mysql and _ENDS_IN_MYSQL.match(code))
+    return Statement("end" if ends else "work")
+
+
+def _split(sql: str, is_mysql: bool) -> Iterator[str]:
+    """The parts between semicolons, without comments and with empty strings."""
+    tokens = _MYSQL_TOKENS if is_mysql else _POSTGRES_TOKENS
+    pieces, at = [], 0
+    while token := tokens.search(sql, at):
+        pieces.append(sql[at : token.start()])
+        at = _end_of_comment(sql, token.start()) if token[0] == "/*" else token.end()
+        if token[0] == ";":
+            yield "".join(pieces)
+            pieces = []
+        else:
+            pieces.append(" " if token["comment"] else "''" if token["string"] else token[0])
+    yield "".join(pieces) + sql[at:]
+
+
+def _end_of_comment(sql: str, start: int) -> int:
+    """PostgreSQL's comments nest."""
+    depth = 0
+    for mark in _COMMENT_MARKS.finditer(sql, start):
+        depth += 1 if mark[0] == "/*" else -1
+        if depth == 0:
+            return mark.end()
+    return len(sql)
