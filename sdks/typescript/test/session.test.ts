@@ -161,6 +161,7 @@ for (const [dialect, needs, create] of [
     test("a commit cannot hide behind another statement, and text is no commit", async () => {
       const failing = run(async (client) => {
         await assert.rejects(client.query("INSERT INTO item (id) VALUES (33); COMMIT"), /`COMMIT`/);
+        await assert.rejects(client.query("SELECT 'begin atomic'; COMMIT"), /`COMMIT`/);
         await client.query("SELECT '; COMMIT' /* ; COMMIT */");
         assert.fail("no credit");
       });

@@ -13,7 +13,8 @@ import {
 } from "./drivers/driver.js";
 import { type Savepoint, Savepoints, type Sender } from "./savepoints.js";
 import { type Scope, currentScope } from "./scope.js";
-import { type Control, LEVELS, controlOf, split } from "./statements.js";
+import { split } from "./split.js";
+import { type Control, LEVELS, controlOf } from "./statements.js";
 
 const ENDED =
   "the transaction has ended: await every statement inside its block, and start work that " +
@@ -110,14 +111,14 @@ export class SharedConnection {
   async #text<T>(sql: string, sender: Sender, send: Send<T>): Promise<T> {
     const { dialect } = this.driver;
     const statements = split(sql, dialect);
-    const controls = statements.map((statement) => controlOf(statement, dialect));
+    const controls = statements.map(({ code }) => controlOf(code, dialect));
     const control = controls.find((one) => one !== undefined);
     if (!control || statements.length === 1) return this.#statement(control, sender, send);
     if (dialect === "mysql") throw new Error(`send \`${control.words}\` as a statement of its own`);
     // As node-postgres does, this returns a list of results.
     const results: T[] = [];
-    for (const [at, statement] of statements.entries()) {
-      results.push(await this.#statement(controls[at], sender, (sql) => send(sql ?? statement)));
+    for (const [at, { text }] of statements.entries()) {
+      results.push(await this.#statement(controls[at], sender, (sql) => send(sql ?? text)));
     }
     return results as T;
   }

@@ -1,5 +1,7 @@
 /** Recognises the statements that begin and end transactions and savepoints. */
 
+import { COMPOUND } from "./split.js";
+
 /** The SQL dialect of a database. `mysql` includes MariaDB. */
 export type Dialect = "postgres" | "mysql";
 
@@ -13,51 +15,24 @@ export type Control = { words: string } & (
 /** From the weakest to the strongest. */
 export const LEVELS = ["read uncommitted", "read committed", "repeatable read", "serializable"];
 
-const COMMENT = String.raw`--[^\n]*|#[^\n]*|/\*[^]*?\*/`;
-const LEADING = new RegExp(String.raw`^(?:[\s;]+|${COMMENT})*`);
-const QUOTE_OR_COMMENT = new RegExp(`("[^"]*"|\`[^\`]*\`)|${COMMENT}`, "g");
 const FIRST_WORDS = new RegExp(
-  String.raw`^(?:begin(?!\s+not\s+atomic)|(?:start|prepare|set)\s+transaction|` +
+  String.raw`^(?:begin|(?:start|prepare|set)\s+transaction|` +
     String.raw`xa|commit|end|abort|rollback|savepoint|release)\b`,
   "i",
 );
 const LEVEL = new RegExp(`isolation level (${LEVELS.join("|")})`);
 const NAMED = /^(savepoint|release|rollback(?: work| transaction)? to)(?: savepoint\b)? ?(.+)$/i;
+const ENDS_IN_COMPOUND = /(?<![\w$@.`])(?:commit|rollback|start\s+transaction)(?![\w$])/i;
 
-const escaped = (quote: string): string =>
-  String.raw`${quote}[^${quote}\\]*(?:\\[^][^${quote}\\]*)*${quote}`;
-/** A semicolon, and everything that can hide one. */
-const TOKENS: Record<Dialect, RegExp> = {
-  postgres: new RegExp(
-    String.raw`;|--[^\n]*|/\*[^]*?\*/|\b[eE]${escaped("'")}|'[^']*'|"[^"]*"|` +
-      String.raw`(?<![\w$])\$([a-zA-Z_]\w*|)\$[^]*?\$\1\$`,
-    "g",
-  ),
-  mysql: new RegExp(
-    String.raw`;|(?:--\s|#)[^\n]*|/\*[^]*?\*/|${escaped("'")}|${escaped('"')}|` + "`[^`]*`",
-    "g",
-  ),
-};
-/** A body with semicolons and an `END` of its own. */
-const COMPOUND = /\bbegin\s+(?:not\s+)?atomic\b|^create\b[^;]*\bbegin\b/i;
-
-/** The statements of a text, without empty ones. */
-export function split(sql: string, dialect: Dialect): string[] {
-  if (!sql.includes(";")) return [sql];
-  const ends = [...sql.matchAll(TOKENS[dialect])].filter(([token]) => token === ";");
-  const starts = [0, ...ends.map(({ index }) => index + 1)];
-  const parts = starts.map((start, at) => sql.slice(start, ends[at]?.index).replace(LEADING, ""));
-  const statements = parts.filter((part) => part !== "");
-  return statements.some((part) => COMPOUND.test(part.slice(0, 4096))) ? [sql] : statements;
-}
-
-/** What one statement does to the transaction; `undefined` for ordinary work. */
-export function controlOf(statement: string, dialect: Dialect): Control | undefined {
-  const start = statement.replace(LEADING, "");
-  const [words] = FIRST_WORDS.exec(start) ?? [];
+/** What the `code` of one statement does to the transaction; `undefined` for ordinary work. */
+export function controlOf(code: string, dialect: Dialect): Control | undefined {
+  if (dialect === "mysql" && (COMPOUND.test(code) || /^create\b[^]*;/i.test(code))) {
+    const [words] = ENDS_IN_COMPOUND.exec(code) ?? [];
+    return words === undefined ? undefined : { words, kind: "forbidden" };
+  }
+  const [words] = FIRST_WORDS.exec(code) ?? [];
   if (words === undefined) return undefined;
-  const bare = start.replace(QUOTE_OR_COMMENT, (_, quoted?: string) => quoted ?? " ");
-  const text = bare.replace(/\s+/g, " ").trim();
+  const text = code.replace(/\s+/g, " ");
   const [, verb, name] = NAMED.exec(text) ?? [];
   if (verb && name) {
     const kind = /^s/i.test(verb) ? "savepoint" : /^rel/i.test(verb) ? "release" : "rollbackTo";
