@@ -54,6 +54,28 @@ onEachDatabase((stage) => {
       await stage.db.rows("INSERT INTO item VALUES (3)").then(fail, () => null);
     });
 
+    test(`${name}: with only its pool joined, subscribers hear only a known outcome`, async (t) => {
+      const { orm, pool, put } = await using(t, openTypeorm(stage, name));
+      const heard = [];
+      orm.subscribers.push({
+        afterTransactionCommit: async ({ manager }) => heard.push(await manager.count("item")),
+        afterTransactionRollback: () => heard.push("rollback"),
+      });
+      const block = async (tx) => {
+        await tx.join("db", pool);
+        await orm.transaction((manager) => put(manager, 1));
+        await put(orm, 2);
+        assert.deepEqual(heard, []);
+      };
+      await assert.rejects(
+        stage.run((tx) => block(tx).then(fail)),
+        /no credit/,
+      );
+      assert.deepEqual([heard.splice(0), await stage.ids()], [["rollback", "rollback"], []]);
+      await stage.run(block);
+      assert.deepEqual(heard, [2, 2]);
+    });
+
     test(`${name}: locks, query runners and isolation levels`, async (t) => {
       const { orm, put } = await using(t, openTypeorm(stage, name, { poolSize: 1 }));
       await stage.run(async (tx) => {

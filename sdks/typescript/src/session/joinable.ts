@@ -1,7 +1,7 @@
 /** What a block can join: a pool, or an ORM that uses one. No ORM is imported. */
 
 import type { Connection, ConnectionOf, Pool } from "../database.js";
-import type { Block } from "./block.js";
+import { Block } from "./block.js";
 import { type Borrowed, driverPoolOf } from "./borrowed.js";
 import type { DriverPool } from "./drivers/driver.js";
 import { drizzle } from "./orms/drizzle.js";
@@ -34,14 +34,29 @@ export interface JoinTarget {
   handle(block: Block, borrowed: Borrowed): Promise<unknown>;
 }
 
+const ORMS = [typeorm, prisma, drizzle];
+
+/** The pool, which lends no connection to an ORM that would misreport the outcome. */
+function withRefusals(pool: DriverPool): DriverPool {
+  const refusal = (): Promise<never> | undefined => {
+    if (!Block.joined(pool.core)) return undefined;
+    const error = ORMS.map((orm) => orm.refusal?.(pool)).find(Boolean);
+    return error && Promise.reject(error);
+  };
+  return { ...pool, intercept: (lender) => pool.intercept(() => refusal() ?? lender()) };
+}
+
 /** @throws TypeError if the writes of `source` cannot be kept in a transaction. */
 export function targetOf(source: object): JoinTarget | Promise<JoinTarget> {
-  const orm = [typeorm, prisma, drizzle].find((one) => one.recognizes(source));
-  const target = (pool: DriverPool): JoinTarget => ({
-    pool,
-    handle: async (block, { client }) =>
-      orm ? await block.enter(() => orm.handle(source, block)) : client,
-  });
+  const orm = ORMS.find((one) => one.recognizes(source));
+  const target = (pool: DriverPool): JoinTarget => {
+    for (const other of ORMS) if (other !== orm) other.watchPool?.(pool);
+    return {
+      pool: withRefusals(pool),
+      handle: async (block, { client }) =>
+        orm ? await block.enter(() => orm.handle(source, block)) : client,
+    };
+  };
   const pool = orm ? orm.poolOf(source) : source;
   // Where possible without waiting, so that even a `join` that is not awaited takes effect at once.
   if (pool instanceof Promise) return pool.then(driverPoolOf).then(target);

@@ -1,6 +1,7 @@
 /** What the SDK needs of an ORM, beyond what it does for any user of a joined pool. */
 
 import type { Block } from "../block.js";
+import type { DriverPool } from "../drivers/driver.js";
 
 /** The support for one ORM. `source` is its main object. */
 export interface Orm {
@@ -9,6 +10,10 @@ export interface Orm {
   poolOf(source: object): unknown;
   /** An object that works in the block's transaction, wherever it is called from, or a promise. */
   handle(source: object, block: Block): unknown;
+  /** Prepares for its use of a pool that has joined without it. */
+  watchPool?(pool: DriverPool): void;
+  /** Why the code that now asks a joined pool for a connection must get none. */
+  refusal?(pool: DriverPool): Error | undefined;
 }
 
 /** Returns a function that calls `change` once for each object. */

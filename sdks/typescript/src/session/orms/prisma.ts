@@ -3,6 +3,7 @@
 import { type Method, replaceMethod } from "../drivers/driver.js";
 import { Scope, currentScope, outsideTransaction, runCall, withoutScope } from "../scope.js";
 import { type Orm, oncePerObject } from "./orm.js";
+import { separateTicks } from "./prisma-ticks.js";
 
 interface Pool {
   ending?: boolean;
@@ -108,6 +109,8 @@ export const prisma: Orm = {
     }
     return outsideTransaction(() => findPool(client, factory));
   },
+
+  watchPool: separateTicks,
 
   handle(source, block) {
     const client = source as Client;

@@ -1,5 +1,7 @@
 /** TypeORM. Its subscribers hear of a commit only when the whole transaction has committed. */
 
+import { createRequire } from "node:module";
+
 import { Block, type Ending, type JoinedPool } from "../block.js";
 import { driverPoolOf } from "../borrowed.js";
 import { replaceMethod } from "../drivers/driver.js";
@@ -21,10 +23,21 @@ interface DataSource {
   options: { isolationLevel?: string };
   driver: { master?: object; pool?: object };
   manager: object;
-  createQueryRunner(): QueryRunner;
+  createQueryRunner(...args: unknown[]): QueryRunner;
 }
 
-const poolOf = ({ driver }: DataSource): unknown => driver.master ?? driver.pool;
+const DATA_SOURCE_FILE = /[\\/]data-source[\\/]DataSource\.js$/;
+const NOT_FOUND =
+  "TypeORM uses a joined pool, but its DataSource was not found, so its subscribers would hear " +
+  "of a commit too early: join the DataSource instead of its pool";
+
+/** The pools that have joined without their DataSource. */
+const watchedPools = new WeakSet<object>();
+const adaptedSources = new WeakSet<DataSource>();
+const adaptedPools = new WeakSet<object>();
+
+const poolOf = ({ driver }: DataSource): object | undefined => driver.master ?? driver.pool;
+const isLoaded = (): boolean => "typeormMetadataArgsStorage" in globalThis;
 
 function scopeCalls(manager: object): void {
   replaceMethod(manager, "transaction", (call, args) =>
@@ -68,19 +81,52 @@ function delayAfterCommit(runner: QueryRunner, joined: JoinedPool): void {
   });
 }
 
-const adapt = oncePerObject((source: DataSource) => {
+function adapt(source: DataSource): void {
+  if (adaptedSources.has(source)) return;
+  adaptedSources.add(source);
   scopeCalls(source.manager);
   replaceMethod(source, "createQueryRunner", (create, args) => {
     const pool = currentScope() && poolOf(source);
     const joined = pool ? Block.joined(driverPoolOf(pool).core) : undefined;
-    if (!joined) return create(...args);
+    if (!pool || !joined) return create(...args);
+    adaptedPools.add(driverPoolOf(pool).core);
     // A replica would not show the block's own writes.
     const runner = create("master") as QueryRunner;
     scopeCalls(runner.manager);
     delayAfterCommit(runner, joined);
     return runner;
   });
-});
+}
+
+/** A pool does not lead to its DataSource, so each DataSource checks its own pool. */
+const adaptOnUse = oncePerObject((sourceClass: object) =>
+  replaceMethod(sourceClass, "createQueryRunner", (create, args, self) => {
+    const source = self as DataSource;
+    const pool = poolOf(source);
+    if (adaptedSources.has(source) || !pool || !watchedPools.has(pool)) return create(...args);
+    adapt(source);
+    return source.createQueryRunner(...args);
+  }),
+);
+
+/** The prototypes of all loaded copies of the class. A bundle hides its copy. */
+function sourceClasses(): object[] {
+  return Object.entries(createRequire(process.execPath).cache).flatMap(([path, module]) => {
+    if (!DATA_SOURCE_FILE.test(path)) return [];
+    const exports = module?.exports as { DataSource?: { prototype: object } } | undefined;
+    const prototype = exports?.DataSource?.prototype;
+    return prototype && "createQueryRunner" in prototype ? [prototype] : [];
+  });
+}
+
+/** Bundlers keep the names of methods. */
+function isCaller(): boolean {
+  const limit = Error.stackTraceLimit;
+  Reflect.set(Error, "stackTraceLimit", 30);
+  const { stack } = new Error();
+  Reflect.set(Error, "stackTraceLimit", limit);
+  return String(stack).includes("obtainMasterConnection");
+}
 
 /** `join` returns an EntityManager in a transaction, as `dataSource.transaction` gives one. */
 export const typeorm: Orm = {
@@ -90,6 +136,15 @@ export const typeorm: Orm = {
     if ((source as DataSource).isInitialized) return poolOf(source as DataSource);
     throw new TypeError("the DataSource has no pool yet: await its `initialize()` before `join`");
   },
+
+  watchPool({ core }) {
+    if (!isLoaded() || watchedPools.has(core)) return;
+    watchedPools.add(core);
+    for (const sourceClass of sourceClasses()) adaptOnUse(sourceClass);
+  },
+
+  refusal: ({ core }) =>
+    isLoaded() && !adaptedPools.has(core) && isCaller() ? new TypeError(NOT_FOUND) : undefined,
 
   async handle(given, block) {
     const source = given as DataSource;

@@ -1,0 +1,64 @@
+// A block joins only the pool, in a process where no block has joined an ORM.
+
+import assert from "node:assert/strict";
+import { createRequire } from "node:module";
+import { test } from "node:test";
+
+import { outsideTransaction } from "handfast";
+
+import { gate, onEachDatabase, openPrisma, openTypeorm } from "./support.js";
+
+const fail = () => assert.fail("no credit");
+
+onEachDatabase((stage) => {
+  test("Prisma: batches of the same tick stay apart", async (t) => {
+    const { orm, pool, close } = openPrisma(stage);
+    t.after(close);
+    const create = (id) => orm.item.create({ data: { id } });
+    const batch = (id) => orm.$transaction([create(id), create(id + 10)]);
+    const find = async (id) => (await orm.item.findUnique({ where: { id } }))?.id;
+    const failing = stage.run(async (tx) => {
+      await tx.join("db", pool);
+      await Promise.all([outsideTransaction(() => batch(1)), batch(2)]);
+      await Promise.all([batch(3), outsideTransaction(() => batch(4))]);
+      const found = await Promise.all([outsideTransaction(() => find(2)), find(2), find(3)]);
+      assert.deepEqual(found, [undefined, 2, 3]);
+      fail();
+    });
+    await assert.rejects(failing, /no credit/);
+    assert.deepEqual(await stage.ids(), [1, 4, 11, 14]);
+
+    const [joined, start] = [[gate(), gate()], gate()];
+    const block = (at, end) =>
+      stage.run(async (tx) => {
+        await tx.join("db", pool);
+        joined[at].open();
+        await start.opened;
+        await batch(5 + at).then(end);
+      });
+    const ends = Promise.allSettled([block(0), block(1, fail)]);
+    await Promise.all(joined.map(({ opened }) => opened));
+    start.open();
+    await ends;
+    assert.deepEqual(await stage.ids(), [1, 4, 5, 11, 14, 15]);
+  });
+
+  // Only once, because the SDK remembers a class that it has found.
+  if (stage.dialect === "mysql") return;
+
+  test("TypeORM: a DataSource that cannot be found is refused, until it joins", async (t) => {
+    const { orm, pool, put, close } = await openTypeorm(stage);
+    // As in a bundle.
+    const require = createRequire(import.meta.url);
+    const paths = Object.keys(require.cache).filter((path) => path.endsWith("/DataSource.js"));
+    const hidden = Object.fromEntries(paths.map((path) => [path, require.cache[path]]));
+    for (const path of paths) Reflect.deleteProperty(require.cache, path);
+    t.after(() => (Object.assign(require.cache, hidden), close()));
+    const write = (source) => stage.run((tx) => tx.join("db", source).then(() => put(orm, 1)));
+    await assert.rejects(write(pool), /join the DataSource instead of its pool/);
+    await stage.run(async (tx) => (await tx.join("db", pool)).query("INSERT INTO item VALUES (2)"));
+    assert.deepEqual(await stage.ids(), [2]);
+    await write(orm);
+    assert.deepEqual(await stage.ids(), [1, 2]);
+  });
+});
