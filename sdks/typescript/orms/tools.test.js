@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { promisify } from "node:util";
 
 import { createFenceTable, migrations } from "handfast";
+import { defineConfig } from "prisma/config";
 
 import { onEachDatabase, openTypeorm } from "./support.js";
 
@@ -35,6 +36,15 @@ onEachDatabase((stage) => {
     await hf.events.projector(stage.db.pool, projection).catchUp();
     const ours = [...migrations.TABLES].sort();
     assert.deepEqual(await tables(), [...ours, "item", "part"]);
+
+    // Prisma Migrate needs a native engine that is no package, so only its settings are checked.
+    const prefix = stage.dialect === "mysql" ? "" : "public.";
+    const external = migrations.externalTables(prefix ? { schema: "public" } : {});
+    const config = defineConfig({ experimental: { externalTables: true }, tables: { external } });
+    assert.deepEqual(
+      config.tables.external.toSorted(),
+      ours.map((name) => prefix + name),
+    );
 
     await (await openTypeorm(stage, "typeorm", { synchronize: true })).close();
     assert.deepEqual(await tables(), [...ours, "item", "part"]);
