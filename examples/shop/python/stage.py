@@ -35,13 +35,13 @@ def free_port() -> int:
 
 
 def wait_for(name: str, attempt: Callable[[], object]) -> None:
-    end = time.monotonic() + 60
-    while not ending.wait(0.05) and time.monotonic() < end:
+    end, pause = time.monotonic() + 60, 0.05
+    while not ending.wait(pause) and time.monotonic() < end:
         try:
             attempt()
             return
         except (psycopg.OperationalError, httpx.HTTPError):
-            pass
+            pause = min(pause * 1.5, 0.25)
     sys.exit(f"{name} did not start")
 
 

@@ -15,15 +15,17 @@ import pytest
 
 
 def until(condition):
-    end = time.monotonic() + 90
+    end, pause = time.monotonic() + 90, 0.02
     while not condition():
         assert time.monotonic() < end, "the shop makes no progress"
-        time.sleep(0.02)
+        time.sleep(pause)
+        pause = min(pause * 1.5, 0.25)
 
 
 class Shop:
     def __init__(self, process, server):
         self.server, self.said, self.answers = server, {}, {}
+        self.readers = {}
         self.http = httpx.Client(trust_env=False, timeout=60)
         threading.Thread(target=self.listen, args=[process.stdout], daemon=True).start()
         until(lambda: "shop" in self.said or process.poll() is not None)
@@ -33,13 +35,15 @@ class Shop:
             name, _, value = line.strip().partition(": ")
             self.said[name] = value
 
-    def connect(self, role):
+    def connect(self, role, **options):
         name, _, address = self.said[f"database {role}"].partition(" at ")
-        return psycopg.connect(self.server or f"postgres://postgres@{address}", dbname=name)
+        server = self.server or f"postgres://postgres@{address}"
+        return psycopg.connect(server, dbname=name, **options)
 
     def read(self, role, sql):
-        with self.connect(role) as db:
-            return [row[0] for row in db.execute(sql)]
+        if role not in self.readers:
+            self.readers[role] = self.connect(role, autocommit=True)
+        return [row[0] for row in self.readers[role].execute(sql)]
 
     def kill(self, name):
         pid = self.said[f"process {name}"]
@@ -82,7 +86,10 @@ def shop():
     start = Path(__file__).with_name("start")
     with subprocess.Popen([start], env=env, stdout=subprocess.PIPE, text=True) as process:
         try:
-            yield Shop(process, server)
+            shop = Shop(process, server)
+            yield shop
+            for reader in shop.readers.values():
+                reader.close()
         finally:
             process.terminate()
             process.wait()

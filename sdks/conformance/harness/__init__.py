@@ -14,8 +14,9 @@ SECRET = "conformance-secret-0123456789"
 
 def eventually(look: Callable[[], T]) -> T:
     """Returns the first true result. Databases and the node have no event to wait for."""
-    end = time.monotonic() + PATIENCE
+    end, pause = time.monotonic() + PATIENCE, 0.01
     while not (found := look()):
         assert time.monotonic() < end, "it never happened"
-        time.sleep(0.02)
+        time.sleep(pause)
+        pause = min(pause * 1.5, 0.2)
     return found

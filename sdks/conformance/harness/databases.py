@@ -1,6 +1,7 @@
 """Databases whose users have only the rights that the manual names."""
 
 import secrets
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any
@@ -25,6 +26,7 @@ class Database:
         self.resource = resource
         self.server = urlsplit(server)
         self.name = f"conform_{secrets.token_hex(4)}"
+        self.thread = threading.local()
         self.create()
         self.run(ENTRIES)
         self.run(ACCOUNTS)
@@ -33,7 +35,15 @@ class Database:
         raise NotImplementedError
 
     def run(self, sql: str) -> list[Any]:
-        """Runs a statement as the administrator."""
+        """Runs a statement as the administrator. A new connection would cost far more."""
+        if not hasattr(self.thread, "connection"):
+            self.thread.connection = self.connect(self.name)
+        with self.thread.connection.cursor() as cursor:
+            cursor.execute(sql)
+            return list(cursor.fetchall()) if cursor.description else []
+
+    def connect(self, database: str | None) -> Any:
+        """A new connection of the administrator, on which each statement commits."""
         raise NotImplementedError
 
     def rival(self) -> AbstractContextManager[Callable[[str], object]]:
@@ -68,7 +78,7 @@ class Database:
 class Postgres(Database):
     def create(self) -> None:
         app, node, finisher = (f"{self.name}_{role}" for role in ("app", "node", "finisher"))
-        with psycopg.connect(self.server.geturl(), autocommit=True) as db:
+        with self.connect(None) as db:
             db.execute(f"CREATE DATABASE {self.name}".encode())
         self.run(f"""
             CREATE ROLE {finisher};
@@ -86,10 +96,8 @@ class Postgres(Database):
         self.serializable_url = self.address("serial")
         self.node_url = f"{self.address('node')}?session_role={finisher}"
 
-    def run(self, sql: str) -> list[Any]:
-        with psycopg.connect(self.server.geturl(), dbname=self.name, autocommit=True) as db:
-            cursor = db.execute(sql.encode())
-            return cursor.fetchall() if cursor.description else []
+    def connect(self, database: str | None) -> Any:
+        return psycopg.connect(self.server.geturl(), dbname=database, autocommit=True)
 
     @contextmanager
     def rival(self) -> Iterator[Callable[[str], object]]:
@@ -107,22 +115,20 @@ class Postgres(Database):
 class MySql(Database):
     def create(self) -> None:
         app, node = (f"'{self.name}_{role}'@'%'" for role in ("app", "node"))
+        with self.connect(None) as db, db.cursor() as cursor:
+            cursor.execute(f"CREATE DATABASE {self.name}")
         for sql in [
-            f"CREATE DATABASE {self.name}",
             f"CREATE USER {app} IDENTIFIED BY 'secret'",
             f"CREATE USER {node} IDENTIFIED BY 'secret'",
             f"GRANT CREATE, INDEX, SELECT, INSERT, UPDATE, DELETE ON {self.name}.* TO {app}",
             f"GRANT CREATE, ALTER, SELECT, INSERT, DELETE ON {self.name}.handfast_marker TO {node}",
             f"GRANT PROCESS ON *.* TO {node}",
         ]:
-            self.send(None, sql)
+            self.run(sql)
         if "MariaDB" not in self.run("SELECT version()")[0][0]:
             self.run(f"GRANT XA_RECOVER_ADMIN ON *.* TO {node}")
         self.url = self.address("app")
         self.node_url = self.address("node")
-
-    def run(self, sql: str) -> list[Any]:
-        return self.send(self.name, sql)
 
     @contextmanager
     def rival(self) -> Iterator[Callable[[str], object]]:
@@ -136,11 +142,6 @@ class MySql(Database):
     def is_waiting(self, sql: str) -> bool:
         return (sql,) in self.run("SELECT info FROM information_schema.processlist")
 
-    def send(self, database: str | None, sql: str) -> list[Any]:
-        with self.connect(database) as db, db.cursor() as cursor:
-            cursor.execute(sql)
-            return list(cursor.fetchall())
-
     def connect(self, database: str | None) -> Any:
         server = self.server
         return pymysql.connect(
@@ -150,4 +151,6 @@ class MySql(Database):
             password=server.password or "",
             database=database,
             autocommit=True,
+            # TLS is costly to set up, and MySQL needs it only for a password.
+            ssl_disabled=not server.password,
         )

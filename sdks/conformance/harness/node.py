@@ -30,6 +30,7 @@ class Node:
             headers={"Authorization": f"Bearer {TOKEN}"},
             timeout=PATIENCE,
             trust_env=False,
+            verify=False,
         )
         for name, content in [("token", TOKEN), ("secret", SECRET)]:
             (directory / name).touch(0o600)

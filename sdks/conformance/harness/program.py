@@ -21,6 +21,8 @@ class Program:
         binaries = Path(os.environ["HANDFAST_BINARY"]).parent
         command = [word.format(binaries=binaries) for word in LANGUAGES[language]]
         variables = {"PATH": os.environ["PATH"], "HANDFAST_URL": urls, "HANDFAST_TOKEN": TOKEN}
+        if cache := os.environ.get("PYTHONPYCACHEPREFIX"):
+            variables["PYTHONPYCACHEPREFIX"] = cache
         self.process = subprocess.Popen(
             command, cwd=ROOT, env=variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE
         )

@@ -456,4 +456,6 @@ async def main() -> None:
 
 
 if __name__ == "__main__":
+    # PyMySQL would load all root certificates for each connection, although it checks none.
+    os.environ["SSL_CERT_FILE"] = os.devnull
     (asyncio.run if IS_ASYNC else run_blocking)(main())

@@ -84,7 +84,7 @@ def test_a_key_runs_once(served, database, name):
     def post(amount):
         body, headers = {"sql": entry(name, amount)}, {"Idempotency-Key": name}
         return httpx.post(
-            f"{served}/keyed", json=body, headers=headers, trust_env=False, timeout=60
+            f"{served}/keyed", json=body, headers=headers, trust_env=False, verify=False, timeout=60
         )
 
     with ThreadPoolExecutor(4) as pool:

@@ -32,7 +32,8 @@ def accepted(node, name, *branches):
 
 
 def work(served, name):
-    httpx.post(f"{served}/jobs/{name}", timeout=PATIENCE, trust_env=False).raise_for_status()
+    url = f"{served}/jobs/{name}"
+    httpx.post(url, timeout=PATIENCE, trust_env=False, verify=False).raise_for_status()
 
 
 def test_a_signal_and_a_cancel_count_once_when_answers_are_lost(start, network, service, name):

@@ -1,6 +1,7 @@
 """A database of a test's own, on one of the test servers."""
 
 import contextlib
+import functools
 import os
 import uuid
 from urllib.parse import unquote, urlsplit
@@ -12,6 +13,11 @@ VARIABLES = {"postgres": "HANDFAST_TEST_POSTGRES", "mysql": "HANDFAST_TEST_MYSQL
 DRIVERS = {"postgres": "postgresql+psycopg", "mysql": "mysql+pymysql"}
 ASYNC_DRIVERS = {"postgres": "postgresql+asyncpg", "mysql": "mysql+aiomysql"}
 
+# For TLS, PyMySQL loads all root certificates on each connection, also under an ORM.
+# MySQL needs TLS only for a password.
+if not urlsplit(os.environ.get(VARIABLES["mysql"], "")).password:
+    pymysql.connect = functools.partial(pymysql.connect, ssl_disabled=True)
+
 
 class Database:
     def __init__(self, kind, url):
@@ -19,6 +25,7 @@ class Database:
         self.url = url
         self.parts = urlsplit(url)
         self.name = self.parts.path[1:]
+        self._idle = []
 
     def sqlalchemy(self, driver=None):
         return self.parts._replace(scheme=driver or DRIVERS[self.kind]).geturl()
@@ -48,17 +55,36 @@ class Database:
 
     def run(self, sql, params=None):
         """Commits one statement, and returns its rows."""
-        with contextlib.closing(self.connect(autocommit=True)) as connection:
-            cursor = connection.cursor()
-            cursor.execute(sql, params)
-            return list(cursor.fetchall()) if cursor.description else []
+        # A new connection costs far more than a statement.
+        try:
+            connection = self._idle.pop()
+        except IndexError:
+            connection = self.connect(autocommit=True)
+        try:
+            with connection.cursor() as cursor:
+                cursor.execute(sql, params)
+                rows = list(cursor.fetchall()) if cursor.description else []
+        except BaseException:
+            connection.close()
+            raise
+        self._idle.append(connection)
+        return rows
+
+    def close(self):
+        while self._idle:
+            self._idle.pop().close()
+
+
+@functools.cache
+def server_at(kind, url):
+    return Database(kind, url)
 
 
 @contextlib.contextmanager
 def fresh(kind, index=0):
     urls = os.environ.get(VARIABLES[kind])
     assert urls, f"set {VARIABLES[kind]}"
-    server = Database(kind, urls.split(",")[index])
+    server = server_at(kind, urls.split(",")[index])
     name = f"py_{uuid.uuid4().hex[:12]}"
     server.run(f"CREATE DATABASE {name}")
     database = Database(kind, server.parts._replace(path=f"/{name}").geturl())
@@ -69,6 +95,5 @@ def fresh(kind, index=0):
             prepared = "SELECT gid FROM pg_prepared_xacts WHERE database = %s"
             for (gid,) in server.run(prepared, [name]):
                 database.run(f"ROLLBACK PREPARED '{gid}'")
-            server.run(f"DROP DATABASE {name} WITH (FORCE)")
-        else:
-            server.run(f"DROP DATABASE {name}")
+        database.close()
+        server.run(f"DROP DATABASE {name}" + " WITH (FORCE)" * (kind == "postgres"))

@@ -42,7 +42,7 @@ class Recorder:
 
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         self.url = f"http://127.0.0.1:{self._server.server_port}"
-        threading.Thread(target=self._server.serve_forever, args=[0.01], daemon=True).start()
+        threading.Thread(target=self._server.serve_forever, args=[0.05], daemon=True).start()
 
     def paths(self):
         return [request.path for request in self.requests]
@@ -53,10 +53,11 @@ class Recorder:
 
 
 def eventually(condition):
-    end = time.monotonic() + 60
+    end, pause = time.monotonic() + 60, 0.01
     while not (value := condition()):
         assert time.monotonic() < end
-        time.sleep(0.01)
+        time.sleep(pause)
+        pause = min(pause * 1.5, 0.2)
     return value
 
 

@@ -42,7 +42,9 @@ def relay(app, recorder, on_commit):
 
     def forward(request):
         url = app.node.url + request.path
-        answer = httpx.request(request.method, url, json=request.body, timeout=60, trust_env=False)
+        answer = httpx.request(
+            request.method, url, json=request.body, timeout=60, trust_env=False, verify=False
+        )
         return answer.status_code, answer.json()
 
     def answer(request):
@@ -112,7 +114,7 @@ async def test_hooks_wait_for_an_unknown_outcome(app, recorder, files, commits):
 
     if not commits:
         url = f"{app.node.url}/v1/transactions/{app.gid}:abort"
-        await asyncio.to_thread(httpx.post, url, json={}, trust_env=False)
+        await asyncio.to_thread(httpx.post, url, json={}, trust_env=False, verify=False)
     assert app.ended() == ("committed" if commits else "aborted")
     app.hf = type(app.hf)(app.node.url)
     await app.assert_usable()
@@ -213,7 +215,9 @@ async def test_a_task_that_is_cancelled_as_it_opens_frees_its_locks(handfast_nod
 
     def answer(request):
         url = handfast_node.url + request.path
-        seen = httpx.request(request.method, url, json=request.body, timeout=60, trust_env=False)
+        seen = httpx.request(
+            request.method, url, json=request.body, timeout=60, trust_env=False, verify=False
+        )
         if not opened.is_set():
             opened.set()
             release.wait(60)

@@ -9,7 +9,7 @@ from handfast import AsyncHandfast, LockHeld, LockLost
 
 def take_away(node, name):
     url = f"{node.url}/v1/locks/{name}:release"
-    httpx.post(url, json={"reason": "a test"}, trust_env=False).raise_for_status()
+    httpx.post(url, json={"reason": "a test"}, trust_env=False, verify=False).raise_for_status()
 
 
 def test_a_lock_outlasts_its_ttl_and_is_free_after_its_block(hf):

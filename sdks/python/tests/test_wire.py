@@ -54,7 +54,7 @@ def declared(schemas):
 
 
 def test_the_types_agree_with_the_node(handfast_node):
-    document = httpx.get(f"{handfast_node.url}/openapi.json", trust_env=False).json()
+    document = httpx.get(f"{handfast_node.url}/openapi.json", trust_env=False, verify=False).json()
     schemas = document["components"]["schemas"]
     ours, theirs = {}, {}
     for name, hint in declared(schemas):

@@ -4,17 +4,27 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Handfast } from "handfast";
 import pg from "pg";
 
-import { query } from "../stage/databases.js";
 import { Stage } from "../stage/stage.js";
+
+const pools = new Map<string, pg.Pool>();
+
+/** Keeps its connections, because a new one costs far more than a statement. */
+async function query(url: string, sql: string): Promise<Record<string, unknown>[]> {
+  const pool = pools.get(url) ?? new pg.Pool({ connectionString: url }).on("error", () => null);
+  pools.set(url, pool);
+  return (await pool.query(sql)).rows;
+}
 
 /** Repeats a check until it passes. After a minute, its error is thrown. */
 async function eventually<T>(check: () => T | Promise<T>): Promise<T> {
-  for (const end = Date.now() + 60_000; ; await sleep(50)) {
+  const end = Date.now() + 60_000;
+  for (let pause = 20; ; pause = Math.min(pause * 1.5, 250)) {
     try {
       return await check();
     } catch (error) {
       if (Date.now() > end) throw error;
     }
+    await sleep(pause);
   }
 }
 
@@ -59,7 +69,10 @@ test("the shop keeps its books through kills of every process", async (t) => {
     jobSeconds: 0.1,
     print: process.env.SHOP_LOG ? console.error : () => undefined,
   });
-  t.after(() => stage.stop());
+  t.after(async () => {
+    await Promise.all([...pools.values()].map((pool) => pool.end()));
+    await stage.stop();
+  });
   await stage.start();
   const crash = async (name: string) => stage.processes.get(name)!.crash();
 

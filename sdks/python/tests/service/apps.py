@@ -3,13 +3,11 @@
 `/cards/7/charges` and `/cards/7/refunds` are a step, and `/payments` takes idempotency keys.
 """
 
-import functools
 import logging
 import socket
 import sys
 import uuid
 
-import pymysql
 from databases import Database
 
 from handfast import AsyncHandfast, Handfast, Refused
@@ -149,9 +147,6 @@ def django_app(database, is_async):
 def main(framework, url):
     logging.basicConfig(level=logging.WARNING)
     database = Database(url.partition(":")[0], url)
-    if database.kind == "mysql":
-        # Preparing TLS costs each of the check's many connections more than all its work.
-        pymysql.connect = functools.partial(pymysql.connect, ssl_disabled=True)
     is_async = framework.endswith("_async")
     make = {"fastapi": fastapi_app, "django": django_app}.get(framework.removesuffix("_async"))
     app = make(database, is_async) if make else flask_app(database)

@@ -68,7 +68,9 @@ def test_the_keys_pass_the_check(service, tmp_path):
 def test_a_node_calls_the_steps(service, monkeypatch):
     url, database = service
     before = credit(database)
-    unsigned = httpx.post(f"{url}/cards/7/charges", json={"amount": 5}, trust_env=False)
+    unsigned = httpx.post(
+        f"{url}/cards/7/charges", json={"amount": 5}, trust_env=False, verify=False
+    )
     assert (unsigned.status_code, unsigned.json()["code"]) == (401, "bad_signature")
 
     def charge(tx, name, amount):
@@ -95,7 +97,9 @@ def test_a_node_calls_the_steps(service, monkeypatch):
         }
         ask = {"resource": "cards", "call": "POST /ask"}
         begin = {"gid": "m", "open": True, "deadline_ms": 100, "ask": ask, "branches": [message]}
-        httpx.post(f"{node.url}/v1/transactions", json=begin, trust_env=False).raise_for_status()
+        httpx.post(
+            f"{node.url}/v1/transactions", json=begin, trust_env=False, verify=False
+        ).raise_for_status()
         with pytest.raises(Aborted):
             hf.wait("m")
         assert database.run("SELECT begun FROM handfast_barrier WHERE gid = 'm'") == [("barred",)]

@@ -200,7 +200,7 @@ def test_the_rust_layer_takes_the_same_requests_for_the_same(node, tmp_path):
                 headers |= {"authorization": "Bearer x", "cookie": "b=2; a=1"}
                 first = service.send(path="/pay?a=%20", headers=headers, content=body)
                 again = httpx.post(
-                    f"{url}/pay?a=%20", headers=headers, content=body, trust_env=False
+                    f"{url}/pay?a=%20", headers=headers, content=body, trust_env=False, verify=False
                 )
                 assert (again.status_code, again.content) == (201, first.content)
         finally:

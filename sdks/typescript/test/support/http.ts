@@ -22,9 +22,11 @@ export async function serve(listener: RequestListener): Promise<TestServer> {
 
 /** Polls until the condition gives something truthy. */
 export async function until<T>(condition: () => T | Promise<T>): Promise<NonNullable<T>> {
-  for (const end = Date.now() + 30_000; Date.now() < end; await sleep(20)) {
+  const end = Date.now() + 30_000;
+  for (let pause = 10; Date.now() < end; pause = Math.min(pause * 1.5, 200)) {
     const value = await condition();
     if (value) return value;
+    await sleep(pause);
   }
   throw new Error(`never true: ${condition.toString()}`);
 }
