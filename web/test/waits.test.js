@@ -67,7 +67,9 @@ it("a signal is sent, and a delayed delivery is cancelled", { role: "write" }, a
 });
 
 it("a delivery that is stuck for its time gets another one", { role: "operate" }, async (tab) => {
-  const { page, open, stage, axe } = tab;
+  const { page, open, stage, axe, allow } = tab;
+  // The dry run refuses "tomorrow".
+  allow(/status of 422/);
   const branches = [
     { name: "pause", kind: "wait", signal: "go" },
     { name: "tell", resource: "mail", kind: "deliver", do: "POST /tell", until: "{{pause.at}}" },
