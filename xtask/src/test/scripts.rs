@@ -26,10 +26,11 @@ pub struct Script {
 }
 
 /// Every such script. The suites with the longest files come first.
-pub static SCRIPTS: [Script; 6] = [
+pub static SCRIPTS: [Script; 7] = [
     Script::new("sdks/conformance/check", "scenarios", "test_*.py", &["python3", "npm"]),
     Script::new("examples/shop/python/start", "", "test_*.py", &["python3"]),
     Script::new("examples/shop/typescript/start", "test", "*.test.ts", &["npm"]),
+    Script::new("examples/order/third-party/start", "", "test_books.py", &["npm", "mvn"]),
     Script::new("web/check", "test", "*.test.js", &["npm", "chromium"]),
     Script::new("sdks/python/check", "tests", "test_*.py", &["python3"]),
     Script::new("sdks/typescript/check", "", "*.test.?s", &["npm"]),
