@@ -11,6 +11,9 @@ use rustix::process::geteuid;
 
 use crate::{Result, install::find_in_path, process::output};
 
+/// Says where the programs are, to a process that has another temporary directory.
+pub const PARENT_VARIABLE: &str = "HANDFAST_TEST_PROGRAMS_IN";
+
 /// Written last, so that an installation that was interrupted is not used.
 const COMPLETE: &str = "handfast-installed";
 
@@ -48,7 +51,8 @@ impl Conda {
 /// be unable to enter.
 pub fn root() -> Result<PathBuf> {
     let user = geteuid().as_raw();
-    let root = env::temp_dir().join(format!("handfast-programs-{user}"));
+    let parent = env::var_os(PARENT_VARIABLE).map_or_else(env::temp_dir, PathBuf::from);
+    let root = parent.join(format!("handfast-programs-{user}"));
     fs::create_dir_all(&root)?;
     let found = fs::symlink_metadata(&root)?;
     if !found.is_dir() || found.uid() != user {

@@ -7,6 +7,7 @@ mod cluster;
 mod job;
 mod plan;
 mod queue;
+mod scratch;
 mod scripts;
 mod suites;
 mod summary;
@@ -91,11 +92,13 @@ pub fn run(options: &Options) -> Result<()> {
     // One test starts it, and must not wait for an installation or ask for a password.
     install(&[Patroni::NEEDS])?;
 
-    let started = Instant::now();
+    let (started, in_memory) = (Instant::now(), scratch::use_memory());
     let shared = start_shared_servers(&mut jobs, options.keep, &interrupt, &mut summary)?;
     let mut variables = shared.variables();
     let binary = repo::target_directory()?.join("debug/handfast");
     variables.push(("HANDFAST_BINARY", binary.display().to_string()));
+    variables.extend(caches()?);
+    variables.extend(in_memory);
     variables.extend(options.long.then(|| ("HANDFAST_TEST_LONG", "1".into())));
     let settings = queue::Settings { workers: options.workers(), keep: options.keep, variables };
     queue::run(jobs, &settings, &interrupt, &mut summary)?;
@@ -104,6 +107,17 @@ pub fn run(options: &Options) -> Result<()> {
         println!("{}", plan::NOT_IN_QUICK);
     }
     verdict
+}
+
+/// Lets Python and Node.js keep what they compile. Each file of tests is a process, and many tests
+/// start further ones.
+fn caches() -> Result<[(&'static str, String); 3]> {
+    let target = repo::target_directory()?;
+    Ok([
+        ("PYTHONDONTWRITEBYTECODE", String::new()),
+        ("PYTHONPYCACHEPREFIX", target.join("pycache").display().to_string()),
+        ("NODE_COMPILE_CACHE", target.join("node-cache").display().to_string()),
+    ])
 }
 
 /// Installs MySQL and the newest PostgreSQL if a job needs them. If that fails, removes these jobs
