@@ -190,12 +190,14 @@ fn answer_view(
     Told { answer, known }: Told,
     ack: AckWhen,
 ) -> Result<wire::Transaction, Rejected> {
+    // A refusal holds whatever the transaction does.
+    let answered = view::answered(gid, answer, ack)?;
     let branches = match known.map(|known| known.view) {
         // The answer alone would not say what it waits for.
         Some(view) if !view.waiting.is_empty() && view.reason.is_none() => return Ok(view),
         view => view.map(|view| view.branches).unwrap_or_default(),
     };
-    Ok(wire::Transaction { branches, ..view::answered(gid, answer, ack)? })
+    Ok(wire::Transaction { branches, ..answered })
 }
 
 fn ack_when(ack: wire::AckWhen) -> AckWhen {
