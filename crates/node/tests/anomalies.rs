@@ -41,8 +41,10 @@ impl Shop {
         tokio::spawn(driver);
         let name = format!("shop_{}", uuid::Uuid::now_v7().simple());
         let tables = blocks("sql").next().unwrap();
+        // Other tests leave Handfast's tables in `public`, where this user has no rights.
         let make = format!(
-            "CREATE USER {name}; CREATE SCHEMA AUTHORIZATION {name}; SET ROLE {name}; {tables}"
+            "CREATE USER {name}; ALTER USER {name} SET search_path = {name};
+             CREATE SCHEMA AUTHORIZATION {name}; SET ROLE {name}; {tables}"
         );
         db.batch_execute(&make).await.unwrap();
         let url = format!("postgres://{name}@{}", url.split_once('@').unwrap().1);
