@@ -10,15 +10,13 @@
 //! participants that prepare can list their prepared branches. Services cannot, so a plan is
 //! durable before the first call leaves.
 
+mod calls;
+
 use alloc::{boxed::Box, string::String, vec::Vec};
 use serde::{Deserialize, Serialize, Serializer, ser::SerializeStruct};
 
-use crate::{
-    rules::Rules,
-    transaction::Index,
-    vote::Proof,
-    work::{Sql, Work},
-};
+pub use self::calls::{Call, Calls, Poll, Responses};
+use crate::{rules::Rules, transaction::Index, vote::Proof, work::Work};
 
 /// What a branch does before and after the decision.
 #[derive(
@@ -255,109 +253,6 @@ impl Default for Patience {
     }
 }
 
-/// The calls of a branch at its service, or the local transactions of a branch at its database.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Calls {
-    /// A step's do, a reservation's try, or the delivery.
-    pub act: Call,
-    /// Makes a reservation final.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub confirm: Option<Call>,
-    /// A step's undo, or a reservation's cancel. A step without one stays done after an abort.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub undo: Option<Call>,
-    /// Whether the answer 404 or 410 to an undo or cancel means that there is nothing to undo.
-    #[serde(default, skip_serializing_if = "is_false")]
-    pub absent_is_undone: bool,
-    /// For a delivery: deliveries with the same key at the same resource arrive in the order of
-    /// their decisions.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub order_key: Option<String>,
-}
-
-impl Calls {
-    /// Returns these calls as the replacement of others. A call that has changed gets a new
-    /// idempotency key: with the old key, a service that stores its answers would repeat the old
-    /// one, or refuse the key.
-    pub fn replacing(mut self, before: &Self) -> Self {
-        self.act.replace(&before.act);
-        for (call, before) in [(&mut self.confirm, &before.confirm), (&mut self.undo, &before.undo)]
-        {
-            if let (Some(call), Some(before)) = (call, before) {
-                call.replace(before);
-            }
-        }
-        self
-    }
-
-    /// The same calls, with idempotency keys that no service has seen.
-    pub fn with_fresh_keys(mut self) -> Self {
-        let others = [&mut self.confirm, &mut self.undo].into_iter().flatten();
-        for call in others.chain([&mut self.act]) {
-            call.key = call.key.saturating_add(1);
-        }
-        self
-    }
-}
-
-/// One HTTP request, or one local transaction. Path, headers and body may refer to outputs,
-/// `{{branch.field}}`, and to the transaction's input, `{{input.field}}`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
-pub struct Call {
-    /// The HTTP method, such as `POST`.
-    #[serde(default)]
-    pub method: String,
-    /// Added to the resource's address; starts with `/`.
-    #[serde(default)]
-    pub path: String,
-    /// Sent in addition to the resource's own headers.
-    #[serde(default)]
-    pub headers: Vec<(String, String)>,
-    /// JSON; empty for no body.
-    #[serde(default)]
-    pub body: String,
-    /// How often an operator changed its idempotency key.
-    #[serde(default)]
-    pub key: u32,
-    /// Statements that commit locally, instead of a request. Method and path are empty then.
-    #[serde(default)]
-    pub sql: Option<Box<Sql>>,
-}
-
-/// A call with statements lacks the fields `method` and `path`, which older programs require. So
-/// they cannot take it for a request.
-impl Serialize for Call {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        #[derive(Serialize)]
-        struct Written<'a> {
-            #[serde(skip_serializing_if = "Option::is_none")]
-            method: Option<&'a str>,
-            #[serde(skip_serializing_if = "Option::is_none")]
-            path: Option<&'a str>,
-            #[serde(skip_serializing_if = "<[_]>::is_empty")]
-            headers: &'a [(String, String)],
-            #[serde(skip_serializing_if = "str::is_empty")]
-            body: &'a str,
-            #[serde(skip_serializing_if = "is_zero")]
-            key: u32,
-            #[serde(skip_serializing_if = "Option::is_none")]
-            sql: Option<&'a Sql>,
-        }
-        let Self { method, path, headers, body, key, sql } = self;
-        let [method, path] = [method, path].map(|text| sql.is_none().then_some(text.as_str()));
-        Written { method, path, headers, body, key: *key, sql: sql.as_deref() }.serialize(to)
-    }
-}
-
-impl Call {
-    fn replace(&mut self, before: &Self) {
-        self.key = before.key;
-        if self != before {
-            self.key = before.key.saturating_add(1);
-        }
-    }
-}
-
 /// The purpose of a call to a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Verb {
@@ -452,8 +347,4 @@ impl Plan {
 
 fn is_false(flag: &bool) -> bool {
     !flag
-}
-
-fn is_zero(number: &u32) -> bool {
-    *number == 0
 }

@@ -77,6 +77,7 @@ mod queued;
 mod records;
 mod repair;
 mod replies;
+mod responses;
 mod session;
 mod signals;
 mod state;
@@ -98,6 +99,7 @@ pub use messages::{
     AckWhen, Begin, Branch, Case, CaseBranch, Decision, Index, Input, Reason, Timer, Tried, Voted,
 };
 pub use records::Record;
+pub use responses::Response;
 pub use signals::{Late, Receipt};
 pub use state::{Fate, Known, KnownBranch, Saved};
 pub use turns::WAITS_BRIEFLY_MS;
@@ -154,6 +156,7 @@ impl Machine for Transaction {
                 step.accepted(run, branch, undo, now_ms);
             }
             Input::Returned { run, branch, output } => step.returned(run, branch, output),
+            Input::Responded { run, branch, response } => step.responded(run, branch, *response),
             Input::Fired(Timer::Due(run, branch, round)) => step.due(run, branch, round),
             Input::Seen { run, branch, committed, detail } => {
                 step.seen(run, branch, committed, detail);

@@ -105,6 +105,7 @@ pub struct RetryAfter {
     /// Whether the call may have taken effect all the same.
     pub may_be_done: bool,
     /// Whether the service may still work on an earlier try of the same call. Then this one costs
-    /// time, but is no failed try.
+    /// time, but is no failed try. Without `may_be_done`, the service has said that it works on it,
+    /// so the call has arrived.
     pub is_worked_on: bool,
 }

@@ -27,6 +27,10 @@ pub struct Course {
     pub(super) replies: [Replies; 2],
     /// Its output, if that is not its proof.
     output: Option<Proof>,
+    /// What is used of the response to its do or try.
+    pub(super) response: Option<Proof>,
+    /// Whether its service has begun the work, so that its result is polled.
+    pub(super) is_polled: bool,
 }
 
 /// The time in which a branch waits.
@@ -263,7 +267,22 @@ impl Known {
             Record::Returned { branch, output } => {
                 self.change(*branch, |course, _| course.output = Some(output.clone()));
             }
+            Record::Responded { branch, response } if !response.values.0.is_empty() => {
+                self.change(*branch, |course, fate| {
+                    course.response = Some(response.values.clone());
+                    if response.begins_polling {
+                        (course.is_polled, *fate) = (true, Fate::Open);
+                    }
+                });
+            }
             _ => {}
+        }
+    }
+
+    /// The do of a step has changed, so it is sent again, unless only the undo is left.
+    pub(super) fn stop_polling(&mut self, branch: Index) {
+        if self.decision.is_none() && self.polling(branch).is_some() {
+            self.change(branch, |course, _| course.is_polled = false);
         }
     }
 

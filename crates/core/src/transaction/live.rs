@@ -374,6 +374,8 @@ pub struct Progress {
     pub is_worked_on: bool,
     /// Whether the driver was asked to check its rules, and has not answered.
     pub is_checked: bool,
+    /// Whether an operator has changed the rules for the responses to its do or try.
+    pub has_new_rules: bool,
     /// Failed calls that may have arrived, since the node started.
     pub tries: u32,
     /// Failed calls that do not count as tries, since then: they did not arrive, or the service did

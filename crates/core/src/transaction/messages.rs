@@ -3,7 +3,7 @@
 use alloc::{boxed::Box, string::String, sync::Arc, vec::Vec};
 use serde::{Deserialize, Serialize};
 
-use super::Command;
+use super::{Command, Response};
 use crate::{
     id::{RequestId, RunId},
     plan::{Planned, Terms},
@@ -143,6 +143,15 @@ pub enum Input {
         branch: Index,
         /// The output.
         output: Proof,
+    },
+    /// A service's response is to be recorded. It must come before the call's answer.
+    Responded {
+        /// The run.
+        run: RunId,
+        /// The branch.
+        branch: Index,
+        /// The response.
+        response: Box<Response>,
     },
 }
 

@@ -41,10 +41,7 @@ impl<'a> Step<'a> {
             Reply::Refused(refusal) if !progress.may_be_done && known.can_abort_for(branch) => {
                 return self.voted(known.run, branch, Vote::No(refusal));
             }
-            Reply::InProgress(after_ms) => {
-                progress.last_answer = Some("in progress".into());
-                return self.wait(known.run, branch, after_ms);
-            }
+            Reply::InProgress(after_ms) => return self.ask_again(known, branch, after_ms),
             Reply::Refused(Refusal { message, .. }) => refused(&message),
             Reply::Unsent(detail) => Failed::unsent(detail),
             Reply::RetryAfter(later) => Failed { how: How::Unknown, ..later.into() },

@@ -230,6 +230,8 @@ impl Step<'_> {
             let state = "it may be done as it was; it can be edited when its turn comes again";
             return self.reply(request, Answer::WrongState(state));
         }
+        let before = known.calls(branch).map(|calls| &calls.act.responses);
+        progress.has_new_rules |= is_voting && before != Some(&calls.act.responses);
         let uses = Some(uses).filter(|uses| known.uses(branch) != Some(uses));
         let work = Work::Calls(Box::new(calls));
         self.promise(Record::Edited { branch, work, uses, reason }, |step| {

@@ -2,7 +2,10 @@
 
 use alloc::{boxed::Box, string::String, sync::Arc, vec::Vec};
 
-use super::messages::{Branch, Case, Decision, Index, Tried, is_empty};
+use super::{
+    Response,
+    messages::{Branch, Case, Decision, Index, Tried, is_empty},
+};
 use crate::{
     plan::Plan,
     protocol::{
@@ -227,6 +230,13 @@ records! {
             branch: Index,
             /// The output.
             output: Proof,
+        },
+        /// A service's response has matched a rule, or is needed later.
+        Responded {
+            /// The branch.
+            branch: Index,
+            /// The response.
+            response: Response,
         },
     }
 }

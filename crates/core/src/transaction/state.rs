@@ -375,7 +375,8 @@ impl Known {
             | Record::TimedOut { .. }
             | Record::Signalled { .. }
             | Record::Replied { .. }
-            | Record::Returned { .. } => self.apply_to_course(record),
+            | Record::Returned { .. }
+            | Record::Responded { .. } => self.apply_to_course(record),
             Record::Begun { .. }
             | Record::PreCommitted { .. }
             | Record::Decided { .. }
@@ -410,6 +411,10 @@ impl Known {
     }
 
     fn edit(&mut self, branch: Index, work: &Work, uses: Option<&Vec<Index>>) {
+        let key = self.calls(branch).map(|calls| calls.act.key);
+        if matches!(work, Work::Calls(calls) if Some(calls.act.key) != key) {
+            self.stop_polling(branch);
+        }
         let Some(plan) = &mut self.plan else { return };
         let Plan { branches, terms, .. } = Arc::make_mut(plan);
         if let Some(planned) = branches.get_mut(usize::from(branch)) {

@@ -30,7 +30,7 @@ use super::{
 use crate::{
     id::{RequestId, RunId},
     machine::Machine,
-    plan::{CallContext, Kind, Plan, Verb},
+    plan::{CallContext, Kind, Patience, Plan, Verb},
     vote::{Cause, Proof, Refusal, Reply, Vote},
 };
 
@@ -93,6 +93,16 @@ impl Step<'_> {
         Some((voting.run, voting.plan.clone()?))
     }
 
+    /// The retries of a step or reservation now. Polls have a time limit of their own, and a failed
+    /// one says nothing about the work.
+    fn patience(&self, plan: &Plan, branch: Index) -> Patience {
+        let patience = plan.patience(branch);
+        match self.known.and_then(|known| known.polling(branch)) {
+            Some(poll) => Patience { attempts: None, within_ms: Some(poll.within_ms), ..patience },
+            None => patience,
+        }
+    }
+
     /// Starts every branch whose turn has come.
     pub(super) fn take_turns(&mut self) {
         let Some((run, plan)) = self.plan() else { return self.prepare_next() };
@@ -129,7 +139,7 @@ impl Step<'_> {
     fn ask_to_do(&mut self, branch: Index) {
         let Some(voting) = &self.live.voting else { return };
         let Some(plan) = voting.plan.clone() else { return self.prepare_next() };
-        let insists = self.past_no_return().is_some();
+        let (insists, patience) = (self.past_no_return().is_some(), self.patience(&plan, branch));
         let progress = &mut self.live.progress[usize::from(branch)];
         (progress.is_begun, progress.activity) = (true, Activity::Doing);
         // A service that answered "in progress" explicitly will do so again, so this call does not
@@ -138,7 +148,7 @@ impl Step<'_> {
         let context = voting.context(self.known, &plan, branch, progress.calls().saturating_add(1));
         let within_ms = match insists {
             true => plan.branches[usize::from(branch)].persistence.call_ms,
-            false => plan.patience(branch).call_within_ms(progress.spent_ms),
+            false => patience.call_within_ms(progress.spent_ms),
         };
         self.out.effect(Effect::Call {
             run: voting.run,
@@ -202,6 +212,10 @@ impl Step<'_> {
         }
         progress.activity = Activity::Idle;
         progress.heard(&reply);
+        let is_certain = |known: &Known| known.is_refusal_certain(branch, progress);
+        if matches!(reply, Reply::Refused(_)) && self.known.is_some_and(is_certain) {
+            progress.may_be_done = false;
+        }
         if !matches!(reply, Reply::InProgress(_)) {
             progress.tried = Some(Tried::again(progress.tried, took_ms));
         }
@@ -224,6 +238,11 @@ impl Step<'_> {
             Reply::Done(output) => self.done(run, branch, output, None),
             Reply::Refused(refusal) => self.refused(run, branch, refusal),
             Reply::InProgress(after_ms) => {
+                if self.known.is_some_and(|known| known.polling(branch).is_some()) {
+                    // Failures that are spread over a long job must not add up.
+                    let progress = &mut self.live.progress[usize::from(branch)];
+                    (progress.tries, progress.unsent) = (0, 0);
+                }
                 self.do_later(run, branch, (after_ms, after_ms), "in progress".into());
             }
             Reply::Unsent(detail) => self.do_again(run, branch, Failed::unsent(detail)),
@@ -281,10 +300,9 @@ impl Step<'_> {
 
     fn do_again(&mut self, run: RunId, branch: Index, failed: Failed) {
         let Some((_, plan)) = self.plan() else { return };
-        let Failed { detail, how, after_ms } = failed;
+        let (Failed { detail, how, after_ms }, patience) = (failed, self.patience(&plan, branch));
         let progress = &mut self.live.progress[usize::from(branch)];
         progress.count(how);
-        let patience = plan.patience(branch);
         if how == How::Broken {
             let wait_ms = patience.cap_ms;
             return self.do_stuck(run, branch, wait_ms, detail);
@@ -328,9 +346,9 @@ impl Step<'_> {
         detail: String,
     ) {
         let Some((_, plan)) = self.plan() else { return };
+        let patience = self.patience(&plan, branch);
         let progress = &mut self.live.progress[usize::from(branch)];
         progress.last_answer = Some(detail.as_str().into());
-        let patience = plan.patience(branch);
         let Some(wait_ms) = patience.wait_within_ms(progress.spent_ms, wait_ms, least_ms) else {
             return self.lose_patience(run, branch, &detail);
         };

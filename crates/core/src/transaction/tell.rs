@@ -74,7 +74,8 @@ impl<'a> Step<'a> {
         match plan.kind(branch) {
             Kind::Prepare => true,
             Kind::Step => plan.followers(branch).all(|other| {
-                let is_undone = is_over(other) && activity(other) != Activity::Doing;
+                let is_over = is_over(other) || known.is_passed_over(other);
+                let is_undone = is_over && activity(other) != Activity::Doing;
                 plan.kind(other) != Kind::Step || is_undone
             }),
             Kind::Deliver => {
@@ -123,10 +124,7 @@ impl<'a> Step<'a> {
                 let failed = Failed { how: How::Unknown, ..later.into() };
                 self.try_later(known, branch, failed);
             }
-            Ack::InProgress(after_ms) => {
-                progress.last_answer = Some("in progress".into());
-                self.wait(run, branch, after_ms);
-            }
+            Ack::InProgress(after_ms) => self.ask_again(known, branch, after_ms),
         }
     }
 
@@ -196,8 +194,12 @@ impl<'a> Step<'a> {
         let is_new =
             matches!(known.branches[usize::from(branch)].fate, Fate::Open | Fate::Rerun(_));
         if is_over && is_new {
-            self.out.note(Record::Stuck { branch, detail });
+            let stuck = Record::Stuck { branch, detail };
+            self.out.note(stuck.clone());
             self.tell_stuck();
+            if known.may_be_passed_over(branch) {
+                self.announce_after(known, &stuck);
+            }
         }
     }
 
@@ -307,7 +309,10 @@ impl Progress {
         match reply {
             Reply::Done(_) | Reply::Refused(_) => self.is_worked_on = false,
             Reply::Broken(_) => (self.may_be_done, self.is_worked_on) = (true, false),
-            Reply::InProgress(_) => (self.may_be_done, self.is_worked_on) = (true, true),
+            Reply::InProgress(_)
+            | Reply::RetryAfter(RetryAfter { may_be_done: false, is_worked_on: true, .. }) => {
+                (self.may_be_done, self.is_worked_on) = (true, true);
+            }
             Reply::RetryAfter(RetryAfter { may_be_done: true, .. }) | Reply::Unknown(_) => {
                 self.may_arrive()
             }

@@ -122,6 +122,9 @@ impl Display for Input {
             Self::Accepted { run, branch, undo, now_ms } => {
                 write!(f, "accepted {run} #{branch}{} at {now_ms}", word(*undo, " undo"))
             }
+            Self::Responded { run, branch, response } => {
+                write!(f, "responded {run} #{branch} {}", response.status)
+            }
             Self::Returned { run, branch, output } => {
                 write!(f, "returned {run} #{branch} {}", output.0)
             }
@@ -366,6 +369,10 @@ fn write_course(record: &Record, f: &mut Formatter<'_>) -> fmt::Result {
             refused.iter().try_for_each(|reason| write!(f, " refused: {reason}"))
         }
         Record::Returned { branch, output } => write!(f, "Returned #{branch} {}", output.0),
+        Record::Responded { branch, response } => {
+            let polled = if response.begins_polling { ", polled" } else { "" };
+            write!(f, "Responded #{branch} {}{polled}", response.status)
+        }
         other => write!(f, "{other:?}"),
     }
 }

@@ -79,6 +79,10 @@ pub const MIGRATIONS: &[&str] = &[
     "
     -- A plan may be serializable, a branch may scan keys or read events, a group may stop loops.
 ",
+    "
+    -- A call may have rules for its responses, an edit may repair conditions, and a commit may
+    -- follow an abort after a restore.
+",
 ];
 
 /// Migrates the database at `file` through `migrations`, all of them or none; returns whether it
