@@ -146,6 +146,30 @@ macro_rules! branch_methods {
                 self
             }
 
+            /// Says what the service's responses to the step, reservation or delivery mean.
+            pub fn responses(mut self, responses: $crate::Responses) -> Self {
+                if let Some(branch) = self.last_branch() {
+                    branch.responses = Some(responses);
+                }
+                self
+            }
+
+            /// Polls the result of the step, once its service has answered that it is in progress.
+            pub fn poll(mut self, poll: $crate::Poll) -> Self {
+                if let Some(branch) = self.last_branch() {
+                    branch.poll = Some(poll.into());
+                }
+                self
+            }
+
+            /// Undoes the earlier steps even if this step's undo lacks the output that it needs.
+            pub fn continue_without_output(mut self) -> Self {
+                if let Some(branch) = self.last_branch() {
+                    branch.without_output = Some($crate::WithoutOutput::Continue);
+                }
+                self
+            }
+
             /// Deliveries with the same key to the same resource arrive in the order of their
             /// decisions.
             pub fn order_key(mut self, key: &str) -> Self {

@@ -35,6 +35,8 @@ mod overview;
 mod projection;
 mod raw_json;
 mod read_events;
+mod responses;
+mod retry;
 mod saga;
 mod schema;
 mod search;
@@ -68,6 +70,8 @@ pub use overview::*;
 pub use projection::*;
 pub use raw_json::*;
 pub use read_events::ReadEvents;
+pub use responses::*;
+pub use retry::{Retry, duration_ms};
 pub use saga::*;
 pub use schema::*;
 pub use search::*;
@@ -93,6 +97,9 @@ pub struct BeginTransaction {
     /// unless the node is configured otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
+    /// `timeout_ms` with a unit, such as `5s`, or a template over the input.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<String>,
     /// When the request is answered: at the decision (default), or when every branch has applied
     /// it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -126,6 +133,9 @@ pub struct BeginTransaction {
     /// of branches that prepare.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline_ms: Option<u64>,
+    /// `deadline_ms` with a unit, such as `10m`, or a template over the input.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub deadline: Option<String>,
     /// The values that calls can use as `{{input.field}}`: an object.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub input: Option<serde_json::Value>,
@@ -142,6 +152,9 @@ pub struct BeginTransaction {
     /// How long to wait for the locks. If it is over, the transaction does not begin. Default 5000.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub lock_wait_ms: Option<u64>,
+    /// `lock_wait_ms` with a unit, such as `5s`, or a template over the input.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub lock_wait: Option<String>,
     /// 1 to 64 branches with different names. An open transaction may begin without any.
     #[serde(default)]
     pub branches: Vec<Branch>,

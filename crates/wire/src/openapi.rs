@@ -9,8 +9,9 @@ use utoipa::{
 };
 
 use super::{
-    Branch, Call, Expect, KeyOp, LockMode, Permits, RawJson, Require, Scan, ShardOp, Statement,
-    StatementOptions, branch::fields::Read, service::Whole, wait::WithReason,
+    Branch, Call, Expect, KeyOp, LockMode, Permits, RawJson, Require, ResponseRule, Retry, Scan,
+    ShardOp, Statement, StatementOptions, branch::fields::Read, retry::WithUnits, service::Whole,
+    wait::WithReason,
 };
 
 fn text(description: &str) -> Object {
@@ -58,7 +59,8 @@ impl PartialSchema for Call {
                            `message`.\n\nPath, headers and body may hold \
                            `{{branch.field}}`, from what a branch before it has put out, and \
                            `{{input.field}}`. In a path a value is percent-encoded; a string of \
-                           the body that is nothing but one of these becomes the value itself.";
+                           the body that is nothing but one of these becomes the value itself. \
+                           A template can also be an expression in CEL.";
         OneOfBuilder::new()
             .description(Some(description))
             .item(text("Method and path: `POST /bookings`."))
@@ -80,6 +82,29 @@ impl ToSchema for Branch {
         Read::schemas(schemas);
     }
 }
+
+impl PartialSchema for Retry {
+    fn schema() -> RefOr<Schema> {
+        WithUnits::schema()
+    }
+}
+
+impl ToSchema for Retry {}
+
+impl PartialSchema for ResponseRule {
+    fn schema() -> RefOr<Schema> {
+        let status = ObjectBuilder::new().schema_type(Type::Integer);
+        let other = "A class such as `4xx`, or a condition in CEL over `status`, `headers`, `body` \
+                     and `input`.";
+        OneOfBuilder::new()
+            .description(Some("Selects responses of a service."))
+            .item(status.description(Some("A status, such as 402.")))
+            .item(text(other))
+            .into()
+    }
+}
+
+impl ToSchema for ResponseRule {}
 
 impl PartialSchema for ShardOp {
     fn schema() -> RefOr<Schema> {

@@ -313,6 +313,9 @@ pub struct Resource {
     /// also given while the resource is down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oldest_in_doubt_ms: Option<u64>,
+    /// The time limit of a call, whatever its branch allows; absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub call_timeout_ms: Option<u64>,
     /// When it was last scanned, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scanned_at_ms: Option<u64>,

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 #[cfg(feature = "openapi")]
 use utoipa::ToSchema;
 
-use super::{AckWhen, Branch, FindingLevel, Wait, not_null, wait::is_zero};
+use super::{AckWhen, Branch, FindingLevel, Responses, Retry, Wait, not_null, wait::is_zero};
 
 /// The definition of a saga. A version never changes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -30,9 +30,15 @@ pub struct SagaDefinition {
     /// The time in which all branches that prepare must vote.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
+    /// `timeout_ms` with a unit, such as `5s`, or a template over the input.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<String>,
     /// The time in which a run must be decided; otherwise it aborts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline_ms: Option<u64>,
+    /// `deadline_ms` with a unit, such as `10m`, or a template over the input.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub deadline: Option<String>,
     /// Locks that a run holds from before its first branch until it has ended everywhere. They can
     /// contain `{{input.field}}`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -40,8 +46,31 @@ pub struct SagaDefinition {
     /// How long a run waits for its locks before it is refused. Default 5000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lock_wait_ms: Option<u64>,
+    /// `lock_wait_ms` with a unit, such as `5s`, or a template over the input.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub lock_wait: Option<String>,
+    /// What every branch has that does not say otherwise.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub defaults: Option<Defaults>,
     /// The branches of a run, in the order of the list unless `after` says otherwise.
     pub branches: Vec<Branch>,
+}
+
+/// The defaults of a saga's branches. A branch overrides single fields and single rules.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Defaults {
+    /// For every step, reservation and delivery.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry: Option<Retry>,
+    /// For every undo, confirm and cancel.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undo_retry: Option<Retry>,
+    /// For every `do`, `try` and `message` at a service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub responses: Option<Responses>,
 }
 
 /// How hard it is to undo a step. Only `handfast saga lint` uses this.

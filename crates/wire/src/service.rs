@@ -10,7 +10,7 @@ use serde::{
 #[cfg(feature = "openapi")]
 use utoipa::ToSchema;
 
-use super::{Statement, not_null};
+use super::{Responses, Statement, not_null};
 
 /// An HTTP request to the branch's resource: `"POST /bookings"`, or an object with headers and
 /// body. At a database, `do` and `undo` are statements instead: `{"sql": […]}`. At a broker,
@@ -36,6 +36,9 @@ pub struct Call {
     /// The command, for a broker. Its receiver answers with a reply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<Box<Message>>,
+    /// What the service's responses to this call mean.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub responses: Option<Box<Responses>>,
 }
 
 impl Call {
@@ -95,6 +98,12 @@ impl Call {
         self.body = Some(body.into());
         self
     }
+
+    /// Says what the service's responses to this call mean.
+    pub fn responses(mut self, responses: Responses) -> Self {
+        self.responses = Some(responses.into());
+        self
+    }
 }
 
 impl From<&str> for Call {
@@ -131,6 +140,10 @@ pub(super) struct Whole {
     /// The command of a `do` or `undo` at a broker. Its receiver answers with a reply.
     #[serde(default, deserialize_with = "not_null")]
     message: Option<Message>,
+    /// What the service's responses to this call mean. An edit that has nothing else adds these
+    /// rules, and keeps the call.
+    #[serde(default, deserialize_with = "not_null")]
+    responses: Option<Responses>,
 }
 
 impl<'de> Deserialize<'de> for Call {
@@ -148,11 +161,13 @@ impl<'de> Deserialize<'de> for Call {
             }
 
             fn visit_map<M: MapAccess<'de>>(self, map: M) -> Result<Call, M::Error> {
-                let Whole { call, headers, body, sql, message } =
+                let Whole { call, headers, body, sql, message, responses } =
                     Whole::deserialize(MapAccessDeserializer::new(map))?;
-                let call = call.or_else(|| (sql.is_some() || message.is_some()).then(String::new));
+                let has_other = sql.is_some() || message.is_some() || responses.is_some();
+                let call = call.or_else(|| has_other.then(String::new));
                 let call = call.ok_or_else(|| M::Error::missing_field("call"))?;
-                Ok(Call { call, headers, body, sql, message: message.map(Box::new) })
+                let (message, responses) = (message.map(Box::new), responses.map(Box::new));
+                Ok(Call { call, headers, body, sql, message, responses })
             }
         }
         from.deserialize_any(LineOrWhole)
@@ -203,31 +218,6 @@ impl Message {
         self.to = Some(destination.into());
         self
     }
-}
-
-/// How calls are retried. Absent fields have their defaults.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema))]
-#[serde(deny_unknown_fields)]
-pub struct Retry {
-    /// The maximum number of attempts with an unknown result. After them, the transaction of a step
-    /// or reservation aborts (default 5). An undo, confirm, cancel or delivery is stuck, and
-    /// Handfast continues to retry it slowly (default 15).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub attempts: Option<u32>,
-    /// The time limit for all attempts. Default 30 s for a step or reservation, and no limit for
-    /// others.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub within_ms: Option<u64>,
-    /// The wait after the first attempt; it doubles after each. Default 500.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub first_ms: Option<u64>,
-    /// The longest wait. Default 10 s for a step or reservation, and 5 min for others.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub cap_ms: Option<u64>,
-    /// The time limit for one call. Default 10 s.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub call_ms: Option<u64>,
 }
 
 /// The call that asks whether the caller's local transaction has committed.

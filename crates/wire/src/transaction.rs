@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 #[cfg(feature = "openapi")]
 use utoipa::ToSchema;
 
-use super::{BranchKind, Decide, Outcome, Skipped, State, Waiting};
+use super::{BranchKind, Decide, Outcome, Responses, Skipped, State, Waiting, WithoutOutput};
 
 /// The current state of a transaction.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -165,6 +165,18 @@ pub struct BranchView {
     /// The last answer of the participant that was not a success.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_answer: Option<String>,
+    /// The HTTP status of that answer, if this node has heard it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_status: Option<u16>,
+    /// What to do about that answer, such as the rule to add.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cure: Option<String>,
+    /// Why the branch does not run as it was asked to: its resource has a lower time limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+    /// `continue` if the step's undo lacks its output, and the steps before it do not wait for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub without_output: Option<WithoutOutput>,
     /// When the next attempt is made, in milliseconds since 1970; absent while a call is running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_attempt_at_ms: Option<u64>,
@@ -182,7 +194,7 @@ pub struct BranchView {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 pub struct CallView {
-    /// `do`, `undo`, `deliver`, `try`, `confirm` or `cancel`.
+    /// `do`, `undo`, `deliver`, `try`, `confirm`, `cancel` or `poll`.
     pub verb: String,
     /// Method and path: `POST /bookings`. It is `SQL` for statements.
     pub call: String,
@@ -195,6 +207,9 @@ pub struct CallView {
     /// The body, sent as JSON; absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub body: Option<serde_json::Value>,
+    /// The rules for its responses, without those of the resource.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub responses: Option<Responses>,
     /// The call with its values, as it is or would be sent. It does not say that the call was made.
     /// Only to the role `operate`.
     #[serde(default, skip_serializing_if = "Option::is_none")]

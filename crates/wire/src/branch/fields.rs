@@ -4,7 +4,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
 use crate::{
     BranchKind, Call, Compensation, EventCheck, Expect, Fence, Isolation, KeyOp, Message, NewEvent,
-    OnTimeout, ReadEvents, Require, Retry, Scan, ShardOp, Statement, not_null,
+    OnTimeout, Poll, ReadEvents, Require, Responses, Retry, Scan, ShardOp, Statement,
+    WithoutOutput, not_null,
 };
 
 /// What a branch does before and after the decision, as requests and definitions write it.
@@ -281,4 +282,29 @@ branch! {
     /// transaction: this step and later ones are retried until they succeed.
     #[serde(default, skip_serializing_if = "is_false")]
     pub no_return: bool,
+    /// What the service's responses to `do`, `try` or `message` mean. Other calls have `responses`
+    /// of their own.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub responses: Option<Responses>,
+    /// How the result of a step is fetched, once its service has answered that it is in progress.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub poll: Option<Box<Poll>>,
+    /// What happens if `undo` needs the step's output, and that never came; `wait` if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub without_output: Option<WithoutOutput>,
+    /// `delay_ms` with a unit, such as `2h`, or a template over the input.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub delay: Option<String>,
+    /// `within_ms` with a unit, such as `3d`, or a template over the input.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub within: Option<String>,
+    /// `reply_within_ms` with a unit, such as `10m`, or a template over the input.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub reply_within: Option<String>,
+    /// `statement_timeout_ms` with a unit, such as `30s`, or a template over the input.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub statement_timeout: Option<String>,
+    /// `lock_timeout_ms` with a unit, such as `5s`, or a template over the input.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub lock_timeout: Option<String>,
 }
