@@ -4,11 +4,14 @@ use std::borrow::Cow;
 
 use handfast_wire::{
     BeginTransaction, Branch, FindingLevel, SagaDefinition, SagaFinding,
-    template::{Name, Piece, pieces, unescape_braces, whole},
+    template::{Name, unescape_braces},
 };
 use serde_json::{Map, Value, json};
 
-use crate::{Schema, finding, foresee, template::of_input_mut};
+use crate::{
+    Schema, defaults, durations, finding, foresee,
+    template::{GID, Placeholder, Segment, of_input_mut, of_parameter, segments},
+};
 
 /// The transaction that runs a definition with an input. It contains the whole definition, so a
 /// version that is applied later changes nothing in it.
@@ -23,56 +26,74 @@ pub fn begin(
     gid: Option<String>,
     input: Option<Value>,
 ) -> Result<BeginTransaction, Vec<SagaFinding>> {
-    let input = input.unwrap_or_else(|| Value::Object(Map::new()));
+    let mut input = input.unwrap_or_else(|| Value::Object(Map::new()));
+    schema.add_defaults(&mut input);
+    begin_as_sent(definition, schema, gid, input)
+}
+
+/// As [`begin`], without the defaults of the input's schema.
+///
+/// # Errors
+/// Why the input does not fit the schema.
+#[doc(hidden)]
+pub fn begin_as_sent(
+    definition: &SagaDefinition,
+    schema: &Schema,
+    gid: Option<String>,
+    input: Value,
+) -> Result<BeginTransaction, Vec<SagaFinding>> {
     schema.check(&input)?;
-    let branches = definition.branches.iter().map(|branch| run(branch, &input));
-    let branches = branches.collect::<Result<_, _>>().map_err(|missing| vec![missing])?;
-    let locks = definition.locks.iter().map(|lock| {
-        filled(lock, &input).map_err(|name| {
-            let why = format!("`locks` uses {{{{{name}}}}}, and the input has no such field");
-            vec![finding(FindingLevel::Error, "bad_input", None, why)]
-        })
+    let bad = |why: String| vec![finding(FindingLevel::Error, "bad_input", None, why)];
+    let branches = definition.branches.iter().map(|branch| {
+        run(defaults::applied(branch, definition.defaults.as_ref()), &input, gid.as_deref())
     });
-    let locks = locks.collect::<Result<_, _>>()?;
-    Ok(BeginTransaction {
+    let branches = branches.collect::<Result<_, _>>().map_err(|missing| vec![missing])?;
+    let locks = definition.locks.iter().map(|lock| filled(lock, &input, gid.as_deref()));
+    let locks = locks.collect::<Result<_, _>>().map_err(|why| bad(format!("`locks` {why}")))?;
+    let mut request = BeginTransaction {
         gid,
         locks,
         lock_wait_ms: definition.lock_wait_ms,
+        lock_wait: definition.lock_wait.clone(),
         isolation: definition.isolation,
         timeout_ms: definition.timeout_ms,
+        timeout: definition.timeout.clone(),
         deadline_ms: definition.deadline_ms,
+        deadline: definition.deadline.clone(),
         input: Some(input),
         branches,
         ..BeginTransaction::default()
-    })
+    };
+    durations::resolve(&mut request).map_err(|fault| bad(fault.detail))?;
+    Ok(request)
 }
 
 /// Converts a branch of a definition into one of a request. In a request, parameters of SQL, order
 /// keys and names of streams are not templates, because they may come from users. In a definition
 /// they are, since its author has written them.
-fn run(branch: &Branch, input: &Value) -> Result<Branch, SagaFinding> {
+fn run(mut branch: Branch, input: &Value, gid: Option<&str>) -> Result<Branch, SagaFinding> {
     // The hint is only for lint.
-    let mut branch = Branch { compensation: None, ..branch.clone() };
+    branch.compensation = None;
     let in_calls = [&mut branch.act, &mut branch.undo].into_iter().flatten();
     let statements = in_calls.filter_map(|call| call.sql.as_mut()).chain(&mut branch.sql).flatten();
     for param in statements.flat_map(|statement| &mut statement.1) {
-        match param.as_str().and_then(whole) {
-            Some(name) => *param = json!({ "output": name.to_string() }),
+        match of_parameter(param) {
+            Some(Placeholder(text)) => *param = json!({ "output": text }),
             None => unescape(param),
         }
     }
     let mut missing = None;
     for (field, text) in of_input_mut(&mut branch) {
-        match filled(text, input) {
+        match filled(text, input, gid) {
             Ok(filled) => *text = filled,
-            Err(name) => missing = missing.or(Some((field, name))),
+            Err(why) => missing = missing.or(Some((field, why))),
         }
     }
     match missing {
         None => Ok(branch),
         Some(_) if foresee(&branch, &input.to_string()) == Ok(false) => Ok(branch),
-        Some((field, name)) => {
-            let why = format!("`{field}` uses {{{{{name}}}}}, and the input has no such field");
+        Some((field, why)) => {
+            let why = format!("`{field}` {why}");
             Err(finding(FindingLevel::Error, "bad_input", Some(&branch.name), why))
         }
     }
@@ -88,23 +109,45 @@ fn unescape(param: &mut Value) {
     }
 }
 
-/// Replaces names in a text by values of the input. The error is the name that has no value.
-pub(crate) fn filled(text: &str, input: &Value) -> Result<String, String> {
+/// Fills in a text with the input and the gid. The error continues a sentence about the text.
+pub(crate) fn filled(text: &str, input: &Value, gid: Option<&str>) -> Result<String, String> {
     // An earlier version had no templates here, and accepted definitions with any text. So a text
     // that is not a valid template is used unchanged.
-    let Ok(pieces) = pieces(text) else { return Ok(text.into()) };
-    let piece = |piece: Piece<'_>| match piece {
-        Piece::Text(text) => Ok(text.to_owned()),
-        Piece::Name(name) => match find(&name, input) {
-            Some(Value::String(text)) => Ok(text.clone()),
-            Some(value) => Ok(value.to_string()),
-            None => Err(name.to_string()),
-        },
+    let is_valid = |it: &Segment<'_>| !matches!(it, Segment::Value(it) if it.expression().is_err());
+    let Some(segments) = segments(text).ok().filter(|all| all.iter().all(is_valid)) else {
+        return Ok(text.into());
     };
-    pieces.into_iter().map(piece).collect()
+    let segment = |segment: Segment<'_>| match segment {
+        Segment::Text(text) => Ok(text.to_owned()),
+        Segment::Value(placeholder) => text_of(placeholder, input, gid),
+    };
+    segments.into_iter().map(segment).collect()
 }
 
-fn find<'v>(name: &Name<'_>, input: &'v Value) -> Option<&'v Value> {
-    let input = (name.root == Name::INPUT).then_some(input)?;
-    name.value_in(input)
+fn text_of(
+    placeholder: Placeholder<'_>,
+    input: &Value,
+    gid: Option<&str>,
+) -> Result<String, String> {
+    let gid = gid.map(Value::from);
+    let find = |name: Name<'_>| match name.root {
+        Name::INPUT => name.value_in(input),
+        GID => name.value_in(gid.as_ref()?),
+        _ => None,
+    };
+    let missing = || format!("uses {placeholder}, and the input has no such field");
+    let optional = placeholder.optional_name();
+    let json = match placeholder.name().and_then(find).or_else(|| find(optional.clone()?)) {
+        Some(value) => value.to_string(),
+        None if optional.is_some_and(|name| name.root == Name::INPUT) => String::new(),
+        None => {
+            let expression = placeholder.expression()?.ok_or_else(missing)?;
+            let gid = gid.as_ref().map(Value::to_string);
+            let outputs = Vec::from_iter(gid.as_deref().map(|gid| (GID, gid)));
+            let json = expression.json(&input.to_string(), &outputs);
+            json.map_err(|why| format!("uses {placeholder}, which fails: {why}"))?
+                .ok_or_else(missing)?
+        }
+    };
+    Ok(serde_json::from_str(&json).unwrap_or(json))
 }

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use handfast_wire::{
-    Branch, BranchKind, Call, FindingLevel, SagaDefinition, SagaFinding, Statement,
-    template::{Name, Piece, pieces},
+    Branch, BranchKind, Call, FindingLevel, SagaDefinition, SagaFinding, Statement, template::Name,
 };
 
 use crate::{
@@ -13,7 +12,7 @@ use crate::{
     finding,
     order::{Misplaced, Order, kind},
     schema::Schema,
-    template::{self, Use},
+    template::{self, GID, Use, placeholders, uses_at_begin},
 };
 
 const NAME_BYTES_MAX: usize = 64;
@@ -22,6 +21,10 @@ const METHODS: [&str; 5] = ["GET", "POST", "PUT", "PATCH", "DELETE"];
 /// Everything that prevents a definition from running, as errors. Only a node can check whether the
 /// resources are configured, and which branches they accept.
 pub fn validate(definition: &SagaDefinition) -> Vec<SagaFinding> {
+    let definition = &match crate::expanded(definition) {
+        Ok(definition) => definition,
+        Err(fault) => return vec![fault.into()],
+    };
     let mut errors = head(definition);
     let schema = definition.input.as_ref();
     errors.extend(definition.branches.iter().filter_map(name_of_branch));
@@ -90,19 +93,12 @@ fn head(definition: &SagaDefinition) -> Vec<SagaFinding> {
         wrong("bad_isolation", why.into());
     }
     for lock in &definition.locks {
-        let why = match pieces(lock) {
-            Ok(pieces) if pieces.iter().all(is_known_at_begin) => continue,
-            Ok(_) => "it can name the input only: locks are taken before the first branch".into(),
-            Err(why) => why,
-        };
-        wrong("bad_template", format!("the lock {lock:?}: {why}"));
+        if let Err(why) = uses_at_begin("locks", lock, "locks are taken before the first branch") {
+            wrong("bad_template", format!("the lock {lock:?}: {why}"));
+        }
     }
     errors.extend(Schema::of_new(definition).err());
     errors
-}
-
-fn is_known_at_begin(piece: &Piece<'_>) -> bool {
-    !matches!(piece, Piece::Name(name) if name.root != Name::INPUT)
 }
 
 pub(crate) fn is_name(name: &str, beside: &str) -> bool {
@@ -186,15 +182,23 @@ fn shape(branch: &Branch) -> Result<(), String> {
         return Err("a message has `to` at a broker, or `path` at a service, not both".into());
     }
     let is_request = |call: &&Call| call.sql.is_none() && call.message.is_none();
-    calls.into_iter().flatten().filter(is_request).try_for_each(request_line)
+    let lines = calls.into_iter().flatten().filter(is_request).map(|call| &call.call);
+    let poll = branch.poll.as_ref().and_then(|poll| poll.call.as_ref());
+    lines.chain(poll).try_for_each(|line| request_line(line))
 }
 
-fn request_line(call: &Call) -> Result<(), String> {
-    let good = call.call.split_once(' ').is_some_and(|(method, path)| {
-        METHODS.contains(&method) && path.starts_with('/') && !path.contains(char::is_control)
-    });
-    let wrong = || format!("{:?} is not a method, a space and a path: `POST /bookings`", call.call);
-    if good { Ok(()) } else { Err(wrong()) }
+fn request_line(line: &str) -> Result<(), String> {
+    let (method, path) = line.split_once(' ').unwrap_or_default();
+    let first = placeholders(path).next().filter(|_| path.starts_with("{{"));
+    let is_path = path.starts_with('/') || first.is_some_and(|first| first.is_location());
+    if METHODS.contains(&method) && is_path && !path.contains(char::is_control) {
+        return Ok(());
+    }
+    let example = match first {
+        Some(_) => "DELETE {{response(step).location}}",
+        None => "POST /bookings",
+    };
+    Err(format!("{line:?} is not a method, a space and a path: `{example}`"))
 }
 
 /// Checks that each value is known by the time it is used.
@@ -242,7 +246,8 @@ pub fn known(
 ) -> Result<(), (&'static str, String)> {
     let root = used.name.root;
     let Some(at) = branches.iter().position(|branch| branch.name == root) else {
-        return Err(("unknown_name", format!("no branch is called {root:?}")));
+        let unknown = || ("unknown_name", format!("no branch is called {root:?}"));
+        return (root == GID && used.name.path.is_empty()).then_some(()).ok_or_else(unknown);
     };
     let named = &branches[at];
     if let Some(why) = without_output(named) {

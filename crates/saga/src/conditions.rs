@@ -50,7 +50,7 @@ pub(crate) fn check_names(branches: &[Branch], order: &Order, index: usize) -> R
         let condition = condition?;
         for read in condition.expression.reads().iter().filter(|read| read.root != Name::INPUT) {
             let name = Name { root: &read.root, path: Vec::new() };
-            let used = Use { field: condition.field, name };
+            let used = Use::new(condition.field, name);
             known(branches, order, index, &used).map_err(|(code, why)| {
                 let cure = match code {
                     "unknown_name" => meant(branches, condition.text, &read.root),

@@ -1,4 +1,5 @@
-//! Conditions: expressions in CEL over the input and the outputs of earlier branches.
+//! Expressions in CEL over the input and the outputs of earlier branches, for conditions and
+//! templates.
 //!
 //! The crate `cel` parses them. They are evaluated here, because its interpreter has no limit on
 //! cost, and calculates in floating point, where `0.1 + 0.2` is more than `0.3`.
@@ -29,6 +30,8 @@ pub const EXPRESSION_BYTES_MAX: usize = 2048;
 const STEPS_MAX: usize = 500_000;
 /// The steps that are spent on foreseeing a result. A request can have 128 expressions.
 const FORESEEING_STEPS_MAX: usize = 10_000;
+/// The same for an expression in a template. A call can have many.
+const TEMPLATE_STEPS_MAX: usize = 100_000;
 /// Roughly the most memory that compiled expressions are kept in.
 const KEPT_BYTES_MAX: usize = 16 << 20;
 
@@ -47,6 +50,7 @@ pub struct Expression {
     root: Node,
     reads: Vec<Read>,
     key_tests: Vec<Read>,
+    response_reads: Vec<Read>,
     /// An estimate of its memory.
     bytes: usize,
 }
@@ -78,11 +82,17 @@ pub(crate) enum Stop {
 }
 
 impl Expression {
-    /// Compiles an expression, or finds it among those that were compiled lately.
+    /// Compiles a condition, or finds it among those that were compiled lately.
     ///
     /// # Errors
     /// What is wrong, where, and what may be meant.
     pub fn compile(text: &str) -> Result<Arc<Self>, String> {
+        let expression = Self::compile_value(text)?;
+        expression.root.check_is_condition().map(|()| expression)
+    }
+
+    /// As [`Self::compile`], for an expression of any type.
+    pub(crate) fn compile_value(text: &str) -> Result<Arc<Self>, String> {
         if let Some(known) = KEPT.lock().by_text.get(text) {
             return Ok(Arc::clone(known));
         }
@@ -107,17 +117,33 @@ impl Expression {
         &self.key_tests
     }
 
+    /// What it reads of `response(step)`, with the name of the step as root.
+    #[doc(hidden)]
+    pub fn response_reads(&self) -> &[Read] {
+        &self.response_reads
+    }
+
     /// Evaluates it. `input` and the `outputs`, by name of their branch, are JSON. An empty text
     /// stands for null, and for an input without fields.
     ///
     /// # Errors
     /// Why it is neither true nor false. The text has no values in it, since they may be secrets.
     pub fn evaluate(&self, input: &str, outputs: &[(&str, &str)]) -> Result<bool, String> {
-        self.run(input, outputs, STEPS_MAX).map_err(|stop| match stop {
-            Stop::Missing(why) | Stop::Failed(why) => why,
-            Stop::NotGiven(name) => format!("the output of {name} is not known"),
-            Stop::TooCostly => format!("it takes more than {STEPS_MAX} steps"),
-        })
+        self.run(input, outputs, STEPS_MAX).map_err(|stop| stop.explained(STEPS_MAX))
+    }
+
+    /// Its value as JSON; `None` if it needs an output that is not given.
+    ///
+    /// # Errors
+    /// As for [`Self::evaluate`].
+    #[doc(hidden)]
+    pub fn json(&self, input: &str, outputs: &[(&str, &str)]) -> Result<Option<String>, String> {
+        let (mut run, mut json) = (self.start(input, outputs, TEMPLATE_STEPS_MAX), String::new());
+        match run.value(&self.root).and_then(|value| value.write_json(&mut json, &mut run)) {
+            Ok(()) => Ok(Some(json)),
+            Err(Stop::NotGiven(_)) => Ok(None),
+            Err(stop) => Err(stop.explained(TEMPLATE_STEPS_MAX)),
+        }
     }
 
     /// The result that the input alone decides, whatever the outputs will be.
@@ -126,15 +152,42 @@ impl Expression {
     }
 
     fn run(&self, input: &str, outputs: &[(&str, &str)], steps: usize) -> Result<bool, Stop> {
-        let input = (Name::INPUT, if input.is_empty() { "{}" } else { input });
-        let is_read = |name: &str| self.reads.iter().any(|read| read.root == name);
-        let given = [&input].into_iter().chain(outputs).filter(|(name, _)| is_read(name));
-        let roots = given.map(|(name, json)| (*name, Value::of_json(json))).collect();
-        match Run::new(roots, steps).value(&self.root)? {
+        match self.start(input, outputs, steps).value(&self.root)? {
             Value::Bool(result) => Ok(result),
             other => Err(Stop::Failed(format!("it gives {}, not true or false", other.kind()))),
         }
     }
+
+    fn start<'a>(&self, input: &str, outputs: &[(&'a str, &str)], steps: usize) -> Run<'a> {
+        let input = (Name::INPUT, if input.is_empty() { "{}" } else { input });
+        let is_read = |name: &str| match step_of_response(name) {
+            Some(step) => self.response_reads.iter().any(|read| read.root == step),
+            None => self.reads.iter().any(|read| read.root == name),
+        };
+        let given = [input].into_iter().chain(outputs.iter().copied());
+        let given = given.filter(|(name, _)| is_read(name));
+        Run::new(given.map(|(name, json)| (name, Value::of_json(json))).collect(), steps)
+    }
+}
+
+impl Stop {
+    fn explained(self, steps_max: usize) -> String {
+        match self {
+            Self::Missing(why) | Self::Failed(why) => why,
+            Self::NotGiven(name) => format!("the output of {name} is not known"),
+            Self::TooCostly => format!("it takes more than {steps_max} steps"),
+        }
+    }
+}
+
+/// The name under which the response of a step is among the outputs. No branch can have it.
+#[doc(hidden)]
+pub fn response_name(step: &str) -> String {
+    format!("response({step})")
+}
+
+fn step_of_response(name: &str) -> Option<&str> {
+    name.strip_prefix("response(")?.strip_suffix(')')
 }
 
 /// The candidate that was probably meant by a mistyped word.

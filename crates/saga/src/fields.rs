@@ -1,14 +1,13 @@
 //! Checks waits, statements of steps, conditions and the point of no return. Definitions and
 //! requests are checked by the same functions.
 
-use handfast_wire::{
-    Branch, BranchKind, Call, FindingLevel, SagaFinding,
-    template::{constant, pieces},
-};
+use handfast_wire::{Branch, BranchKind, Call, FindingLevel, SagaFinding, template::constant};
 
 use crate::{
     conditions, finding,
     order::{Order, kind},
+    responses,
+    template::segments,
     time::{TIME_CURE, WAIT_MS_MAX, time_ms},
 };
 
@@ -41,12 +40,13 @@ impl Fault {
 
 impl From<Fault> for SagaFinding {
     fn from(Fault { code, branch, detail, cure }: Fault) -> Self {
-        Self { better: cure, ..finding(FindingLevel::Error, code, Some(&branch), detail) }
+        let branch = Some(&*branch).filter(|name| !name.is_empty());
+        Self { better: cure, ..finding(FindingLevel::Error, code, branch, detail) }
     }
 }
 
-/// Whether a branch has no wait, delay, condition, late reply, command or statements in a call,
-/// and is not the point of no return.
+/// Whether a branch has no wait, delay, condition, late reply, command, rule for responses or
+/// statements in a call, and is not the point of no return.
 pub fn is_plain(branch: &Branch) -> bool {
     !branch.wait
         && !branch.no_return
@@ -58,6 +58,8 @@ pub fn is_plain(branch: &Branch) -> bool {
         && branch.within_ms.is_none()
         && branch.on_timeout.is_none()
         && branch.reply_within_ms.is_none()
+        && branch.without_output.is_none()
+        && responses::all_of(branch).next().is_none()
         && calls(branch).all(|(_, call)| call.sql.is_none() && call.message.is_none())
 }
 
@@ -91,6 +93,7 @@ pub fn check_branch(branch: &Branch) -> Result<(), Fault> {
         statements(branch)?;
     }
     step(branch)?;
+    responses::check(branch)?;
     times(branch)?;
     require(branch)?;
     conditions::of(branch).try_for_each(|compiled| compiled.map(drop))
@@ -243,7 +246,7 @@ fn times(branch: &Branch) -> Result<(), Fault> {
     if branch.delay_ms.is_some() {
         return wrong("bad_wait", "it has both `delay_ms` and `until`".into(), "Leave one out.");
     }
-    match pieces(until) {
+    match segments(until) {
         Err(why) => wrong("bad_template", format!("`until`: {why}"), "Write `{{input.field}}`."),
         Ok(_) => match constant(until).as_deref().map(time_ms) {
             None | Some(Ok(_)) => Ok(()),

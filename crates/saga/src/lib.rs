@@ -6,6 +6,9 @@
 mod begin;
 mod check;
 mod conditions;
+mod defaults;
+#[doc(hidden)]
+pub mod durations;
 mod expression;
 mod fields;
 mod graph;
@@ -13,19 +16,25 @@ mod lint;
 mod messages;
 mod order;
 mod parse;
+#[doc(hidden)]
+pub mod responses;
 mod schema;
 pub mod template;
 mod time;
 pub mod words;
 
-pub use begin::begin;
+pub use begin::{begin, begin_as_sent};
 pub use check::{known, validate, without_kind};
 pub use conditions::foresee;
 #[doc(hidden)]
-pub use expression::ABSENT_FIELDS;
+pub use defaults::expanded;
+#[doc(hidden)]
+pub use expression::{ABSENT_FIELDS, response_name};
 pub use expression::{EXPRESSION_BYTES_MAX, Expression, Read};
 pub use fields::{Fault, check_branch, check_together, is_plain};
 pub use graph::{graph, graph_of};
+#[doc(hidden)]
+pub use lint::call_limits;
 pub use lint::lint;
 pub use messages::{messages_of, reply_within_ms};
 pub use order::{BRANCHES_MAX, Misplaced, Order, kind_word};

@@ -1,6 +1,7 @@
 //! Warnings about definitions that can run, but should be improved.
 
 mod lost;
+mod services;
 mod sql;
 mod waits;
 
@@ -8,10 +9,11 @@ use std::collections::BTreeSet;
 
 use handfast_wire::{
     Branch, BranchKind, Compensation, FindingLevel, OnTimeout, SagaDefinition, SagaFinding,
-    template::Name,
+    WithoutOutput, template::Name,
 };
 use serde_json::Value;
 
+pub use self::services::call_limits;
 use crate::{
     check::validate,
     conditions, finding,
@@ -22,6 +24,7 @@ use crate::{
 /// The errors of [`validate`], or, if there are none, the warnings.
 pub fn lint(definition: &SagaDefinition) -> Vec<SagaFinding> {
     let errors = validate(definition);
+    let Ok(definition) = &crate::expanded(definition) else { return errors };
     let Ok(order) = Order::of(&definition.branches) else { return errors };
     if !errors.is_empty() {
         return errors;
@@ -29,6 +32,7 @@ pub fn lint(definition: &SagaDefinition) -> Vec<SagaFinding> {
     let mut warnings = times(definition, &order);
     warnings.extend(risks(&definition.branches, &order));
     warnings.extend(definition.branches.iter().filter_map(needs_output));
+    warnings.extend(definition.branches.iter().filter_map(services::unknown_results));
     warnings.extend(held(&definition.branches, &order));
     warnings.extend(deliveries(&definition.branches));
     warnings.extend(input(definition));
@@ -230,6 +234,9 @@ fn needed(branches: &[Branch], order: &Order, index: usize) -> BTreeSet<usize> {
 /// Warns if an undo or cancel uses the output of its own branch. There is no output if the answer
 /// was lost, and then the undo is needed most.
 fn needs_output(branch: &Branch) -> Option<SagaFinding> {
+    if branch.without_output == Some(WithoutOutput::Continue) {
+        return None;
+    }
     let uses = template::uses_in_definition(branch).unwrap_or_default();
     let is_own = |used: &&Use<'_>| used.name.root == branch.name;
     let used = uses.iter().filter(is_own).find(|used| matches!(used.field, "undo" | "cancel"))?;
@@ -238,9 +245,13 @@ fn needs_output(branch: &Branch) -> Option<SagaFinding> {
         "`{}` uses {{{{{}}}}}: when the answer to `{asked}` is lost there is none, and it is stuck",
         used.field, used.name
     );
+    let or_continue = match used.field {
+        "undo" => "; or say `without_output: continue`, so that the other steps are undone",
+        _ => "",
+    };
     let better = format!(
         "use a name that the caller makes up in both, such as `{{{{input.id}}}}`; or let the \
-         service find what `{asked}` did by the header Handfast-Branch"
+         service find what `{asked}` did by the header Handfast-Branch{or_continue}"
     );
     Some(warning("undo_needs_output", Some(branch), message, better))
 }
@@ -289,7 +300,11 @@ fn input(definition: &SagaDefinition) -> Vec<SagaFinding> {
             let Some((code, message)) = promised(definition.input.as_ref(), &field) else {
                 continue;
             };
-            let is_asked_for = waits::is_asked_for(branch, used_in, Name::INPUT, &[&field]);
+            let is_it = |used: &&Use<'_>| used.name.path.first() == Some(&field.as_str());
+            let mut there =
+                uses.iter().filter(|used| used.field == used_in).filter(is_it).peekable();
+            let is_asked_for = waits::is_asked_for(branch, used_in, Name::INPUT, &[&field])
+                || there.peek().is_some() && there.all(|used| used.is_optional);
             if code == "input_optional" && is_asked_for || !told.insert(field.clone()) {
                 continue;
             }
@@ -325,5 +340,6 @@ fn promised(schema: Option<&Value>, field: &str) -> Option<(&'static str, String
     let required = schema.get("required").and_then(Value::as_array);
     let is_required = required.into_iter().flatten().any(|name| name.as_str() == Some(field));
     let message = || format!("{field:?} may be missing in an input, and such a run is refused");
-    (!is_required).then(|| ("input_optional", message()))
+    (!is_required && properties[field].get("default").is_none())
+        .then(|| ("input_optional", message()))
 }

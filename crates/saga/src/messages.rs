@@ -26,7 +26,7 @@ pub fn reply_within_ms(branch: &Branch) -> Option<u64> {
 /// Checks that commands are the `do` and `undo` of a step, and have a destination.
 pub(crate) fn check_commands(branch: &Branch) -> Result<(), Fault> {
     let wrong = |detail: String, cure: &str| Err(Fault::new("bad_branch", branch, detail, cure));
-    for (field, Call { call, headers, body, sql, message }) in calls(branch) {
+    for (field, Call { call, headers, body, sql, message, .. }) in calls(branch) {
         let Some(message) = message else { continue };
         if kind(branch) != BranchKind::Step || !matches!(field, "do" | "undo") {
             let cure = "Use `kind: step`; or `kind: deliver` with `message` on the branch itself.";

@@ -1,17 +1,21 @@
 //! The names that branches use in their texts.
 
+mod segments;
+
 use std::ops::Range;
 
 use handfast_wire::{
     Branch, Call, EventCheck, KeyOp, Message, NewEvent, ReadEvents,
-    template::{Name, Piece, pieces, whole},
+    template::{Name, whole},
 };
 use serde_json::Value;
 
-use crate::{
-    conditions::{self, Condition},
-    messages::messages_of,
-};
+#[doc(hidden)]
+pub use self::segments::{GID, Placeholder, Segment, placeholders, segments};
+use crate::{Expression, conditions, messages::messages_of};
+
+/// The most templates of a branch that are more than a name. Each is parsed on a thread of its own.
+const EXPRESSIONS_MAX: usize = 128;
 
 /// A name that a branch uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,13 +24,20 @@ pub struct Use<'a> {
     pub field: &'static str,
     /// The name.
     pub name: Name<'a>,
+    /// Whether the value may be absent: it is optional, or an expression may ask for it first.
+    pub is_optional: bool,
 }
 
-impl Use<'_> {
+impl<'a> Use<'a> {
+    /// A value that must exist.
+    pub fn new(field: &'static str, name: Name<'a>) -> Self {
+        Self { field, name, is_optional: false }
+    }
+
     /// Whether the value is used only after the branch itself was called, so that it can be the
     /// branch's own output.
     pub fn comes_later(&self) -> bool {
-        matches!(self.field, "undo" | "confirm" | "cancel")
+        matches!(self.field, "undo" | "confirm" | "cancel" | "poll")
     }
 
     /// Whether a condition uses it. The value may be absent then, since a condition can ask whether
@@ -44,27 +55,52 @@ impl Use<'_> {
 /// # Errors
 /// The field, and a description of the error.
 pub fn uses(branch: &Branch) -> Result<Vec<Use<'_>>, (&'static str, String)> {
-    let mut uses = Vec::new();
-    for (field, text) in texts(branch) {
-        for piece in pieces(text).map_err(|why| (field, why))? {
-            if let Piece::Name(name) = piece {
-                uses.push(Use { field, name });
-            }
-        }
+    let mut all = Vec::new();
+    for (field, text) in texts(branch).into_iter().filter(|(_, text)| text.contains("{{")) {
+        segments(text).map_err(|why| (field, why))?;
+        all.extend(placeholders(text).map(|placeholder| (field, placeholder)));
     }
     for (field, parameter) in parameters(branch) {
         if let Some(output) = parameter.get("output") {
-            let name = output.as_str().and_then(Name::parse);
             let odd = || (field, format!("the output {output} is not a name"));
-            uses.push(Use { field, name: name.ok_or_else(odd)? });
+            all.push((field, Placeholder(output.as_str().ok_or_else(odd)?)));
         }
     }
+    let mut uses = uses_of(&all)?;
     let names = data_of_events(branch).flat_map(names_in);
-    uses.extend(names.map(|(_, name)| Use { field: "events", name }));
+    uses.extend(names.map(|(_, name)| Use::new("events", name)));
     if branch.only_if.is_some() || branch.require.is_some() {
-        conditions::of(branch).flatten().for_each(|condition| read_by(&condition, &mut uses));
+        for it in conditions::of(branch).flatten() {
+            let reads = read_by(it.field, it.text, &it.expression);
+            uses.extend(reads.filter(|used| used.name.root != Name::INPUT));
+        }
     }
     Ok(uses)
+}
+
+fn uses_of<'a>(
+    all: &[(&'static str, Placeholder<'a>)],
+) -> Result<Vec<Use<'a>>, (&'static str, String)> {
+    if let Some((field, _)) = all.iter().filter(|it| it.1.may_be_expression()).nth(EXPRESSIONS_MAX)
+    {
+        return Err((field, format!("a branch can have at most {EXPRESSIONS_MAX} expressions")));
+    }
+    let mut uses = Vec::new();
+    for &(field, placeholder) in all {
+        let expression = placeholder.expression().map_err(|why| (field, why))?;
+        match (expression, placeholder.optional_name()) {
+            (Some(expression), _) => uses.extend(read_by(field, placeholder.0, &expression)),
+            (None, Some(name)) => uses.push(Use { field, name, is_optional: true }),
+            (None, None) => uses.extend(placeholder.name().map(|name| Use::new(field, name))),
+        }
+    }
+    Ok(uses)
+}
+
+/// The template that an SQL parameter of a definition is. Other text in braces is data, such as an
+/// array for PostgreSQL.
+pub(crate) fn of_parameter(parameter: &Value) -> Option<Placeholder<'_>> {
+    Placeholder::whole(parameter.as_str()?).filter(|placeholder| !placeholder.roots().is_empty())
 }
 
 /// The parameters of all statements of a branch, with their fields.
@@ -73,15 +109,18 @@ fn parameters(branch: &Branch) -> impl Iterator<Item = (&'static str, &Value)> {
     statements.flat_map(|(field, statement)| statement.1.iter().map(move |param| (field, param)))
 }
 
-/// Collects the outputs that a condition reads. A name borrows from the branch, so its path ends
-/// before a part that is written with escapes.
-fn read_by<'a>(condition: &Condition<'a>, uses: &mut Vec<Use<'a>>) {
-    let Condition { field, text, expression } = condition;
-    let written = |part: &String| text.find(part).map(|at| &text[at..at + part.len()]);
-    for read in expression.reads().iter().filter(|read| read.root != Name::INPUT) {
+/// The values that an expression reads. A name borrows from its `text`, so its path ends before a
+/// part that is written with escapes.
+fn read_by<'a>(
+    field: &'static str,
+    text: &'a str,
+    expression: &Expression,
+) -> impl Iterator<Item = Use<'a>> {
+    let written = move |part: &String| text.find(part).map(|at| &text[at..at + part.len()]);
+    expression.reads().iter().filter_map(move |read| {
         let path = read.path.iter().map_while(written).collect();
-        uses.extend(written(&read.root).map(|root| Use { field, name: Name { root, path } }));
-    }
+        Some(Use { field, name: Name { root: written(&read.root)?, path }, is_optional: true })
+    })
 }
 
 /// The data and metadata of the branch's events, as JSON.
@@ -133,24 +172,32 @@ fn end_of_string(text: &str) -> usize {
 /// As for [`uses`].
 pub fn uses_in_definition(branch: &Branch) -> Result<Vec<Use<'_>>, (&'static str, String)> {
     let mut uses = uses(branch)?;
-    let named = |(field, param)| Some(Use { field, name: whole(Value::as_str(param)?)? });
-    uses.extend(parameters(branch).filter_map(named));
+    let named = |(field, param)| Some((field, of_parameter(param)?));
+    uses.extend(uses_of(&parameters(branch).filter_map(named).collect::<Vec<_>>())?);
     for (field, text) in of_input(branch) {
-        for piece in pieces(text).map_err(|why| (field, why))? {
-            match piece {
-                Piece::Name(name) if name.root == Name::INPUT => uses.push(Use { field, name }),
-                Piece::Name(_) => {
-                    let why = match field {
-                        "order_key" => "the order is that of the decisions",
-                        _ => "streams, ids and tags are known before the first branch",
-                    };
-                    return Err((field, format!("{text:?} can name the input only: {why}")));
-                }
-                Piece::Text(_) => {}
-            }
-        }
+        let why = match field {
+            "order_key" => "the order is that of the decisions",
+            _ => "streams, ids and tags are known before the first branch",
+        };
+        uses.extend(uses_at_begin(field, text, why).map_err(|why| (field, why))?);
     }
     Ok(uses)
+}
+
+/// The names in a text that is filled in when a run begins. `why_early` says why it is.
+pub(crate) fn uses_at_begin<'a>(
+    field: &'static str,
+    text: &'a str,
+    why_early: &str,
+) -> Result<Vec<Use<'a>>, String> {
+    segments(text)?;
+    let all: Vec<_> = placeholders(text).map(|placeholder| (field, placeholder)).collect();
+    let mut uses = uses_of(&all).map_err(|(_, why)| why)?;
+    uses.retain(|used| used.name.root != GID);
+    match uses.iter().all(|used| used.name.root == Name::INPUT) {
+        true => Ok(uses),
+        false => Err(format!("{text:?} can name the input only: {why_early}")),
+    }
 }
 
 /// The texts of a definition's branch that can use the input only, with their fields. They are
@@ -204,17 +251,15 @@ pub(crate) fn of_input_mut(branch: &mut Branch) -> Vec<(&'static str, &mut Strin
 /// Finds a text for a database or shard that uses the input or one of `branches` where no value is
 /// inserted. It would be stored unchanged. Returns the field and a description.
 pub fn stray(branch: &Branch, branches: &[Branch]) -> Option<(&'static str, String)> {
-    let is_known =
-        |root: &str| root == Name::INPUT || branches.iter().any(|branch| branch.name == root);
-    let names = |text: &&str| {
-        let pieces = pieces(text).unwrap_or_default();
-        pieces.iter().any(|piece| matches!(piece, Piece::Name(name) if is_known(name.root)))
+    let is_known = |root: &String| {
+        [Name::INPUT, GID].contains(&&**root) || branches.iter().any(|branch| branch.name == *root)
     };
+    let names = |text: &&str| placeholders(text).any(|it| it.roots().iter().any(is_known));
     let mut texts = Vec::new();
     for (field, statement) in branch.statements() {
         texts.push((field, statement.0.as_str()));
-        let params = statement.1.iter().filter_map(Value::as_str);
-        texts.extend(params.filter(|text| whole(text).is_none()).map(|text| (field, text)));
+        let params = statement.1.iter().filter(|param| of_parameter(param).is_none());
+        texts.extend(params.filter_map(Value::as_str).map(|text| (field, text)));
         for list in statement.1.iter().filter(|param| param.is_array()) {
             strings(field, Some(list), &mut texts);
         }
@@ -229,7 +274,8 @@ pub fn stray(branch: &Branch, branches: &[Branch]) -> Option<(&'static str, Stri
         strings.filter(|string| whole(string.trim_matches('"')).is_none())
     });
     if let Some(text) = in_events.into_iter().find(names) {
-        let why = "a value can replace only a whole string: give it a field of its own";
+        let why = "a value can replace only a whole string that is a name: give it a field of \
+                   its own, or calculate it in the `message` of a delivery to `events`";
         return Some(("events", format!("{text} would be stored literally; {why}")));
     }
     let of_keys = branch.keys.iter().flatten().flat_map(|op| match op {
@@ -262,6 +308,7 @@ fn texts(branch: &Branch) -> Vec<(&'static str, &str)> {
         texts.extend(headers.values().map(|header| (field, header.as_str())));
         strings(field, body.as_ref(), &mut texts);
     }
+    texts.extend(branch.poll.iter().filter_map(|poll| Some(("poll", poll.call.as_deref()?))));
     texts.extend(branch.until.as_deref().map(|until| ("until", until)));
     for (field, message) in messages_of(branch) {
         let Message { kind, subject, data, path, to, correlationid, causationid } = message;

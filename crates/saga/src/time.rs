@@ -48,7 +48,7 @@ pub fn time_ms(text: &str) -> Result<u64, String> {
 /// # Errors
 /// It is no time, is in the past, or is more than [`WAIT_MS_MAX`] away.
 pub fn check_until(branch: &Branch, input: Option<&Value>, now_ms: u64) -> Result<(), Fault> {
-    let known = |until: &String| filled(until, input.unwrap_or(&Value::Null)).ok();
+    let known = |until: &String| filled(until, input.unwrap_or(&Value::Null), None).ok();
     let Some(text) = branch.until.as_ref().and_then(known) else { return Ok(()) };
     let wrong = |why: String, cure| Fault::new("bad_time", branch, format!("`until`: {why}"), cure);
     let at_ms = time_ms(&text).map_err(|why| wrong(why, TIME_CURE))?;

@@ -29,10 +29,10 @@ pub fn line_of(call: &Call) -> String {
 
 /// What a wait waits for; `None` for other branches.
 pub fn wait_of(branch: &Branch) -> Option<String> {
-    let time = branch.delay_ms.map(|ms| format!("for {}", span(ms)));
+    let time = written(&branch.delay, branch.delay_ms).map(|delay| format!("for {delay}"));
     let time = time.or_else(|| branch.until.as_ref().map(|until| format!("until {until}")));
-    branch.wait.then(|| match (&branch.signal, branch.within_ms, time) {
-        (Some(signal), Some(ms), _) => format!("{signal} within {}", span(ms)),
+    branch.wait.then(|| match (&branch.signal, written(&branch.within, branch.within_ms), time) {
+        (Some(signal), Some(within), _) => format!("{signal} within {within}"),
         (Some(signal), None, Some(until)) => format!("{signal} {until}"),
         (Some(signal), None, None) => format!("signal {signal}"),
         (None, _, time) => time.unwrap_or_else(|| "check".into()),
@@ -47,12 +47,21 @@ pub fn notes_of(branch: &Branch) -> Vec<String> {
         branch.no_return.then(|| "point of no return".into()),
         branch.only_if.as_ref().map(|test| format!("if {}", one_line(test))),
         branch.require.as_ref().map(|require| format!("require {}", one_line(&require.that))),
-        branch.delay_ms.filter(|_| is_delayed).map(|ms| format!("after {}", span(ms))),
+        written(&branch.delay, branch.delay_ms)
+            .filter(|_| is_delayed)
+            .map(|it| format!("after {it}")),
         branch.until.as_ref().filter(|_| is_delayed).map(|until| format!("at {until}")),
-        reply_within_ms(branch).map(|ms| format!("reply within {}", span(ms))),
+        written(&branch.reply_within, reply_within_ms(branch))
+            .map(|it| format!("reply within {it}")),
+        branch.poll.as_ref().map(|_| "polls for its result".into()),
         goes_on.then(|| "goes on at timeout".into()),
     ];
     notes.into_iter().flatten().collect()
+}
+
+/// A duration from the one of its two fields that is given.
+fn written(text: &Option<String>, ms: Option<u64>) -> Option<String> {
+    text.clone().or(ms.map(span))
 }
 
 pub(crate) fn one_line(text: &str) -> String {

@@ -51,7 +51,7 @@ fn yaml_is_read_as_people_write_it() {
     for (text, said) in [
         ("{name: s, kind: step, do: POST /a}", "lacks `resource`"),
         ("{name: s, resource: r, kind: step, do: {body: 1}}", "lacks `call`"),
-        ("{name: w, kind: wait, delay: 1}", "did you mean `delay_ms`?"),
+        ("{name: w, kind: wait, dealy_ms: 1}", "did you mean `delay_ms`?"),
         ("{name: w, kind: wait, timeout_ms: 1}", "did you mean `within_ms`?"),
         ("{name: w, kind: wait, singal: go}", "did you mean `signal`?"),
         ("{name: s, resource: r, do: {query: x}}", "or only `sql`"),

@@ -12,6 +12,7 @@ mod lost;
 mod messages;
 mod order;
 mod parse;
+mod responses;
 mod schema;
 mod template;
 mod time;

@@ -44,7 +44,8 @@ fn a_wrong_type_is_told_with_its_place_what_it_is_and_what_it_may_be() {
         (branch(r#""do": 5"#), "`branches[0].do` is 5, and must be `METHOD /path`, or an object"),
         (
             branch(r#""do": {"path": "/"}"#),
-            "`branches[0].do.path` is unknown; there may be `call`, `headers` and `body`",
+            "`branches[0].do.path` is unknown; there may be `call`, `headers`, `body` and \
+             `responses`",
         ),
         (branch(r#""retry": {"attempts": "3"}"#), "`branches[0].retry.attempts` is the text"),
         (

@@ -41,6 +41,9 @@ pub(super) enum Function {
     LowerAscii,
     UpperAscii,
     Trim,
+    Split,
+    Last,
+    Round,
     Int,
     Double,
     String,
@@ -51,7 +54,7 @@ pub(super) enum Function {
 }
 
 /// The name of each, and the number of its arguments.
-const FUNCTIONS: [(&str, usize, Function); 27] = [
+const FUNCTIONS: [(&str, usize, Function); 30] = [
     (op::LOGICAL_NOT, 1, Function::Not),
     (op::NEGATE, 1, Function::Negate),
     (op::ADD, 2, Function::Add),
@@ -74,6 +77,9 @@ const FUNCTIONS: [(&str, usize, Function); 27] = [
     ("lowerAscii", 1, Function::LowerAscii),
     ("upperAscii", 1, Function::UpperAscii),
     ("trim", 1, Function::Trim),
+    ("split", 2, Function::Split),
+    ("last", 1, Function::Last),
+    ("round", 1, Function::Round),
     ("int", 1, Function::Int),
     ("double", 1, Function::Double),
     ("string", 1, Function::String),
@@ -169,6 +175,13 @@ impl Function {
             (Self::LowerAscii, [Text(text)]) => text.to_ascii_lowercase().as_str().into(),
             (Self::UpperAscii, [Text(text)]) => text.to_ascii_uppercase().as_str().into(),
             (Self::Trim, [Text(text)]) => text.trim().into(),
+            (Self::Split, [Text(text), Text(separator)]) if !separator.is_empty() => {
+                run.spend(text.matches(&**separator).count())?;
+                List(text.split(&**separator).map(Value::from).collect())
+            }
+            (Self::Last, [List(items)]) => {
+                items.last().ok_or_else(|| failed("`last` takes no empty list"))?.usable()?
+            }
             (Self::String, [text @ Text(_)]) => text.clone(),
             (Self::String, [Bool(truth)]) => truth.to_string().as_str().into(),
             (Self::Int | Self::Double, [Text(text)]) => {
@@ -192,6 +205,7 @@ impl Function {
         let number = match (self, args) {
             (Self::Negate, [N(a)]) => Ok(a.negated()),
             (Self::Int, [N(a)]) => Ok(a.truncated()),
+            (Self::Round, [N(a)]) => Ok(a.rounded()),
             (Self::Double, [a @ N(_)]) => return Some(Ok(a.clone())),
             (Self::String, [N(a)]) => {
                 let text = a.text().map(|text| text.as_str().into());

@@ -95,6 +95,12 @@ impl Number {
         Self::whole(&self.over / &self.under)
     }
 
+    /// The nearest whole number. A half is rounded away from zero.
+    pub(super) fn rounded(&self) -> Self {
+        let half = BigInt::from_biguint(self.over.sign(), self.under.magnitude().clone());
+        Self::whole((&self.over * 2 + half) / (&self.under * 2))
+    }
+
     /// The number, if it is whole and fits.
     pub(super) fn as_i64(&self) -> Option<i64> {
         i64::try_from(&self.over).ok().filter(|_| self.under.bits() == 1)

@@ -13,6 +13,7 @@ use super::{
     functions::Function,
     number::{Number, TOO_LONG},
     pattern::Pattern,
+    response_name, step_of_response,
     syntax::place,
     value::Value,
 };
@@ -72,6 +73,15 @@ impl Node {
         of.name().map(|name| [name, vec![part]].concat())
     }
 
+    pub(super) fn check_is_condition(&self) -> Result<(), String> {
+        let cure = match self {
+            _ if self.may_be_bool() => return Ok(()),
+            Self::Call(Function::Subtract, _) => "a name with `-` is written `outputs[\"a-b\"]`",
+            _ => "compare it with something",
+        };
+        Err(format!("it is never true or false: {cure}"))
+    }
+
     /// Whether its value may be true or false.
     fn may_be_bool(&self) -> bool {
         match self {
@@ -89,15 +99,29 @@ pub(super) fn build(parsed: &IdedExpr, source: &SourceInfo) -> Result<Expression
     let (reads, key_tests) = (Vec::new(), Vec::new());
     let mut builder = Builder { source, items: Vec::new(), reads, key_tests, patterns: Vec::new() };
     let root = builder.node(parsed)?;
-    if !root.may_be_bool() {
-        let cure = match root {
-            Node::Call(Function::Subtract, _) => "a name with `-` is written `outputs[\"a-b\"]`",
-            _ => "compare it with something",
-        };
-        return Err(format!("it is never true or false: {cure}"));
-    }
     let bytes = source.source.len() * BYTES_PER_BYTE + builder.patterns.iter().sum::<usize>();
-    Ok(Expression { root, reads: builder.reads, key_tests: builder.key_tests, bytes })
+    let Builder { mut reads, key_tests, .. } = builder;
+    let mut response_reads = Vec::new();
+    for read in &mut reads {
+        let Some(step) = step_of_response(&read.root).map(String::from) else { continue };
+        read.root = step;
+        check_response_read(read)?;
+        response_reads.push(read.clone());
+        // The step must come before, but nothing of its output is needed.
+        (read.path, read.is_test) = (Vec::new(), true);
+    }
+    Ok(Expression { root, reads, key_tests, response_reads, bytes })
+}
+
+/// Only what is named is kept of a response, because its headers may be secrets.
+fn check_response_read(Read { path, place, .. }: &Read) -> Result<(), String> {
+    match (path.first().map(String::as_str), path.len()) {
+        (Some("headers"), 1) => {
+            Err(format!("{place}: write the name of the header out: `headers['x-request-id']`"))
+        }
+        (Some("status" | "headers" | "location" | "body"), _) => Ok(()),
+        _ => Err(format!("{place}: a response has `status`, `headers`, `location` and `body`")),
+    }
 }
 
 struct Builder<'a> {
@@ -234,6 +258,13 @@ impl<'a> Builder<'a> {
                 let (of, at) = (self.node(of)?, self.node(at)?);
                 Ok(self.at(of, at))
             }
+            ("response", [step]) => match self.node(step)? {
+                Node::Root(name) if name != Name::INPUT && step_of_response(&name).is_none() => {
+                    self.reads.pop();
+                    Ok(self.root(step, &response_name(&name)))
+                }
+                _ => Err(self.wrong(part, "`response` takes a step: `response(ship).status`")),
+            },
             ("matches", [text, pattern]) => {
                 Ok(Node::Matches(self.node(text)?.into(), self.pattern(pattern)?))
             }

@@ -7,7 +7,9 @@ use serde_json::value::RawValue;
 
 use super::{
     Stop,
+    evaluate::Run,
     number::{Number, TOO_LONG},
+    times::{duration_text, timestamp_text},
 };
 
 /// The most levels of JSON that an expression can look into.
@@ -69,6 +71,44 @@ impl Value {
                 serde_json::from_str::<Option<bool>>(json).ok()?.map_or(Self::Null, Self::Bool)
             }
         })
+    }
+
+    /// Appends the value as JSON. Lists share their items, so their text can be far longer than
+    /// their memory, and each item costs steps.
+    pub(super) fn write_json(&self, json: &mut String, run: &mut Run<'_>) -> Result<(), Stop> {
+        run.spend(1 + self.cost())?;
+        let quoted = |text: &str| serde_json::Value::from(text).to_string();
+        match self {
+            Self::Null => json.push_str("null"),
+            Self::Bool(truth) => json.push_str(if *truth { "true" } else { "false" }),
+            Self::Number(number) => {
+                let why = "the digits of a number do not end: round it, as in `round(a / 3)`";
+                json.push_str(&number.text().ok_or_else(|| Stop::Failed(why.into()))?);
+            }
+            Self::Text(text) => json.push_str(&quoted(text)),
+            Self::Time(time) => json.push_str(&quoted(&timestamp_text(time))),
+            Self::Duration(delta) => json.push_str(&quoted(&duration_text(delta))),
+            Self::List(items) => {
+                json.push('[');
+                for (at, item) in items.iter().enumerate() {
+                    json.extend((at > 0).then_some(','));
+                    item.write_json(json, run)?;
+                }
+                json.push(']');
+            }
+            Self::Object(fields) => {
+                json.push('{');
+                for (at, (key, value)) in fields.iter().enumerate() {
+                    run.spend(key.len() / 16)?;
+                    json.extend([if at > 0 { "," } else { "" }, &quoted(key), ":"]);
+                    value.write_json(json, run)?;
+                }
+                json.push('}');
+            }
+            Self::Part(_) => return Err(Stop::Failed(NOT_KEPT.into())),
+            Self::Unusable(why) => return Err(Stop::Failed((*why).into())),
+        }
+        Ok(())
     }
 
     /// The value, unless it cannot be used.

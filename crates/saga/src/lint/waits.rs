@@ -151,8 +151,8 @@ pub(super) fn times_out(branch: &Branch) -> Option<OnTimeout> {
 /// Warns if a branch needs a field of an output that may be null, and does not ask.
 fn may_be_null(branches: &[Branch], branch: &Branch) -> Option<SagaFinding> {
     let uses = template::uses_in_definition(branch).unwrap_or_default();
-    let mut needs =
-        uses.iter().filter(|it| !it.name.path.is_empty() && it.name.root != branch.name);
+    let needs = uses.iter().filter(|it| it.is_condition() || !it.is_optional);
+    let mut needs = needs.filter(|it| !it.name.path.is_empty() && it.name.root != branch.name);
     let (used, why) = needs.find_map(|used| {
         let other = branches.iter().find(|other| other.name == used.name.root)?;
         let repeats = |its: &str| branch.only_if.as_ref().is_some_and(|own| own.contains(its));

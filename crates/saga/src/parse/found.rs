@@ -117,8 +117,8 @@ impl Error for Wrong {
         match known {
             [] => Self(" is unknown; no fields are allowed here".into()),
             // A call has three forms.
-            [call @ .., "sql", "message"] if call.contains(&"call") => {
-                let call = list(call, "and");
+            [call @ .., "sql", "message", last] if call.contains(&"call") => {
+                let call = list(&[call, &[*last]].concat(), "and");
                 Self(format!(" is unknown; there may be {call}, or only `sql` or `message`"))
             }
             known => match meant(found, known).filter(|_| known.len() > LISTED_MAX) {

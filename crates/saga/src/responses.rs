@@ -1,0 +1,268 @@
+//! Rules for the responses of services: their checks, and which of them a response matches.
+//!
+//! The most specific rule wins: a condition, then a status, then a class. A broad rule must not
+//! make a refusal of a response that says nothing about the call. So `4xx`, and conditions that do
+//! not look at `status`, leave such responses alone.
+
+use std::{collections::BTreeMap, panic};
+
+use handfast_wire::{Branch, BranchKind, Call, ResponseRule, Responses, template::Name};
+
+use crate::{Expression, Fault, fields::calls, order::kind, quoted};
+
+/// The most rules of one call.
+const RULES_MAX: usize = 32;
+/// What a condition can read.
+const ROOTS: [&str; 4] = ["status", "headers", "body", Name::INPUT];
+const CURE: &str = "Write a status such as `402`, a class such as `4xx`, or a condition such as \
+                    `body.status == 'declined'`.";
+
+/// What a response means.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Meaning {
+    /// The service is still working.
+    InProgress,
+    /// The result is unknown.
+    Retry,
+    /// Nothing was done, and nothing will be.
+    Refused,
+    /// The call has succeeded.
+    Done,
+}
+
+/// A rule, with the meaning that it gives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rule<'a> {
+    /// The list that has it.
+    pub meaning: Meaning,
+    /// The status, class or condition.
+    pub text: &'a str,
+}
+
+/// What rules see of a response.
+pub trait Response {
+    /// Its HTTP status.
+    fn status(&self) -> u16;
+    /// Its headers, with names in lower case.
+    fn headers(&self) -> BTreeMap<String, String>;
+    /// Its body, as JSON.
+    fn body(&self) -> String;
+}
+
+/// What a set of rules says about a response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Match<'a> {
+    /// This rule matches.
+    Rule(Rule<'a>),
+    /// This condition has failed for this reason, so the result is unknown.
+    Failed(Rule<'a>, String),
+}
+
+enum Form {
+    Status(u16),
+    Class(u16),
+    Condition,
+}
+
+impl Rule<'_> {
+    fn form(&self) -> Form {
+        match (self.text.parse(), self.text.as_bytes()) {
+            (Ok(status), _) => Form::Status(status),
+            (_, [digit @ b'0'..=b'9', b'x' | b'X', b'x' | b'X']) => {
+                Form::Class((digit - b'0').into())
+            }
+            _ => Form::Condition,
+        }
+    }
+}
+
+/// For example `refused: 402`.
+impl std::fmt::Display for Rule<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let list = match self.meaning {
+            Meaning::InProgress => "in_progress",
+            Meaning::Retry => "retry",
+            Meaning::Refused => "refused",
+            Meaning::Done => "done",
+        };
+        write!(f, "{list}: {}", quoted(self.text))
+    }
+}
+
+/// The rules of the lists `in_progress`, `retry`, `refused` and `done`. If several conditions
+/// hold, the first counts: it claims the least.
+pub fn rules_in<T: AsRef<str>>(lists: [&[T]; 4]) -> Vec<Rule<'_>> {
+    let meanings = [Meaning::InProgress, Meaning::Retry, Meaning::Refused, Meaning::Done];
+    let lists = meanings.into_iter().zip(lists);
+    let rules = lists.flat_map(|(meaning, list)| list.iter().map(move |text| (meaning, text)));
+    rules.map(|(meaning, text)| Rule { meaning, text: text.as_ref() }).collect()
+}
+
+pub(crate) fn rules_of(all: &Responses) -> Vec<Rule<'_>> {
+    rules_in::<ResponseRule>([&all.in_progress, &all.retry, &all.refused, &all.done])
+}
+
+/// Whether a status says nothing about the result of the call itself.
+fn is_inconclusive(status: u16) -> bool {
+    matches!(status, 408 | 425 | 429 | 500..)
+}
+
+/// What the rules say about a response; `None` if none of them matches. `input` is JSON.
+pub fn matching<'a>(rules: &[Rule<'a>], response: &dyn Response, input: &str) -> Option<Match<'a>> {
+    let (status, mut failed) = (response.status(), None);
+    for rule in rules.iter().filter(|rule| matches!(rule.form(), Form::Condition)) {
+        match holds(rule.text, response, input) {
+            Ok(true) => return Some(Match::Rule(*rule)),
+            Ok(false) => {}
+            Err(why) => failed = failed.or(Some(Match::Failed(*rule, why))),
+        }
+    }
+    // 409 and 422 can be about the idempotency key.
+    let is_special = matches!(status, 408 | 409 | 422 | 425 | 429);
+    let exact = rules.iter().find(|rule| matches!(rule.form(), Form::Status(it) if it == status));
+    let class =
+        rules.iter().find(|rule| matches!(rule.form(), Form::Class(it) if it == status / 100));
+    match exact.or(class.filter(|_| !is_special)) {
+        // The condition that failed might have said that it is not done.
+        Some(rule) if rule.meaning != Meaning::Done || failed.is_none() => Some(Match::Rule(*rule)),
+        _ => failed,
+    }
+}
+
+fn holds(condition: &str, response: &dyn Response, input: &str) -> Result<bool, String> {
+    let expression = Expression::compile(condition)?;
+    let reads = |root: &'static str| expression.reads().iter().filter(move |it| it.root == root);
+    if is_inconclusive(response.status()) && reads("status").next().is_none() {
+        return Ok(false);
+    }
+    let mut headers = response.headers();
+    for name in reads("headers").filter_map(|read| read.path.first()) {
+        let value = headers.get(&name.to_ascii_lowercase()).cloned();
+        headers.extend(value.map(|value| (name.clone(), value)));
+    }
+    let headers = serde_json::to_string(&headers).expect("its keys are texts");
+    let body = reads("body").next().map(|_| response.body()).unwrap_or_default();
+    let status = response.status().to_string();
+    let values = [("status", &*status), ("headers", &*headers), ("body", &*body)];
+    // Values of other people's services reach a library here.
+    let value =
+        panic::catch_unwind(panic::AssertUnwindSafe(|| expression.evaluate(input, &values)));
+    value.unwrap_or_else(|_| Err("the evaluator has failed".into()))
+}
+
+/// A response of a proxy or a crashed service, after which the call may be done.
+struct Failure(u16);
+
+impl Response for Failure {
+    fn status(&self) -> u16 {
+        self.0
+    }
+
+    fn headers(&self) -> BTreeMap<String, String> {
+        BTreeMap::new()
+    }
+
+    fn body(&self) -> String {
+        "{}".into()
+    }
+}
+
+/// Describes a rule that takes an unknown result for a known one, if there is such a rule.
+pub fn hidden_unknown(rules: &[Rule<'_>]) -> Option<String> {
+    [408].into_iter().chain(500..600).find_map(|status| {
+        let Match::Rule(rule) = matching(rules, &Failure(status), "")? else { return None };
+        let harm = match rule.meaning {
+            Meaning::Refused => "may be done, and would never be undone",
+            Meaning::Done => "may not be done",
+            Meaning::InProgress | Meaning::Retry => return None,
+        };
+        Some(format!("`{rule}` matches {status}, after which the call {harm}"))
+    })
+}
+
+/// Checks a set of rules.
+///
+/// # Errors
+/// The first rule that is wrong, and why.
+pub fn check_rules(rules: &[Rule<'_>]) -> Result<(), String> {
+    if rules.len() > RULES_MAX {
+        return Err(format!("there are {} rules; the limit is {RULES_MAX}", rules.len()));
+    }
+    for (at, rule) in rules.iter().enumerate() {
+        let wrong = |why: &str| format!("`{rule}`: {why}");
+        if let Some(other) = rules[..at].iter().find(|other| other.text == rule.text)
+            && other.meaning != rule.meaning
+        {
+            return Err(wrong(&format!("there is also `{other}`")));
+        }
+        match rule.form() {
+            Form::Status(200..=599) | Form::Class(2..=5) => {}
+            Form::Status(_) | Form::Class(_) => return Err(wrong("a status is from 200 to 599")),
+            Form::Condition => {
+                let expression = Expression::compile(rule.text).map_err(|why| wrong(&why))?;
+                let is_unknown = expression.reads().iter().any(|it| !ROOTS.contains(&&*it.root));
+                if is_unknown || !expression.response_reads().is_empty() {
+                    return Err(wrong("it can read `status`, `headers`, `body` and `input`"));
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+fn is_request(call: &Call) -> bool {
+    call.sql.is_none() && call.message.is_none()
+}
+
+/// Whether the `do`, `try` or `message` of a branch is an HTTP request.
+pub(crate) fn calls_service(branch: &Branch) -> bool {
+    branch.act.as_ref().or(branch.attempt.as_ref()).is_some_and(is_request)
+        || branch.message.as_ref().is_some_and(|message| message.to.is_none())
+}
+
+/// All rules of a branch, each set with its field.
+pub(crate) fn all_of(branch: &Branch) -> impl Iterator<Item = (String, &Responses)> {
+    let own = branch.responses.iter().map(|rules| ("responses".to_owned(), rules));
+    let of_calls =
+        calls(branch).filter_map(|(field, call)| Some((field, call.responses.as_deref()?)));
+    let of_poll = branch.poll.iter().map(|poll| ("poll", &poll.responses));
+    own.chain(of_calls.chain(of_poll).map(|(field, rules)| (format!("{field}.responses"), rules)))
+}
+
+/// Checks each rule of a branch by itself.
+///
+/// # Errors
+/// The first fault.
+pub fn check_all_rules(branch: &Branch) -> Result<(), Fault> {
+    all_of(branch).try_for_each(|(field, rules)| {
+        let wrong = |why| Fault::new("bad_expression", branch, format!("`{field}`: {why}"), CURE);
+        check_rules(&rules_of(rules)).map_err(wrong)
+    })
+}
+
+/// Checks `responses`, `poll` and `without_output`.
+pub(crate) fn check(branch: &Branch) -> Result<(), Fault> {
+    let wrong = |detail: &str, cure: &str| Err(Fault::new("bad_branch", branch, detail, cure));
+    if all_of(branch).next().is_some() && !calls_service(branch) {
+        return wrong("only calls of services have `responses` or `poll`", "Leave them out.");
+    }
+    let act = branch.act.as_ref().or(branch.attempt.as_ref());
+    if branch.responses.is_some() && act.is_some_and(|call| call.responses.is_some()) {
+        return wrong("both the branch and its call have `responses`", "Leave one of them out.");
+    }
+    let is_step = kind(branch) == BranchKind::Step;
+    if branch.without_output.is_some() && (!is_step || branch.undo.is_none()) {
+        return wrong("only a step with an `undo` has `without_output`", "Leave it out.");
+    }
+    match &branch.poll {
+        Some(_) if !is_step => wrong("only a step has `poll`", "Say `kind: step`."),
+        Some(_) if branch.reply_within_ms.is_some() => {
+            wrong("it has both `poll` and `reply_within_ms`", "Leave one of them out.")
+        }
+        Some(poll) if poll.responses.done.is_empty() => wrong(
+            "`poll.responses` has no `done`, so the step would never end",
+            "Say when the work is done, such as `done: [\"body.state == 'finished'\"]`.",
+        ),
+        _ => check_all_rules(branch),
+    }
+}
