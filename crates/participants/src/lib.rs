@@ -219,6 +219,12 @@ pub trait Participant: Send + Sync {
         Box::pin(async { Some(self.call(call).await) })
     }
 
+    /// The adapter, if this is a service over HTTP, whose responses rules can look at.
+    #[doc(hidden)]
+    fn as_service(&self) -> Option<&service::Service> {
+        None
+    }
+
     /// Runs statements and commits them, at most once however often it is asked. A repeated do
     /// gives the first output. An undo that comes first bars the do, and runs nothing.
     fn run_step(&self, step: SqlStep) -> Pending<'_, Reply> {

@@ -4,27 +4,37 @@
 //! `service/answer.rs`; an answer that is missing is *unknown*, and never guessed.
 
 mod answer;
+mod oauth2;
 mod probe;
 mod request;
+mod response;
 mod signature;
 pub(crate) mod valid_json;
 
+pub use oauth2::OAuth2Settings;
 pub use request::{check_call, check_rendered_call, idempotency_key};
+#[doc(hidden)]
+pub use response::ServiceResponse;
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use handfast_core::{
     id::BranchId,
     limits::OUTPUT_BYTES_MAX,
-    plan::{Call, Verb},
+    plan::{Call, Responses, Verb},
     vote::{Ack, Cause, Proof, Reply},
     work::Work,
 };
-use hyper::{HeaderMap, StatusCode};
+use hyper::{
+    HeaderMap, StatusCode,
+    header::{AUTHORIZATION, HeaderValue, LOCATION},
+};
 use parking_lot::RwLock;
+use tokio::time::Instant;
 
 use self::{
     answer::Question,
+    oauth2::AccessTokens,
     request::{check_path, headers, is_reserved},
     signature::Signer,
 };
@@ -79,6 +89,18 @@ pub struct LaterReply {
     pub within_ms: u64,
 }
 
+/// What sets a call apart from the usual ones.
+#[doc(hidden)]
+#[derive(Default)]
+pub struct CallOptions {
+    /// Given if the service may answer 202, and reply later.
+    pub later: Option<LaterReply>,
+    /// Whether it only asks how the work of the do is going.
+    pub is_poll: bool,
+    /// Whether rules look at the response, so that its body is read even if it is no output.
+    pub has_rules: bool,
+}
+
 /// The meaning of 404 and 410 as answers to undo and cancel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Absent {
@@ -104,6 +126,15 @@ pub struct ServiceSettings {
     /// What to `GET` to see whether the service is well: 2xx. If absent, that it takes a
     /// connection is enough.
     pub health_path: Option<String>,
+    /// Where the bearer token is fetched.
+    pub oauth2: Option<OAuth2Settings>,
+    /// The rules for responses that a call's own rules do not match. The node applies them.
+    pub responses: Responses,
+    /// The least time between two calls. The node keeps it.
+    pub interval: Option<Duration>,
+    /// Whether a branch may allow a call more time than the resource's timeout, which nobody has
+    /// chosen.
+    pub has_default_timeout: bool,
 }
 
 /// Makes the adapter. Does not connect yet.
@@ -119,7 +150,10 @@ pub(crate) fn open(settings: Settings) -> Result<Arc<dyn Participant>, String> {
     };
     let tls = tls::client_config(&settings, identity)?;
     let signer = |secret| FromSecret::new(secret, Signer::new);
+    let tokens = |oauth2| AccessTokens::new(oauth2, tls.clone(), settings.connect_timeout);
+    let tokens = service.oauth2.clone().map(tokens).transpose();
     let service = Service {
+        tokens: tokens.map_err(|why| format!("oauth2.token_url: {why}"))?,
         caller: Caller::of(&settings, tls.clone(), settings.connections_max)?,
         headers: RwLock::new(headers(&service.headers, is_reserved)?),
         signer: service.signing_secret.clone().map(signer).transpose()?,
@@ -134,8 +168,11 @@ pub(crate) fn open(settings: Settings) -> Result<Arc<dyn Participant>, String> {
     Ok(Arc::new(service))
 }
 
-struct Service {
+/// The adapter of a service.
+#[doc(hidden)]
+pub struct Service {
     caller: Caller,
+    tokens: Option<AccessTokens>,
     /// The resource's own, which are sent with every request.
     headers: RwLock<HeaderMap>,
     signer: Option<FromSecret<Signer>>,
@@ -168,14 +205,24 @@ impl Participant for Service {
     }
 
     fn call(&self, call: ServiceCall) -> Pending<'_, Reply> {
-        Box::pin(async { self.answer_to(call, None).await.0 })
+        Box::pin(async {
+            let sent = self.send(call, &CallOptions::default()).await;
+            sent.map_or_else(|reply| reply, |response| response.usual_reply())
+        })
     }
 
     fn call_or_accept(&self, call: ServiceCall, later: LaterReply) -> Pending<'_, Option<Reply>> {
         Box::pin(async {
-            let (reply, status) = self.answer_to(call, Some(later)).await;
-            (status != Some(StatusCode::ACCEPTED)).then_some(reply)
+            let options = CallOptions { later: Some(later), ..CallOptions::default() };
+            match self.send(call, &options).await {
+                Ok(response) if response.status() == StatusCode::ACCEPTED => None,
+                sent => Some(sent.map_or_else(|reply| reply, |response| response.usual_reply())),
+            }
         })
+    }
+
+    fn as_service(&self) -> Option<&Service> {
+        Some(self)
     }
 
     fn in_doubt(&self) -> Asked<'_, InDoubt> {
@@ -195,37 +242,80 @@ impl Participant for Service {
         Box::pin(async {
             self.caller.close().await;
             self.prober.close().await;
+            if let Some(tokens) = &self.tokens {
+                tokens.close().await;
+            }
         })
     }
 }
 
 impl Service {
-    /// What the answer means, and its status if there is one.
-    async fn answer_to(
+    /// Makes a call.
+    ///
+    /// # Errors
+    /// There is no response; what that means.
+    pub async fn send(
         &self,
         call: ServiceCall,
-        later: Option<LaterReply>,
-    ) -> (Reply, Option<StatusCode>) {
+        options: &CallOptions,
+    ) -> Result<ServiceResponse<'_>, Reply> {
+        match &self.tokens {
+            None => self.send_once(call, options, None).await,
+            Some(tokens) => Box::pin(self.send_with_token(call, options, tokens)).await,
+        }
+    }
+
+    /// A token can be revoked before it expires, so a 401 is worth one call with a new one.
+    async fn send_with_token(
+        &self,
+        call: ServiceCall,
+        options: &CallOptions,
+        tokens: &AccessTokens,
+    ) -> Result<ServiceResponse<'_>, Reply> {
+        let began = Instant::now();
+        let token = tokens.get().await.map_err(Reply::Unsent)?;
+        let first =
+            self.send_once(call.clone(), options, Some(token.authorization.clone())).await?;
+        if first.status() != StatusCode::UNAUTHORIZED || token.asked_at >= began {
+            return Ok(first);
+        }
+        tokens.reject(&token);
+        let token = tokens.get().await.map_err(Reply::Unsent)?;
+        self.send_once(call, options, Some(token.authorization)).await
+    }
+
+    async fn send_once(
+        &self,
+        call: ServiceCall,
+        options: &CallOptions,
+        authorization: Option<HeaderValue>,
+    ) -> Result<ServiceResponse<'_>, Reply> {
         let ServiceCall { verb, within, absent, is_repeated, .. } = call;
         let question = Question { verb, absent, is_repeated };
-        let request = match self.request(call, later.as_ref()) {
-            Ok(request) => request,
-            Err(why) => return (unsendable(verb, why), None),
-        };
-        let bytes_max = if answer::has_output(verb) { ANSWER_BYTES_MAX } else { OUTPUT_BYTES_MAX };
-        match self.caller.send(request, bytes_max, within).await {
-            Ok(mut answer) => {
-                if !answer.status.is_success() && answer.body.len() > OUTPUT_BYTES_MAX {
-                    answer.body.truncate(OUTPUT_BYTES_MAX);
-                    answer.is_whole = false;
-                }
-                (answer::reply(question, &answer), Some(answer.status))
-            }
+        let request = self.request(call, options, authorization);
+        let request = request.map_err(|why| unsendable(verb, why))?;
+        let (base, uri) = (self.caller.address(), request.uri().clone());
+        let authorization = request.headers().get(AUTHORIZATION).cloned();
+        let reads_all = answer::has_output(verb) || options.has_rules;
+        let bytes_max = if reads_all { ANSWER_BYTES_MAX } else { OUTPUT_BYTES_MAX };
+        let mut answer = match self.caller.send(request, bytes_max, within).await {
+            Ok(answer) => answer,
             Err(error @ (CallError::NotSent(_) | CallError::Busy)) => {
-                (Reply::Unsent(bounded(error.to_string())), None)
+                return Err(Reply::Unsent(bounded(error.to_string())));
             }
-            Err(error) => (Reply::Unknown(bounded(error.to_string())), None),
+            Err(error) => return Err(Reply::Unknown(bounded(error.to_string()))),
+        };
+        if let Some(sent) = authorization.filter(|_| !answer.status.is_success()) {
+            answer::hide_credentials(&mut answer, &sent);
         }
+        if !answer.status.is_success() && answer.body.len() > OUTPUT_BYTES_MAX {
+            answer.body.truncate(OUTPUT_BYTES_MAX);
+            answer.is_whole = false;
+        }
+        let path = answer.headers.get(LOCATION).and_then(|_| {
+            uri.path().strip_prefix(base.path().trim_end_matches('/')).map(String::from)
+        });
+        Ok(ServiceResponse { question, answer, base, path: path.unwrap_or_default() })
     }
 }
 

@@ -44,8 +44,7 @@ pub(super) fn reply(question: Question, answer: &Answer) -> Reply {
     let Question { verb, absent, .. } = question;
     match answer.status {
         S::ACCEPTED | S::TOO_EARLY => in_progress(answer),
-        status if status.is_success() && has_output(verb) => done(answer),
-        status if status.is_success() => Reply::Done(Proof::default()),
+        status if status.is_success() => done(verb, answer),
         S::CONFLICT | S::UNPROCESSABLE_ENTITY => refused(question, answer),
         S::NOT_FOUND | S::GONE if matches!(verb, Verb::Undo | Verb::Cancel) => match absent {
             Absent::Nonsense => Reply::Broken(said(answer)),
@@ -61,7 +60,7 @@ pub(super) fn reply(question: Question, answer: &Answer) -> Reply {
     }
 }
 
-fn in_progress(answer: &Answer) -> Reply {
+pub(super) fn in_progress(answer: &Answer) -> Reply {
     Reply::InProgress(retry_after_ms(&answer.headers).unwrap_or(ASK_AGAIN_MS))
 }
 
@@ -88,9 +87,13 @@ fn refused(question: Question, answer: &Answer) -> Reply {
         _ if names_key(answer) => return Reply::Broken(said(answer)),
         _ => {}
     }
+    refusal(question.verb, answer)
+}
+
+pub(super) fn refusal(verb: Verb, answer: &Answer) -> Reply {
     Reply::Refused(Refusal {
         code: SERVICE_REFUSED.into(),
-        message: why_not(question.verb, answer),
+        message: why_not(verb, answer),
         cause: Cause::Business,
     })
 }
@@ -148,8 +151,11 @@ pub(super) fn has_output(verb: Verb) -> bool {
 }
 
 /// The call is done; its output as JSON. The node shortens an output that is too long to keep.
-fn done(answer: &Answer) -> Reply {
+pub(super) fn done(verb: Verb, answer: &Answer) -> Reply {
     let status = answer.status;
+    if !has_output(verb) {
+        return Reply::Done(Proof::default());
+    }
     if !answer.is_whole {
         return Reply::Done(Proof(OMITTED.into()));
     }
@@ -172,7 +178,7 @@ fn is_file(headers: &HeaderMap) -> bool {
 
 /// The body as JSON. A text that is not meant as JSON is written as it; one that is, but is cut off
 /// or holds what JSON has not (`NaN`, half a surrogate pair), would mislead whoever uses it.
-fn output(answer: &Answer) -> Result<String, String> {
+pub(super) fn output(answer: &Answer) -> Result<String, String> {
     if let Some(fault) = &answer.fault {
         return Err(fault.clone());
     }
@@ -221,12 +227,13 @@ fn json(text: &str) -> String {
 }
 
 /// In seconds, or as a date: by the clock of the service if it says its time, as it should.
-fn retry_after_ms(headers: &HeaderMap) -> Option<u64> {
+pub(super) fn retry_after_ms(headers: &HeaderMap) -> Option<u64> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
     let date = |text: &str| httpdate::parse_http_date(text).ok();
-    let after_ms = match text.parse::<u64>() {
-        Ok(seconds) => seconds.saturating_mul(1000),
-        Err(_) => {
+    let after_ms = match text.parse::<f64>() {
+        // The standard wants whole seconds, but services also send `20.0` and `0.5`.
+        Ok(seconds) if seconds.is_finite() && seconds >= 0.0 => (seconds * 1000.0).ceil() as u64,
+        _ => {
             let now = headers.get(DATE).and_then(|now| date(now.to_str().ok()?));
             let wait = date(text)?.duration_since(now.unwrap_or_else(SystemTime::now));
             u64::try_from(wait.unwrap_or(Duration::ZERO).as_millis()).unwrap_or(u64::MAX)
@@ -236,7 +243,7 @@ fn retry_after_ms(headers: &HeaderMap) -> Option<u64> {
     Some(after_ms.clamp(soonest, latest))
 }
 
-fn said(answer: &Answer) -> String {
+pub(super) fn said(answer: &Answer) -> String {
     let status = answer.status;
     if !answer.is_whole {
         return too_long(status);
@@ -264,6 +271,17 @@ fn shown(answer: &Answer) -> String {
 
 fn too_long(status: StatusCode) -> String {
     format!("it answered {status} with more than {OUTPUT_BYTES_MAX} bytes")
+}
+
+/// Removes the credentials that were `sent` from the body of an error, which may be recorded and
+/// shown. Some services quote a token that they do not accept.
+pub(super) fn hide_credentials(answer: &mut Answer, sent: &hyper::header::HeaderValue) {
+    // Something shorter could be an ordinary word.
+    let secret = sent.to_str().ok().and_then(|it| it.rsplit(' ').next()).filter(|it| it.len() >= 6);
+    let body = String::from_utf8_lossy(&answer.body);
+    if let Some(secret) = secret.filter(|secret| body.contains(secret)) {
+        answer.body = body.replace(secret, "[hidden]").into();
+    }
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! Checks whether a service is reachable, and how.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, time::Duration};
 
-use hyper::Method;
+use hyper::{Method, Uri, header::AUTHORIZATION};
 use tokio::{net::TcpStream, time::timeout};
 
 use super::Service;
@@ -14,22 +14,29 @@ use crate::{
 
 /// Longest answer of a health check that is read.
 const ANSWER_BYTES_MAX: usize = 64 * 1024;
+/// A health check that gets 401 fetches a new token at most this often.
+const RENEW_EVERY: Duration = Duration::from_secs(5);
+
+/// Whether requests to an address are encrypted, and the host and port to which they go.
+fn parts_of(url: &Uri) -> (bool, &str, u16) {
+    let is_encrypted = url.scheme_str() == Some("https");
+    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+    (is_encrypted, host, url.port_u16().unwrap_or(if is_encrypted { 443 } else { 80 }))
+}
+
+/// Whether requests to an address leave this machine unencrypted.
+fn is_exposed(url: &Uri) -> bool {
+    let (is_encrypted, host, _) = parts_of(url);
+    !is_encrypted && host != "localhost" && !host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+}
 
 impl Service {
-    /// Whether calls are encrypted, and the host and port to which they go.
-    fn address(&self) -> (bool, &str, u16) {
-        let url = self.prober.address();
-        let is_encrypted = url.scheme_str() == Some("https");
-        let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
-        (is_encrypted, host, url.port_u16().unwrap_or(if is_encrypted { 443 } else { 80 }))
-    }
-
     /// Cheap: one request, or a connection that is closed again.
     pub(super) async fn probe(&self) -> Result<(), Unreachable> {
         if let Some(path) = &self.health_path {
             return self.is_well(path).await;
         }
-        let (_, host, port) = self.address();
+        let (_, host, port) = parts_of(self.prober.address());
         match timeout(self.connect_timeout, TcpStream::connect((host, port))).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(why)) => Err(Unreachable(bounded(why.to_string()))),
@@ -48,10 +55,12 @@ impl Service {
 
     pub(super) async fn findings(&self) -> Vec<Finding> {
         let mut found = vec![self.check_reachable().await];
-        let (is_encrypted, host, _) = self.address();
-        let is_near =
-            host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
-        if !is_encrypted && !is_near {
+        if self.tokens.as_ref().is_some_and(|tokens| is_exposed(tokens.address())) {
+            let message = "the client's secret travels unencrypted";
+            let cure = "use `https://` in `oauth2.token_url`";
+            found.push(Finding::new(Level::Warning, "tls_off", message, cure));
+        }
+        if is_exposed(self.prober.address()) {
             let message = "calls, and the secrets in them, travel unencrypted";
             found.push(Finding::new(Level::Warning, "tls_off", message, "use `service+https://`"));
         }
@@ -84,9 +93,21 @@ impl Service {
     }
 
     async fn ask(&self, method: Method, path: &str) -> Result<Answer, CallError> {
-        let headers = self.headers.read().clone();
+        let mut headers = self.headers.read().clone();
+        let token = match &self.tokens {
+            Some(tokens) => Some((tokens, tokens.get().await.map_err(CallError::NotSent)?)),
+            None => None,
+        };
+        headers.extend(token.iter().map(|(_, token)| (AUTHORIZATION, token.authorization.clone())));
         let request = self.prober.request(method, path, headers, Vec::new());
         let request = request.map_err(CallError::NotSent)?;
-        self.prober.send(request, ANSWER_BYTES_MAX, self.probe_timeout).await
+        let answer = self.prober.send(request, ANSWER_BYTES_MAX, self.probe_timeout).await?;
+        // While the service counts as down, no call would replace a revoked token.
+        if let Some((tokens, token)) = token.filter(|_| answer.status == 401)
+            && token.asked_at.elapsed() > RENEW_EVERY
+        {
+            tokens.reject(&token);
+        }
+        Ok(answer)
     }
 }

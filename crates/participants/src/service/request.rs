@@ -7,11 +7,11 @@ use handfast_core::plan::{Call, Verb};
 use http_body_util::Full;
 use hyper::{
     HeaderMap, Method, Request,
-    header::{ACCEPT_ENCODING, HeaderName, HeaderValue},
+    header::{ACCEPT_ENCODING, AUTHORIZATION, HeaderName, HeaderValue},
 };
 use percent_encoding::percent_decode;
 
-use super::{LaterReply, Service, ServiceCall, signature::digest};
+use super::{CallOptions, Service, ServiceCall, signature::digest};
 
 pub(super) const TRANSACTION: HeaderName = HeaderName::from_static("handfast-transaction");
 pub(super) const BRANCH: HeaderName = HeaderName::from_static("handfast-branch");
@@ -45,7 +45,8 @@ impl Service {
     pub(super) fn request(
         &self,
         mut call: ServiceCall,
-        later: Option<&LaterReply>,
+        options: &CallOptions,
+        authorization: Option<HeaderValue>,
     ) -> Result<Request<Full<Bytes>>, String> {
         let keep = call.call.headers.iter().position(|(name, _)| name == KEEP);
         let keep = keep.map(|place| call.call.headers.remove(place).1);
@@ -54,8 +55,13 @@ impl Service {
         headers.reserve(configured.len() + OUR_HEADERS);
         // Configured headers win over those of the transaction's caller.
         headers.extend(configured);
-        let (branch, verb) = (call.branch.to_string(), call.verb.name());
-        headers.insert(KEY, value(idempotency_key(&branch, call.verb, call.call.key))?);
+        headers.extend(authorization.map(|token| (AUTHORIZATION, token)));
+        let branch = call.branch.to_string();
+        let verb = if options.is_poll { "poll" } else { call.verb.name() };
+        // With a key, a service may repeat its first response for ever.
+        if !options.is_poll {
+            headers.insert(KEY, value(idempotency_key(&branch, call.verb, call.call.key))?);
+        }
         headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
         headers.insert(TRANSACTION, value(call.gid)?);
         headers.insert(BRANCH, value(branch)?);
@@ -64,7 +70,7 @@ impl Service {
         if let Some(keep_ms) = keep {
             headers.insert(KEEP, value(keep_ms)?);
         }
-        if let Some(later) = later {
+        if let Some(later) = &options.later {
             headers.insert(REPLY_BRANCH, value(later.branch.clone())?);
             headers.insert(REPLY_WITHIN, HeaderValue::from(later.within_ms));
         }
