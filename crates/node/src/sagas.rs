@@ -97,7 +97,7 @@ impl Definitions {
             return Err(Problem::new(&codes::SAGAS_FULL, why));
         }
         // These are all errors, or all warnings.
-        let findings = handfast_saga::lint(&definition);
+        let mut findings = handfast_saga::lint(&definition);
         if findings.iter().any(|finding| finding.level == wire::FindingLevel::Error) {
             return Err(found(&codes::BAD_SAGA, &findings));
         }
@@ -105,6 +105,9 @@ impl Definitions {
             problem.hide(&self.scope);
             problem
         })?;
+        let resources = self.transactions.coordinator().resources_now();
+        let limit_ms = |name: &str| resources.iter().find(|it| it.name == name)?.call_timeout_ms;
+        findings.extend(handfast_saga::call_limits(&definition, limit_ms));
         let saga = wire::Saga { definition, findings, applied_at_ms: now_ms() };
         let name = saga.definition.name.clone();
         self.sagas.keep(saga).map_err(|why| self.not_kept(&name, why))

@@ -10,6 +10,8 @@ mod events;
 mod fields;
 mod put;
 mod shorten;
+mod used;
+mod values;
 
 use std::{borrow::Cow, collections::BTreeMap};
 
@@ -21,20 +23,21 @@ use handfast_core::{
 use handfast_participants::{
     http::{BODY_BYTES_MAX, content::is_json_type},
     service::check_rendered_call,
-    template_value::{OFFSETS, TemplateValue, as_bytes, as_param},
+    template_value::{TemplateValue, as_bytes, as_param},
 };
-use handfast_saga::template::{is_key, strings_in};
-use handfast_wire::template::{Name, Piece, pieces};
+use handfast_saga::template::{Placeholder, Segment, is_key, segments, strings_in};
 use serde_json::value::RawValue;
 
 pub(crate) use self::{
     conditions::evaluate,
     events::{fill_events, unescape_events},
     shorten::shorten,
+    used::{Used, may_use_responses},
 };
 use self::{
     fields::Fields,
     put::{as_text, in_destination, in_header, in_path, in_text},
+    values::Values,
 };
 
 /// Longest path or header. Servers refuse longer ones.
@@ -125,16 +128,21 @@ pub(crate) fn fill_from_rows(
     let values = Values::of(input, outputs);
     for param in sql.statements.iter_mut().flat_map(|statement| &mut statement.params) {
         let Param::Output(text) = param else { continue };
-        let name = Name::parse(text).ok_or_else(|| format!("`{text}` is not a name"))?;
-        let value = values.find(&name)?;
-        *param = match as_param(value) {
+        let placeholder = Placeholder(text);
+        let Some(value) = values.value(placeholder)? else {
+            *param = Param::Null;
+            continue;
+        };
+        let column = placeholder.optional_name().or(placeholder.name());
+        let column = column.filter(|name| has_rows(name.root));
+        *param = match as_param(&value) {
             Param::Bool(_) | Param::Int(_) | Param::Real(_) if as_texts => {
                 Param::Text(value.get().into())
             }
-            param @ Param::List(_) if has_rows(name.root) => {
+            param @ Param::List(_) if column.is_some() => {
                 as_bytes(value.get()).map_or(param, Param::Bytes)
             }
-            Param::Text(local) if has_rows(name.root) => match values.offset(&name) {
+            Param::Text(local) => match column.and_then(|name| values.offset(&name)) {
                 Some(offset) => {
                     TemplateValue::Timestamp { local: &local, offset: offset.as_deref() }.into()
                 }
@@ -160,34 +168,20 @@ pub(crate) fn text(text: &str, input: &str, outputs: &[(String, Proof)]) -> Resu
 /// A path with a digit in place of each name, to check it before there are values. An invalid
 /// template is returned as it is.
 pub(crate) fn example_path(path: &str) -> String {
-    let Ok(pieces) = pieces(path) else { return path.into() };
-    let text = |piece| match piece {
-        Piece::Text(text) => text,
-        Piece::Name(_) => "0",
+    let Ok(segments) = segments(path) else { return path.into() };
+    let text = |(at, segment)| match segment {
+        Segment::Text(text) => text,
+        Segment::Value(first) if at == 0 && first.is_location() => "/0",
+        Segment::Value(_) => "0",
     };
-    pieces.into_iter().map(text).collect()
+    segments.into_iter().enumerate().map(text).collect()
 }
 
 fn has_template(text: &str) -> bool {
     text.contains("{{")
 }
 
-/// The values that templates can use.
-struct Values<'a> {
-    /// JSON; empty if there is none.
-    input: &'a str,
-    /// The outputs as JSON, by the names of the branches; empty if there is none.
-    outputs: &'a [(String, Proof)],
-    /// Replaces the output of any other branch, if given.
-    unknown: Option<&'a RawValue>,
-    fields: Fields<'a>,
-}
-
-impl<'a> Values<'a> {
-    fn of(input: &'a str, outputs: &'a [(String, Proof)]) -> Self {
-        Self { input, outputs, unknown: None, fields: Fields::default() }
-    }
-
+impl Values<'_> {
     fn call(&self, call: &Call) -> Result<Call, String> {
         let mut rendered = call.clone();
         if call.method == PUBLISH {
@@ -196,10 +190,16 @@ impl<'a> Values<'a> {
                 return Err(format!("`to` exceeds {DESTINATION_BYTES_MAX} bytes"));
             }
         } else if has_template(&call.path) {
-            rendered.path = self.line(&call.path, in_path)?;
+            rendered.path = self.path(&call.path)?;
         }
-        for (_, text) in rendered.headers.iter_mut().filter(|(_, text)| has_template(text)) {
-            *text = self.line(text, in_header)?;
+        if call.headers.iter().any(|(_, text)| has_template(text)) {
+            rendered.headers.clear();
+            for (name, text) in &call.headers {
+                let is_absent = |whole| matches!(self.value(whole), Ok(None));
+                if !Placeholder::whole(text).is_some_and(is_absent) {
+                    rendered.headers.push((name.clone(), self.line(text, in_header)?));
+                }
+            }
         }
         let mut headers = call.headers.iter();
         let media = headers.find(|(name, _)| name.eq_ignore_ascii_case("content-type"));
@@ -214,37 +214,21 @@ impl<'a> Values<'a> {
         Ok(rendered)
     }
 
-    fn find(&self, name: &Name<'_>) -> Result<&'a RawValue, String> {
-        let missing = || format!("`{{{{{name}}}}}` is missing");
-        let text = match name.root {
-            Name::INPUT => self.input,
-            branch => {
-                let output = self.outputs.iter().find(|(of, _)| of == branch);
-                match (output, self.unknown) {
-                    (None, Some(something)) => return Ok(something),
-                    (output, _) => output.map_or("", |(_, output)| output.0.as_str()),
-                }
+    /// Fills in a path. It may begin with the `location` of a response, which is a path itself.
+    fn path(&self, path: &str) -> Result<String, String> {
+        let first = path.split_inclusive("}}").next().unwrap_or_default();
+        let Some(location) = Placeholder::whole(first).filter(|it| it.is_location()) else {
+            return self.line(path, in_path);
+        };
+        let start = match self.value(location)?.map(|value| as_text(&value).into_owned()) {
+            Some(start) if start.starts_with('/') => start,
+            _ if self.unknown.is_some() => "/0".into(),
+            _ => {
+                let why = "the response has no `Location` within the resource's address";
+                return Err(format!("`{location}` is missing: {why}"));
             }
         };
-        let whole = self.fields.whole(text).ok_or_else(missing)?;
-        let value =
-            name.path.iter().try_fold(whole, |at, part| self.fields.get(at, part).ok_or(at));
-        match value {
-            Ok(last) | Err(last) if shorten::is_partial(last) => Err(shorten::not_kept(name)),
-            value => value.map_err(|_| missing()),
-        }
-    }
-
-    /// The UTC offset of a value in rows, if it is known; `None` if its column is no `TIMESTAMP`.
-    fn offset(&self, name: &Name<'_>) -> Option<Option<String>> {
-        let (row, column) = match name.path[..] {
-            [column] => ("0", column),
-            ["rows", row, column] => (row, column),
-            _ => return None,
-        };
-        let offsets = self.find(&Name { root: name.root, path: vec![OFFSETS, column] }).ok()?;
-        let offset = self.fields.get(offsets, row);
-        Some(offset.and_then(|offset| serde_json::from_str(offset.get()).ok()))
+        Ok(start + &self.line(&path[first.len()..], in_path)?)
     }
 
     /// Fills in a path or header. `put` writes a value into it, or says why the value does not fit.
@@ -254,12 +238,12 @@ impl<'a> Values<'a> {
         put: fn(&RawValue, &mut String) -> Result<(), &'static str>,
     ) -> Result<String, String> {
         let mut filled = String::new();
-        for piece in pieces(line)? {
-            match piece {
-                Piece::Text(text) => filled += text,
-                Piece::Name(name) => {
-                    let value = self.find(&name)?;
-                    put(value, &mut filled).map_err(|why| format!("`{{{{{name}}}}}` is {why}"))?;
+        for segment in segments(line)? {
+            match segment {
+                Segment::Text(text) => filled += text,
+                Segment::Value(placeholder) => {
+                    let value = self.value_or_empty(placeholder)?;
+                    put(&value, &mut filled).map_err(|why| format!("`{placeholder}` is {why}"))?;
                 }
             }
             if filled.len() > LINE_BYTES_MAX {
@@ -271,17 +255,23 @@ impl<'a> Values<'a> {
         Ok(filled)
     }
 
-    /// Fills in the strings of a JSON body. Everything else in it, keys too, stays as it is.
+    /// Fills in the strings of a JSON body. Everything else in it, keys too, stays as it is. A
+    /// field or item whose optional value is missing is left out.
     fn body(&self, body: &str) -> Result<String, String> {
         let mut filled = String::with_capacity(2 * body.len());
-        let mut rest = 0;
+        let (mut rest, mut last_key) = (0, 0);
         for place in strings_in(body) {
             filled += &body[rest..place.start];
             rest = place.end;
             match &body[place.clone()] {
-                string if has_template(string) && !is_key(body, &place) => {
-                    self.string(string, &mut filled)?;
+                string if is_key(body, &place) => {
+                    last_key = filled.len();
+                    filled += string;
                 }
+                string if has_template(string) => match self.string(string)? {
+                    Some(value) => filled += value.get(),
+                    None => rest += leave_out(&mut filled, last_key, &body[rest..]),
+                },
                 string => filled += string,
             }
             if filled.len() > BODY_BYTES_MAX {
@@ -297,14 +287,16 @@ impl<'a> Values<'a> {
     fn plain(&self, body: &str, media: &str) -> Result<String, String> {
         let text: String =
             serde_json::from_str(body).map_err(|why| format!("the body is not JSON: {why}"))?;
-        let pieces = pieces(&text)?;
-        let is_alone = pieces.len() == 1;
+        let segments = segments(&text)?;
+        let is_alone = segments.len() == 1;
         let mut filled = String::new();
-        for piece in pieces {
-            match piece {
-                Piece::Text(plain) => filled += plain,
-                Piece::Name(name) if is_alone => filled += &as_text(self.find(&name)?),
-                Piece::Name(name) => in_text(&as_text(self.find(&name)?), media, &mut filled),
+        for segment in segments {
+            match segment {
+                Segment::Text(plain) => filled += plain,
+                Segment::Value(it) if is_alone => filled += &as_text(&self.value_or_empty(it)?),
+                Segment::Value(it) => {
+                    in_text(&as_text(&self.value_or_empty(it)?), media, &mut filled)
+                }
             }
             if filled.len() > BODY_BYTES_MAX {
                 return Err(too_long());
@@ -332,7 +324,10 @@ impl<'a> Values<'a> {
             filled.push(':');
             match has_template(value.get()) && is_text(&**name) {
                 true => filled += &self.attribute(name, value)?,
-                false => filled += &self.body(value.get())?,
+                false => match &*self.body(value.get())? {
+                    "" => filled += "null",
+                    value => filled += value,
+                },
             }
         }
         filled.push('}');
@@ -357,28 +352,41 @@ impl<'a> Values<'a> {
         Ok(serde_json::to_string(&text).expect("a text can be written as JSON"))
     }
 
-    /// Fills in a string of the body, given with its quotes.
-    fn string(&self, string: &str, filled: &mut String) -> Result<(), String> {
+    /// Fills in a string of the body, given with its quotes. `None` if it is nothing but an
+    /// optional value, which is missing.
+    fn string(&self, string: &str) -> Result<Option<Cow<'_, RawValue>>, String> {
         let string: String =
             serde_json::from_str(string).map_err(|why| format!("the body is not JSON: {why}"))?;
-        let pieces = pieces(&string)?;
-        if let [Piece::Name(name)] = &pieces[..] {
-            *filled += self.find(name)?.get();
-            return Ok(());
+        let segments = segments(&string)?;
+        if let [Segment::Value(placeholder)] = segments[..] {
+            return self.value(placeholder);
         }
         let mut text = String::new();
-        for piece in pieces {
-            match piece {
-                Piece::Text(plain) => text += plain,
-                Piece::Name(name) => text += &as_text(self.find(&name)?),
+        for segment in segments {
+            match segment {
+                Segment::Text(plain) => text += plain,
+                Segment::Value(it) => text += &as_text(&self.value_or_empty(it)?),
             }
             if text.len() > BODY_BYTES_MAX {
                 return Err(too_long());
             }
         }
-        *filled += &serde_json::to_string(&text).expect("a text can be written as JSON");
-        Ok(())
+        let json = serde_json::value::to_raw_value(&text).expect("a text can be written as JSON");
+        Ok(Some(Cow::Owned(json)))
     }
+}
+
+/// Removes the key and one comma of the value that was to follow `filled`. Returns how many bytes
+/// of the JSON after that value are to be skipped. The node has written it, so it has no spaces.
+fn leave_out(filled: &mut String, last_key: usize, after: &str) -> usize {
+    if filled.ends_with(':') {
+        filled.truncate(last_key);
+    }
+    if filled.ends_with(',') {
+        filled.pop();
+        return 0;
+    }
+    usize::from(after.starts_with(','))
 }
 
 fn too_long() -> String {

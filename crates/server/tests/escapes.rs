@@ -101,7 +101,7 @@ async fn quoted_text_is_written_into_paths_headers_and_text_bodies() {
         ("/{{'{{'}} x}}", "bad_call"),
         ("/{{'..'}}/a", "bad_call"),
         ("/{{'{{}}", "bad_template"),
-        ("/{{'a' + 'b'}}", "bad_template"),
+        ("/{{'a' 'b'}}", "bad_template"),
     ] {
         let branches = [call("pay", json!(format!("POST {path}")))];
         let answer = world.post("/v1/transactions", json!({ "branches": branches })).await;

@@ -40,6 +40,7 @@ mod recovery;
 mod released;
 mod requests;
 mod reservations;
+mod responses;
 mod sagas;
 mod scans;
 mod scopes;

@@ -1,12 +1,15 @@
 //! A service that answers as a test says, and remembers what it heard.
 
-use std::sync::{Arc, Mutex};
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex},
+};
 
 use axum::{
     Router,
     body::to_bytes,
     extract::{Request, State},
-    http::StatusCode,
+    http::{HeaderMap, StatusCode},
     response::{IntoResponse, Response},
 };
 use serde_json::Value as Json;
@@ -29,12 +32,14 @@ pub struct Heard {
     pub fence: String,
     pub keep_ms: String,
     pub content_type: String,
+    pub authorization: String,
+    pub tenant: String,
     pub body: Json,
     /// The body as it came.
     pub text: String,
 }
 
-/// A status and a body; status 0 is no answer at all.
+/// A status and a body; status 0 is no answer at all. The body's field `@headers` has headers.
 type Answers = dyn Fn(&Heard) -> (u16, Json) + Send + Sync;
 
 #[derive(Clone)]
@@ -106,17 +111,23 @@ async fn hear(State(service): State<Service>, request: Request) -> Response {
         fence: header("handfast-fence"),
         keep_ms: header("handfast-keep-ms"),
         content_type: header("content-type"),
+        authorization: header("authorization"),
+        tenant: header("x-tenant"),
         body: serde_json::from_slice(&bytes).unwrap_or_default(),
         text: String::from_utf8(bytes.into()).unwrap(),
     };
     let answers = Arc::clone(&service.answers.lock().unwrap());
-    let (status, body) = answers(&heard);
+    let (status, mut body) = answers(&heard);
     service.heard.send_modify(|all| all.push(heard));
     match status {
         0 => std::future::pending().await,
         _ => {
+            let headers = body.as_object_mut().and_then(|body| body.remove("@headers"));
+            let headers: HashMap<String, String> =
+                headers.map(|it| serde_json::from_value(it).unwrap()).unwrap_or_default();
             let body = if body.is_null() { String::new() } else { body.to_string() };
-            (StatusCode::from_u16(status).unwrap(), body).into_response()
+            let headers = HeaderMap::try_from(&headers).unwrap();
+            (StatusCode::from_u16(status).unwrap(), headers, body).into_response()
         }
     }
 }

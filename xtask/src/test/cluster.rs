@@ -6,7 +6,7 @@ use super::job::Round;
 pub const SUITE: &str = "server-tests";
 
 /// Their modules.
-pub const MODULES: [&str; 24] = [
+pub const MODULES: [&str; 25] = [
     "api",
     "audit",
     "bulk",
@@ -25,6 +25,7 @@ pub const MODULES: [&str; 24] = [
     "ordered",
     "protocols",
     "reservations",
+    "responses",
     "sagas",
     "services",
     "sessions",
@@ -83,6 +84,9 @@ const NOT_SPREAD: &[&str] = &[
     "locks::locks_of_a_transaction_that_never_was_are_free_after_a_restart",
     // A share knows who waits behind its deliveries only from its last read of the queue.
     "foretold::a_dry_run_tells_which_delivery_it_sets_free",
+    // Each share has its own `open_max`, and its own token.
+    "responses::resources::a_service_that_fails_does_not_fill_the_node_for_others",
+    "responses::resources::a_token_is_fetched_once_and_renewed_once_after_a_401",
     // It asks the owner, and only the share that has found the branch is fenced.
     "sessions::strays::a_later_branch_of_a_node_stops_this_one",
 ];

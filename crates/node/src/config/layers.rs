@@ -12,8 +12,9 @@ use crate::nearest::nearest;
 
 /// Variables with the prefix `HANDFAST_` that are not settings: those of the build, the command
 /// line and tests.
-const OTHERS: [&str; 9] = [
+const OTHERS: [&str; 10] = [
     "HANDFAST_COMMIT",
+    "HANDFAST_BINARY",
     "HANDFAST_SERVER",
     "HANDFAST_TOKEN",
     "HANDFAST_TOKEN_FILE",
@@ -274,6 +275,9 @@ impl Layers {
                 toml::Value::Integer(number) => Some(number.to_string()),
                 toml::Value::Float(share) if key == "traces.ratio" => Some(share.to_string()),
                 toml::Value::Boolean(switch) => Some(switch.to_string()),
+                toml::Value::Array(rules) if prefix.ends_with(".responses.") => {
+                    serde_json::to_string(&rules).ok()
+                }
                 toml::Value::Array(items) if is_list => joined(&items),
                 _ => None,
             };

@@ -1,6 +1,7 @@
 //! Settings with names that the user chooses: tokens and resources.
 
 mod brokers;
+mod services;
 
 use std::{net::IpAddr, path::PathBuf, time::Duration};
 
@@ -61,6 +62,8 @@ pub struct Resource {
     pub health_path: Option<String>,
     /// For brokers: the destination of the replies to commands.
     pub replies: Option<String>,
+    /// For services: their rate, the rules for their responses, and where tokens are fetched.
+    pub calls: services::CallSettings,
 }
 
 /// What the branches of a resource contain.
@@ -159,6 +162,7 @@ impl Resource {
             client_tls: TlsFiles::read(from, &key("client_cert_file"), &key("client_key_file")),
             health_path: from.text(&key("health_path")),
             replies,
+            calls: services::read(from, name, url.starts_with("service+")),
             url: Hidden::new(url),
         };
         if resource.is_broker() {
@@ -203,6 +207,10 @@ impl Resource {
             certificate_file: shown.map(|files| files.cert.clone()),
             key_file: shown.map(|files| files.key.clone()),
             health_path: self.health_path.clone(),
+            oauth2: self.calls.oauth2.clone(),
+            responses: self.calls.responses.clone(),
+            interval: self.calls.interval,
+            has_default_timeout: self.calls.has_default_timeout,
         }
     }
 }

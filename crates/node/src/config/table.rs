@@ -445,7 +445,14 @@ pub fn find(key: &str) -> Option<&'static Setting> {
 /// a name.
 pub fn split_named(key: &str) -> Option<(&'static str, &str, &str)> {
     PREFIXES.iter().find_map(|prefix| {
-        let (name, field) = key.strip_prefix(prefix)?.rsplit_once('.')?;
+        let rest = key.strip_prefix(prefix)?;
+        // A name may have dots, and so do the settings in a resource's tables.
+        let nested = resources::SETTINGS.iter().find_map(|setting| {
+            let field = setting.key.strip_prefix(prefix)?.strip_prefix("<name>.")?;
+            let name = rest.strip_suffix(field)?.strip_suffix('.')?;
+            field.contains('.').then_some((name, field))
+        });
+        let (name, field) = nested.or_else(|| rest.rsplit_once('.'))?;
         (!name.is_empty()).then_some((*prefix, name, field))
     })
 }

@@ -5,13 +5,14 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use handfast_participants::{Claimant, Participant, Settings, Start};
+use handfast_participants::{Claimant, Participant, ServiceSettings, Settings, Start};
 use parking_lot::Mutex;
 
 use super::{
     Inner, Transactions, claims, gates,
     growing::GROWTHS_MAX,
     metrics::Metrics,
+    pace::Pace,
     protocols::Shard,
     recovery,
     resource::{Place, Receiver, Resource},
@@ -41,6 +42,7 @@ pub(super) struct Unlisted {
     /// How many calls run at once, and how long each may take.
     pub(super) calls: (usize, Duration),
     pub(super) receiver: Option<Receiver>,
+    pub(super) service: ServiceSettings,
 }
 
 /// The resources of a configuration, checked against those of a running node. If it is dropped,
@@ -66,21 +68,25 @@ impl Unlisted {
     ) -> Result<Self, String> {
         let name = settings.name.clone();
         let calls = (settings.connections_max, settings.statement_timeout);
+        let service = settings.service.clone();
         let Some(replies) = broker else {
+            let calls =
+                (calls.0, if service.has_default_timeout { Duration::MAX } else { calls.1 });
             let participant = handfast_participants::open_as(settings, claimant)?;
-            return Ok(Self { name, participant, calls, receiver: None });
+            return Ok(Self { name, participant, calls, receiver: None, service });
         };
         let publisher = Arc::new(Publisher::open(settings, replies)?);
         let calls = (calls.0 * MESSAGES_PER_CONNECTION, calls.1);
         let participant = Arc::clone(&publisher) as _;
-        Ok(Self { name, participant, calls, receiver: Some(Receiver::Broker(publisher)) })
+        Ok(Self { name, participant, calls, receiver: Some(Receiver::Broker(publisher)), service })
     }
 
     /// Puts it into a table. Returns whether it replaces another one of its name.
     pub(super) fn enter(self, all: &mut Resources, metrics: &Metrics, of: &Ownership) -> bool {
-        let Self { name, participant, calls, receiver } = self;
+        let Self { name, participant, calls, receiver, service } = self;
         let mut resource = Resource::new(name.clone(), participant, calls, metrics, of.clone());
         resource.receiver = receiver;
+        (resource.responses, resource.pace) = (service.responses, Pace::new(service.interval));
         resource.place = all.get(&name).map_or(Place::try_from(all.len()).ok(), |old| old.place);
         gates::share(&mut resource, all);
         all.insert(name, Arc::new(resource)).is_some()

@@ -29,6 +29,8 @@ pub(super) struct Attempt {
     pub(super) at_ms: u64,
     /// One more than the milliseconds until the answer; `None` until there is one.
     took: Option<NonZeroU32>,
+    /// The HTTP status of an answer that was no success; 0 if there is none.
+    status: u16,
     /// Why it did not succeed, shortened; `None` if it did.
     pub(super) answer: Option<Box<str>>,
 }
@@ -52,7 +54,7 @@ impl Attempts {
         all.drain(..(all.len() + 1).saturating_sub(most));
         // A vector would reserve room for four.
         all.reserve_exact(1);
-        all.push(Attempt { branch, call, at_ms: now_ms(), took: None, answer: None });
+        all.push(Attempt { branch, call, at_ms: now_ms(), took: None, status: 0, answer: None });
         self.0 = all.into();
     }
 
@@ -71,6 +73,19 @@ impl Attempts {
             attempt.took = NonZeroU32::new(ms.saturating_add(1));
             attempt.answer = fault.map(shortened);
         }
+    }
+
+    /// Notes the HTTP status of the last attempt of a branch.
+    pub(super) fn note_status(&mut self, branch: Index, status: u16) {
+        if let Some(attempt) = self.0.iter_mut().rfind(|one| one.branch == branch) {
+            attempt.status = status;
+        }
+    }
+
+    /// The kind and the HTTP status of the last answered attempt of a branch, if that has failed.
+    pub(super) fn last_status(&self, branch: Index) -> Option<(Call, u16)> {
+        let last = self.0.iter().rfind(|one| one.branch == branch && one.took.is_some())?;
+        (last.status > 0).then_some((last.call, last.status))
     }
 
     pub(super) fn all(&self) -> Vec<Attempt> {

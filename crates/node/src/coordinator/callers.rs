@@ -176,6 +176,7 @@ pub(super) fn refuse(inner: &Inner, refused: Vec<Refused<Transaction>>) {
             | Input::Checked { .. }
             | Input::Accepted { .. }
             | Input::Returned { .. }
+            | Input::Responded { .. }
             | Input::Seen { .. }
             | Input::Fired(_)
             | Input::Received { .. } => continue,

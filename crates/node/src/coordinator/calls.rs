@@ -15,12 +15,15 @@ use handfast_core::{
     transaction::{Index, Input, Known},
     vote::{Ack, Cause, Refusal, Reply},
 };
-use handfast_participants::Branch;
+use handfast_participants::{
+    Branch, ServiceCall,
+    service::{CallOptions, Service},
+};
 use handfast_runtime::stop_point;
 
 use super::{
     Inner, filling::Filling, line::Line, metrics::Call, ordered, resource::Resource,
-    spans::AttemptSpan,
+    responses::Received, spans::AttemptSpan,
 };
 use crate::{brokers::ORDER_KEY, template::PUBLISH};
 
@@ -100,13 +103,28 @@ impl Waiting {
         &self.request.gid
     }
 
+    /// Waits until the resource's pace lets the call leave. False if its time is over first: a step
+    /// must not wait behind a backlog for longer than its caller allows.
+    async fn wait_for_turn(&self, resource: &Resource) -> bool {
+        let Request { verb, within, .. } = self.request;
+        if !matches!(verb, Verb::Do | Verb::Try) {
+            resource.pace.turn().await;
+            return true;
+        }
+        let left = within.saturating_sub(self.since.elapsed());
+        !left.is_zero() && tokio::time::timeout(left, resource.pace.turn()).await.is_ok()
+    }
+
     pub(super) async fn run(self, inner: &Arc<Inner>, resource: &Arc<Resource>) {
+        let has_waited = resource.pace.is_limited() && Box::pin(self.wait_for_turn(resource)).await;
         let Some((Self { request, since }, _under_way)) = inner.unless_moving(resource, self)
         else {
             return;
         };
         let mut asked = Asked { inner, resource: Some(resource), request, since, answered: false };
-        match asked.call(resource).await {
+        // A call that began with its last milliseconds would have an unknown result.
+        let waited = if has_waited { Duration::ZERO } else { since.elapsed() };
+        match asked.call(resource, waited).await {
             Some(reply) => asked.answer(reply),
             None => asked.accepted(),
         }
@@ -123,13 +141,15 @@ struct Asked<'a> {
 }
 
 impl Asked<'_> {
-    /// `None` if the service has accepted the call, and replies later.
-    async fn call(&self, resource: &Arc<Resource>) -> Option<Reply> {
+    /// `None` if the service has accepted the call, and replies later. It has `waited` so much of
+    /// its time.
+    async fn call(&self, resource: &Arc<Resource>, mut waited: Duration) -> Option<Reply> {
         let Request { run, branch, verb, within, filling, .. } = &self.request;
         if resource.can.takes_snapshots
             && let Some(held) = resource.gate.holds_calls()
         {
             Box::pin(held.then(async {})).await;
+            waited = self.since.elapsed();
         }
         if let Some(fault) = resource.down() {
             return Some(Reply::Unsent(fault));
@@ -139,24 +159,30 @@ impl Asked<'_> {
             return Some(Reply::Unsent("it was decided while the call waited".into()));
         }
         let within = resource.call_within.min(*within);
-        let Some(left) = within.checked_sub(self.since.elapsed()).filter(|left| !left.is_zero())
-        else {
-            return Some(Reply::Unsent("all calls that may run there at once were busy".into()));
+        let Some(left) = within.checked_sub(waited).filter(|left| !left.is_zero()) else {
+            return Some(Reply::Unsent(match resource.pace.is_limited() {
+                true => "the resource's rate left no room for it in time".into(),
+                false => "all calls that may run there at once were busy".into(),
+            }));
         };
         let call = match filling.call(*verb, *branch, resource.reads_texts()) {
             Ok(call) => call,
-            Err(missing) => return Some(unfilled(*verb, missing)),
+            Err(missing) => return Some(unfilled(*verb, filling.is_polled(*branch), missing)),
         };
         let kind = Call::from(*verb);
-        self.inner.runs.asked(*run, *branch, kind);
+        let shown = if kind == Call::Do && filling.is_polled(*branch) { Call::Poll } else { kind };
+        self.inner.runs.asked(*run, *branch, shown);
         let calling = resource.calling(kind);
         stop_point::reach(format_args!("before_{}.{branch}", kind.name()));
         let mut span = self.inner.spans.attempt((*run, *branch), kind, resource);
-        let reply = self.send(resource, call, left, &mut span).await;
+        let (reply, status) = self.send(resource, call, left, &mut span).await;
         span.replied(reply.as_ref());
         stop_point::reach(format_args!("after_{}.{branch}", kind.name()));
         let fault = reply.as_ref().and_then(fault);
-        self.inner.runs.answered(*run, *branch, kind, calling.took(), fault.as_deref());
+        self.inner.runs.answered(*run, *branch, shown, calling.took(), fault.as_deref());
+        if let Some(status) = status.filter(|_| fault.is_some()) {
+            self.inner.runs.note_status(*run, *branch, status);
+        }
         resource.replied(self.inner, reply.as_ref().unwrap_or(&Reply::InProgress(0)));
         if let Some(Reply::Done(answer)) = &reply
             && is_act
@@ -169,18 +195,19 @@ impl Asked<'_> {
         reply
     }
 
+    /// The reply, and the status of the response, if there is one.
     async fn send(
         &self,
         resource: &Resource,
         call: plan::Call,
         within: Duration,
         span: &mut AttemptSpan,
-    ) -> Option<Reply> {
+    ) -> (Option<Reply>, Option<u16>) {
         let Request { gid, run, branch, verb, filling, .. } = &self.request;
         let (id, terms) = (self.inner.branch_id(*run, *branch), (within, self.inner.runs.epoch));
         if let Some(sql) = call.sql {
             let step = filling.sql_step(Branch { id, gid: Arc::clone(gid) }, *verb, *sql, terms);
-            return Some(resource.participant.run_step(step).await);
+            return (Some(resource.participant.run_step(step).await), None);
         }
         let mut call = filling.service_call(gid, id, *verb, call, terms);
         span.pass_on(&mut call);
@@ -188,10 +215,49 @@ impl Asked<'_> {
         if let Some(key) = self.request.lane().filter(|_| call.call.method == PUBLISH) {
             call.call.headers.push((ORDER_KEY.into(), key.into()));
         }
-        match filling.later_reply(*verb, *branch) {
-            None => Some(resource.participant.call(call).await),
-            Some(later) => resource.participant.call_or_accept(call, later).await,
+        match (resource.participant.as_service(), filling.later_reply(*verb, *branch)) {
+            (Some(service), later) => {
+                let has_rules = filling.responses(*verb, *branch).is_some()
+                    || resource.responses != plan::Responses::default();
+                let is_poll = *verb == Verb::Do && filling.is_polled(*branch);
+                self.request_to(service, resource, call, CallOptions { later, is_poll, has_rules })
+                    .await
+            }
+            (None, None) => (Some(resource.participant.call(call).await), None),
+            (None, Some(later)) => (resource.participant.call_or_accept(call, later).await, None),
         }
+    }
+
+    async fn request_to(
+        &self,
+        service: &Service,
+        resource: &Resource,
+        call: ServiceCall,
+        options: CallOptions,
+    ) -> (Option<Reply>, Option<u16>) {
+        let Request { ref gid, run, branch, ref filling, .. } = self.request;
+        let sent_at = tokio::time::Instant::now();
+        let response = match service.send(call, &options).await {
+            Ok(response) => response,
+            Err(Reply::Refused(unsendable)) if options.is_poll => {
+                return (Some(unfilled(Verb::Do, true, unsendable)), None);
+            }
+            Err(reply) => return (Some(reply), None),
+        };
+        let (status, now) = (response.status(), tokio::time::Instant::now());
+        match status {
+            429 => {
+                let retry_after = response.retry_after_ms().map(Duration::from_millis);
+                resource.pace.refused(sent_at, now, retry_after);
+            }
+            _ => resource.pace.taken(now),
+        }
+        let received = Received { response: &response, branch, filling };
+        let meant = received.interpret(&resource.responses, options.later.is_some());
+        if let Some(response) = meant.record {
+            self.inner.send(gid, Input::Responded { run, branch, response });
+        }
+        (meant.reply, Some(status))
     }
 
     fn accepted(&mut self) {
@@ -256,10 +322,11 @@ pub(super) fn heard(verb: Verb, run: RunId, branch: Index, reply: Reply, took_ms
 /// Begins a reason that comes from this node and not from the service.
 const NOT_CALLED: &str = "it could not be called: ";
 
-/// The answer to a call that uses a missing value. The call is not made.
-pub(super) fn unfilled(verb: Verb, missing: Refusal) -> Reply {
+/// The answer to a call that uses a missing value. The call is not made. A step that
+/// `is_polled` has begun, so that is no refusal.
+pub(super) fn unfilled(verb: Verb, is_polled: bool, missing: Refusal) -> Reply {
     match verb {
-        Verb::Do | Verb::Try => Reply::Refused(missing),
+        Verb::Do | Verb::Try if !is_polled => Reply::Refused(missing),
         _ => Reply::Broken(format!("{NOT_CALLED}{}", missing.message)),
     }
 }

@@ -6,6 +6,7 @@ mod fence;
 mod messages;
 mod plan;
 mod repair;
+mod responses;
 mod retry;
 mod rules;
 mod snapshot;
@@ -35,6 +36,7 @@ use crate::{
 };
 
 pub use commands::{resolve, seen};
+pub(super) use responses::described as described_responses;
 pub use rules::{check_times, rules_of};
 pub use trace::Trace;
 
@@ -106,19 +108,11 @@ impl Rules {
             branch.compensation = None;
         }
         self.check_names(&request)?;
+        handfast_saga::durations::resolve(&mut request).map_err(rules::problem)?;
         snapshot::check(&request)?;
         let timeout_ms = self.timeout("timeout_ms", request.timeout_ms)?.unwrap_or(self.timeout_ms);
         self.check_branches(&request.branches, request.open)?;
-        if request.hold && !request.decide.is_log() {
-            let detail = "a transaction can be held only if `decide` is `log`";
-            return Err(Problem::new(&codes::DECIDE_UNSUPPORTED, detail));
-        }
-        if request.hold && request.open {
-            let detail =
-                "`hold` and `open` exclude each other: both wait for the caller to commit or abort";
-            let cure = "Leave `hold` out: an open transaction waits for `:commit` in any case.";
-            return Err(Problem::new(&codes::WRONG_SHAPE, detail).cure(cure));
-        }
+        check_hold(&request)?;
         let is_planned = plan::is_needed(&request);
         let fingerprint = fingerprint(&request, is_planned);
         let is_new = request.gid.is_none();
@@ -363,6 +357,20 @@ fn within(field: &str, asked: Option<u64>, max: u64) -> Result<Option<u64>, Prob
         .up_to("transaction.timeout_ms_max", max)),
         _ => Ok(asked),
     }
+}
+
+fn check_hold(request: &BeginTransaction) -> Result<(), Problem> {
+    if request.hold && !request.decide.is_log() {
+        let detail = "a transaction can be held only if `decide` is `log`";
+        return Err(Problem::new(&codes::DECIDE_UNSUPPORTED, detail));
+    }
+    if request.hold && request.open {
+        let detail =
+            "`hold` and `open` exclude each other: both wait for the caller to commit or abort";
+        let cure = "Leave `hold` out: an open transaction waits for `:commit` in any case.";
+        return Err(Problem::new(&codes::WRONG_SHAPE, detail).cure(cure));
+    }
+    Ok(())
 }
 
 /// Two requests with the same gid are the same if their fingerprints are equal. They contain what a

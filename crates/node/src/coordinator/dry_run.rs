@@ -76,7 +76,7 @@ impl Coordinator {
             }
             for effect in effects {
                 if let Effect::Check { run, branch, context } = effect {
-                    let filling = Filling::of(saved.known.as_ref(), context);
+                    let filling = Filling::of(gid, saved.known.as_ref(), context);
                     let mut verdict = verdict(&filling, branch, self.now_ms());
                     let kept = saved.known.as_ref().and_then(|known| known.signal_data(branch));
                     if let (Verdict::Go { until_ms, .. }, Some(_)) = (&mut verdict, kept) {
@@ -86,7 +86,7 @@ impl Coordinator {
                     inputs.push_back(Input::Checked { run, branch, verdict });
                     continue;
                 }
-                let leaving = Leaving::of(&self.inner, saved.known.as_ref(), effect);
+                let leaving = Leaving::of(&self.inner, gid, saved.known.as_ref(), effect);
                 inputs.extend(leaving.and_then(|leaving| foreseen.add(leaving)));
             }
             let Some(input) = inputs.pop_front() else { break };

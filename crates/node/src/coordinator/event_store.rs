@@ -36,7 +36,8 @@ pub(super) fn resource(
             (Arc::new(store.clone()), Receiver::RemoteStore(store))
         }
     };
-    Some(Unlisted { name: EVENTS.into(), participant, calls: CALLS, receiver: Some(receiver) })
+    let (receiver, service) = (Some(receiver), Default::default());
+    Some(Unlisted { name: EVENTS.into(), participant, calls: CALLS, receiver, service })
 }
 
 impl Coordinator {

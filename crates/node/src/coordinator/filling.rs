@@ -1,6 +1,7 @@
 //! The values for a call: the plan, and the outputs of earlier branches.
 
 mod null_outputs;
+mod responses;
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,6 +17,7 @@ use handfast_core::{
 use handfast_participants::{Absent, Branch, LaterReply, ServiceCall, SqlStep};
 use handfast_saga::WAIT_MS_MAX;
 
+pub(super) use self::responses::{other_values, with_first_response};
 use super::{calls::missing, publishing, trace_id::traceparent};
 use crate::{events::BranchWork, host::Partition, template};
 
@@ -26,8 +28,10 @@ const KEEP_MS_MIN: u64 = 3_600_000;
 #[derive(Default)]
 pub(super) struct Filling {
     plan: Arc<Plan>,
-    /// Outputs, by the names of their branches.
+    /// Outputs, by the names of their branches; then the responses, and the gid.
     outputs: Vec<(String, Proof)>,
+    /// The steps whose results are polled, each with the body of its first response.
+    polled: Box<[(Index, String)]>,
     /// The names of all branches, if one of them uses an output or has rules.
     names: Vec<String>,
     /// The branches that were skipped, and the waits that ended without a signal.
@@ -48,12 +52,12 @@ impl Filling {
             true => None,
             false => partition.machine(gid).and_then(|(saved, _)| saved.known.as_ref()),
         };
-        Self::of(known, context)
+        Self::of(gid, known, context)
     }
 
     /// `known` is the recorded state of the transaction. It names the branches, so without it there
     /// are no outputs.
-    pub(super) fn of(known: Option<&Known>, context: CallContext) -> Self {
+    pub(super) fn of(gid: &str, known: Option<&Known>, context: CallContext) -> Self {
         let CallContext { plan, mut outputs, attempt, is_early, is_repeated } = context;
         let all = || (0..).zip(&plan.branches).map(|(at, _): (Index, _)| at);
         let is_null = |at: &Index| known.is_some_and(|known| known.has_null_output(*at));
@@ -68,13 +72,15 @@ impl Filling {
         let named = |(branch, output): (Index, Proof)| {
             Some((known?.branches.get(usize::from(branch))?.name.clone(), output))
         };
-        let outputs = outputs.into_iter().filter_map(named).collect();
+        let mut outputs: Vec<_> = outputs.into_iter().filter_map(named).collect();
+        outputs.extend(responses::other_values(gid, known));
         let names = known.iter().flat_map(|known| &known.branches);
         let names = names.map(|branch| branch.name.clone()).collect();
         let is_undecided = known.is_some_and(|known| known.decision.is_none());
         Self {
             plan,
             outputs,
+            polled: known.map(responses::polled).unwrap_or_default(),
             names,
             null_outputs,
             is_undecided,
@@ -164,6 +170,7 @@ impl Filling {
 
     fn template(&self, verb: Verb, branch: Index) -> Option<&plan::Call> {
         match verb {
+            Verb::Do if self.is_polled(branch) => Some(&self.calls(branch)?.poll.as_ref()?.call),
             Verb::Do | Verb::Deliver | Verb::Try => self.calls(branch).map(|calls| &calls.act),
             Verb::Undo | Verb::Cancel => self.calls(branch)?.undo.as_ref(),
             Verb::Confirm => self.calls(branch)?.confirm.as_ref(),
@@ -178,7 +185,7 @@ impl Filling {
         branch: Index,
         as_texts: bool,
     ) -> Result<plan::Call, Refusal> {
-        if matches!(verb, Verb::Do | Verb::Try) {
+        if matches!(verb, Verb::Do | Verb::Try) && !self.is_polled(branch) {
             self.check_later_calls(branch)?;
         }
         let call = self.template(verb, branch);
@@ -187,7 +194,7 @@ impl Filling {
             let sql = Some(self.sql(*sql, as_texts)?.into());
             return Ok(plan::Call { sql, ..plan::Call::default() });
         }
-        template::render(call, &self.plan.terms.input, &self.outputs).map_err(missing)
+        template::render(call, &self.plan.terms.input, &self.outputs_for(branch)).map_err(missing)
     }
 
     /// The output to record for the answer of a branch.

@@ -98,6 +98,7 @@ impl Inner {
         }
         view.locks = self.locks_of(gid);
         self.add_waits(&mut view, saved, live);
+        saved.known.iter().for_each(|known| self.add_cures(&mut view, known));
         Some(view)
     }
 

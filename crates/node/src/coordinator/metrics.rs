@@ -76,6 +76,8 @@ pub(super) enum Call {
     Confirm,
     Cancel,
     Ask,
+    /// Only in timelines. Metrics count it as a do.
+    Poll,
 }
 
 impl Call {
@@ -101,6 +103,7 @@ impl Call {
             Self::Confirm => "confirm",
             Self::Cancel => "cancel",
             Self::Ask => "ask",
+            Self::Poll => "poll",
         }
     }
 }

@@ -58,7 +58,7 @@ pub(super) fn is_published(plan: &Plan, branch: Index) -> bool {
 }
 
 /// The value of a branch's `if`, as far as it is known.
-fn is_wanted(rules: Option<&Rules>, (input, outputs): Values<'_>) -> Option<bool> {
+pub(super) fn is_wanted(rules: Option<&Rules>, (input, outputs): Values<'_>) -> Option<bool> {
     let Some(only_if) = rules.and_then(|rules| rules.only_if.as_ref()) else { return Some(true) };
     let evaluate = std::panic::AssertUnwindSafe(|| template::evaluate(only_if, input, outputs));
     std::panic::catch_unwind(evaluate).ok()?.ok()
@@ -88,34 +88,10 @@ impl Coordinator {
         for (at, branch) in (0..).zip(&begin.branches) {
             let rules = terms.rules.iter().find(|(of, _)| *of == at).map(|(_, rules)| rules);
             let values = (&*terms.input, &[][..]);
-            let checked = self.check_messages_of(branch, rules, values).await;
-            if let Err(refusal) = checked.and_then(|()| self.check_backlog(branch, rules, values)) {
+            if let Err(refusal) = self.check_messages_of(branch, rules, values).await {
                 let is_known = !begin.is_new && self.look(&begin.gid).await?.is_some();
                 return if is_known { Ok(()) } else { Err(refusal) };
             }
-        }
-        Ok(())
-    }
-
-    /// Keeps half of `open_max` from a broker that is behind. The transactions that wait for it
-    /// stay open, and would otherwise keep all others out.
-    fn check_backlog(
-        &self,
-        Branch { name, resource, .. }: &Branch,
-        rules: Option<&Rules>,
-        values: Values<'_>,
-    ) -> Result<(), Problem> {
-        let is_broker = self.inner.publisher(resource).is_some();
-        let Some(broker) = self.inner.resources.get(resource).filter(|_| is_broker) else {
-            return Ok(());
-        };
-        let is_behind = || broker.is_down() || broker.line.is_full();
-        if self.inner.runs.is_half_full() && is_behind() && is_wanted(rules, values) != Some(false)
-        {
-            let detail = format!("`{resource}` is down or behind, and half of `open_max` is taken");
-            let cure = "Try again when the broker is back. To outlast long outages, raise \
-                        `open_max`, or deliver to `events` and relay from there.";
-            return Err(Problem::new(&codes::BUSY, detail).cure(cure).branch(name));
         }
         Ok(())
     }

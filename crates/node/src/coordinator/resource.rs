@@ -16,7 +16,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use handfast_core::{transaction::Input, vote::Reply};
+use handfast_core::{plan::Responses, transaction::Input, vote::Reply};
 use handfast_participants::{Capabilities, InDoubt, Participant, Pending, Unreachable};
 use handfast_runtime::{TURN_MAX, now_ms};
 use handfast_wire as wire;
@@ -29,6 +29,7 @@ use super::{
     line::Line,
     metrics::{Call, Metrics, Times},
     ordered::OrderedQueues,
+    pace::Pace,
     recovery,
 };
 use crate::{brokers::Publisher, events::Events, ownership::Ownership};
@@ -62,6 +63,12 @@ pub(super) struct Resource {
     times: Times,
     /// Most time for one call to a service.
     pub(super) call_within: Duration,
+    /// The rules for the responses of a service.
+    pub(super) responses: Responses,
+    /// Limits how many calls leave in a second.
+    pub(super) pace: Pace,
+    /// When it was last counted whether it has a backlog, and the result.
+    pub(super) backlog: Mutex<Option<(Instant, bool)>>,
     /// Limits how many calls or SQL steps run at once.
     pub(super) line: Line,
     /// Its ordered deliveries.
@@ -194,6 +201,9 @@ impl Resource {
             receiver: None,
             times,
             call_within,
+            responses: Responses::default(),
+            pace: Pace::new(None),
+            backlog: Mutex::default(),
             line: Line::new(calls_max),
             ordered: OrderedQueues::default(),
             gate: Arc::default(),
@@ -205,6 +215,11 @@ impl Resource {
             seen: Mutex::default(),
             whole,
         }
+    }
+
+    /// The time limit of a call, whatever its branch allows, if there is one.
+    pub(super) fn call_timeout_ms(&self) -> Option<u64> {
+        self.call_within.as_millis().try_into().ok().filter(|_| self.can.takes_calls)
     }
 
     /// Counts and times a call, until the returned value is dropped.
@@ -416,6 +431,7 @@ impl Resource {
             prepared: scanned(seen.prepared),
             foreign: scanned(seen.foreign),
             oldest_in_doubt_ms: None,
+            call_timeout_ms: self.call_timeout_ms(),
             scanned_at_ms: seen.scanned_at_ms,
             stuck: None,
             unfit: None,

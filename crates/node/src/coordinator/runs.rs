@@ -349,6 +349,23 @@ impl Runs {
         }
     }
 
+    pub(super) fn note_status(&self, run: RunId, branch: Index, status: u16) {
+        if let Some(open) = self.lock().awake.get_mut(&run) {
+            open.attempts.note_status(branch, status);
+        }
+    }
+
+    /// The kind and the HTTP status of a branch's last call, if that has failed.
+    pub(super) fn last_status(&self, run: RunId, branch: Index) -> Option<(Call, u16)> {
+        self.lock().awake.get(&run)?.attempts.last_status(branch)
+    }
+
+    /// Whether so many runs wait to call a resource again that they are a backlog.
+    pub(super) fn is_backlog(&self, resource: Place) -> bool {
+        let waits = |open: &&Open| open.timers.iter().any(|kept| kept.awaited == Some(resource));
+        self.lock().awake.values().filter(waits).nth(self.open_max / 64).is_some()
+    }
+
     /// The latest calls, oldest first; empty if the run is not open.
     pub(super) fn attempts(&self, run: RunId) -> Vec<Attempt> {
         self.lock().awake.get(&run).map(|open| open.attempts.all()).unwrap_or_default()

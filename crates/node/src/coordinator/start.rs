@@ -411,7 +411,8 @@ fn open_resources(
             StartError::Resource(format!("a participant cannot be called {name:?}: {why}"))
         };
         check_name(&name).map_err(|why| refuse(&why.to_string()))?;
-        if add(Unlisted { name: name.clone(), participant, calls: GIVEN_CALLS, receiver: None }) {
+        let (calls, service) = (GIVEN_CALLS, Default::default());
+        if add(Unlisted { name: name.clone(), participant, calls, receiver: None, service }) {
             return Err(refuse("another resource has this name"));
         }
     }

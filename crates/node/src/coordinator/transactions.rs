@@ -122,6 +122,9 @@ impl Transactions {
         if begin.branches.iter().any(|branch| publishes(&branch.planned.work)) {
             Box::pin(self.coordinator.check_messages(&begin)).await?;
         }
+        if begin.terms.is_some() && self.coordinator.is_half_full() {
+            Box::pin(self.coordinator.check_backlogs(&begin)).await?;
+        }
         let needs_owner =
             || !begin.locks.names.is_empty() && self.coordinator.inner.may_owner_be_on_hold();
         if self.coordinator.is_on_hold() || needs_owner() {
@@ -221,13 +224,16 @@ impl Transactions {
     pub async fn add(
         &self,
         gid: &str,
-        branch: wire::Branch,
+        mut branch: wire::Branch,
     ) -> Result<(bool, wire::Transaction), Problem> {
         self.check_about(gid).await?;
-        let (present, rules) = (self.coordinator.present(gid).await?, checks::rules_of(&branch));
+        let present = self.coordinator.present(gid).await?;
+        present.resolve_durations(&mut branch)?;
+        let rules = checks::rules_of(&branch);
         let branch = self.rules.add(&present, branch, self.coordinator.now_ms())?;
         if present.branches.iter().all(|there| there.name != branch.name) {
             rules.iter().try_for_each(|rules| self.check_room(rules))?;
+            self.coordinator.check_backlog(&branch, rules.as_ref(), &present.plan.terms.input)?;
             if publishes(&branch.planned.work) {
                 let values = (&*present.plan.terms.input, &*present.put_out());
                 Box::pin(self.coordinator.check_messages_of(&branch, rules.as_ref(), values))

@@ -145,7 +145,9 @@ pub(super) fn is_over_before_turn(known: &Known, branch: Index, now_ms: u64) -> 
     let uses = plan.branches.get(usize::from(branch)).into_iter().flat_map(|it| &it.uses);
     let outputs = uses.filter_map(|used| Some((*used, known.output(*used)?.clone()))).collect();
     let context = CallContext { plan, outputs, attempt: 1, is_early: false, is_repeated: false };
-    until_ms(&Filling::of(Some(known), context), time, now_ms).is_ok_and(|at_ms| at_ms <= now_ms)
+    // No time depends on the gid.
+    let filling = Filling::of("", Some(known), context);
+    until_ms(&filling, time, now_ms).is_ok_and(|at_ms| at_ms <= now_ms)
 }
 
 fn holds(filling: &Filling, field: &str, expression: &str) -> Result<bool, Refusal> {

@@ -1,6 +1,7 @@
 //! Converts the states and records of machines into the types of the API.
 
 mod branch;
+mod cures;
 mod later;
 mod list;
 pub(super) mod rules;

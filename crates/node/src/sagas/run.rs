@@ -63,7 +63,7 @@ impl RunRequest<'_> {
 
     async fn begin(
         &self,
-        wire::RunSaga { gid, input, version, wait, ack }: wire::RunSaga,
+        wire::RunSaga { mut gid, input, version, wait, ack }: wire::RunSaga,
         is_older: bool,
     ) -> Result<wire::Transaction, Problem> {
         let Self { definitions, name, caused, trace, permit } = *self;
@@ -75,20 +75,34 @@ impl RunRequest<'_> {
                 return Err(definitions.not_run(name, gid.as_deref(), missing).await);
             }
         };
-        let wanted = match saga.begins_quickly(input.as_ref()) {
-            true => saga.begin(gid, input),
+        let is_new = crate::context::fill_gid(&mut gid, &definitions.scope, permit);
+        let is_quick = saga.begins_quickly(input.as_ref());
+        let has_schema = saga.saga.definition.input.is_some();
+        let for_check = Arc::clone(&saga);
+        let check = move || {
+            let sent = has_schema.then(|| input.clone().unwrap_or_else(|| serde_json::json!({})));
+            let wanted = for_check.begin(gid, input)?;
+            let sent = sent.filter(|sent| Some(sent) != wanted.input.as_ref());
+            let as_sent = sent.and_then(|sent| for_check.begin_as_sent(wanted.gid.clone(), sent));
+            Ok((wanted, as_sent))
+        };
+        let checked: Result<_, Vec<_>> = match is_quick {
+            true => check(),
             false => {
-                let saga = Arc::clone(&saga);
                 let if_panicked = "the input could not be checked; nothing has begun";
-                definitions.aside(move || saga.begin(gid, input), if_panicked).await?
+                definitions.aside(check, if_panicked).await?
             }
         };
-        let wanted = wanted.map_err(|findings| found(&codes::BAD_INPUT, &findings))?;
+        let (wanted, as_sent) = checked.map_err(|findings| found(&codes::BAD_INPUT, &findings))?;
         definitions.check_names(&saga.saga.definition, &wanted)?;
-        let mut wanted = wire::BeginTransaction { wait, ack, ..wanted };
-        let is_new = crate::context::fill_gid(&mut wanted.gid, &definitions.scope, permit);
+        let wanted = wire::BeginTransaction { wait, ack, ..wanted };
         let mut begin = definitions.transactions.checked_begin(wanted, trace, permit)?;
         begin.is_new = is_new;
+        // A run that a release without defaults has begun must still be found by its repeat.
+        let rules = definitions.transactions.rules();
+        if let Some(Ok(as_sent)) = as_sent.map(|request| rules.begin(request, trace, 0)) {
+            begin.fingerprint = as_sent.fingerprint;
+        }
         if is_older {
             begin.fingerprint += OLDER_VERSION;
         }

@@ -78,6 +78,17 @@ impl Kept {
             Err(bad) => Err(vec![bad.clone()]),
         }
     }
+
+    /// After [`Kept::begin`]: the transaction for an input that does not get its defaults; `None`
+    /// if there are none, or if it needs them.
+    pub(super) fn begin_as_sent(
+        &self,
+        gid: Option<String>,
+        input: Json,
+    ) -> Option<BeginTransaction> {
+        let schema = self.schema.get()?.as_ref().ok().filter(|schema| schema.has_defaults())?;
+        handfast_saga::begin_as_sent(&self.saga.definition, schema, gid, input).ok()
+    }
 }
 
 /// The versions of a saga.

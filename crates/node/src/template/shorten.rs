@@ -5,26 +5,18 @@
 //! begins like [`OMITTED`], so that no template takes the part for the whole. If a condition asks
 //! for a field that such an object never had, the field's name is listed in [`ABSENT_FIELDS`].
 
-use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    sync::Arc,
-};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use handfast_core::{
-    limits::OUTPUT_BYTES_MAX,
-    plan::Plan,
-    rules::{Rules, Time},
-    work::{Param, Sql, Work},
-};
+use handfast_core::{limits::OUTPUT_BYTES_MAX, plan::Plan};
 use handfast_participants::{
     service::{ANSWER_BYTES_MAX, OMITTED},
     template_value::OFFSETS,
 };
-use handfast_saga::{ABSENT_FIELDS, Expression, template::strings_in};
-use handfast_wire::template::{Name, Piece, pieces};
+use handfast_saga::ABSENT_FIELDS;
+use handfast_wire::template::Name;
 use serde_json::value::RawValue;
 
-use super::{Fields, has_template};
+use super::{Fields, Used};
 
 /// The longest field that is kept although the plan does not use it.
 const UNUSED_BYTES_MAX: usize = 1024;
@@ -37,13 +29,9 @@ const UNUSED_FIELDS_MAX: usize = 1024;
 pub(crate) fn shorten(answer: &str, branch: &str, plan: &Plan) -> String {
     let fields = Fields::default();
     let Some(whole) = fields.whole(answer) else { return OMITTED.into() };
-    let names = names(plan);
-    let names = names.iter().filter_map(|name| Name::parse(name));
-    let expressions = expressions(plan);
-    let reads = expressions.iter().flat_map(|one| one.reads().iter().chain(one.key_tests()));
+    let in_plan = Used::in_plan(plan);
     let (mut used, mut absent) = (Vec::new(), BTreeMap::<_, BTreeSet<&str>>::new());
-    for read in reads.filter(|read| read.root == branch) {
-        let path: Vec<_> = read.path.iter().map(String::as_str).collect();
+    for path in in_plan.tested_paths(branch) {
         let (found, value) = follow(&fields, whole, &path);
         match path.get(found) {
             Some(field) if value.get().starts_with('{') => {
@@ -67,7 +55,7 @@ pub(crate) fn shorten(answer: &str, branch: &str, plan: &Plan) -> String {
     for (path, _) in used.iter().filter(|(_, value)| value.get().len() > OMITTED.len()) {
         kept.add(path, None, &mut room);
     }
-    for Name { path, .. } in names.filter(|name| name.root == branch) {
+    for path in in_plan.named_paths(branch) {
         let (found, value) = follow(&fields, whole, &path);
         used.extend((found == path.len()).then_some((path, value)));
     }
@@ -104,59 +92,6 @@ pub(super) fn not_kept(name: &Name<'_>) -> String {
         "`{{{{{name}}}}}` is missing, or was not kept: of a text or JSON answer of up to \
          {ANSWER_BYTES_MAX} bytes, the values in use are kept, up to {OUTPUT_BYTES_MAX} bytes"
     )
-}
-
-/// The names in all templates of a plan.
-fn names(plan: &Plan) -> BTreeSet<String> {
-    let (mut names, mut texts) = (BTreeSet::new(), Vec::new());
-    for branch in &plan.branches {
-        match &branch.work {
-            Work::Calls(calls) => {
-                for call in [&calls.act].into_iter().chain(&calls.undo).chain(&calls.confirm) {
-                    texts.push(call.path.clone());
-                    texts.extend(call.headers.iter().map(|(_, value)| value.clone()));
-                    texts.extend(templates_in(&call.body));
-                    names.extend(call.sql.as_deref().into_iter().flat_map(parameters));
-                }
-            }
-            Work::Sql(sql) => names.extend(parameters(sql)),
-            Work::Events(append) => texts.extend(templates_in(append)),
-            Work::Keys(_) => {}
-        }
-    }
-    for (_, rules) in &plan.terms.rules {
-        if let Some(Time::Until(time)) = &rules.time {
-            texts.push(time.clone());
-        }
-    }
-    for piece in texts.iter().flat_map(|text| pieces(text).unwrap_or_default()) {
-        if let Piece::Name(name) = piece {
-            names.insert(name.to_string());
-        }
-    }
-    names
-}
-
-/// The names among the parameters of statements.
-fn parameters(sql: &Sql) -> impl Iterator<Item = String> {
-    let params = sql.statements.iter().flat_map(|statement| &statement.params);
-    params.filter_map(|param| match param {
-        Param::Output(name) => Some(name.clone()),
-        _ => None,
-    })
-}
-
-/// The conditions of a plan.
-fn expressions(plan: &Plan) -> Vec<Arc<Expression>> {
-    let texts = plan.terms.rules.iter().flat_map(|(_, Rules { only_if, require, .. })| {
-        only_if.iter().chain(require.iter().map(|require| &require.that))
-    });
-    texts.filter_map(|text| Expression::compile(text).ok()).collect()
-}
-
-fn templates_in(json: &str) -> impl Iterator<Item = String> {
-    let strings = strings_in(json).map(|place| &json[place]).filter(|text| has_template(text));
-    strings.filter_map(|string| serde_json::from_str(string).ok())
 }
 
 /// The short fields of an object and of the objects in it, the outer ones first.
@@ -246,7 +181,7 @@ mod tests {
     use handfast_core::{
         plan::{Call, Calls, Planned},
         vote::Proof,
-        work::{Sql, Statement},
+        work::{Param, Sql, Statement, Work},
     };
     use serde_json::json;
 

@@ -2,6 +2,9 @@
 
 use super::{DAY_MS, Setting, TLS_MODES, choice, number, secret, text};
 
+const RULES: &str =
+    "a list of statuses, classes such as `4xx`, and conditions; in a variable or flag, as JSON";
+
 pub(super) const SETTINGS: &[Setting] = &[
     secret(
         "resources.<name>.url",
@@ -77,7 +80,15 @@ pub(super) const SETTINGS: &[Setting] = &[
         "resources.<name>.call_timeout_ms",
         (1, DAY_MS, "ms"),
         "10000",
-        "Services and brokers: the timeout of one call. It applies even if the branch allows more.",
+        "Services and brokers: the timeout of one call, even if the branch allows more. If it is \
+         not set, a branch at a service can allow more with `retry.call_ms`.",
+    ),
+    text(
+        "resources.<name>.rate",
+        "calls for each second, minute or hour, such as `25/s`, `600/m` or `1000/h`",
+        "",
+        "Services: the most calls that all nodes together make. They are spread evenly. With or \
+         without it, all calls slow down after a 429.",
     ),
     secret(
         "resources.<name>.headers",
@@ -131,5 +142,64 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Brokers: the destination of replies to commands. The node consumes it, and no other \
          cluster may. Without this setting, the broker can be used for deliveries, but not for \
          steps.",
+    ),
+    text(
+        "resources.<name>.responses.done",
+        RULES,
+        "",
+        "Services: the responses that mean success, unless a rule of the call matches. Only for \
+         `do`, `try` and deliveries.",
+    ),
+    text(
+        "resources.<name>.responses.refused",
+        RULES,
+        "",
+        "Services: the responses that mean a refusal, unless a rule of the call matches.",
+    ),
+    text(
+        "resources.<name>.responses.retry",
+        RULES,
+        "",
+        "Services: the responses that leave the result unknown, unless a rule of the call matches.",
+    ),
+    text(
+        "resources.<name>.responses.in_progress",
+        RULES,
+        "",
+        "Services: the responses that mean that the work goes on, unless a rule of the call \
+         matches.",
+    ),
+    text(
+        "resources.<name>.oauth2.token_url",
+        "an `https://` or `http://` address",
+        "",
+        "Services: the endpoint from which bearer tokens are fetched, with OAuth 2's client \
+         credentials. It uses the resource's `ca_file` and client certificate.",
+    ),
+    text("resources.<name>.oauth2.client_id", "any text", "", "The client's id at that endpoint."),
+    text(
+        "resources.<name>.oauth2.secret_file",
+        "a file",
+        "",
+        "The file that holds the client's secret. It is read for each token.",
+    ),
+    text(
+        "resources.<name>.oauth2.secret_env",
+        "a variable's name",
+        "",
+        "The environment variable that holds the client's secret.",
+    ),
+    text("resources.<name>.oauth2.scope", "words with spaces", "", "The scopes to ask for."),
+    text(
+        "resources.<name>.oauth2.audience",
+        "any text",
+        "",
+        "The parameter `audience`, which some providers require.",
+    ),
+    choice(
+        "resources.<name>.oauth2.client_auth",
+        &["basic", "body"],
+        "basic",
+        "How the client's id and secret are sent: by HTTP Basic, or in the body.",
     ),
 ];

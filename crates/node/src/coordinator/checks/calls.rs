@@ -8,7 +8,7 @@ use handfast_participants::service::check_call;
 use handfast_wire::{self as wire, BranchKind};
 use serde_json::{Value as Json, json};
 
-use super::{Rules, codes, plan::kind};
+use super::{Rules, codes, plan::kind, responses};
 use crate::{
     config::Speaks,
     problem::Problem,
@@ -150,8 +150,13 @@ impl Rules {
         if let Some(key) = &branch.order_key {
             check_word("order_key", key)?;
         }
+        let mut act = act.expect("`do`, `try` or `message` is needed");
+        act.responses = act.responses.or(branch.responses.as_ref().and_then(responses::planned));
+        let poll = branch.poll.as_ref().map(|poll| self.poll(&branch.name, poll, &act));
         Ok(Calls {
-            act: act.expect("`do`, `try` or `message` is needed"),
+            act,
+            poll: poll.transpose()?.map(Box::new),
+            continues_without_output: branch.without_output == Some(wire::WithoutOutput::Continue),
             confirm: call("confirm", &branch.confirm)?,
             undo: call("undo", &branch.undo)?.or(call("cancel", &branch.cancel)?),
             absent_is_undone: branch.absent_is_undone,
@@ -180,7 +185,8 @@ impl Rules {
         };
         let headers = call.headers.iter().map(|(name, value)| (name.clone(), value.clone()));
         let body = call.body.as_ref().map(Json::to_string).unwrap_or_default();
-        let call = self.bounded(field, headers.collect(), body)?;
+        let responses = call.responses.as_deref().and_then(responses::planned);
+        let call = Call { responses, ..self.bounded(field, headers.collect(), body)? };
         request(field, method, path, call)
     }
 

@@ -9,7 +9,7 @@ use handfast_core::{
 };
 use handfast_wire::{self as wire, BranchKind};
 
-use super::{Rules, calls, codes, fence, plan, repair, retry, rules, within};
+use super::{Rules, calls, codes, fence, plan, repair, responses, retry, rules, within};
 use crate::{
     coordinator::{Command, Present},
     operator::needed_reason,
@@ -61,6 +61,15 @@ impl Present {
     fn output(&self, branch: &KnownBranch) -> Option<Proof> {
         let is_known = branch.vote == Voted::Yes || !branch.proof.0.is_empty() || self.is_decided;
         is_known.then(|| branch.proof.clone())
+    }
+
+    /// Converts the durations of a branch that is added or edited.
+    pub(in crate::coordinator) fn resolve_durations(
+        &self,
+        branch: &mut wire::Branch,
+    ) -> Result<(), Problem> {
+        let input = serde_json::from_str(&self.plan.terms.input).unwrap_or_default();
+        handfast_saga::durations::resolve_branch(branch, Some(&input)).map_err(rules::problem)
     }
 
     fn position(&self, name: &str) -> Option<usize> {
@@ -155,7 +164,7 @@ impl Rules {
     /// The first error.
     pub fn check_saga(&self, definition: &wire::SagaDefinition) -> Result<(), Problem> {
         let wire::SagaDefinition { name, timeout_ms, deadline_ms, lock_wait_ms, branches, .. } =
-            definition;
+            &handfast_saga::expanded(definition).map_err(rules::problem)?;
         self.timeout("timeout_ms", *timeout_ms)?;
         self.timeout("lock_wait_ms", *lock_wait_ms)?;
         within("deadline_ms", *deadline_ms, plan::DEADLINE_MS_MAX)?;
@@ -203,7 +212,8 @@ impl Rules {
         edit: wire::Edit,
         now_ms: u64,
     ) -> Result<(Command, String), Problem> {
-        let wire::Edit { branch, reason } = edit;
+        let wire::Edit { mut branch, reason } = edit;
+        present.resolve_durations(&mut branch)?;
         let name = branch.name.clone();
         let edited = || {
             let reason = needed_reason(reason)?;
@@ -212,6 +222,12 @@ impl Rules {
             })?;
             let (work, uses) = match repair::new_rules(present, plan::index(at), &branch) {
                 Some(new) => self.repaired(present, at, (branch, &new), now_ms)?,
+                None if responses::only_adds_rules(&branch)
+                    && branch.resource == present.branches[at].resource =>
+                {
+                    let Planned { work, uses, .. } = &present.plan.branches[at];
+                    (self.with_added_rules(&branch, work)?, uses.clone())
+                }
                 None => self.edited(present, at, (branch, None), now_ms)?,
             };
             Ok((Command::Edit { branch: name.clone(), work, uses }, reason))
@@ -272,6 +288,9 @@ impl Rules {
         branch.after = after.clone().or_else(|| all[at].after.clone());
         let mut work = self.work(&present.gid, &branch, now_ms)?;
         fence::keep(&mut work, before);
+        responses::keep(&mut work, &branch, before);
+        // The first response of a step that is polled stays in use.
+        branch.poll = branch.poll.or_else(|| before.poll.as_ref().map(|_| Box::default()));
         if before.undo.is_some() && matches!(&work, Work::Calls(calls) if calls.undo.is_none()) {
             let detail = "an edit cannot take a step's `undo` away: it would stay done for ever";
             return Err(Problem::new(&codes::NOT_EDITABLE, detail).cure("Give the `undo` again."));

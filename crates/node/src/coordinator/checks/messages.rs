@@ -45,7 +45,9 @@ impl Rules {
                 (act, command("undo.message", id + "/undo", &branch.undo)?)
             }
         };
-        Ok(Calls { act, undo, order_key: branch.order_key.clone(), ..Calls::default() })
+        let continues_without_output = branch.without_output == Some(wire::WithoutOutput::Continue);
+        let order_key = branch.order_key.clone();
+        Ok(Calls { act, undo, order_key, continues_without_output, ..Calls::default() })
     }
 
     fn check_publishes(&self, branch: &wire::Branch) -> Result<(), Problem> {

@@ -127,7 +127,8 @@ pub(super) fn uses(
     let bad = |(field, why)| Problem::new(&codes::BAD_TEMPLATE, format!("`{field}`: {why}"));
     let named = template::uses(&branches[at]).map_err(bad)?;
     let input = input.map(|input| serde_json::from_str::<Json>(input).ok());
-    let mut uses = BTreeSet::new();
+    // Polls use the first response.
+    let mut uses = BTreeSet::from_iter(branches[at].poll.as_ref().map(|_| at));
     for used in &named {
         if used.name.root == Name::INPUT {
             input.iter().try_for_each(|input| check_input(used, input.as_ref()))?;
@@ -139,7 +140,7 @@ pub(super) fn uses(
                 "used_too_early" => codes::USED_TOO_EARLY,
                 _ => codes::UNKNOWN_NAME,
             };
-            let Use { field, name } = used;
+            let Use { field, name, .. } = used;
             Problem::new(&code, format!("`{field}` uses {{{{{name}}}}}, but {why}"))
         })?;
         uses.extend(branches.iter().position(|branch| branch.name == used.name.root));
@@ -148,10 +149,10 @@ pub(super) fn uses(
 }
 
 fn check_input(used: &Use<'_>, input: Option<&Json>) -> Result<(), Problem> {
-    if has(input, &used.name) {
+    if used.is_optional || has(input, &used.name) {
         return Ok(());
     }
-    let Use { field, name } = used;
+    let Use { field, name, .. } = used;
     let detail = format!("`{field}` uses {{{{{name}}}}}, and the input has no such field");
     Err(Problem::new(&codes::MISSING_INPUT, detail))
 }
@@ -165,9 +166,13 @@ pub(super) fn check_outputs(
     let named = template::uses(branch).unwrap_or_default();
     // A condition may ask whether a field is there, and decides whether the others are needed.
     let is_needed = |used: &&Use<'_>| {
-        used.name.root != Name::INPUT && !used.is_condition() && branch.only_if.is_none()
+        let is_own_of_poll = branch.poll.is_some() && used.name.root == branch.name;
+        used.name.root != Name::INPUT
+            && !used.is_optional
+            && !is_own_of_poll
+            && branch.only_if.is_none()
     };
-    for Use { field, name } in named.iter().filter(is_needed) {
+    for Use { field, name, .. } in named.iter().filter(is_needed) {
         let output = outputs.iter().find(|(other, _)| other == name.root);
         let Some((_, Proof(output))) = output else { continue };
         if !has(serde_json::from_str(output).ok().as_ref(), name) {
@@ -200,7 +205,8 @@ pub(super) fn check_calls(
     let undo = if branch.cancel.is_some() { "cancel" } else { "undo" };
     let confirm = calls.confirm.as_ref().map(|call| ("confirm", call));
     let undo = calls.undo.as_ref().map(|call| (undo, call));
-    let mut all = [Some((act, &calls.act)), confirm, undo].into_iter().flatten();
+    let poll = calls.poll.as_ref().map(|poll| ("poll", &poll.call));
+    let mut all = [Some((act, &calls.act)), confirm, undo, poll].into_iter().flatten();
     all.try_for_each(|(field, call)| check_call(field, call, input, outputs))
 }
 
@@ -276,10 +282,12 @@ impl Rules {
         let asks = wire::Branch { act: Some(ask.call.clone()), ..wire::Branch::default() };
         let named = template::uses(&asks)
             .map_err(|(_, why)| Problem::new(&codes::BAD_TEMPLATE, format!("`ask`: {why}")))?;
-        if named.iter().any(|used| used.name.root != Name::INPUT) {
+        if named.iter().any(|used| ![Name::INPUT, template::GID].contains(&used.name.root)) {
             return wrong("its call may use the input and nothing else");
         }
-        let mut inputs = named.into_iter().map(|used| Use { field: "ask", ..used });
+        handfast_saga::responses::check_all_rules(&asks).map_err(rules::problem)?;
+        let inputs = named.into_iter().filter(|used| used.name.root == Name::INPUT);
+        let mut inputs = inputs.map(|used| Use { field: "ask", ..used });
         inputs.try_for_each(|used| check_input(&used, request.input.as_ref()))?;
         let call = self.call("ask", &ask.call)?;
         let input = request.input.as_ref().map(Json::to_string).unwrap_or_default();

@@ -48,18 +48,27 @@ pub(super) fn patience(
     }
 }
 
+fn in_range(field: &str, number: Option<u64>, max: u64) -> Result<Option<u64>, Problem> {
+    match number {
+        Some(number) if !(1..=max).contains(&number) => Err(Problem::new(
+            &codes::RETRY_OUT_OF_RANGE,
+            format!("`{field}` is {number}; the range is 1 to {max}"),
+        )),
+        _ => Ok(number),
+    }
+}
+
+/// Checks a wait, or a time limit for all attempts.
+pub(super) fn checked_ms(field: &str, ms: Option<u64>) -> Result<Option<u64>, Problem> {
+    in_range(field, ms, WAIT_MS_MAX)
+}
+
 /// The given values, and the defaults for the others.
 fn over(field: &str, asked: Option<&Retry>, mut patience: Patience) -> Result<Patience, Problem> {
     let Some(Retry { attempts, within_ms, first_ms, cap_ms, call_ms }) = asked.copied() else {
         return Ok(patience);
     };
-    let check = |name: &str, number: Option<u64>, max: u64| match number {
-        Some(number) if !(1..=max).contains(&number) => Err(Problem::new(
-            &codes::RETRY_OUT_OF_RANGE,
-            format!("`{field}.{name}` is {number}; the range is 1 to {max}"),
-        )),
-        _ => Ok(number),
-    };
+    let check = |name: &str, number, max| in_range(&format!("{field}.{name}"), number, max);
     check("attempts", attempts.map(u64::from), u64::from(ATTEMPTS_MAX))?;
     patience.attempts = attempts.or(patience.attempts);
     patience.within_ms = check("within_ms", within_ms, WAIT_MS_MAX)?.or(patience.within_ms);

@@ -15,7 +15,8 @@ use crate::{coordinator::Begin, problem::Problem};
 
 pub(super) fn problem(Fault { code, branch, detail, cure }: Fault) -> Problem {
     let problem = Problem::new(codes::find(code).unwrap_or(&codes::WRONG_WORK), detail);
-    if cure.is_empty() { problem } else { problem.cure(cure) }.branch(&branch)
+    let problem = if cure.is_empty() { problem } else { problem.cure(cure) };
+    if branch.is_empty() { problem } else { problem.branch(&branch) }
 }
 
 /// What a branch has besides its work: its wait, conditions and times. `None` if it has nothing.

@@ -68,6 +68,7 @@ impl Rules {
             act: call("do", &branch.act)?.expect("`do` is needed"),
             undo: call("undo", &branch.undo)?,
             order_key: branch.order_key.clone(),
+            continues_without_output: branch.without_output == Some(wire::WithoutOutput::Continue),
             ..Calls::default()
         })
     }

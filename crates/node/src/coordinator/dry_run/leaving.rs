@@ -1,6 +1,7 @@
 //! Effects of a dry run, as the steps that it shows.
 
 use handfast_core::{
+    id::RunId,
     plan,
     protocol::{Content, Message, Peer},
     transaction::{Effect, Index, Input, Known},
@@ -23,7 +24,12 @@ pub(super) struct Leaving {
 
 impl Leaving {
     /// `None` for timers, answers and notes of the node itself.
-    pub(super) fn of(inner: &Inner, known: Option<&Known>, effect: Effect) -> Option<Self> {
+    pub(super) fn of(
+        inner: &Inner,
+        gid: &str,
+        known: Option<&Known>,
+        effect: Effect,
+    ) -> Option<Self> {
         let down = |name: &str| inner.resources.get(name)?.down();
         let to = |action: &str, branch: Index, resource: String| {
             let known = known.and_then(|known| known.branches.get(usize::from(branch)));
@@ -35,11 +41,12 @@ impl Leaving {
         Some(match effect {
             Effect::Call { run, branch, resource, verb, context, .. } => {
                 let leaving = to(Call::from(verb).name(), branch, resource);
-                match Filling::of(known, context).call(verb, branch, false) {
+                match Filling::of(gid, known, context).call(verb, branch, false) {
                     Ok(plan::Call { sql: Some(sql), .. }) => leaving.detail(counted(&sql)),
                     Ok(call) => leaving.calls(format!("{} {}", call.method, call.path)),
                     Err(missing) => leaving.not_called(missing, |missing| {
-                        let reply = calls::unfilled(verb, missing);
+                        let is_polled = known.is_some_and(|it| it.polling(branch).is_some());
+                        let reply = calls::unfilled(verb, is_polled, missing);
                         calls::heard(verb, run, branch, reply, 0)
                     }),
                 }
@@ -49,15 +56,10 @@ impl Leaving {
                 let mut leaving = to(Call::Prepare.name(), branch, resource);
                 // A branch that prepares does not wait for a resource that is down: it votes no.
                 leaving.step.when = DryWhen::Now;
-                let filling = context.map(|context| Filling::of(known, context));
+                let filling = context.map(|context| Filling::of(gid, known, context));
                 match filling.and_then(|filling| filling.work(work, false).err()).or(away) {
                     None => leaving,
-                    Some(missing) => leaving.not_called(missing, |missing| Input::Voted {
-                        run,
-                        branch,
-                        vote: Vote::No(missing),
-                        tried: None,
-                    }),
+                    Some(missing) => leaving.not_called(missing, |why| voted_no(run, branch, why)),
                 }
             }
             Effect::Commit { branch, resource, .. } => to(Call::Commit.name(), branch, resource),
@@ -95,6 +97,10 @@ impl Leaving {
         (self.step.when, self.step.fault) = (DryWhen::Now, Some(missing.message.clone()));
         Self { instead: Some(told(missing)), ..self }
     }
+}
+
+fn voted_no(run: RunId, branch: Index, why: Refusal) -> Input {
+    Input::Voted { run, branch, vote: Vote::No(why), tried: None }
 }
 
 fn counted(sql: &Sql) -> String {

@@ -13,8 +13,12 @@ use handfast_core::{
     vote::{Proof, Refusal},
     work::Param,
 };
-use handfast_saga::{Expression, time_ms};
-use handfast_wire::template::{Name, Piece, pieces};
+use handfast_saga::{
+    Expression,
+    template::{Placeholder, placeholders},
+    time_ms,
+};
+use handfast_wire::template::Name;
 
 use super::Filling;
 use crate::{coordinator::calls::missing, template};
@@ -96,8 +100,8 @@ impl Filling {
     }
 
     fn check_time(&self, time: &str) -> Result<(), Unusable> {
-        let is_null = |piece: &Piece<'_>| matches!(piece, Piece::Name(it) if self.is_null(it.root));
-        if !pieces(time).unwrap_or_default().iter().any(is_null) {
+        let roots = Vec::from_iter(placeholders(time).flat_map(Placeholder::roots));
+        if !roots.iter().any(|it| self.is_null(it)) || !roots.iter().all(|it| self.is_known(it)) {
             return Ok(());
         }
         let text = self.text(time).map_err(|refusal| refusal.message);
@@ -113,8 +117,9 @@ impl Filling {
         };
         let mut params = sql.statements.iter().flat_map(|statement| &statement.params);
         let lacking = params.find_map(|param| match param {
-            Param::Output(name) => {
-                Name::parse(name).filter(|name| !name.path.is_empty() && self.is_null(name.root))
+            Param::Output(name) if matches!(Placeholder(name).expression(), Ok(None)) => {
+                let name = Name::parse(name).filter(|_| !name.ends_with('?'));
+                name.filter(|name| !name.path.is_empty() && self.is_null(name.root))
             }
             _ => None,
         });

@@ -52,6 +52,7 @@ impl Resource {
     pub(in crate::coordinator) fn take_part(self: &Arc<Self>, inner: &Arc<Inner>) {
         let Some(members) = inner.members() else { return };
         let Some(sharing) = self.participant.sharing() else {
+            self.pace.share_among(shares(members));
             return Line::limit(inner, self, (self.whole.most / shares(members)).max(1));
         };
         let mut wider = self.whole.wider.lock();

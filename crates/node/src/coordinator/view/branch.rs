@@ -8,6 +8,8 @@ use handfast_core::{
 };
 use handfast_wire::{self as wire, BranchKind, BranchView, CallView, Transaction};
 
+use crate::coordinator::checks::described_responses;
+
 /// A branch of a run without records.
 pub(super) fn voting(voter: &Voter, id: String) -> BranchView {
     bare(&voter.name, &voter.resource, id, BranchState::voted(voter.vote.as_ref()))
@@ -65,6 +67,7 @@ fn place(view: &mut BranchView, known: &Known, plan: &Plan, at: Index) {
         Kind::Deliver => BranchKind::Deliver,
     };
     view.session = planned.work.is_session();
+    view.without_output = known.is_passed_over(at).then_some(wire::WithoutOutput::Continue);
     let name = |at: &Index| Some(known.branches.get(usize::from(*at))?.name.clone());
     view.after = planned.after.iter().filter_map(name).collect();
 }
@@ -92,6 +95,10 @@ pub(super) fn bare(name: &str, resource: &str, id: String, state: BranchState) -
         output: None,
         output_json: None,
         last_answer: None,
+        last_status: None,
+        cure: None,
+        warning: None,
+        without_output: None,
         next_attempt_at_ms: None,
         waits_for: None,
         calls: Vec::new(),
@@ -116,15 +123,17 @@ pub(in crate::coordinator) fn add_calls(view: &mut Transaction, plan: &Plan) {
 fn calls(plan: &Plan, at: usize) -> Vec<CallView> {
     let Some(planned) = plan.branches.get(at) else { return Vec::new() };
     let Work::Calls(calls) = &planned.work else { return Vec::new() };
-    let view = |(verb, call): (Verb, &Call)| CallView {
-        verb: verb_word(verb).into(),
+    let view = |(verb, call): (&str, &Call)| CallView {
+        verb: verb.into(),
+        responses: described_responses(call),
         call: line(call),
         headers: call.headers.iter().map(|(name, _)| name.clone()).collect(),
         body: serde_json::from_str(&call.body).ok(),
         sql: call.sql.iter().flat_map(|sql| &sql.statements).map(|it| it.text.clone()).collect(),
         ..CallView::default()
     };
-    each_call(planned.kind, calls).map(view).collect()
+    let all = each_call(planned.kind, calls).map(|(verb, call)| (verb_word(verb), call));
+    all.chain(calls.poll.as_ref().map(|poll| ("poll", &poll.call))).map(view).collect()
 }
 
 /// Method and path; for statements, the word `SQL`.

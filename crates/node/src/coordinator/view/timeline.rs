@@ -134,8 +134,7 @@ fn told(view: &wire::Transaction, record: Record) -> Line {
         }
         Record::Rerun { branch, reason } => Line::of("run again", name(branch), reason),
         Record::Begun { protocol, plan, .. } => {
-            let protocol = protocol.map(|protocol| protocol.to_string());
-            let detail = protocol.or(plan.map(|plan| planned(view, &plan)));
+            let detail = protocol.map(|it| it.to_string()).or(plan.map(|it| planned(view, &it)));
             Line::of("begun", None, detail.unwrap_or_default())
         }
         Record::Added(branch) | Record::AddedWith { branch, .. } => added(view, branch),
@@ -144,10 +143,8 @@ fn told(view: &wire::Transaction, record: Record) -> Line {
             Line::of("declared done", name(branch), reason)
         }
         Record::Done { branch, output, tried, .. } => {
-            let detail = bounded(output.0);
-            let reserves = view.branches.get(usize::from(branch)).is_some_and(is_reservation);
-            let (what, call) = if reserves { ("voted yes", Call::Try) } else { ("done", Call::Do) };
-            Line::of(what, name(branch), detail).after(call, tried)
+            let (what, call) = done(view, branch);
+            Line::of(what, name(branch), bounded(output.0)).after(call, tried)
         }
         Record::Applied { branch, tried } => {
             let (what, call) = applied(view, branch);
@@ -176,7 +173,16 @@ fn told(view: &wire::Transaction, record: Record) -> Line {
         Record::Returned { branch, output } => {
             Line::of("returned", name(branch), bounded(output.0))
         }
+        Record::Responded { branch, response } => {
+            about(view, branch, |_| waits::responded(response))
+        }
     }
+}
+
+/// What it means that the first call of a branch has succeeded, and that call.
+fn done(view: &wire::Transaction, branch: Index) -> (&'static str, Call) {
+    let reserves = view.branches.get(usize::from(branch)).is_some_and(is_reservation);
+    if reserves { ("voted yes", Call::Try) } else { ("done", Call::Do) }
 }
 
 /// The line of a branch, whose rules say what a record means.

@@ -10,7 +10,7 @@ use handfast_participants::service::idempotency_key;
 use handfast_wire::{BranchState, BranchView, SentCall, Transaction};
 
 use super::branch::{each_call, line, output, verb_word};
-use crate::template;
+use crate::{coordinator::filling, template};
 
 /// No more calls are filled in once their bodies have this many bytes together.
 const BODIES_BYTES_MAX: usize = 4 << 20;
@@ -25,7 +25,9 @@ pub(in crate::coordinator) fn add_values(view: &mut Transaction, known: &Known, 
         if view.branches.get(at).is_some_and(|branch| branch.wait) {
             continue;
         }
-        let outputs = outputs(known, live, &planned.uses);
+        let mut outputs = outputs(known, live, &planned.uses);
+        outputs.extend(filling::other_values(&view.gid, Some(known)));
+        filling::with_first_response(&mut outputs, known, at as Index);
         for (verb, call) in each_call(planned.kind, calls) {
             let sent = match bytes < BODIES_BYTES_MAX {
                 true => filled(plan, call, &outputs),

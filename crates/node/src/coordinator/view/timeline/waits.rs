@@ -1,6 +1,7 @@
 //! The lines of a timeline about waits, conditions and replies.
 
 use chrono::{DateTime, SecondsFormat};
+use handfast_core::transaction::Response;
 use handfast_wire::{BranchKind, BranchView};
 
 /// What happened, and its detail.
@@ -45,6 +46,12 @@ pub(super) fn waiting(branch: &BranchView, undo: bool, until_ms: Option<u64>) ->
 pub(super) fn replied(undo: bool, refused: Option<String>, late: bool) -> Said {
     let result = refused.map_or("is done".into(), |why| format!("is refused: {why}"));
     (if late { "replied too late" } else { "replied" }, format!("its {} {result}", call(undo)))
+}
+
+pub(super) fn responded(Response { status, rule, begins_polling, .. }: Response) -> Said {
+    let rule = rule.map(|rule| format!(", which matches `{rule}`")).unwrap_or_default();
+    let polled = if begins_polling { "; its result is polled" } else { "" };
+    ("responded", format!("{status}{rule}{polled}"))
 }
 
 fn call(undo: bool) -> &'static str {

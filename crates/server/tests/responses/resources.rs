@@ -1,0 +1,148 @@
+//! What the settings of a service say about all its calls.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use handfast_server::config::Config;
+use serde_json::{Value as Json, json};
+
+use super::{answering, expressions::apply, mail, run, step, until};
+use crate::{requests::World, service::Service, services::ends};
+
+#[tokio::test]
+async fn the_rules_of_a_resource_apply_unless_a_call_has_its_own() {
+    let service =
+        Service::start(|heard| (if heard.call == "POST /card" { 402 } else { 409 }, Json::Null));
+    let service = service.await;
+    let world = World::new(&[
+        ("resources.svc.url", &service.url),
+        ("resources.svc.responses.refused", "402"),
+        ("resources.svc.responses.done", "[409]"),
+    ]);
+    let own = step("card", json!({ "responses": { "done": [402] } }));
+    assert_eq!(run(&world, "a", &[own]).await.status, 200);
+    let answer = run(&world, "b", &[step("seat", json!({})), step("card", json!({}))]).await;
+    assert_eq!(answer.code(), "service_refused");
+    // What means "exists already" for the do is no success of the undo.
+    until(&world, "b", |it| it["branches"][0]["state"] == "stuck").await;
+}
+
+#[tokio::test]
+async fn a_lower_time_limit_of_the_operator_is_named() {
+    let service = answering("", 200, Json::Null).await;
+    let world = World::new(&[
+        ("resources.svc.url", &service.url),
+        ("resources.low.url", &service.url),
+        ("resources.low.call_timeout_ms", "10000"),
+    ]);
+    let slow = |name| step(name, json!({ "resource": name, "retry": { "call_ms": 30_000 } }));
+    let branches = [slow("svc"), slow("low")];
+    let shown = run(&world, "a", &branches).await.body;
+    assert_eq!(shown["branches"][0]["warning"], Json::Null);
+    let warning = shown["branches"][1]["warning"].as_str().unwrap();
+    assert!(warning.contains("`resources.low.call_timeout_ms` ends each after 10 s"), "{warning}");
+    let findings = apply(&world, json!({ "deadline": "5m", "branches": branches })).await.body;
+    let [finding] = &findings["findings"].as_array().unwrap()[..] else { panic!("{findings}") };
+    assert_eq!((&finding["code"], &finding["branch"]), (&json!("call_cut_short"), &json!("low")));
+}
+
+#[tokio::test]
+async fn a_service_that_fails_does_not_fill_the_node_for_others() {
+    let failing = answering("POST /mail", 503, Json::Null).await;
+    let well = answering("", 200, Json::Null).await;
+    let world = World::new(&[
+        ("resources.svc.url", &failing.url),
+        ("resources.well.url", &well.url),
+        ("open_max", "16"),
+    ]);
+    let waits = [mail(json!({ "retry": { "first": "1h" } }))];
+    for at in 0..8 {
+        assert_eq!(run(&world, &format!("m{at}"), &waits).await.status, 200);
+        until(&world, &format!("m{at}"), |it| it["branches"][0]["attempts"] == 1).await;
+    }
+    let refused = run(&world, "more", &waits).await;
+    assert_eq!((refused.status.as_u16(), refused.code()), (503, "busy"));
+    assert_eq!(run(&world, "m0", &waits).await.status, 200, "a repeat gets its answer");
+    assert_eq!(run(&world, "other", &[step("a", json!({ "resource": "well" }))]).await.status, 200);
+}
+
+#[tokio::test]
+async fn a_token_is_fetched_once_and_renewed_once_after_a_401() {
+    let issued = AtomicUsize::new(0);
+    let issuer = Service::start(move |_| {
+        let token = format!("TOKEN-{}", issued.fetch_add(1, Ordering::SeqCst));
+        (200, json!({ "access_token": token, "token_type": "Bearer", "expires_in": "3600" }))
+    });
+    let (issuer, service) = (issuer.await, answering("", 200, Json::Null).await);
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&secret, "s:ecret\n").unwrap();
+    let token_url = issuer.url.replace("service+", "") + "/token?tenant=a";
+    let world = World::new(&[
+        ("resources.svc.url", &service.url),
+        ("resources.svc.oauth2.token_url", &token_url),
+        ("resources.svc.oauth2.client_id", "handfast"),
+        ("resources.svc.oauth2.secret_file", secret.path().to_str().unwrap()),
+        ("resources.svc.oauth2.scope", "pay refund"),
+    ]);
+    run(&world, "a", &[step("a", json!({})), step("b", json!({}))]).await;
+    let [asked] = &issuer.heard()[..] else { panic!("{:?}", issuer.heard()) };
+    assert_eq!(asked.text, "grant_type=client_credentials&scope=pay%20refund");
+    assert_eq!(asked.authorization, "Basic aGFuZGZhc3Q6cyUzQWVjcmV0");
+
+    service
+        .answer(|heard| (if heard.authorization.ends_with("-0") { 401 } else { 200 }, Json::Null));
+    assert_eq!(run(&world, "b", &[step("a", json!({}))]).await.status, 200);
+    assert_eq!(issuer.heard().len(), 2);
+
+    service.answer(|_| (401, Json::Null));
+    issuer.answer(|_| (400, json!({ "error": "invalid_client", "error_description": "s:ecret" })));
+    run(&world, "c", &[mail(json!({}))]).await;
+    let shown =
+        until(&world, "c", |it| it["branches"][0]["last_answer"].is_string()).await.to_string();
+    assert!(
+        shown.contains("invalid_client") && !shown.contains("ecret") && !shown.contains("TOKEN")
+    );
+    service.answer(|_| (200, Json::Null));
+    issuer.answer(|_| (200, json!({ "access_token": "new" })));
+    ends(&world, "c", "committed").await;
+}
+
+#[tokio::test]
+async fn a_token_that_an_error_quotes_is_hidden() {
+    let service = Service::start(|heard| (401, json!({ "bad": heard.authorization }))).await;
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&secret, "TOKEN-1\n").unwrap();
+    let token = ("resources.svc.secret_file", secret.path().to_str().unwrap());
+    let world = World::new(&[("resources.svc.url", &service.url), token]);
+    // The condition fails on this body, which must not turn it into retries.
+    let rules = json!({ "responses": { "refused": ["body.status == 'declined'"] } });
+    run(&world, "a", &[step("a", rules)]).await;
+    let shown = until(&world, "a", |it| it["stuck"] == true).await;
+    assert!(shown["branches"][0]["cure"].as_str().unwrap().contains("credentials"), "{shown}");
+    let shown = shown.to_string();
+    assert!(shown.contains("Bearer [hidden]") && !shown.contains("TOKEN"), "{shown}");
+}
+
+#[test]
+fn wrong_settings_of_a_service_are_all_named() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("handfast.toml");
+    let settings = r#"
+        [resources."pay.eu"]
+        url = "service+http://127.0.0.1:1"
+        rate = "25/fortnight"
+        responses = { refused = [402, "body.a in [1, 2]"], done = [402] }
+        oauth2 = { token_url = "http://127.0.0.1:1" }
+        [resources.db]
+        url = "postgres://127.0.0.1:1/db"
+        rate = 5
+    "#;
+    std::fs::write(&file, settings).unwrap();
+    let faults = Config::load(Some(&file), std::iter::empty(), &[]).unwrap_err().0;
+    let mut keys = Vec::from_iter(faults.iter().map(|fault| fault.key.replace("resources.", "")));
+    keys.sort();
+    let of_pay = ["oauth2.client_id", "oauth2.secret_file", "rate", "responses.done"];
+    assert_eq!(
+        keys[..],
+        [&["db.rate".into()], &of_pay.map(|it| format!("pay.eu.{it}"))[..]].concat()
+    );
+}
