@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Arg, ArgGroup, Args, Subcommand, ValueEnum};
-use handfast_client::wire::{ListFilter, Outcome, TransactionIsolation};
+use handfast_client::wire::{ListFilter, Outcome, Responses, TransactionIsolation};
 
 use super::{Limit, Node, Reason, Wait};
 
@@ -98,7 +98,7 @@ pub enum TxCommand {
     },
     /// Replace the calls of a branch, and retry it. A changed call has a new idempotency key.
     /// With a filter, edit the same branch of all matching transactions.
-    Edit(Edit),
+    Edit(Box<Edit>),
     /// Rerun branches that a database has lost in a fail-over or a restore: one branch, all of a
     /// transaction, or all that match a filter. A branch that was not lost does not run twice.
     #[command(mut_arg("yes", only_with_filter))]
@@ -247,8 +247,12 @@ pub struct Edit {
     pub in_each: Option<String>,
     /// The new call: method and path. Give --body or --no-body, too.
     #[arg(long = "do", value_name = "CALL")]
-    #[arg(required_unless_present_any = ["branch_file", "only_if", "require", "until"])]
+    #[arg(required_unless_present_any = [
+        "branch_file", "only_if", "require", "until", "NewRules",
+    ])]
     pub act: Option<String>,
+    #[command(flatten)]
+    pub rules: NewRules,
     /// A new `if`, for a branch that is stuck because of its conditions or its time. Without --do,
     /// the calls stay.
     #[arg(long = "if", value_name = "CONDITION", conflicts_with = "branch_file")]
@@ -283,6 +287,39 @@ pub struct Edit {
     /// The reason; kept in the log.
     #[arg(long, value_name = "TEXT")]
     pub reason: String,
+}
+
+/// Rules that an edit adds. The calls stay, with their idempotency keys.
+#[derive(Args)]
+#[group(conflicts_with_all = ["act", "branch_file", "only_if", "require", "until"])]
+pub struct NewRules {
+    /// Adds a rule for the responses to the do, try or delivery, and keeps the calls. LIST is done,
+    /// refused, retry or in_progress, as in `--response refused=402`.
+    #[arg(long, value_name = "LIST=RULE", value_parser = response_rule)]
+    pub response: Vec<Responses>,
+    /// The same for the undo or cancel, as in `--undo-response done=404`.
+    #[arg(long, value_name = "LIST=RULE", value_parser = response_rule)]
+    pub undo_response: Vec<Responses>,
+    /// The same for the confirm.
+    #[arg(long, value_name = "LIST=RULE", value_parser = response_rule)]
+    pub confirm_response: Vec<Responses>,
+    /// The same for the polls.
+    #[arg(long, value_name = "LIST=RULE", value_parser = response_rule)]
+    pub poll_response: Vec<Responses>,
+    /// Undoes the earlier steps, although this step's undo lacks the output that it needs.
+    #[arg(long)]
+    pub continue_without_output: bool,
+}
+
+fn response_rule(text: &str) -> Result<Responses, &'static str> {
+    let none = Responses::default();
+    match text.split_once('=') {
+        Some(("done", rule)) => Ok(none.done(rule)),
+        Some(("refused", rule)) => Ok(none.refused(rule)),
+        Some(("retry", rule)) => Ok(none.retry(rule)),
+        Some(("in_progress", rule)) => Ok(none.in_progress(rule)),
+        _ => Err("begin with done=, refused=, retry= or in_progress=, as in refused=402"),
+    }
 }
 
 /// How a branch ended at its participant.

@@ -24,6 +24,8 @@ use crate::{
 
 /// The duration of `--wait` alone.
 const WAIT: Duration = Duration::from_secs(60);
+/// How long lint waits for a node.
+const NODE_WITHIN: Duration = Duration::from_secs(2);
 
 pub async fn run(args: Saga, output: &Output) -> Result<Exit, Failure> {
     let hf = || client(&args.node);
@@ -45,7 +47,7 @@ pub async fn run(args: Saga, output: &Output) -> Result<Exit, Failure> {
             Ok(Exit::Ok)
         }
         SagaCommand::Rm { name, destroy } => delete(&hf()?, &name, &destroy, output).await,
-        SagaCommand::Lint { file, strict } => lint(&file, strict, output),
+        SagaCommand::Lint { file, strict } => lint(hf().ok(), &file, strict, output).await,
         SagaCommand::Run { name, input, gid, version, wait } => {
             let given = input.map(|input| file::given_object("--input", &input)).transpose()?;
             let hf = hf()?;
@@ -121,9 +123,28 @@ async fn delete(
     Ok(Exit::Ok)
 }
 
-fn lint(file: &Path, strict: bool, output: &Output) -> Result<Exit, Failure> {
+/// The warnings that need the settings of a node; none if no node answers, because lint also runs
+/// where there is none.
+async fn call_limits(hf: Option<Handfast>, definition: &SagaDefinition) -> Vec<SagaFinding> {
+    let sets_limits = !handfast_saga::call_limits(definition, |_| Some(0)).is_empty();
+    let Some(hf) = hf.filter(|_| sets_limits) else { return Vec::new() };
+    let Ok(Ok(resources)) = tokio::time::timeout(NODE_WITHIN, hf.resources()).await else {
+        return Vec::new();
+    };
+    let limit_ms = |name: &str| resources.iter().find(|it| it.name == name)?.call_timeout_ms;
+    handfast_saga::call_limits(definition, limit_ms)
+}
+
+async fn lint(
+    hf: Option<Handfast>,
+    file: &Path,
+    strict: bool,
+    output: &Output,
+) -> Result<Exit, Failure> {
     let findings = match file::described(file)? {
-        Ok(definition) => handfast_saga::lint(&definition),
+        Ok(definition) => {
+            [handfast_saga::lint(&definition), call_limits(hf, &definition).await].concat()
+        }
         Err(error) => vec![unreadable(&error)],
     };
     output.data(&findings, |findings| page::verdict(&file.display().to_string(), findings));

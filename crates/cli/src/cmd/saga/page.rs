@@ -43,6 +43,11 @@ pub fn saga(saga: &Saga) -> String {
             let _ = writeln!(text, "  {what} {ms} ms");
         }
     }
+    let SagaDefinition { timeout, deadline, .. } = &saga.definition;
+    for (what, written) in [("Votes within", timeout), ("Decided within", deadline)] {
+        let _ =
+            written.iter().try_for_each(|written| writeln!(text, "  {what} {}", clean(written)));
+    }
     if saga.definition.isolation.is_some() {
         text.push_str("  Its runs are serializable; their steps and deliveries are not isolated\n");
     }

@@ -66,8 +66,9 @@ fn calls(branch: &Branch) -> Vec<CallView> {
         ("cancel", &branch.cancel),
     ];
     let view = |(verb, call): (&str, &Option<Call>)| {
-        let Call { call, headers, body, sql, message } = call.as_ref()?;
+        let Call { call, headers, body, sql, message, responses } = call.as_ref()?;
         let (headers, body) = (headers.keys().cloned().collect(), body.clone());
+        let own = verb == act || verb == "try";
         Some(CallView {
             verb: verb.into(),
             call: message
@@ -76,6 +77,7 @@ fn calls(branch: &Branch) -> Vec<CallView> {
             headers,
             body,
             sql: sql.iter().flatten().map(|statement| statement.0.clone()).collect(),
+            responses: responses.as_deref().or(branch.responses.as_ref().filter(|_| own)).cloned(),
             ..CallView::default()
         })
     };

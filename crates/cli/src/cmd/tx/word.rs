@@ -3,14 +3,14 @@
 use handfast_client::{
     Command, Error, Handfast,
     wire::{
-        self, Because, Branch, BranchKind, Call, DryRun, Outcome, Rerun, Resolve, RetryNow,
-        Transaction,
+        self, Because, Branch, BranchKind, Call, DryRun, Outcome, Poll, Rerun, Resolve, Responses,
+        RetryNow, Transaction, WithoutOutput,
     },
 };
 
 use super::{dry_run, show};
 use crate::{
-    args::Edit,
+    args::{Edit, NewRules},
     cmd::file,
     exit::{Exit, Failure},
     output::Output,
@@ -122,6 +122,20 @@ pub async fn edited(hf: &Handfast, edit: &Edit) -> Result<Branch, Failure> {
     }
 }
 
+/// A branch with nothing but the rules that the command line adds.
+fn new_rules(rules: &NewRules) -> Branch {
+    let joined = |all: &[Responses]| all.iter().cloned().reduce(|all, next| next.over(&all));
+    let call = |all: &[Responses]| joined(all).map(|rules| Call::default().responses(rules));
+    Branch {
+        responses: joined(&rules.response),
+        undo: call(&rules.undo_response),
+        confirm: call(&rules.confirm_response),
+        poll: joined(&rules.poll_response).map(|rules| Poll::until(rules).into()),
+        without_output: rules.continue_without_output.then_some(WithoutOutput::Continue),
+        ..Branch::default()
+    }
+}
+
 /// A branch with the calls, conditions and time that the command line gives.
 fn with_calls(
     edit: &Edit,
@@ -133,7 +147,7 @@ fn with_calls(
         only_if: edit.only_if.clone(),
         require: edit.require.clone().map(|that| wire::Require { that, reason: None }),
         until: edit.until.clone(),
-        ..Branch::default()
+        ..new_rules(&edit.rules)
     };
     if edit.act.is_none() {
         // Only a wait has no resource.

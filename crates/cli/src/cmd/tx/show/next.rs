@@ -10,12 +10,18 @@ use super::{against, call_lines, clean, is_rerun, soon, waiting, waits, was};
 use crate::output::relative;
 
 pub fn lines(t: &Transaction, now_ms: u64) -> String {
+    let warning =
+        |b: &BranchView| Some(format!("  Warning: {}: {}\n", b.name, b.warning.as_ref()?));
+    let mut text: String = t.branches.iter().filter_map(warning).collect();
     if matches!(t.state, State::Committed | State::Aborted) {
-        return String::new();
+        return text;
     }
     let branches = t.branches.iter().filter_map(|b| by_itself(t, b, now_ms));
     let next = whole(t).into_iter().chain(in_time(t, now_ms)).chain(branches).chain(later(t));
-    let mut text: String = next.map(|line| format!("  Next: {line}\n")).collect();
+    text.extend(next.map(|line| format!("  Next: {line}\n")));
+    for b in t.branches.iter().filter(|b| b.state != BranchState::Stuck) {
+        let _ = b.cure.iter().try_for_each(|cure| writeln!(text, "  {}: {}", b.name, clean(cure)));
+    }
     let stuck: Vec<_> = t.branches.iter().filter(|b| b.state == BranchState::Stuck).collect();
     for b in &stuck {
         let _ = write!(text, "\n{}", stuck_branch(t, b, now_ms));
@@ -100,7 +106,10 @@ fn by_itself(t: &Transaction, b: &BranchView, now_ms: u64) -> Option<String> {
     };
     let undone_first = |other: &&BranchView| {
         let is_open = matches!(other.state, BranchState::InDoubt | BranchState::Stuck);
-        is_open && other.kind == BranchKind::Step && other.after.contains(name)
+        is_open
+            && other.without_output.is_none()
+            && other.kind == BranchKind::Step
+            && other.after.contains(name)
     };
     let first = t.branches.iter().find(undone_first).filter(|_| doing == "undone");
     let again = b.next_attempt_at_ms.filter(|at| *at > now_ms);
@@ -193,6 +202,7 @@ fn why_stuck(b: &BranchView, now_ms: u64) -> String {
         is_hidden |= view.sent.is_none() && view.missing.is_none() && stored.contains("{{");
         let _ = writeln!(text, "  It calls: {}", clean(&as_sent(view).unwrap_or(stored)));
     }
+    let _ = b.cure.iter().try_for_each(|cure| writeln!(text, "  {}", clean(cure)));
     if is_hidden {
         text.push_str("  The values of {{…}} are shown only to the role `operate`.\n");
     }
@@ -233,14 +243,7 @@ fn stuck_branch(t: &Transaction, b: &BranchView, now_ms: u64) -> String {
     match b.kind {
         BranchKind::Step if b.wait => word("go on without it", resolve("--done")),
         BranchKind::Step => {
-            let (when, calls) = new_calls(is_decided);
-            match b.calls.iter().all(|call| call.sql.is_empty()) {
-                _ if b.calls.iter().any(|call| call.call.starts_with("PUBLISH ")) => {
-                    word("send other commands", whole);
-                }
-                true => word(when, format!("edit {gid} {name} {calls} --reason '…'")),
-                false => word("run other statements", whole),
-            }
+            edits_of_step(gid, b, is_decided, whole).for_each(|(when, what)| word(when, what));
             let (undone, done) = match is_decided {
                 true if is_known_done(t, b) => ("it is undone there", "it should stay done"),
                 true => ("it is not done there", "it is done there, and should stay done"),
@@ -276,6 +279,28 @@ fn stuck_branch(t: &Transaction, b: &BranchView, now_ms: u64) -> String {
         word("abort the whole transaction", format!("abort {gid} --reason '…'"));
     }
     why_stuck(b, now_ms) + &aligned(&words)
+}
+
+/// The edits that apply to a stuck step, each with its case. `whole` replaces the whole branch.
+fn edits_of_step(
+    gid: &str,
+    b: &BranchView,
+    is_decided: bool,
+    whole: String,
+) -> impl Iterator<Item = (&'static str, String)> {
+    let edit = |flags: &str| format!("edit {gid} {} {flags} --reason '…'", b.name);
+    let (when, calls) = new_calls(is_decided);
+    let of_calls = match b.calls.iter().all(|call| call.sql.is_empty()) {
+        _ if b.calls.iter().any(|call| call.call.starts_with("PUBLISH ")) => {
+            ("send other commands", whole)
+        }
+        true => (when, edit(calls)),
+        false => ("run other statements", whole),
+    };
+    let lacks_output = is_decided && not_called(b).is_some() && b.output.is_none();
+    let to_continue = (lacks_output && b.without_output.is_none())
+        .then(|| ("undo the other steps meanwhile", edit("--continue-without-output")));
+    [of_calls].into_iter().chain(to_continue)
 }
 
 /// Each command behind the case that it is for.
