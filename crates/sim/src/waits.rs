@@ -142,6 +142,19 @@ impl Check {
         &self.case.branches[usize::from(branch)]
     }
 
+    /// The operator looks at a step without an output only when those before it are undone. So a
+    /// run in which they wait for it never ends.
+    fn may_resolve(&self, state: &State, at: Index) -> bool {
+        let lacks_output = |at: Index| state.seen[usize::from(at)].lacks_output;
+        let is_undone = |at: Index| !state.services[usize::from(at)].may_be_done();
+        let may =
+            !lacks_output(at) || self.case.before(at).all(|it| is_undone(it) || lacks_output(it));
+        if may && lacks_output(at) {
+            self.reach("the others are undone without it");
+        }
+        may
+    }
+
     /// What can happen to a branch from outside: to its calls, and by people.
     fn actions_of(&self, state: &State, at: Index, actions: &mut Vec<Action>) {
         let (part, service) = (self.part(at), &state.services[usize::from(at)]);
@@ -159,8 +172,8 @@ impl Check {
             }
         }
         actions.extend(service.strays.iter().map(|op| Action::Stray(at, *op)));
-        actions.extend(service.accepted.keys().map(|op| Action::Reply(at, *op)));
         match part.does {
+            Does::Later => actions.extend(service.accepted.keys().map(|op| Action::Reply(at, *op))),
             Does::Signal(_) => actions.extend([1, 2].map(|data| Action::Signal(at, data))),
             Does::Delayed => actions.push(Action::Cancel(at)),
             _ => {}
@@ -209,7 +222,7 @@ impl Model for Check {
             self.actions_of(state, at, &mut actions);
             let is_called = !state.services[usize::from(at)].calls.is_empty();
             if matches!(branch.fate, Fate::Stuck(_)) && !is_called {
-                actions.push(Action::Resolve(at));
+                actions.extend(self.may_resolve(state, at).then_some(Action::Resolve(at)));
                 let is_done = state.services[usize::from(at)].may_be_done();
                 actions.extend((node.decision().is_none() && !is_done).then_some(Action::Deny(at)));
                 actions.extend((state.left.meddles > 0).then_some(Action::Retry(at)));

@@ -16,6 +16,8 @@ use crate::{page, worlds::NONE};
 
 const STEP: Part = Part::of(Does::Step);
 const LATER: Part = Part::of(Does::Later);
+const POLLED: Part = Part::of(Does::Polled);
+const NEEDS_OUTPUT: Part = Part::of(Does::NeedsOutput);
 const PREPARE: Part = Part::of(Does::Prepare);
 const SLEEP: Part = Part::of(Does::Sleep);
 const UNTIL: Part = Part::of(Does::Until);
@@ -67,6 +69,12 @@ const CASES: &[Row] = &[
         &["aborted: reply_timeout"]),
     ("a step that replies beside a signal", &[LATER, beside(SIGNAL)], CRASH,
         &["aborted: reply_timeout", "aborted: wait_timeout"]),
+    ("a step that is polled, between two steps", &[STEP, POLLED, STEP], LOSS,
+        &["polled", DEADLINE]),
+    ("a point of no return that is polled", &[STEP, Part { no_return: true, ..POLLED }], LOSS,
+        &["polled", "the point of no return is refused"]),
+    ("an undo that needs its output, after a step", &[STEP, NEEDS_OUTPUT], EVERY,
+        &["the others are undone without it"]),
     ("conditions on a step, a signal and a delivery",
         &[maybe(STEP), maybe(SIGNAL), maybe(DELIVER)], LOSS,
         &["a branch is left out", "aborted: condition_failed"]),

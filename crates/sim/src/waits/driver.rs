@@ -4,7 +4,7 @@ use handfast_core::{
     id::RequestId,
     plan::{Kind, Verb},
     rules::Verdict,
-    transaction::{Answer, Command, Effect, Index, Input, Timer},
+    transaction::{Answer, Command, Effect, Index, Input, Response, Timer},
     vote::{Ack, Cause, Proof, Refusal, Reply, Vote},
 };
 
@@ -163,6 +163,15 @@ impl Check {
     fn end(&self, state: &mut State, branch: Index, op: Op, end: End) {
         let (run, took_ms, kind) = (RUN, 0, self.part(branch).kind());
         let input = match (end, op, kind) {
+            (End::Said(Said::Accepted), ..) if self.part(branch).does == Does::Polled => {
+                if op == Op::Do {
+                    let mut response = Box::<Response>::default();
+                    (response.values, response.begins_polling) = (data(OUTPUT), true);
+                    self.input(state, Input::Responded { run, branch, response });
+                    state.seen[usize::from(branch)].is_polled = true;
+                }
+                Input::Answered { run, branch, reply: Reply::InProgress(1), took_ms }
+            }
             (End::Said(Said::Accepted), ..) => {
                 let (undo, now_ms) = (op == Op::Undo, state.now_ms);
                 state.seen[usize::from(branch)].accepted.insert(op, now_ms + TICK_MS);
@@ -179,7 +188,7 @@ impl Check {
                 };
                 Input::Voted { run, branch, vote, tried: None }
             }
-            (_, Op::Do, Kind::Step) => {
+            (_, Op::Do | Op::Poll, Kind::Step) => {
                 let reply = match end {
                     End::Said(Said::Done) => Reply::Done(data(OUTPUT)),
                     End::Said(_) => Reply::Refused(refusal("refused")),
@@ -220,11 +229,21 @@ impl Check {
     }
 
     fn release(&self, state: &mut State, effects: &[Effect]) {
+        let (node, mut unmade) = (self.nodes.borrow().get(state.node), Vec::new());
+        let is_polled = |at| node.saved.known.as_ref().is_some_and(|it| it.polling(at).is_some());
         for effect in effects {
             let (branch, op, context) = match effect {
+                Effect::Call { branch, verb: Verb::Undo, context, .. }
+                    if self.part(*branch).does == Does::NeedsOutput
+                        && context.outputs.iter().all(|(of, _)| of != branch) =>
+                {
+                    unmade.push(*branch);
+                    continue;
+                }
                 Effect::Call { branch, verb: Verb::Undo, .. } | Effect::Abort { branch, .. } => {
                     (*branch, Op::Undo, None)
                 }
+                Effect::Call { branch, .. } if is_polled(*branch) => (*branch, Op::Poll, None),
                 Effect::Call { branch, context, .. } => (*branch, Op::Do, Some(context)),
                 Effect::Prepare { branch, context, .. } => (*branch, Op::Do, context.as_ref()),
                 Effect::Commit { branch, .. } => (*branch, Op::Commit, None),
@@ -237,11 +256,15 @@ impl Check {
             state.services[usize::from(branch)].put(op, None);
         }
         // These would change nothing any more.
-        let node = self.nodes.borrow().get(state.node);
         state.timers.retain(|(timer, _)| match timer {
             Timer::Votes(_) | Timer::Deadline(_) => node.decision().is_none(),
             _ => !node.is_finished(),
         });
+        for branch in unmade {
+            state.seen[usize::from(branch)].lacks_output = true;
+            let ack = Ack::Broken(String::new());
+            self.input(state, Input::Acked { run: RUN, branch, ack, took_ms: 0 });
+        }
     }
 
     /// An effect that calls nobody.

@@ -57,6 +57,10 @@ pub(super) struct Seen {
     pub accepted: BTreeMap<Op, u64>,
     /// Whether a call of a delayed delivery could not leave.
     pub is_unsent: bool,
+    /// Whether the node has heard that its service has begun the work.
+    pub is_polled: bool,
+    /// Whether its undo could not be called, because its output never came.
+    pub lacks_output: bool,
     /// Whether an operator has done its work.
     pub is_by_hand: bool,
     /// The data of the signal, the reply to its do, or the cancellation that counted.
@@ -250,6 +254,7 @@ impl Check {
         let commits = node.decision() == Some(&Decision::Commit);
         let is_decided = match op {
             Op::Undo => node.aborted().is_some(),
+            Op::Poll => true,
             Op::Do if part.kind() != Kind::Deliver => true,
             Op::Do | Op::Commit => commits,
         };
@@ -261,6 +266,10 @@ impl Check {
         if part.does == Does::Delayed {
             state.require(seen.counted.is_none(), CANCELLED, at, "it leaves");
             state.require(state.is_due(at), EARLY, at, "it leaves");
+        }
+        state.require(op != Op::Do || !seen.is_polled, ACCEPTED, at, "its do is sent again");
+        if op == Op::Poll {
+            self.reach("polled");
         }
         if seen.accepted.contains_key(&op) {
             let is_refused = op == Op::Do && seen.counted.is_some() && self.is_retried(at);

@@ -2,7 +2,7 @@
 
 use handfast_core::{
     id::{RequestId, RunId},
-    plan::{Call, Calls, Kind, Patience, Planned, Terms},
+    plan::{Call, Calls, Kind, Patience, Planned, Poll, Terms},
     rules::{Rules, Time},
     transaction::{AckWhen, Begin, Branch, Index},
     work::{Sql, Statement, Work},
@@ -35,6 +35,10 @@ pub enum Does {
     Step,
     /// A step whose service accepts its calls, and replies later.
     Later,
+    /// A step whose service accepts its do, and is then polled until a rule matches.
+    Polled,
+    /// A step whose undo needs its output, with `without_output: continue`.
+    NeedsOutput,
     /// SQL that prepares, and has an output.
     Prepare,
     /// Waits for a step of the clock.
@@ -111,7 +115,14 @@ impl Part {
             return Work::Sql(Sql { statements: vec![Statement::default()], ..Sql::default() });
         }
         let has_undo = self.kind() == Kind::Step && !self.is_wait() && !self.no_return;
-        Work::Calls(Calls { undo: has_undo.then(Call::default), ..Calls::default() }.into())
+        let calls = Calls {
+            undo: has_undo.then(Call::default),
+            poll: (self.does == Does::Polled)
+                .then(|| Poll::new(Call::default(), 1, u64::MAX).into()),
+            continues_without_output: self.does == Does::NeedsOutput,
+            ..Calls::default()
+        };
+        Work::Calls(calls.into())
     }
 }
 
@@ -128,10 +139,11 @@ impl Case {
     fn branch(&self, at: Index, part: &Part) -> Branch {
         let is_delivery = |at: &Index| self.branches[usize::from(*at)].kind() == Kind::Deliver;
         let few = |all| Patience { attempts: Some(STEP_TRIES_MAX), within_ms: None, ..all };
+        let own = (part.does == Does::NeedsOutput).then_some(at);
         let planned = Planned {
             kind: part.kind(),
             after: self.before(at).filter(|other| is_delivery(other) == is_delivery(&at)).collect(),
-            uses: self.before(at).filter(|other| !is_delivery(other)).collect(),
+            uses: self.before(at).filter(|other| !is_delivery(other)).chain(own).collect(),
             patience: few(Patience::STEP),
             persistence: few(Patience::UNTIL_DONE),
             work: part.work(),

@@ -19,6 +19,8 @@ pub enum Op {
     Undo,
     /// Commit what is prepared.
     Commit,
+    /// Say how the work of the do is going.
+    Poll,
 }
 
 /// The answer to a call.
@@ -28,7 +30,7 @@ pub enum Said {
     Done,
     /// It is not, and never will be.
     Refused,
-    /// A reply will say.
+    /// A reply or a poll will say.
     Accepted,
 }
 
@@ -80,11 +82,17 @@ impl Service {
             Op::Do => self.did = self.did.or(Some(agrees && !self.is_undone)),
             Op::Undo => self.is_undone = true,
             Op::Commit => self.is_committed = true,
+            Op::Poll => {}
         }
-        if part.does == Does::Later && self.accepted.get(&op) != Some(&ACCEPTS_MAX) {
+        if part.does == Does::Polled && op == Op::Do {
+            return Said::Accepted;
+        }
+        let may_accept = part.does == Does::Later || op == Op::Poll;
+        if may_accept && self.accepted.get(&op) != Some(&ACCEPTS_MAX) {
             *self.accepted.entry(op).or_default() += 1;
             return Said::Accepted;
         }
-        if op == Op::Do && self.did == Some(false) { Said::Refused } else { Said::Done }
+        let is_refused = matches!(op, Op::Do | Op::Poll) && self.did == Some(false);
+        if is_refused { Said::Refused } else { Said::Done }
     }
 }

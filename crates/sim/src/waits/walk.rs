@@ -54,17 +54,18 @@ pub fn walk(
 
 /// Branches that the node's checks would admit.
 fn branches(random: &mut Random) -> Vec<Part> {
-    use Does::{Delayed, Deliver, Later, Prepare, Signal, Sleep, Step, Until};
+    use Does::{Delayed, Deliver, Later, NeedsOutput, Polled, Prepare, Signal, Sleep, Step, Until};
     use Timeout::{Aborts, Continues, Never};
     let (steps, deliveries) = (random.between(1, 6), random.between(1, 3));
     let point = random.one_in(2).then(|| random.below(steps));
     let other = if point.is_some() { Step } else { Prepare };
+    let signals = [Never, Aborts, Continues].map(Signal);
     let voters =
-        [Step, Later, Later, other, Sleep, Until, Signal(Never), Signal(Aborts), Signal(Continues)];
+        [&[Step, Later, Later, Polled, NeedsOutput, other, Sleep, Until][..], &signals].concat();
     let part = |at: usize| {
         let no_return = point == Some(at);
         let does = match at {
-            _ if no_return => *random.pick(&[Step, Later]),
+            _ if no_return => *random.pick(&[Step, Later, Polled]),
             _ if at < steps => *random.pick(&voters),
             _ => *random.pick(&[Deliver, Delayed, Delayed]),
         };

@@ -6,7 +6,8 @@ use handfast_core::{
     transaction::{
         Answer, Command, Effect, Input, Late, Live, Receipt, Record, Saved, Timer, Transaction,
     },
-    vote::Ack,
+    vote::{Ack, Cause, Refusal, Reply},
+    work::Work,
 };
 use handfast_sim::{
     mutants::{Functions, Step},
@@ -110,6 +111,8 @@ fn command(command: Command) -> Input {
 const SIGNAL: &str = "a signal between two steps";
 const TIMES: &str = "two times, one beside a step";
 const REPLY: &str = "a step that replies";
+const POLL: &str = "a step that is polled, between two steps";
+const NO_OUTPUT: &str = "an undo that needs its output, after a step";
 const CONDITIONS: &str = "conditions on a step, a signal and a delivery";
 const DELAYED: &str = "a delayed delivery";
 const POINT: &str = "a point of no return between two steps";
@@ -184,6 +187,39 @@ pub static ALL: &[(&str, &str, Functions<Transaction>)] = &[
         "A call lacks the outputs that it uses.",
         REPLY,
         effects!(Effect::Call { context, .. } => context.outputs.clear()),
+    ),
+    ("The response that begins polling is not synced.", POLL, unsynced!(Record::Responded { .. })),
+    (
+        "A poll without an answer counts as a refusal.",
+        POLL,
+        step(|saved, live, mut input, out| {
+            if let Input::Answered { branch, reply: reply @ Reply::Unknown(_), .. } = &mut input
+                && saved.known.as_ref().is_some_and(|known| known.polling(*branch).is_some())
+            {
+                let (code, message) = Default::default();
+                *reply = Reply::Refused(Refusal { code, message, cause: Cause::Business });
+            }
+            Transaction::step(saved, live, input, out);
+        }),
+    ),
+    (
+        "An undo that lacks its output counts as done.",
+        NO_OUTPUT,
+        misheard!(Input::Acked { run, branch, ack: Ack::Broken(_), took_ms } => {
+            Input::Acked { run, branch, ack: Ack::Finished, took_ms }
+        }),
+    ),
+    (
+        "The earlier steps wait for an undo that lacks its output.",
+        NO_OUTPUT,
+        misheard!(Input::Begin(mut begin) => {
+            for branch in &mut begin.branches {
+                if let Work::Calls(calls) = &mut branch.planned.work {
+                    calls.continues_without_output = false;
+                }
+            }
+            Input::Begin(begin)
+        }),
     ),
     (
         "A branch runs though its `if` is false.",
