@@ -149,6 +149,19 @@ async fn a_data_directory_of_format_9_opens() {
     assert_eq!(world.get("/v1/groups/g").await.body["settings"]["stop_loops"], true);
 }
 
+/// The job was posted before the stop, so it is only polled.
+#[tokio::test]
+async fn a_data_directory_of_format_10_opens() {
+    let service = Service::start(|_| (200, json!({ "state": "ready" }))).await;
+    let flags = [("cluster", "fixture"), ("resources.svc.url", service.url.as_str())];
+    let world = World::over(data_directory(&[("format-10", "data")]), &flags);
+    ends(&world, "polling", "committed").await;
+    assert_eq!(service.calls(), ["poll GET /jobs/7"]);
+    let declined = world.get("/v1/transactions/declined").await.body;
+    assert_eq!(declined["state"], "aborted", "{declined}");
+    assert_eq!(declined["branches"][0]["calls"][0]["responses"], json!({ "refused": [402] }));
+}
+
 async fn opens(format: &str) -> World {
     let service = Service::start(|_| (200, json!({ "id": 7 }))).await;
     let flags = [("cluster", "fixture"), ("resources.svc.url", service.url.as_str())];
