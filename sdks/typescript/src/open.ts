@@ -13,11 +13,11 @@ import {
 } from "./outcome.js";
 import {
   type RunOptions,
-  VOTES_MS,
   decisionMs,
   exactRequest,
   sendNamed,
   stepMs,
+  votesMs,
 } from "./request.js";
 import type { TransactionRequest } from "./strings.js";
 import type { Call, Transport } from "./transport.js";
@@ -80,7 +80,7 @@ export class Open {
   /** Adds a session branch, and returns its statements. */
   async addSession(name: string, resource: string): Promise<wire.Session> {
     const body: wire.SessionBranch = { name, resource, kind: "session" };
-    const ownMs = this.#request.timeout_ms ?? VOTES_MS;
+    const ownMs = votesMs(this.#request);
     const call = await this.#post(`${pathOf(this.gid)}/branches`, body, ownMs);
     const session = call.answer?.json as wire.Session | undefined;
     if (call.answer?.status === 200 && Array.isArray(session?.begin)) return session;
@@ -89,7 +89,7 @@ export class Open {
 
   /** Asks for the commit, and waits for the outcome. Never throws. */
   async commit(): Promise<Outcome> {
-    const seen = await this.#decide("commit", "", this.#request.timeout_ms ?? VOTES_MS);
+    const seen = await this.#decide("commit", "", votesMs(this.#request));
     if (seen.outcome !== "unknown") return seen;
     if (seen.transaction) return this.poll();
     if (!(seen.cause instanceof ProblemError)) return seen;

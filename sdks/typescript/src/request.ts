@@ -1,5 +1,6 @@
 /** Whole transactions and sagas: what is sent, and how long the node may need for it. */
 
+import { msOf } from "./durations.js";
 import { Decimal, fitsNumber } from "./json.js";
 import { type Outcome, outcomeOf, pollBegun } from "./outcome.js";
 import type { Strings, TransactionRequest } from "./strings.js";
@@ -10,6 +11,7 @@ import type * as wire from "./wire.js";
 export const VOTES_MS = 5000;
 const LOCK_WAIT_MS = 5000;
 const STEP_MS = 30_000;
+const POLL_MS = 3_600_000;
 /** The node answers at once if a run waits for longer than this. */
 const SHORT_WAIT_MS = 5000;
 
@@ -23,17 +25,23 @@ export interface RunOptions extends Trace {
 export function stepMs(branch: wire.Branch): number {
   if (branch.kind === "wait") return SHORT_WAIT_MS;
   if (branch.kind !== "step") return 0;
-  return (branch.retry?.within_ms ?? STEP_MS) + (branch.reply_within_ms ?? 0);
+  const polls = branch.poll ? (msOf(branch.poll, "within") ?? POLL_MS) : 0;
+  return (msOf(branch.retry, "within") ?? STEP_MS) + polls + (msOf(branch, "reply_within") ?? 0);
+}
+
+/** The time in which the branches that prepare must vote. */
+export function votesMs(request: wire.BeginTransaction): number {
+  return msOf(request, "timeout") ?? VOTES_MS;
 }
 
 /** The longest time until the decision: the locks, all steps in turn, then the votes. */
 export function decisionMs(request: wire.BeginTransaction): number {
-  const { branches = [], locks = [], timeout_ms, deadline_ms, lock_wait_ms, open } = request;
-  const votes = open ? 0 : (timeout_ms ?? VOTES_MS);
+  const { branches = [], locks = [], open } = request;
+  const votes = open ? 0 : votesMs(request);
   const all = branches.reduce((sum, branch) => sum + stepMs(branch), votes);
-  const locking = locks.length > 0 ? (lock_wait_ms ?? LOCK_WAIT_MS) : 0;
+  const locking = locks.length > 0 ? (msOf(request, "lock_wait") ?? LOCK_WAIT_MS) : 0;
   if (request.wait === "none") return locking;
-  return locking + Math.min(all, deadline_ms ?? Infinity);
+  return locking + Math.min(all, msOf(request, "deadline") ?? Infinity);
 }
 
 /** Whether the node would round the value: it keeps 64-bit integers and floating-point numbers. */
@@ -81,7 +89,7 @@ export function exactBranch(branch: wire.Branch): wire.Branch {
 export function exactRequest(request: TransactionRequest, strings: Strings): wire.BeginTransaction {
   refuseRounding(request.input, "input");
   const branches = request.branches?.map((branch) => exactBranch(strings.branch(branch)));
-  return { ...request, branches, ask: strings.ask(request.ask) };
+  return { ...strings.durations(request), branches, ask: strings.ask(request.ask) };
 }
 
 /**

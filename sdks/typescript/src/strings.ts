@@ -11,16 +11,28 @@ export type Templated<T> = T extends string
     ? { [Field in keyof T]: Templated<T[Field]> }
     : T;
 
-type TemplateField = "do" | "undo" | "try" | "confirm" | "cancel" | "message" | "until";
+const REQUEST_DURATIONS = ["timeout", "deadline", "lock_wait"] as const;
+const BRANCH_DURATIONS = [
+  "delay",
+  "within",
+  "reply_within",
+  "statement_timeout",
+  "lock_timeout",
+] as const;
+
+type RequestDuration = (typeof REQUEST_DURATIONS)[number];
+type CallField = "do" | "undo" | "try" | "confirm" | "cancel" | "message" | "poll";
+type TemplateField = CallField | "until" | (typeof BRANCH_DURATIONS)[number];
 
 /** A branch of the API, whose calls and messages can have templates. */
 export type Branch = Omit<wire.Branch, TemplateField> & Templated<Pick<wire.Branch, TemplateField>>;
 
 /** A request of the API that begins a transaction, with such branches. */
-export type TransactionRequest = Omit<wire.BeginTransaction, "branches" | "ask"> & {
-  branches?: Branch[];
-  ask?: { resource: string; call: Templated<wire.Call> };
-};
+export type TransactionRequest = Omit<wire.BeginTransaction, "branches" | "ask" | RequestDuration> &
+  Templated<Pick<wire.BeginTransaction, RequestDuration>> & {
+    branches?: Branch[];
+    ask?: { resource: string; call: Templated<wire.Call> };
+  };
 
 type Encode = (value: string) => string;
 type Write = (value: unknown) => unknown;
@@ -91,10 +103,22 @@ export class Strings {
     return mapFields(branch, {
       ...Object.fromEntries(calls),
       message: (message) => this.message(message, "message"),
-      until: this.texts("until"),
+      ...this.#textsIn(["until", ...BRANCH_DURATIONS]),
+      poll: (poll) =>
+        mapFields(poll, {
+          call: this.texts("poll.call", inPath),
+          ...this.#textsIn(["every", "within"]),
+        }),
       sql: (statements) => this.#statements(statements, false),
       events: (events) => mapFields(events, { data, metadata: data }),
     }) as wire.Branch;
+  }
+
+  /** Writes the durations of a request or a definition itself. */
+  durations<T extends object>(
+    request: T,
+  ): Omit<T, RequestDuration> & Pick<wire.BeginTransaction, RequestDuration> {
+    return mapFields(request, this.#textsIn(REQUEST_DURATIONS)) as Omit<T, RequestDuration>;
   }
 
   ask(ask: TransactionRequest["ask"]): wire.Ask | undefined {
@@ -126,6 +150,10 @@ export class Strings {
     if (this.isLiteral) return undefined;
     const cure = "create the client with `literalStrings: true`, and write `template(…)`";
     return `a plain string in \`${place}\` has \`{{\`, so the node reads it as a template: ${cure}`;
+  }
+
+  #textsIn(fields: readonly string[]): Record<string, Write> {
+    return Object.fromEntries(fields.map((field) => [field, this.texts(field)]));
   }
 
   #text(text: string | Template, place: string, encode?: Encode): string {
@@ -178,7 +206,7 @@ export class DefinitionStrings extends Strings {
   saga(definition: Templated<wire.SagaDefinition>): wire.SagaDefinition {
     const branches = definition.branches.map((branch) => this.#names(this.branch(branch)));
     const locks = this.texts("locks");
-    return mapFields({ ...definition, branches }, { locks }) as wire.SagaDefinition;
+    return mapFields({ ...this.durations(definition), branches }, { locks }) as wire.SagaDefinition;
   }
 
   flow(definition: Templated<wire.FlowDefinition>): wire.FlowDefinition {

@@ -37,11 +37,17 @@ export interface TransactionOptions extends RunOptions {
 type Fields<Required extends keyof Branch, Optional extends keyof Branch> = {
   [Field in Required]-?: Branch[Field];
 } & Pick<Branch, Optional | "after" | "if">;
-type Calls = "retry" | "undo_retry" | "absent_is_undone" | "fence" | "require";
-type Local = "isolation" | "statement_timeout_ms" | "lock_timeout_ms";
-type Step = Fields<"do", "undo" | "reply_within_ms" | "no_return" | Calls | Local>;
-type Wait = Fields<never, "signal" | "within_ms" | "on_timeout" | "delay_ms" | "until" | "require">;
-type Delivery = "retry" | "order_key" | "delay_ms" | "until";
+/** A duration in both forms: with a unit, such as `"10m"`, and in milliseconds. */
+type Duration<Name extends string> = Name | `${Name}_ms`;
+type Calls = "retry" | "undo_retry" | "absent_is_undone" | "fence" | "require" | "responses";
+type Local = "isolation" | Duration<"statement_timeout" | "lock_timeout">;
+type Later = "poll" | Duration<"reply_within">;
+type Step = Fields<"do", "undo" | "without_output" | Later | "no_return" | Calls | Local>;
+type Wait = Fields<
+  never,
+  "signal" | Duration<"within" | "delay"> | "on_timeout" | "until" | "require"
+>;
+type Delivery = "retry" | "order_key" | Duration<"delay"> | "until" | "responses";
 
 /**
  * What a block adds branches with. Their fields are those of the HTTP API. If one of these calls

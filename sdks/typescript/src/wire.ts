@@ -222,6 +222,8 @@ export type BeginTransaction = {
   ask?: Ask;
   /** 1 to 64 branches with different names. An open transaction may begin without any. */
   branches?: Array<Branch>;
+  /** `deadline_ms` with a unit, such as `10m`, or a template over the input. */
+  deadline?: string;
   /**
    * The time in which the transaction must be decided; otherwise it aborts. If absent, there is
    * no limit, but 60 s for `open`, and for `hold` with steps. `timeout_ms` limits only the votes
@@ -249,6 +251,8 @@ export type BeginTransaction = {
    * isolates its own branch only.
    */
   isolation?: TransactionIsolation;
+  /** `lock_wait_ms` with a unit, such as `5s`, or a template over the input. */
+  lock_wait?: string;
   /** How long to wait for the locks. If it is over, the transaction does not begin. Default 5000. */
   lock_wait_ms?: number;
   /**
@@ -267,6 +271,8 @@ export type BeginTransaction = {
    * first.
    */
   owner?: string;
+  /** `timeout_ms` with a unit, such as `5s`, or a template over the input. */
+  timeout?: string;
   /**
    * The time in which all branches must vote; otherwise the transaction aborts. Default 5000,
    * unless the node is configured otherwise.
@@ -303,6 +309,8 @@ export type Branch = {
   compensation?: Compensation;
   /** The call that makes the reservation final. */
   confirm?: Call;
+  /** `delay_ms` with a unit, such as `2h`, or a template over the input. */
+  delay?: string;
   /** How long a wait lasts, or a delivery is delayed, from its turn on. */
   delay_ms?: number;
   /** The call or the statements of a step or delivery. */
@@ -328,6 +336,8 @@ export type Branch = {
   keys?: Array<ShardOp>;
   /** What the branch does before and after the decision; `prepare` if absent. */
   kind?: WrittenKind;
+  /** `lock_timeout_ms` with a unit, such as `5s`, or a template over the input. */
+  lock_timeout?: string;
   /** The time limit for each lock; the resource's setting if absent. */
   lock_timeout_ms?: number;
   /** The CloudEvent that a delivery sends, instead of `do`. */
@@ -343,11 +353,15 @@ export type Branch = {
   on_timeout?: OnTimeout;
   /** Deliveries with the same key to the same resource arrive in the order of their decisions. */
   order_key?: string;
+  /** How the result of a step is fetched, once its service has answered that it is in progress. */
+  poll?: Poll;
   /**
    * The events to read, for the event store; without those that this branch appends. Outside of
    * a snapshot, no other such event is appended until the transaction ends.
    */
   read?: ReadEvents;
+  /** `reply_within_ms` with a unit, such as `10m`, or a template over the input. */
+  reply_within?: string;
   /** Lets the service of a step answer 202, and report its result by `:reply` within this time. */
   reply_within_ms?: number;
   /**
@@ -357,12 +371,19 @@ export type Branch = {
   require?: Require;
   /** The name of the configured resource. Every branch but a wait needs one. */
   resource?: string;
+  /**
+   * What the service's responses to `do`, `try` or `message` mean. Other calls have `responses`
+   * of their own.
+   */
+  responses?: Responses;
   /** Retries of the step, reservation or delivery. */
   retry?: Retry;
   /** The name of the signal that ends a wait. Its data is the output of the branch. */
   signal?: string;
   /** The statements, for a database. */
   sql?: Array<Statement>;
+  /** `statement_timeout_ms` with a unit, such as `30s`, or a template over the input. */
+  statement_timeout?: string;
   /** The time limit of each statement; the resource's setting if absent. */
   statement_timeout_ms?: number;
   /** The call that makes a reservation (kind `prepare`). */
@@ -376,8 +397,12 @@ export type Branch = {
    * With `signal`, it is the timeout.
    */
   until?: string;
+  /** `within_ms` with a unit, such as `3d`, or a template over the input. */
+  within?: string;
   /** How long a wait waits for its signal, from its turn on. */
   within_ms?: number;
+  /** What happens if `undo` needs the step's output, and that never came; `wait` if absent. */
+  without_output?: WithoutOutput;
 };
 
 /** What a branch does before and after the decision. */
@@ -417,6 +442,8 @@ export type BranchView = {
    * steps, deliveries or reservations.
    */
   calls?: Array<CallView>;
+  /** What to do about that answer, such as the rule to add. */
+  cure?: string;
   /** The id of the branch at its participant. */
   id: string;
   /** The expression of its `if`. */
@@ -425,6 +452,8 @@ export type BranchView = {
   kind?: BranchKind;
   /** The last answer of the participant that was not a success. */
   last_answer?: string;
+  /** The HTTP status of that answer, if this node has heard it. */
+  last_status?: number;
   /** The name of the branch. */
   name: string;
   /** When the next attempt is made, in milliseconds since 1970; absent while a call is running. */
@@ -459,6 +488,10 @@ export type BranchView = {
   waiting?: Waiting;
   /** What the branch waits for, if it is not one of the branches in `after`. */
   waits_for?: string;
+  /** Why the branch does not run as it was asked to: its resource has a lower time limit. */
+  warning?: string;
+  /** `continue` if the step's undo lacks its output, and the steps before it do not wait for it. */
+  without_output?: WithoutOutput;
 };
 
 /** A bulk command. */
@@ -529,7 +562,7 @@ export type BulkResolve = {
 /**
  * An HTTP request at the branch's resource: `"POST /bookings"`, or an object with headers and body. At a database, `do` and `undo` are an object with `sql` instead, and at a broker one with `message`.
  *
- * Path, headers and body may hold `{{branch.field}}`, from what a branch before it has put out, and `{{input.field}}`. In a path a value is percent-encoded; a string of the body that is nothing but one of these becomes the value itself.
+ * Path, headers and body may hold `{{branch.field}}`, from what a branch before it has put out, and `{{input.field}}`. In a path a value is percent-encoded; a string of the body that is nothing but one of these becomes the value itself. A template can also be an expression in CEL.
  */
 export type Call = string | CallObject;
 
@@ -543,6 +576,11 @@ export type CallObject = {
   headers?: Record<string, string>;
   /** The command of a `do` or `undo` at a broker. Its receiver answers with a reply. */
   message?: Message;
+  /**
+   * What the service's responses to this call mean. An edit that has nothing else adds these
+   * rules, and keeps the call.
+   */
+  responses?: Responses;
   /**
    * The statements of a `do` or `undo` at a database. They commit together, in a local
    * transaction.
@@ -566,6 +604,8 @@ export type CallView = {
    * `operate`.
    */
   missing?: string;
+  /** The rules for its responses, without those of the resource. */
+  responses?: Responses;
   /**
    * The call with its values, as it is or would be sent. It does not say that the call was made.
    * Only to the role `operate`.
@@ -573,7 +613,7 @@ export type CallView = {
   sent?: SentCall;
   /** The texts of the statements, at a database. */
   sql?: Array<string>;
-  /** `do`, `undo`, `deliver`, `try`, `confirm` or `cancel`. */
+  /** `do`, `undo`, `deliver`, `try`, `confirm`, `cancel` or `poll`. */
   verb: string;
 };
 
@@ -781,6 +821,16 @@ export type Decide = "log" | "three_phase" | "paxos";
 export type Decision = {
   /** `pending`: it may still commit, so ask again. */
   decision: Inquiry;
+};
+
+/** The defaults of a saga's branches. A branch overrides single fields and single rules. */
+export type Defaults = {
+  /** For every `do`, `try` and `message` at a service. */
+  responses?: Responses;
+  /** For every step, reservation and delivery. */
+  retry?: Retry;
+  /** For every undo, confirm and cancel. */
+  undo_retry?: Retry;
 };
 
 /** A branch that ended differently in its resource's data than in the log. */
@@ -1807,6 +1857,25 @@ export type PastHolder = {
   why?: string;
 };
 
+/** How the result of a step is fetched, once its service has answered that it is in progress. */
+export type Poll = {
+  /**
+   * The request, such as `GET /jobs/{{job.id}}`. By default, a `GET` of the first response's
+   * `Location`, which must be within the resource.
+   */
+  call?: string;
+  /** `every_ms` with a unit, such as `5s`, or a template over the input. */
+  every?: string;
+  /** The wait between two requests, unless the service sends `Retry-After`. Default 2000. */
+  every_ms?: number;
+  /** What ends the polling; `done` is needed. Any other 2xx means that the work goes on. */
+  responses: Responses;
+  /** `within_ms` with a unit, such as `30m`, or a template over the input. */
+  within?: string;
+  /** After this time the transaction aborts, and the step is undone. Default one hour. */
+  within_ms?: number;
+};
+
 /** An error, as `application/problem+json` (RFC 9457). */
 export type Problem = {
   /** The branch, if the problem concerns one. */
@@ -2111,6 +2180,8 @@ export type Resolve = {
 
 /** The state of a resource, as the node sees it. */
 export type Resource = {
+  /** The time limit of a call, whatever its branch allows; absent if there is none. */
+  call_timeout_ms?: number;
   /** The number of calls that are running there now. */
   calls: number;
   /** The number of prepared branches there that belong to others. */
@@ -2159,6 +2230,21 @@ export type ResourceLoad = {
   resource: Resource;
 };
 
+/** Selects responses of a service. */
+export type ResponseRule = number | string;
+
+/** What the responses to a call mean. A response that no rule matches has its usual meaning. */
+export type Responses = {
+  /** The call has succeeded. */
+  done?: Array<ResponseRule>;
+  /** The service is still working. It is asked again, which is no failed attempt. */
+  in_progress?: Array<ResponseRule>;
+  /** Nothing was done, and nothing will be. */
+  refused?: Array<ResponseRule>;
+  /** The result is unknown, so the call is retried. */
+  retry?: Array<ResponseRule>;
+};
+
 /** The rows that one statement returned. */
 export type ResultSet = {
   /** The names of the columns. */
@@ -2204,12 +2290,20 @@ export type Retry = {
    * Handfast continues to retry it slowly (default 15).
    */
   attempts?: number;
+  /** `call_ms` with a unit. */
+  call?: string;
   /** The time limit for one call. Default 10 s. */
   call_ms?: number;
+  /** `cap_ms` with a unit. */
+  cap?: string;
   /** The longest wait. Default 10 s for a step or reservation, and 5 min for others. */
   cap_ms?: number;
+  /** `first_ms` with a unit. */
+  first?: string;
   /** The wait after the first attempt; it doubles after each. Default 500. */
   first_ms?: number;
+  /** `within_ms` with a unit, such as `2m`. */
+  within?: string;
   /**
    * The time limit for all attempts. Default 30 s for a step or reservation, and no limit for
    * others.
@@ -2294,8 +2388,12 @@ export type Saga = {
 export type SagaDefinition = {
   /** The branches of a run, in the order of the list unless `after` says otherwise. */
   branches: Array<Branch>;
+  /** `deadline_ms` with a unit, such as `10m`, or a template over the input. */
+  deadline?: string;
   /** The time in which a run must be decided; otherwise it aborts. */
   deadline_ms?: number;
+  /** What every branch has that does not say otherwise. */
+  defaults?: Defaults;
   /** What the saga does, for people. */
   description?: string;
   /**
@@ -2308,6 +2406,8 @@ export type SagaDefinition = {
    * are not isolated. A saga cannot be a `snapshot`.
    */
   isolation?: TransactionIsolation;
+  /** `lock_wait_ms` with a unit, such as `5s`, or a template over the input. */
+  lock_wait?: string;
   /** How long a run waits for its locks before it is refused. Default 5000. */
   lock_wait_ms?: number;
   /**
@@ -2317,6 +2417,8 @@ export type SagaDefinition = {
   locks?: Array<string>;
   /** The name: 1 to 64 letters, digits and `. _ -`. */
   name: string;
+  /** `timeout_ms` with a unit, such as `5s`, or a template over the input. */
+  timeout?: string;
   /** The time in which all branches that prepare must vote. */
   timeout_ms?: number;
   /** The version, from 1. Other content needs another version. */
@@ -3001,6 +3103,9 @@ export type Waiting = {
 
 /** What can be waited for. */
 export type WaitingFor = "signal" | "time" | "reply";
+
+/** What happens if the undo of a step needs the step's output, and that never came. */
+export type WithoutOutput = "wait" | "continue";
 
 /** What a branch does before and after the decision, as requests and definitions write it. */
 export type WrittenKind = "prepare" | "step" | "deliver" | "wait";
