@@ -20,7 +20,6 @@ from ._places import Strings
 from .branches import exact, refuse_rounded
 from .errors import Aborted, AlreadyCommitted, HandfastError, Unknown
 from .outcome import (
-    VOTES_MS,
     Committed,
     begin,
     gid_or_new,
@@ -31,6 +30,7 @@ from .outcome import (
     step_time,
     trace,
     unknown,
+    vote_time,
     wait,
 )
 
@@ -52,7 +52,7 @@ class Open:
         self.result: Committed | None = None
         self._traceparent = traceparent
         self._strings = Strings(link.literal_strings)
-        self._fields = self._strings.ask(present(**fields))
+        self._fields = self._strings.request(present(**fields))
         self._was_entered = self._is_open = False
         self._aborted: Aborted | None = None
         # Branches that the node may or may not have: committing would do an unknown amount.
@@ -220,7 +220,7 @@ class Open:
     async def _session(self, branch: wire.SessionBranch) -> wire.Session:
         link, backoff = self.link, Backoff(0.02, 1, self.link.timeout)
         # Under `serializable`, the node first waits for the database's lock.
-        own = self._fields.get("timeout_ms", VOTES_MS) / 1000 if "isolation" in self._fields else 0
+        own = vote_time(self._fields) if "isolation" in self._fields else 0
         while True:
             call = await link.call("POST", f"{self._path}/branches", branch, own=own)
             if isinstance(call.last, Answer) and call.last.status == 200:
@@ -313,7 +313,7 @@ class Open:
         return False
 
     async def _commit(self) -> Committed:
-        own = 0 if "ask" in self._fields else self._fields.get("timeout_ms", VOTES_MS) / 1000
+        own = 0 if "ask" in self._fields else vote_time(self._fields)
         call = await self.link.call("POST", f"{self._path}:commit", {}, own=own)
         try:
             seen = seen_in(self.link, self.gid, call)

@@ -6,13 +6,13 @@ import html
 import re
 import sys
 import warnings
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from types import FrameType
 from typing import Any, cast
 from urllib.parse import quote
 
-from . import wire
+from . import _durations, wire
 from .template import LiteralText, Template, TemplateWarning, escape, map_strings
 
 Encode = Callable[[str], str]
@@ -37,16 +37,19 @@ class Strings:
                 sent[field] = self.call(value, place)
             elif field == "message":
                 sent[field] = self.message(value, place)
-            elif field == "until":
+            elif field == "until" or field in _durations.OF_BRANCH:
                 sent[field] = self._texts(value, place)
+            elif field == "poll" and isinstance(value, Mapping):
+                sent[field] = self._with_durations(self.call(value, place), _durations.OF_POLL)
             elif field == "sql":
                 sent[field] = self._statements(value, place, is_step=False)
             elif field == "events" and isinstance(value, (list, tuple)):
                 sent[field] = [self._event(event, place) for event in value]
         return cast(wire.Branch, sent)
 
-    def ask(self, fields: dict[str, Any]) -> dict[str, Any]:
+    def request(self, fields: dict[str, Any]) -> dict[str, Any]:
         """The fields of a request that begins a transaction."""
+        fields = self._with_durations(fields, _durations.OF_REQUEST)
         ask = fields.get("ask")
         if not isinstance(ask, Mapping) or "call" not in ask:
             return fields
@@ -77,6 +80,10 @@ class Strings:
             field: self._texts(value, place, _in_path if field == "path" else str)
             for field, value in message.items()
         }
+
+    def _with_durations(self, fields: Mapping[str, Any], names: Sequence[str]) -> dict[str, Any]:
+        sent = _durations.in_api_form(fields, names)
+        return {**sent, **{name: self._texts(sent[name], name) for name in names if name in sent}}
 
     def _texts(self, value: Any, place: str, encode: Encode = str) -> Any:
         return map_strings(value, partial(self._text, place=place, encode=encode))
@@ -134,7 +141,7 @@ class DefinitionStrings(Strings):
     """A stored saga has templates in more places, and is often read from a file."""
 
     def saga(self, definition: wire.SagaDefinition) -> dict[str, Any]:
-        sent: dict[str, Any] = dict(definition)
+        sent = self._with_durations(definition, _durations.OF_REQUEST)
         sent["branches"] = [self.branch(branch) for branch in definition["branches"]]
         if "locks" in sent:
             sent["locks"] = self._texts(sent["locks"], "locks")

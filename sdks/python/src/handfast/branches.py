@@ -6,20 +6,38 @@ import functools
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from decimal import Decimal
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, Generic, TypedDict, TypeVar, cast
 
-from . import wire
-from ._link import millis, present
+from . import _durations, wire
+from ._link import present
 from .template import Template
 
 R = TypeVar("R")
 F = TypeVar("F", bound=Callable[..., Any])
 
-Time = float | timedelta
-"""Seconds, or a `timedelta`."""
+_DURATIONS_IN = {
+    "poll": _durations.OF_POLL,
+    "retry": _durations.OF_RETRY,
+    "undo_retry": _durations.OF_RETRY,
+}
+
+Time = float | timedelta | str | Template
+"""Seconds, a `timedelta`, a text with a unit such as `"10m"`, or a template over the input."""
 
 AnyCall = wire.Call | Template | Mapping[str, Any]
 """A call as in the API, in which a `Template` can stand for a string."""
+
+
+class _PollOptions(TypedDict):
+    responses: wire.Responses
+
+
+class PollOptions(_PollOptions, total=False):
+    """How the result of a step is fetched. Without `call`, the `Location` of its 202 is polled."""
+
+    call: str | Template
+    every: Time
+    within: Time
 
 
 def _reports_failure(method: F) -> F:
@@ -39,9 +57,10 @@ def _reports_failure(method: F) -> F:
 class Adds(Generic[R]):
     """Methods that add a branch.
 
-    A call is `"POST /path"`, or a dict with `call`, `body` and `headers`. Further keywords are
-    the API's fields of a branch, such as `after`, `retry`, `require` and `no_return`. `only_if`
-    stands for `if`. `delay`, `within` and `reply_within` take a `Time`, and `until` a `datetime`.
+    A call is `"POST /path"`, or a dict with `call`, `body`, `headers` and `responses`. Further
+    keywords are the API's fields of a branch, such as `after`, `retry`, `require` and `no_return`.
+    `only_if` stands for `if`, and `until` takes a `datetime`. A duration without its `_ms`, such
+    as `delay` or the `call` of `retry`, takes a `Time`.
     """
 
     _deliveries = 0
@@ -62,12 +81,18 @@ class Adds(Generic[R]):
         *,
         body: Any = None,
         undo: AnyCall | None = None,
+        responses: wire.Responses | None = None,
+        poll: PollOptions | wire.Poll | None = None,
+        without_output: wire.WithoutOutput | None = None,
         **fields: Any,
     ) -> R:
         """A call to a service, `sql(…)` at a database, or `{"message": …}` at a broker.
 
-        An abort takes it back with `undo`.
+        An abort takes it back with `undo`. `responses` says what the service's responses to `do`
+        mean, and `poll` how the result is fetched after a 202. With `without_output="continue"`,
+        the earlier steps are undone even if `undo` needs an output that never came.
         """
+        fields.update(responses=responses, poll=poll, without_output=without_output)
         return self._add(name, resource, kind="step", do=_with(do, body), undo=undo, **fields)
 
     @_reports_failure
@@ -80,11 +105,12 @@ class Adds(Generic[R]):
         confirm: AnyCall,
         cancel: AnyCall,
         body: Any = None,
+        responses: wire.Responses | None = None,
         **fields: Any,
     ) -> R:
         """A reservation at a service: made before the decision, then confirmed or cancelled."""
         calls = {"try": _with(attempt, body), "confirm": confirm, "cancel": cancel}
-        return self._add(name, resource, **calls, **fields)
+        return self._add(name, resource, **calls, responses=responses, **fields)
 
     @_reports_failure
     def sql(
@@ -148,6 +174,7 @@ class Adds(Generic[R]):
         data: Any = None,
         *,
         name: str | None = None,
+        responses: wire.Responses | None = None,
         **fields: Any,
     ) -> R:
         """Sent after the commit, until it is accepted: a call, or a message of the type `what`.
@@ -165,13 +192,13 @@ class Adds(Generic[R]):
         if name is None:
             self._deliveries += 1
             name = f"delivery-{self._deliveries}"
-        return self._add(name, resource, kind="deliver", **fields)
+        return self._add(name, resource, kind="deliver", responses=responses, **fields)
 
     def _add(self, name: str, resource: str | None, **fields: Any) -> R:
-        for field in ("delay", "within", "reply_within"):
-            if (time := fields.pop(field, None)) is not None:
-                seconds = time.total_seconds() if isinstance(time, timedelta) else time
-                fields[f"{field}_ms"] = millis(seconds)
+        fields = _durations.in_api_form(fields, _durations.OF_BRANCH)
+        for field, names in _DURATIONS_IN.items():
+            if isinstance(fields.get(field), Mapping):
+                fields[field] = _durations.in_api_form(fields[field], names)
         if isinstance(until := fields.get("until"), datetime):
             if until.utcoffset() is None:
                 raise ValueError(f"`{name}.until` has no time zone: give it a `tzinfo`")

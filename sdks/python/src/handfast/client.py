@@ -13,7 +13,7 @@ from ._link import Link, addresses, millis, present, tls
 from ._open import Open
 from ._outbox import OpenOutbox
 from .audit import AuditEntry, async_entries, entries
-from .branches import AnyCall
+from .branches import AnyCall, Time
 from .cut import AsyncSnapshot, Snapshot
 from .flows import AsyncFlows, Flows
 from .lock import AsyncLock, Lock
@@ -73,7 +73,7 @@ class Handfast:
         self,
         gid: str | None = None,
         *,
-        deadline: float = 60,
+        deadline: Time = 60,
         input: Any = None,
         locks: Sequence[str] | None = None,
         isolation: Literal["serializable"] | None = None,
@@ -85,7 +85,7 @@ class Handfast:
         If the gid was used before, the block does not run, and entering it raises how the first
         run ended: `AlreadyCommitted`, `Aborted` or `Unknown`.
         """
-        fields = {"deadline_ms": millis(deadline), "input": input, "locks": locks, **fields}
+        fields = {"deadline": deadline, "input": input, "locks": locks, **fields}
         return Transaction(Open(self._link, gid, traceparent, isolation=isolation, **fields))
 
     def snapshot(self, resources: Sequence[str], *, keep: float = 60) -> Snapshot:
@@ -101,7 +101,7 @@ class Handfast:
         gid: str | None = None,
         *,
         ask: tuple[str, AnyCall],
-        deadline: float = 30,
+        deadline: Time = 30,
         traceparent: str | None = None,
         **fields: Any,
     ) -> Outbox:
@@ -111,7 +111,7 @@ class Handfast:
         """
         asked = {"resource": ask[0], "call": ask[1]}
         fields = {
-            "deadline_ms": millis(deadline),
+            "deadline": deadline,
             "ask": asked,
             "traceparent": traceparent,
             **fields,
@@ -131,7 +131,7 @@ class Handfast:
         """Runs a whole transaction in one request. It is safe to repeat under the same gid.
 
         With `isolation="snapshot"` it only reads, is not recorded, and reads anew when repeated.
-        Further keywords are fields of the request, such as `ack`, `locks` and `deadline_ms`.
+        Further keywords are fields of the request, such as `ack`, `locks` and `deadline`.
         """
         fields = {"gid": gid, "input": input, "isolation": isolation, **fields}
         flow = outcome.submit(self._link, branches, traceparent, **fields)
@@ -295,7 +295,7 @@ class AsyncHandfast:
         self,
         gid: str | None = None,
         *,
-        deadline: float = 60,
+        deadline: Time = 60,
         input: Any = None,
         locks: Sequence[str] | None = None,
         isolation: Literal["serializable"] | None = None,
@@ -303,7 +303,7 @@ class AsyncHandfast:
         **fields: Any,
     ) -> AsyncTransaction:
         """As `Handfast.transaction`."""
-        fields = {"deadline_ms": millis(deadline), "input": input, "locks": locks, **fields}
+        fields = {"deadline": deadline, "input": input, "locks": locks, **fields}
         return AsyncTransaction(Open(self._link, gid, traceparent, isolation=isolation, **fields))
 
     def snapshot(self, resources: Sequence[str], *, keep: float = 60) -> AsyncSnapshot:
@@ -316,14 +316,14 @@ class AsyncHandfast:
         gid: str | None = None,
         *,
         ask: tuple[str, AnyCall],
-        deadline: float = 30,
+        deadline: Time = 30,
         traceparent: str | None = None,
         **fields: Any,
     ) -> AsyncOutbox:
         """As `Handfast.outbox`."""
         asked = {"resource": ask[0], "call": ask[1]}
         fields = {
-            "deadline_ms": millis(deadline),
+            "deadline": deadline,
             "ask": asked,
             "traceparent": traceparent,
             **fields,

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Any, cast
 
 from . import json, wire
+from ._durations import seconds_of
 from ._io import Answer, Backoff
 from ._link import Call, Link, escape, present
 from ._places import DefinitionStrings, Strings
@@ -22,6 +23,7 @@ from .errors import Aborted, Busy, NotHandfast, Unknown, Unreachable
 VOTES_MS = 5_000
 LOCK_WAIT_MS = 5_000
 STEP_MS = 30_000
+POLL_MS = 3_600_000
 # The node answers at once if a run waits for longer than this.
 SHORT_WAIT_MS = 5_000
 
@@ -166,13 +168,19 @@ def step_time(branch: wire.Branch) -> float:
     """The most seconds for which the node holds back its answer because of this branch."""
     if branch.get("kind") == "wait":
         return SHORT_WAIT_MS / 1000
-    calls_ms = branch.get("retry", {}).get("within_ms", STEP_MS)
-    is_step = branch.get("kind") == "step"
-    return (calls_ms + branch.get("reply_within_ms", 0)) / 1000 if is_step else 0
+    if branch.get("kind") != "step":
+        return 0
+    calls = seconds_of(branch.get("retry", {}), "within", STEP_MS)
+    polls = seconds_of(branch["poll"], "within", POLL_MS) if "poll" in branch else 0
+    return calls + polls + seconds_of(branch, "reply_within", 0)
+
+
+def vote_time(fields: Mapping[str, Any]) -> float:
+    return seconds_of(fields, "timeout", VOTES_MS)
 
 
 def lock_time(fields: Mapping[str, Any]) -> float:
-    return float(fields.get("lock_wait_ms", LOCK_WAIT_MS)) / 1000 if fields.get("locks") else 0
+    return seconds_of(fields, "lock_wait", LOCK_WAIT_MS) if fields.get("locks") else 0
 
 
 async def submit(
@@ -182,11 +190,12 @@ async def submit(
     refuse_rounded(fields.get("input"), "input")
     gid, strings = gid_or_new(link, fields.get("gid")), Strings(link.literal_strings)
     sent = [exact(strings.branch(branch)) for branch in branches]
-    work = fields.get("timeout_ms", VOTES_MS) / 1000 + sum(map(step_time, sent))
+    fields = strings.request(fields)
+    work = vote_time(fields) + sum(map(step_time, sent))
     if fields.get("wait") == "none":
         work = 0
-    own = lock_time(fields) + min(work, fields.get("deadline_ms", float("inf")) / 1000)
-    body = {**strings.ask(fields), "gid": gid, "branches": sent}
+    own = lock_time(fields) + min(work, seconds_of(fields, "deadline", float("inf")))
+    body = {**fields, "gid": gid, "branches": sent}
     # A snapshot read is not recorded, so there is nothing to ask for later.
     headers, reads = trace(traceparent), fields.get("isolation") == "snapshot"
     path, is_made = "/v1/transactions", "gid" not in fields

@@ -22,11 +22,37 @@ class Message(_Message, total=False):
     to: str
 
 
+ResponseRule = int | str
+
+
+class Responses(TypedDict, total=False):
+    done: list[ResponseRule]
+    in_progress: list[ResponseRule]
+    refused: list[ResponseRule]
+    retry: list[ResponseRule]
+
+
+class _Poll(TypedDict):
+    responses: Responses
+
+
+class Poll(_Poll, total=False):
+    call: str
+    every: str
+    every_ms: int
+    within: str
+    within_ms: int
+
+
+WithoutOutput = Literal["wait", "continue"]
+
+
 class CallObject(TypedDict, total=False):
     body: Any
     call: str
     headers: dict[str, str]
     message: Message
+    responses: Responses
     sql: list[Statement]
 
 
@@ -118,9 +144,13 @@ class Scan(_Scan, total=False):
 
 class Retry(TypedDict, total=False):
     attempts: int
+    call: str
     call_ms: int
+    cap: str
     cap_ms: int
+    first: str
     first_ms: int
+    within: str
     within_ms: int
 
 
@@ -141,6 +171,7 @@ class Branch(_Branch, _BranchKeywords, total=False):
     checks: list[EventCheck]
     compensation: Compensation
     confirm: Call
+    delay: str
     delay_ms: int
     do: Call
     events: list[NewEvent]
@@ -149,23 +180,30 @@ class Branch(_Branch, _BranchKeywords, total=False):
     isolation: Isolation
     keys: list[KeyOp | Scan]
     kind: WrittenKind
+    lock_timeout: str
     lock_timeout_ms: int
     message: Message
     no_return: bool
     on_timeout: OnTimeout
     order_key: str
+    poll: Poll
     read: ReadEvents
+    reply_within: str
     reply_within_ms: int
     require: Require
     resource: str
+    responses: Responses
     retry: Retry
     signal: str
     sql: list[Statement]
+    statement_timeout: str
     statement_timeout_ms: int
     undo: Call
     undo_retry: Retry
     until: str
+    within: str
     within_ms: int
+    without_output: WithoutOutput
 
 
 Decide = Literal["log", "three_phase", "paxos"]
@@ -177,16 +215,19 @@ class BeginTransaction(TypedDict, total=False):
     ack: AckWhen
     ask: Ask
     branches: list[Branch]
+    deadline: str
     deadline_ms: int
     decide: Decide
     gid: str
     hold: bool
     input: Any
     isolation: TransactionIsolation
+    lock_wait: str
     lock_wait_ms: int
     locks: list[str]
     open: bool
     owner: str
+    timeout: str
     timeout_ms: int
     wait: Wait
 
@@ -238,6 +279,7 @@ class CallView(_CallView, total=False):
     body: Any
     headers: list[str]
     missing: str
+    responses: Responses
     sent: SentCall
     sql: list[str]
 
@@ -283,8 +325,10 @@ class BranchView(_BranchView, _BranchViewKeywords, total=False):
     after: list[str]
     attempts: int
     calls: list[CallView]
+    cure: str
     kind: BranchKind
     last_answer: str
+    last_status: int
     next_attempt_at_ms: int
     no_return: bool
     output: Any
@@ -296,6 +340,8 @@ class BranchView(_BranchView, _BranchViewKeywords, total=False):
     wait: bool
     waiting: Waiting
     waits_for: str
+    warning: str
+    without_output: WithoutOutput
 
 
 Outcome = Literal["committed", "aborted", "unknown"]
@@ -447,6 +493,12 @@ class Problem(_Problem, total=False):
     transaction: Transaction
 
 
+class Defaults(TypedDict, total=False):
+    responses: Responses
+    retry: Retry
+    undo_retry: Retry
+
+
 class _SagaDefinition(TypedDict):
     branches: list[Branch]
     name: str
@@ -454,12 +506,16 @@ class _SagaDefinition(TypedDict):
 
 
 class SagaDefinition(_SagaDefinition, total=False):
+    deadline: str
     deadline_ms: int
+    defaults: Defaults
     description: str
     input: Any
     isolation: TransactionIsolation
+    lock_wait: str
     lock_wait_ms: int
     locks: list[str]
+    timeout: str
     timeout_ms: int
 
 

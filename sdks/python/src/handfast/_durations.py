@@ -1,0 +1,56 @@
+"""Durations. The API has two fields for each: `within` with a unit, and `within_ms`."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from datetime import timedelta
+from typing import Any, SupportsFloat
+
+OF_REQUEST = ("timeout", "deadline", "lock_wait")
+OF_BRANCH = ("delay", "within", "reply_within", "statement_timeout", "lock_timeout")
+OF_POLL = ("every", "within")
+OF_RETRY = ("within", "first", "cap", "call")
+
+_PART = re.compile(r"(\d+(?:\.\d+)?)\s*([a-z]+)\s*")
+# By the start of their names, since the node also reads `min` and `hours`.
+_UNITS_MS = {
+    ("ms", "milli"): 1,
+    ("s",): 1_000,
+    ("m",): 60_000,
+    ("h",): 3_600_000,
+    ("d",): 86_400_000,
+    ("w",): 604_800_000,
+}
+
+
+def in_api_form(fields: Mapping[str, Any], names: Iterable[str]) -> dict[str, Any]:
+    """Moves the seconds or the `timedelta` in each of these fields to its `_ms` field."""
+    sent = dict(fields)
+    for name in names:
+        time = sent.get(name)
+        seconds = time.total_seconds() if isinstance(time, timedelta) else time
+        if isinstance(seconds, SupportsFloat):
+            del sent[name]
+            # A method's default for `deadline` must not replace the caller's `deadline_ms`.
+            sent.setdefault(f"{name}_ms", round(float(seconds) * 1000))
+    return sent
+
+
+def seconds_of(fields: Mapping[str, Any], name: str, default_ms: float) -> float:
+    """A duration in either form. Only the node can read a template, so that gives the default."""
+    text = fields.get(name)
+    ms = _parsed_ms(text.strip()) if isinstance(text, str) else fields.get(f"{name}_ms")
+    return float(default_ms if ms is None else ms) / 1000
+
+
+def _parsed_ms(text: str) -> float | None:
+    if not text or _PART.sub("", text):
+        return None
+    total = 0.0
+    for count, unit in _PART.findall(text):
+        unit_ms = next((ms for starts, ms in _UNITS_MS.items() if unit.startswith(starts)), None)
+        if unit_ms is None:
+            return None
+        total += float(count) * unit_ms
+    return total
