@@ -3,6 +3,8 @@
 import { useEffect, useState } from "preact/hooks";
 
 import { Field } from "../ui";
+import { type Amendment, amendedBranch, amendmentOf, risksOf } from "./amendment";
+import { AmendmentChoice, AmendmentForm } from "./AmendmentForm";
 import type { Command } from "./command";
 import {
   branchOf,
@@ -13,37 +15,16 @@ import {
   faultOf,
   isSameDraft,
   lossesOf,
-  readDraft,
+  draftOf,
+  readBranch,
 } from "./draft";
-import { Check } from "./forms";
+import { Check, Text } from "./forms";
 import { messageOf } from "./action";
 
 const ABOUT_CALLS =
-  "An edit replaces all calls of the branch. The node never shows the values of headers, so enter them again. A changed call gets a new idempotency key: what the service did under the old one may be done again.";
+  "An edit replaces all calls of the branch. The node never shows the values of headers, so enter them again. A changed call gets a new idempotency key: what the service did under the old one may be done again. Rules for responses and the poll stay.";
 const ABOUT_MESSAGES =
   "An edit replaces all messages of the branch. A message keeps its id, so a receiver that has the old one takes the new one for a duplicate.";
-
-function Text(props: {
-  label: string;
-  value: string;
-  disabled?: boolean;
-  hint?: string;
-  onInput: (text: string) => void;
-}) {
-  return (
-    <Field label={props.label} hint={props.hint}>
-      <input
-        type="text"
-        class="mono"
-        autocomplete="off"
-        spellcheck={false}
-        disabled={props.disabled}
-        value={props.value}
-        onInput={(event) => props.onInput(event.currentTarget.value)}
-      />
-    </Field>
-  );
-}
 
 const TARGETS = { request: "Method and path", posted: "Path", published: "Destination" };
 
@@ -166,24 +147,54 @@ export function useDraft(gid: string | undefined, name: string) {
     key?: string;
     original?: Draft;
     draft?: Draft;
+    amendment?: Amendment;
     fault?: string;
   }>({});
   useEffect(() => {
     if (gid === undefined) return;
     let isWanted = true;
     const fault = "Only calls and messages can be edited, and this branch has none.";
-    readDraft(gid, name).then(
-      (original) => isWanted && setState({ key, original, draft: original, fault }),
+    readBranch(gid, name).then(
+      ({ tx, branch }) => {
+        const original = branch && draftOf(gid, branch);
+        const amendment = branch && !original?.rules ? amendmentOf(tx, branch) : undefined;
+        if (isWanted) setState({ key, original, draft: original, amendment, fault });
+      },
       (error: unknown) => isWanted && setState({ key, fault: messageOf(error) }),
     );
     return () => void (isWanted = false);
   }, [gid, name, key]);
-  const { original, draft, fault = "Reading the calls…" } = state.key === key ? state : {};
+  const {
+    original,
+    draft,
+    amendment,
+    fault = "Reading the calls…",
+  } = state.key === key ? state : {};
   if (!draft) return { command: fault, losses: [] };
+  const onChange = (next: Amendment) => setState({ ...state, amendment: next });
+  const choice = amendment && <AmendmentChoice amendment={amendment} onChange={onChange} />;
+  if (amendment?.kind) {
+    const edited = amendedBranch(amendment);
+    const command: Command | string =
+      typeof edited === "string" ? edited : { verb: "edit", branch: name, edited };
+    const form = (
+      <>
+        {choice}
+        <AmendmentForm amendment={amendment} onChange={onChange} />
+      </>
+    );
+    // Without `original`: each branch of a group keeps its calls, so they need not be alike.
+    return { command, form, losses: risksOf(amendment) };
+  }
   const toChange = draft.rules ? "Change a condition, or give a time." : "Change a call.";
   const unchanged = isSameDraft(draft, original) ? toChange : undefined;
   const command: Command | string = faultOf(draft) ??
     unchanged ?? { verb: "edit", branch: name, edited: branchOf(draft) };
-  const form = <DraftForm draft={draft} onChange={(next) => setState({ ...state, draft: next })} />;
+  const form = (
+    <>
+      {choice}
+      <DraftForm draft={draft} onChange={(next) => setState({ ...state, draft: next })} />
+    </>
+  );
   return { command, original, form, losses: lossesOf(draft) };
 }

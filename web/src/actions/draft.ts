@@ -81,19 +81,29 @@ function draftCall({ verb, call, headers = [], body }: CallView, messageId: stri
   };
 }
 
-/** Reads the calls that a branch has now, with all digits of their numbers; if it has any. */
+/** Reads a branch as it is now, with all digits of its numbers. */
+export async function readBranch(gid: string, name: string) {
+  const tx = await request<Transaction>("GET", path`v1/transactions/${gid}`, { exact: true });
+  return { tx, branch: tx.branches?.find((one) => one.name === name) };
+}
+
+/** Reads the calls that a branch has now, if it has any. */
 export async function readDraft(gid: string, name: string): Promise<Draft | undefined> {
-  const address = path`v1/transactions/${gid}`;
-  const { branches } = await request<Transaction>("GET", address, { exact: true });
-  const branch = branches?.find((one) => one.name === name);
-  if (!branch) return undefined;
-  const { resource, kind = "prepare" } = branch;
+  const { branch } = await readBranch(gid, name);
+  return branch && draftOf(gid, branch);
+}
+
+/** The draft of a branch's calls, if it has any. */
+export function draftOf(gid: string, branch: BranchView): Draft | undefined {
+  const { name, resource, kind = "prepare" } = branch;
   const draft = { name, resource, kind, calls: [], orderKey: "", absentIsUndone: false };
   if (isStuckAtRules(branch)) {
     return { ...draft, rules: { if: branch.if ?? "", require: branch.require ?? "", until: "" } };
   }
   if (!branch.calls?.length) return undefined;
-  return { ...draft, calls: branch.calls.map((view) => draftCall(view, `${gid}/${name}`)) };
+  // The node keeps the poll, and the rules for responses, if an edit leaves them out.
+  const calls = branch.calls.filter(({ verb }) => verb !== "poll");
+  return { ...draft, calls: calls.map((view) => draftCall(view, `${gid}/${name}`)) };
 }
 
 export function isSameDraft(one: Draft | undefined, other: Draft | undefined): boolean {

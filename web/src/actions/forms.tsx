@@ -39,6 +39,61 @@ export function Check({ checked, onChange, hint, children }: CheckProps) {
   );
 }
 
+export function Text(props: {
+  label: string;
+  value: string;
+  disabled?: boolean;
+  hint?: string;
+  onInput: (text: string) => void;
+}) {
+  return (
+    <Field label={props.label} hint={props.hint}>
+      <input
+        type="text"
+        class="mono"
+        autocomplete="off"
+        spellcheck={false}
+        disabled={props.disabled}
+        value={props.value}
+        onInput={(event) => props.onInput(event.currentTarget.value)}
+      />
+    </Field>
+  );
+}
+
+interface ChoiceProps<Value> {
+  legend: string;
+  /** Each value with its label. */
+  options: readonly (readonly [Value, string])[];
+  value: Value | undefined;
+  onChange: (value: Value) => void;
+}
+
+export function Choice<Value extends string>({
+  legend,
+  options,
+  value,
+  onChange,
+}: ChoiceProps<Value>) {
+  const group = useId();
+  return (
+    <fieldset class="action-fields">
+      <legend>{legend}</legend>
+      {options.map(([option, label]) => (
+        <label key={option} class="action-choice">
+          <input
+            type="radio"
+            name={group}
+            checked={value === option}
+            onChange={() => onChange(option)}
+          />
+          {label}
+        </label>
+      ))}
+    </fieldset>
+  );
+}
+
 interface BranchProps {
   names: string[];
   value: string;

@@ -15,7 +15,7 @@ export const LABELS: Record<Verb, string> = {
 /** What a command does, for those who have not met it. */
 export const MEANINGS: Record<Verb, string> = {
   retry: "Makes the waiting calls now, with fresh attempt counts.",
-  edit: "Gives a branch other calls, conditions or times, and tries it again.",
+  edit: "Gives a branch other calls, rules, conditions or times, and tries it again.",
   rerun: "Runs again what a database has lost. What is there after all is not done twice.",
   resolve: "Declares how a branch ended. Look at its participant first.",
   commit: "Commits in place of the caller. This cannot be taken back.",

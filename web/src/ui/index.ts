@@ -8,3 +8,4 @@ export * from "./Page";
 export * from "./states";
 export * from "./Table";
 export * from "./Time";
+export * from "./responses";

@@ -36,6 +36,13 @@ const COLUMNS: Column<ResourceLoad>[] = [
     ...figure("99th percentile", ({ latency }) => latency != null && duration(latency.p99_ms)),
     optional: true,
   },
+  {
+    ...figure(
+      "Call timeout",
+      ({ resource: { call_timeout_ms: ms } }) => ms != null && duration(ms),
+    ),
+    optional: true,
+  },
   figure(
     "Prepared",
     ({ resource: { prepared, kind } }) =>

@@ -1,11 +1,20 @@
 /** A version of a saga as it was applied. */
 import type { Branch, Saga } from "../../api";
-import { Card, type Column, duration, Json, KeyValues, Notice, Table, Time } from "../../ui";
-import { kindOf, termsOf, undoOf, workOf } from "./branches";
+import { Card, type Column, Json, KeyValues, Notice, ruleLines, Table, Time } from "../../ui";
+import { durationOf, kindOf, retryLine, termsOf, undoOf, undoTermsOf, workOf } from "./branches";
+
+function Terms({ code, terms }: { code: string; terms: string[] }) {
+  return (
+    <>
+      {code && <code>{code}</code>}
+      {terms.length > 0 && <div class="muted">{terms.join(" · ")}</div>}
+    </>
+  );
+}
 
 function Undo({ branch }: { branch: Branch }) {
   const call = undoOf(branch);
-  if (call) return <code>{call}</code>;
+  if (call) return <Terms code={call} terms={undoTermsOf(branch)} />;
   const words = {
     step: "none: it stays done",
     prepare: "rolled back",
@@ -15,37 +24,31 @@ function Undo({ branch }: { branch: Branch }) {
   return <span class="muted">{words[branch.kind ?? "prepare"]}</span>;
 }
 
-function Work({ branch }: { branch: Branch }) {
-  const [work, terms] = [workOf(branch), termsOf(branch)];
-  return (
-    <>
-      {work && <code>{work}</code>}
-      {terms.length > 0 && <div class="muted">{terms.join(" · ")}</div>}
-    </>
-  );
-}
-
 const COLUMNS: Column<Branch>[] = [
   { title: "Branch", cell: (branch) => <span class="mono">{branch.name}</span> },
   { title: "Kind", cell: kindOf },
   { title: "Resource", cell: (branch) => <span class="mono">{branch.resource}</span> },
-  { title: "Work", cell: (branch) => <Work branch={branch} /> },
+  { title: "Work", cell: (branch) => <Terms code={workOf(branch)} terms={termsOf(branch)} /> },
   { title: "If the run aborts", cell: (branch) => <Undo branch={branch} /> },
 ];
 
 /** The limits, the branches, the warnings of lint, and the whole definition. */
 export function Definition({ saga: { definition, findings, applied_at_ms } }: { saga: Saga }) {
-  const { timeout_ms, deadline_ms, locks = [], isolation, branches } = definition;
+  const { locks = [], isolation, defaults, branches } = definition;
   return (
     <>
       <Card>
         <KeyValues
           items={[
             ["Applied", <Time ms={applied_at_ms} />],
-            ["Votes within", timeout_ms !== undefined && duration(timeout_ms)],
-            ["Decided within", deadline_ms !== undefined && duration(deadline_ms)],
+            ["Votes within", durationOf(definition.timeout_ms, definition.timeout)],
+            ["Decided within", durationOf(definition.deadline_ms, definition.deadline)],
             ["Isolation", isolation],
             ["Holds the locks", locks.length > 0 && <code>{locks.join(", ")}</code>],
+            ["Waits for locks", durationOf(definition.lock_wait_ms, definition.lock_wait)],
+            ["Default retries", retryLine(defaults?.retry ?? undefined)],
+            ["Default undo retries", retryLine(defaults?.undo_retry ?? undefined)],
+            ["Default responses", ruleLines(defaults?.responses ?? undefined).join(" · ")],
           ]}
         />
       </Card>

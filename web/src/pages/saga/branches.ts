@@ -1,6 +1,6 @@
 /** What a definition says about its branches. */
-import type { Branch, Call, Message } from "../../api";
-import { duration } from "../../ui";
+import type { Branch, Call, Message, Poll, Retry } from "../../api";
+import { duration, plural, ruleLines } from "../../ui";
 
 /** The branches that run before each branch, with the defaults that the node fills in. */
 export function orderOf(branches: Branch[]): Map<string, string[]> {
@@ -50,20 +50,64 @@ function textsOf(statements: Branch["sql"]): string[] | undefined {
   return statements?.map((one) => (typeof one === "string" ? one : one[0]));
 }
 
-/** The conditions and times of a branch, each in a few words. */
+/** A duration that a definition gives in milliseconds, or as a text with a unit or a template. */
+export function durationOf(ms: number | undefined, text: string | undefined): string | undefined {
+  return ms === undefined ? text : duration(ms);
+}
+
+/** "3 attempts, each call within 30 s". The node stores these durations in milliseconds. */
+export function retryLine({ attempts, within_ms, first_ms, cap_ms, call_ms }: Retry = {}): string {
+  const times = {
+    within: within_ms,
+    "first wait": first_ms,
+    "longest wait": cap_ms,
+    "each call within": call_ms,
+  };
+  return [
+    ...(attempts === undefined ? [] : [plural(Number(attempts), "attempt")]),
+    ...Object.entries(times).flatMap(([what, ms]) =>
+      ms === undefined ? [] : `${what} ${duration(ms)}`,
+    ),
+  ].join(", ");
+}
+
+function pollLine({ call = "the Location", responses, ...times }: Poll): string {
+  const every = durationOf(times.every_ms, times.every);
+  const within = durationOf(times.within_ms, times.within);
+  return `polls ${[call, ...given({ every, within })].join(", ")} (${ruleLines(responses).join("; ")})`;
+}
+
+function rulesOf(call?: Call): string[] {
+  return typeof call === "object" ? ruleLines(call.responses) : [];
+}
+
+/** The conditions, times and rules of a branch, each in a few words. */
 export function termsOf(branch: Branch): string[] {
-  const { signal, delay_ms, until, within_ms, reply_within_ms, require } = branch;
+  const { signal, until, require, poll } = branch;
+  const delay = durationOf(branch.delay_ms, branch.delay);
+  const within = durationOf(branch.within_ms, branch.within);
+  const replyWithin = durationOf(branch.reply_within_ms, branch.reply_within);
   const terms = [
     branch.if && `if ${branch.if}`,
     require && `requires ${typeof require === "string" ? require : require.that}`,
     signal && `signal ${signal}`,
-    delay_ms && `after ${duration(delay_ms)}`,
+    delay && `after ${delay}`,
     until && `${signal ? "until" : "at"} ${until}`,
-    within_ms && `within ${duration(within_ms)}`,
-    reply_within_ms && `reply within ${duration(reply_within_ms)}`,
+    within && `within ${within}`,
+    replyWithin && `reply within ${replyWithin}`,
+    ...ruleLines(branch.responses),
+    ...rulesOf(branch.do ?? branch.try),
+    ...rulesOf(branch.confirm).map((line) => `confirm ${line}`),
+    poll && pollLine(poll),
     branch.no_return && "point of no return",
   ];
   return terms.filter((term) => typeof term === "string");
+}
+
+/** The rules of the call that takes a branch back, each in a few words. */
+export function undoTermsOf(branch: Branch): string[] {
+  const rules = rulesOf(branch.undo ?? branch.cancel);
+  return branch.without_output === "continue" ? [...rules, "without output: continue"] : rules;
 }
 
 /** "above 5", for each field that is given. */

@@ -73,6 +73,12 @@ function Facts({ tx, branch }: { tx: Transaction; branch: BranchView }) {
           branch.attempts ? `${branch.attempts} (a restart of the node counts anew)` : undefined,
         ],
         ["Last answer", answer && <Code block text={bareAnswer(answer)} />],
+        ["Cure", branch.cure && <Sentence text={branch.cure} />],
+        ["Warning", branch.warning && <Sentence text={branch.warning} />],
+        [
+          "Without output",
+          branch.without_output === "continue" && "The earlier steps do not wait for its undo.",
+        ],
         ["Refusal", refusal !== undefined && <Json value={refusal} />],
         [
           "Output",

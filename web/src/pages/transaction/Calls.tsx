@@ -1,7 +1,7 @@
 // The calls of a branch. They say what is or would be sent, not that it was.
 
 import { type BranchView, type CallView, destinationOf, type Transaction } from "../../api";
-import { Badge, Code, Json } from "../../ui";
+import { Badge, Code, Json, ruleLines } from "../../ui";
 import { curlOf } from "./curl";
 import { dueVerb } from "./facts";
 
@@ -10,6 +10,9 @@ interface Props {
   branch: BranchView;
   call: CallView;
 }
+
+/** How the node stores a poll that names no call. */
+const locationPoll = ({ name }: BranchView) => `GET {{response(outputs['${name}']).location}}`;
 
 function ByHand({ tx, branch, call }: Props) {
   // Any other call would be repeated, or go against the decision.
@@ -30,14 +33,17 @@ function ByHand({ tx, branch, call }: Props) {
 function Call({ tx, branch, call }: Props) {
   const { verb, sent, missing, headers, body, sql } = call;
   const to = destinationOf(sent ?? call);
+  const isOfLocation = verb === "poll" && call.call === locationPoll(branch);
   return (
     <div class="tx-request">
       <div class="row">
         <h3>{verb}</h3>
         {dueVerb(tx, branch) === verb && <Badge tone="info">Due</Badge>}
-        {!sent && <span class="muted small">as stored, without values</span>}
+        {!sent && !isOfLocation && <span class="muted small">as stored, without values</span>}
       </div>
-      {to === undefined ? (
+      {isOfLocation ? (
+        <p>A GET of the Location in the response to the do</p>
+      ) : to === undefined ? (
         <Code block text={sql?.join(";\n") ?? sent?.call ?? call.call} />
       ) : (
         <p>
@@ -50,6 +56,15 @@ function Call({ tx, branch, call }: Props) {
       {missing && <p class="muted small">{missing}</p>}
       {headers && to === undefined && (
         <p class="muted small">Headers, whose values are hidden: {headers.join(", ")}</p>
+      )}
+      {call.responses && (
+        <ul class="tx-rules small" aria-label={`Rules for the responses to the ${verb}`}>
+          {ruleLines(call.responses).map((line) => (
+            <li key={line}>
+              <code>{line}</code>
+            </li>
+          ))}
+        </ul>
       )}
       <ByHand tx={tx} branch={branch} call={call} />
     </div>

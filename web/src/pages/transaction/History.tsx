@@ -3,7 +3,7 @@
 import { useState } from "preact/hooks";
 import type { TimelineEntry, Transaction } from "../../api";
 import { Button, Card, clock, type Column, duration, Empty, Table, timestamp } from "../../ui";
-import { askedIn, markOf, runsOf } from "./attempts";
+import { askedIn, type Attempt, markOf, runsOf, timelineOf } from "./attempts";
 import { bareAnswer } from "./facts";
 import { LongText } from "./LongText";
 import { MarkBadge } from "./Mark";
@@ -19,10 +19,13 @@ interface Line {
   passed?: number;
 }
 
+const saidIn = ({ result, answer }: Attempt) => (result === "in progress" ? result : answer);
+
 function linesOf(timeline: readonly TimelineEntry[]): Line[] {
   const runs = runsOf(timeline, (entry) => {
     const asked = askedIn(entry);
-    return asked?.answer ? JSON.stringify([entry.branch, asked.verb, asked.answer]) : entry;
+    const said = asked && saidIn(asked);
+    return said ? JSON.stringify([entry.branch, asked?.verb, said]) : entry;
   });
   return runs.map((run, index) => {
     const [entry, before] = [run.at(-1) ?? run[0], runs[index - 1]?.at(-1)];
@@ -51,7 +54,7 @@ function What({ entry, times }: Line) {
 function detailOf({ entry }: Line) {
   const asked = askedIn(entry);
   const took = asked ? asked.took : entry.took_ms;
-  const text = asked ? asked.answer : entry.detail;
+  const text = asked ? saidIn(asked) : entry.detail;
   const notes = [
     (entry.tries ?? 0) > 1 && `attempt ${entry.tries}`,
     took === undefined ? asked?.result : duration(took),
@@ -80,7 +83,7 @@ const COLUMNS: Column<Line>[] = [
 
 export function History({ tx }: { tx: Transaction }) {
   const [isAll, setAll] = useState(false);
-  const lines = linesOf(tx.timeline ?? []);
+  const lines = linesOf(timelineOf(tx));
   const earlier = isAll ? 0 : Math.max(0, lines.length - LINES);
   const isInMemory = lines.some(({ entry }) => entry.position === undefined);
   return (

@@ -5,7 +5,7 @@ import { href } from "../../router";
 import { Icon, lookOf } from "../../ui";
 import { runsOf } from "./attempts";
 import { Countdown } from "./Countdown";
-import { bareAnswer, branchesOf, named, nameList, stays, whyNotCalled } from "./facts";
+import { bareAnswer, branchesOf, dueVerb, named, nameList, stays, whyNotCalled } from "./facts";
 import { LongText } from "./LongText";
 import { nextOf } from "./next";
 import { Sentence } from "./Sentence";
@@ -13,6 +13,14 @@ import { Stages } from "./Stages";
 import { verdictOf } from "./verdict";
 
 const TROUBLES_MAX = 3;
+
+function Cure({ text }: { text: string }) {
+  return (
+    <p class="muted">
+      Cure: <Sentence text={text} />
+    </p>
+  );
+}
 
 function Reason({ reason }: { reason: AbortReason }) {
   return (
@@ -24,42 +32,42 @@ function Reason({ reason }: { reason: AbortReason }) {
         <LongText text={bareAnswer(reason.message)} />
         <span class="muted mono small">[{reason.code}]</span>
       </p>
-      {reason.cure && (
-        <p class="muted">
-          Cure: <Sentence text={reason.cure} />
-        </p>
-      )}
+      {reason.cure && <Cure text={reason.cure} />}
       {reason.retryable && <p class="muted">The same work may succeed under a new gid.</p>}
     </>
   );
 }
 
 /** Branches that stand alike, with the same answer. */
-function Trouble({ branches }: { branches: [BranchView, ...BranchView[]] }) {
+function Trouble({ tx, branches }: { tx: Transaction; branches: [BranchView, ...BranchView[]] }) {
   const [first] = branches;
   const verb = branches.length > 1 ? "are" : "is";
   const how = { stuck: "stuck", heuristic: "against the decision" }[first.state as string];
-  const stands = `${verb} ${how ?? "being retried"}`;
+  const repeated = dueVerb(tx, first) === "poll" ? "being polled" : "being retried";
+  const stands = `${verb} ${how ?? repeated}`;
   const notCalled = whyNotCalled(first);
   const lead = first.state === "heuristic" ? "Found" : "Last answer";
   return (
-    <p>
-      <strong>
-        <Sentence
-          text={`${nameList(branches)} ${stands}${first.resource && ` at ${named(first.resource)}`}.`}
-        />
-      </strong>{" "}
-      {notCalled ? "It cannot be called" : lead}:{" "}
-      <LongText text={notCalled ?? bareAnswer(first.last_answer ?? "")} />
-      {first.state === "stuck" && (
-        <a
-          class="small nowrap"
-          href={href("transactions", undefined, { state: "stuck", resource: first.resource })}
-        >
-          All that are stuck there
-        </a>
-      )}
-    </p>
+    <>
+      <p>
+        <strong>
+          <Sentence
+            text={`${nameList(branches)} ${stands}${first.resource && ` at ${named(first.resource)}`}.`}
+          />
+        </strong>{" "}
+        {notCalled ? "It cannot be called" : lead}:{" "}
+        <LongText text={notCalled ?? bareAnswer(first.last_answer ?? "")} />
+        {first.state === "stuck" && (
+          <a
+            class="small nowrap"
+            href={href("transactions", undefined, { state: "stuck", resource: first.resource })}
+          >
+            All that are stuck there
+          </a>
+        )}
+      </p>
+      {first.cure && <Cure text={first.cure} />}
+    </>
   );
 }
 
@@ -86,7 +94,7 @@ function Why({ tx }: { tx: Transaction }) {
       <dt>Why</dt>
       <dd>
         {troubles.slice(0, TROUBLES_MAX).map((branches) => (
-          <Trouble key={branches[0].name} branches={branches} />
+          <Trouble key={branches[0].name} tx={tx} branches={branches} />
         ))}
         {others.length > 0 && (
           <p>
@@ -124,6 +132,23 @@ function Next({ tx }: { tx: Transaction }) {
   );
 }
 
+function Warnings({ tx }: { tx: Transaction }) {
+  const warned = branchesOf(tx).filter((branch) => branch.warning);
+  if (warned.length === 0) return null;
+  return (
+    <div>
+      <dt>Note</dt>
+      <dd>
+        {runsOf(warned, (branch) => branch.warning).map((alike) => (
+          <p key={alike[0].name}>
+            <Sentence text={`${nameList(alike)}: ${alike[0].warning}.`} />
+          </p>
+        ))}
+      </dd>
+    </div>
+  );
+}
+
 export function Summary({ tx }: { tx: Transaction }) {
   const [headline, detail] = verdictOf(tx);
   const isLeft = tx.state === "aborted" && branchesOf(tx).some((one) => stays(tx, one));
@@ -147,6 +172,7 @@ export function Summary({ tx }: { tx: Transaction }) {
       <dl class="tx-facts">
         <Why tx={tx} />
         <Next tx={tx} />
+        <Warnings tx={tx} />
       </dl>
       <Stages tx={tx} />
     </section>

@@ -1,6 +1,7 @@
 // Turns the entries of a timeline into calls with a start, a duration and a result.
 
 import type { BranchView, TimelineEntry, Transaction } from "../../api";
+import { beginsPolling } from "./facts";
 import type { Mark } from "./Mark";
 import { standingOf } from "./standing";
 
@@ -41,6 +42,17 @@ export function isSameAnswer(one?: string, other?: string): boolean {
   return one === other || begins(one, other) || begins(other, one);
 }
 
+/** The timeline, with polls named so. The node counts them as calls of the `do`. */
+export function timelineOf({ timeline = [] }: Transaction): TimelineEntry[] {
+  const polled = new Set<TimelineEntry["branch"]>();
+  return timeline.map((entry) => {
+    if (beginsPolling(entry)) polled.add(entry.branch);
+    if (!polled.has(entry.branch)) return entry;
+    if (entry.what === "asked") return { ...entry, detail: entry.detail?.replace(/^do,/, "poll,") };
+    return entry.call === "do" ? { ...entry, call: "poll" } : entry;
+  });
+}
+
 /** The mark of a record. */
 export const markOf = (what: string): Mark =>
   WORDS.find(([, words]) => words.includes(what))?.[0] ?? "idle";
@@ -54,6 +66,8 @@ export function askedIn(entry: TimelineEntry): Attempt | undefined {
   const answer = kept + (new TextEncoder().encode(kept).length > ANSWER_BYTES - 4 ? "…" : "");
   const at = entry.at_ms;
   if (took === undefined) return { at, verb, result: "no answer yet", mark: "working" };
+  if (answer === "in progress")
+    return { at, verb, took: Number(took), result: answer, mark: "working" };
   // An error or a timeout does not say that the call had no effect.
   if (answer)
     return { at, verb, took: Number(took), result: "no success", mark: "unknown", answer };
@@ -122,7 +136,7 @@ function impliedEvents(tx: Transaction, branch: BranchView): Attempt[] {
 
 /** All that is known to have happened to a branch, oldest first. */
 export function attemptsOf(tx: Transaction, branch: BranchView): Attempt[] {
-  const logged = loggedAttempts(tx.timeline ?? [], branch.name);
+  const logged = loggedAttempts(timelineOf(tx), branch.name);
   const isNew = (event: Attempt): boolean => !logged.some((one) => one.result === event.result);
   return [...logged, ...impliedEvents(tx, branch).filter(isNew)].sort((a, b) => a.at - b.at);
 }

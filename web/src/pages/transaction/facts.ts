@@ -1,26 +1,16 @@
 // Questions about a transaction that the API answers only indirectly.
 
 import { type BranchView, publishesTo, type Transaction } from "../../api";
+import { decisionOf, dueVerb, isReservation, was } from "../../api/calls";
+
+export * from "../../api/calls";
 
 export const branchesOf = (tx: Transaction): BranchView[] => tx.branches ?? [];
-
-/** The decision, if the node knows it. */
-export function decisionOf(tx: Transaction): "commit" | "abort" | undefined {
-  if (tx.state === "committing" || tx.state === "committed") return "commit";
-  if (tx.state === "aborting" || tx.state === "aborted") return "abort";
-  if (tx.state === "mixed") return tx.reason ? "abort" : "commit";
-  return undefined;
-}
 
 export const isOver = (tx: Transaction): boolean =>
   tx.state === "committed" || tx.state === "aborted";
 
 export const decidesWithShards = (tx: Transaction): boolean => (tx.decide ?? "log") !== "log";
-
-export const hasCall = (branch: BranchView, verb: string): boolean =>
-  branch.calls?.some((call) => call.verb === verb) ?? false;
-
-export const isReservation = (branch: BranchView): boolean => hasCall(branch, "try");
 
 /** What users call this kind of branch. */
 export function kindOf(branch: BranchView): string {
@@ -38,10 +28,6 @@ export const placeOf = (tx: Transaction, branch: BranchView): string =>
 /** Whether the branch's turn has not come. */
 export const isToCome = (branch: BranchView): boolean =>
   branch.state === "waiting" && !branch.waiting;
-
-/** Whether the history has this entry for the branch. */
-export const was = (tx: Transaction, branch: BranchView, what: string): boolean =>
-  tx.timeline?.some((entry) => entry.what === what && entry.branch === branch.name) ?? false;
 
 /** Whether a branch that its database has lost is being run again. */
 export const isRerun = (tx: Transaction, branch: BranchView): boolean =>
@@ -64,31 +50,6 @@ export const isAgainst = (tx: Transaction, branch: BranchView): boolean =>
   (branch.state === "resolved" &&
     tx.state === "mixed" &&
     declaredDone(tx, branch) === (decisionOf(tx) === "abort"));
-
-/** Whether an abort leaves this step, which is or may be done, because it has no undo. */
-export const stays = (tx: Transaction, branch: BranchView): boolean =>
-  decisionOf(tx) === "abort" &&
-  branch.kind === "step" &&
-  !branch.wait &&
-  (branch.state === "done" || (branch.state === "in-doubt" && !hasCall(branch, "undo")));
-
-/** Why no call could be made, if it uses a value that no answer has supplied. */
-export const whyNotCalled = (branch: BranchView): string | undefined =>
-  /^it could not be called: (.*)$/s.exec(branch.last_answer ?? "")?.[1];
-
-/** The verb of the call that the branch makes now or next, if it has one to make. */
-export function dueVerb(tx: Transaction, branch: BranchView): string | undefined {
-  if (!["working", "in-doubt", "stuck"].includes(branch.state) || stays(tx, branch)) {
-    return undefined;
-  }
-  if (branch.wait) return undefined;
-  const decision = decisionOf(tx);
-  if (branch.kind === "deliver") return "deliver";
-  if (branch.kind === "step") return decision ? "undo" : "do";
-  if (!isReservation(branch)) return decision ?? "prepare";
-  if (!decision) return "try";
-  return decision === "commit" ? "confirm" : "cancel";
-}
 
 /** An answer without the words that a label beside it already says. */
 export const bareAnswer = (answer: string): string => answer.replace(/^it answered /, "");

@@ -37,7 +37,9 @@ const ACTS: Readonly<Record<string, string>> = {
 /** The later step whose undo comes before the undo of this one. */
 function undoneFirst(tx: Transaction, branch: BranchView): BranchView | undefined {
   const later = branchesOf(tx).filter((other) => other.after?.includes(branch.name));
-  const open = later.filter((other) => dueVerb(tx, other) === "undo");
+  const open = later.filter(
+    (other) => dueVerb(tx, other) === "undo" && other.without_output !== "continue",
+  );
   return open.sort((a, b) => (b.after?.length ?? 0) - (a.after?.length ?? 0))[0];
 }
 

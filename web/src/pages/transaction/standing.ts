@@ -2,14 +2,24 @@
 
 import type { BranchView, Transaction } from "../../api";
 import type { Mark } from "./Mark";
-import { decisionOf, declaredDone, isAgainst, isRerun, isReservation, stays, was } from "./facts";
+import {
+  decisionOf,
+  declaredDone,
+  isAgainst,
+  isPolled,
+  isRerun,
+  isReservation,
+  stays,
+  was,
+} from "./facts";
 
 /** A few words, and the mark that tells a vote from a decision, and both from the result. */
 export type Standing = readonly [label: string, mark: Mark];
 
-function working(branch: BranchView): Standing {
+function working(tx: Transaction, branch: BranchView): Standing {
   if (branch.session) return ["Not checked yet", "working"];
   if (branch.waits_for) return ["Waits its turn", "working"];
+  if (isPolled(tx, branch)) return ["Being polled", "working"];
   if (branch.last_answer) return ["Retrying", "working"];
   return [branch.kind === "step" ? "Being done" : "No vote yet", "working"];
 }
@@ -51,7 +61,7 @@ export function standingOf(tx: Transaction, branch: BranchView): Standing {
         "waiting",
       ];
     case "working":
-      return working(branch);
+      return working(tx, branch);
     case "prepared":
       return ["Voted yes", "voted"];
     case "done":
