@@ -284,7 +284,10 @@ impl Check {
 
     /// The turn of a branch has come: it is checked or called.
     pub(super) fn begins(&self, state: &mut State, at: Index, context: &CallContext) {
-        for before in self.case.before(at) {
+        // All deliveries are checked once before the commit, when none of them may have left.
+        let is_decided = self.nodes.borrow().get(state.node).decision().is_some();
+        let has_had_turn = |at: &Index| is_decided || self.part(*at).kind() != Kind::Deliver;
+        for before in self.case.before(at).filter(has_had_turn) {
             let wanted = self.is_over(state, before);
             let found = context.outputs.iter().find(|(of, _)| *of == before);
             let found = found.map(|(_, output)| output).filter(|output| output.0 != "null");
