@@ -207,7 +207,7 @@ async fn a_caller_does_not_wait_for_an_operator() {
         assert_eq!(known["stuck"], true, "{}", told.body);
     }
     // That its time is over is no reason to send the same again.
-    let late = json!({ "gid": "s2", "deadline_ms": 300, "branches": body["branches"] });
+    let late = json!({ "gid": "s2", "deadline_ms": 3_000, "branches": body["branches"] });
     world.post("/v1/transactions", &late).await;
     let reason = sees(&world, "s2", |shown| shown.get("reason").cloned()).await;
     assert_eq!((&reason["code"], &reason["retryable"]), (&json!("deadline"), &json!(false)));

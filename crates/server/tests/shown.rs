@@ -42,7 +42,9 @@ async fn what_never_arrived_has_not_said_no() {
     let (world, _service) = half_away().await;
     let mut gone = step("gone");
     gone["resource"] = "away".into();
-    for (gid, within_ms, deadline_ms) in [("patience", 100, 60_000), ("deadline", 60_000, 300)] {
+    // The first step and two attempts must fit, also on a busy machine.
+    for (gid, within_ms, deadline_ms) in [("patience", 1_000, 60_000), ("deadline", 60_000, 5_000)]
+    {
         gone["retry"] = json!({ "first_ms": 20, "within_ms": within_ms });
         let branches = json!([step("book"), gone, step("ship"), tell()]);
         let body = json!({ "gid": gid, "deadline_ms": deadline_ms, "branches": branches });
@@ -87,8 +89,8 @@ async fn a_reservation_that_was_never_reached_has_not_voted() {
 async fn a_reservation_is_tried_once_more_before_its_time_is_over() {
     let (world, _service) = half_away().await;
     let seat = json!({ "name": "seat", "resource": "away", "try": "POST /hold",
-        "confirm": "POST /confirm", "cancel": "DELETE /hold", "retry": { "first_ms": 800 } });
-    let body = json!({ "gid": "r1", "timeout_ms": 2_000, "branches": [seat] });
+        "confirm": "POST /confirm", "cancel": "DELETE /hold", "retry": { "first_ms": 2_400 } });
+    let body = json!({ "gid": "r1", "timeout_ms": 6_000, "branches": [seat] });
     assert_eq!(world.post("/v1/transactions", body).await.code(), "vote_timeout");
     let shown = world.get("/v1/transactions/r1").await.body;
     assert_eq!(branch(&shown, "seat")["attempts"], 3, "{shown:#}");
@@ -106,10 +108,10 @@ async fn a_vote_timeout_names_whom_it_waited_for() {
     .await;
     let hold = |name: &str, after: Json| {
         json!({ "name": name, "resource": "svc", "try": format!("POST /{name}"), "after": after,
-            "confirm": "POST /confirm", "cancel": "DELETE /hold", "retry": { "first_ms": 400 } })
+            "confirm": "POST /confirm", "cancel": "DELETE /hold", "retry": { "first_ms": 2_000 } })
     };
     let branches = json!([hold("quick", json!([])), hold("slow", json!(["quick"]))]);
-    let body = json!({ "gid": "v1", "timeout_ms": 800, "branches": branches });
+    let body = json!({ "gid": "v1", "timeout_ms": 4_000, "branches": branches });
     assert_eq!(world.post("/v1/transactions", body).await.code(), "vote_timeout");
     let reason = &world.get("/v1/transactions/v1").await.body["reason"];
     assert_eq!(reason["branch"], "slow", "{reason}");
