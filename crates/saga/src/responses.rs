@@ -151,9 +151,9 @@ fn holds(condition: &str, response: &dyn Response, input: &str) -> Result<bool, 
 }
 
 /// A response of a proxy or a crashed service, after which the call may be done.
-struct Failure(u16);
+struct InconclusiveResponse(u16);
 
-impl Response for Failure {
+impl Response for InconclusiveResponse {
     fn status(&self) -> u16 {
         self.0
     }
@@ -170,7 +170,9 @@ impl Response for Failure {
 /// Describes a rule that takes an unknown result for a known one, if there is such a rule.
 pub fn hidden_unknown(rules: &[Rule<'_>]) -> Option<String> {
     [408].into_iter().chain(500..600).find_map(|status| {
-        let Match::Rule(rule) = matching(rules, &Failure(status), "")? else { return None };
+        let Match::Rule(rule) = matching(rules, &InconclusiveResponse(status), "")? else {
+            return None;
+        };
         let harm = match rule.meaning {
             Meaning::Refused => "may be done, and would never be undone",
             Meaning::Done => "may not be done",
