@@ -43,6 +43,37 @@ onEachDatabase((stage) => {
     assert.deepEqual(await stage.ids(), [1, 4, 5, 11, 14, 15]);
   });
 
+  if (stage.dialect === "postgres") {
+    test("Prisma 6: the native engine's calls on a joined pool are refused", async (t) => {
+      const require = createRequire(new URL("prisma-6/", import.meta.url));
+      const { PrismaClient } = require("./node_modules/.generated");
+      const { PrismaPg } = require("@prisma/adapter-pg");
+      const { Pool } = require("pg");
+      const [pool, other] = [0, 1].map(() => new Pool({ connectionString: stage.db.url }));
+      const transactionOptions = { maxWait: 60_000, timeout: 60_000 };
+      const open = (on) => new PrismaClient({ adapter: new PrismaPg(on), transactionOptions });
+      const [orm, unrelated] = [open(pool), open(other)];
+      t.after(async () => {
+        await Promise.all([orm.$disconnect(), unrelated.$disconnect()]);
+        await Promise.all([pool.end(), other.end()]);
+      });
+      const create = (on, id) => on.item.create({ data: { id } });
+      const inBlock = (call) => stage.run((tx) => tx.join("db", pool).then(call));
+      for (const call of [
+        () => create(orm, 1),
+        () => orm.$executeRaw`INSERT INTO item VALUES (1)`,
+        () => orm.$transaction([create(orm, 1)]),
+        () => orm.$transaction((inner) => create(inner, 1)),
+      ]) {
+        await assert.rejects(inBlock(call), /set `engineType = "client"`/);
+      }
+      await inBlock(() => outsideTransaction(() => create(orm, 2)));
+      await inBlock(() => create(unrelated, 3));
+      await create(orm, 4);
+      assert.deepEqual(await stage.ids(), [2, 3, 4]);
+    });
+  }
+
   // Only once, because the SDK remembers a class that it has found.
   if (stage.dialect === "mysql") return;
 

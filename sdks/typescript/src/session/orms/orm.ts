@@ -1,5 +1,7 @@
 /** What the SDK needs of an ORM, beyond what it does for any user of a joined pool. */
 
+import { createRequire } from "node:module";
+
 import type { Block } from "../block.js";
 import type { DriverPool } from "../drivers/driver.js";
 
@@ -23,4 +25,23 @@ export function oncePerObject<T extends object>(change: (target: T) => void): (t
     if (!changed.has(target)) change(target);
     changed.add(target);
   };
+}
+
+/** The prototypes of all loaded copies of a class. A bundle or an ES module hides its copy. */
+export function loadedPrototypes(files: RegExp, className: string, method: string): object[] {
+  return Object.entries(createRequire(process.execPath).cache).flatMap(([path, module]) => {
+    const exports = Object(module?.exports) as Record<string, { prototype?: object } | undefined>;
+    // A module that is still loading warns of reads of names that it lacks.
+    const prototype = files.test(path) && className in exports && exports[className]?.prototype;
+    return prototype && method in prototype ? [prototype] : [];
+  });
+}
+
+/** The functions and files of the running code's callers. */
+export function callStack(): string {
+  const limit = Error.stackTraceLimit;
+  Reflect.set(Error, "stackTraceLimit", 30);
+  const { stack } = new Error();
+  Reflect.set(Error, "stackTraceLimit", limit);
+  return String(stack);
 }

@@ -9,6 +9,7 @@ import { setImmediate } from "node:timers";
 
 import { replaceMethod } from "../drivers/driver.js";
 import { type Scope, currentScope } from "../scope.js";
+import { guardNativeEngine } from "./prisma-native.js";
 
 const nextTicks = new Map<Scope | undefined, Promise<void>>();
 let isTickOfBlock = false;
@@ -34,6 +35,8 @@ const hook = createHook({
     if (type !== "prisma-client-request") return;
     replaceMethod(resource, "runInAsyncScope", (run, args) => {
       const scope = currentScope();
+      const refusal = scope && guardNativeEngine();
+      if (refusal) return Promise.reject(refusal);
       return scope || isTickOfBlock ? nextTickOf(scope).then(() => run(...args)) : run(...args);
     });
   },

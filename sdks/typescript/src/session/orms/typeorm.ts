@@ -1,12 +1,10 @@
 /** TypeORM. Its subscribers hear of a commit only when the whole transaction has committed. */
 
-import { createRequire } from "node:module";
-
 import { Block, type Ending, type JoinedPool } from "../block.js";
 import { driverPoolOf } from "../borrowed.js";
 import { replaceMethod } from "../drivers/driver.js";
 import { currentScope, runCall } from "../scope.js";
-import { type Orm, oncePerObject } from "./orm.js";
+import { type Orm, callStack, loadedPrototypes, oncePerObject } from "./orm.js";
 
 interface QueryRunner {
   manager: object;
@@ -109,24 +107,8 @@ const adaptOnUse = oncePerObject((sourceClass: object) =>
   }),
 );
 
-/** The prototypes of all loaded copies of the class. A bundle hides its copy. */
-function sourceClasses(): object[] {
-  return Object.entries(createRequire(process.execPath).cache).flatMap(([path, module]) => {
-    if (!DATA_SOURCE_FILE.test(path)) return [];
-    const exports = module?.exports as { DataSource?: { prototype: object } } | undefined;
-    const prototype = exports?.DataSource?.prototype;
-    return prototype && "createQueryRunner" in prototype ? [prototype] : [];
-  });
-}
-
 /** Bundlers keep the names of methods. */
-function isCaller(): boolean {
-  const limit = Error.stackTraceLimit;
-  Reflect.set(Error, "stackTraceLimit", 30);
-  const { stack } = new Error();
-  Reflect.set(Error, "stackTraceLimit", limit);
-  return String(stack).includes("obtainMasterConnection");
-}
+const isCaller = (): boolean => callStack().includes("obtainMasterConnection");
 
 /** `join` returns an EntityManager in a transaction, as `dataSource.transaction` gives one. */
 export const typeorm: Orm = {
@@ -140,7 +122,7 @@ export const typeorm: Orm = {
   watchPool({ core }) {
     if (!isLoaded() || watchedPools.has(core)) return;
     watchedPools.add(core);
-    for (const sourceClass of sourceClasses()) adaptOnUse(sourceClass);
+    loadedPrototypes(DATA_SOURCE_FILE, "DataSource", "createQueryRunner").forEach(adaptOnUse);
   },
 
   refusal: ({ core }) =>
