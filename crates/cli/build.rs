@@ -1,4 +1,4 @@
-//! Finds the commit for `handfast --version`.
+//! Finds the commit for `handfast --version`, and links the tests' binary for a quick start.
 
 use std::{path::Path, process::Command};
 
@@ -17,6 +17,18 @@ fn main() {
         "" => println!("cargo::rustc-env=HANDFAST_VERSION={version}"),
         commit => println!("cargo::rustc-env=HANDFAST_VERSION={version} ({commit})"),
     }
+    // The tests start it thousands of times, and relocations would be most of each start.
+    if is_for_tests_on_linux() {
+        println!("cargo::rustc-link-arg-bins=-no-pie");
+    }
+}
+
+fn is_for_tests_on_linux() -> bool {
+    let is = |name: &str, value: &str| std::env::var(name).is_ok_and(|found| found == value);
+    is("CARGO_FEATURE_KILL_POINTS", "1")
+        && is("PROFILE", "debug")
+        && is("CARGO_CFG_TARGET_OS", "linux")
+        && is("CARGO_CFG_TARGET_ENV", "gnu")
 }
 
 /// The commit that is checked out. Cargo runs this again when it changes.

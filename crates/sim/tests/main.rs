@@ -23,3 +23,7 @@ mod steps;
 mod waits;
 mod walk;
 mod worlds;
+
+/// With the system's allocator, an exploration spends a fifth of its time allocating.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
