@@ -11,7 +11,10 @@ use xtask::{
 use crate::soak;
 
 /// It is large, so `test` installs it only in CI, and elsewhere leaves its suite out.
-pub const BROWSER: Needs = Needs { programs: &["chromium"], packages: &["chromium"] };
+pub const BROWSER: Needs = Needs {
+    programs: &["chromium", "chromium-headless-shell"],
+    packages: &["chromium", "chromium-headless-shell"],
+};
 
 /// Runs the task.
 pub fn run() -> Result<()> {

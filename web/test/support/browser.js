@@ -17,14 +17,14 @@ export const LOOKS = {
   phone: { colorScheme: "light", viewport: { width: 390, height: 800 } },
 };
 
-/** Starts the browser in `HANDFAST_CHROMIUM`, or the first on the `PATH`. */
+// The headless shell has the same engine, and does not build a window for every test.
+const BROWSERS = ["chromium-headless-shell", "chromium", "chromium-browser", "google-chrome"];
+
+/** Starts the browser in `HANDFAST_CHROMIUM`, or the first of `BROWSERS` on the `PATH`. */
 export function launch() {
-  const found = (process.env.PATH ?? "")
-    .split(delimiter)
-    .flatMap((place) =>
-      ["chromium", "chromium-browser", "google-chrome"].map((name) => join(place, name)),
-    )
-    .find(existsSync);
+  const places = (process.env.PATH ?? "").split(delimiter);
+  const paths = BROWSERS.flatMap((name) => places.map((place) => join(place, name)));
+  const found = paths.find(existsSync);
   const executablePath = process.env.HANDFAST_CHROMIUM || found;
   assert(executablePath, "install chromium, or set HANDFAST_CHROMIUM");
   const quiet = ["background-networking", "component-update", "sync", "quic", "gpu"];
