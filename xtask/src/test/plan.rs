@@ -23,12 +23,21 @@ const ON_NEWEST: Selection = &[
     ("cli-tests", "init::servers::"),
 ];
 
-/// The tests of the first round that only `--all` runs.
-const ONLY_IN_ALL: Selection = &[("cli-tests", "kill::cluster::"), ("sim-tests", "")];
+/// The tests of the first round that only `--all` runs: kills on a cluster, kills at every stop, and
+/// the model checker.
+const ONLY_IN_ALL: Selection = &[
+    ("cli-tests", "kill::cluster::"),
+    ("cli-tests", "kill::matrix::"),
+    ("cli-tests", "kill::services::"),
+    ("cli-tests", "kill::sessions::"),
+    ("cli-tests", "kill::waits::order::"),
+    ("cli-tests", "kill::waits::transfer::"),
+    ("sim-tests", ""),
+];
 
 /// What the summary says about the tests that only `--all` runs.
 pub const NOT_IN_QUICK: &str = "`cargo xtask test --all` also repeats tests on clusters, on MySQL \
-    and on the newest PostgreSQL, and runs the model checker's explorations.";
+    and on the newest PostgreSQL, kills processes at every stop, and runs the model checker.";
 
 /// Tests that take long. Each is a job of its own, and they start first, in this order, so that the
 /// run does not end with one of them alone.
