@@ -23,8 +23,8 @@ const ON_NEWEST: Selection = &[
     ("cli-tests", "init::servers::"),
 ];
 
-/// The tests of the first round that only `--all` runs: kills on a cluster, kills at every stop, and
-/// the model checker.
+/// The tests of the first round that only `--all` runs: kills on a cluster, kills at every stop,
+/// and the model checker.
 const ONLY_IN_ALL: Selection = &[
     ("cli-tests", "kill::cluster::"),
     ("cli-tests", "kill::matrix::"),
