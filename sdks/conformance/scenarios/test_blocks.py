@@ -134,6 +134,8 @@ def test_a_write_after_the_sessions_own_end_belongs_or_raises(
 def test_a_write_after_a_caught_deadlock_does_not_stay(program, block, left, name, database):
     take = "UPDATE account SET balance = 0 WHERE name = '{}'"
     first, gate, second = (take.format(f"{name}-{which}") for which in "abc")
+    # Other texts than the block's: MariaDB still lists a statement for a moment after its response.
+    rivals_first, rivals_gate = (f"{text} AND true" for text in (first, gate))
     for which in "abc":
         database.account(f"{name}-{which}")
     actions = sql("first", first), sql("gate", gate), sql("second", second), write(name, 1)
@@ -141,11 +143,11 @@ def test_a_write_after_a_caught_deadlock_does_not_stay(program, block, left, nam
         rival(second)
         # The block closes the cycle only when its rival waits.
         with database.rival() as gatekeeper:
-            gatekeeper(gate)
+            gatekeeper(rivals_gate)
             program.send("session", **block(*actions, write(name, 2)), fail=True)
             eventually(lambda: database.is_waiting(gate))
-            threads.submit(rival, first)
-            eventually(lambda: database.is_waiting(first))
+            threads.submit(rival, rivals_first)
+            eventually(lambda: database.is_waiting(rivals_first))
         ended = program.read()
     assert ended.get("raised", [])[:1] == ["second"], ended
     assert left() == ("aborted", [], {})
