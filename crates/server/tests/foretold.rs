@@ -77,8 +77,8 @@ async fn a_dry_run_says_first_that_part_of_it_would_have_happened() {
         _ => (200, json!({ "id": 7 })),
     })
     .await;
-    let body = json!({ "gid": "o1", "wait": "none", "branches": [step("book"), tell()] });
-    assert_eq!(world.post("/v1/transactions", body).await.status.as_u16(), 202);
+    let body = json!({ "gid": "o1", "branches": [step("book"), tell()] });
+    assert_eq!(world.post("/v1/transactions", body).await.body["outcome"], "committed");
     service.hears(2).await;
     shows(&world, "o1", |shown| shown["stuck"] == true).await;
     let dry = async |outcome: &str| {

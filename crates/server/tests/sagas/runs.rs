@@ -32,7 +32,13 @@ async fn run(world: &World, (saga, version): (&str, u32), gid: &str, pay: u16, u
     let input = json!({ "pay": pay, "undo": undo });
     let body = json!({ "gid": gid, "version": version, "input": input, "wait": "none" });
     let answer = world.post(&format!("/v1/sagas/{saga}:run"), body).await;
-    assert_eq!(answer.status.as_u16(), 202, "{}", answer.body);
+    // The run may be decided before its response is made.
+    let wanted = match (answer.body["outcome"].as_str(), pay) {
+        (Some("committed"), 200) => 200,
+        (Some("aborted"), 409) => 409,
+        _ => 202,
+    };
+    assert_eq!(answer.status.as_u16(), wanted, "{}", answer.body);
 }
 
 /// Waits until version 1 has these totals, and these counts of doing, undoing and stuck.
