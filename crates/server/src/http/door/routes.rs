@@ -1,13 +1,16 @@
 //! The routes of a feature, with the access that each one needs.
 
-use std::convert::Infallible;
+use std::{convert::Infallible, sync::Arc};
 
 use axum::{
     Router,
+    extract::Request,
     handler::Handler,
     http::Method,
+    response::Response,
     routing::{MethodFilter, MethodRouter, on},
 };
+use futures_util::future::BoxFuture;
 
 use crate::http::auth::Role;
 
@@ -59,6 +62,25 @@ pub(super) struct Route<S> {
     pub handler: MethodRouter<S, Infallible>,
 }
 
+/// A handler without its type. Otherwise axum's layers are compiled once for each route, and for
+/// each layer the compiler proves again that the handler's whole future is `Send`.
+#[derive(Clone)]
+struct AnyHandler<S>(Arc<dyn Fn(Request, S) -> BoxFuture<'static, Response> + Send + Sync>);
+
+impl<S> AnyHandler<S> {
+    fn new<H: Handler<T, S>, T>(handler: H) -> Self {
+        Self(Arc::new(move |request, state| Box::pin(handler.clone().call(request, state))))
+    }
+}
+
+impl<S: Clone + 'static> Handler<(), S> for AnyHandler<S> {
+    type Future = BoxFuture<'static, Response>;
+
+    fn call(self, request: Request, state: S) -> Self::Future {
+        self.0(request, state)
+    }
+}
+
 /// A route without its handler.
 #[derive(Clone)]
 pub(crate) struct Way {
@@ -102,7 +124,7 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
         access: impl Into<Access>,
         handler: H,
     ) -> Self {
-        self.add(method, path, access.into(), false, handler)
+        self.add(method, path, access.into(), false, AnyHandler::new(handler))
     }
 
     /// Adds a route that a token with a scope may use, too. Its handler takes `Extension<Scope>`,
@@ -114,16 +136,16 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
         access: impl Into<Access>,
         handler: H,
     ) -> Self {
-        self.add(method, path, access.into(), true, handler)
+        self.add(method, path, access.into(), true, AnyHandler::new(handler))
     }
 
-    fn add<H: Handler<T, S>, T: 'static>(
+    fn add(
         mut self,
         method: Method,
         path: &'static str,
         access: Access,
         is_scoped: bool,
-        handler: H,
+        handler: AnyHandler<S>,
     ) -> Self {
         let filter = MethodFilter::try_from(method.clone()).expect("a method of HTTP's own");
         self.0.push(Route { method, path, access, is_scoped, handler: on(filter, handler) });
@@ -145,6 +167,7 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
 
     /// The same routes with the same access, but all with one handler.
     pub(crate) fn answered_by<H: Handler<T, ()>, T: 'static>(self, handler: H) -> Routes<()> {
+        let handler = AnyHandler::new(handler);
         self.0.into_iter().fold(Routes::default(), |routes, old| {
             routes.add(old.method, old.path, old.access, old.is_scoped, handler.clone())
         })
