@@ -21,6 +21,7 @@ pub fn run() -> Result<()> {
     modules::check(&files, &mut findings);
     crates::check_walls(&mut findings)?;
     crates::check_lints(&files, &mut findings);
+    crates::check_unit_tests(&files, &mut findings);
     for finding in &findings {
         println!("{finding}");
     }

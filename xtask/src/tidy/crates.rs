@@ -75,9 +75,48 @@ pub fn check_lints(files: &[File], findings: &mut Vec<String>) {
     }
 }
 
+/// Checks that no unit test stands in a crate that is not compiled for unit tests, to save time.
+pub fn check_unit_tests(files: &[File], findings: &mut Vec<String>) {
+    for manifest in files.iter().filter(|file| has_no_unit_tests(&file.text)) {
+        let Some(directory) = manifest.path.strip_suffix("Cargo.toml") else { continue };
+        let sources = format!("{directory}src/");
+        let has_library = files.iter().any(|file| file.path == format!("{sources}lib.rs"));
+        if has_library && !manifest.text.contains("\n[lib]") {
+            continue;
+        }
+        let has_test =
+            |file: &&File| ["#[test]", "#[tokio::test"].iter().any(|it| file.text.contains(it));
+        for file in files.iter().filter(|file| file.path.starts_with(&sources)).filter(has_test) {
+            let cure = format!("remove `test = false` from {}", manifest.path);
+            findings.push(format!("{}:1: its tests never run; {cure}", file.path));
+        }
+    }
+}
+
+/// Whether a manifest names libraries or programs, and all of them have `test = false`.
+fn has_no_unit_tests(manifest: &str) -> bool {
+    let is_target = |table: &&str| table.starts_with("lib]") || table.starts_with("[bin]]");
+    let mut targets = manifest.split("\n[").filter(is_target).peekable();
+    targets.peek().is_some() && targets.all(|table| table.contains("\ntest = false"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_unit_test_that_is_never_compiled_is_found() {
+        let findings = |manifest: &str| {
+            let file = |path: &str, text: &str| File { path: path.into(), text: text.into() };
+            let files = [file("a/Cargo.toml", manifest), file("a/src/lib.rs", "#[test]")];
+            let mut findings = Vec::new();
+            check_unit_tests(&files, &mut findings);
+            findings.len()
+        };
+        assert_eq!(findings("\n[lib]\ntest = false\n"), 1);
+        assert_eq!(findings("\n[lib]\ndoctest = false\n\n[[bin]]\ntest = false\n"), 0);
+        assert_eq!(findings("\n[[bin]]\ntest = false\n"), 0);
+    }
 
     #[test]
     fn walls_hold_against_indirect_dependencies_too() {
