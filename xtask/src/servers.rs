@@ -8,6 +8,7 @@ mod kafka;
 mod kinds;
 mod nats;
 mod patroni;
+mod pooler;
 mod ports;
 mod rabbitmq;
 mod standby;
@@ -145,6 +146,16 @@ impl Servers {
             server
         });
         Ok(answering.collect())
+    }
+
+    /// Adds a pooler in front of the first PostgreSQL, unless there is one.
+    pub fn add_pooler(&mut self) -> Result<()> {
+        let named = |name| self.0.iter().find(|server| server.kind.name == name);
+        if let (Some(postgres), None) = (named(POSTGRES.name), named(pooler::POOLER.name)) {
+            let pooler = postgres.pooler("")?;
+            self.0.push(pooler);
+        }
+        Ok(())
     }
 
     /// The environment variables from which tests read the addresses.

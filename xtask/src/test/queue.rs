@@ -99,7 +99,10 @@ fn work(
                 Entry::Vacant(free) => {
                     let kinds = if is_newest { Options::newest() } else { Options::databases() };
                     let wanted = Options { keep: settings.keep, ..kinds };
-                    let servers = Servers::start(&wanted, interrupt)?;
+                    let mut servers = Servers::start(&wanted, interrupt)?;
+                    if !is_newest {
+                        servers.add_pooler()?;
+                    }
                     for server in &servers.0 {
                         reports.send(Report::ServerStarted { version: server.version.clone() })?;
                     }

@@ -1,5 +1,5 @@
 //! Clusters. The stories of a single node are told again with a take-over in place of the restart,
-//! and the store itself fails.
+//! and the store itself fails. The two longest have a pooler before the store, which saves time.
 
 mod disk;
 mod faults;
@@ -20,7 +20,8 @@ use super::{
 #[test]
 fn a_standby_finishes_a_transfer_from_every_stop() {
     let Some(store) = store::start() else { return };
-    let way = Way::TakeOver(store.url.clone());
+    let pooler = store.pooler("").unwrap();
+    let way = Way::TakeOver(pooler.url.clone());
     // What two PostgreSQL have is in these.
     matrix::again(&way, &[Shards, PostgresAndMariadb, ShardAndEvents]);
 }
@@ -34,7 +35,8 @@ fn an_owner_that_is_paused_at_any_stop_does_no_harm() {
 #[test]
 fn a_standby_continues_with_services_from_every_stop() {
     let Some(store) = store::start() else { return };
-    services::again(&Way::TakeOver(store.url.clone()));
+    let pooler = store.pooler("").unwrap();
+    services::again(&Way::TakeOver(pooler.url.clone()));
 }
 
 #[test]

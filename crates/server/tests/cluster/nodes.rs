@@ -64,6 +64,15 @@ impl Store {
         Some(Self { url: urls.split(',').next().unwrap().into(), schema })
     }
 
+    /// The same behind the shared pooler, if there is one, which makes the nodes start sooner.
+    pub fn pooled() -> Option<Self> {
+        let mut store = Self::new()?;
+        if let Ok(pooler) = std::env::var("HANDFAST_TEST_POOLER") {
+            store.url = pooler;
+        }
+        Some(store)
+    }
+
     /// A line to the store, and the address of the store through it.
     pub async fn line(&self) -> (Line, String) {
         let place = self.url.rsplit('@').next().unwrap().split('/').next().unwrap();
@@ -129,7 +138,7 @@ impl Drop for Store {
             let (client, connection) =
                 tokio_postgres::connect(&self.url, tokio_postgres::NoTls).await.ok()?;
             tokio::spawn(connection);
-            let sql = format!("SET lock_timeout = '5s'; DROP SCHEMA {} CASCADE", self.schema);
+            let sql = format!("SET LOCAL lock_timeout = '5s'; DROP SCHEMA {} CASCADE", self.schema);
             client.batch_execute(&sql).await.ok()
         };
         tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(remove));

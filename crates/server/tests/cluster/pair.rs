@@ -66,7 +66,7 @@ type Ports = Vec<SocketAddr>;
 
 impl Pair {
     pub fn new(flags: Vec<(String, String)>) -> Self {
-        let store = Store::new().expect("HANDFAST_TEST_STORAGE needs a server");
+        let store = Store::pooled().expect("HANDFAST_TEST_STORAGE needs a server");
         let (orders, mut ordered) = sync::mpsc::unbounded_channel();
         let ((tell, ports), (end, ended)) = (watch::channel(None), mpsc::channel());
         RUNTIME.spawn(async move {

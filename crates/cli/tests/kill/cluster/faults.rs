@@ -1,12 +1,10 @@
 //! Under load, a cluster loses its owner, its network, or the primary of its store.
 
-use std::{fs, process::Stdio, time::Duration};
+use std::time::Duration;
 
 use handfast_client::{Error, Handfast, wire::NodeRole};
-use rustix::process::{Signal, geteuid};
-use tempfile::TempDir;
-use tokio::process::{Child, Command};
-use xtask::{install::find_in_path, servers::Patroni};
+use rustix::process::Signal;
+use xtask::servers::Patroni;
 
 use super::{
     load::{Load, audit},
@@ -18,9 +16,7 @@ use crate::kill::{
     case::Case,
     node::{LEASE, LONG_LEASE, Node, Way, becomes},
     process::{Process, free_port},
-    said,
-    store::{self, host, sql},
-    until,
+    said, store, until,
     world::{self, World},
 };
 
@@ -80,11 +76,10 @@ fn an_owner_that_is_cut_off_from_the_store_is_replaced_and_comes_back_as_a_stand
 #[test]
 fn a_standby_takes_over_behind_pgbouncer() {
     let Some(store) = store::start() else { return };
-    let (directory, mut running) = (TempDir::new().unwrap(), None);
+    // Fewer connections than one node has.
+    let pooler = store.pooler("default_pool_size = 8\nserver_round_robin = 1\n").unwrap();
     let told = tell(&store.url, async |node| {
-        let (url, child) = pooler(&store.url, &directory).await?;
-        running = Some(child);
-        node.processes().for_each(|process| process.set("HANDFAST_STORE_URL", &url));
+        node.processes().for_each(|process| process.set("HANDFAST_STORE_URL", &pooler.url));
         let mut load = loaded(node).await?;
         let (old, new) = node.roles().await?;
         old.signal(Signal::KILL);
@@ -167,24 +162,4 @@ async fn stop(node: &mut Process) -> Result<()> {
     node.signal(Signal::TERM);
     let status = node.ended().await?;
     if status.success() { Ok(()) } else { Err(format!("{} ended badly: {status}", node.url)) }
-}
-
-/// PgBouncer in transaction mode, with fewer connections than one node has, and its address.
-async fn pooler(store: &str, directory: &TempDir) -> Result<(String, Child)> {
-    let (port, file) = (free_port(), directory.path().join("pgbouncer.ini"));
-    let (_, server) = host(store).split_once(':').expect("it has a port");
-    let user = if geteuid().is_root() { "user = nobody\n" } else { "" };
-    let settings = format!(
-        "[databases]\npostgres = host=127.0.0.1 port={server} dbname=postgres user=postgres\n\
-         [pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\n\
-         auth_type = any\npool_mode = transaction\ndefault_pool_size = 8\n\
-         server_round_robin = 1\n{user}"
-    );
-    fs::write(&file, settings).map_err(said)?;
-    let mut command = Command::new(find_in_path("pgbouncer").ok_or("there is no pgbouncer")?);
-    command.arg("--quiet").arg(&file).stdin(Stdio::null()).kill_on_drop(true);
-    let child = command.spawn().map_err(said)?;
-    let url = format!("postgres://postgres@127.0.0.1:{port}/postgres");
-    until(async || sql(&url, "SELECT 1").await).await?;
-    Ok((url, child))
 }
