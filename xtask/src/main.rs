@@ -1,7 +1,7 @@
 //! Tasks of Handfast's developers, run as `cargo xtask <task>`.
 //!
 //! `test` runs every suite against real servers, which [`install`] finds or installs and
-//! [`servers`] starts. [`bench`] measures. [`tidy`] and [`audit`] check the project's rules.
+//! [`servers`] starts. [`mod@bench`] measures. [`tidy`] and [`audit`] check the project's rules.
 //! [`soak`] tests a cluster under faults. [`dist`] makes the packages. `.ci/run` calls them all.
 
 mod audit;
