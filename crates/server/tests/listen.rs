@@ -263,3 +263,15 @@ async fn a_node_serves_until_it_is_told_to_stop_and_ends_well() {
     tokio::time::timeout(Duration::from_secs(30), node).await.unwrap().unwrap().unwrap();
     assert!(TcpStream::connect(&address).await.is_err());
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_burst_of_connections_waits_for_a_busy_listener() {
+    let listener = Listener::bind(&config(&[("listen", "127.0.0.1:0")])).await.unwrap();
+    let allowed = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap();
+    let mut waiting = Vec::new();
+    for _ in 0..allowed.trim().parse::<usize>().unwrap().min(300) {
+        let connected = tokio::time::timeout(AMPLE, TcpStream::connect(listener.address())).await;
+        waiting.push(connected.expect("the system has dropped it").unwrap());
+    }
+}

@@ -24,7 +24,7 @@ use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::{TcpListener, TcpStream},
+    net::{TcpListener, TcpSocket, TcpStream},
 };
 use tokio_rustls::TlsAcceptor;
 use tower::ServiceExt as _;
@@ -50,6 +50,9 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(60);
 const HEADER_BYTES_MAX: usize = 64 * 1024;
 /// The wait after the system could not accept a connection, because of a lack of files or memory.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// How many connections may wait to be accepted; the system may allow fewer. Beyond that it drops
+/// them, and their clients lose seconds. Tokio's 128 are too few after a fail-over.
+const BACKLOG: u32 = 4096;
 /// The first byte of a TLS connection. No HTTP request begins with it.
 const TLS_HANDSHAKE: u8 = 0x16;
 /// The time that a client gets to read the end of an [`Endless`] answer.
@@ -89,6 +92,14 @@ fn bind_fault(address: &SocketAddr, fault: &io::Error) -> String {
     }
 }
 
+fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    // A restart need not wait for old connections to expire. On Windows it would share the port.
+    socket.set_reuseaddr(cfg!(unix))?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
+}
+
 /// A bound address that is not served yet.
 pub struct Listener {
     socket: TcpListener,
@@ -121,7 +132,7 @@ impl Listener {
         tls: Option<&TlsFiles>,
     ) -> Result<Self, ListenError> {
         let (tls, watched) = tls.map(Certificate::read).transpose()?.unzip();
-        let bound = TcpListener::bind(address).await.and_then(|socket| {
+        let bound = listen(address).and_then(|socket| {
             let address = socket.local_addr()?;
             Ok((socket, address))
         });
