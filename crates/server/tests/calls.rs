@@ -296,6 +296,8 @@ async fn whether_a_node_is_ready_is_answered_at_once_though_a_resource_hangs() {
     let hangs = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("postgres://u@{}/bank", hangs.local_addr().unwrap());
     let world = World::new(&[("resources.bank.url", &url)]);
+    // The first request to a cluster waits until its nodes have started.
+    world.get("/healthz").await;
     let start = std::time::Instant::now();
     let answer = world.get("/readyz").await;
     assert_eq!((answer.status.as_u16(), answer.code()), (503, "not_ready"), "{}", answer.body);

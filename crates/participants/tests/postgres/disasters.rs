@@ -67,6 +67,12 @@ async fn rows(server: &Server) -> i64 {
     server.client().await.query_one_scalar("SELECT count(*) FROM t", &[]).await.unwrap()
 }
 
+/// Commits wait for a standby only once the checkpointer has read that setting. The server accepts
+/// a connection only when it has told all its processes of a reload.
+async fn checkpointer_has_reloaded(server: &Server) {
+    server.client().await.batch_execute("CHECKPOINT").await.unwrap();
+}
+
 /// Others commit until every transaction id that was given out before is given out again.
 async fn use_ids(server: &Server) {
     let client = server.client().await;
@@ -150,6 +156,7 @@ async fn a_fail_over_to_a_synchronous_standby_ends_by_itself() {
     {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
+    checkpointer_has_reloaded(&server).await;
     // One address names both, and the primary is found.
     let (first, second) = (server.port(), standby.port());
     let db = open(format!("postgres://postgres@127.0.0.1:{first},127.0.0.1:{second}/postgres"));
@@ -232,6 +239,7 @@ async fn a_commit_that_waits_for_its_standby_is_unknown() {
     {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
+    checkpointer_has_reloaded(&server).await;
     for _ in 0..2 {
         let ack = db.commit_one_phase(held.0.clone(), held.1.clone()).await;
         assert!(matches!(ack, Ack::Unknown(_)), "{ack:?}");

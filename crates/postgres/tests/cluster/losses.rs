@@ -51,6 +51,8 @@ fn nothing_is_taken_over_or_read_while_the_synchronous_standby_is_missing() {
     owned.close().unwrap();
     require("missing");
     until(|| (bed.sql("SHOW synchronous_standby_names") == "missing").then_some(()));
+    // Commits wait only once the checkpointer has read the setting.
+    bed.sql("CHECKPOINT");
     let taken = meanwhile(move || take_in_turn(&standby).epoch());
     // The epoch becomes visible, and its answer is a success with a warning.
     let cancel = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity \
