@@ -234,7 +234,7 @@ pub(super) fn trailing_zeros(bytes: &[u8]) -> usize {
 
 const ZEROS: [u8; 128] = [0; 128];
 
-fn is_zeros(bytes: &[u8]) -> bool {
+pub(super) fn is_zeros(bytes: &[u8]) -> bool {
     bytes.chunks(ZEROS.len()).all(|piece| *piece == ZEROS[..piece.len()])
 }
 

@@ -387,7 +387,9 @@ impl Segments {
             let mut from = at.max(segment.first());
             while from + (HEAD as u64) <= segment.end().min(limit) {
                 self.fill(segment, &file, from, WINDOW, &mut window)?;
-                let heads = window.windows(HEAD).enumerate();
+                // Every start looks through the unused end of the file.
+                let written = if super::file::is_zeros(&window) { &[] } else { &window[..] };
+                let heads = written.windows(HEAD).enumerate();
                 // A head does not begin with four zeros, because it has a length or a flag. The
                 // length is below 16 MiB. Most text fails this test, so it is passed over quickly.
                 let is_likely = |head: &[u8]| head[..4] != [0; 4] && head[3] & 0x3f == 0;
