@@ -44,7 +44,8 @@ pub struct Options {
     /// every round that has them.
     #[arg(long)]
     filter: Option<String>,
-    /// Run the simulator's large checks to their end; implies --all.
+    /// Run the simulator's large checks to their end, and every API test through a standby; implies
+    /// --all.
     #[arg(long)]
     long: bool,
     /// How many tests run at once [default: two for each core, at most 8].
@@ -63,7 +64,8 @@ impl Options {
         match self {
             Self { rest: true, .. } => Scope::Rest,
             Self { all: false, long: false, filter: None, .. } => Scope::Quick,
-            _ => Scope::All,
+            Self { long: false, filter: None, .. } => Scope::All,
+            _ => Scope::Long,
         }
     }
 

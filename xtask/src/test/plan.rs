@@ -57,15 +57,21 @@ const IDLE_WORK: &str = "sim-tests";
 pub enum Scope {
     /// Every feature once.
     Quick,
-    /// The tests that are not in [`Self::Quick`].
+    /// The tests of [`Self::All`] that are not in [`Self::Quick`].
     Rest,
+    /// Every round, but only a part of that through a standby.
     All,
+    /// Every test in every round.
+    Long,
 }
 
 impl Scope {
     fn has(self, round: Round, suite: &str, test: &str) -> bool {
+        if round == Round::Standby && !cluster::is_always_through_a_standby(test) {
+            return self == Self::Long;
+        }
         let is_quick = round == Round::First && position(ONLY_IN_ALL, suite, test).is_none();
-        self == Self::All || is_quick == (self == Self::Quick)
+        matches!(self, Self::All | Self::Long) || is_quick == (self == Self::Quick)
     }
 }
 
@@ -171,7 +177,7 @@ mod tests {
     fn a_filter_keeps_every_round_of_its_tests() {
         let rounds = [", on a spread cluster", ", through a standby", ""];
         let wanted = rounds.map(|round| format!("server-tests{round}: sagas::a"));
-        assert_eq!(names(Scope::All, Some("server-tests sagas::")), wanted);
+        assert_eq!(names(Scope::Long, Some("server-tests sagas::")), wanted);
     }
 
     #[test]
