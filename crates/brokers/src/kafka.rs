@@ -3,7 +3,9 @@
 mod check;
 mod consumer;
 mod link;
+mod message;
 mod publish;
+mod removed;
 
 use std::{sync::Arc, time::Duration};
 
@@ -97,6 +99,10 @@ impl Broker for Kafka {
 
     fn destination<'a>(&'a self, to: &'a str) -> Pending<'a, Result<usize, Failure>> {
         Box::pin(self.ask(move |link| async move { Ok(link.topic(to).await?.most_bytes) }))
+    }
+
+    fn needs_key<'a>(&'a self, to: &'a str) -> Pending<'a, Result<bool, Failure>> {
+        Box::pin(self.ask(move |link| async move { Ok(link.topic(to).await?.is_compacted) }))
     }
 
     fn subscribe<'a>(

@@ -49,6 +49,11 @@ pub trait Broker: Send + Sync {
     /// Checks that a destination exists. Gives the largest [size](Outgoing::size) that it takes.
     fn destination<'a>(&'a self, to: &'a str) -> Pending<'a, Result<usize, Failure>>;
 
+    /// Whether a destination takes only messages with a key, as a compacted topic does.
+    fn needs_key<'a>(&'a self, _to: &'a str) -> Pending<'a, Result<bool, Failure>> {
+        Box::pin(async { Ok(false) })
+    }
+
     /// Reads a destination as a durable consumer. Consumers with one `name` share the messages,
     /// and continue after the last acknowledged one; `start` counts only for the first of them.
     fn subscribe<'a>(
@@ -123,7 +128,8 @@ pub struct Incoming {
     pub key: Option<String>,
     /// The media type of the body, if it is given.
     pub content_type: Option<String>,
-    /// Names and values, as text.
+    /// Names and values, as text. Bytes that are not UTF-8 become `0x` and hexadecimal digits, here
+    /// and in the id and the key. If a name occurs twice, the value that counts comes first.
     pub headers: Vec<(String, String)>,
     /// The body.
     pub body: Bytes,
@@ -138,6 +144,17 @@ impl Incoming {
     pub fn header(&self, name: &str) -> Option<&str> {
         let found = self.headers.iter().find(|(there, _)| there.eq_ignore_ascii_case(name));
         found.map(|(_, value)| value.as_str())
+    }
+}
+
+/// The text of an id, a key or a header. Different bytes must stay different, or two messages would
+/// be taken for one.
+fn text_of(bytes: &[u8]) -> String {
+    match str::from_utf8(bytes) {
+        Ok(text) => text.into(),
+        Err(_) => {
+            bytes.iter().fold("0x".into(), |text: String, byte| text + &format!("{byte:02x}"))
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod access;
 mod groups;
+mod leaders;
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -163,9 +164,39 @@ async fn strange_and_compressed_messages_do_not_block_their_partition() {
     }
     let got = topic.read(3).await;
     assert_eq!(got.iter().map(|one| &one.body[..]).collect::<Vec<_>>(), [&b""[..], b"\xfe", b"2"]);
-    assert_eq!((got[0].key.as_deref(), got[0].header("empty")), (Some("\u{fffd}"), Some("")));
-    assert_eq!((&got[1].id, got[1].header("h")), (&None, Some("\u{fffd}")));
+    assert_eq!((got[0].key.as_deref(), got[0].header("empty")), (Some("0xff"), Some("")));
+    assert_eq!((&got[1].id, got[1].header("h")), (&None, Some("0xff")));
     assert_eq!(got[2].content_type.as_deref(), Some("text/plain"));
+}
+
+#[tokio::test]
+async fn the_last_value_of_a_header_counts_and_binary_ids_stay_different() {
+    let Some(topic) = Topic::shared(1, &[]).await else { return };
+    let producer = topic.other.producer().metrics_push(false).build().await.unwrap();
+    for id in [b"\x9f\x01", b"\x9e\x01"] {
+        let passed_on = Record::new(&topic.name, "{}").header("message-id", "cause");
+        let passed_on = passed_on.header("CE_ID", "cause").header("content-type", "text/plain");
+        let own = passed_on.header("ce_id", "own").header("content-type", "application/json");
+        assert!(producer.send(own.header("message-id", &id[..])).await.unwrap().is_success());
+    }
+    for (got, id) in topic.read(2).await.iter().zip(["0x9f01", "0x9e01"]) {
+        assert_eq!((got.id.as_deref(), got.header("ce_id")), (Some(id), Some("own")));
+        assert_eq!(got.content_type.as_deref(), Some("application/json"));
+        assert!(got.headers.contains(&("CE_ID".into(), "cause".into())), "{got:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_compacted_topic_refuses_only_the_messages_without_a_key() {
+    let Some(plain) = Topic::shared(1, &[]).await else { return };
+    assert_eq!(plain.broker.needs_key(&plain.name).await, Ok(false));
+    let topic = Topic::at(plain.settings, 1, &[("cleanup.policy", "compact")]).await;
+    assert_eq!(topic.broker.needs_key(&topic.name).await, Ok(true));
+    let keyless = Outgoing { key: None, ..message(&topic.name, 9) };
+    let results =
+        topic.broker.publish(vec![topic.keyed("a", 0), keyless, topic.keyed("b", 1)]).await;
+    assert!(matches!(results[..], [Ok(()), Err(Failure::Refused(_)), Ok(())]), "{results:?}");
+    assert_eq!(numbers(&topic.read(2).await), [0, 1]);
 }
 
 #[tokio::test]

@@ -224,13 +224,15 @@ async fn headers_of_other_clients_become_text() {
     let Some(both) = Both::new().await else { return };
     let (queue, mut headers) = (both.queue("").await, FieldTable::default());
     headers.insert("count".into(), AMQPValue::LongInt(-3));
+    headers.insert("id".into(), AMQPValue::LongString(b"\x9f\x01".to_vec().into()));
     headers.insert("table".into(), AMQPValue::FieldTable(FieldTable::default()));
     let properties = BasicProperties::default().with_headers(headers);
     let key = queue.as_str().into();
     both.channel.basic_publish("".into(), key, <_>::default(), b"1", properties).await.unwrap();
     let mut consumer = both.broker.subscribe(&queue, "c", Start::Oldest).await.unwrap();
     let got = take(&mut *consumer, 1).await.remove(0);
-    assert_eq!((got.id, got.headers), (None, vec![("count".into(), "-3".into())]));
+    let headers = vec![("count".into(), "-3".into()), ("id".into(), "0x9f01".into())];
+    assert_eq!((got.id, got.headers), (None, headers));
 }
 
 #[tokio::test]

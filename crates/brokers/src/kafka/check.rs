@@ -65,9 +65,8 @@ fn of_topic(topic: &TopicDescription, settings: &Settings, broker: &Settings) ->
     let cure = "set unclean.leader.election.enable=false";
     warn(is_unclean, "unclean_election", "may get a leader that lacks messages", cure);
 
-    let is_compacted = settings.get("cleanup.policy").is_some_and(|is| is.contains("compact"));
     let fact = "keeps only the last message of a key, and refuses those without one";
-    warn(is_compacted, "compacted", fact, "set cleanup.policy=delete");
+    warn(super::link::is_compacted(settings), "compacted", fact, "set cleanup.policy=delete");
 
     let is_bounded = number(settings, "retention.bytes").is_some_and(|bytes| bytes >= 0);
     let fact = "drops its oldest messages when it is full, read or not";

@@ -9,7 +9,6 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use krafka::{
     CloseOptions, ConsumerRecord,
     admin::{ListConsumerGroupOffsetsOptions, ListOffsetsOptions, OffsetSpec, TopicDescription},
@@ -25,8 +24,10 @@ use tokio::{
 };
 
 use super::{
-    CONTENT_TYPE, ID, before, closed,
-    link::{Cluster, Link, code, failure},
+    before, closed,
+    link::{Cluster, Link, all, code, failure},
+    message::incoming,
+    removed::Positions,
 };
 use crate::{Consumer, Failure, Incoming, Pending, Start};
 
@@ -64,7 +65,8 @@ pub(super) async fn subscribe(
         let client = client(&link, group, Joined(Arc::clone(&joined))).await;
         let client = Arc::new(client.map_err(|error| failure(&error))?);
         client.subscribe([&topic.name]).await.map_err(|error| failure(&error))?;
-        Ok(Member { link, client, topic, timeout, looked: Instant::now() })
+        let positions = Positions::new(&topic.name, group);
+        Ok(Member { link, client, topic, positions, timeout, looked: Instant::now() })
     })
     .await?;
     let ((wishes, wished), client) = (mpsc::unbounded_channel(), Arc::clone(&member.client));
@@ -134,12 +136,6 @@ async fn store_start(
     }
 }
 
-fn all<T>(
-    answers: krafka::Result<HashMap<TopicPartition, krafka::Result<T>>>,
-) -> krafka::Result<Vec<(TopicPartition, T)>> {
-    answers?.into_iter().map(|(partition, answer)| Ok((partition, answer?))).collect()
-}
-
 /// Tells when the group has shared out its partitions.
 struct Joined(Arc<Notify>);
 
@@ -155,8 +151,9 @@ impl ConsumerRebalanceListener for Joined {
 struct Member {
     link: Link,
     client: Arc<Client>,
-    /// As it was at the start.
+    /// As it was at the last look.
     topic: TopicDescription,
+    positions: Positions,
     timeout: Duration,
     looked: Instant,
 }
@@ -196,22 +193,36 @@ impl Member {
             }
             let records = self.client.poll(LOOK_EVERY).await.map_err(|error| failure(&error))?;
             if !records.is_empty() {
+                let following = self.positions.follow(&self.link, &records);
+                before(Instant::now() + self.timeout, following).await?;
                 return Ok(records);
             }
         }
     }
 
     /// A poll reports neither a broker that is down nor a topic that is gone, and never takes up
-    /// added partitions. Subscribing again does.
+    /// added partitions. Subscribing again does. It also stays with a leader that has crashed.
     async fn look(&mut self) -> Result<(), Failure> {
         let TopicDescription { name, topic_id, partitions, .. } = &self.topic;
         let now = before(Instant::now() + self.timeout, self.link.describe(name)).await?;
         if (now.topic_id, now.partitions.len()) != (*topic_id, partitions.len()) {
             return Err(Failure::Unavailable(format!("the topic `{name}` has new partitions")));
         }
-        self.looked = Instant::now();
+        if let Some(offline) = now.partitions.iter().find(|one| one.leader.is_none()) {
+            let why = format!("partition {} of `{name}` has no leader", offline.partition);
+            return Err(Failure::Unavailable(why));
+        }
+        if leaders(&now) != leaders(&self.topic) {
+            self.link.kafka.rebootstrap().await;
+        }
+        (self.topic, self.looked) = (now, Instant::now());
         Ok(())
     }
+}
+
+/// The leader of each partition, and its epoch, which also tells of one that has come and gone.
+fn leaders(topic: &TopicDescription) -> HashMap<i32, (Option<i32>, Option<i32>)> {
+    topic.partitions.iter().map(|one| (one.partition, (one.leader, one.leader_epoch))).collect()
 }
 
 /// The caller's side.
@@ -271,24 +282,4 @@ impl Consumer for Reader {
             Ok(())
         }))
     }
-}
-
-fn incoming(record: ConsumerRecord) -> Incoming {
-    let text = |bytes: Bytes| String::from_utf8_lossy(&bytes).into_owned();
-    let ConsumerRecord { topic, partition, offset, timestamp, .. } = &record;
-    // Offsets are used again in a topic that was made anew, or has lost its end.
-    let place = Some(format!("{topic}/{partition}/{offset}/{timestamp}"));
-    let (key, body) = (record.key.map(text), record.value.unwrap_or_default());
-    let mut message = Incoming { place, key, body, ..Incoming::default() };
-    for (name, value) in record.headers {
-        let value = value.map(text).unwrap_or_default();
-        if name == ID && message.id.is_none() && !value.is_empty() {
-            message.id = Some(value);
-        } else if name.eq_ignore_ascii_case(CONTENT_TYPE) && message.content_type.is_none() {
-            message.content_type = Some(value);
-        } else {
-            message.headers.push((name, value));
-        }
-    }
-    message
 }

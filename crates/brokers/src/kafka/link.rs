@@ -14,6 +14,7 @@ use krafka::{
     CloseOptions, KrafkaError,
     admin::{AdminClient, ConfigResource, TopicDescription},
     auth::{AuthConfig, TlsConfig},
+    consumer::TopicPartition,
     error::ErrorCode,
     producer::{Acks, Producer},
 };
@@ -139,6 +140,7 @@ pub(super) struct Link {
 #[derive(Clone, Copy)]
 pub(super) struct Topic {
     pub most_bytes: usize,
+    pub is_compacted: bool,
     partitions: usize,
     seen: Instant,
 }
@@ -220,17 +222,18 @@ impl Link {
         }
         let partitions = self.describe(name).await?.partitions.len();
         let settings = self.settings(ConfigResource::topic(name)).await?;
+        let is_compacted = settings.as_ref().is_some_and(is_compacted);
         let limit = settings.and_then(|all| all.get("max.message.bytes")?.parse().ok());
         let most_bytes = limit.unwrap_or(USUAL_BYTES).min(MOST_BYTES);
-        let topic = Topic { most_bytes, partitions, seen: Instant::now() };
+        let topic = Topic { most_bytes, is_compacted, partitions, seen: Instant::now() };
         let mut topics = self.topics.lock();
         topics.retain(|_, topic| is_fresh(topic));
         topics.insert(name.into(), topic);
         Ok(topic)
     }
 
-    /// The producer for a topic, and the most bytes of a message.
-    pub async fn producer(&self, name: &str) -> Result<(Arc<Producer>, usize), Failure> {
+    /// The producer for a topic, and what the topic takes.
+    pub async fn producer(&self, name: &str) -> Result<(Arc<Producer>, Topic), Failure> {
         let topic = self.topic(name).await?;
         let batch_bytes = 1 << topic.most_bytes.clamp(1, BATCH_BYTES).ilog2();
         let known = self.producers.lock().get(&batch_bytes).cloned();
@@ -244,7 +247,7 @@ impl Link {
             self.topics.lock().remove(name);
             self.kafka.rebootstrap().await;
         }
-        Ok((producer, topic.most_bytes))
+        Ok((producer, topic))
     }
 
     async fn add_producer(&self, batch_bytes: usize) -> Result<Arc<Producer>, Failure> {
@@ -278,6 +281,18 @@ pub(super) fn only<K, T>(
 ) -> krafka::Result<T> {
     let missing = || Err(io::Error::other("the answer is empty").into());
     answers?.into_values().next().unwrap_or_else(missing)
+}
+
+/// The answers to a question about several partitions.
+pub(super) fn all<T>(
+    answers: krafka::Result<HashMap<TopicPartition, krafka::Result<T>>>,
+) -> krafka::Result<Vec<(TopicPartition, T)>> {
+    answers?.into_iter().map(|(partition, answer)| Ok((partition, answer?))).collect()
+}
+
+/// Whether a topic with these settings keeps only the last message of each key.
+pub(super) fn is_compacted(settings: &HashMap<String, String>) -> bool {
+    settings.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
 }
 
 pub(super) fn check_topic(topic: &str) -> Result<(), Failure> {

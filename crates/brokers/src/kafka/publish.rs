@@ -8,7 +8,10 @@ use krafka::{
 };
 use tokio::time::{Instant, timeout_at};
 
-use super::{CONTENT_TYPE, ID, before, link::Link};
+use super::{
+    CONTENT_TYPE, ID, before,
+    link::{Link, Topic},
+};
 use crate::{Failure, Outgoing};
 
 pub(super) async fn publish(
@@ -31,7 +34,7 @@ pub(super) async fn publish(
             Ok(_) if key.is_some_and(|key| stopped.contains(&key)) => {
                 Err(Failure::Unavailable("an earlier message with its key was not sent".into()))
             }
-            Ok((producer, most)) => before(deadline, queue(link, producer, *most, message)).await,
+            Ok((producer, topic)) => before(deadline, queue(link, producer, *topic, message)).await,
         };
         stopped.extend(key.filter(|_| one.is_err()));
         queued.push(one);
@@ -57,7 +60,7 @@ pub(super) async fn publish(
 async fn queue(
     link: &Link,
     producer: &Producer,
-    most_bytes: usize,
+    Topic { most_bytes, is_compacted, .. }: Topic,
     message: &Outgoing,
 ) -> Result<DeliveryHandle, Failure> {
     let (Outgoing { to, .. }, size) = (message, message.size());
@@ -65,6 +68,11 @@ async fn queue(
         return Err(Failure::Refused(format!(
             "the message has {size} bytes, and the topic `{to}` takes {most_bytes}"
         )));
+    }
+    // Kafka would refuse the other messages of its batch, too.
+    if is_compacted && message.key.is_none() {
+        let why = format!("the message has no key, which the compacted topic `{to}` needs");
+        return Err(Failure::Refused(why));
     }
     let mut record = Record::new(to, message.body.clone());
     if let Some(key) = &message.key {

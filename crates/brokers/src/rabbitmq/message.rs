@@ -7,7 +7,7 @@ use lapin::{
 };
 
 use super::declare::short;
-use crate::{Failure, Incoming, Outgoing};
+use crate::{Failure, Incoming, Outgoing, text_of};
 
 /// The header of the key, for which AMQP has no property.
 const KEY: &str = "Handfast-Order-Key";
@@ -67,8 +67,8 @@ pub(super) fn incoming(delivery: Delivery) -> Incoming {
 /// A header's value as text, unless it is a table, an array or empty.
 fn text(value: &AMQPValue) -> Option<String> {
     Some(match value {
-        AMQPValue::LongString(text) => String::from_utf8_lossy(text.as_bytes()).into(),
-        AMQPValue::ByteArray(bytes) => String::from_utf8_lossy(bytes.as_slice()).into(),
+        AMQPValue::LongString(text) => text_of(text.as_bytes()),
+        AMQPValue::ByteArray(bytes) => text_of(bytes.as_slice()),
         AMQPValue::ShortString(text) => text.to_string(),
         AMQPValue::Boolean(truth) => truth.to_string(),
         AMQPValue::ShortShortInt(number) => number.to_string(),

@@ -1,9 +1,9 @@
 //! Consumer groups: where they begin, and what happens when members or partitions change.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, fs};
 
 use handfast_brokers::{Consumer, Failure, Start, open};
-use krafka::Record;
+use krafka::{Record, consumer::TopicPartition};
 use tokio::{runtime::Builder, time::timeout};
 
 use super::{Topic, partition};
@@ -50,6 +50,30 @@ async fn a_group_whose_offsets_are_gone_reads_again_from_the_same_places() {
     })
     .await;
     assert_eq!(take(&mut *topic.member(Start::Oldest).await, 2).await, first);
+}
+
+#[tokio::test]
+async fn the_log_warns_of_messages_that_were_removed_unread() {
+    let Some(topic) = Topic::shared(1, &[]).await else { return };
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let lines = tracing_subscriber::fmt().with_ansi(false).with_writer(log.reopen().unwrap());
+    let _logging =
+        tracing::subscriber::set_default(lines.with_env_filter("handfast=warn").finish());
+    let remove_and_read = async |before: i64, first: usize| {
+        let places = [(TopicPartition::new(&topic.name, 0), before)];
+        let removed = topic.other.admin().delete_records(places, Default::default()).await;
+        assert!(removed.unwrap().values().all(Result::is_ok));
+        let mut member = topic.member(Start::Oldest).await;
+        assert_eq!(numbers(&take(&mut *member, 2).await), [first, first + 1]);
+        member.acknowledge().await.unwrap();
+        fs::read_to_string(log.path()).unwrap()
+    };
+    publish(&*topic.broker, &topic.name, 0..20).await;
+    // Before the group's start, and what it has read.
+    assert_eq!(remove_and_read(1, 1).await, "");
+    assert_eq!(remove_and_read(3, 3).await, "");
+    let warned = remove_and_read(15, 15).await;
+    assert!(warned.contains(&topic.name) && warned.ends_with("up_to=10\n"), "{warned}");
 }
 
 #[tokio::test]
