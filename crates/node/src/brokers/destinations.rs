@@ -16,8 +16,8 @@ const DESTINATIONS_MAX: usize = 4_096;
 /// What is known of a destination.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Destination {
-    /// It takes messages of up to this many bytes.
-    Takes(usize),
+    /// It takes messages of up to this many bytes, perhaps only those with a key.
+    Takes { bytes_max: usize, needs_key: bool },
     /// It takes none, and why.
     Refuses(String),
     /// The broker did not say.
@@ -40,9 +40,13 @@ impl Destinations {
 
     pub(super) async fn look_up(&self, broker: &dyn Broker, to: &str) -> Destination {
         let ask = async || {
-            let asked = async { unless_locked_out(broker, broker.destination(to).await).await };
+            let takes = async {
+                let bytes_max = broker.destination(to).await?;
+                Ok(Destination::Takes { bytes_max, needs_key: broker.needs_key(to).await? })
+            };
+            let asked = async { unless_locked_out(broker, takes.await).await };
             let (found, seconds) = match tokio::time::timeout(self.within, asked).await {
-                Ok(Ok(bytes_max)) => (Destination::Takes(bytes_max), 60),
+                Ok(Ok(takes)) => (takes, 60),
                 // Whoever creates it now must not be refused again.
                 Ok(Err(Failure::Refused(why))) => (Destination::Refuses(why), 0),
                 Ok(Err(_)) | Err(_) => (Destination::Unknown, 5),
@@ -55,7 +59,7 @@ impl Destinations {
     /// The last limit that the broker told, however old it is.
     pub(super) fn last_limit(&self, to: &str) -> Destination {
         match self.answers.lock().get(to).and_then(|answer| answer.get()) {
-            Some((Destination::Takes(bytes_max), _)) => Destination::Takes(*bytes_max),
+            Some((takes @ Destination::Takes { .. }, _)) => takes.clone(),
             _ => Destination::Unknown,
         }
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use handfast_brokers::Broker;
 use handfast_core::{
     id::RunId,
-    plan::{Call, Kind, Plan},
+    plan::{Call, Kind, Plan, Planned},
     rules::Rules,
     transaction::{Branch, Command, Index, Known, Voted},
     vote::Proof,
@@ -43,6 +43,12 @@ fn messages(work: &Work) -> impl Iterator<Item = &Call> {
 
 pub(super) fn publishes(work: &Work) -> bool {
     messages(work).next().is_some()
+}
+
+/// Whether it is a delivery without `order_key`. A command has its gid as the key.
+fn is_keyless(planned: &Planned) -> bool {
+    let has_none = matches!(&planned.work, Work::Calls(calls) if calls.order_key.is_none());
+    has_none && planned.kind == Kind::Deliver
 }
 
 /// The deliveries that publish something of a branch's output.
@@ -111,7 +117,8 @@ impl Coordinator {
         if !is_wanted(rules, values).unwrap_or_else(|| !messages(&planned.work).any(is_unfit)) {
             return Ok(());
         }
-        let checked = self.inner.check_work(resource, &planned.work, values).await;
+        let checked =
+            self.inner.check_work(resource, &planned.work, is_keyless(planned), values).await;
         checked.map_err(|problem| problem.branch(name))
     }
 }
@@ -132,9 +139,12 @@ impl Transactions {
             if is_wanted(calls.take_rules(&Rules::default()).as_ref(), values) == Some(false) {
                 return Ok((command, reason));
             }
+            let mut before = present.branches.iter().zip(&present.plan.branches);
+            let is_keyless = calls.order_key.is_none()
+                && before.any(|(known, planned)| known.name == *branch && is_keyless(planned));
             let work = Work::Calls(calls);
-            let checked = Box::pin(coordinator.inner.check_work(&resource, &work, values)).await;
-            checked.map_err(|problem| problem.branch(branch))?;
+            let checked = coordinator.inner.check_work(&resource, &work, is_keyless, values);
+            Box::pin(checked).await.map_err(|problem| problem.branch(branch))?;
         }
         Ok((command, reason))
     }
@@ -201,7 +211,9 @@ impl Inner {
             let is_settled = plan.rules(at).is_none_or(|rules| rules.only_if.is_none())
                 || planned.uses.iter().all(|used| *used == branch || known.output(*used).is_some());
             if is_settled && is_wanted(plan.rules(at), values) == Some(true) {
-                let checked = self.check_work(&user.resource, &planned.work, values).await;
+                let checked = self
+                    .check_work(&user.resource, &planned.work, is_keyless(planned), values)
+                    .await;
                 checked.map_err(|problem| problem.branch(&user.name))?;
             }
         }
@@ -212,6 +224,7 @@ impl Inner {
         self: &Arc<Self>,
         resource: &str,
         work: &Work,
+        is_keyless: bool,
         (input, outputs): Values<'_>,
     ) -> Result<(), Problem> {
         let Some(resource) = self.resources.get(resource) else { return Ok(()) };
@@ -234,7 +247,7 @@ impl Inner {
                     let Ok(to) = template::text(&call.path, input, outputs) else { continue };
                     match publisher.destination(&to, resource.is_down()).await {
                         Destination::Unknown => resource.suspect(self),
-                        found => check_fits(&resource.name, &least, found)?,
+                        found => check_fits(&resource.name, &least, is_keyless, found)?,
                     }
                 }
                 None => {}
@@ -244,14 +257,25 @@ impl Inner {
     }
 }
 
-fn check_fits(broker: &str, message: &Call, destination: Destination) -> Result<(), Problem> {
+fn check_fits(
+    broker: &str,
+    message: &Call,
+    is_keyless: bool,
+    destination: Destination,
+) -> Result<(), Problem> {
     let (to, size) = (&message.path, brokers::size(message));
     match destination {
-        Destination::Takes(max) if size > max => {
+        Destination::Takes { bytes_max: max, .. } if size > max => {
             let detail = format!(
                 "the message needs {size} bytes with its headers; {to:?} at `{broker}` takes {max}"
             );
             let cure = "Send less, such as a link to the data, or raise the limit at the broker.";
+            Err(Problem::new(&codes::BAD_CALL, detail).cure(cure))
+        }
+        Destination::Takes { needs_key: true, .. } if is_keyless => {
+            let detail =
+                format!("{to:?} at `{broker}` is compacted, and takes no message without a key");
+            let cure = "Give the delivery an `order_key`, which becomes the message's key.";
             Err(Problem::new(&codes::BAD_CALL, detail).cure(cure))
         }
         Destination::Refuses(why) => {
@@ -260,6 +284,6 @@ fn check_fits(broker: &str, message: &Call, destination: Destination) -> Result<
                         another one.";
             Err(Problem::new(&codes::BAD_CALL, detail).cure(cure))
         }
-        Destination::Takes(_) | Destination::Unknown => Ok(()),
+        Destination::Takes { .. } | Destination::Unknown => Ok(()),
     }
 }

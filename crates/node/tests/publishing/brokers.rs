@@ -48,6 +48,29 @@ on!(kafka, "kafka", "HANDFAST_TEST_KAFKA");
 on!(nats, "nats", "HANDFAST_TEST_NATS");
 on!(rabbitmq, "rabbitmq", "HANDFAST_TEST_RABBITMQ");
 
+#[cfg(feature = "kafka")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_delivery_without_a_key_to_a_compacted_kafka_topic_is_refused_at_once() {
+    let Some(bed) = Bed::new("HANDFAST_TEST_KAFKA").await else { return };
+    let to = format!("{}-compacted", bed.to);
+    let topic = krafka::admin::NewTopic::new(&to, 1, 1).unwrap();
+    let other = krafka::Kafka::builder(bed.url.trim_start_matches("kafka://")).connect().await;
+    let topics = [topic.with_config("cleanup.policy", "compact")];
+    let made = other.unwrap().admin().create_topics(topics, Default::default()).await.unwrap();
+    made[&to].as_ref().unwrap();
+    // It exists, so this only waits until the broker knows it.
+    bed.broker.create(&to).await.unwrap();
+
+    let (node, mut told) = (bed.node(&[]).await, delivery("told", "bus", &to, json!(1)));
+    let request = |told: &Value| json!({"gid": "g", "ack": "applied", "branches": [told]});
+    let refused = begin(&node, request(&told)).await.unwrap_err();
+    assert_eq!(refused.wire().code, "bad_call");
+    assert!(refused.line().contains("compacted"), "{}", refused.line());
+    told["order_key"] = "k".into();
+    assert_eq!(ended_by(&node, request(&told)).await, Outcome::Committed);
+    bed.broker.close().await;
+}
+
 /// A destination of the test's own, and what a node stores.
 struct Bed {
     url: String,
