@@ -6,8 +6,8 @@ use handfast_brokers::{Incoming, Start};
 use handfast_wire::GroupStart;
 
 use super::{
-    message::Message,
-    subscriber::{NotHandled, Pauses, Subscriber},
+    message::{Message, is_tombstone},
+    subscriber::{Handled, NotHandled, Pauses, Subscriber},
 };
 use crate::events::groups::Side;
 
@@ -52,6 +52,8 @@ async fn consume(subscriber: &Arc<Subscriber>, pauses: &mut Pauses) -> Result<In
 type Read = (Incoming, Result<Message, String>, Option<String>);
 
 async fn handle(subscriber: &Arc<Subscriber>, batch: Vec<Incoming>) -> Result<(), String> {
+    let (tombstones, batch): (Vec<_>, Vec<_>) = batch.into_iter().partition(is_tombstone);
+    tombstones.iter().for_each(|_| subscriber.count_handled(Handled::Ignored));
     let mut by_key = BTreeMap::<_, Vec<Read>>::new();
     let messages: Vec<_> = batch.iter().map(|incoming| subscriber.read(incoming)).collect();
     let seen: Vec<_> = messages.iter().flatten().map(Message::seen).collect();

@@ -56,8 +56,7 @@ impl Message {
             return Err("its headers cannot be read".into());
         }
         let is_structured = media.starts_with("application/cloudevents");
-        let has_version = |prefix: &_| incoming.header(&format!("{prefix}specversion")).is_some();
-        if let Some(prefix) = PREFIXES.into_iter().find(has_version).filter(|_| !is_structured) {
+        if let Some(prefix) = binary_prefix(incoming).filter(|_| !is_structured) {
             return Self::with(
                 |name| header(incoming, prefix, name),
                 data(&incoming.body, &media),
@@ -154,6 +153,16 @@ impl Message {
     }
 }
 
+/// Whether it only tells Kafka's compaction to forget its key, as Debezium's do.
+pub(super) fn is_tombstone(incoming: &Incoming) -> bool {
+    incoming.key.is_some() && incoming.body.is_empty() && binary_prefix(incoming).is_none()
+}
+
+/// How its headers begin, if it is a CloudEvent in binary mode.
+fn binary_prefix(incoming: &Incoming) -> Option<&'static str> {
+    PREFIXES.into_iter().find(|prefix| incoming.header(&format!("{prefix}specversion")).is_some())
+}
+
 /// The id of a message that has none of its own.
 pub(super) fn given_id(incoming: &Incoming) -> String {
     let given = [&incoming.id, &incoming.place].into_iter().flatten().find(|id| !id.is_empty());
@@ -183,6 +192,13 @@ fn header(incoming: &Incoming, prefix: &str, name: &str) -> Option<String> {
 }
 
 fn json(bytes: &[u8]) -> Result<RawJson, String> {
+    let bytes = match bytes {
+        // A byte order mark, as .NET writes it.
+        [0xef, 0xbb, 0xbf, rest @ ..] => rest,
+        // A schema registry's mark and id. Avro has them too, and could pass for a JSON number.
+        [0, _, _, _, _, b'{' | b'[', ..] => &bytes[5..],
+        _ => bytes,
+    };
     serde_json::from_slice(bytes).map_err(|why| format!("it is not JSON: {why}"))
 }
 

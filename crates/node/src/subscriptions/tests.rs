@@ -125,6 +125,16 @@ fn what_cannot_be_read_says_why() {
 }
 
 #[test]
+fn json_is_read_behind_a_byte_order_mark_or_the_bytes_of_a_schema_registry() {
+    let data =
+        |body: &[u8]| Message::read(&plain(body), "o", &[]).map(|it| it.data.text().to_owned());
+    assert_eq!(data(b"\xef\xbb\xbf{}").as_deref(), Ok("{}"));
+    assert_eq!(data(b"\0\0\0\0{[1]").as_deref(), Ok("[1]"));
+    // The number 25 in Avro.
+    assert!(data(b"\0\0\0\0\x012").unwrap_err().contains("not JSON"));
+}
+
+#[test]
 fn the_data_of_other_types_need_not_be_json() {
     let headers =
         ["specversion", "id", "source", "type"].map(|it| (format!("ce_{it}"), "A".into()));

@@ -36,6 +36,28 @@ suite!(kafka, "kafka", "HANDFAST_TEST_KAFKA");
 suite!(nats, "nats", "HANDFAST_TEST_NATS");
 suite!(rabbitmq, "rabbitmq", "HANDFAST_TEST_RABBITMQ");
 
+#[cfg(feature = "kafka")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_tombstone_of_kafka_is_ignored_and_an_event_without_data_is_not() {
+    let Some(bus) = Bus::new("HANDFAST_TEST_KAFKA") else { return };
+    let Bus { url, name, broker } = &bus;
+    broker.create(name).await.unwrap();
+    let other = krafka::Kafka::builder(url.trim_start_matches("kafka://")).connect().await.unwrap();
+    let producer = other.producer().metrics_push(false).build().await.unwrap();
+    let tombstone = || krafka::Record::tombstone(name, "order-1");
+    let event = tombstone().header("ce_specversion", "1.0").header("ce_id", "1");
+    for record in [tombstone(), event.header("ce_source", "shop").header("ce_type", "Pinged")] {
+        assert!(producer.send(record).await.unwrap().is_success());
+    }
+    let copy = format!("{{ resource = 'bus', from = '{name}', append = 'copies' }}");
+    let world =
+        World::new(&format!("resources.bus.url = '{url}'\nsubscriptions.copy = {copy}")).await;
+    let copied = until(async || world.events("copies").await.pop()).await;
+    assert_eq!((&*copied.event_type, world.count("copy", "ignored").await), ("Pinged", 1));
+    assert!(world.events("handfast-held:").await.is_empty());
+    world.node.close(std::time::Duration::ZERO).await;
+}
+
 #[cfg(feature = "nats")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_run_is_held_and_nats_goes_on() {
