@@ -148,13 +148,11 @@ impl Servers {
         Ok(answering.collect())
     }
 
-    /// Adds a pooler in front of the first PostgreSQL, unless there is one.
+    /// Adds a pooler in front of the first PostgreSQL.
     pub fn add_pooler(&mut self) -> Result<()> {
-        let named = |name| self.0.iter().find(|server| server.kind.name == name);
-        if let (Some(postgres), None) = (named(POSTGRES.name), named(pooler::POOLER.name)) {
-            let pooler = postgres.pooler("")?;
-            self.0.push(pooler);
-        }
+        let postgres = self.0.iter().find(|server| server.kind.name == POSTGRES.name);
+        let pooler = postgres.ok_or("there is no PostgreSQL")?.pooler("")?;
+        self.0.push(pooler);
         Ok(())
     }
 

@@ -13,7 +13,7 @@ use crate::{
 /// The file that has the port of the server behind it.
 const SERVER_PORT: &str = "server-port";
 
-pub(super) const POOLER: Kind = Kind {
+const POOLER: Kind = Kind {
     name: "PgBouncer",
     variable: "HANDFAST_TEST_POOLER",
     count: 1,
