@@ -33,7 +33,8 @@ async fn run(world: &World, (saga, version): (&str, u32), gid: &str, pay: u16, u
     let body = json!({ "gid": gid, "version": version, "input": input, "wait": "none" });
     let answer = world.post(&format!("/v1/sagas/{saga}:run"), body).await;
     // The run may be decided before its response is made.
-    let wanted = match (answer.body["outcome"].as_str(), pay) {
+    let run = answer.body.get("transaction").unwrap_or(&answer.body);
+    let wanted = match (run["outcome"].as_str(), pay) {
         (Some("committed"), 200) => 200,
         (Some("aborted"), 409) => 409,
         _ => 202,
