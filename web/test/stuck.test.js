@@ -89,10 +89,12 @@ it("the same by keyboard alone, from a trace id", { role: null }, async (tab) =>
   await tabTo(page, dialog.getByLabel("Reason"));
   await keyboard.type("the stocktaking is over");
   await tabTo(page, dialog.getByRole("button", { name: /^Retry/, disabled: false }));
-  stage.services.stock.mend("POST /release/sofa");
   await keyboard.press("Enter");
-  await stage.reaches("order-2001", "aborted");
   await closeButton(dialog).waitFor();
   await keyboard.press("Escape");
+  await sees(/the stocktaking is over/);
+  // Only now: the node goes on trying by itself, and would leave nothing to retry.
+  stage.services.stock.mend("POST /release/sofa");
+  await stage.reaches("order-2001", "aborted");
   await sees(/^aborted$/i);
 });
