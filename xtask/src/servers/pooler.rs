@@ -12,6 +12,9 @@ use crate::{
 
 /// The file that has the port of the server behind it.
 const SERVER_PORT: &str = "server-port";
+/// How long a backend is used. It keeps the plans of every schema that it has served, and looks at
+/// all of them whenever a table is made or dropped.
+const BACKEND_SECONDS: u32 = 5;
 
 const POOLER: Kind = Kind {
     name: "PgBouncer",
@@ -25,7 +28,8 @@ const POOLER: Kind = Kind {
             "[databases]\npostgres = host=127.0.0.1 port={server} user=postgres\n\
              [pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\n\
              auth_type = any\npool_mode = transaction\nmax_client_conn = 500\n\
-             default_pool_size = 100\nlog_connections = 0\nlog_disconnections = 0\n{}",
+             default_pool_size = 100\nlog_connections = 0\nlog_disconnections = 0\n\
+             server_lifetime = {BACKEND_SECONDS}\n{}",
             site.extra()
         );
         fs::write(site.directory.join("pgbouncer.ini"), settings)?;
