@@ -44,8 +44,8 @@ pub struct Options {
     /// every round that has them.
     #[arg(long)]
     filter: Option<String>,
-    /// Run the simulator's large checks to their end, and every API test through a standby; implies
-    /// --all.
+    /// Run the simulator's large checks to their end, every API test through a standby, and every
+    /// kill in a cluster; implies --all.
     #[arg(long)]
     long: bool,
     /// How many tests run at once [default: two for each core, at most 8].
