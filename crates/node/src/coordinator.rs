@@ -151,6 +151,8 @@ struct Inner {
     adding: adding::Adding,
     protocols: Protocols,
     reader: Arc<dyn LogReader>,
+    /// A permit for each [`Inner::read`].
+    reads: Arc<tokio::sync::Semaphore>,
     servers: reconcile::Servers,
     health: health::Health,
     strangers: lost::Strangers,

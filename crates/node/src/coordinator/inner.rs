@@ -20,6 +20,9 @@ use super::{
 };
 use crate::{host::Partition, members::Members};
 
+/// Most reads of the log at once. Each has a thread, and a backlog would start hundreds.
+pub(super) const READS_MAX: usize = 16;
+
 impl super::Coordinator {
     /// The time for all that a transaction sees, in ms since 1970. It follows the test clock.
     pub fn now_ms(&self) -> u64 {
@@ -141,8 +144,13 @@ impl Inner {
         &self,
         question: impl FnOnce(&dyn LogReader) -> Result<T, LogError> + Send + 'static,
     ) -> Result<T, Rejected> {
-        let reader = Arc::clone(&self.reader);
-        Ok(self.tasks.blocking(move || question(&*reader)).await.ok_or(Rejected::Stopping)??)
+        let (reader, turn) = (Arc::clone(&self.reader), Arc::clone(&self.reads).acquire_owned());
+        let turn = turn.await.map_err(|_| Rejected::Stopping)?;
+        let read = self.tasks.blocking(move || {
+            let _turn = turn;
+            question(&*reader)
+        });
+        Ok(read.await.ok_or(Rejected::Stopping)??)
     }
 
     /// Forgets a run that has ended, or never began.

@@ -293,6 +293,7 @@ impl Coordinator {
             callers: Callers::default(),
             recorded: RecordedRequests::default(),
             results: Results::default(),
+            reads: Arc::new(tokio::sync::Semaphore::new(super::inner::READS_MAX)),
             runs,
             moves: super::moves::Moves::default(),
             lanes: super::lanes::Lanes::default(),

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
-use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use futures_util::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use handfast_wire::{StoredEvent, TakenEvent};
 
 use super::{
@@ -16,6 +16,8 @@ use crate::{config::Action, events::groups::Side};
 const BATCH: usize = 256;
 /// No more events are taken while so many keys are being handled.
 const KEYS_MAX: usize = 256;
+/// Nor while the data of their events has so many bytes.
+const BYTES_MAX: usize = 8 << 20;
 
 /// Works for as long as the node may act.
 pub(super) async fn run(subscriber: Arc<Subscriber>) {
@@ -35,20 +37,24 @@ async fn work(subscriber: &Arc<Subscriber>, pauses: &mut Pauses) -> Result<Infal
     }
     // A slow key holds up no other, so the next events are taken before all are handled.
     let (mut keys, mut next) = (FuturesUnordered::new(), Box::pin(subscriber.take(BATCH)));
+    let mut bytes_in_hand = 0;
     loop {
         tokio::select! {
-            taken = &mut next, if keys.len() < KEYS_MAX => {
+            taken = &mut next, if keys.len() < KEYS_MAX && bytes_in_hand < BYTES_MAX => {
                 let ((lease, events), mut by_key) = (taken?, BTreeMap::<_, Vec<_>>::new());
                 for taken in events {
                     by_key.entry(taken.key.clone()).or_default().push(taken);
                 }
                 for events in by_key.into_values() {
+                    let bytes: usize = events.iter().map(|it| it.event.data.text().len()).sum();
                     let key = handle_key(Arc::clone(subscriber), lease.clone(), events);
-                    keys.push(subscriber.aside(key));
+                    keys.push(subscriber.aside(key).map(move |handled| (handled, bytes)));
+                    bytes_in_hand += bytes;
                 }
                 next.set(subscriber.take(BATCH));
             }
-            Some(handled) = keys.next() => {
+            Some((handled, bytes)) = keys.next() => {
+                bytes_in_hand -= bytes;
                 handled.map_err(|_| NotHandled::Later("the node is stopping".into()))??;
                 *pauses = Pauses::new();
             }
