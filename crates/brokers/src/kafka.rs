@@ -4,8 +4,10 @@ mod check;
 mod consumer;
 mod link;
 mod message;
+mod meter;
 mod publish;
 mod removed;
+mod start;
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,7 +18,9 @@ use tokio::{
 };
 
 use self::link::{Cluster, Link, failure, only};
-use crate::{Access, Broker, Consumer, Failure, Finding, Outgoing, Pending, Settings, Start};
+use crate::{
+    Access, Begin, Broker, Consumer, Failure, Finding, Outgoing, Pending, Settings, Start,
+};
 
 /// Kafka has no place for an id, so it travels in this header.
 const ID: &str = "message-id";
@@ -97,6 +101,10 @@ impl Broker for Kafka {
         })
     }
 
+    fn attribute_header(&self, name: &str, value: &str) -> (String, String) {
+        (format!("ce_{name}"), value.into())
+    }
+
     fn destination<'a>(&'a self, to: &'a str) -> Pending<'a, Result<usize, Failure>> {
         Box::pin(self.ask(move |link| async move { Ok(link.topic(to).await?.most_bytes) }))
     }
@@ -111,7 +119,22 @@ impl Broker for Kafka {
         name: &'a str,
         start: Start,
     ) -> Pending<'a, Result<Box<dyn Consumer>, Failure>> {
-        Box::pin(consumer::subscribe(&self.cluster, from, name, start, self.closed.subscribe()))
+        let begin = Begin::At(start);
+        Box::pin(consumer::subscribe(&self.cluster, from, name, begin, self.closed.subscribe()))
+    }
+
+    fn end<'a>(&'a self, from: &'a str) -> Pending<'a, Result<String, Failure>> {
+        Box::pin(self.ask(move |link| async move { start::end(&link, from).await }))
+    }
+
+    fn subscribe_after<'a>(
+        &'a self,
+        from: &'a str,
+        name: &'a str,
+        end: &'a str,
+    ) -> Pending<'a, Result<Box<dyn Consumer>, Failure>> {
+        let begin = Begin::After(end);
+        Box::pin(consumer::subscribe(&self.cluster, from, name, begin, self.closed.subscribe()))
     }
 
     fn create<'a>(&'a self, destination: &'a str) -> Pending<'a, Result<(), Failure>> {

@@ -46,6 +46,21 @@ pub trait Broker: Send + Sync {
     /// and key are stored in this order. After a failure, the caller repeats from the failed one.
     fn publish(&self, messages: Vec<Outgoing>) -> Pending<'_, Vec<Result<(), Failure>>>;
 
+    /// As [`Broker::publish`], but gives `Ok(false)` for a message that an exchange has dropped
+    /// because no queue is bound to its routing key.
+    fn publish_if_routed(
+        &self,
+        messages: Vec<Outgoing>,
+    ) -> Pending<'_, Vec<Result<bool, Failure>>> {
+        let results = self.publish(messages);
+        Box::pin(async { results.await.into_iter().map(|it| it.map(|()| true)).collect() })
+    }
+
+    /// The header for an attribute of a CloudEvent in binary mode, by this broker's binding.
+    fn attribute_header(&self, name: &str, value: &str) -> (String, String) {
+        (format!("ce-{name}"), value.into())
+    }
+
     /// Checks that a destination exists. Gives the largest [size](Outgoing::size) that it takes.
     fn destination<'a>(&'a self, to: &'a str) -> Pending<'a, Result<usize, Failure>>;
 
@@ -62,6 +77,22 @@ pub trait Broker: Send + Sync {
         name: &'a str,
         start: Start,
     ) -> Pending<'a, Result<Box<dyn Consumer>, Failure>>;
+
+    /// The present end of a destination, as a text to keep for [`Broker::subscribe_after`].
+    fn end<'a>(&'a self, _from: &'a str) -> Pending<'a, Result<String, Failure>> {
+        Box::pin(async { Ok(String::new()) })
+    }
+
+    /// As [`Broker::subscribe`]. If the broker does not know the consumer, it begins after `end`,
+    /// or at the oldest message if the destination was made again since.
+    fn subscribe_after<'a>(
+        &'a self,
+        from: &'a str,
+        name: &'a str,
+        _end: &'a str,
+    ) -> Pending<'a, Result<Box<dyn Consumer>, Failure>> {
+        self.subscribe(from, name, Start::Newest)
+    }
 
     /// Creates a destination with safe settings, unless it exists. A node never calls this; it is
     /// for tests, benchmarks and examples.
@@ -86,6 +117,38 @@ pub trait Consumer: Send {
 
     /// Acknowledges all messages that [`Consumer::next`] has returned.
     fn acknowledge(&mut self) -> Pending<'_, Result<(), Failure>>;
+
+    /// What measures its progress, also while it has a batch in hand. It is exact if each batch is
+    /// acknowledged before the next is asked for. Drop it with the consumer.
+    fn meter(&self) -> Option<Box<dyn Meter>> {
+        None
+    }
+}
+
+/// Asks the broker how far a consumer has come.
+pub trait Meter: Send + Sync {
+    /// Returns within about [`Settings::timeout`].
+    fn progress(&self) -> Pending<'_, Result<Progress, Failure>>;
+}
+
+/// How far a consumer has come.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Progress {
+    /// The messages that are not acknowledged.
+    pub waiting: u64,
+    /// For each part of the destination: up to where it is acknowledged, and where it ends. An
+    /// end that is not known is `u64::MAX`.
+    parts: Vec<(u64, u64)>,
+}
+
+impl Progress {
+    /// Whether all messages are acknowledged that were there at this measure, or an earlier one of
+    /// the same meter.
+    pub fn has_read_all_of(&self, earlier: &Self) -> bool {
+        let mut parts = self.parts.iter().zip(&earlier.parts);
+        parts.all(|((read, end), (_, earlier_end))| read >= end.min(earlier_end))
+    }
 }
 
 /// A message to publish.
@@ -131,6 +194,10 @@ pub struct Incoming {
     /// Names and values, as text. Bytes that are not UTF-8 become `0x` and hexadecimal digits, here
     /// and in the id and the key. If a name occurs twice, the value that counts comes first.
     pub headers: Vec<(String, String)>,
+    /// What else the broker tells of it, such as AMQP's `correlation_id` or Kafka's `topic`.
+    pub properties: Vec<(String, String)>,
+    /// Whether a consumer may have had it before. Only told of messages without a `place`.
+    pub is_redelivered: bool,
     /// The body.
     pub body: Bytes,
 }
@@ -175,6 +242,14 @@ pub enum Start {
     Oldest,
     /// At the first message that is published from now on.
     Newest,
+}
+
+/// Where a consumer begins that the broker does not know.
+#[derive(Clone, Copy)]
+enum Begin<'a> {
+    At(Start),
+    /// What [`Broker::end`] has given.
+    After(&'a str),
 }
 
 /// Why a call failed, without secrets.

@@ -8,6 +8,7 @@ mod consumer;
 mod link;
 mod malformed;
 mod message;
+mod meter;
 mod publish;
 mod stream;
 
@@ -22,7 +23,7 @@ use tokio::time::timeout;
 
 use self::{consumer::Puller, link::Link, stream::Stream};
 use crate::{
-    Access, Broker, Consumer, Failure, Finding, Outgoing, Pending, Settings, Start,
+    Access, Begin, Broker, Consumer, Failure, Finding, Outgoing, Pending, Settings, Start,
     address::Address, tls,
 };
 
@@ -72,6 +73,17 @@ impl Nats {
         }
     }
 
+    async fn pull(
+        &self,
+        from: &str,
+        name: &str,
+        begin: Begin<'_>,
+    ) -> Result<Box<dyn Consumer>, Failure> {
+        message::check_subject(from, true)?;
+        // Its own connection, so that a large batch delays no acknowledgement of a publisher.
+        Ok(Box::new(Puller::start(self.connect().await?, from, name, begin).await?))
+    }
+
     /// Limits the time of a call that publishes nothing.
     async fn in_time<T>(
         &self,
@@ -103,6 +115,10 @@ impl Broker for Nats {
         })
     }
 
+    fn attribute_header(&self, name: &str, value: &str) -> (String, String) {
+        (format!("ce-{name}"), message::attribute_value(value))
+    }
+
     fn destination<'a>(&'a self, to: &'a str) -> Pending<'a, Result<usize, Failure>> {
         Box::pin(self.in_time(async move {
             message::check_subject(to, false)?;
@@ -117,12 +133,23 @@ impl Broker for Nats {
         name: &'a str,
         start: Start,
     ) -> Pending<'a, Result<Box<dyn Consumer>, Failure>> {
+        Box::pin(self.in_time(self.pull(from, name, Begin::At(start))))
+    }
+
+    fn end<'a>(&'a self, from: &'a str) -> Pending<'a, Result<String, Failure>> {
         Box::pin(self.in_time(async move {
             message::check_subject(from, true)?;
-            // Its own connection, so that a large batch delays no acknowledgement of a publisher.
-            let puller = Puller::start(self.connect().await?, from, name, start).await?;
-            Ok(Box::new(puller) as Box<dyn Consumer>)
+            Ok(Stream::of(&*self.link().await?, from).await?.end())
         }))
+    }
+
+    fn subscribe_after<'a>(
+        &'a self,
+        from: &'a str,
+        name: &'a str,
+        end: &'a str,
+    ) -> Pending<'a, Result<Box<dyn Consumer>, Failure>> {
+        Box::pin(self.in_time(self.pull(from, name, Begin::After(end))))
     }
 
     fn create<'a>(&'a self, destination: &'a str) -> Pending<'a, Result<(), Failure>> {

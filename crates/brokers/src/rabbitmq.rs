@@ -7,7 +7,10 @@ mod check;
 mod connect;
 mod consume;
 mod declare;
+mod frames;
 mod message;
+mod meter;
+mod properties;
 mod publish;
 
 use std::sync::{Arc, Weak};
@@ -81,6 +84,20 @@ impl Broker for RabbitMq {
     }
 
     fn publish(&self, messages: Vec<Outgoing>) -> Pending<'_, Vec<Result<(), Failure>>> {
+        let destinations: Vec<_> = messages.iter().map(|message| message.to.clone()).collect();
+        Box::pin(async move {
+            let results = self.publish_if_routed(messages).await.into_iter().zip(destinations);
+            let routed = |(result, to): (Result<bool, Failure>, String)| {
+                if result? { Ok(()) } else { Err(publish::unrouted(&to)) }
+            };
+            results.map(routed).collect()
+        })
+    }
+
+    fn publish_if_routed(
+        &self,
+        messages: Vec<Outgoing>,
+    ) -> Pending<'_, Vec<Result<bool, Failure>>> {
         Box::pin(async move {
             let until = tokio::time::Instant::now() + self.login.timeout();
             match self.in_time(self.publisher()).await {

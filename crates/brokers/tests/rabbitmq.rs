@@ -174,7 +174,8 @@ async fn a_consumer_that_keeps_crashing_loses_nothing_from_a_queue_of_its_own() 
         let mut consumer = both.broker.subscribe(&from, &name, Start::Oldest).await.unwrap();
         deliveries.extend(take(&mut *consumer, 1).await);
     }
-    assert_eq!(deliveries, vec![deliveries[0].clone(); 25]);
+    let again = handfast_brokers::Incoming { is_redelivered: true, ..deliveries.remove(0) };
+    assert_eq!(deliveries, vec![again; 24]);
 }
 
 #[tokio::test]
@@ -231,8 +232,9 @@ async fn headers_of_other_clients_become_text() {
     both.channel.basic_publish("".into(), key, <_>::default(), b"1", properties).await.unwrap();
     let mut consumer = both.broker.subscribe(&queue, "c", Start::Oldest).await.unwrap();
     let got = take(&mut *consumer, 1).await.remove(0);
-    let headers = vec![("count".into(), "-3".into()), ("id".into(), "0x9f01".into())];
-    assert_eq!((got.id, got.headers), (None, headers));
+    let headers = [("count", "-3"), ("id", "0x9f01"), ("table", "{}")];
+    let headers = headers.map(|(name, value)| (name.into(), value.into()));
+    assert_eq!((got.id, got.headers), (None, headers.into()));
 }
 
 #[tokio::test]

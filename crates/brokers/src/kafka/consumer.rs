@@ -11,13 +11,13 @@ use std::{
 
 use krafka::{
     CloseOptions, ConsumerRecord,
-    admin::{ListConsumerGroupOffsetsOptions, ListOffsetsOptions, OffsetSpec, TopicDescription},
+    admin::TopicDescription,
     consumer::{
         AutoOffsetReset, Consumer as Client, ConsumerRebalanceListener, IsolationLevel,
         OffsetAndMetadata, TopicPartition,
     },
-    error::ErrorCode,
 };
+use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, mpsc, oneshot, watch},
     time::{Instant, timeout_at},
@@ -25,11 +25,13 @@ use tokio::{
 
 use super::{
     before, closed,
-    link::{Cluster, Link, all, code, failure},
+    link::{Cluster, Link, Offsets, failure},
     message::incoming,
+    meter::GroupMeter,
     removed::Positions,
+    start,
 };
-use crate::{Consumer, Failure, Incoming, Pending, Start};
+use crate::{Begin, Consumer, Failure, Incoming, Meter, Pending};
 
 /// Kafka gives away the partitions of a member that is silent for so long. By default it takes
 /// no shorter time.
@@ -42,6 +44,8 @@ const JOIN_WITHIN: Duration = Duration::from_secs(3);
 const BATCH: i32 = 1000;
 /// The most bytes of one answer of one broker, unless a single batch is larger.
 const FETCH_BYTES: i32 = 4 << 20;
+/// Its bit among the operations that a user may do.
+const READ_RIGHT: i32 = 1 << 3;
 
 type Polled = Result<Vec<ConsumerRecord>, Failure>;
 
@@ -49,7 +53,7 @@ pub(super) async fn subscribe(
     cluster: &Cluster,
     topic: &str,
     group: &str,
-    start: Start,
+    begin: Begin<'_>,
     is_closed: watch::Receiver<bool>,
 ) -> Result<Box<dyn Consumer>, Failure> {
     if *is_closed.borrow() {
@@ -59,20 +63,24 @@ pub(super) async fn subscribe(
     let deadline = Instant::now() + timeout;
     let member = before(deadline, async {
         // A broker answers in turn on each connection, so a poll would hold up publishers.
-        let link = cluster.connect().await?;
+        let link = Arc::new(cluster.connect().await?);
         let topic = link.describe(topic).await?;
-        store_start(&link, &topic, group, start).await?;
+        check_may_read(&topic)?;
+        start::commit(&link, &topic, group, begin).await?;
         let client = client(&link, group, Joined(Arc::clone(&joined))).await;
         let client = Arc::new(client.map_err(|error| failure(&error))?);
         client.subscribe([&topic.name]).await.map_err(|error| failure(&error))?;
         let positions = Positions::new(&topic.name, group);
-        Ok(Member { link, client, topic, positions, timeout, looked: Instant::now() })
+        let (passed, looked) = (Arc::default(), Instant::now());
+        Ok(Member { link, client, topic, positions, passed, timeout, looked })
     })
     .await?;
     let ((wishes, wished), client) = (mpsc::unbounded_channel(), Arc::clone(&member.client));
+    let (link, passed) = (Arc::clone(&member.link), Arc::clone(&member.passed));
+    let meter = GroupMeter { link, topic: member.topic.clone(), group: group.into(), passed };
     tokio::spawn(member.run(wished, is_closed));
     let (ahead, taken) = (VecDeque::new(), HashMap::new());
-    let mut reader = Reader { client, wishes, wish: None, ahead, taken, timeout };
+    let mut reader = Reader { client, wishes, wish: None, ahead, taken, meter, timeout };
     let joined = timeout_at(deadline.min(Instant::now() + JOIN_WITHIN), joined.notified());
     tokio::select! {
         _ = joined => {}
@@ -99,40 +107,14 @@ async fn client(link: &Link, group: &str, joined: Joined) -> krafka::Result<Clie
         .await
 }
 
-/// Commits where a new group begins. Left to the client, "the end" would move with every restart
-/// until each partition has a commit, and skip what came in between.
-async fn store_start(
-    link: &Link,
-    topic: &TopicDescription,
-    group: &str,
-    start: Start,
-) -> Result<(), Failure> {
-    let partitions = topic.partitions.iter();
-    let partitions: Vec<_> =
-        partitions.map(|one| TopicPartition::new(&topic.name, one.partition)).collect();
-    let asked = ListConsumerGroupOffsetsOptions::default().partitions(partitions.clone());
-    let committed = all(link.admin.list_consumer_group_offsets(group, asked).await);
-    if committed.map_err(|error| failure(&error))?.iter().any(|(_, at)| at.offset.is_some()) {
-        return Ok(());
-    }
-    let places = partitions.into_iter().map(|partition| match start {
-        Start::Oldest => (partition, OffsetSpec::Earliest),
-        Start::Newest => (partition, OffsetSpec::Latest),
-    });
-    let offsets = link.admin.list_offsets(places, ListOffsetsOptions::default());
-    let offsets = all(offsets.await).map_err(|error| failure(&error))?;
-    let offsets = offsets.into_iter().map(|(partition, listed)| (partition, listed.offset));
-    match all(link.admin.alter_consumer_group_offsets(group, offsets, Default::default()).await) {
-        Ok(_) => Ok(()),
-        // Kafka takes such a commit only for a group without members.
-        Err(error) if code(&error) == Some(ErrorCode::UnknownMemberId) => match start {
-            Start::Oldest => Ok(()),
-            Start::Newest => Err(Failure::Unavailable(format!(
-                "the group `{group}` cannot begin at the end of `{}` while it has members",
-                topic.name
-            ))),
-        },
-        Err(error) => Err(failure(&error)),
+/// The client polls a topic that it may not read for ever, without an error.
+fn check_may_read(topic: &TopicDescription) -> Result<(), Failure> {
+    match topic.authorized_operations {
+        Some(rights) if rights & READ_RIGHT == 0 => Err(Failure::Refused(format!(
+            "Kafka's user lacks the right `Read` on the topic `{}`",
+            topic.name
+        ))),
+        _ => Ok(()),
     }
 }
 
@@ -149,11 +131,13 @@ impl ConsumerRebalanceListener for Joined {
 
 /// The task's side.
 struct Member {
-    link: Link,
+    link: Arc<Link>,
     client: Arc<Client>,
     /// As it was at the last look.
     topic: TopicDescription,
     positions: Positions,
+    /// For the meter.
+    passed: Arc<Mutex<Offsets>>,
     timeout: Duration,
     looked: Instant,
 }
@@ -188,6 +172,9 @@ impl Member {
 
     async fn poll(&mut self) -> Polled {
         loop {
+            let positions = self.client.lag().await.into_iter();
+            let positions = positions.filter_map(|(at, lag)| Some((at.partition, lag.position?)));
+            *self.passed.lock() = positions.collect();
             if self.looked.elapsed() >= LOOK_EVERY {
                 self.look().await?;
             }
@@ -208,6 +195,7 @@ impl Member {
         if (now.topic_id, now.partitions.len()) != (*topic_id, partitions.len()) {
             return Err(Failure::Unavailable(format!("the topic `{name}` has new partitions")));
         }
+        check_may_read(&now)?;
         if let Some(offline) = now.partitions.iter().find(|one| one.leader.is_none()) {
             let why = format!("partition {} of `{name}` has no leader", offline.partition);
             return Err(Failure::Unavailable(why));
@@ -235,6 +223,7 @@ struct Reader {
     ahead: VecDeque<ConsumerRecord>,
     /// The offsets after what was handed out. The client's own positions are further on.
     taken: HashMap<(Arc<str>, i32), OffsetAndMetadata>,
+    meter: GroupMeter,
     timeout: Duration,
 }
 
@@ -281,5 +270,9 @@ impl Consumer for Reader {
             self.taken.clear();
             Ok(())
         }))
+    }
+
+    fn meter(&self) -> Option<Box<dyn Meter>> {
+        Some(Box::new(self.meter.clone()))
     }
 }

@@ -1,7 +1,7 @@
 //! Connections to a cluster, and what they know of its topics.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     io,
     sync::{
         Arc,
@@ -12,7 +12,10 @@ use std::{
 
 use krafka::{
     CloseOptions, KrafkaError,
-    admin::{AdminClient, ConfigResource, TopicDescription},
+    admin::{
+        AdminClient, ConfigResource, ListConsumerGroupOffsetsOptions, ListOffsetsOptions,
+        OffsetSpec, TopicDescription,
+    },
     auth::{AuthConfig, TlsConfig},
     consumer::TopicPartition,
     error::ErrorCode,
@@ -136,6 +139,9 @@ pub(super) struct Link {
     has_ended: AtomicBool,
 }
 
+/// By the number of the partition.
+pub(super) type Offsets = BTreeMap<i32, i64>;
+
 /// What publishing needs to know of a topic.
 #[derive(Clone, Copy)]
 pub(super) struct Topic {
@@ -196,6 +202,31 @@ impl Link {
             }
             _ => self.failure(&error),
         })
+    }
+
+    /// An offset of each partition of a topic.
+    pub async fn offsets(
+        &self,
+        topic: &TopicDescription,
+        which: OffsetSpec,
+        options: ListOffsetsOptions,
+    ) -> Result<Offsets, Failure> {
+        let places: Vec<_> = partitions(topic).into_iter().map(|at| (at, which)).collect();
+        let listed = all(self.admin.list_offsets(places, options).await);
+        let listed = listed.map_err(|error| failure(&error))?.into_iter();
+        Ok(listed.map(|(at, listed)| (at.partition, listed.offset)).collect())
+    }
+
+    /// The offsets that a group has committed.
+    pub async fn committed(
+        &self,
+        topic: &TopicDescription,
+        group: &str,
+    ) -> Result<Offsets, Failure> {
+        let asked = ListConsumerGroupOffsetsOptions::default().partitions(partitions(topic));
+        let listed = all(self.admin.list_consumer_group_offsets(group, asked).await);
+        let listed = listed.map_err(|error| failure(&error))?.into_iter();
+        Ok(listed.filter_map(|(at, listed)| Some((at.partition, listed.offset?))).collect())
     }
 
     /// The settings of a topic or broker; `None` if the user may not read them.
@@ -273,6 +304,10 @@ impl Link {
         }
         first.ok_or_else(super::closed)
     }
+}
+
+fn partitions(topic: &TopicDescription) -> Vec<TopicPartition> {
+    topic.partitions.iter().map(|one| TopicPartition::new(&topic.name, one.partition)).collect()
 }
 
 /// The answer to a question about one thing.

@@ -15,9 +15,10 @@ use super::{
     link::{Link, Silence, nothing_stored},
     malformed::Search,
     message,
+    meter::ConsumerMeter,
     stream::{Stream, filters, limit, time},
 };
-use crate::{Consumer, Failure, Incoming, Pending, Start};
+use crate::{Begin, Consumer, Failure, Incoming, Meter, Pending, Start};
 
 /// After this time the messages of a consumer that has died go to another.
 const ACK_WAIT: Duration = Duration::from_secs(5);
@@ -44,6 +45,7 @@ pub(super) struct Puller {
     /// Where to acknowledge the returned messages, and then those that are ready.
     held: Arc<Mutex<VecDeque<Subject>>>,
     holding: JoinHandle<()>,
+    meter: ConsumerMeter,
 }
 
 impl Puller {
@@ -51,10 +53,10 @@ impl Puller {
         link: Arc<Link>,
         from: &str,
         name: &str,
-        start: Start,
+        begin: Begin<'_>,
     ) -> Result<Self, Failure> {
         let (stream, name) = (Stream::of(&link, from).await?, message::as_name(name));
-        let info = find_or_create(&link, &stream, from, &name, start).await?;
+        let info = find_or_create(&link, &stream, from, &name, begin).await?;
         let config = &info["config"];
         if let Some(fault) = fault(config, &stream, from) {
             return Err(Failure::Refused(format!(
@@ -79,6 +81,7 @@ impl Puller {
             search: Search::new(&stream.name, &name, from, &info),
             ready: VecDeque::new(),
             holding: tokio::spawn(hold(Arc::clone(&link), Arc::clone(&held), ack_wait)),
+            meter: ConsumerMeter { link: Arc::clone(&link), stream: stream.name, consumer: name },
             held,
             link,
         })
@@ -169,6 +172,10 @@ impl Consumer for Puller {
             Ok(())
         })
     }
+
+    fn meter(&self) -> Option<Box<dyn Meter>> {
+        Some(Box::new(self.meter.clone()))
+    }
 }
 
 impl Drop for Puller {
@@ -195,20 +202,29 @@ async fn find_or_create(
     stream: &Stream,
     from: &str,
     name: &str,
-    start: Start,
+    begin: Begin<'_>,
 ) -> Result<Value, Failure> {
     let both = format!("{}.{name}", stream.name);
     if let Some(info) = link.ask(&format!("CONSUMER.INFO.{both}"), &Value::Null).await? {
         return Ok(info);
     }
+    let (policy, first) = match begin {
+        Begin::At(Start::Oldest) => ("all", None),
+        Begin::At(Start::Newest) => ("new", None),
+        Begin::After(end) => match stream.first_after(end) {
+            None => ("all", None),
+            first => ("by_start_sequence", first),
+        },
+    };
+    // Without `max_ack_pending`: the server refuses one above its limit, and its default suffices.
     let config = json!({
         "durable_name": name,
         "filter_subject": from,
-        "deliver_policy": if start == Start::Newest { "new" } else { "all" },
+        "deliver_policy": policy,
+        "opt_start_seq": first,
         "ack_policy": "explicit",
         "ack_wait": ACK_WAIT.as_secs() * 1_000_000_000,
         "max_deliver": -1,
-        "max_ack_pending": 10 * BATCH.0,
     });
     let request = json!({ "stream_name": stream.name, "config": config });
     let created = link.ask(&format!("CONSUMER.DURABLE.CREATE.{both}"), &request).await?;

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use async_nats::{HeaderMap, HeaderName, HeaderValue, Message};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
-use crate::{Failure, Incoming, Outgoing};
+use crate::{Failure, Incoming, Outgoing, text_of};
 
 const ID: &str = "Nats-Msg-Id";
 const KEY: &str = "Handfast-Key";
@@ -60,6 +60,12 @@ pub(super) fn as_name(text: &str) -> String {
     })
 }
 
+/// As the binding of CloudEvents for NATS writes it.
+pub(super) fn attribute_value(value: &str) -> String {
+    const WITH_QUOTES: &AsciiSet = &ENCODED.add(b'"');
+    utf8_percent_encode(value, WITH_QUOTES).to_string()
+}
+
 pub(super) fn headers(message: &Outgoing) -> Result<HeaderMap, Failure> {
     let mut headers = HeaderMap::new();
     let mut add = |name: &str, value: &str| {
@@ -92,8 +98,9 @@ pub(super) fn headers(message: &Outgoing) -> Result<HeaderMap, Failure> {
 
 pub(super) fn incoming(message: Message) -> Incoming {
     let place = message.reply.as_deref().and_then(place);
-    let mut incoming = Incoming { place, body: message.payload, ..Incoming::default() };
-    let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
+    let properties = vec![("subject".into(), message.subject.to_string())];
+    let mut incoming = Incoming { place, properties, body: message.payload, ..Incoming::default() };
+    let decoded = |text: &str| text_of(&percent_decode_str(text).collect::<Vec<_>>());
     let ours = format!("@{}", message.subject);
     for (name, values) in message.headers.iter().flat_map(HeaderMap::iter) {
         let name = name.to_string();

@@ -14,6 +14,10 @@ pub(super) struct Stream {
     pub name: String,
     /// Its settings, as JetStream gives them.
     pub config: Value,
+    /// When it was made. One that is made again numbers its messages from 1.
+    created: String,
+    /// The number of its last message.
+    last: u64,
 }
 
 impl Stream {
@@ -29,8 +33,21 @@ impl Stream {
         }
         let name = names.pop().ok_or_else(missing)?;
         let info = link.ask(&format!("STREAM.INFO.{name}"), &Value::Null).await?;
-        let config = info.ok_or_else(missing)?.get("config").cloned().unwrap_or_default();
-        Ok(Self { name, config })
+        let info = info.ok_or_else(missing)?;
+        let created = info["created"].as_str().unwrap_or_default().into();
+        let last = info["state"]["last_seq"].as_u64().unwrap_or(0);
+        Ok(Self { name, config: info["config"].clone(), created, last })
+    }
+
+    /// Its end, for [`Stream::first_after`].
+    pub fn end(&self) -> String {
+        format!("{} {}", self.created, self.last)
+    }
+
+    /// The number of the first message after an end; `None` if that was another stream's.
+    pub fn first_after(&self, end: &str) -> Option<u64> {
+        let (_, last) = end.rsplit_once(' ').filter(|(created, _)| *created == self.created)?;
+        Some(last.parse::<u64>().ok()? + 1)
     }
 
     pub async fn create(link: &Link, subject: &str) -> Result<(), Failure> {

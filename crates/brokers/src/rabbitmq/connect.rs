@@ -5,13 +5,17 @@ use std::{
     time::Duration,
 };
 
+use async_rs::{Runtime, Tokio, util::RuntimeParts};
 use lapin::{
     Connection, ConnectionProperties,
-    tcp::{AMQPUriTcpExt as _, RustlsConnector},
+    tcp::{AMQPUriTcpExt as _, AsyncTcpStream, RustlsConnector},
     uri::{AMQPUri, SASLMechanism},
 };
 
-use super::failure;
+use super::{
+    failure,
+    frames::{Rewriting, Timers},
+};
 use crate::{Failure, Settings, address::Address, tls};
 
 /// Seconds. RabbitMQ proposes 60, and a lost connection would be used for twice as long.
@@ -96,13 +100,16 @@ impl Login {
         let tls = tls::is_wanted(&self.settings).then(|| tls::config(&self.settings));
         let tls = tls.transpose().map_err(Failure::Unavailable)?.map(RustlsConnector::from);
         let name = format!("handfast {purpose}");
+        let tokio = Tokio::current();
         Connection::connector(
             uri,
-            lapin::runtime::default_runtime().map_err(failure)?,
-            async move |uri, runtime| {
-                let plain = uri.connect_async(&runtime).await?;
-                let Some(tls) = &tls else { return Ok(plain) };
-                Ok(plain.into_rustls(tls, &uri.authority.host).await?)
+            Runtime::new(RuntimeParts::new(tokio.clone(), Timers(tokio.clone()))),
+            async move |uri, _| {
+                let mut socket = uri.connect_async(&Runtime::new(tokio.clone())).await?;
+                if let Some(tls) = &tls {
+                    socket = socket.into_rustls(tls, &uri.authority.host).await?;
+                }
+                Ok(AsyncTcpStream::Plain(Rewriting::new(socket)))
             },
             ConnectionProperties::default().with_connection_name(name.into()),
         )

@@ -1,31 +1,45 @@
 //! A consumer of one queue.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering::SeqCst},
+    time::Duration,
+};
 
-use futures_util::{FutureExt as _, StreamExt as _};
+use futures_util::StreamExt as _;
 use lapin::{
     Channel, Connection,
+    message::Delivery,
     options::{BasicAckOptions, BasicQosOptions},
     types::{AMQPValue, DeliveryTag, FieldTable, ShortString},
 };
+use tokio::{sync::mpsc, task::JoinHandle};
 
 use super::{
     declare::{Destination, short},
-    failure, message, reply,
+    failure, message,
+    meter::QueueMeter,
+    reply,
 };
-use crate::{Consumer, Failure, Incoming, Pending};
+use crate::{Consumer, Failure, Incoming, Meter, Pending};
 
 /// The most messages that the broker sends before they are acknowledged.
-const PREFETCH: u16 = 256;
+pub(super) const PREFETCH: u16 = 256;
 
 struct Reader {
-    deliveries: lapin::Consumer,
+    /// At most [`PREFETCH`].
+    deliveries: mpsc::UnboundedReceiver<lapin::Result<Delivery>>,
+    receiving: JoinHandle<()>,
     channel: Channel,
     /// The last message that was returned and is not acknowledged.
     last: Option<DeliveryTag>,
     timeout: Duration,
-    /// Closed when dropped, which gives back what is not acknowledged.
-    _connection: Arc<Connection>,
+    meter: Arc<QueueMeter>,
+}
+
+impl Drop for Reader {
+    fn drop(&mut self) {
+        self.receiving.abort();
+    }
 }
 
 pub(super) async fn subscribe(
@@ -59,23 +73,43 @@ pub(super) async fn subscribe(
         )),
         _ => failure(error),
     })?;
-    Ok(Box::new(Reader { deliveries, channel, last: None, timeout, _connection: connection }))
+    let meter = Arc::new(QueueMeter::new(connection, queue, timeout));
+    let (sender, received) = mpsc::unbounded_channel();
+    let receiving = tokio::spawn(receive(deliveries, Arc::clone(&meter), sender));
+    Ok(Box::new(Reader { deliveries: received, receiving, channel, last: None, timeout, meter }))
+}
+
+/// Counts the deliveries as they arrive, also while the consumer is busy.
+async fn receive(
+    mut deliveries: lapin::Consumer,
+    meter: Arc<QueueMeter>,
+    sender: mpsc::UnboundedSender<lapin::Result<Delivery>>,
+) {
+    while let Some(delivery) = deliveries.next().await {
+        if let Ok(delivery) = &delivery {
+            meter.received.store(delivery.delivery_tag, SeqCst);
+        }
+        if sender.send(delivery).is_err() {
+            return;
+        }
+    }
 }
 
 impl Consumer for Reader {
     fn next(&mut self, limit: usize) -> Pending<'_, Result<Vec<Incoming>, Failure>> {
         Box::pin(async move {
-            let (mut batch, mut next) = (Vec::new(), Some(self.deliveries.next().await));
+            let (mut received, mut batch) = (Vec::new(), Vec::new());
+            if self.deliveries.recv_many(&mut received, limit.max(1)).await == 0 {
+                return Err(ended());
+            }
             // After a failure nothing can be acknowledged, so the batch is given up with it.
-            while let Some(delivery) = next {
-                let delivery = delivery.ok_or_else(ended)?.map_err(|error| {
+            for delivery in received {
+                let delivery = delivery.map_err(|error| {
                     // Also the broker's refusals pass: the next consumer has a new channel.
                     Failure::Unavailable(failure(error).to_string())
                 })?;
                 self.last = Some(delivery.delivery_tag);
                 batch.push(message::incoming(delivery));
-                next =
-                    (batch.len() < limit).then(|| self.deliveries.next().now_or_never()).flatten();
             }
             Ok(batch)
         })
@@ -90,12 +124,19 @@ impl Consumer for Reader {
                 self.channel.basic_qos(PREFETCH, BasicQosOptions::default()).await
             });
             let why = match acknowledged.await {
-                Ok(Ok(())) => return Ok(()),
+                Ok(Ok(())) => {
+                    self.meter.acknowledged.store(last, SeqCst);
+                    return Ok(());
+                }
                 Ok(Err(error)) => failure(error),
                 Err(_) => super::silent(),
             };
             Err(Failure::Unknown(format!("the messages may come again: {why}")))
         })
+    }
+
+    fn meter(&self) -> Option<Box<dyn Meter>> {
+        Some(Box::new(Arc::clone(&self.meter)))
     }
 }
 

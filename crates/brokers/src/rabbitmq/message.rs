@@ -5,9 +5,10 @@ use lapin::{
     message::Delivery,
     types::{AMQPValue, FieldTable, ShortString},
 };
+use serde_json::Value;
 
-use super::declare::short;
-use crate::{Failure, Incoming, Outgoing, text_of};
+use super::{declare::short, frames, properties::short_text};
+use crate::{Failure, Incoming, Outgoing};
 
 /// The header of the key, for which AMQP has no property.
 const KEY: &str = "Handfast-Order-Key";
@@ -44,15 +45,27 @@ pub(super) fn properties(message: &Outgoing) -> Result<BasicProperties, Failure>
     Ok(properties.with_headers(headers))
 }
 
+/// A message whose frames were [rewritten](frames).
 pub(super) fn incoming(delivery: Delivery) -> Incoming {
-    let Delivery { properties, data, .. } = delivery;
-    let mut message = Incoming {
-        id: properties.message_id().as_ref().filter(|id| !id.is_empty()).map(ToString::to_string),
-        content_type: properties.content_type().as_ref().map(ToString::to_string),
-        body: data.into(),
-        ..Incoming::default()
+    let Delivery { properties: wrapped, data, redelivered: is_redelivered, .. } = delivery;
+    let bytes = |name: &str| match wrapped.headers().as_ref().and_then(|it| it.inner().get(name)) {
+        Some(AMQPValue::ByteArray(bytes)) => bytes.as_slice(),
+        _ => &[],
     };
-    for (name, value) in properties.headers().iter().flat_map(FieldTable::inner) {
+    let mut message = Incoming { is_redelivered, ..Incoming::default() };
+    let mut route = bytes(frames::ROUTE);
+    for name in ["exchange", "routing_key"] {
+        message.properties.extend(short_text(&mut route).map(|text| (name.into(), text)));
+    }
+    let Some(mut properties) = super::properties::read(bytes(frames::PROPERTIES)) else {
+        let body = [bytes(frames::PROPERTIES), &data].concat().into();
+        return Incoming { content_type: Some(Incoming::MALFORMED.into()), body, ..message };
+    };
+    message.body = data.into();
+    message.id = properties.get("message_id").and_then(text).filter(|id| !id.is_empty());
+    message.content_type = properties.get("content_type").and_then(text);
+    let headers = properties.remove("headers").unwrap_or_default();
+    for (name, value) in headers.as_object().into_iter().flatten() {
         let Some(value) = text(value) else { continue };
         match name.as_str() {
             KEY => message.key = Some(value),
@@ -61,27 +74,16 @@ pub(super) fn incoming(delivery: Delivery) -> Incoming {
             name => message.headers.push((name.into(), value)),
         }
     }
+    let texts = properties.into_iter().filter_map(|(name, value)| Some((name, text(&value)?)));
+    message.properties.extend(texts);
     message
 }
 
-/// A header's value as text, unless it is a table, an array or empty.
-fn text(value: &AMQPValue) -> Option<String> {
-    Some(match value {
-        AMQPValue::LongString(text) => text_of(text.as_bytes()),
-        AMQPValue::ByteArray(bytes) => text_of(bytes.as_slice()),
-        AMQPValue::ShortString(text) => text.to_string(),
-        AMQPValue::Boolean(truth) => truth.to_string(),
-        AMQPValue::ShortShortInt(number) => number.to_string(),
-        AMQPValue::ShortShortUInt(number) => number.to_string(),
-        AMQPValue::ShortInt(number) => number.to_string(),
-        AMQPValue::ShortUInt(number) => number.to_string(),
-        AMQPValue::LongInt(number) => number.to_string(),
-        AMQPValue::LongUInt(number) => number.to_string(),
-        AMQPValue::LongLongInt(number) => number.to_string(),
-        AMQPValue::Float(number) => number.to_string(),
-        AMQPValue::Double(number) => number.to_string(),
-        AMQPValue::Timestamp(seconds) => seconds.to_string(),
-        AMQPValue::DecimalValue(number) => format!("{}e-{}", number.value, number.scale),
-        AMQPValue::FieldArray(_) | AMQPValue::FieldTable(_) | AMQPValue::Void => return None,
-    })
+/// A table or an array becomes JSON.
+fn text(value: &Value) -> Option<String> {
+    match value {
+        Value::Null => None,
+        Value::String(text) => Some(text.clone()),
+        other => Some(other.to_string()),
+    }
 }

@@ -38,7 +38,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// Without it, a message that fits no queue is confirmed and dropped.
 const MANDATORY: BasicPublishOptions = BasicPublishOptions { mandatory: true, immediate: false };
 
-type Results = Vec<Result<(), Failure>>;
+/// For each message, whether it has reached a queue.
+type Results = Vec<Result<bool, Failure>>;
 
 /// A connection that publishes.
 pub(super) struct Publisher {
@@ -142,7 +143,7 @@ impl Publisher {
         if waited.is_ok() && answers.iter().all(Result::is_ok) {
             self.idle.lock().push(channel);
         }
-        let mut results = self.judge(to, group, answers);
+        let mut results = self.judge(to, destination.is_queue(), group, answers);
         results.resize(group.len(), Err(unknown(&waited.err().unwrap_or_else(silent))));
         Ok(results)
     }
@@ -181,6 +182,7 @@ impl Publisher {
     fn judge(
         &self,
         to: &str,
+        is_queue: bool,
         group: &[&Outgoing],
         mut answers: Vec<lapin::Result<Confirmation>>,
     ) -> Results {
@@ -197,10 +199,9 @@ impl Publisher {
         let mut closed = answers.iter().filter_map(|answer| answer.as_ref().err());
         let cause = closed.find(|error| reply(error).is_some()).cloned();
         let results = group.iter().zip(answers).map(|(message, answer)| match answer {
-            _ if returned.contains(&message.id) => Err(Failure::Refused(format!(
-                "no queue takes messages to `{to}`: declare the queue, or bind one to the exchange"
-            ))),
-            Ok(Confirmation::Ack(_)) => Ok(()),
+            _ if returned.contains(&message.id) && is_queue => Err(unrouted(to)),
+            _ if returned.contains(&message.id) => Ok(false),
+            Ok(Confirmation::Ack(_)) => Ok(true),
             // One of several queues may have taken it, or one that failed afterwards.
             Ok(Confirmation::Nack(_) | Confirmation::NotRequested) => {
                 Err(Failure::Unknown(format!(
@@ -229,6 +230,11 @@ impl Publisher {
 /// The limit in "message size 9 is larger than configured max size 8".
 fn named_limit(text: &str) -> Option<usize> {
     text.rsplit_once("max size ")?.1.trim().parse().ok()
+}
+
+pub(super) fn unrouted(to: &str) -> Failure {
+    let cure = "declare the queue, or bind one to the exchange";
+    Failure::Refused(format!("no queue takes messages to `{to}`: {cure}"))
 }
 
 fn blocked() -> Failure {

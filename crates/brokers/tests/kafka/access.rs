@@ -158,4 +158,13 @@ async fn missing_rights_are_told(listeners: &Listeners, topic: &Topic) {
         assert!(matches!(result, Err(Failure::Refused(_))), "{result:?}");
     }
     assert_eq!(numbers(&topic.read(6).await), [0, 1, 2, 3, 4, 5]);
+
+    // With `Write` it still sees the topic, and the client's polls give no error.
+    let mut consumer = reader.subscribe(&topic.name, "r", Start::Newest).await.unwrap();
+    let mut denial = allow("bob", AclOperation::Read);
+    denial.permission_type = AclPermissionType::Deny;
+    let rights = vec![allow("bob", AclOperation::Write), denial];
+    topic.other.admin().create_acls(rights, Default::default()).await.unwrap();
+    let ended = tokio::time::timeout(PATIENCE, consumer.next(1)).await.unwrap();
+    assert!(matches!(&ended, Err(Failure::Refused(why)) if why.contains("`Read`")), "{ended:?}");
 }

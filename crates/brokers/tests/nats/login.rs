@@ -1,8 +1,8 @@
-//! Private servers: TLS, logins, rights and a crash.
+//! Private servers: TLS, logins, rights, limits and a crash.
 
 use std::sync::Arc;
 
-use handfast_brokers::{Failure, Settings, open};
+use handfast_brokers::{Failure, Settings, Start, open};
 use parking_lot::Mutex;
 use xtask::servers::NATS;
 
@@ -94,5 +94,19 @@ async fn a_seed_logs_in_and_a_missing_right_is_refused() {
 fn a_bad_address_is_refused_without_quoting_it() {
     for url in ["nats://hidden@127.0.0.1", "nats://127.0.0.1/hidden", "nats://127.0.0.1?hidden"] {
         assert!(!open(Settings::new(url)).map(drop).unwrap_err().contains("hidden"), "{url}");
+    }
+}
+
+#[tokio::test]
+async fn a_limit_of_unacknowledged_messages_is_kept() {
+    for limit in [1_000, 2] {
+        let limits = format!("limits {{ max_ack_pending: {limit} }}");
+        let extra = format!("jetstream {{ store_dir: '{{directory}}/data'\n{limits} }}");
+        let Some(server) = private(&NATS, vec![("extra".into(), extra)]) else { return };
+        let broker = open(settings(&server.url, "")).unwrap();
+        broker.create("limited").await.unwrap();
+        publish(&*broker, "limited", 0..3).await;
+        let mut consumer = broker.subscribe("limited", "c", Start::Oldest).await.unwrap();
+        assert_eq!(consumer.next(256).await.unwrap().len(), limit.min(3));
     }
 }

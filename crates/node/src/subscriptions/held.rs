@@ -35,6 +35,8 @@ struct Held {
     key: Option<String>,
     content_type: Option<String>,
     headers: Vec<(String, String)>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    properties: Vec<(String, String)>,
     /// Whether `body` is in Base64, because it is no text.
     base64: bool,
     body: String,
@@ -56,12 +58,13 @@ impl Subscriber {
         let read = self.read(incoming);
         let id = read.map_or_else(|_| given_id(incoming), |message| message.digest());
         let stream = self.held_prefix() + &digest(&[id.as_bytes(), &incoming.body]);
-        let Incoming { id, place, key, content_type, headers, body } = incoming.clone();
+        let Incoming { id, place, key, content_type, headers, properties, body, .. } =
+            incoming.clone();
         let (base64, body) = match str::from_utf8(&body) {
             Ok(text) => (false, text.into()),
             Err(_) => (true, BASE64_STANDARD.encode(&body)),
         };
-        let held = Held { id, place, key, content_type, headers, base64, body };
+        let held = Held { id, place, key, content_type, headers, properties, base64, body };
         let mut data = RawJson::of(&held).map_err(defect)?;
         if data.text().len() > PART_BYTES_MAX {
             let parts = self.hold_parts(data.text()).await?;
@@ -94,9 +97,10 @@ impl Subscriber {
             Some(stream) => parsed(self.parts(stream).await?.as_bytes()),
             None => parsed(event.data.text().as_bytes()),
         };
-        let Held { id, place, key, content_type, headers, base64, body } = held?;
+        let Held { id, place, key, content_type, headers, properties, base64, body } = held?;
         let body = if base64 { BASE64_STANDARD.decode(body).map_err(defect)? } else { body.into() };
-        Ok(Incoming { id, place, key, content_type, headers, body: body.into() })
+        let (body, is_redelivered) = (body.into(), false);
+        Ok(Incoming { id, place, key, content_type, headers, properties, is_redelivered, body })
     }
 
     async fn parts(&self, stream: String) -> Result<String, Problem> {

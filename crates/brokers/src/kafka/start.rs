@@ -1,0 +1,66 @@
+//! Where a consumer group begins.
+
+use krafka::{
+    admin::{ListOffsetsOptions, OffsetSpec, TopicDescription},
+    consumer::TopicPartition,
+    error::ErrorCode,
+};
+
+use super::link::{Link, Offsets, all, code, failure};
+use crate::{Begin, Failure, Start};
+
+/// The id of a topic, and the end of each partition. A topic that is made again has another id.
+type End = ([u8; 16], Offsets);
+
+pub(super) async fn end(link: &Link, topic: &str) -> Result<String, Failure> {
+    let topic = link.describe(topic).await?;
+    let end: End = (topic.topic_id, offsets(link, &topic, OffsetSpec::Latest).await?);
+    Ok(serde_json::to_string(&end).expect("numbers can be written as JSON"))
+}
+
+/// Commits where a new group begins. Left to the client, "the end" would move with every restart
+/// until each partition has a commit, and skip what came in between.
+pub(super) async fn commit(
+    link: &Link,
+    topic: &TopicDescription,
+    group: &str,
+    begin: Begin<'_>,
+) -> Result<(), Failure> {
+    if !link.committed(topic, group).await?.is_empty() {
+        return Ok(());
+    }
+    let skipped = match begin {
+        Begin::At(Start::Oldest) => None,
+        Begin::At(Start::Newest) => Some(offsets(link, topic, OffsetSpec::Latest).await?),
+        Begin::After(end) => {
+            let end = serde_json::from_str::<End>(end).ok();
+            end.filter(|(id, _)| *id == topic.topic_id).map(|(_, offsets)| offsets)
+        }
+    };
+    let first =
+        offsets(link, topic, OffsetSpec::Earliest).await?.into_iter().map(|(at, oldest)| {
+            let after = skipped.as_ref().and_then(|skipped| skipped.get(&at));
+            (TopicPartition::new(&topic.name, at), after.map_or(oldest, |after| oldest.max(*after)))
+        });
+    let first: Vec<_> = first.collect();
+    match all(link.admin.alter_consumer_group_offsets(group, first, Default::default()).await) {
+        Ok(_) => Ok(()),
+        // Kafka takes such a commit only for a group without members.
+        Err(error) if code(&error) == Some(ErrorCode::UnknownMemberId) => match skipped {
+            None => Ok(()),
+            Some(_) => Err(Failure::Unavailable(format!(
+                "the group `{group}` cannot begin at the end of `{}` while it has members",
+                topic.name
+            ))),
+        },
+        Err(error) => Err(failure(&error)),
+    }
+}
+
+async fn offsets(
+    link: &Link,
+    topic: &TopicDescription,
+    which: OffsetSpec,
+) -> Result<Offsets, Failure> {
+    link.offsets(topic, which, ListOffsetsOptions::default()).await
+}
