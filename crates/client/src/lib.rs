@@ -98,4 +98,4 @@ pub use saga::Sagas;
 pub use shard::{Shard, ShardValue};
 pub use strings::{path_segment, template};
 pub use transaction::Transaction;
-pub use wire::{Call, Message, Retry};
+pub use wire::{Call, Message, MessageFormat, Retry};

@@ -102,9 +102,13 @@ impl Strings {
     }
 
     fn encode_message(&self, message: &mut Message) {
-        let Message { kind, subject, data, path, to, correlationid, causationid } = message;
-        let texts = [subject, path, to, correlationid, causationid].into_iter().flatten();
-        texts.chain([kind]).for_each(|text| self.encode_text(text));
+        let Message { kind, subject, data, path, to, correlationid, causationid, key, .. } =
+            message;
+        let texts = [subject, path, to, correlationid, causationid, key].into_iter().flatten();
+        texts
+            .chain([kind])
+            .chain(message.headers.values_mut())
+            .for_each(|text| self.encode_text(text));
         data.iter_mut().for_each(|data| self.encode_value(data));
     }
 

@@ -25,10 +25,9 @@ use parking_lot::Mutex;
 use self::destinations::{Destinations, unless_locked_out};
 pub(crate) use self::{
     destinations::Destination,
-    message::{ORDER_KEY, size},
+    message::{ORDER_KEY, has_key, size},
     reply::read_reply,
 };
-pub(crate) use crate::template::EVENT_TYPE;
 use crate::{config::Resource, problem::codes, template::PUBLISH};
 
 /// How many messages may wait for their acknowledgements, for each of `connections_max`. They
@@ -100,7 +99,7 @@ impl Publisher {
             (Some(later), Some(replies)) => Some((later, replies.as_str())),
             (Some(_), None) => return Err(Reply::Broken("the resource has no `replies`".into())),
         };
-        let message = message::outgoing(call, command);
+        let message = message::outgoing(call, command, Some(&*self.broker));
         let to = message.to.clone();
         let published = async {
             let result = self.broker.publish(vec![message]).await.pop()?;

@@ -39,12 +39,12 @@ use self::{
     put::{as_text, in_destination, in_header, in_path, in_text},
     values::Values,
 };
+pub(crate) use crate::message_form::EVENT_TYPE;
+use crate::message_form::{Form, check_values};
 
 /// Longest path or header. Servers refuse longer ones.
 const LINE_BYTES_MAX: usize = 8 * 1024;
 
-/// The content type of a message.
-pub(crate) const EVENT_TYPE: &str = "application/cloudevents+json";
 /// Attributes of a CloudEvent that are texts and not empty (CloudEvents 1.0.2, section 3).
 const EVENT_TEXTS: [&str; 4] = ["id", "source", "subject", "type"];
 /// Extensions that are texts too. In an event that a caller has written, they are left alone.
@@ -210,6 +210,11 @@ impl Values<'_> {
             _ if !has_template(&call.body) => {}
             Some(EVENT_TYPE) => rendered.body = self.event(&call.body)?,
             _ => rendered.body = self.body(&call.body)?,
+        }
+        if call.method == PUBLISH
+            && let Some((form, event)) = Form::split(&rendered.body)
+        {
+            check_values(&form.write(event, None))?;
         }
         Ok(rendered)
     }

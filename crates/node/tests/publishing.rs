@@ -97,6 +97,8 @@ async fn branches_must_fit_their_resources() {
         rules.begin(read(json!({"branches": [branch]})), &Trace::default(), 0)
     };
     let message = json!({"type": "T", "to": "t"});
+    let plain = json!({"format": "plain", "to": "t"});
+    let binary = |headers| json!({"format": "binary", "type": "T", "to": "t", "headers": headers});
     let command = json!({"do": {"message": message}});
     let terms = check("bus", "step", command.clone()).unwrap().terms.unwrap();
     assert_eq!(terms.rules[0].1.reply_within_ms, Some(30_000));
@@ -111,6 +113,12 @@ async fn branches_must_fit_their_resources() {
         ("bus", "deliver", json!({"message": {"type": "T"}}), "needs `to`"),
         ("events", "deliver", json!({"message": {"type": "T"}}), "needs `to`"),
         ("shop", "deliver", json!({"message": message}), "has `to`"),
+        ("shop", "deliver", json!({"message": {"type": "T", "key": "k"}}), "is no broker"),
+        ("events", "deliver", json!({"message": binary(json!({}))}), "is no broker"),
+        ("bus", "deliver", json!({"message": binary(json!({"CE_id": "1"}))}), "sets the header"),
+        ("bus", "deliver", json!({"message": binary(json!({"a": "", "A": ""}))}), "twice"),
+        ("bus", "deliver", json!({"message": binary(json!({"{{a}}": ""}))}), "name of a header"),
+        ("bus", "deliver", json!({"message": plain}), "no `data`"),
     ] {
         let problem = check(resource, kind, branch).unwrap_err();
         assert_eq!(problem.wire().status, 422);

@@ -75,12 +75,13 @@ fn first_of(fields: &[(&'static str, bool)]) -> Option<&'static str> {
     fields.iter().find(|(_, is_there)| *is_there).map(|(name, _)| *name)
 }
 
-/// Checks what makes a branch not [plain](is_plain), as far as that needs no other branch, no
-/// resource and no clock.
+/// Checks the formats of a branch's messages, and what makes it not [plain](is_plain), as far as
+/// that needs no other branch, no resource and no clock.
 ///
 /// # Errors
 /// The first fault.
 pub fn check_branch(branch: &Branch) -> Result<(), Fault> {
+    crate::messages::check_formats(branch)?;
     if is_plain(branch) {
         return Ok(());
     }

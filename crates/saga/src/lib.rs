@@ -12,6 +12,7 @@ pub mod durations;
 mod expression;
 mod fields;
 mod graph;
+mod headers;
 mod lint;
 mod messages;
 mod order;
@@ -33,6 +34,7 @@ pub use expression::{ABSENT_FIELDS, response_name};
 pub use expression::{EXPRESSION_BYTES_MAX, Expression, Read};
 pub use fields::{Fault, check_branch, check_together, is_plain};
 pub use graph::{graph, graph_of};
+pub use headers::check_header_names;
 #[doc(hidden)]
 pub use lint::call_limits;
 pub use lint::lint;

@@ -1,9 +1,10 @@
 //! Messages: that of a delivery, and the commands of a step at a broker.
 
-use handfast_wire::{Branch, BranchKind, Call, Message};
+use handfast_wire::{Branch, BranchKind, Call, Message, MessageFormat};
 
 use crate::{
     fields::{Fault, calls},
+    headers::check_header_names,
     order::kind,
 };
 
@@ -21,6 +22,22 @@ pub fn messages_of(branch: &Branch) -> impl Iterator<Item = (&'static str, &Mess
 pub fn reply_within_ms(branch: &Branch) -> Option<u64> {
     let is_command = branch.act.as_ref().is_some_and(|call| call.message.is_some());
     branch.reply_within_ms.or(is_command.then_some(REPLY_WITHIN_MS))
+}
+
+/// Checks that the headers and data of each message fit its format.
+pub(crate) fn check_formats(branch: &Branch) -> Result<(), Fault> {
+    let wrong = |detail: String, cure: &str| Err(Fault::new("bad_branch", branch, detail, cure));
+    for (field, message) in messages_of(branch) {
+        let format = message.format.unwrap_or_default();
+        if let Err(why) = check_header_names(message.headers.keys(), format) {
+            return wrong(format!("`headers` of `{field}`: {why}"), "Rename or remove it.");
+        }
+        if format == MessageFormat::Plain && message.data.is_none() {
+            let cure = "Give `data`, which is all of the body.";
+            return wrong(format!("`{field}` has the format `plain`, and no `data`"), cure);
+        }
+    }
+    Ok(())
 }
 
 /// Checks that commands are the `do` and `undo` of a step, and have a destination.

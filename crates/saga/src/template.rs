@@ -311,8 +311,10 @@ fn texts(branch: &Branch) -> Vec<(&'static str, &str)> {
     texts.extend(branch.poll.iter().filter_map(|poll| Some(("poll", poll.call.as_deref()?))));
     texts.extend(branch.until.as_deref().map(|until| ("until", until)));
     for (field, message) in messages_of(branch) {
-        let Message { kind, subject, data, path, to, correlationid, causationid } = message;
-        let lines = [subject, path, to, correlationid, causationid].into_iter().flatten();
+        let Message { kind, subject, data, path, to, correlationid, causationid, key, .. } =
+            message;
+        let lines = [subject, path, to, correlationid, causationid, key].into_iter().flatten();
+        let lines = lines.chain(message.headers.values());
         texts.extend([kind].into_iter().chain(lines).map(|line| (field, line.as_str())));
         strings(field, data.as_ref(), &mut texts);
     }

@@ -15,7 +15,8 @@ pub fn kind_of(branch: &Branch) -> &'static str {
 
 /// The type of a message, and its destination.
 pub fn message_line(Message { kind, to, .. }: &Message) -> String {
-    to.as_ref().map_or_else(|| kind.clone(), |to| format!("{kind} → {to}"))
+    let kind = if kind.is_empty() { "message" } else { kind };
+    to.as_ref().map_or_else(|| kind.into(), |to| format!("{kind} → {to}"))
 }
 
 /// The method and path of a call, its first statement, or its command.

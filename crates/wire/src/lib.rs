@@ -26,6 +26,7 @@ mod key;
 mod lock;
 mod login;
 mod loss;
+mod message;
 mod new_event;
 mod not_null;
 #[cfg(feature = "openapi")]
@@ -64,6 +65,7 @@ pub use key::*;
 pub use lock::*;
 pub use login::*;
 pub use loss::*;
+pub use message::*;
 use not_null::not_null;
 pub use operate::*;
 pub use overview::*;

@@ -10,7 +10,7 @@ use serde::{
 #[cfg(feature = "openapi")]
 use utoipa::ToSchema;
 
-use super::{Responses, Statement, not_null};
+use super::{Message, Responses, Statement, not_null};
 
 /// An HTTP request to the branch's resource: `"POST /bookings"`, or an object with headers and
 /// body. At a database, `do` and `undo` are statements instead: `{"sql": […]}`. At a broker,
@@ -171,52 +171,6 @@ impl<'de> Deserialize<'de> for Call {
             }
         }
         from.deserialize_any(LineOrWhole)
-    }
-}
-
-/// The message of a delivery, or a command: a CloudEvent 1.0 in structured mode.
-///
-/// Its `id` is `<gid>/<branch>`, so that a receiver can recognise a duplicate. Its `source` is
-/// `/handfast/<cluster>`.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema))]
-#[serde(deny_unknown_fields)]
-pub struct Message {
-    /// What happened, such as `com.example.order.placed`.
-    #[serde(rename = "type")]
-    pub kind: String,
-    /// What it happened to.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub subject: Option<String>,
-    /// The data of the event. It can contain `{{branch.field}}`, like the body of a call.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub data: Option<serde_json::Value>,
-    /// At a service: the path to which the message is posted; default `/`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub path: Option<String>,
-    /// At a broker: the topic, subject or queue. At the resource `events`: the stream. It can
-    /// contain `{{branch.field}}`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub to: Option<String>,
-    /// What all messages about one matter share, such as the id of an order. It can contain
-    /// `{{branch.field}}`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub correlationid: Option<String>,
-    /// The id of the message that caused this one. It can contain `{{branch.field}}`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub causationid: Option<String>,
-}
-
-impl Message {
-    /// A message of this type with this data.
-    pub fn new(kind: &str, data: impl Into<serde_json::Value>) -> Self {
-        Self { kind: kind.into(), data: Some(data.into()), ..Self::default() }
-    }
-
-    /// Sets the destination at a broker, or the stream at the resource `events`.
-    pub fn to(mut self, destination: &str) -> Self {
-        self.to = Some(destination.into());
-        self
     }
 }
 

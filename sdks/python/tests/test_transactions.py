@@ -159,6 +159,11 @@ def test_a_number_is_kept_or_refused_but_never_rounded(hf, number):
     assert [event.data for event in hf.events.read_stream("s")] == [number]
 
 
+def test_a_plain_message_needs_no_type(hf):
+    with pytest.raises(Exception, match="`message` has `format`"), hf.transaction() as tx:
+        tx.deliver("events", {"to": "s", "format": "plain"}, {"n": 1})
+
+
 def test_a_delivery_is_a_message_or_a_call(hf, recorder):
     with hf.transaction("g") as tx:
         for what in ["Placed", "Placed", {"type": "a/b", "subject": "s"}, "PUT /a"]:

@@ -63,13 +63,14 @@ function draftCall({ verb, call, headers = [], body }: CallView, messageId: stri
   const isPosted =
     verb === "deliver" && names.length === 1 && event.specversion && event.id === messageId;
   if (to !== undefined || isPosted) {
-    const { type, subject, correlationid, causationid, data } = event;
+    const { type, subject, correlationid, causationid, format, key, data } = event;
+    const message = { type, subject, correlationid, causationid, format, key };
     return {
       field: verb === "deliver" ? "message" : verb,
       form: to === undefined ? "posted" : "published",
       call: to ?? call.replace(/^POST /, ""),
       headers: [],
-      body: stringifyJson({ type, subject, correlationid, causationid, data }, 2),
+      body: stringifyJson({ ...message, headers: event.headers, data }, 2),
     };
   }
   return {

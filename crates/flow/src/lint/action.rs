@@ -29,7 +29,7 @@ fn wrong(message: &str, better: &str) -> Option<SagaFinding> {
 }
 
 fn shape(message: &Message) -> Option<SagaFinding> {
-    if message.kind.is_empty() {
+    if message.kind.is_empty() && message.format != Some(handfast_wire::MessageFormat::Plain) {
         return wrong("`on_overdue.message.type` is empty", "Name what has happened.");
     }
     if message.to.as_ref().is_none_or(String::is_empty) || message.path.is_some() {
@@ -50,6 +50,8 @@ fn templates(message: &Message) -> Option<SagaFinding> {
     template("type", &message.kind)
         .or(to)
         .or_else(subject)
+        .or_else(|| template("key", message.key.as_deref()?))
+        .or_else(|| message.headers.values().find_map(|value| template("headers", value)))
         .or_else(|| in_data(message.data.as_ref()?))
 }
 

@@ -1,12 +1,12 @@
 //! The message that a call becomes.
 
-use handfast_brokers::Outgoing;
+use handfast_brokers::{Broker, Outgoing};
 use handfast_core::plan::Call;
 use handfast_participants::{LaterReply, ServiceCall, service::idempotency_key};
 
-use super::EVENT_TYPE;
+use crate::message_form::Form;
 
-/// The header in which a call brings its order key. It becomes the message's key.
+/// The header in which a call brings its order key. It is the key of a message without one.
 pub(crate) const ORDER_KEY: &str = "handfast-order-key";
 
 /// Room for the id, the key and the headers that are added when a message leaves.
@@ -15,11 +15,25 @@ const ADDED_BYTES_MAX: usize = 3 * 1024;
 /// At least the size of the message that a call becomes.
 pub(crate) fn size(call: &Call) -> usize {
     let headers = call.headers.iter().map(|(name, value)| name.len() + value.len());
-    ADDED_BYTES_MAX + call.path.len() + headers.sum::<usize>() + call.body.len()
+    let body = Form::split(&call.body).map_or(call.body.len(), |(form, event)| {
+        let written = form.write(event, None);
+        // NATS may write three bytes for each of an attribute.
+        written.body.len() + 3 * (written.size() - written.body.len())
+    });
+    ADDED_BYTES_MAX + call.path.len() + headers.sum::<usize>() + body
+}
+
+/// Whether the message of a call has a key of its own.
+pub(crate) fn has_key(call: &Call) -> bool {
+    Form::split(&call.body).is_some_and(|(form, _)| form.key.is_some())
 }
 
 /// A command comes with what its receiver needs to reply, and with the destination for that.
-pub(super) fn outgoing(call: ServiceCall, command: Option<(LaterReply, &str)>) -> Outgoing {
+pub(super) fn outgoing(
+    call: ServiceCall,
+    command: Option<(LaterReply, &str)>,
+    broker: Option<&dyn Broker>,
+) -> Outgoing {
     let ServiceCall { gid, branch, verb, attempt, call, trace, trace_state, .. } = call;
     let Call { path: to, mut headers, body, key: edits, .. } = call;
     let mut key = headers.extract_if(.., |(name, _)| name == ORDER_KEY).next().map(|it| it.1);
@@ -48,7 +62,10 @@ pub(super) fn outgoing(call: ServiceCall, command: Option<(LaterReply, &str)>) -
     add("handfast-attempt", attempt.to_string());
     add("traceparent", trace);
     add("tracestate", trace_state);
-    Outgoing { to, id, key, content_type: EVENT_TYPE.into(), headers, body: body.into() }
+    let (form, event) = Form::split(&body).unwrap_or_else(|| (Form::default(), body));
+    let written = form.write(event, broker);
+    headers.extend(written.headers);
+    Outgoing { to, id, key: written.key.or(key), headers, ..written }
 }
 
 #[cfg(test)]
@@ -83,8 +100,8 @@ mod tests {
             is_repeated: false,
         };
         let later = LaterReply { branch: name, within_ms: u64::MAX };
-        assert!(outgoing(call.clone(), Some((later, &word))).size() <= size(&stored));
-        let delivery = outgoing(call, None);
+        assert!(outgoing(call.clone(), Some((later, &word)), None).size() <= size(&stored));
+        let delivery = outgoing(call, None, None);
         assert!(delivery.size() <= size(&stored));
         assert!(delivery.id.len() <= 255, "AMQP takes no longer one");
         assert_eq!(delivery.key, Some(word));

@@ -272,10 +272,10 @@ fn check_fits(
             let cure = "Send less, such as a link to the data, or raise the limit at the broker.";
             Err(Problem::new(&codes::BAD_CALL, detail).cure(cure))
         }
-        Destination::Takes { needs_key: true, .. } if is_keyless => {
+        Destination::Takes { needs_key: true, .. } if is_keyless && !brokers::has_key(message) => {
             let detail =
                 format!("{to:?} at `{broker}` is compacted, and takes no message without a key");
-            let cure = "Give the delivery an `order_key`, which becomes the message's key.";
+            let cure = "Give the message a `key`, or the delivery an `order_key`.";
             Err(Problem::new(&codes::BAD_CALL, detail).cure(cure))
         }
         Destination::Refuses(why) => {

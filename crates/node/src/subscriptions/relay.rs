@@ -15,7 +15,7 @@ use super::{
     message::Message,
     subscriber::{NotHandled, Pauses, Subscriber},
 };
-use crate::{brokers::EVENT_TYPE, events::groups::Side};
+use crate::{events::groups::Side, message_form::EVENT_TYPE};
 
 const BATCH: usize = 1_000;
 /// Most destinations whose limits are remembered.

@@ -185,7 +185,7 @@ class Adds(Generic[R]):
         text = what.outline if isinstance(what, Template) else what
         if isinstance(text, str) and " " not in text and "/" not in text:
             sent = {"type": what}
-        if isinstance(sent, Mapping) and "type" in sent:
+        if isinstance(sent, Mapping) and ("type" in sent or "to" in sent):
             fields["message"] = {**sent, **present(data=data)}
         else:
             fields["do"] = _with(sent, data)

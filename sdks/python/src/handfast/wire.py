@@ -9,17 +9,17 @@ AckWhen = Literal["decided", "applied"]
 Statement = list[Any]
 
 
-class _Message(TypedDict):
-    type: str
-
-
-class Message(_Message, total=False):
+class Message(TypedDict, total=False):
     causationid: str
     correlationid: str
     data: Any
+    format: Literal["structured", "binary", "plain"]
+    headers: dict[str, str]
+    key: str
     path: str
     subject: str
     to: str
+    type: str
 
 
 ResponseRule = int | str

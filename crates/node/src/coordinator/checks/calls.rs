@@ -5,7 +5,7 @@ use handfast_core::{
     work::Work,
 };
 use handfast_participants::service::check_call;
-use handfast_wire::{self as wire, BranchKind};
+use handfast_wire::{self as wire, BranchKind, MessageFormat};
 use serde_json::{Value as Json, json};
 
 use super::{Rules, codes, plan::kind, responses};
@@ -217,12 +217,13 @@ impl Rules {
             let cure = "Give a `path`, or use a resource that is a broker or the event store.";
             return wrong("`message` has `to`, and its resource is a service", cure);
         }
+        check_no_form("message", message)?;
         let event = self.cloud_event("message", format!("{gid}/{branch}"), message, now_ms)?;
         request("message", "POST", message.path.as_deref().unwrap_or("/"), event)
     }
 
     /// Header and body of a CloudEvent 1.0 in structured mode. Its section 3.1.1 defines the names
-    /// of the attributes.
+    /// of the attributes. It has the message's [form](crate::message_form) too.
     pub(super) fn cloud_event(
         &self,
         field: &str,
@@ -230,18 +231,19 @@ impl Rules {
         message: &wire::Message,
         now_ms: u64,
     ) -> Result<Call, Problem> {
-        check_word(&format!("{field}.type"), &message.kind)?;
         let mut event = json!({
             "specversion": "1.0",
             "id": id,
             "source": format!("/handfast/{}", self.cluster),
-            "type": message.kind,
             "time": rfc3339(now_ms),
         });
+        let has_type = !message.kind.is_empty() || message.format != Some(MessageFormat::Plain);
         for (name, word) in [
-            ("subject", &message.subject),
-            ("correlationid", &message.correlationid),
-            ("causationid", &message.causationid),
+            ("type", has_type.then_some(&message.kind)),
+            ("subject", message.subject.as_ref()),
+            ("correlationid", message.correlationid.as_ref()),
+            ("causationid", message.causationid.as_ref()),
+            ("key", message.key.as_ref()),
         ] {
             let Some(word) = word else { continue };
             check_word(&format!("{field}.{name}"), word)?;
@@ -251,9 +253,27 @@ impl Rules {
             event["datacontenttype"] = "application/json".into();
             event["data"] = data.clone();
         }
+        if let Some(format) = message.format {
+            event["format"] = json!(format);
+        }
+        if !message.headers.is_empty() {
+            event["headers"] = json!(message.headers);
+        }
         let headers = vec![("content-type".to_owned(), EVENT_TYPE.to_owned())];
         self.bounded(field, headers, event.to_string())
     }
+}
+
+/// Checks that a message which is not for a broker has nothing that only brokers take.
+pub(super) fn check_no_form(field: &str, message: &wire::Message) -> Result<(), Problem> {
+    let form = named(&[
+        ("format", message.format.is_some_and(|it| it != MessageFormat::Structured)),
+        ("key", message.key.is_some()),
+        ("headers", !message.headers.is_empty()),
+    ]);
+    let Some(name) = form.first() else { return Ok(()) };
+    let cure = "Leave it out. A call to a service, written with `do`, takes any headers and body.";
+    wrong(format!("`{field}` has `{name}`, and its resource is no broker"), cure)
 }
 
 fn bad_call(field: &str, why: &str) -> Problem {

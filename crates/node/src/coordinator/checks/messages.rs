@@ -6,7 +6,7 @@ use handfast_wire::{self as wire, BranchKind};
 
 use super::{
     Rules,
-    calls::{check_kind, check_word, of_prepared, wrong},
+    calls::{check_kind, check_no_form, check_word, of_prepared, wrong},
 };
 use crate::{problem::Problem, template::PUBLISH};
 
@@ -70,6 +70,9 @@ impl Rules {
             return wrong(format!("`{name}` is a broker, and the branch has no message"), CURE);
         }
         check_kind(branch)?;
+        if let Some(message) = branch.message.as_ref().filter(|_| has_replies.is_none()) {
+            check_no_form("message", message)?;
+        }
         if branch.kind == Some(BranchKind::Step) && has_replies != Some(true) {
             let cure = format!("Set `resources.{name}.replies` to a destination at the broker.");
             return wrong(
