@@ -24,6 +24,7 @@ const shows = (locator, text) => locator.filter({ hasText: text }).waitFor();
 it("a message to a broker is edited, and keeps its other fields", async (tab) => {
   const { page, open, stage, axe } = tab;
   const message = { type: "Placed", correlationid: "A-1", causationid: "e-1", data: MARKUP };
+  Object.assign(message, { format: "binary", key: "k-1", headers: { tenant: "é" } });
   const branches = [
     { name: "tell", resource: "bus", kind: "deliver", message: { ...message, to: "odrers" } },
   ];
@@ -73,4 +74,6 @@ it("groups show a subscription's trouble, and a loop", async ({ page, open, sees
   await shows(page.getByRole("row", { name: /^stock-1/ }), /Parked.*a loop: .*PriceChanged/);
   await open("/");
   await sees("prices has stopped a loop");
+  const lags = page.getByRole("table", { name: "Subscriptions" });
+  await shows(lags.getByRole("row"), /^relay\s*[1-9]/);
 });

@@ -6,6 +6,7 @@
 mod action;
 mod definitions;
 mod follower;
+mod inputs;
 mod machine;
 mod open;
 mod runs;
@@ -46,6 +47,7 @@ struct Shared {
     sagas: Definitions,
     events: Events,
     groups: Groups,
+    inputs: inputs::Inputs,
     /// How long runs that have ended are kept.
     retention: Duration,
     repeats_max: u32,
@@ -72,6 +74,7 @@ impl Flows {
             sagas: sagas.clone(),
             events: events.clone(),
             groups: groups.clone(),
+            inputs: inputs::Inputs::of(config),
             retention: Duration::from_millis(config.retention_ms),
             repeats_max: config.loops_repeats_max,
             runs: OnceLock::new(),

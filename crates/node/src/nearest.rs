@@ -6,12 +6,14 @@ const WORD_BYTES_MAX: usize = 256;
 /// The candidate nearest to `word`, unless all are too different.
 pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let far = (word.chars().count() / 3).max(2);
+    // People seldom mistype the last letter.
+    let ends_otherwise = |candidate: &str| candidate.chars().last() != word.chars().last();
     candidates
         .into_iter()
         .filter(|candidate| word.len().max(candidate.len()) <= WORD_BYTES_MAX)
         .map(|candidate| (strsim::damerau_levenshtein(word, candidate), candidate))
         .filter(|(distance, _)| *distance <= far)
-        .min()
+        .min_by_key(|(distance, candidate)| (*distance, ends_otherwise(candidate), *candidate))
         .map(|(_, candidate)| candidate)
 }
 

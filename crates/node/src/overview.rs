@@ -26,6 +26,7 @@ use self::{
     unknown_keys::UnknownKeys,
 };
 use crate::{
+    config::HELD_PREFIX,
     context::Context,
     coordinator::Coordinator,
     events::{groups::Groups, projections::Projections},
@@ -190,13 +191,11 @@ impl Shared {
             Ok(keys) => concerns.extend(keys),
             Err(why) => unchecked.push(format!("idempotency keys: {why}")),
         }
-        match self.of_groups(scope).await {
-            Ok(groups) => concerns.extend(groups),
-            Err(problem) => unchecked.push(format!("consumer groups: {}", problem.line())),
-        }
-        let failing = self.projections.failing().await.into_iter();
-        let failing = failing.filter(|(name, _)| scope.has_name(name));
-        unchecked.extend(failing.take(CONCERNS_MAX).map(of_projection));
+        let groups = self.of_groups(scope).await;
+        unchecked.extend(groups.as_ref().err().map(|it| format!("consumer groups: {}", it.line())));
+        let (of_groups, subscriptions) = groups.unwrap_or_default();
+        concerns.extend(of_groups);
+        unchecked.extend(self.of_projections(scope).await);
         let verdict = verdict(&concerns, &unchecked);
         let concerns_omitted = keep_worst(&mut concerns);
         for concern in concerns.iter_mut().filter(|it| it.kind == ConcernKind::ParkedKeys) {
@@ -219,12 +218,16 @@ impl Shared {
             concerns_omitted,
             unchecked,
             resources: resources.into_iter().map(load).collect(),
+            subscriptions,
             sample_ms: SAMPLE_EVERY.as_secs() * 1_000,
             samples: Vec::new(),
         })
     }
 
-    async fn of_groups(&self, scope: &Scope) -> Result<Vec<wire::Concern>, Problem> {
+    async fn of_groups(
+        &self,
+        scope: &Scope,
+    ) -> Result<(Vec<wire::Concern>, Vec<wire::SubscriptionLag>), Problem> {
         let all = wire::GroupFilter { limit: Some(GROUPS_MAX), ..wire::GroupFilter::default() };
         let mut concerns = Vec::new();
         let groups = self.groups.within(scope).list(all).await?.groups;
@@ -238,6 +241,7 @@ impl Shared {
         loops.retain(|it| {
             scope.is_all() || groups.iter().any(|group| it.group.as_ref() == Some(&group.name))
         });
+        let lags = groups.iter().filter(|group| group.subscription).map(lag_of).collect();
         for group in groups {
             let blocked = group.trouble.map(|why| concern(ConcernKind::GroupBlocked, &why, 1));
             let parked = (group.parked > 0).then(|| {
@@ -247,7 +251,13 @@ impl Shared {
             concerns.extend(blocked.into_iter().chain(parked).map(named));
         }
         concerns.extend(loops);
-        Ok(concerns)
+        Ok((concerns, lags))
+    }
+
+    async fn of_projections(&self, scope: &Scope) -> Vec<String> {
+        let failing = self.projections.failing().await.into_iter();
+        let failing = failing.filter(|(name, _)| scope.has_name(name));
+        failing.take(CONCERNS_MAX).map(of_projection).collect()
     }
 
     /// Adds examples of a group's parked keys, and what the worker said of the first.
@@ -263,6 +273,14 @@ impl Shared {
         }
         concern.examples = failing.into_iter().take(EXAMPLES).map(|key| key.key).collect();
     }
+}
+
+fn lag_of(group: &wire::ConsumerGroup) -> wire::SubscriptionLag {
+    let mut shown = wire::SubscriptionLag::default();
+    let is_at_broker = group.settings.prefix.starts_with(HELD_PREFIX);
+    shown.lag = if is_at_broker { group.broker_lag } else { Some(group.lag) };
+    shown.name.clone_from(&group.name);
+    shown
 }
 
 /// The resources and transactions of which nothing is known.

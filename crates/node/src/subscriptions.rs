@@ -7,12 +7,18 @@
 
 mod actions;
 mod appends;
+mod attributes;
 mod consumer;
+mod converters;
+mod given_ids;
 mod group;
 mod held;
+mod lag;
 mod message;
+mod notes;
 mod numbers;
 mod overflow;
+mod pace;
 mod relay;
 mod runs;
 mod subscriber;
@@ -58,7 +64,7 @@ impl Subscriptions {
         (transactions, sagas, events, groups): (&Transactions, &Definitions, &Events, &Groups),
     ) -> Self {
         let (coordinator, counts) = (transactions.coordinator(), Counts::default());
-        let mut tasks = Vec::new();
+        let (mut tasks, notes) = (Vec::new(), notes::Notes::new(context));
         groups.set_repeats_max(config.loops_repeats_max);
         let users = config.subscriptions.iter().filter_map(|settings| match &settings.action {
             Action::Run { saga, .. } => Some((settings.name.clone(), saga.clone())),
@@ -75,6 +81,7 @@ impl Subscriptions {
                 events: events.clone(),
                 groups: groups.clone(),
                 counts: counts.clone(),
+                notes: notes.clone(),
                 parking: tokio::sync::Mutex::default(),
             });
             if let Action::Publish { broker, to } = &settings.action

@@ -54,6 +54,7 @@ pub(crate) const STATE_FILES: &[(&str, &str)] = &[
     (Collection::RESTORED, RESTORED),
     (Collection::RESUMED, "resumed.json"),
     (Collection::RETENTION_CLOCK, "events/retention/clock"),
+    (Collection::SUBSCRIPTIONS, "subscriptions.json"),
 ];
 
 /// A data directory that this process owns.

@@ -10,7 +10,7 @@ use std::{
 use handfast_log::{Documents, LogError, fault::fault, files::replace};
 use parking_lot::RwLock;
 
-use crate::{contract::check_document_name, parts::closed};
+use crate::{Collection, contract::check_document_name, parts::closed};
 
 /// Where the file of a document is.
 #[derive(Clone, Copy)]
@@ -87,7 +87,12 @@ impl Files {
         if *is_closed {
             return Err(closed(self.dir.display().to_string()));
         }
-        change(&path, matches!(self.layout, Layout::Durable { .. })).map_err(fault("write", &path))
+        let is_durable = match self.layout {
+            Layout::Durable { .. } => true,
+            Layout::Spread => false,
+            Layout::Fixed(_) => name == Collection::SUBSCRIPTIONS,
+        };
+        change(&path, is_durable).map_err(fault("write", &path))
     }
 
     fn spread_names(&self, after: &str, limit: usize) -> io::Result<Vec<String>> {

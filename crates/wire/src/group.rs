@@ -134,8 +134,12 @@ pub struct ConsumerGroup {
     /// All events up to this position are handled, but for those of keys that are or were parked.
     pub position: u64,
     /// The number of events in the store after `position`, including those that are not for this
-    /// group.
+    /// group. For a subscription to a broker, `broker_lag` is added.
     pub lag: u64,
+    /// For a subscription to a broker: the messages that wait there. Absent while the broker does
+    /// not tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub broker_lag: Option<u64>,
     /// The events that workers have now.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leases: Vec<GroupLease>,

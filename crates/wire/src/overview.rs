@@ -40,10 +40,26 @@ pub struct Overview {
     pub unchecked: Vec<String>,
     /// All resources.
     pub resources: Vec<ResourceLoad>,
+    /// All subscriptions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub subscriptions: Vec<SubscriptionLag>,
     /// The time between two samples, in milliseconds.
     pub sample_ms: u64,
     /// The last hour, the oldest first.
     pub samples: Vec<Sample>,
+}
+
+/// How far a subscription is behind.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[non_exhaustive]
+pub struct SubscriptionLag {
+    /// Its name, which is also that of its group.
+    pub name: String,
+    /// The messages that wait at its broker, or the later events of the store. Absent while the
+    /// broker does not tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lag: Option<u64>,
 }
 
 /// Whether everything is well.

@@ -739,6 +739,11 @@ export type ConcernKind = "mixed" | "stuck" | "retrying" | "down" | "unfit" | "l
 
 /** A consumer group. */
 export type ConsumerGroup = {
+  /**
+   * For a subscription to a broker: the messages that wait there. Absent while the broker does
+   * not tell.
+   */
+  broker_lag?: number;
   /** When it was created, in milliseconds since 1970. */
   created_at_ms: number;
   /**
@@ -748,7 +753,7 @@ export type ConsumerGroup = {
   failing?: Array<FailingKey>;
   /**
    * The number of events in the store after `position`, including those that are not for this
-   * group.
+   * group. For a subscription to a broker, `broker_lag` is added.
    */
   lag: number;
   /** The events that workers have now. */
@@ -1695,7 +1700,7 @@ export type LostPart = {
 };
 
 /**
- * The message of a delivery, or a command: a CloudEvent 1.0 in structured mode.
+ * The message of a delivery, or a command: a CloudEvent 1.0, unless `format` says otherwise.
  *
  * Its `id` is `<gid>/<branch>`, so that a receiver can recognise a duplicate. Its `source` is
  * `/handfast/<cluster>`.
@@ -1710,6 +1715,15 @@ export type Message = {
   correlationid?: string;
   /** The data of the event. It can contain `{{branch.field}}`, like the body of a call. */
   data?: unknown;
+  /** At a broker: how it is written; default `structured`. */
+  format?: MessageFormat;
+  /** At a broker: further headers. Their values can contain `{{branch.field}}`. */
+  headers?: Record<string, string>;
+  /**
+   * At a broker: its key; default the `order_key` of a delivery, and the gid for a command. It
+   * can contain `{{branch.field}}`.
+   */
+  key?: string;
   /** At a service: the path to which the message is posted; default `/`. */
   path?: string;
   /** What it happened to. */
@@ -1719,9 +1733,12 @@ export type Message = {
    * contain `{{branch.field}}`.
    */
   to?: string;
-  /** What happened, such as `com.example.order.placed`. */
-  type: string;
+  /** What happened, such as `com.example.order.placed`. Only the format `plain` needs none. */
+  type?: string;
 };
+
+/** How a message is written at a broker. */
+export type MessageFormat = "structured" | "binary" | "plain";
 
 /** Messages from peers. */
 export type Messages = {
@@ -1833,6 +1850,8 @@ export type Overview = {
   samples: Array<Sample>;
   /** When this node began to run the transactions. It has no samples from before. */
   started_at_ms: number;
+  /** All subscriptions. */
+  subscriptions?: Array<SubscriptionLag>;
   /** What could not be looked at, and why. The verdict is not `well` then. */
   unchecked: Array<string>;
   /** Whether everything is well. */
@@ -2867,6 +2886,17 @@ export type Subject = {
   /** When its key was made, in milliseconds since 1970. Absent if it has none. */
   key_since_ms?: number;
   /** Its name, such as `customer-7`. */
+  name: string;
+};
+
+/** How far a subscription is behind. */
+export type SubscriptionLag = {
+  /**
+   * The messages that wait at its broker, or the later events of the store. Absent while the
+   * broker does not tell.
+   */
+  lag?: number;
+  /** Its name, which is also that of its group. */
   name: string;
 };
 

@@ -56,7 +56,18 @@ fn page(overview: &Overview, has_rates: bool) -> String {
     }
     let head = ["RESOURCE", "HEALTH", "CALLS/S", "P50", "P99", "PREPARED", "OLDEST IN DOUBT"];
     let rows: Vec<_> = overview.resources.iter().map(|load| row(load, has_rates)).collect();
-    format!("{page}\n{}\n{}", counts(overview, has_rates), table(&head, &rows))
+    let (counts, subscriptions) = (counts(overview, has_rates), subscriptions(overview));
+    format!("{page}\n{counts}\n{}{subscriptions}", table(&head, &rows))
+}
+
+fn subscriptions(overview: &Overview) -> String {
+    let rows = overview.subscriptions.iter().map(|one| {
+        vec![clean(&one.name), one.lag.map_or_else(|| "unknown".into(), |lag| lag.to_string())]
+    });
+    match &rows.collect::<Vec<_>>()[..] {
+        [] => String::new(),
+        rows => format!("\n{}", table(&["SUBSCRIPTION", "LAG"], rows)),
+    }
 }
 
 fn title(concern: &Concern) -> String {

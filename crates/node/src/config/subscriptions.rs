@@ -1,5 +1,6 @@
 //! The settings of subscriptions, and their checks.
 
+mod formats;
 mod loops;
 
 use handfast_core::id::check_name;
@@ -9,6 +10,7 @@ use handfast_wire::{
     template::{Piece, constant, pieces},
 };
 
+use self::formats::{Attributes, Relayed};
 use super::{Resource, layers::Layers};
 use crate::nearest::nearest;
 
@@ -22,6 +24,8 @@ const SUBSCRIPTIONS_MAX: usize = 100;
 const ACTIONS: [&str; 4] = ["run", "signal", "append", "publish"];
 /// What templates can name.
 const ROOTS: [&str; 6] = ["id", "type", "source", "subject", "correlationid", "data"];
+/// What they can also name of a broker's message.
+const BROKER_ROOTS: [&str; 3] = ["key", "headers", "properties"];
 
 /// A subscription: which messages the node reads, and what it does with each.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +44,10 @@ pub struct Subscription {
     pub attempts: u32,
     /// What is done with each message.
     pub action: Action,
+    /// Where a broker's messages have their attributes.
+    pub(crate) attributes: Attributes,
+    /// How a relay writes its messages.
+    pub(crate) relayed: Relayed,
 }
 
 /// What a subscription does with each message.
@@ -124,8 +132,20 @@ impl Reader<'_> {
         let start = self.from.parsed(&self.key("start"), |text| start(text, broker.is_none()));
         let attempts = u32::try_from(self.from.number(&self.key("attempts"))).unwrap_or(u32::MAX);
         let action = self.action(broker.is_none())?;
+        let (attributes, relayed) = (self.attributes(broker.is_none()), self.relayed(&action));
         let name = self.name.into();
-        resource.map(|_| Subscription { name, broker, from, types, start, attempts, action })
+        resource?;
+        Some(Subscription {
+            name,
+            broker,
+            from,
+            types,
+            start,
+            attempts,
+            action,
+            attributes,
+            relayed,
+        })
     }
 
     fn action(&mut self, reads_store: bool) -> Option<Action> {
@@ -145,7 +165,9 @@ impl Reader<'_> {
         if let ("run" | "signal", Err(why)) = (field, check_name(&value)) {
             self.fault(field, why.to_string());
         }
-        ["gid", "append", "to"].into_iter().for_each(|field| self.check_template(field));
+        for field in ["gid", "append", "to"] {
+            self.text(field).inspect(|text| self.check_template(field, text, reads_store));
+        }
         Some(match field {
             "run" => Action::Run { saga: value, gid: self.text("gid") },
             "signal" => {
@@ -189,16 +211,15 @@ impl Reader<'_> {
         there.find(|one| one.replies.as_ref().is_some_and(is_read)).map(|one| one.name.clone())
     }
 
-    fn check_template(&mut self, field: &str) {
-        let Some(text) = self.text(field) else { return };
-        let pieces = match pieces(&text) {
+    fn check_template(&mut self, field: &str, text: &str, reads_store: bool) {
+        let pieces = match pieces(text) {
             Ok(pieces) => pieces,
             Err(why) => return self.fault(field, why),
         };
-        if field == "gid" && constant(&text).is_some() {
+        if field == "gid" && constant(text).is_some() {
             self.fault(field, "all messages would get this gid: use a value of the message");
         }
-        if field == "append" && fixed_prefix(&text).0.starts_with(HELD_PREFIX) {
+        if field == "append" && fixed_prefix(text).0.starts_with(HELD_PREFIX) {
             self.fault(
                 field,
                 format!("streams that begin with `{HELD_PREFIX}` are the node's own"),
@@ -208,9 +229,17 @@ impl Reader<'_> {
             match piece {
                 Piece::Name(name) if name.root == "data" => {}
                 Piece::Name(name) if name.path.is_empty() && ROOTS.contains(&name.root) => {}
+                Piece::Name(name) if !reads_store && name.root == "key" => {}
+                Piece::Name(name)
+                    if !reads_store
+                        && BROKER_ROOTS.contains(&name.root)
+                        && !name.path.is_empty() => {}
                 Piece::Name(name) => {
                     let known = ROOTS.join("`, `");
-                    self.fault(field, format!("a message has no `{name}`: use `{known}.FIELD`"));
+                    let more =
+                        if reads_store { "" } else { ", `key`, `headers.NAME`, `properties.NAME`" };
+                    let why = format!("a message has no `{name}`: use `{known}.FIELD`{more}");
+                    self.fault(field, why);
                 }
                 Piece::Text(text) if field == "append" && !text.is_empty() => {
                     if let Err(invalid) = limits::name("", text) {

@@ -17,5 +17,5 @@ mod view;
 pub use self::service::Groups;
 pub(crate) use self::{
     loops::Seen,
-    subscribed::{MOVING_SUFFIX, Side},
+    subscribed::{AtBroker, MOVING_SUFFIX, Side},
 };

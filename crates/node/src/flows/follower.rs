@@ -2,6 +2,7 @@
 //!
 //! Only the follower makes a run overdue, and only after the runs have taken all that the store
 //! held at that moment. So an event that is stored is never missed, however long the backlog is.
+//! The same holds for a message that waits at a broker for one of the flow's [`super::inputs`].
 
 use std::{
     sync::Arc,
@@ -32,6 +33,8 @@ const GAP_MS: u64 = 5_000;
 /// How long an append that is prepared may hold deadlines back, and how often it is looked for.
 const PREPARED_MS_MAX: u64 = 60_000;
 const PREPARED_AGAIN: Duration = Duration::from_millis(100);
+/// How often a deadline that has passed looks whether the subscriptions have read up to it.
+const INPUT_AGAIN: Duration = Duration::from_millis(100);
 
 struct Follower {
     flows: Flows,
@@ -87,11 +90,18 @@ impl Follower {
         now_ms
     }
 
+    /// The latest time of which the store has all events and messages, once it has settled.
+    fn read_up_to_ms(&mut self) -> u64 {
+        // An event of this millisecond may still come.
+        let now_ms = self.look_at_clock().saturating_sub(1);
+        let input = self.flows.slowest_input(&self.flow.state.lock().stored.definition);
+        input.map_or(now_ms, |(read_ms, _)| read_ms.min(now_ms))
+    }
+
     /// Reads all that is stored, ends the waits that are over, and waits for more to do.
     async fn round(&mut self) -> Result<(), Problem> {
         self.flows.0.context.ownership.check().await?;
-        // An event of this millisecond may still come.
-        let now_ms = self.look_at_clock().saturating_sub(1);
+        let now_ms = self.read_up_to_ms();
         let (events, mut known_ms) = (self.flows.0.events.clone(), None);
         if self.wait_for_deadline(now_ms).is_zero() {
             events.settle().await?;
@@ -107,14 +117,19 @@ impl Follower {
                 self.grace_until = self.grace_until.max(Instant::now() + PREPARED_AGAIN);
             }
         }
-        let now_ms = self.look_at_clock().saturating_sub(1);
+        let now_ms = self.read_up_to_ms();
         timeout(self.wait_for_deadline(now_ms), events.after(read_to)).await.unwrap_or(Ok(()))
     }
 
     /// The time until a run may become overdue, but at most a tick.
     fn wait_for_deadline(&self, now_ms: u64) -> Duration {
         let due_ms = self.flow.state.lock().next_due_ms().filter(|_| !self.flows.is_on_hold());
-        let wait = due_ms.map_or(TICK, |ms| Duration::from_millis(ms.saturating_sub(now_ms)));
+        let wait = match due_ms {
+            None => TICK,
+            Some(due_ms) if due_ms <= now_ms => Duration::ZERO,
+            Some(due_ms) if due_ms < self.seen_ms => INPUT_AGAIN,
+            Some(due_ms) => Duration::from_millis(due_ms + 1 - self.seen_ms),
+        };
         wait.max(self.grace_until.saturating_duration_since(Instant::now())).min(TICK)
     }
 

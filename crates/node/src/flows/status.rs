@@ -77,7 +77,7 @@ impl Flows {
             .failing
             .first_key_value()
             .map(|(run, why)| format!("the action for {:?} fails: {why}", correlationid(run)));
-        state.trouble.clone().or(held).or(failing)
+        state.trouble.clone().or(held).or_else(|| self.unread_input(state)).or(failing)
     }
 
     /// Whether open runs are still being loaded, so that the concerns may lack some.

@@ -70,10 +70,13 @@ impl Subscriber {
     }
 
     fn event(&self, stream: &str, id: String, message: &Message) -> wire::NewEvent {
+        let trace = message.trace();
         let metadata = [
             ("source", Some(&*message.source)),
             ("correlationid", message.correlationid.as_deref()),
             ("causationid", message.causationid.as_deref()),
+            ("traceparent", Some(&*trace.parent).filter(|it| !it.is_empty())),
+            ("tracestate", Some(&*trace.state).filter(|it| !it.is_empty())),
             ("subscription", Some(self.name())),
         ];
         let given = |(name, value): (&str, Option<&str>)| Some((name.into(), Value::from(value?)));

@@ -1,5 +1,7 @@
 //! The consumer group of a subscription.
 
+use std::time::Duration;
+
 use handfast_wire::{self as wire, GroupRetry, GroupSettings, GroupStart};
 
 use super::{
@@ -16,7 +18,7 @@ use crate::{
 const PAUSES_MS: (u64, u64) = (200, 51_200);
 /// Leases need no renewing: the node is the only worker, and ends them when it joins again.
 const LEASE_MS: u64 = 24 * 60 * 60 * 1_000;
-const WAIT_MS: u64 = 60_000;
+const WAIT: Duration = Duration::from_secs(60);
 const WORKER: &str = "the node";
 
 impl Subscriber {
@@ -94,10 +96,10 @@ impl Subscriber {
         GroupSettings { prefix, types, from, retry, ..GroupSettings::default() }
     }
 
-    /// Whether the group is known to be there, with the present settings.
-    pub(super) async fn has_group(&self) -> bool {
-        let group = self.group(self.name()).await.ok().flatten();
-        group.is_some_and(|group| group.settings == self.wanted(Some(group.settings.from)))
+    /// When the group was created, if it is known to be there with the present settings.
+    pub(super) async fn group_created_at_ms(&self) -> Option<u64> {
+        let group = self.group(self.name()).await.ok()??;
+        (group.settings == self.wanted(Some(group.settings.from))).then_some(group.created_at_ms)
     }
 
     async fn group(&self, name: &str) -> Result<Option<wire::ConsumerGroup>, Problem> {
@@ -113,18 +115,27 @@ impl Subscriber {
         limit: usize,
     ) -> Result<(String, Vec<wire::TakenEvent>), Problem> {
         loop {
-            let take = wire::TakeEvents {
-                worker: WORKER.into(),
-                limit: Some(limit),
-                wait_ms: Some(WAIT_MS),
-                lease_ms: Some(LEASE_MS),
-                ..wire::TakeEvents::default()
-            };
-            let taken = self.groups.take_reserved(self.name(), take).await?;
-            if let Some(lease) = taken.lease {
-                return Ok((lease, taken.events));
+            if let Some(taken) = self.take_within(limit, WAIT).await? {
+                return Ok(taken);
             }
         }
+    }
+
+    /// The next events with their lease, if some come within this time.
+    pub(super) async fn take_within(
+        &self,
+        limit: usize,
+        wait: Duration,
+    ) -> Result<Option<(String, Vec<wire::TakenEvent>)>, Problem> {
+        let take = wire::TakeEvents {
+            worker: WORKER.into(),
+            limit: Some(limit),
+            wait_ms: wait.as_millis().try_into().ok(),
+            lease_ms: Some(LEASE_MS),
+            ..wire::TakeEvents::default()
+        };
+        let taken = self.groups.take_reserved(self.name(), take).await?;
+        Ok(taken.lease.map(|lease| (lease, taken.events)))
     }
 
     /// Acknowledges events. With `release`, the others of the lease are handed out again.

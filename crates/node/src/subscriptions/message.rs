@@ -1,6 +1,6 @@
 //! Reads messages: CloudEvents in structured and binary mode, plain JSON, and stored events.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use handfast_brokers::Incoming;
@@ -13,7 +13,8 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
 
-use crate::events::groups::Seen;
+use super::converters::{connect_payload, unwrapped};
+use crate::{coordinator::checks::Trace, events::groups::Seen};
 
 /// How the headers of binary mode begin: in Kafka, in NATS and HTTP, and twice in AMQP.
 const PREFIXES: [&str; 4] = ["ce_", "ce-", "cloudEvents_", "cloudEvents:"];
@@ -37,8 +38,15 @@ pub(super) struct Message {
     pub correlationid: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub causationid: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub traceparent: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tracestate: Option<String>,
     #[serde(skip_serializing_if = "RawJson::is_null")]
     pub data: RawJson,
+    /// As it came from a broker, for templates.
+    #[serde(skip)]
+    pub received: Option<Arc<Incoming>>,
 }
 
 type Fields<'a> = BTreeMap<String, &'a RawValue>;
@@ -47,6 +55,16 @@ impl Message {
     /// Reads a broker's message. `origin` is the source of plain JSON. If there are `types`, the
     /// data of CloudEvents of other types is left out: it need not be JSON.
     pub fn read(incoming: &Incoming, origin: &str, types: &[String]) -> Result<Self, String> {
+        let mut message = Self::in_its_mode(incoming, origin, types)?;
+        // The header is of the last hop, and an event's attribute of its first.
+        if let Some(traceparent) = incoming.header("traceparent") {
+            message.traceparent = Some(traceparent.into());
+            message.tracestate = incoming.header("tracestate").map(Into::into);
+        }
+        Ok(message)
+    }
+
+    fn in_its_mode(incoming: &Incoming, origin: &str, types: &[String]) -> Result<Self, String> {
         let media = incoming.content_type.as_deref().or(incoming.header("content-type"));
         let media = media.unwrap_or_default().to_ascii_lowercase();
         if media.starts_with("application/cloudevents-batch") {
@@ -93,7 +111,10 @@ impl Message {
             time: attribute("time"),
             correlationid: attribute("correlationid"),
             causationid: attribute("causationid"),
+            traceparent: attribute("traceparent"),
+            tracestate: attribute("tracestate"),
             data: if is_wanted { data? } else { RawJson::default() },
+            received: None,
         })
     }
 
@@ -108,8 +129,16 @@ impl Message {
             time: event.time,
             correlationid: text_in(&metadata, "correlationid"),
             causationid: text_in(&metadata, "causationid"),
+            traceparent: text_in(&metadata, "traceparent"),
+            tracestate: text_in(&metadata, "tracestate"),
             data: event.data,
+            received: None,
         }
+    }
+
+    /// Its trace context, without what is not valid.
+    pub fn trace(&self) -> Trace {
+        Trace::of_texts(self.traceparent.as_deref(), self.tracestate.as_deref())
     }
 
     /// What it says about its cause.
@@ -145,12 +174,29 @@ impl Message {
             "source" => Some(self.source.clone()),
             "type" => self.kind.clone(),
             "subject" => self.subject.clone(),
-            "correlationid" => self.correlationid.clone(),
-            _ => scalar(
-                name.path.iter().try_fold(self.data.text(), |json, part| within(json, part))?,
-            ),
+            // A message without a correlation or a cause is the first of its matter.
+            "correlationid" => (self.correlationid.clone())
+                .or_else(|| self.causationid.is_none().then(|| self.id.clone())),
+            "key" => unwrapped(self.received.as_ref()?.key.as_ref()?, &name.path),
+            "headers" => unwrapped(self.received.as_ref()?.header(&name.path.join("."))?, &[]),
+            "properties" => {
+                let mut all = self.received.as_ref()?.properties.iter();
+                all.find(|(there, _)| [there] == *name.path).map(|(_, value)| value.clone())
+            }
+            _ => at_path(self.data.text(), &name.path).or_else(|| self.in_envelope(&name.path)),
         }
     }
+
+    /// The value at a path in the body, if the data was taken out of an envelope.
+    fn in_envelope(&self, path: &[&str]) -> Option<String> {
+        let body = json(&self.received.as_ref()?.body).ok()?;
+        connect_payload(body.text()).filter(|payload| *payload == self.data)?;
+        at_path(body.text(), path)
+    }
+}
+
+pub(super) fn at_path(json: &str, path: &[&str]) -> Option<String> {
+    scalar(path.iter().try_fold(json, |json, part| within(json, part))?)
 }
 
 /// Whether it only tells Kafka's compaction to forget its key, as Debezium's do.
@@ -163,7 +209,8 @@ fn binary_prefix(incoming: &Incoming) -> Option<&'static str> {
     PREFIXES.into_iter().find(|prefix| incoming.header(&format!("{prefix}specversion")).is_some())
 }
 
-/// The id of a message that has none of its own.
+/// The id of a message that has none of its own. Only one that an earlier release has held can lack
+/// a place, and keeps the id that it had then.
 pub(super) fn given_id(incoming: &Incoming) -> String {
     let given = [&incoming.id, &incoming.place].into_iter().flatten().find(|id| !id.is_empty());
     given.cloned().unwrap_or_else(|| digest(&[&incoming.body]))
@@ -186,8 +233,10 @@ pub(super) fn field(json: &RawJson, name: &str) -> Option<String> {
 
 fn header(incoming: &Incoming, prefix: &str, name: &str) -> Option<String> {
     let value = incoming.header(&format!("{prefix}{name}"))?;
-    // Only the bindings with this prefix encode their values.
-    let decoded = percent_decode_str(value).decode_utf8().ok().filter(|_| prefix == "ce-");
+    // The bindings with this prefix encode their values, except that for RabbitMQ.
+    let is_routed = incoming.properties.iter().any(|(name, _)| name == "routing_key");
+    let is_encoded = prefix == "ce-" && !is_routed;
+    let decoded = percent_decode_str(value).decode_utf8().ok().filter(|_| is_encoded);
     Some(decoded.map_or_else(|| value.into(), Into::into))
 }
 
@@ -222,7 +271,7 @@ fn structured_data(fields: &Fields<'_>) -> Result<RawJson, String> {
 }
 
 /// The fields of an object; none for other JSON.
-fn fields(json: &str) -> Fields<'_> {
+pub(super) fn fields(json: &str) -> Fields<'_> {
     serde_json::from_str(json).unwrap_or_default()
 }
 

@@ -15,7 +15,6 @@ use super::{
 use crate::{
     config::Action,
     context::Unlimited,
-    coordinator::checks::Trace,
     events::EVENTS,
     problem::{Problem, codes},
     sagas::Caused,
@@ -94,7 +93,7 @@ impl Subscriber {
         input: &Value,
         message: &Message,
     ) -> Result<(), Problem> {
-        let (input, trace) = (Some(input.clone()), Trace::default());
+        let (input, trace) = (Some(input.clone()), message.trace());
         let wanted = wire::RunSaga { gid: Some(gid.into()), input, ..wire::RunSaga::default() };
         // A message without a correlation is the first of its matter.
         let correlationid = message.correlationid.clone().or_else(|| Some(message.id.clone()));

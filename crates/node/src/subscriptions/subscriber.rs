@@ -7,7 +7,7 @@ use handfast_wire as wire;
 use prometheus_client::metrics::{counter::Counter, family::Family};
 use tokio::sync::oneshot;
 
-use super::message::Message;
+use super::{attributes, message::Message, notes::Notes};
 use crate::{
     config::Subscription,
     context::Context,
@@ -37,6 +37,7 @@ pub(super) struct Subscriber {
     pub events: Events,
     pub groups: Groups,
     pub counts: Counts,
+    pub notes: Notes,
     /// Held while a broker's message is given one of the keys that the group can park.
     pub parking: tokio::sync::Mutex<()>,
 }
@@ -112,7 +113,7 @@ impl Subscriber {
 
     /// Reads a message of the subscription's broker.
     pub fn read(&self, incoming: &Incoming) -> Result<Message, String> {
-        Message::read(incoming, &self.origin(), &self.settings.types)
+        attributes::read(incoming, &self.origin(), &self.settings)
     }
 
     /// The source of plain JSON.

@@ -65,6 +65,9 @@ fn every_mode_gives_the_same_message_and_damage_is_no_panic() {
         let (text, number) = (random.text(), random.number());
         let data = format!("{{\"t\": {}, \"n\": [0, {number}]}}", json!(text));
         let message = Message {
+            traceparent: None,
+            tracestate: None,
+            received: None,
             id: random.text(),
             source: random.text(),
             kind: Some(random.text()),

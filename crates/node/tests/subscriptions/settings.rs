@@ -51,6 +51,29 @@ fn all_faults_are_told_at_once() {
 }
 
 #[test]
+fn settings_for_formats_must_fit_their_subscription() {
+    let found = faults(
+        "a = { resource = 'bus', from = 'in', run = 's', id = 'one', type = '{{headers}}' }
+         b = { resource = 'events', from = 'x', append = 'y-{{key}}', id = '{{id}}', key = 'k' }
+         c = { resource = 'events', publish = 'bus', to = 'o', format = 'xml', headers = 'a' }
+         d = { resource = 'events', publish = 'bus', to = 'o', headers = 'CC: {{type}}' }
+         e = { resource = 'bus', from = 'in', run = 's', type = 'Placed' }",
+    );
+    let wanted = [
+        "a.id: all messages would count as one",
+        "a.type: a message has no `headers`",
+        "b.append: a message has no `key`",
+        "b.id: only at a broker",
+        "b.key: only for `publish`",
+        "c.format: not one of",
+        "c.headers: \"a\" is no `name: value`",
+        "d.headers: the node or the broker sets the header `CC`",
+        "e.type: all messages would get this type",
+    ];
+    assert_each(&found, &wanted);
+}
+
+#[test]
 fn a_subscription_must_not_feed_itself() {
     let copy = |from: &str, to: &str| {
         faults(&format!("a = {{ resource = 'events', from = '{from}', append = '{to}' }}"))

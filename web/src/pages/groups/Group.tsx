@@ -140,7 +140,15 @@ function Details({ group }: { group: ConsumerGroup }) {
     <>
       <Troubles group={group} />
       <div class="stats">
-        <Stat label="Lag" value={count(group.lag)} hint="later events, of any type" />
+        <Stat
+          label="Lag"
+          value={count(group.lag)}
+          hint={
+            group.broker_lag == null
+              ? "later events, of any type"
+              : `${count(group.broker_lag)} at the broker`
+          }
+        />
         <Stat
           label="Position"
           value={count(group.position)}

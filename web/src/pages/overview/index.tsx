@@ -8,6 +8,7 @@ import { useOverview } from "./history";
 import { Nodes } from "./Nodes";
 import { Resources } from "./Resources";
 import { Stages } from "./Stages";
+import { Subscriptions } from "./Subscriptions";
 import { Verdict } from "./Verdict";
 import "./overview.css";
 
@@ -27,6 +28,7 @@ export function OverviewPage() {
             <Concerns overview={overview} onDone={live.refresh} />
             <Stages overview={overview} />
             <Resources resources={overview.resources} />
+            {overview.subscriptions && <Subscriptions all={overview.subscriptions} />}
             <Charts overview={overview} />
           </>
         )}

@@ -33,13 +33,16 @@ pub fn list(page: &GroupPage) -> String {
 }
 
 pub fn group(group: &ConsumerGroup) -> String {
-    let (now, lag) = (now_ms(), group.lag);
+    let (now, lag) = (now_ms(), group.lag.saturating_sub(group.broker_lag.unwrap_or(0)));
     let mut text = format!("{}: {}\n\n", clean(&group.name), clean(&events(&group.settings)));
     let _ = writeln!(text, "  created {}", ago(group.created_at_ms, now));
     let _ = match lag {
         0 => writeln!(text, "  position {}, at the end of the store", group.position),
         _ => writeln!(text, "  position {}, {lag} events behind the store", group.position),
     };
+    if let Some(waiting) = group.broker_lag {
+        let _ = writeln!(text, "  messages that wait at the broker: {waiting}");
+    }
     if group.resuming > 0 {
         let _ = writeln!(text, "  keys that catch up after failures: {}", group.resuming);
     }
@@ -100,6 +103,9 @@ fn failing_key(failing: &FailingKey, now: u64) -> Vec<String> {
 /// The events that are for the group, in words.
 fn events(settings: &GroupSettings) -> String {
     let GroupSettings { prefix, types, tags, key, .. } = settings;
+    if prefix.starts_with("handfast-held:") {
+        return "messages of a broker; those that failed or were slow are held as events".into();
+    }
     let mut text = match types.is_empty() {
         true => "all events".into(),
         false => types.join(", "),

@@ -1,6 +1,6 @@
 //! The settings of subscriptions.
 
-use super::{Setting, number, text};
+use super::{Setting, choice, number, text};
 
 pub(super) const SETTINGS: &[Setting] = &[
     text(
@@ -28,6 +28,24 @@ pub(super) const SETTINGS: &[Setting] = &[
         "`start`, `end`, or at `events` a position",
         "start",
         "The position of the first message. It applies only when the subscription first starts.",
+    ),
+    text(
+        "subscriptions.<name>.id",
+        "a template such as `{{headers.id}}`",
+        "",
+        "At a broker: the id of a message, by which its repeats are recognised.",
+    ),
+    text(
+        "subscriptions.<name>.type",
+        "a template such as `{{headers.eventType}}`",
+        "",
+        "At a broker: the type of a message.",
+    ),
+    text(
+        "subscriptions.<name>.correlationid",
+        "a template such as `{{key}}`",
+        "",
+        "At a broker: the correlation id of a message.",
     ),
     text(
         "subscriptions.<name>.run",
@@ -65,6 +83,31 @@ pub(super) const SETTINGS: &[Setting] = &[
         "a template such as `orders` or `orders.{{type}}`",
         "",
         "The topic, subject or queue for `publish`.",
+    ),
+    choice(
+        "subscriptions.<name>.format",
+        &["structured", "binary", "plain"],
+        "structured",
+        "For `publish`: a CloudEvent in structured or binary mode, or only the event's data.",
+    ),
+    text(
+        "subscriptions.<name>.key",
+        "a template such as `{{data.order}}`",
+        "",
+        "For `publish`: the key of a message. The default is the event's stream.",
+    ),
+    text(
+        "subscriptions.<name>.headers",
+        "lines such as `eventType: {{type}}`",
+        "",
+        "For `publish`: further headers of each message.",
+    ),
+    choice(
+        "subscriptions.<name>.unrouted",
+        &["skip", "park"],
+        "skip",
+        "For `publish` to an exchange of RabbitMQ, with a template in `to`: what becomes of an \
+         event that no queue is bound to.",
     ),
     number(
         "subscriptions.<name>.attempts",

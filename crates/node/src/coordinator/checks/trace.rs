@@ -28,6 +28,12 @@ impl Trace {
             _ => Self::default(),
         }
     }
+
+    /// Reads the context of a message.
+    pub(crate) fn of_texts(traceparent: Option<&str>, tracestate: Option<&str>) -> Self {
+        let with = |parent| Self { parent, state: state(tracestate.unwrap_or_default()) };
+        traceparent.and_then(parent).map(with).unwrap_or_default()
+    }
 }
 
 /// Checks a `traceparent`. Of a later version, only the parts that this version knows are kept.

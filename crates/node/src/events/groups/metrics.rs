@@ -41,7 +41,8 @@ impl Groups {
         let page = self.0.machines.visit(move |partition| {
             view::page(partition, (&filter, &Scope::ALL), GROUPS_MAX, last, now)
         });
-        for (place, group) in page.await.unwrap_or_default().groups.into_iter().enumerate() {
+        for (place, mut group) in page.await.unwrap_or_default().groups.into_iter().enumerate() {
+            self.add_broker_lag(&mut group);
             let of = Of { group: if place < METRICS_MAX { group.name } else { "(others)".into() } };
             let add = |to: &Family<Of, Gauge>, value: u64| {
                 to.get_or_create(&of).inc_by(i64::try_from(value).unwrap_or(i64::MAX));
@@ -49,7 +50,8 @@ impl Groups {
             add(&lag, group.lag);
             add(&now_parked, group.parked);
         }
-        metrics.register("group_lag", "Events of the store after a group's position", lag);
+        let help = "Events of the store after a group's position, and messages at its broker";
+        metrics.register("group_lag", help, lag);
         metrics.register("group_parked", "Parked keys of a group", now_parked);
     }
 }

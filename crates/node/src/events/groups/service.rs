@@ -23,6 +23,7 @@ use super::{
     checks,
     loops::Loops,
     parking::Retries,
+    subscribed::AtBroker,
     troubles::{Reading, Troubles},
     view,
 };
@@ -54,6 +55,8 @@ pub(super) struct Shared {
     pub troubles: Troubles,
     /// The groups of subscriptions.
     pub reserved: Mutex<BTreeSet<String>>,
+    /// Of the subscriptions to brokers.
+    pub at_brokers: Mutex<BTreeMap<String, AtBroker>>,
     pub loops: Loops,
     pub retries: Mutex<Retries>,
     /// Never on, since a group may deliver an event again. It only tells of a loss.
@@ -84,6 +87,7 @@ impl Groups {
             reads: Arc::new(Semaphore::new(READS_MAX)),
             troubles: Troubles::default(),
             reserved: Mutex::default(),
+            at_brokers: Mutex::default(),
             loops: Loops::default(),
             retries: Mutex::default(),
             hold,
@@ -259,6 +263,7 @@ impl Groups {
             return Err(view::refused(name, Answer::NoSuchGroup));
         };
         (group.trouble, group.subscription) = (self.trouble(&group)?, self.is_reserved(name));
+        self.add_broker_lag(&mut group);
         Ok(group)
     }
 
@@ -275,6 +280,7 @@ impl Groups {
         for group in &mut page.groups {
             group.trouble = self.trouble(group)?;
             group.subscription = self.is_reserved(&group.name);
+            self.add_broker_lag(group);
         }
         Ok(page)
     }

@@ -23,7 +23,30 @@ pub(crate) enum Side {
     Action,
 }
 
+/// How far a subscription has read its broker.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct AtBroker {
+    /// The messages that wait there; `None` if the broker does not tell.
+    pub waiting: Option<u64>,
+    /// It has handled or held all that the broker had at this time.
+    pub read_up_to_ms: u64,
+}
+
 impl Groups {
+    /// How far a subscription has read its broker.
+    pub(crate) fn at_broker(&self, name: &str) -> AtBroker {
+        self.0.at_brokers.lock().get(name).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn set_at_broker(&self, name: &str, at: AtBroker) {
+        self.0.at_brokers.lock().insert(name.into(), at);
+    }
+
+    pub(super) fn add_broker_lag(&self, group: &mut wire::ConsumerGroup) {
+        group.broker_lag = self.at_broker(&group.name).waiting;
+        group.lag += group.broker_lag.unwrap_or(0);
+    }
+
     /// From now on, nobody else takes this group's events or deletes it.
     pub(crate) fn reserve(&self, name: &str, is_reserved: bool) {
         let mut reserved = self.0.reserved.lock();
