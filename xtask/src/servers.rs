@@ -48,6 +48,8 @@ pub use self::{
 const READY_WITHIN: Duration = Duration::from_secs(60);
 /// How often a server is started, because its port may be taken after it was chosen.
 const TRIES: u32 = 3;
+/// A file that asks the task `servers` for a crash. It is removed when the server answers again.
+const CRASH: &str = "crash";
 
 /// What to start.
 pub struct Options {
@@ -183,10 +185,10 @@ pub fn run(keep: bool, wanted: Options) -> Result<()> {
     for (name, value) in servers.variables() {
         println!("export {name}='{value}'");
     }
-    eprintln!("running until Ctrl-C");
+    eprintln!("running until Ctrl-C; a file `{CRASH}` in a server's directory restarts it");
     let mut dead = None;
     interrupt.wait_while(|| {
-        dead = servers.0.iter_mut().find_map(|server| match server.process.ended() {
+        dead = servers.0.iter_mut().find_map(|server| match server.crash_if_asked() {
             Ok(None) => None,
             Ok(Some(status)) => Some(format!("{} ended: {status}", server.version)),
             Err(error) => Some(error.to_string()),
@@ -311,6 +313,17 @@ impl Server {
         // An error means that it has left no helper behind.
         let _ = kill_process_group(self.pid(), Signal::KILL);
         Ok(())
+    }
+
+    /// Returns how its process has ended, if it has without being asked.
+    fn crash_if_asked(&mut self) -> Result<Option<ExitStatus>> {
+        let wish = self.directory().join(CRASH);
+        if wish.exists() {
+            self.crash()?;
+            self.restart()?;
+            fs::remove_file(wish)?;
+        }
+        self.ended()
     }
 
     fn copy(&self, from: &str, to: &str) -> Result<()> {

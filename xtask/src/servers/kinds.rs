@@ -112,6 +112,8 @@ pub const POSTGRES: Kind = Kind {
             "fsync=on",
             "max_connections=300",
             "max_prepared_transactions=2500",
+            // For Debezium.
+            "wal_level=logical",
             // Else each of the tests' many connections loads it again.
             "shared_preload_libraries=plpgsql",
         ] {

@@ -98,13 +98,12 @@ impl Job {
 
     /// Whether it needs the optional server that has this word in the paths of its tests.
     pub fn needs(&self, word: &str) -> bool {
-        let Program::Rust { tests, .. } = &self.program else { return false };
-        tests.iter().any(|test| test.contains(word))
+        self.parts().iter().any(|test| test.contains(word))
     }
 
     /// Removes the tests with this word in their path, and returns whether any work is left.
     pub fn leave_out(&mut self, word: &str) -> bool {
-        let Program::Rust { tests, .. } = &mut self.program else { return true };
+        let Program::Rust { tests, .. } = &mut self.program else { return !self.needs(word) };
         tests.retain(|test| !test.contains(word));
         !tests.is_empty()
     }

@@ -3,7 +3,7 @@
 use super::{
     cluster,
     job::{Job, Program, Round},
-    scripts::SCRIPTS,
+    scripts::{SCRIPTS, Script},
     suites::Suite,
 };
 use crate::Result;
@@ -32,6 +32,7 @@ const ONLY_IN_ALL: Selection = &[
     ("cli-tests", "kill::sessions::"),
     ("cli-tests", "kill::waits::order::"),
     ("cli-tests", "kill::waits::transfer::"),
+    ("crates/brokers/clients/check", "tests/test_crashes.py"),
     ("sim-tests", ""),
 ];
 
@@ -138,7 +139,9 @@ pub fn check_selections(suites: &[Suite]) -> Result<()> {
     let cluster = cluster::MODULES.iter().map(|module| (cluster::SUITE, *module));
     for (name, start) in [ON_NEWEST, ONLY_IN_ALL, SLOW].concat().into_iter().chain(cluster) {
         let mut tests = suites.iter().filter(|it| it.name == name).flat_map(|it| &it.tests);
-        if !tests.any(|test| test.starts_with(start)) {
+        let files = SCRIPTS.iter().find(|script| script.path == name).map(Script::test_files);
+        let files = files.transpose()?.unwrap_or_default();
+        if !tests.any(|test| test.starts_with(start)) && !files.iter().any(|file| file == start) {
             return Err(format!("the plan names `{name} {start}`, which has no tests").into());
         }
     }

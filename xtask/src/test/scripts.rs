@@ -26,7 +26,8 @@ pub struct Script {
 }
 
 /// Every such script. The suites with the longest files come first.
-pub static SCRIPTS: [Script; 7] = [
+pub static SCRIPTS: [Script; 8] = [
+    Script::new("crates/brokers/clients/check", "tests", "test_*.py", &["python3", "mvn"]),
     Script::new("sdks/conformance/check", "scenarios", "test_*.py", &["python3", "npm"]),
     Script::new("examples/shop/python/start", "", "test_*.py", &["python3"]),
     Script::new("examples/shop/typescript/start", "test", "*.test.ts", &["npm"]),

@@ -1,0 +1,19 @@
+<!-- The libraries of OutboxRouter.java. -->
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>handfast</groupId>
+  <artifactId>outbox-router</artifactId>
+  <version>1</version>
+  <dependencies>
+    <dependency>
+      <groupId>io.debezium</groupId>
+      <artifactId>debezium-embedded</artifactId>
+      <version>3.3.2.Final</version>
+    </dependency>
+    <dependency>
+      <groupId>io.debezium</groupId>
+      <artifactId>debezium-connector-postgres</artifactId>
+      <version>3.3.2.Final</version>
+    </dependency>
+  </dependencies>
+</project>

@@ -1,0 +1,23 @@
+import threading
+
+import pytest
+from node import Desk, Node
+
+pytest.register_assert_rewrite("every_broker")
+
+
+@pytest.fixture
+def node(tmp_path):
+    node = Node(tmp_path)
+    yield node
+    node.kill()
+    print(*(line for line in node.log.open() if '"INFO"' not in line))
+
+
+@pytest.fixture
+def desk():
+    with Desk() as desk:
+        threading.Thread(target=desk.serve_forever, daemon=True).start()
+        yield desk
+        desk.is_open.set()
+        desk.shutdown()
