@@ -19,7 +19,7 @@ use tokio::{
 
 use self::link::{Cluster, Link, failure, only};
 use crate::{
-    Access, Begin, Broker, Consumer, Failure, Finding, Outgoing, Pending, Settings, Start,
+    Access, Broker, Consumer, Failure, Finding, FirstMessage, Outgoing, Pending, Settings, Start,
 };
 
 /// Kafka has no place for an id, so it travels in this header.
@@ -119,7 +119,7 @@ impl Broker for Kafka {
         name: &'a str,
         start: Start,
     ) -> Pending<'a, Result<Box<dyn Consumer>, Failure>> {
-        let begin = Begin::At(start);
+        let begin = FirstMessage::At(start);
         Box::pin(consumer::subscribe(&self.cluster, from, name, begin, self.closed.subscribe()))
     }
 
@@ -133,7 +133,7 @@ impl Broker for Kafka {
         name: &'a str,
         end: &'a str,
     ) -> Pending<'a, Result<Box<dyn Consumer>, Failure>> {
-        let begin = Begin::After(end);
+        let begin = FirstMessage::After(end);
         Box::pin(consumer::subscribe(&self.cluster, from, name, begin, self.closed.subscribe()))
     }
 

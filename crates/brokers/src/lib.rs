@@ -128,13 +128,13 @@ pub trait Consumer: Send {
 /// Asks the broker how far a consumer has come.
 pub trait Meter: Send + Sync {
     /// Returns within about [`Settings::timeout`].
-    fn progress(&self) -> Pending<'_, Result<Progress, Failure>>;
+    fn progress(&self) -> Pending<'_, Result<ReadProgress, Failure>>;
 }
 
 /// How far a consumer has come.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Progress {
+pub struct ReadProgress {
     /// The messages that are not acknowledged.
     pub waiting: u64,
     /// For each part of the destination: up to where it is acknowledged, and where it ends. An
@@ -142,7 +142,7 @@ pub struct Progress {
     parts: Vec<(u64, u64)>,
 }
 
-impl Progress {
+impl ReadProgress {
     /// Whether all messages are acknowledged that were there at this measure, or an earlier one of
     /// the same meter.
     pub fn has_read_all_of(&self, earlier: &Self) -> bool {
@@ -246,7 +246,7 @@ pub enum Start {
 
 /// Where a consumer begins that the broker does not know.
 #[derive(Clone, Copy)]
-enum Begin<'a> {
+enum FirstMessage<'a> {
     At(Start),
     /// What [`Broker::end`] has given.
     After(&'a str),

@@ -23,7 +23,7 @@ use tokio::time::timeout;
 
 use self::{consumer::Puller, link::Link, stream::Stream};
 use crate::{
-    Access, Begin, Broker, Consumer, Failure, Finding, Outgoing, Pending, Settings, Start,
+    Access, Broker, Consumer, Failure, Finding, FirstMessage, Outgoing, Pending, Settings, Start,
     address::Address, tls,
 };
 
@@ -77,7 +77,7 @@ impl Nats {
         &self,
         from: &str,
         name: &str,
-        begin: Begin<'_>,
+        begin: FirstMessage<'_>,
     ) -> Result<Box<dyn Consumer>, Failure> {
         message::check_subject(from, true)?;
         // Its own connection, so that a large batch delays no acknowledgement of a publisher.
@@ -133,7 +133,7 @@ impl Broker for Nats {
         name: &'a str,
         start: Start,
     ) -> Pending<'a, Result<Box<dyn Consumer>, Failure>> {
-        Box::pin(self.in_time(self.pull(from, name, Begin::At(start))))
+        Box::pin(self.in_time(self.pull(from, name, FirstMessage::At(start))))
     }
 
     fn end<'a>(&'a self, from: &'a str) -> Pending<'a, Result<String, Failure>> {
@@ -149,7 +149,7 @@ impl Broker for Nats {
         name: &'a str,
         end: &'a str,
     ) -> Pending<'a, Result<Box<dyn Consumer>, Failure>> {
-        Box::pin(self.in_time(self.pull(from, name, Begin::After(end))))
+        Box::pin(self.in_time(self.pull(from, name, FirstMessage::After(end))))
     }
 
     fn create<'a>(&'a self, destination: &'a str) -> Pending<'a, Result<(), Failure>> {

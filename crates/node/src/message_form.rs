@@ -22,13 +22,13 @@ type Fields<'a> = BTreeMap<String, &'a RawValue>;
 
 /// How one message is written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Form {
+pub(crate) struct MessageForm {
     pub format: MessageFormat,
     pub key: Option<String>,
     pub headers: Vec<(String, String)>,
 }
 
-impl Form {
+impl MessageForm {
     /// Takes a planned event apart. `None` if it is only an event.
     pub fn split(planned: &str) -> Option<(Self, String)> {
         // Most messages need not be parsed. The node has written this JSON, without spaces.
@@ -157,6 +157,6 @@ mod tests {
 
     #[test]
     fn data_with_the_fields_of_a_form_is_only_data() {
-        assert_eq!(Form::split(r#"{"data":{"format":"plain","key":1},"id":"1"}"#), None);
+        assert_eq!(MessageForm::split(r#"{"data":{"format":"plain","key":1},"id":"1"}"#), None);
     }
 }

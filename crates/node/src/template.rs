@@ -40,7 +40,7 @@ use self::{
     values::Values,
 };
 pub(crate) use crate::message_form::EVENT_TYPE;
-use crate::message_form::{Form, check_values};
+use crate::message_form::{MessageForm, check_values};
 
 /// Longest path or header. Servers refuse longer ones.
 const LINE_BYTES_MAX: usize = 8 * 1024;
@@ -212,7 +212,7 @@ impl Values<'_> {
             _ => rendered.body = self.body(&call.body)?,
         }
         if call.method == PUBLISH
-            && let Some((form, event)) = Form::split(&rendered.body)
+            && let Some((form, event)) = MessageForm::split(&rendered.body)
         {
             check_values(&form.write(event, None))?;
         }

@@ -12,7 +12,7 @@ use utoipa::ToSchema;
 /// `/handfast/<cluster>`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
-#[serde(deny_unknown_fields, try_from = "Written")]
+#[serde(deny_unknown_fields, try_from = "UncheckedMessage")]
 pub struct Message {
     /// What happened, such as `com.example.order.placed`. Only the format `plain` needs none.
     #[serde(rename = "type", default, skip_serializing_if = "String::is_empty")]
@@ -97,7 +97,7 @@ pub enum MessageFormat {
 /// A [`Message`] of which it is not yet known whether it has the type that it needs.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "struct Message")]
-struct Written {
+struct UncheckedMessage {
     #[serde(rename = "type")]
     kind: Option<String>,
     subject: Option<String>,
@@ -112,12 +112,12 @@ struct Written {
     headers: BTreeMap<String, String>,
 }
 
-impl TryFrom<Written> for Message {
+impl TryFrom<UncheckedMessage> for Message {
     type Error = &'static str;
 
-    fn try_from(written: Written) -> Result<Self, Self::Error> {
-        let Written { subject, data, path, to, correlationid, causationid, .. } = written;
-        let Written { kind, format, key, headers, .. } = written;
+    fn try_from(written: UncheckedMessage) -> Result<Self, Self::Error> {
+        let UncheckedMessage { subject, data, path, to, correlationid, causationid, .. } = written;
+        let UncheckedMessage { kind, format, key, headers, .. } = written;
         let none = || (format == Some(MessageFormat::Plain)).then(String::new);
         let kind = kind.or_else(none).ok_or("missing field `type`")?;
         Ok(Self { kind, subject, data, path, to, correlationid, causationid, format, key, headers })

@@ -31,7 +31,7 @@ use super::{
     removed::Positions,
     start,
 };
-use crate::{Begin, Consumer, Failure, Incoming, Meter, Pending};
+use crate::{Consumer, Failure, FirstMessage, Incoming, Meter, Pending};
 
 /// Kafka gives away the partitions of a member that is silent for so long. By default it takes
 /// no shorter time.
@@ -53,7 +53,7 @@ pub(super) async fn subscribe(
     cluster: &Cluster,
     topic: &str,
     group: &str,
-    begin: Begin<'_>,
+    begin: FirstMessage<'_>,
     is_closed: watch::Receiver<bool>,
 ) -> Result<Box<dyn Consumer>, Failure> {
     if *is_closed.borrow() {

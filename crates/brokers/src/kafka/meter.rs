@@ -10,7 +10,7 @@ use super::{
     before,
     link::{Link, Offsets},
 };
-use crate::{Failure, Meter, Pending, Progress};
+use crate::{Failure, Meter, Pending, ReadProgress};
 
 #[derive(Clone)]
 pub(super) struct GroupMeter {
@@ -23,7 +23,7 @@ pub(super) struct GroupMeter {
 }
 
 impl Meter for GroupMeter {
-    fn progress(&self) -> Pending<'_, Result<Progress, Failure>> {
+    fn progress(&self) -> Pending<'_, Result<ReadProgress, Failure>> {
         let Self { link, topic, group, passed } = self;
         Box::pin(before(Instant::now() + link.timeout, async move {
             // The end includes what waits behind an open transaction.
@@ -40,7 +40,7 @@ impl Meter for GroupMeter {
             };
             let parts: Vec<_> = ends.into_iter().map(part).collect();
             let waiting = parts.iter().map(|(read, end)| end.saturating_sub(*read)).sum();
-            Ok(Progress { waiting, parts })
+            Ok(ReadProgress { waiting, parts })
         }))
     }
 }

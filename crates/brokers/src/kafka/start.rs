@@ -7,7 +7,7 @@ use krafka::{
 };
 
 use super::link::{Link, Offsets, all, code, failure};
-use crate::{Begin, Failure, Start};
+use crate::{Failure, FirstMessage, Start};
 
 /// The id of a topic, and the end of each partition. A topic that is made again has another id.
 type End = ([u8; 16], Offsets);
@@ -24,15 +24,15 @@ pub(super) async fn commit(
     link: &Link,
     topic: &TopicDescription,
     group: &str,
-    begin: Begin<'_>,
+    begin: FirstMessage<'_>,
 ) -> Result<(), Failure> {
     if !link.committed(topic, group).await?.is_empty() {
         return Ok(());
     }
     let skipped = match begin {
-        Begin::At(Start::Oldest) => None,
-        Begin::At(Start::Newest) => Some(offsets(link, topic, OffsetSpec::Latest).await?),
-        Begin::After(end) => {
+        FirstMessage::At(Start::Oldest) => None,
+        FirstMessage::At(Start::Newest) => Some(offsets(link, topic, OffsetSpec::Latest).await?),
+        FirstMessage::After(end) => {
             let end = serde_json::from_str::<End>(end).ok();
             end.filter(|(id, _)| *id == topic.topic_id).map(|(_, offsets)| offsets)
         }

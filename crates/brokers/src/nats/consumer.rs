@@ -18,7 +18,7 @@ use super::{
     meter::ConsumerMeter,
     stream::{Stream, filters, limit, time},
 };
-use crate::{Begin, Consumer, Failure, Incoming, Meter, Pending, Start};
+use crate::{Consumer, Failure, FirstMessage, Incoming, Meter, Pending, Start};
 
 /// After this time the messages of a consumer that has died go to another.
 const ACK_WAIT: Duration = Duration::from_secs(5);
@@ -53,7 +53,7 @@ impl Puller {
         link: Arc<Link>,
         from: &str,
         name: &str,
-        begin: Begin<'_>,
+        begin: FirstMessage<'_>,
     ) -> Result<Self, Failure> {
         let (stream, name) = (Stream::of(&link, from).await?, message::as_name(name));
         let info = find_or_create(&link, &stream, from, &name, begin).await?;
@@ -202,16 +202,16 @@ async fn find_or_create(
     stream: &Stream,
     from: &str,
     name: &str,
-    begin: Begin<'_>,
+    begin: FirstMessage<'_>,
 ) -> Result<Value, Failure> {
     let both = format!("{}.{name}", stream.name);
     if let Some(info) = link.ask(&format!("CONSUMER.INFO.{both}"), &Value::Null).await? {
         return Ok(info);
     }
     let (policy, first) = match begin {
-        Begin::At(Start::Oldest) => ("all", None),
-        Begin::At(Start::Newest) => ("new", None),
-        Begin::After(end) => match stream.first_after(end) {
+        FirstMessage::At(Start::Oldest) => ("all", None),
+        FirstMessage::At(Start::Newest) => ("new", None),
+        FirstMessage::After(end) => match stream.first_after(end) {
             None => ("all", None),
             first => ("by_start_sequence", first),
         },

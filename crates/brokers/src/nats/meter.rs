@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::link::Link;
-use crate::{Failure, Meter, Pending, Progress};
+use crate::{Failure, Meter, Pending, ReadProgress};
 
 #[derive(Clone)]
 pub(super) struct ConsumerMeter {
@@ -15,7 +15,7 @@ pub(super) struct ConsumerMeter {
 }
 
 impl Meter for ConsumerMeter {
-    fn progress(&self) -> Pending<'_, Result<Progress, Failure>> {
+    fn progress(&self) -> Pending<'_, Result<ReadProgress, Failure>> {
         let Self { link, stream, consumer } = self;
         Box::pin(async move {
             let info = async |what: String| {
@@ -30,7 +30,7 @@ impl Meter for ConsumerMeter {
                 number(&of_consumer["num_pending"]) + number(&of_consumer["num_ack_pending"]);
             // The stream's last messages may have other subjects.
             let floor = number(&of_consumer["ack_floor"]["stream_seq"]);
-            Ok(Progress { waiting, parts: vec![(if waiting == 0 { end } else { floor }, end)] })
+            Ok(ReadProgress { waiting, parts: vec![(if waiting == 0 { end } else { floor }, end)] })
         })
     }
 }

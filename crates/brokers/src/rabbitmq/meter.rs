@@ -18,7 +18,7 @@ use tokio::{
 };
 
 use super::{ACCESS_REFUSED, consume::PREFETCH, failure, reply, silent};
-use crate::{Failure, Meter, Pending, Progress};
+use crate::{Failure, Meter, Pending, ReadProgress};
 
 /// RabbitMQ takes back the messages of a silent consumer after two or three heartbeats.
 const DEAD_CONSUMER_ENDS_WITHIN: Duration = Duration::from_secs(30);
@@ -65,7 +65,7 @@ impl QueueMeter {
 }
 
 impl Meter for Arc<QueueMeter> {
-    fn progress(&self) -> Pending<'_, Result<Progress, Failure>> {
+    fn progress(&self) -> Pending<'_, Result<ReadProgress, Failure>> {
         Box::pin(async move {
             let read = self.acknowledged.load(SeqCst);
             let counts = timeout(self.timeout, self.counts()).await.map_err(|_| silent())?;
@@ -81,7 +81,7 @@ impl Meter for Arc<QueueMeter> {
                 None => (0, in_hand >= u64::from(PREFETCH)),
             };
             let end = if may_be_more { u64::MAX } else { received + ready };
-            Ok(Progress { waiting: in_hand + ready, parts: vec![(read, end)] })
+            Ok(ReadProgress { waiting: in_hand + ready, parts: vec![(read, end)] })
         })
     }
 }

@@ -4,7 +4,7 @@ use handfast_brokers::{Broker, Outgoing};
 use handfast_core::plan::Call;
 use handfast_participants::{LaterReply, ServiceCall, service::idempotency_key};
 
-use crate::message_form::Form;
+use crate::message_form::MessageForm;
 
 /// The header in which a call brings its order key. It is the key of a message without one.
 pub(crate) const ORDER_KEY: &str = "handfast-order-key";
@@ -15,7 +15,7 @@ const ADDED_BYTES_MAX: usize = 3 * 1024;
 /// At least the size of the message that a call becomes.
 pub(crate) fn size(call: &Call) -> usize {
     let headers = call.headers.iter().map(|(name, value)| name.len() + value.len());
-    let body = Form::split(&call.body).map_or(call.body.len(), |(form, event)| {
+    let body = MessageForm::split(&call.body).map_or(call.body.len(), |(form, event)| {
         let written = form.write(event, None);
         // NATS may write three bytes for each of an attribute.
         written.body.len() + 3 * (written.size() - written.body.len())
@@ -25,7 +25,7 @@ pub(crate) fn size(call: &Call) -> usize {
 
 /// Whether the message of a call has a key of its own.
 pub(crate) fn has_key(call: &Call) -> bool {
-    Form::split(&call.body).is_some_and(|(form, _)| form.key.is_some())
+    MessageForm::split(&call.body).is_some_and(|(form, _)| form.key.is_some())
 }
 
 /// A command comes with what its receiver needs to reply, and with the destination for that.
@@ -62,7 +62,7 @@ pub(super) fn outgoing(
     add("handfast-attempt", attempt.to_string());
     add("traceparent", trace);
     add("tracestate", trace_state);
-    let (form, event) = Form::split(&body).unwrap_or_else(|| (Form::default(), body));
+    let (form, event) = MessageForm::split(&body).unwrap_or_else(|| (MessageForm::default(), body));
     let written = form.write(event, broker);
     headers.extend(written.headers);
     Outgoing { to, id, key: written.key.or(key), headers, ..written }

@@ -103,7 +103,7 @@ async fn read(
 }
 
 /// Why a message is parked without an attempt.
-enum Stopped {
+enum WhyParked {
     /// It goes round in this loop.
     Loop(String),
     /// It may have been handled.
@@ -111,7 +111,7 @@ enum Stopped {
 }
 
 /// A message as it came and as it was read.
-type Read = (Incoming, Result<Message, String>, Option<Stopped>);
+type Read = (Incoming, Result<Message, String>, Option<WhyParked>);
 
 async fn handle(
     subscriber: &Arc<Subscriber>,
@@ -133,7 +133,7 @@ async fn handle(
         let cycle = message.as_ref().ok().and_then(|it| loops.next()?.filter(|_| is_judged(it)));
         let is_ignored = message.as_ref().is_ok_and(|it| matches!(subscriber.wants(it), Ok(false)));
         let stopped =
-            cycle.map(Stopped::Loop).or(doubt.filter(|_| !is_ignored).map(Stopped::InDoubt));
+            cycle.map(WhyParked::Loop).or(doubt.filter(|_| !is_ignored).map(WhyParked::InDoubt));
         let key = message.as_ref().ok().map(|it| subscriber.order_key(it, incoming.key.as_ref()));
         by_key.entry(key).or_default().push((incoming, message, stopped));
     }
@@ -149,8 +149,8 @@ async fn handle(
 
 async fn handle_key(subscriber: Arc<Subscriber>, messages: Vec<Read>) -> Result<(), NotHandled> {
     for (incoming, message, stopped) in messages {
-        let is_loop = matches!(stopped, Some(Stopped::Loop(_)));
-        let park = stopped.map(|(Stopped::Loop(why) | Stopped::InDoubt(why))| why);
+        let is_loop = matches!(stopped, Some(WhyParked::Loop(_)));
+        let park = stopped.map(|(WhyParked::Loop(why) | WhyParked::InDoubt(why))| why);
         let result = match (message, park.clone()) {
             (Err(why), _) | (_, Some(why)) => Err(NotHandled::Failed(why)),
             (Ok(message), None) => subscriber.act(&message, Some(PATIENCE)).await,

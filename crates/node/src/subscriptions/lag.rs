@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, convert::Infallible, time::Duration};
 
-use handfast_brokers::{Meter, Progress};
+use handfast_brokers::{Meter, ReadProgress};
 use handfast_runtime::now_ms;
 
 use super::subscriber::Subscriber;
@@ -30,7 +30,11 @@ pub(super) async fn measure(subscriber: &Subscriber, meter: Option<Box<dyn Meter
     }
 }
 
-fn catch_up(at: &mut AtBroker, behind: &mut VecDeque<(u64, Progress)>, now: (u64, Progress)) {
+fn catch_up(
+    at: &mut AtBroker,
+    behind: &mut VecDeque<(u64, ReadProgress)>,
+    now: (u64, ReadProgress),
+) {
     if behind.len() == BEHIND_MAX {
         behind.pop_back();
     }

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     events::groups::Side,
-    message_form::{Form, check_values, uri_reference},
+    message_form::{MessageForm, check_values, uri_reference},
 };
 
 const BATCH: usize = 1_000;
@@ -54,7 +54,7 @@ struct Relay<'a> {
 
 /// What is known of the events of one lease.
 #[derive(Default)]
-struct Batch {
+struct RelayedBatch {
     /// The messages that are still to be sent, by key, each with its event's position.
     unsent: BTreeMap<String, VecDeque<(u64, Outgoing)>>,
     done: Vec<u64>,
@@ -66,7 +66,7 @@ struct Batch {
     is_paused: bool,
 }
 
-impl Batch {
+impl RelayedBatch {
     /// Leaves the rest of a key's events to a later batch.
     fn put_off(&mut self, key: &str, why: Option<String>) {
         self.unsent.remove(key);
@@ -98,7 +98,7 @@ pub(super) async fn run(
             false => subscriber.take_within(BATCH, wait).await?,
         };
         let Some((lease, events)) = taken else { continue };
-        let Batch { done, trouble, is_paused, .. } = relay.batch(&lease, events).await?;
+        let RelayedBatch { done, trouble, is_paused, .. } = relay.batch(&lease, events).await?;
         if !done.is_empty() {
             *pauses = Pauses::new();
         }
@@ -118,8 +118,12 @@ pub(super) async fn run(
 
 impl Relay<'_> {
     /// Publishes the events of a lease, and ends it unless the batch is paused.
-    async fn batch(&mut self, lease: &str, events: Vec<TakenEvent>) -> Result<Batch, NotHandled> {
-        let mut batch = Batch::default();
+    async fn batch(
+        &mut self,
+        lease: &str,
+        events: Vec<TakenEvent>,
+    ) -> Result<RelayedBatch, NotHandled> {
+        let mut batch = RelayedBatch::default();
         for TakenEvent { key, event, .. } in events {
             let position = event.position;
             if event.stream.starts_with(held::PREFIX) {
@@ -151,7 +155,7 @@ impl Relay<'_> {
     }
 
     /// Takes the messages of each key up to its next change of destination, in the store's order.
-    fn take_next(&mut self, batch: &mut Batch) -> Vec<(String, u64, Outgoing)> {
+    fn take_next(&mut self, batch: &mut RelayedBatch) -> Vec<(String, u64, Outgoing)> {
         let mut next = Vec::new();
         for (key, messages) in &mut batch.unsent {
             let same = messages.iter().take_while(|(_, it)| it.to == messages[0].1.to).count();
@@ -173,7 +177,7 @@ impl Relay<'_> {
         next
     }
 
-    async fn send_next(&mut self, batch: &mut Batch) {
+    async fn send_next(&mut self, batch: &mut RelayedBatch) {
         let next = self.take_next(batch).into_iter();
         let (sent, messages): (Vec<_>, Vec<_>) =
             next.map(|(key, position, it)| ((key, position, it.to.clone()), it)).unzip();
@@ -241,7 +245,7 @@ impl Relay<'_> {
             message: &message,
         };
         let event = serde_json::to_string(&event).expect("text keys only");
-        let form = Form { format: settings.format, key: key.or(message.subject), headers };
+        let form = MessageForm { format: settings.format, key: key.or(message.subject), headers };
         let written = form.write(event, Some(self.broker));
         check_values(&written)?;
         // Positions are never used again, not even after a restore.
