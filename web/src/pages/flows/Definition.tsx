@@ -59,8 +59,8 @@ function WhenOverdue({ action: { run, resource, message } }: { action: OnOverdue
     );
   return (
     <>
-      An overdue run publishes <code>{message?.type}</code> to <code>{message?.to}</code> at{" "}
-      {resource}.
+      An overdue run publishes <code>{message?.type ?? "a message"}</code> to{" "}
+      <code>{message?.to}</code> at {resource}.
     </>
   );
 }

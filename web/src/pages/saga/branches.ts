@@ -36,7 +36,7 @@ export function kindOf(branch: Branch): string {
   return branch.try ? "reservation" : "prepares";
 }
 
-function messageLine({ type, to }: Message): string {
+function messageLine({ type = "message", to }: Message): string {
   return to === undefined ? type : `${type} to ${to}`;
 }
 
