@@ -89,10 +89,11 @@ it("the same by keyboard alone, from a trace id", { role: null }, async (tab) =>
   await tabTo(page, dialog.getByLabel("Reason"));
   await keyboard.type("the stocktaking is over");
   await tabTo(page, dialog.getByRole("button", { name: /^Retry/, disabled: false }));
+  const retried = page.waitForResponse(/order-2001:retry$/);
   await keyboard.press("Enter");
+  assert((await retried).ok());
   await closeButton(dialog).waitFor();
   await keyboard.press("Escape");
-  await sees(/the stocktaking is over/);
   // Only now: the node goes on trying by itself, and would leave nothing to retry.
   stage.services.stock.mend("POST /release/sofa");
   await stage.reaches("order-2001", "aborted");
