@@ -156,7 +156,7 @@ fn flags_that_say_nothing_are_refused() {
 fn a_walk_that_is_stopped_tells_how_far_it_came_and_exits_with_2() {
     use std::io::{BufRead as _, BufReader, Read as _};
     for (args, signal, said) in [
-        (&["sim", "--steps", "1000000"][..], Signal::INT, "\"finished\": false"),
+        (&["sim", "--seed", "1", "--steps", "1000000"][..], Signal::INT, "\"finished\": false"),
         (
             &["check", "three-phase", "--crashes", "0", "--cuts", "1", "--ballots", "0"],
             Signal::INT,

@@ -43,6 +43,15 @@ fn a_failure_is_printed_so_that_it_can_be_read_back() {
     }
 }
 
+/// In this world a run gives way in a deadlock, a late prepare follows its rollback, and somebody
+/// tries to commit that branch by hand, which no coordinator could notice.
+#[test]
+fn a_branch_that_returns_after_its_run_gave_way_breaks_no_invariant() {
+    let options = Options { seed: 1_255_797_772, steps: 10_000, ..Options::default() };
+    let failure = walk::run(options, |_| ControlFlow::Continue(())).failure;
+    assert_eq!(failure.map(|failure| failure.to_string()), None);
+}
+
 #[test]
 fn a_trace_that_cannot_be_is_told_from_one_that_holds() {
     assert_eq!(trace::replay("> t0 begin", None), Err(BadTrace::NoWorld));

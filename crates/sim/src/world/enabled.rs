@@ -301,15 +301,19 @@ impl World {
     }
 
     /// Whether somebody can finish a branch by hand so that it is noticed. It is not if the branch
-    /// was rolled back, and a crash or a late prepare has brought it back.
+    /// was rolled back, and a crash or a late prepare has brought it back. A run that gave way in a
+    /// deadlock is rolled back before any decision is recorded.
     pub fn can_meddle(&self, branch: Branch) -> bool {
         let may_return = self.left.revivals > 0 || !self.setup.fences;
         let is_back = |known: &Known| {
             known.finished || may_return && matches!(known.decision, Some(Decision::Abort(_)))
         };
+        let voting = self.live(branch.transaction()).and_then(|live| live.voting.as_ref());
+        let gave_way = voting.is_some_and(|run| run.run == branch.run && run.is_taken_back());
         matches!(self.setup.branch(branch).at, Place::Database(_))
             && self.state(branch) == State::Prepared
             && !self.known_run(branch.run).is_some_and(is_back)
+            && !(may_return && gave_way)
     }
 }
 
