@@ -3,71 +3,18 @@
 //! Decisions are in the partition's log, and nowhere else. The coordinator holds only the callers
 //! that wait, the calls that run, and the last known state of the resources.
 
-mod adding;
-mod admission;
-mod at_holder;
-mod attempts;
-mod backlog;
-mod begin;
-mod branches;
-mod bulk;
-mod callers;
-mod calls;
-pub mod checks;
-mod claims;
-mod commands;
-mod convert;
-mod cuts;
-mod deadlocks;
-mod dispatch;
-mod dry_run;
-mod erasure;
-mod event_store;
-mod filling;
-mod gates;
-mod growing;
-mod hand_over;
-mod health;
-mod holders;
+mod api;
+mod execution;
 mod inner;
-mod inquiries;
-mod known;
-mod lanes;
-mod line;
-mod lists;
-mod locking;
-mod loss;
-mod lost;
-mod metrics;
-mod moves;
-mod ordered;
-mod pace;
-mod positions;
-mod protocols;
-mod publishing;
-mod reconcile;
+mod isolation;
+mod lifecycle;
+mod model;
 mod recovery;
-mod replies;
-mod requests;
-mod rerun;
-mod resource;
-mod responses;
+mod resources;
+mod role;
 mod runs;
-mod scoped;
-mod search;
-mod serial;
-mod sessions;
-mod signals;
-mod spans;
-mod start;
-mod strays;
-mod stuck_log;
-mod survey;
-mod trace_id;
+mod telemetry;
 mod transactions;
-mod troubles;
-mod verdicts;
-mod view;
 
 use std::{
     sync::{
@@ -88,41 +35,49 @@ use handfast_runtime::Callers;
 use handfast_wire as wire;
 use prometheus_client::registry::Registry;
 
+use self::{
+    execution::{lanes, protocols::Protocols},
+    isolation::{
+        admission::Admission, cuts, deadlocks::Deadlocks, gates, locking, serial, sessions,
+    },
+    lifecycle::{adding, hand_over, moves},
+    model::{growing, trace_id, view},
+    recovery::{ended, health, lost, reconcile, strays},
+    runs::{
+        callers::{Answered, RecordedRequests, Results, Wants},
+        loss::Loss,
+        table::Runs,
+    },
+    telemetry::{metrics::Metrics, spans, troubles},
+};
 use crate::{
     host::{self, Driver, Partition},
     locks::Locks,
     ownership::Ownership,
     tasks::Tasks,
 };
-use admission::Admission;
-use callers::{Answered, RecordedRequests, Results, Wants};
-use deadlocks::Deadlocks;
-use loss::Loss;
-use metrics::Metrics;
-use protocols::Protocols;
-use runs::Runs;
-
-pub use adding::ResourceChange;
-pub(crate) use at_holder::{Said, Show, Tell, ask_holder, said};
-pub use bulk::BulkCommand;
-pub(crate) use cuts::{CutStep, ReadSnapshot};
-pub(crate) use deadlocks::{GiveWay, ReportWaits};
+pub(crate) use api::at_holder::{Said, Show, Tell, ask_holder, said};
+pub use api::bulk::BulkCommand;
+pub use api::scoped::Scoped;
+pub(crate) use api::survey::Survey;
+pub(crate) use execution::lanes::WakeLanes;
+pub(crate) use execution::protocols::PeerMessages;
 pub use handfast_core::transaction::Command;
-pub(crate) use health::{shares::SeenResources, steps::OpenRuns};
-pub(crate) use inquiries::Inquire;
-pub(crate) use lanes::WakeLanes;
-pub(crate) use positions::Position;
-pub(crate) use protocols::PeerMessages;
-pub(crate) use reconcile::shares::{Differences, EndedBranches, ServerChanged};
-pub use requests::{Begin, Present, Rejected, WantedLocks};
-pub use scoped::Scoped;
-pub(crate) use serial::{AskLocks, KeepLocks, PollLocks};
-pub use sessions::AddedSession;
-pub use start::{CoordinatorSettings, MakeResources, NodeSettings, StartError};
-pub(crate) use survey::Survey;
+pub(crate) use isolation::cuts::{CutStep, ReadSnapshot};
+pub(crate) use isolation::deadlocks::{GiveWay, ReportWaits};
+pub(crate) use isolation::serial::{AskLocks, KeepLocks, PollLocks};
+pub use isolation::sessions::AddedSession;
+pub use lifecycle::adding::ResourceChange;
+pub use lifecycle::start::{CoordinatorSettings, MakeResources, NodeSettings, StartError};
+pub use model::checks;
+pub use model::requests::{Begin, Present, Rejected, WantedLocks};
+pub(crate) use model::view::reason_in_brief;
+pub(crate) use recovery::health::{shares::SeenResources, steps::OpenRuns};
+pub(crate) use recovery::inquiries::Inquire;
+pub(crate) use recovery::reconcile::shares::{Differences, EndedBranches, ServerChanged};
+pub(crate) use telemetry::positions::Position;
+pub(crate) use telemetry::troubles::WaitingRuns;
 pub use transactions::{OperatorCommand, Transactions};
-pub(crate) use troubles::WaitingRuns;
-pub(crate) use view::reason_in_brief;
 
 /// A running coordinator, which takes checked requests in the types of the core. [`Transactions`]
 /// takes those of the API. Cheap to clone.
@@ -157,7 +112,7 @@ struct Inner {
     health: health::Health,
     strangers: lost::Strangers,
     strays: strays::Strays,
-    ended: recovery::Ended,
+    ended: ended::Ended,
     troubles: Arc<troubles::Troubles>,
     /// `None` at a share: they are at the owner.
     locks: Option<Locks>,

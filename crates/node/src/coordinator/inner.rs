@@ -13,17 +13,22 @@ use handfast_wire as wire;
 use tokio::sync::oneshot;
 
 use super::{
-    Begin, Inner, Rejected,
-    callers::{Shown, Told},
-    runs::Open,
-    view,
+    Coordinator, Inner,
+    model::{
+        requests::{Begin, Rejected},
+        view,
+    },
+    runs::{
+        callers::{Shown, Told},
+        table::Open,
+    },
 };
 use crate::{host::Partition, members::Members};
 
 /// Most reads of the log at once. Each has a thread, and a backlog would start hundreds.
-pub(super) const READS_MAX: usize = 16;
+pub(crate) const READS_MAX: usize = 16;
 
-impl super::Coordinator {
+impl Coordinator {
     /// The time for all that a transaction sees, in ms since 1970. It follows the test clock.
     pub fn now_ms(&self) -> u64 {
         self.inner.now_ms()
@@ -35,37 +40,37 @@ impl super::Coordinator {
 }
 
 impl Inner {
-    pub(super) fn is_stopping(&self) -> bool {
+    pub(crate) fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::Acquire)
     }
 
     /// The time for all that a transaction sees, in ms since 1970. It follows the test clock.
-    pub(super) fn now_ms(&self) -> u64 {
+    pub(crate) fn now_ms(&self) -> u64 {
         self.driver.clock().now_ms()
     }
 
     /// The other nodes, if transactions are spread over them.
-    pub(super) fn members(&self) -> Option<&Members> {
+    pub(crate) fn members(&self) -> Option<&Members> {
         self.ownership.members()
     }
 
     /// Whether this coordinator answers for a gid. The owner of a spread storage holds none.
-    pub(super) fn holds(&self, gid: &str) -> bool {
+    pub(crate) fn holds(&self, gid: &str) -> bool {
         self.members().is_none_or(|members| members.holding.holds(gid))
     }
 
     /// The blocks whose open transactions are all in memory here.
-    pub(super) fn held_blocks(&self) -> handfast_core::share::Blocks {
+    pub(crate) fn held_blocks(&self) -> handfast_core::share::Blocks {
         self.members().map_or(handfast_core::share::Blocks::ALL, |members| members.holding.blocks())
     }
 
     /// Whether a transaction may begin here under a gid.
-    pub(super) fn takes_new(&self, gid: &str) -> bool {
+    pub(crate) fn takes_new(&self, gid: &str) -> bool {
         self.members().is_none_or(|members| members.holding.takes_new(gid))
     }
 
     /// Refuses a transaction that must not get a machine.
-    pub(super) fn check_takes(&self, begin: &Begin) -> Result<(), Rejected> {
+    pub(crate) fn check_takes(&self, begin: &Begin) -> Result<(), Rejected> {
         if self.is_stopping() || !self.takes_new(&begin.gid) {
             return Err(Rejected::Stopping);
         }
@@ -76,13 +81,13 @@ impl Inner {
     }
 
     /// Lets effects leave.
-    pub(super) fn allow_effects(&self) {
+    pub(crate) fn allow_effects(&self) {
         self.effects_allowed.get_or_init(|| ());
     }
 
     /// Starts `work` in a task, which goes on if the returned future is dropped. The result is
     /// `None` if the node was closed before, or the task panicked.
-    pub(super) fn in_task<T, W>(&self, work: W) -> impl Future<Output = Option<T>> + use<T, W>
+    pub(crate) fn in_task<T, W>(&self, work: W) -> impl Future<Output = Option<T>> + use<T, W>
     where
         T: Send + 'static,
         W: Future<Output = T> + Send + 'static,
@@ -93,7 +98,7 @@ impl Inner {
     }
 
     /// The API's view of a transaction; `None` if its machine knows nothing.
-    pub(super) fn view(&self, gid: &str, saved: &Saved, live: &Live) -> Option<wire::Transaction> {
+    pub(crate) fn view(&self, gid: &str, saved: &Saved, live: &Live) -> Option<wire::Transaction> {
         let mut view = view::transaction(gid, &self.cluster, saved, live)?;
         if saved.known.as_ref().is_some_and(|known| self.loss.holds(gid, known.run)) {
             // The lost part of the log may hold a later decision.
@@ -107,7 +112,7 @@ impl Inner {
 
     /// Adds the outputs that only the participants know: the places of appended events. This waits
     /// for their commit, so that the caller's next append cannot come before them.
-    pub(super) async fn add_outputs(self: &Arc<Self>, view: &mut wire::Transaction) {
+    pub(crate) async fn add_outputs(self: &Arc<Self>, view: &mut wire::Transaction) {
         self.wait_for_release(view).await;
         if view.outcome != wire::Outcome::Committed {
             return;
@@ -132,7 +137,7 @@ impl Inner {
     }
 
     /// Runs a function on the partition, between two turns.
-    pub(super) async fn ask<T: Send + 'static>(
+    pub(crate) async fn ask<T: Send + 'static>(
         &self,
         question: impl FnOnce(&mut Partition<Transaction>) -> T + Send + 'static,
     ) -> Result<T, Rejected> {
@@ -140,7 +145,7 @@ impl Inner {
     }
 
     /// Runs a function on the log's read side, on a thread that may block.
-    pub(super) async fn read<T: Send + 'static>(
+    pub(crate) async fn read<T: Send + 'static>(
         &self,
         question: impl FnOnce(&dyn LogReader) -> Result<T, LogError> + Send + 'static,
     ) -> Result<T, Rejected> {
@@ -154,7 +159,7 @@ impl Inner {
     }
 
     /// Forgets a run that has ended, or never began.
-    pub(super) fn forget(&self, run: RunId) -> Option<Open> {
+    pub(crate) fn forget(&self, run: RunId) -> Option<Open> {
         let open = self.runs.remove(run);
         self.spans.forget(run);
         if open.as_ref().is_none_or(Open::may_queue) {
@@ -164,21 +169,21 @@ impl Inner {
         open
     }
 
-    pub(super) fn send(&self, gid: &Arc<str>, input: Input) {
+    pub(crate) fn send(&self, gid: &Arc<str>, input: Input) {
         self.driver.send_internal(Addressed { stream: Arc::clone(gid), input, fresh: false });
     }
 
     /// Whether a new transaction has only one branch, and its participant can prove how that ended.
-    pub(super) fn commits_in_one_phase(&self, branches: &[Branch]) -> bool {
+    pub(crate) fn commits_in_one_phase(&self, branches: &[Branch]) -> bool {
         matches!(branches, [only] if self.resources[&only.resource].participant.one_phase())
     }
 
-    pub(super) fn branch_id(&self, run: RunId, index: Index) -> BranchId {
+    pub(crate) fn branch_id(&self, run: RunId, index: Index) -> BranchId {
         BranchId { cluster: self.cluster.clone(), run, index }
     }
 
     /// All that this process knows of a transaction. Its timeline is in the log.
-    pub(super) fn shown(&self, gid: &str, saved: &Saved, live: &Live) -> Option<Shown> {
+    pub(crate) fn shown(&self, gid: &str, saved: &Saved, live: &Live) -> Option<Shown> {
         let mut view = self.view(gid, saved, live)?;
         let known = saved.known.as_ref();
         if let Some(plan) = known.and_then(|known| known.plan.as_ref()) {
@@ -189,7 +194,7 @@ impl Inner {
         Some(Shown { view, attempts })
     }
 
-    pub(super) fn reply(&self, request: RequestId, answer: Answer, known: Option<Shown>) {
+    pub(crate) fn reply(&self, request: RequestId, answer: Answer, known: Option<Shown>) {
         if self.ownership.why_inactive_now().is_some() {
             // Another node may have decided otherwise, so the outcome is not known.
             return self.callers.leave(request);

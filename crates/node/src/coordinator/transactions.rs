@@ -3,17 +3,21 @@
 
 use std::sync::Arc;
 
-use handfast_core::id::check_name;
+use handfast_core::{id::check_name, transaction::Command};
 use handfast_participants::Capabilities;
 use handfast_runtime::stop_point;
 use handfast_wire::{self as wire, fence::Dialect};
 
 use super::{
-    AddedSession, Command, Coordinator, Rejected,
-    at_holder::{Show, Word},
-    checks::{self, Rules, Trace},
-    growing::Growing,
-    publishing::publishes,
+    Coordinator,
+    api::at_holder::{Show, Word},
+    execution::publishing::publishes,
+    isolation::sessions::AddedSession,
+    model::{
+        checks::{self, Rules, Trace},
+        growing::Growing,
+        requests::{Begin, Rejected},
+    },
 };
 use crate::{
     config::{Config, Speaks},
@@ -75,7 +79,7 @@ impl Transactions {
     }
 
     /// Lets requests name these resources, too.
-    pub(super) fn allow(&self, resources: &[crate::config::Resource]) {
+    pub(crate) fn allow(&self, resources: &[crate::config::Resource]) {
         self.rules.grow(|rules| rules.add_resources(resources));
     }
 
@@ -110,7 +114,7 @@ impl Transactions {
     /// published, or the node is on hold.
     pub(crate) async fn run_under(
         &self,
-        begin: super::Begin,
+        begin: Begin,
         trace: &Trace,
     ) -> Result<wire::Transaction, Problem> {
         if begin.isolation == Some(wire::TransactionIsolation::Snapshot) {
@@ -136,7 +140,7 @@ impl Transactions {
 
     /// Refuses a new transaction whose times have passed, or that finds no room to wait. A repeated
     /// request gets the answer of its transaction.
-    async fn check_waits(&self, begin: &super::Begin) -> Result<(), Problem> {
+    async fn check_waits(&self, begin: &Begin) -> Result<(), Problem> {
         let mut rules = begin.terms.iter().flat_map(|terms| &terms.rules).map(|(_, rules)| rules);
         let checked = checks::check_times(begin, self.coordinator.now_ms());
         let checked = checked.and_then(|()| rules.try_for_each(|rules| self.check_room(rules)));
@@ -164,7 +168,7 @@ impl Transactions {
         wanted: wire::BeginTransaction,
         trace: &Trace,
         permit: &dyn Permit,
-    ) -> Result<super::Begin, Problem> {
+    ) -> Result<Begin, Problem> {
         let made = wanted.gid.is_none().then(|| permit.made_gid()).flatten();
         let is_new = made.as_ref().is_some_and(|made| made.is_new);
         let wanted = wire::BeginTransaction { gid: wanted.gid.or(made.map(|it| it.gid)), ..wanted };
@@ -395,12 +399,12 @@ impl Transactions {
     }
 
     /// The checks of each request about one transaction.
-    pub(super) async fn check_about(&self, gid: &str) -> Result<(), Problem> {
+    pub(crate) async fn check_about(&self, gid: &str) -> Result<(), Problem> {
         self.coordinator.ownership().check_for_open_work().await?;
         check_gid(gid)
     }
 
-    pub(super) fn check_limit(&self, limit: Option<u32>) -> Result<(), Problem> {
+    pub(crate) fn check_limit(&self, limit: Option<u32>) -> Result<(), Problem> {
         let max = self.rules.limits.list_limit_max;
         match limit {
             Some(limit) if !(1..=max).contains(&limit) => {
@@ -427,7 +431,7 @@ fn note_gid(gid: &str) {
 }
 
 /// The refusal of a query, for which `WrongState` means a wrong filter.
-pub(super) fn bad_query(rejected: Rejected) -> Problem {
+pub(crate) fn bad_query(rejected: Rejected) -> Problem {
     match rejected {
         Rejected::WrongState(why) => Problem::new(&codes::BAD_QUERY, why),
         rejected => rejected.into(),
@@ -435,7 +439,7 @@ pub(super) fn bad_query(rejected: Rejected) -> Problem {
 }
 
 /// What the branches of a participant contain.
-pub(super) fn speaks(can: Capabilities) -> Speaks {
+pub(crate) fn speaks(can: Capabilities) -> Speaks {
     match can {
         Capabilities { takes_calls: true, .. } => Speaks::Service,
         Capabilities { runs_sql: true, converts_texts: true, .. } => Speaks::Sql(Dialect::Postgres),

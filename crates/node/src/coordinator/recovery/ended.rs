@@ -19,9 +19,9 @@ use handfast_participants::InDoubt;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
-use super::{SOON, search};
+use super::orphans::{SOON, search};
 use crate::{
-    coordinator::{Inner, resource::Resource},
+    coordinator::{Inner, resources::resource::Resource},
     members::Members,
     problem::Problem,
 };
@@ -35,7 +35,7 @@ const END_WITHIN: Duration = Duration::from_secs(3);
 
 /// The epochs that are known to have ended.
 #[derive(Default)]
-pub(in crate::coordinator) struct Ended {
+pub(crate) struct Ended {
     /// The newest confirmed map. An epoch never begins again, so what has ended there stays so.
     confirmed: Mutex<Arc<Map>>,
     /// The epochs that were last seen to leave the polled map.
@@ -43,7 +43,7 @@ pub(in crate::coordinator) struct Ended {
 }
 
 /// The runs that one search answers for.
-pub(in crate::coordinator) struct Reach {
+pub(crate) struct Reach {
     /// The newest run of this node.
     last: RunId,
     /// Where shares work: the newest epoch that the store has given out.
@@ -54,7 +54,7 @@ pub(in crate::coordinator) struct Reach {
 
 impl Reach {
     /// For branches that were listed before this call.
-    pub(super) async fn of(inner: &Inner, found: &InDoubt) -> Result<Self, Problem> {
+    pub(crate) async fn of(inner: &Inner, found: &InDoubt) -> Result<Self, Problem> {
         let Some(members) = inner.members() else {
             return Ok(Self { last: inner.runs.last(), last_epoch: None, ended: None });
         };
@@ -73,7 +73,7 @@ impl Reach {
     }
 
     /// Whether no node of this log has begun the run.
-    pub(in crate::coordinator) fn is_ahead(&self, run: RunId) -> bool {
+    pub(crate) fn is_ahead(&self, run: RunId) -> bool {
         match self.last_epoch.filter(|_| run.epoch != self.last.epoch) {
             Some(last_epoch) => run.epoch > last_epoch,
             None => run > self.last,
@@ -81,7 +81,7 @@ impl Reach {
     }
 
     /// Whether this search judges the run, unless it is active.
-    pub(super) fn has(&self, run: RunId) -> bool {
+    pub(crate) fn has(&self, run: RunId) -> bool {
         match self.last_epoch.is_some() && run.epoch != self.last.epoch {
             true => self.ended.as_ref().is_some_and(|map| map.has_ended(run)),
             false => run <= self.last,
@@ -90,7 +90,7 @@ impl Reach {
 }
 
 /// Whether a share of the map has this epoch.
-pub(in crate::coordinator) fn lives(map: &Map, epoch: u32) -> bool {
+pub(crate) fn lives(map: &Map, epoch: u32) -> bool {
     map.shares.iter().any(|share| share.epoch == epoch)
 }
 
@@ -101,10 +101,7 @@ fn has_ended(map: &Map, epoch: u32) -> bool {
 impl Inner {
     /// A confirmed map. It is at least as new as this call, unless all these epochs have ended in
     /// an older one.
-    pub(in crate::coordinator) async fn map_after(
-        &self,
-        epochs: &BTreeSet<u32>,
-    ) -> Result<Arc<Map>, Problem> {
+    pub(crate) async fn map_after(&self, epochs: &BTreeSet<u32>) -> Result<Arc<Map>, Problem> {
         let known = Arc::clone(&self.ended.confirmed.lock());
         if epochs.iter().all(|epoch| has_ended(&known, *epoch)) {
             return Ok(known);
@@ -116,7 +113,7 @@ impl Inner {
 }
 
 /// Follows the map: divides the connections anew, and clears up after each share that has ended.
-pub(super) async fn watch(inner: Arc<Inner>) {
+pub(crate) async fn watch(inner: Arc<Inner>) {
     let Some(members) = inner.members() else { return };
     let epochs = |map: &Map| BTreeSet::from_iter(map.shares.iter().map(|share| share.epoch));
     let mut before = BTreeSet::new();
@@ -153,11 +150,7 @@ async fn clear_up(inner: Arc<Inner>, resource: Arc<Resource>, gone: BTreeSet<u32
 
 /// Ends the sessions that ended shares have left, so that their rows and branches are free. `gone`
 /// are epochs that have just left the map. If this fails, it is done again with the next claim.
-pub(in crate::coordinator) async fn end_sessions(
-    inner: &Inner,
-    resource: &Resource,
-    mut gone: BTreeSet<u32>,
-) {
+pub(crate) async fn end_sessions(inner: &Inner, resource: &Resource, mut gone: BTreeSet<u32>) {
     let Some((members, sharing)) = inner.members().zip(resource.participant.sharing()) else {
         return;
     };

@@ -1,0 +1,256 @@
+//! Bulk commands. They go to all transactions that a filter selects, one page at a time.
+
+use futures_util::{StreamExt, stream};
+use handfast_core::transaction::Command;
+use handfast_wire as wire;
+use serde::{Deserialize, Serialize};
+
+use super::{at_holder::Word, commands::check_outcome, scoped::Scoped};
+use crate::{
+    coordinator::{
+        model::{checks, view},
+        transactions::Transactions,
+    },
+    operator::{self, needed_reason},
+    problem::{Problem, codes},
+    scope::Scope,
+};
+
+/// The maximum number of transactions that get the command at the same time.
+const AT_ONCE: usize = 32;
+
+/// An operator command to one page of the transactions that a filter selects.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BulkCommand {
+    /// Commits those that are held or open.
+    Commit(wire::Bulk),
+    /// Aborts those that are not decided.
+    Abort(wire::Bulk),
+    /// Tries their waiting branches again now.
+    Retry(wire::Bulk),
+    /// Gives a branch of each the same new calls.
+    Edit(Box<wire::BulkEdit>),
+    /// Declares how their stuck branches ended.
+    Resolve(wire::BulkResolve),
+    /// Repeats the work of their branches that a database has lost.
+    Rerun(wire::Bulk),
+}
+
+/// The transactions of a bulk command, its checked reason, and whether it is a dry run.
+struct Page {
+    filter: wire::ListFilter,
+    reason: String,
+    dry_run: bool,
+}
+
+impl Transactions {
+    /// Gives a command to one page of transactions; `by` is kept for the audit trail. The answer
+    /// says which of them accepted it.
+    ///
+    /// # Errors
+    /// Nothing has happened.
+    pub async fn bulk(&self, command: BulkCommand, by: &str) -> Result<wire::BulkDone, Problem> {
+        give(self.within(&Scope::ALL), command, by).await
+    }
+}
+
+pub(crate) async fn give(
+    to: Scoped<'_>,
+    command: BulkCommand,
+    by: &str,
+) -> Result<wire::BulkDone, Problem> {
+    to.all.check_active().await?;
+    run(to, by, &command).await
+}
+
+impl BulkCommand {
+    /// At a share, gives the command to one transaction that the owner has selected.
+    pub(crate) async fn give_one(
+        self,
+        to: Scoped<'_>,
+        gid: &str,
+        by: &str,
+    ) -> Result<Option<String>, Problem> {
+        to.all.check_about(gid).await?;
+        let (Page { reason, dry_run, .. }, bulk) = self.checked()?;
+        run_one(to, (&reason, by), gid, &bulk, dry_run).await
+    }
+
+    fn checked(self) -> Result<(Page, Bulk), Problem> {
+        let page =
+            |filter, reason, dry_run| Page { filter, reason, dry_run: dry_run == Some(true) };
+        let same = |wire::Bulk { filter, reason, dry_run }, command| {
+            Ok((page(filter, operator::reason(reason)?, dry_run), Bulk::Same(command)))
+        };
+        match self {
+            Self::Commit(wanted) => same(wanted, Command::Commit),
+            Self::Abort(wanted) => same(wanted, Command::Abort),
+            Self::Retry(wanted) => same(wanted, Command::Retry { branch: None, fresh_key: false }),
+            Self::Edit(wanted) => {
+                let wire::BulkEdit { filter, branch, reason, dry_run } = *wanted;
+                let reason = needed_reason(reason)?;
+                let edit = wire::Edit { branch, reason: reason.clone() };
+                Ok((page(filter, reason, dry_run), Bulk::Edit(edit.into())))
+            }
+            Self::Resolve(wire::BulkResolve { filter, branch, outcome, reason, dry_run }) => {
+                check_not_retrying(&filter)?;
+                let (committed, reason) = (checks::seen(outcome)?, needed_reason(reason)?);
+                let (at, error) = (filter.resource.clone(), filter.error.clone());
+                let resolve = Bulk::ResolveStuck { branch, at, error, committed };
+                Ok((page(filter, reason, dry_run), resolve))
+            }
+            Self::Rerun(wire::Bulk { filter, reason, dry_run }) => {
+                check_not_retrying(&filter)?;
+                let rerun =
+                    Bulk::Rerun { at: filter.resource.clone(), error: filter.error.clone() };
+                Ok((page(filter, needed_reason(reason)?, dry_run), rerun))
+            }
+        }
+    }
+}
+
+/// Such a filter selects a transaction for one branch, and the command would go to its others.
+fn check_not_retrying(filter: &wire::ListFilter) -> Result<(), Problem> {
+    if filter.state.as_deref() != Some("retrying") {
+        return Ok(());
+    }
+    let cause = "`state` is `retrying`, but this command is for branches that wait for an operator";
+    Err(Problem::new(&codes::BAD_QUERY, cause).cure("Select them with the state `stuck`."))
+}
+
+/// A bulk command, before the commands for each transaction are known.
+enum Bulk {
+    /// The same command for all.
+    Same(Command),
+    /// Other calls for a branch, if the transaction has it and the calls fit.
+    Edit(Box<wire::Edit>),
+    /// Declares stuck branches: all of them, the one of this name, or those at one resource or with
+    /// one error.
+    ResolveStuck {
+        branch: Option<String>,
+        at: Option<String>,
+        error: Option<String>,
+        committed: bool,
+    },
+    /// Runs lost branches again: all of them, or those at one resource or with one error.
+    Rerun { at: Option<String>, error: Option<String> },
+}
+
+impl Bulk {
+    /// Whether a transaction in this state is already decided as the command wants.
+    fn is_done(&self, state: wire::State) -> bool {
+        use wire::State::{Aborted, Aborting, Committed, Committing};
+        match self {
+            Self::Same(Command::Commit) => matches!(state, Committed | Committing),
+            Self::Same(Command::Abort) => matches!(state, Aborted | Aborting),
+            _ => false,
+        }
+    }
+
+    /// The commands for one transaction.
+    async fn commands(
+        &self,
+        transactions: &Transactions,
+        gid: &str,
+    ) -> Result<Vec<Command>, Problem> {
+        let coordinator = transactions.coordinator();
+        match self {
+            Self::Same(command) => Ok(vec![command.clone()]),
+            Self::Edit(edit) => {
+                Ok(vec![transactions.checked_edit(gid, wire::Edit::clone(edit)).await?.0])
+            }
+            Self::Rerun { at, error } => {
+                let lost = coordinator.lost(gid, at.as_deref()).await?;
+                let lost = coordinator.with_error(gid, lost, error.as_deref()).await?.into_iter();
+                Ok(lost.map(|branch| Command::Rerun { branch: Some(branch) }).collect())
+            }
+            Self::ResolveStuck { branch, at, error, committed } => {
+                let stuck = coordinator.stuck(gid, branch.as_deref(), at.as_deref()).await?;
+                let stuck = coordinator.with_error(gid, stuck, error.as_deref()).await?;
+                let (committed, anyway) = (*committed, false);
+                let resolve = |branch| Command::Resolve { branch, committed, anyway };
+                Ok(stuck.into_iter().map(resolve).collect())
+            }
+        }
+    }
+}
+
+async fn run(to: Scoped<'_>, by: &str, command: &BulkCommand) -> Result<wire::BulkDone, Problem> {
+    let (Page { filter, reason, dry_run }, bulk) = command.clone().checked()?;
+    to.all.check_limit(filter.limit)?;
+    let wire::ListFilter { state, resource, saga, prefix, error, .. } = &filter;
+    let texts = [state, resource, saga, prefix, error];
+    if texts.into_iter().flatten().all(String::is_empty) && filter.waiting != Some(true) {
+        return Err(Problem::new(&codes::NO_FILTER, "the filter is empty, and means all of them"));
+    }
+    let page = to.list(filter).await?;
+    let (bulk, why) = (&bulk, (reason.as_str(), by));
+    let (next, unchecked) = (page.next, page.unchecked);
+    let mut done = wire::BulkDone { dry_run, next, unchecked, ..wire::BulkDone::default() };
+    let is_done = |line: &wire::TransactionLine| bulk.is_done(line.state);
+    let (already, lines): (Vec<_>, Vec<_>) = page.transactions.into_iter().partition(is_done);
+    done.already = already.into_iter().map(|line| line.gid).collect();
+    let results = lines.into_iter().map(|line| async move {
+        let result = match to.all.coordinator().shares() {
+            Some(shares) => {
+                let word = Word::Bulk { command: command.clone().into(), scope: to.scope.clone() };
+                word.tell(shares, &line.gid, by).await
+            }
+            None => run_one(to, why, &line.gid, bulk, dry_run).await,
+        };
+        (line.gid, result)
+    });
+    let mut results = stream::iter(results).buffered(AT_ONCE);
+    while let Some((gid, result)) = results.next().await {
+        match result {
+            Ok(warning) => {
+                done.warnings.extend(warning.map(|warning| (gid.clone(), warning)));
+                done.taken.push(gid);
+            }
+            Err(problem) if problem.wire().code == codes::UNKNOWN.name => done.unknown.push(gid),
+            Err(problem) => drop(done.refused.insert(gid, problem.line())),
+        }
+    }
+    Ok(done)
+}
+
+/// Gives one transaction its commands, or in a dry run checks whether it would accept them. Returns
+/// the first warning. If one branch refuses, the others still get their commands.
+async fn run_one(
+    to: Scoped<'_>,
+    why: (&str, &str),
+    gid: &str,
+    bulk: &Bulk,
+    dry_run: bool,
+) -> Result<Option<String>, Problem> {
+    to.check_told(gid, matches!(bulk, Bulk::Rerun { .. })).await?;
+    let (transactions, mut refused, mut warning) = (to.all, None, None);
+    for command in bulk.commands(transactions, gid).await? {
+        let result = match dry_run {
+            true => {
+                transactions.coordinator().dry_run(gid, command.clone(), why).await.map(|dry| {
+                    warning = warning.take().or(dry.warning);
+                })
+            }
+            false => {
+                let wait_ms = transactions.rules().limits.wait_ms_max;
+                let known =
+                    transactions.coordinator().command(gid, command.clone(), why, wait_ms).await;
+                if known.as_ref().is_ok_and(|known| *known == view::unknown(gid)) {
+                    let detail = "the node stopped, lost its store or gave the transaction away";
+                    return Err(Problem::new(&codes::UNKNOWN, detail));
+                }
+                known.and_then(|known| check_outcome(&command, known.outcome))
+            }
+        };
+        if let Err(rejected) = result {
+            let problem = Problem::from(rejected);
+            refused.get_or_insert(match command.branch() {
+                Some(branch) => problem.branch(branch),
+                None => problem,
+            });
+        }
+    }
+    refused.map_or(Ok(warning), Err)
+}

@@ -1,0 +1,132 @@
+//! Effects of a dry run, as the steps that it shows.
+
+use handfast_core::{
+    id::RunId,
+    plan,
+    protocol::{Content, Message, Peer},
+    transaction::{Effect, Index, Input, Known},
+    vote::{Refusal, Vote},
+    work::Sql,
+};
+use handfast_wire::{DryStep, DryWhen};
+
+use crate::coordinator::{
+    Inner,
+    execution::{branches, calls},
+    model::filling::Filling,
+    telemetry::metrics::Call,
+};
+
+/// An effect that would be visible outside of the node.
+pub(super) struct Leaving {
+    /// The branch of the effect.
+    pub(super) branch: Option<Index>,
+    pub(super) step: DryStep,
+    /// The machine's next input if the call cannot be made: a value is missing, or a branch that
+    /// prepares finds its resource down.
+    pub(super) instead: Option<Input>,
+}
+
+impl Leaving {
+    /// `None` for timers, answers and notes of the node itself.
+    pub(super) fn of(
+        inner: &Inner,
+        gid: &str,
+        known: Option<&Known>,
+        effect: Effect,
+    ) -> Option<Self> {
+        let down = |name: &str| inner.resources.get(name)?.down();
+        let to = |action: &str, branch: Index, resource: String| {
+            let known = known.and_then(|known| known.branches.get(usize::from(branch)));
+            let name = known.map_or("a branch", |known| known.name.as_str());
+            let step = DryStep { branch: Some(name.into()), ..step(inner, action, resource) };
+            Self { branch: Some(branch), step, instead: None }
+        };
+        let of_no_branch = |step| Self { branch: None, step, instead: None };
+        Some(match effect {
+            Effect::Call { run, branch, resource, verb, context, .. } => {
+                let leaving = to(Call::from(verb).name(), branch, resource);
+                match Filling::of(gid, known, context).call(verb, branch, false) {
+                    Ok(plan::Call { sql: Some(sql), .. }) => leaving.detail(counted(&sql)),
+                    Ok(call) => leaving.calls(format!("{} {}", call.method, call.path)),
+                    Err(missing) => leaving.not_called(missing, |missing| {
+                        let is_polled = known.is_some_and(|it| it.polling(branch).is_some());
+                        let reply = calls::unfilled(verb, is_polled, missing);
+                        calls::heard(verb, run, branch, reply, 0)
+                    }),
+                }
+            }
+            Effect::Prepare { run, branch, resource, work, context, .. } => {
+                let away = down(&resource).map(|fault| branches::refusal("resource_down", &fault));
+                let mut leaving = to(Call::Prepare.name(), branch, resource);
+                // A branch that prepares does not wait for a resource that is down: it votes no.
+                leaving.step.when = DryWhen::Now;
+                let filling = context.map(|context| Filling::of(gid, known, context));
+                match filling.and_then(|filling| filling.work(work, false).err()).or(away) {
+                    None => leaving,
+                    Some(missing) => leaving.not_called(missing, |why| voted_no(run, branch, why)),
+                }
+            }
+            Effect::Commit { branch, resource, .. } => to(Call::Commit.name(), branch, resource),
+            Effect::Abort { branch, resource, .. } => to(Call::Abort.name(), branch, resource),
+            Effect::Rerun { branch, resource, sql, .. } => {
+                to("rerun", branch, resource).detail(counted(&sql))
+            }
+            Effect::Ask { resource, .. } => of_no_branch(step(inner, Call::Ask.name(), resource)),
+            Effect::Send { to, message } => {
+                let (action, detail) = ("inform".into(), sent(&to, &message));
+                of_no_branch(DryStep { action, detail, ..DryStep::default() })
+            }
+            Effect::Reply { .. }
+            | Effect::Arm { .. }
+            | Effect::ArmAt { .. }
+            | Effect::Check { .. }
+            | Effect::Again { .. }
+            | Effect::Recall { .. }
+            | Effect::Alarm { .. }
+            | Effect::Close { .. } => return None,
+        })
+    }
+
+    fn detail(mut self, detail: String) -> Self {
+        self.step.detail = detail;
+        self
+    }
+
+    fn calls(mut self, call: String) -> Self {
+        self.step.call = Some(call);
+        self
+    }
+
+    fn not_called(mut self, missing: Refusal, told: impl FnOnce(Refusal) -> Input) -> Self {
+        (self.step.when, self.step.fault) = (DryWhen::Now, Some(missing.message.clone()));
+        Self { instead: Some(told(missing)), ..self }
+    }
+}
+
+fn voted_no(run: RunId, branch: Index, why: Refusal) -> Input {
+    Input::Voted { run, branch, vote: Vote::No(why), tried: None }
+}
+
+fn counted(sql: &Sql) -> String {
+    match sql.statements.len() {
+        1 => "1 statement".into(),
+        many => format!("{many} statements"),
+    }
+}
+
+/// A step at a resource. If the resource is down, the step waits until it answers again.
+pub(super) fn step(inner: &Inner, action: &str, resource: String) -> DryStep {
+    let is_down = inner.resources.get(&resource).is_some_and(|known| known.down().is_some());
+    let when = if is_down { DryWhen::Reachable } else { DryWhen::Now };
+    DryStep { action: action.into(), when, resource: Some(resource), ..DryStep::default() }
+}
+
+/// Describes a message to a peer. Only a decision is named: the other messages mean nothing without
+/// knowledge of the protocol.
+fn sent(to: &Peer, message: &Message) -> String {
+    let Content::Decided { commit, .. } = message.content else {
+        return format!("ask {to} for the outcome");
+    };
+    format!("tell {to} to {}", if commit { "commit" } else { "abort" })
+}

@@ -1,0 +1,127 @@
+//! Lists of transactions: of the whole node, or of a scope.
+
+pub(crate) mod page;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use handfast_core::share::{Blocks, block};
+use handfast_wire as wire;
+
+use self::page::{Latest, List, VotingLines, merge};
+use super::survey::Survey;
+use crate::{
+    coordinator::{Coordinator, model::requests::Rejected, telemetry::troubles},
+    gather::{PATIENCE, gather, gather_of},
+    scope::Scope,
+};
+
+/// Most transactions that are read to count those of a scope.
+const COUNTED_MAX: usize = 2_000;
+
+impl Coordinator {
+    /// A page of transactions, newest first.
+    ///
+    /// # Errors
+    /// `WrongState` for an invalid filter.
+    pub async fn list(&self, filter: wire::ListFilter) -> Result<wire::TransactionPage, Rejected> {
+        self.list_within(filter, &Scope::ALL).await
+    }
+
+    pub(crate) async fn list_within(
+        &self,
+        filter: wire::ListFilter,
+        scope: &Scope,
+    ) -> Result<wire::TransactionPage, Rejected> {
+        if troubles::is_selected_here(&filter) {
+            return self.list_troubled(filter, scope.clone()).await;
+        }
+        let list = self.list_of(filter.clone(), scope)?;
+        let (mut unchecked, mut away) = (None, Blocks::NONE);
+        let voting = match self.shares() {
+            _ if !list.begins_in_memory() => Vec::new(),
+            None => self.voting(list.clone()).await?,
+            Some(shares) => {
+                let survey = Survey::Voting { filter, scope: scope.clone() };
+                let all = gather::<_, VotingLines>(shares, survey).await;
+                (unchecked, away) = (all.unchecked("undecided transactions"), all.missing);
+                merge(all.found().flatten().collect())
+            }
+        };
+        let (inner, asked) = (Arc::clone(&self.inner), list.clone());
+        let mut page = self.read(move |reader| asked.page(reader, &inner.scans, voting)).await?;
+        page.unchecked.extend(unchecked);
+        self.tell_live(&list, &mut page, away).await?;
+        Ok(page)
+    }
+
+    pub(crate) fn list_of(
+        &self,
+        filter: wire::ListFilter,
+        scope: &Scope,
+    ) -> Result<List, Rejected> {
+        Ok(List::new(filter)?.within(scope).spread(self.inner.members().is_some()))
+    }
+
+    /// The lines of a list that only the memory of this coordinator has.
+    pub(crate) async fn voting(&self, list: List) -> Result<VotingLines, Rejected> {
+        let inner = Arc::clone(&self.inner);
+        self.ask(move |partition| list.voting(partition, &inner.runs)).await
+    }
+
+    /// What the memory of this coordinator knows of these transactions.
+    pub(crate) async fn latest(
+        &self,
+        gids: Vec<String>,
+    ) -> Result<BTreeMap<String, Latest>, Rejected> {
+        self.ask(move |partition| {
+            let of = |gid: String| Latest::of(partition, &gid).map(|latest| (gid, latest));
+            gids.into_iter().filter_map(of).collect()
+        })
+        .await
+    }
+
+    /// Adds to a page what memory knows. The page says already that the blocks `away` are.
+    pub(crate) async fn tell_live(
+        &self,
+        list: &List,
+        page: &mut wire::TransactionPage,
+        away: Blocks,
+    ) -> Result<(), Rejected> {
+        let lines = page.transactions.iter().filter(|line| List::is_more_in_memory(line));
+        let gids: Vec<_> = lines.map(|line| line.gid.clone()).collect();
+        let latest = match self.shares() {
+            _ if gids.is_empty() => return Ok(()),
+            None => self.latest(gids).await?,
+            Some(shares) => {
+                let blocks = gids.iter().map(|gid| block(gid)).collect::<Blocks>().without(away);
+                let survey = Survey::Latest { gids };
+                let all = gather_of::<_, BTreeMap<_, _>>(shares, blocks, survey, PATIENCE).await;
+                page.unchecked.extend(all.unchecked("the latest state of transactions"));
+                all.found().flatten().collect()
+            }
+        };
+        list.tell_live(latest, page);
+        Ok(())
+    }
+
+    /// The first transactions of a scope that a filter selects, as one page.
+    pub(crate) async fn lines_within(
+        &self,
+        filter: wire::ListFilter,
+        scope: &Scope,
+    ) -> Result<wire::TransactionPage, Rejected> {
+        const PAGE: u16 = 500;
+        let (mut lines, mut after, mut unchecked) = (Vec::new(), None, Vec::new());
+        for _ in 0..COUNTED_MAX / usize::from(PAGE) {
+            let filter = wire::ListFilter { limit: Some(PAGE.into()), after, ..filter.clone() };
+            let page = self.list_within(filter, scope).await?;
+            lines.extend(page.transactions);
+            (after, unchecked) = (page.next, page.unchecked);
+            // Each further page would wait for the same node.
+            if after.is_none() || !unchecked.is_empty() {
+                break;
+            }
+        }
+        Ok(wire::TransactionPage { transactions: lines, next: after, unchecked })
+    }
+}

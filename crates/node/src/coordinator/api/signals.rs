@@ -1,0 +1,319 @@
+//! Signals, replies and cancellations: what a transaction that waits is told from outside.
+
+mod same_json;
+
+use std::time::Duration;
+
+use handfast_core::{
+    id::BranchId,
+    limits::OUTPUT_BYTES_MAX,
+    transaction::{AckWhen, Answer, Command, Fate, Index, Known, Late, Receipt, Voted},
+    vote::Proof,
+};
+use handfast_saga::template::strings_in;
+use handfast_wire::{self as wire, RawJson, ReceiptStatus, ReplyOp, ReplyResult};
+use tokio::time::{Instant, sleep};
+
+use self::same_json::is_same_json;
+use super::{at_holder::Word, commands};
+use crate::{
+    coordinator::{
+        Coordinator,
+        execution::{calls, publishing, verdicts},
+        model::{requests::Rejected, view},
+        runs::callers::{Wants, first},
+        transactions::Transactions,
+    },
+    nearest::nearest,
+    problem::{Problem, codes},
+    template,
+};
+
+/// How long a cancellation waits for the result of a call that is under way.
+const CANCEL_WAITS: Duration = Duration::from_secs(2);
+/// How often it asks for that result.
+const CANCEL_ASKS_EVERY: Duration = Duration::from_millis(10);
+
+impl Transactions {
+    /// Sends a signal to the wait that has its name. `by` says who sent it, for the log.
+    ///
+    /// # Errors
+    /// It does not count. After `not_written` it may: send it again.
+    pub async fn signal(
+        &self,
+        gid: &str,
+        signal: wire::SendSignal,
+        by: &str,
+    ) -> Result<wire::Receipt, Problem> {
+        self.check_about(gid).await?;
+        if let Some(shares) = self.coordinator().shares() {
+            return Word::Signal(signal).tell(shares, gid, by).await;
+        }
+        let (data, now_ms) = (bounded("data", compact(&signal.data))?, self.arrival_ms(gid));
+        let known = self.coordinator().recorded(gid).await?;
+        if known.is_some_and(|known| misses_its_wait(&known, &signal.name, now_ms)) {
+            return Err(Problem::new(&codes::TOO_LATE, Late::TimedOut.to_string()));
+        }
+        let command = Command::Signal { name: signal.name, data: Proof(data.clone()), now_ms };
+        let receipt = self.tell(gid, command, ("", by)).await?;
+        self.compare_repeat(receipt, &data, |known, at| Some(&known.signal_data(at)?.0)).await
+    }
+
+    /// The machine compares the data of a repeat as text. This compares them as JSON, with those
+    /// that `first` finds in the records.
+    async fn compare_repeat(
+        &self,
+        mut receipt: wire::Receipt,
+        data: &str,
+        first: impl Fn(&Known, Index) -> Option<&str>,
+    ) -> Result<wire::Receipt, Problem> {
+        if receipt.differs
+            && let Some(known) = self.coordinator().recorded(&receipt.gid).await?
+            && let Some(first) = index_of(&known, &receipt.branch).and_then(|at| first(&known, at))
+        {
+            receipt.differs = !is_same_json(first, data);
+        }
+        Ok(receipt)
+    }
+
+    /// Reports how a call ended that a service has accepted. The step is given by its name or id.
+    ///
+    /// # Errors
+    /// It does not count. After `not_written` it may: send it again.
+    pub async fn reply(
+        &self,
+        gid: &str,
+        reply: wire::SendReply,
+        by: &str,
+    ) -> Result<wire::Receipt, Problem> {
+        self.check_about(gid).await?;
+        if let Some(shares) = self.coordinator().shares() {
+            return Word::Reply(reply).tell(shares, gid, by).await;
+        }
+        let wire::SendReply { branch, op, result, output, reason } = reply;
+        let known = self.coordinator().recorded(gid).await?;
+        let branch = known.as_ref().and_then(|known| self.named(known, &branch)).unwrap_or(branch);
+        let plan = known.as_ref().and_then(|known| known.plan.clone());
+        let (output, reason) = (compact(&output), reason.unwrap_or_default());
+        let result = match (result, plan) {
+            (ReplyResult::Refused, _) => Err(refusal(output, &reason)?),
+            (ReplyResult::Done, _) if op == ReplyOp::Undo => Ok(Proof::default()),
+            (ReplyResult::Done, Some(plan)) if output.len() > OUTPUT_BYTES_MAX => {
+                Ok(Proof(template::shorten(&output, &branch, &plan)))
+            }
+            (ReplyResult::Done, _) => Ok(Proof(bounded("output", output)?)),
+        };
+        let (undo, now_ms) = (op == ReplyOp::Undo, self.arrival_ms(gid));
+        if let (Ok(output), Some(known), false) = (&result, &known, undo)
+            && let Some(at) = index_of(known, &branch)
+            && known.plan.as_ref().is_some_and(|plan| {
+                plan.reply_within_ms(at).is_some() && publishing::is_published(plan, at)
+            })
+        {
+            let (inner, gid) = (&self.coordinator().inner, gid.into());
+            Box::pin(inner.check_output((&gid, known.run, at), output)).await;
+        }
+        let command = Command::Reply { branch, undo, result: result.clone(), now_ms };
+        let receipt = self.tell(gid, command, ("", by)).await?;
+        match result {
+            Ok(Proof(output)) => self.compare_repeat(receipt, &output, output_of_step).await,
+            Err(reason) => {
+                let compared = self
+                    .compare_repeat(receipt, &reason, |known, at| known.refusal_in_reply(at, undo));
+                compared.await
+            }
+        }
+    }
+
+    /// Cancels a delayed delivery of which no call can have arrived.
+    ///
+    /// # Errors
+    /// It is not cancelled. After `not_written` it may be: send it again.
+    pub async fn cancel(
+        &self,
+        gid: &str,
+        wire::CancelDelivery { branch }: wire::CancelDelivery,
+        by: &str,
+    ) -> Result<wire::Receipt, Problem> {
+        self.check_about(gid).await?;
+        if self.coordinator().inner.loss.holds_gid(gid) {
+            let detail = "the node's log has lost its end, and the delivery may have left since";
+            let cure = "Look at its receiver. Then let the transaction continue with `:retry`, and \
+                        cancel the delivery again; or resolve it.";
+            return Err(Problem::new(&codes::ON_HOLD, detail).cure(cure));
+        }
+        let (command, end) =
+            (Command::Cancel { branch: branch.clone() }, Instant::now() + CANCEL_WAITS);
+        loop {
+            let answer = self.send_command(gid, command.clone(), ("cancelled", by)).await?;
+            if answer != Some(Answer::CallUnderWay) || Instant::now() >= end {
+                return self.respond(gid, &command, answer);
+            }
+            if let Some(known) = self.coordinator().recorded(gid).await?
+                && let Some(at) = index_of(&known, &branch)
+            {
+                calls::withdraw(&self.coordinator().inner, gid, &known, at);
+            }
+            sleep(CANCEL_ASKS_EVERY).await;
+        }
+    }
+
+    /// The time against which timeouts are judged. None is over for a transaction that is held
+    /// after a loss: its abort would not undo the steps of the lost part.
+    fn arrival_ms(&self, gid: &str) -> u64 {
+        let inner = &self.coordinator().inner;
+        if inner.loss.holds_gid(gid) { 0 } else { inner.now_ms() }
+    }
+
+    /// The name of the branch with this id. An id of another run names none, though its gid may be
+    /// the same.
+    pub(crate) fn named(&self, known: &Known, id: &str) -> Option<String> {
+        let BranchId { cluster, run, index } = BranchId::parse(id)?;
+        let is_its = cluster == *self.coordinator().cluster() && first(run) == first(known.run);
+        Some(known.branches.get(usize::from(index)).filter(|_| is_its)?.name.clone())
+    }
+
+    async fn tell(
+        &self,
+        gid: &str,
+        command: Command,
+        reason: (&str, &str),
+    ) -> Result<wire::Receipt, Problem> {
+        let answer = self.send_command(gid, command.clone(), reason).await?;
+        self.respond(gid, &command, answer)
+    }
+
+    /// The machine's answer; `None` if it is not known whether it took the command.
+    async fn send_command(
+        &self,
+        gid: &str,
+        command: Command,
+        (reason, by): (&str, &str),
+    ) -> Result<Option<Answer>, Problem> {
+        let coordinator = self.coordinator();
+        coordinator.check_begun(gid).await?;
+        let (name, branch) = (command.name(), command.branch());
+        tracing::debug!(gid, by, command = name, branch, "a transaction is told");
+        let waiting = coordinator.inner.callers.wait(Wants::Answer);
+        let input = commands::input(waiting.request, command, reason, by);
+        let told = coordinator.ask_machine(gid, input, waiting, self.rules().limits.wait_ms_max);
+        Ok(told.await?.map(|told| told.answer))
+    }
+
+    fn respond(
+        &self,
+        gid: &str,
+        command: &Command,
+        answer: Option<Answer>,
+    ) -> Result<wire::Receipt, Problem> {
+        let name = command.name();
+        let signal = match command {
+            Command::Signal { name, .. } => name,
+            _ => "",
+        };
+        let problem = match answer {
+            Some(Answer::Receipt { branch, status }) => return Ok(receipt(gid, branch, status)),
+            Some(Answer::CallUnderWay) => {
+                Problem::new(&codes::TOO_LATE, "a call of the delivery is under way")
+                    .cure("If that call cannot connect, cancel again. Otherwise tell its receiver.")
+            }
+            Some(Answer::TooLate(why)) if name == "cancel" => {
+                let cure = "Do not send it again. If the delivery has left, tell its receiver.";
+                Problem::new(&codes::TOO_LATE, why.to_string()).cure(cure)
+            }
+            Some(Answer::TooLate(why)) => Problem::new(&codes::TOO_LATE, why.to_string()),
+            Some(Answer::UnknownSignal(names)) => unknown_signal(signal, &names),
+            other => match other.map(|answer| view::answered(gid, answer, AckWhen::Decided)) {
+                Some(Err(rejected)) => self.coordinator().inner.loss.explain(rejected.into()),
+                Some(Ok(_)) | None => {
+                    let detail = format!("it is not known whether the {name} was recorded");
+                    Problem::new(&codes::NOT_WRITTEN, detail).cure("Send it again: it counts once.")
+                }
+            },
+        };
+        Err(command.branch().into_iter().fold(problem, |problem, branch| problem.branch(branch)))
+    }
+}
+
+impl Coordinator {
+    /// What the log says of a transaction.
+    pub(crate) async fn recorded(&self, gid: &str) -> Result<Option<Known>, Rejected> {
+        Ok(self.look(gid).await?.and_then(|(saved, _)| saved.known))
+    }
+}
+
+fn index_of(known: &Known, branch: &str) -> Option<Index> {
+    (0..).zip(&known.branches).find(|(_, it)| it.name == branch).map(|(at, _)| at)
+}
+
+fn output_of_step(known: &Known, step: Index) -> Option<&str> {
+    let output = known.output(step).filter(|_| known.refusal_in_reply(step, false).is_none());
+    Some(&output?.0)
+}
+
+/// Whether a first signal comes before the turn of its wait, and after that wait's `until`.
+fn misses_its_wait(known: &Known, signal: &str, now_ms: u64) -> bool {
+    let mut signals = known.plan.iter().flat_map(|plan| plan.signals());
+    let Some((at, _)) = signals.find(|(_, name)| *name == signal) else { return false };
+    let wait = &known.branches[usize::from(at)];
+    // A wait that is stuck after its timeout still takes its signal.
+    let is_ahead = matches!(wait.vote, Voted::No | Voted::Unknown) && wait.fate == Fate::Open;
+    is_ahead
+        && known.decision.is_none()
+        && known.waits(at).is_none()
+        && known.signal_data(at).is_none()
+        && verdicts::is_over_before_turn(known, at, now_ms)
+}
+
+fn receipt(gid: &str, branch: String, status: Receipt) -> wire::Receipt {
+    let (status, differs) = match status {
+        Receipt::Taken => (ReceiptStatus::Taken, false),
+        Receipt::Kept => (ReceiptStatus::Kept, false),
+        Receipt::Repeated { differs } => (ReceiptStatus::Repeated, differs),
+    };
+    wire::Receipt { gid: gid.into(), branch, status, differs }
+}
+
+fn unknown_signal(signal: &str, names: &[String]) -> Problem {
+    let known = match names {
+        [] => "it has none".into(),
+        names => format!("its signals are `{}`", names.join("`, `")),
+    };
+    let shown: String = signal.chars().take(64).collect();
+    let detail = format!("`name` is {shown:?}, which is not a signal of the transaction: {known}");
+    let problem = Problem::new(&codes::UNKNOWN_SIGNAL, detail);
+    match nearest(&shown, names.iter().map(String::as_str)) {
+        Some(near) => problem.cure(format!("Did you mean `{near}`?")),
+        None => problem,
+    }
+}
+
+/// A refusal as a service would have answered it at once: its JSON, or else its reason.
+fn refusal(output: String, reason: &str) -> Result<String, Problem> {
+    match (output.is_empty(), reason) {
+        (false, _) => bounded("output", output),
+        (true, "") => Ok("\"the service gave no reason\"".into()),
+        (true, reason) => bounded("reason", serde_json::Value::from(reason).to_string()),
+    }
+}
+
+fn bounded(field: &str, json: String) -> Result<String, Problem> {
+    if json.len() <= OUTPUT_BYTES_MAX {
+        return Ok(json);
+    }
+    let detail = format!("`{field}` has {} bytes; the limit is {OUTPUT_BYTES_MAX}", json.len());
+    Err(Problem::new(&codes::TOO_MUCH_DATA, detail).cure("Send only what the transaction uses."))
+}
+
+/// The JSON without white space, so that a repeat is equal however it is laid out. Empty for null.
+fn compact(json: &RawJson) -> String {
+    let text = if json.is_null() { "" } else { json.text() };
+    let (mut compact, mut rest) = (String::with_capacity(text.len()), 0);
+    for place in strings_in(text) {
+        compact.extend(text[rest..place.start].split_ascii_whitespace());
+        rest = place.end;
+        compact += &text[place];
+    }
+    compact.extend(text[rest..].split_ascii_whitespace());
+    compact
+}

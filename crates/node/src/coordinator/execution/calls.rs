@@ -1,0 +1,403 @@
+//! Calls to services, and local transactions at databases: steps, undos, reservations, deliveries,
+//! and asking back.
+//!
+//! The machine gets exactly one answer for each call, even if its task panics or is stopped.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use handfast_core::{
+    id::RunId,
+    limits::REASON_BYTES_MAX,
+    plan::{self, Verb},
+    transaction::{Index, Input, Known},
+    vote::{Ack, Cause, Refusal, Reply},
+};
+use handfast_participants::{
+    Branch, ServiceCall,
+    service::{CallOptions, Service},
+};
+use handfast_runtime::stop_point;
+
+use super::{line::Line, ordered};
+use crate::{
+    brokers::ORDER_KEY,
+    coordinator::{
+        Inner,
+        model::{filling::Filling, responses::Received},
+        resources::resource::Resource,
+        telemetry::{metrics::Call, spans::AttemptSpan},
+    },
+    template::PUBLISH,
+};
+
+/// A call to make.
+pub(crate) struct Request {
+    pub(crate) gid: Arc<str>,
+    pub(crate) run: RunId,
+    /// 0 if the caller's service is asked back.
+    pub(crate) branch: Index,
+    pub(crate) verb: Verb,
+    pub(crate) within: Duration,
+    pub(crate) filling: Filling,
+}
+
+/// Makes a call, unless the resource is down. An ordered delivery first waits for those before it.
+pub(crate) fn call(inner: &Arc<Inner>, resource: &Arc<Resource>, request: Request) {
+    let key = request.lane().map(str::to_owned);
+    let request = match &key {
+        Some(key) if inner.members().is_some() => inner.lanes.enter(resource, key, request),
+        Some(key) => resource.ordered.enter(key, request),
+        None => Some(request),
+    };
+    if let Some(request) = request {
+        leave(inner, resource, request);
+    }
+}
+
+/// Makes a call that waits for no other delivery of its ordered queue.
+pub(crate) fn leave(inner: &Arc<Inner>, resource: &Arc<Resource>, request: Request) {
+    match resource.down() {
+        None => Line::call(inner, resource, Waiting { request, since: Instant::now() }),
+        Some(fault) => {
+            let since = Instant::now();
+            Asked { inner, resource: Some(resource), request, since, answered: false }
+                .answer(Reply::Unsent(fault));
+        }
+    }
+}
+
+/// Answers a delivery's call as not sent, if it waits in its ordered queue. It keeps its place.
+pub(crate) fn withdraw(inner: &Arc<Inner>, gid: &str, known: &Known, branch: Index) {
+    let name = known.branches.get(usize::from(branch)).map(|branch| &branch.resource);
+    let queued = match inner.members() {
+        Some(_) => inner.lanes.withdraw(gid, branch),
+        None => name.and_then(|name| inner.resources.get(name)?.ordered.withdraw(gid, branch)),
+    };
+    if let Some(request) = queued {
+        let mut asked =
+            Asked { inner, resource: None, request, since: Instant::now(), answered: false };
+        asked.answer(Reply::Unsent("it waited for an earlier delivery".into()));
+    }
+}
+
+/// Answers a call as broken without making it. The branch then waits for an operator.
+pub(crate) fn broken(inner: &Arc<Inner>, why: String, request: Request) {
+    let since = Instant::now();
+    let mut asked = Asked { inner, resource: None, request, since, answered: false };
+    asked.answer(Reply::Broken(why));
+}
+
+impl Request {
+    /// The order key, if this is an ordered delivery.
+    fn lane(&self) -> Option<&str> {
+        let calls = self.filling.calls(self.branch).filter(|_| self.verb == Verb::Deliver)?;
+        ordered::key(calls)
+    }
+}
+
+/// A request that waits until it may run.
+pub(crate) struct Waiting {
+    request: Request,
+    pub(crate) since: Instant,
+}
+
+impl Waiting {
+    pub(crate) fn gid(&self) -> &str {
+        &self.request.gid
+    }
+
+    /// Waits until the resource's pace lets the call leave. False if its time is over first: a step
+    /// must not wait behind a backlog for longer than its caller allows.
+    async fn wait_for_turn(&self, resource: &Resource) -> bool {
+        let Request { verb, within, .. } = self.request;
+        if !matches!(verb, Verb::Do | Verb::Try) {
+            resource.pace.turn().await;
+            return true;
+        }
+        let left = within.saturating_sub(self.since.elapsed());
+        !left.is_zero() && tokio::time::timeout(left, resource.pace.turn()).await.is_ok()
+    }
+
+    pub(crate) async fn run(self, inner: &Arc<Inner>, resource: &Arc<Resource>) {
+        let has_waited = resource.pace.is_limited() && Box::pin(self.wait_for_turn(resource)).await;
+        let Some((Self { request, since }, _under_way)) = inner.unless_moving(resource, self)
+        else {
+            return;
+        };
+        let mut asked = Asked { inner, resource: Some(resource), request, since, answered: false };
+        // A call that began with its last milliseconds would have an unknown result.
+        let waited = if has_waited { Duration::ZERO } else { since.elapsed() };
+        match asked.call(resource, waited).await {
+            Some(reply) => asked.answer(reply),
+            None => asked.accepted(),
+        }
+    }
+}
+
+/// A request that must be answered. If it is dropped first, its result is not known.
+struct Asked<'a> {
+    inner: &'a Arc<Inner>,
+    resource: Option<&'a Arc<Resource>>,
+    request: Request,
+    since: Instant,
+    answered: bool,
+}
+
+impl Asked<'_> {
+    /// `None` if the service has accepted the call, and replies later. It has `waited` so much of
+    /// its time.
+    async fn call(&self, resource: &Arc<Resource>, mut waited: Duration) -> Option<Reply> {
+        let Request { run, branch, verb, within, filling, .. } = &self.request;
+        if resource.can.takes_snapshots
+            && let Some(held) = resource.gate.holds_calls()
+        {
+            Box::pin(held.then(async {})).await;
+            waited = self.since.elapsed();
+        }
+        if let Some(fault) = resource.down() {
+            return Some(Reply::Unsent(fault));
+        }
+        let is_act = matches!(verb, Verb::Do | Verb::Try);
+        if is_act && self.inner.runs.is_decided(*run) {
+            return Some(Reply::Unsent("it was decided while the call waited".into()));
+        }
+        let within = resource.call_within.min(*within);
+        let Some(left) = within.checked_sub(waited).filter(|left| !left.is_zero()) else {
+            return Some(Reply::Unsent(match resource.pace.is_limited() {
+                true => "the resource's rate left no room for it in time".into(),
+                false => "all calls that may run there at once were busy".into(),
+            }));
+        };
+        let call = match filling.call(*verb, *branch, resource.reads_texts()) {
+            Ok(call) => call,
+            Err(missing) => return Some(unfilled(*verb, filling.is_polled(*branch), missing)),
+        };
+        let kind = Call::from(*verb);
+        let shown = if kind == Call::Do && filling.is_polled(*branch) { Call::Poll } else { kind };
+        self.inner.runs.asked(*run, *branch, shown);
+        let calling = resource.calling(kind);
+        stop_point::reach(format_args!("before_{}.{branch}", kind.name()));
+        let mut span = self.inner.spans.attempt((*run, *branch), kind, resource);
+        let (reply, status) = self.send(resource, call, left, &mut span).await;
+        span.replied(reply.as_ref());
+        stop_point::reach(format_args!("after_{}.{branch}", kind.name()));
+        let fault = reply.as_ref().and_then(fault);
+        self.inner.runs.answered(*run, *branch, shown, calling.took(), fault.as_deref());
+        if let Some(status) = status.filter(|_| fault.is_some()) {
+            self.inner.runs.note_status(*run, *branch, status);
+        }
+        resource.replied(self.inner, reply.as_ref().unwrap_or(&Reply::InProgress(0)));
+        if let Some(Reply::Done(answer)) = &reply
+            && is_act
+            && filling.is_published(*branch)
+        {
+            let (of, output) =
+                ((&self.request.gid, *run, *branch), filling.output(*branch, answer.clone()));
+            Box::pin(self.inner.check_output(of, &output)).await;
+        }
+        reply
+    }
+
+    /// The reply, and the status of the response, if there is one.
+    async fn send(
+        &self,
+        resource: &Resource,
+        call: plan::Call,
+        within: Duration,
+        span: &mut AttemptSpan,
+    ) -> (Option<Reply>, Option<u16>) {
+        let Request { gid, run, branch, verb, filling, .. } = &self.request;
+        let (id, terms) = (self.inner.branch_id(*run, *branch), (within, self.inner.runs.epoch));
+        if let Some(sql) = call.sql {
+            let step = filling.sql_step(Branch { id, gid: Arc::clone(gid) }, *verb, *sql, terms);
+            return (Some(resource.participant.run_step(step).await), None);
+        }
+        let mut call = filling.service_call(gid, id, *verb, call, terms);
+        span.pass_on(&mut call);
+        call.call.headers.extend(filling.keep_header(*verb, || self.inner.now_ms()));
+        if let Some(key) = self.request.lane().filter(|_| call.call.method == PUBLISH) {
+            call.call.headers.push((ORDER_KEY.into(), key.into()));
+        }
+        match (resource.participant.as_service(), filling.later_reply(*verb, *branch)) {
+            (Some(service), later) => {
+                let has_rules = filling.responses(*verb, *branch).is_some()
+                    || resource.responses != plan::Responses::default();
+                let is_poll = *verb == Verb::Do && filling.is_polled(*branch);
+                self.request_to(service, resource, call, CallOptions { later, is_poll, has_rules })
+                    .await
+            }
+            (None, None) => (Some(resource.participant.call(call).await), None),
+            (None, Some(later)) => (resource.participant.call_or_accept(call, later).await, None),
+        }
+    }
+
+    async fn request_to(
+        &self,
+        service: &Service,
+        resource: &Resource,
+        call: ServiceCall,
+        options: CallOptions,
+    ) -> (Option<Reply>, Option<u16>) {
+        let Request { ref gid, run, branch, ref filling, .. } = self.request;
+        let sent_at = tokio::time::Instant::now();
+        let response = match service.send(call, &options).await {
+            Ok(response) => response,
+            Err(Reply::Refused(unsendable)) if options.is_poll => {
+                return (Some(unfilled(Verb::Do, true, unsendable)), None);
+            }
+            Err(reply) => return (Some(reply), None),
+        };
+        let (status, now) = (response.status(), tokio::time::Instant::now());
+        match status {
+            429 => {
+                let retry_after = response.retry_after_ms().map(Duration::from_millis);
+                resource.pace.refused(sent_at, now, retry_after);
+            }
+            _ => resource.pace.taken(now),
+        }
+        let received = Received { response: &response, branch, filling };
+        let meant = received.interpret(&resource.responses, options.later.is_some());
+        if let Some(response) = meant.record {
+            self.inner.send(gid, Input::Responded { run, branch, response });
+        }
+        (meant.reply, Some(status))
+    }
+
+    fn accepted(&mut self) {
+        self.answered = true;
+        let Request { ref gid, run, branch, verb, .. } = self.request;
+        let (undo, now_ms) = (verb == Verb::Undo, self.inner.now_ms());
+        self.inner.send(gid, Input::Accepted { run, branch, undo, now_ms });
+    }
+
+    fn answer(&mut self, reply: Reply) {
+        self.answered = true;
+        let Request { gid, run, branch, verb, filling, .. } = &self.request;
+        if let Some(fault) = fault(&reply) {
+            let (gid, name) = (&**gid, verb.name());
+            tracing::debug!(gid, branch, verb = name, fault = &*fault, "a call was not done");
+            if let (Verb::Ask, Reply::Broken(_)) = (verb, &reply) {
+                let answer = &*fault;
+                tracing::warn!(
+                    gid,
+                    answer,
+                    "its caller's service cannot be asked; it is tried again"
+                );
+            }
+        }
+        let (run, branch, took) = (*run, *branch, self.since.elapsed());
+        let took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
+        let reply = match (verb, reply) {
+            (Verb::Ask, Reply::Refused(refusal)) => Reply::Refused(filling.asked_back(refusal)),
+            (_, Reply::Done(answer)) => Reply::Done(filling.output(branch, answer)),
+            (_, reply) => reply,
+        };
+        let input = heard(*verb, run, branch, reply, took_ms);
+        let is_finished = matches!(input, Input::Acked { ack: Ack::Finished, .. });
+        self.inner.send(gid, input);
+        if let (true, Some(resource), Some(key)) = (is_finished, self.resource, self.request.lane())
+            && let Some(next) = resource.ordered.finished(key, &self.request)
+        {
+            leave(self.inner, resource, next);
+        }
+    }
+}
+
+impl Drop for Asked<'_> {
+    fn drop(&mut self) {
+        if !self.answered {
+            self.answer(Reply::Unknown("the call was stopped before it answered".into()));
+        }
+    }
+}
+
+/// The machine's input for an answer.
+pub(crate) fn heard(verb: Verb, run: RunId, branch: Index, reply: Reply, took_ms: u64) -> Input {
+    match verb {
+        Verb::Do | Verb::Try => Input::Answered { run, branch, reply, took_ms },
+        Verb::Ask => Input::AskedBack { run, reply },
+        Verb::Undo | Verb::Deliver | Verb::Confirm | Verb::Cancel => {
+            Input::Acked { run, branch, ack: ack(reply), took_ms }
+        }
+    }
+}
+
+/// Begins a reason that comes from this node and not from the service.
+const NOT_CALLED: &str = "it could not be called: ";
+
+/// The answer to a call that uses a missing value. The call is not made. A step that
+/// `is_polled` has begun, so that is no refusal.
+pub(crate) fn unfilled(verb: Verb, is_polled: bool, missing: Refusal) -> Reply {
+    match verb {
+        Verb::Do | Verb::Try if !is_polled => Reply::Refused(missing),
+        _ => Reply::Broken(format!("{NOT_CALLED}{}", missing.message)),
+    }
+}
+
+/// The meaning of a service's answer after the decision. A refusal is not possible then.
+pub(crate) fn ack(reply: Reply) -> Ack {
+    match reply {
+        Reply::Done(_) => Ack::Finished,
+        Reply::InProgress(after_ms) => Ack::InProgress(after_ms),
+        Reply::Unsent(detail) => Ack::Unsent(detail),
+        Reply::RetryAfter(later) => Ack::RetryAfter(later),
+        Reply::Unknown(detail) => Ack::Unknown(detail),
+        Reply::Refused(refusal) => Ack::Broken(format!("it refused: {}", refusal.message)),
+        Reply::Broken(detail) => Ack::Broken(detail),
+    }
+}
+
+/// Why an answer is not a success; `None` if it is.
+pub(crate) fn fault(reply: &Reply) -> Option<std::borrow::Cow<'_, str>> {
+    match reply {
+        Reply::Done(_) => None,
+        Reply::Refused(Refusal { message, .. }) => {
+            // A service's refusal may be as long as an output.
+            let end = message.floor_char_boundary(REASON_BYTES_MAX);
+            Some(format!("refused: {}", &message[..end]).into())
+        }
+        Reply::InProgress(_) => Some("in progress".into()),
+        Reply::Unsent(detail) => Some(format!("not sent: {detail}").into()),
+        Reply::RetryAfter(later) => Some((&*later.detail).into()),
+        Reply::Unknown(detail) | Reply::Broken(detail) => Some(detail.into()),
+    }
+}
+
+/// The refusal of a call that uses a missing output, or a missing part of the input.
+pub(crate) fn missing(message: String) -> Refusal {
+    Refusal { code: "missing_output".into(), message, cause: Cause::Request }
+}
+
+#[cfg(test)]
+mod tests {
+    use handfast_core::vote::{Proof, RetryAfter};
+
+    use super::*;
+
+    #[test]
+    fn what_is_decided_cannot_be_refused() {
+        let refusal = missing("too late".into());
+        let later = |may_be_done| RetryAfter {
+            detail: "429".into(),
+            after_ms: 7,
+            may_be_done,
+            is_worked_on: false,
+        };
+        let table = [
+            (Reply::Done(Proof("1".into())), Ack::Finished),
+            (Reply::Refused(refusal), Ack::Broken("it refused: too late".into())),
+            (Reply::InProgress(7), Ack::InProgress(7)),
+            (Reply::Unsent("away".into()), Ack::Unsent("away".into())),
+            (Reply::RetryAfter(later(false)), Ack::RetryAfter(later(false))),
+            (Reply::RetryAfter(later(true)), Ack::RetryAfter(later(true))),
+            (Reply::Unknown("500".into()), Ack::Unknown("500".into())),
+            (Reply::Broken("404".into()), Ack::Broken("404".into())),
+        ];
+        for (reply, wanted) in table {
+            assert_eq!(ack(reply), wanted);
+        }
+    }
+}

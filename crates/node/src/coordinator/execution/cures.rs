@@ -1,0 +1,112 @@
+//! What an operator can do about the responses of a service, and limits that surprise.
+
+use handfast_core::{
+    plan::Patience,
+    transaction::{Index, Known},
+};
+use handfast_saga::span;
+use handfast_wire::{self as wire, BranchState};
+use serde_json::Value;
+
+use crate::coordinator::{Inner, telemetry::metrics::Call};
+
+impl Inner {
+    /// Adds the last status, the cure and the warning of each branch.
+    pub(crate) fn add_cures(&self, view: &mut wire::Transaction, known: &Known) {
+        let planned = known.plan.iter().flat_map(|plan| &plan.branches);
+        for ((at, branch), planned) in (0..).zip(&mut view.branches).zip(planned) {
+            let call_ms = planned.patience.call_ms.max(planned.persistence.call_ms);
+            if call_ms > Patience::STEP.call_ms || planned.patience.call_ms != call_ms {
+                branch.warning = self.cut_short(&branch.resource, call_ms);
+            }
+            if branch.last_answer.is_none() {
+                continue;
+            }
+            let last = self.runs.last_status(known.run, at);
+            branch.last_status = last.map(|(_, status)| status);
+            let is_stuck = branch.state == BranchState::Stuck;
+            let cure = |(call, status)| cure(known, at, call, status, is_stuck);
+            let command = format!("handfast tx edit {} {}", view.gid, branch.name);
+            branch.cure = match last.and_then(cure) {
+                _ if is_stuck && known.is_passed_over(at) => Some(PASSED_OVER.into()),
+                _ if is_stuck && lacks_location(known, at) => Some(NO_LOCATION.into()),
+                Some(Cure::Text(text)) => Some(text.into()),
+                Some(Cure::Rule { means, field, list, status }) => {
+                    let (within, flag) = match field {
+                        "" => (String::new(), "--response".into()),
+                        field => (format!(" to `{field}`"), format!("--{field}-response")),
+                    };
+                    Some(format!(
+                        "If {status} means {means}, add \
+                         `responses: {{{list}: [{status}]}}`{within} in the definition, and here: \
+                         {command} {flag} {list}={status} --reason '…'"
+                    ))
+                }
+                None => None,
+            };
+        }
+    }
+
+    fn cut_short(&self, resource: &str, call_ms: u64) -> Option<String> {
+        let limit_ms =
+            self.resources.get(resource)?.call_timeout_ms().filter(|it| *it < call_ms)?;
+        Some(format!(
+            "it allows {} for a call, but `resources.{resource}.call_timeout_ms` ends each \
+             after {}",
+            span(call_ms),
+            span(limit_ms)
+        ))
+    }
+}
+
+const PASSED_OVER: &str = "The other steps are undone without it. Look at the service whether it \
+                           has happened, undo it there, and resolve it.";
+const CREDENTIALS: &str = "Check the resource's credentials and rights, then retry.";
+const NO_LOCATION: &str = "Its response had no `Location` below the resource's address. Give it \
+                           `poll.call`, in the definition and here with an edit.";
+const MAY_BE_DONE: &str = "The step may have happened, and has no output for its undo. Look at \
+                           the service, undo it there if so, and resolve it.";
+
+/// Whether the step is polled at a `Location` that it has not got.
+fn lacks_location(known: &Known, at: Index) -> bool {
+    let uses_it = known.polling(at).is_some_and(|poll| poll.call.path.contains(".location"));
+    let values = known.response(at).and_then(|it| serde_json::from_str::<Value>(&it.0).ok());
+    uses_it && known.decision.is_none() && values.is_some_and(|it| it["location"].is_null())
+}
+
+enum Cure {
+    Text(&'static str),
+    /// If `status` `means` this, it belongs into that `list` of the call in this `field`.
+    Rule {
+        means: &'static str,
+        field: &'static str,
+        list: &'static str,
+        status: u16,
+    },
+}
+
+fn cure(known: &Known, at: Index, call: Call, status: u16, is_stuck: bool) -> Option<Cure> {
+    let field = match call {
+        // The undo could not be called, so the last response is still that to the do.
+        Call::Do | Call::Try | Call::Poll if known.decision.is_some() => {
+            return (is_stuck && known.output(at).is_none()).then_some(Cure::Text(MAY_BE_DONE));
+        }
+        Call::Poll => "poll",
+        Call::Do | Call::Try | Call::Deliver => "",
+        Call::Undo | Call::Cancel => "undo",
+        Call::Confirm => "confirm",
+        _ => return None,
+    };
+    let (means, list) = match (status, call) {
+        (202, _) if known.polling(at).is_none() => ("that it is accepted", "done"),
+        _ if !is_stuck => return None,
+        (401 | 403 | 407, _) => return Some(Cure::Text(CREDENTIALS)),
+        (..=399 | 408 | 425 | 429 | 500.., _) => return None,
+        (_, Call::Do | Call::Try | Call::Poll) if !known.is_past_no_return() => {
+            ("a refusal", "refused")
+        }
+        (_, Call::Do | Call::Try | Call::Poll) => return None,
+        _ => ("that nothing is left to do", "done"),
+    };
+    Some(Cure::Rule { means, field, list, status })
+}

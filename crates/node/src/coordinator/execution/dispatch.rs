@@ -1,0 +1,439 @@
+//! Carries out effects: calls participants, answers callers, and arms timers.
+//!
+//! This happens on the partition's thread, but every call to a participant is a task of its own.
+
+mod timers;
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+    time::Duration,
+};
+
+use handfast_core::{
+    id::{RequestId, RunId},
+    machine::Machine as _,
+    plan::{CallContext, Verb},
+    transaction::{Answer, Decision, Effect, Index, Input, Transaction},
+    vote::{Ack, Proof},
+};
+use handfast_log::Position;
+use handfast_runtime::{Effects, stop_point};
+use parking_lot::Mutex;
+use tokio::{runtime::Handle, sync::oneshot};
+
+use super::{
+    branches::{Call, Preparing, refusal, unasked},
+    calls::{self, Request},
+    ordered,
+    verdicts::{Check, Checks},
+};
+use crate::{
+    coordinator::{
+        Inner,
+        isolation::gates::Held,
+        model::filling::Filling,
+        runs::{
+            callers::{Shown, Wants},
+            loss,
+        },
+        telemetry::{metrics::Outcome, stuck_log::StuckLog},
+    },
+    host::Partition,
+};
+
+/// The running prepares, so that an abort can stop them first.
+type Prepares = Arc<Mutex<HashMap<(RunId, Index), Preparing>>>;
+
+/// The function that the partition's thread calls with the effects of each turn. It blocks until
+/// effects may leave, and never again: every call is a task of its own.
+///
+/// `decided_at` sorts the ordered deliveries of the first turn, which recovery started, into the
+/// order in which they entered their queues.
+pub(crate) fn dispatcher(
+    inner: Arc<Inner>,
+    decided_at: HashMap<(Arc<str>, Index), Position>,
+) -> impl FnMut(&mut Partition<Transaction>, Effects<Transaction>) + Send + 'static {
+    let (runtime, prepares, mut stuck_log) =
+        (Handle::current(), Prepares::default(), StuckLog::default());
+    let (mut recovered, checks) = (Some(decided_at), Checks::new());
+    move |partition, mut effects| {
+        inner.effects_allowed.wait();
+        let (inner, _entered) = (&inner, runtime.enter());
+        if let Some(decided_at) = recovered.take() {
+            effects.sort_by_key(|(gid, effect)| match effect {
+                Effect::Call { verb: Verb::Deliver, branch, .. } | Effect::Check { branch, .. }
+                    if !decided_at.is_empty() =>
+                {
+                    decided_at.get(&(Arc::clone(gid), *branch)).copied()
+                }
+                _ => None,
+            });
+        }
+        stuck_log.follow(partition.blocks(), |run| inner.runs.gid(run).is_some());
+        inner.recorded.follow(partition, &effects);
+        inner.serial.follow(partition, &effects);
+        inner.follow_spans(partition, &effects);
+        let (prepares, checks, stuck_log) = (&prepares, &checks, &mut stuck_log);
+        let (told, commands, held) = (None, Vec::new(), inner.enter_gates(partition, &effects));
+        let mut turn = Turn { inner, prepares, checks, partition, stuck_log, told, commands, held };
+        for (gid, effect) in effects {
+            turn.dispatch(gid, effect);
+        }
+        turn.answer_commands();
+    }
+}
+
+/// Carries out the effects of one turn.
+struct Turn<'a> {
+    inner: &'a Arc<Inner>,
+    prepares: &'a Prepares,
+    checks: &'a Checks,
+    partition: &'a mut Partition<Transaction>,
+    stuck_log: &'a mut StuckLog,
+    /// The last outcome that a caller got.
+    told: Option<(Arc<str>, Outcome)>,
+    /// Answers that contain the full state of a transaction. They wait until the turn's other
+    /// effects have left, so that they show the calls that run now.
+    commands: Vec<(Arc<str>, RequestId, Answer)>,
+    /// The branches whose calls wait for a cut.
+    held: BTreeMap<(RunId, Index), Held>,
+}
+
+impl Turn<'_> {
+    fn dispatch(&mut self, gid: Arc<str>, effect: Effect) {
+        match effect {
+            Effect::Reply { request, answer } => self.reply(gid, request, answer),
+            Effect::Arm { timer, after_ms } => self.arm_after(gid, timer, after_ms),
+            Effect::ArmAt { timer, at_ms } => self.arm_at(gid, timer, at_ms),
+            Effect::Again { run, next } => {
+                let machine = self.partition.machine(&gid);
+                let voting = machine.and_then(|(_, live)| live.voting.as_ref());
+                self.inner.again((run, next), voting);
+            }
+            Effect::Recall { run } => self.decided(run, Outcome::Aborted),
+            Effect::Close { run } => self.close(&gid, run),
+            Effect::Alarm { run, branch, detail } => {
+                self.inner.runs.open_again(run, &gid);
+                self.inner.serial.restore(self.partition, &gid, Some(branch));
+                self.inner.metrics.heuristic();
+                tracing::error!(
+                    gid = &*gid,
+                    branch,
+                    detail,
+                    "a branch's outcome differs from the decided or declared outcome"
+                );
+            }
+            Effect::Prepare { .. }
+            | Effect::Commit { .. }
+            | Effect::Abort { .. }
+            | Effect::Rerun { .. } => {
+                self.tell_branch(gid, effect);
+            }
+            Effect::Call { run, branch, resource, verb, within_ms, context } => {
+                self.call((gid, run, branch), &resource, verb, within_ms, context);
+            }
+            Effect::Ask { run, resource, within_ms, context } => {
+                self.call((gid, run, 0), &resource, Verb::Ask, within_ms, context);
+            }
+            Effect::Check { run, branch, context } => self.check(gid, run, branch, context),
+            Effect::Send { to, message } => self.inner.tell(to, message),
+        }
+    }
+
+    fn reply(&mut self, gid: Arc<str>, request: RequestId, answer: Answer) {
+        stop_point::reach("before_reply");
+        match &answer {
+            Answer::Committed => self.told = Some((Arc::clone(&gid), Outcome::Committed)),
+            Answer::Aborted(_) => self.told = Some((Arc::clone(&gid), Outcome::Aborted)),
+            Answer::Taken | Answer::Receipt { .. } => self.settle_queues(&gid),
+            Answer::Added => self.inner.watch_sessions(self.partition, &gid),
+            _ => {}
+        }
+        if tells_outcome(&answer) && self.is_held(&gid) {
+            // A caller who opens a transaction would take "recorded" for "open".
+            if !self.was_opened(&gid) {
+                self.inner.recorded.note(request);
+            }
+            return self.inner.callers.leave(request);
+        }
+        let known = match self.inner.callers.wants(request) {
+            Some(Wants::Everything) => return self.commands.push((gid, request, answer)),
+            Some(Wants::Outcome) => self.with_plan(&gid),
+            Some(Wants::Answer) | None => None,
+        };
+        self.inner.reply(request, answer, known);
+    }
+
+    /// Whether the log may lack newer records of this transaction.
+    fn is_held(&self, gid: &str) -> bool {
+        let known = self.partition.machine(gid).and_then(|(saved, _)| saved.known.as_ref());
+        known.is_some_and(|known| self.inner.loss.holds(gid, known.run))
+    }
+
+    /// Whether the transaction was begun with `open`.
+    fn was_opened(&self, gid: &str) -> bool {
+        let known = self.partition.machine(gid).and_then(|(saved, _)| saved.known.as_ref());
+        known.and_then(|known| known.plan.as_ref()).is_some_and(|plan| plan.terms.open)
+    }
+
+    /// The current state of a transaction with a plan: its caller gets the branches, too.
+    fn with_plan(&self, gid: &str) -> Option<Shown> {
+        let (saved, live) = self.partition.machine(gid)?;
+        saved.known.as_ref()?.plan.as_ref()?;
+        let view = self.inner.view(gid, saved, live)?;
+        Some(Shown { view, attempts: Vec::new() })
+    }
+
+    fn answer_commands(&mut self) {
+        for (gid, request, answer) in std::mem::take(&mut self.commands) {
+            let machine = self.partition.machine(&gid);
+            let known = machine.and_then(|(saved, live)| self.inner.shown(&gid, saved, live));
+            self.inner.reply(request, answer, known);
+        }
+    }
+
+    /// Calls a branch that prepares.
+    fn tell_branch(&mut self, gid: Arc<str>, effect: Effect) {
+        match effect {
+            Effect::Prepare { run, branch, work, .. } if self.inner.loss.holds(&gid, run) => {
+                let vote = unasked(&work, refusal("log_lost", loss::HELD));
+                self.inner.send(&gid, Input::Voted { run, branch, vote, tried: None });
+            }
+            Effect::Prepare {
+                run,
+                branch,
+                resource,
+                work,
+                one_phase,
+                within_ms,
+                protocol,
+                context,
+            } => {
+                let within = Duration::from_millis(within_ms);
+                let voting = || self.partition.machine(&gid)?.1.voting.as_ref();
+                let start = self.inner.start((&gid, run), (context.as_ref(), within_ms), voting);
+                let call = self.branch(gid, run, branch, resource, context);
+                let prepare = move || call.prepare(start, work, one_phase, within, protocol);
+                match self.held.remove(&(run, branch)) {
+                    None => self.spawn((run, branch), prepare()),
+                    Some(held) => self.spawn((run, branch), held.then(Box::pin(prepare()))),
+                }
+            }
+            Effect::Commit { run, branch, resource, proof, one_phase } => {
+                // In one-phase commit, the commit of the branch *is* the decision, if it succeeds.
+                match one_phase {
+                    true => self.inner.admission.decided(run),
+                    false => self.decided(run, Outcome::Committed),
+                }
+                self.commit(self.branch(gid, run, branch, resource, None), proof, one_phase);
+            }
+            // The abort may only result from missing records: the lost part of the log may hold a
+            // decision to commit this run.
+            Effect::Abort { run, branch, .. } if self.inner.loss.holds(&gid, run) => {
+                let ack = Ack::Broken(loss::HELD.into());
+                self.inner.send(&gid, Input::Acked { run, branch, ack, took_ms: 0 });
+            }
+            Effect::Abort { run, branch, resource, proof } => {
+                // Without a record this is no decision: the branch is rolled back to run again.
+                let known = self.partition.machine(&gid).and_then(|it| it.0.known.as_ref());
+                let is_session = known.is_some_and(|known| known.is_session(branch));
+                if known.is_some() {
+                    self.decided(run, Outcome::Aborted);
+                }
+                let call = self.branch(gid, run, branch, resource, None);
+                let prepare = self.prepares.lock().remove(&(run, branch));
+                self.inner.tasks.spawn(call.abort(prepare, proof, is_session));
+            }
+            Effect::Rerun { run, branch, resource, proof, sql, context } => {
+                let call = self.branch(gid, run, branch, resource, context);
+                self.inner.tasks.spawn(call.rerun(proof, sql));
+            }
+            _ => {}
+        }
+    }
+
+    fn commit(&mut self, call: Call, proof: Proof, one_phase: bool) {
+        match self.held.remove(&(call.run, call.branch)) {
+            None => self.inner.tasks.spawn(call.commit(proof, one_phase)),
+            Some(held) => {
+                self.inner.tasks.spawn(held.then(Box::pin(call.commit(proof, one_phase))))
+            }
+        };
+    }
+
+    /// Runs a prepare in a task that an abort can stop.
+    fn spawn(&self, branch: (RunId, Index), prepare: impl Future<Output = ()> + Send + 'static) {
+        let done = Arc::clone(self.prepares);
+        let (is_running, ended) = oneshot::channel();
+        // The lock is held over spawn and insert, so that the task cannot remove its entry before
+        // it is there.
+        let mut running = self.prepares.lock();
+        let task = self.inner.tasks.spawn(async move {
+            // Declared first, so that it is dropped after the prepare.
+            let _is_running = is_running;
+            prepare.await;
+            done.lock().remove(&branch);
+        });
+        running.insert(branch, Preparing { task, ended });
+    }
+
+    fn branch(
+        &self,
+        gid: Arc<str>,
+        run: RunId,
+        branch: Index,
+        resource: String,
+        context: Option<CallContext>,
+    ) -> Call {
+        let filling = context.map(|context| Filling::new(self.partition, &gid, context));
+        let (inner, under_way) = (Arc::clone(self.inner), self.inner.under_way(&gid));
+        Call { inner, gid, run, branch, resource, filling, _under_way: under_way }
+    }
+
+    fn call(
+        &self,
+        (gid, run, branch): (Arc<str>, RunId, Index),
+        resource: &str,
+        verb: Verb,
+        within_ms: u64,
+        context: CallContext,
+    ) {
+        match verb {
+            Verb::Undo | Verb::Cancel => self.decided(run, Outcome::Aborted),
+            Verb::Deliver | Verb::Confirm => self.decided(run, Outcome::Committed),
+            Verb::Do | Verb::Ask | Verb::Try => {}
+        }
+        let mut filling = Filling::new(self.partition, &gid, context);
+        if verb == Verb::Undo {
+            let known = self.partition.machine(&gid).and_then(|(saved, _)| saved.known.as_ref());
+            filling = filling.undoing(branch, known);
+        }
+        let within = Duration::from_millis(within_ms);
+        let request = Request { gid, run, branch, verb, within, filling };
+        match self.inner.resources.get(resource) {
+            _ if self.inner.loss.holds(&request.gid, run) => {
+                calls::broken(self.inner, loss::HELD.into(), request);
+            }
+            Some(resource) => calls::call(self.inner, resource, request),
+            None => {
+                let why = format!("resource `{resource}` is not configured any more");
+                calls::broken(self.inner, why, request);
+            }
+        }
+    }
+
+    /// Checks the conditions and the time of a branch. An ordered delivery that is not delayed
+    /// takes its place now, so that none of a later decision overtakes it meanwhile.
+    fn check(&self, gid: Arc<str>, run: RunId, branch: Index, context: CallContext) {
+        let filling = Filling::new(self.partition, &gid, context);
+        let is_delayed = filling.rules(branch).is_some_and(|rules| rules.time.is_some());
+        let is_due = !is_delayed && !filling.is_delivery_before_commit(branch);
+        let key = filling.calls(branch).and_then(ordered::key).filter(|_| is_due);
+        // At a share, the place was written with the record.
+        let queued_at = key.filter(|_| self.inner.members().is_none()).and_then(|key| {
+            let known = self.partition.machine(&gid)?.0.known.as_ref()?;
+            let name = &known.branches.get(usize::from(branch))?.resource;
+            let resource = self.inner.resources.get(name)?;
+            resource.ordered.reserve(key, &gid, (run, branch));
+            Some(Arc::clone(resource))
+        });
+        self.checks.start(self.inner, Check { gid, run, branch, filling, queued_at });
+    }
+
+    /// Releases the locks of a transaction that has ended. A run may also be closed because it was
+    /// a repeated request.
+    fn release_locks(&mut self, gid: &str) {
+        let machine = self.partition.machine(gid);
+        let is_open = machine
+            .is_some_and(|(saved, live)| live.voting.is_some() || Transaction::is_open(saved));
+        if is_open || self.inner.locks_of(gid).is_empty() {
+            return;
+        }
+        // Its end may not be on disk yet. After a crash it would go on without its locks.
+        if let Err(error) = self.partition.flush(self.inner.now_ms()) {
+            return tracing::error!(%error, gid, "its locks are kept until the next start");
+        }
+        self.inner.release_locks(gid);
+    }
+
+    fn close(&mut self, gid: &Arc<str>, run: RunId) {
+        self.stuck_log.close(run);
+        self.release_locks(gid);
+        self.inner.loss.closed(self.partition, gid, run);
+        let Some(open) = self.inner.forget(run) else { return };
+        for armed in open.timers() {
+            self.inner.driver.disarm(armed);
+        }
+        let (metrics, took) = (&self.inner.metrics, open.is_measured().then(|| open.took()));
+        let known = self.partition.machine(gid).and_then(|(saved, _)| saved.known.as_ref());
+        // A repeated request has a run of its own.
+        if let Some(known) = known.filter(|known| known.run == run) {
+            metrics.sagas.ended(known, took);
+        }
+        let Some(took) = took else { return };
+        // If no branch had to be told, the transaction ended with its decision.
+        let decided = open.decided();
+        if let Some(outcome) = decided.or_else(|| self.outcome(gid)) {
+            if decided.is_none() {
+                metrics.decided(outcome, took);
+            }
+            metrics.applied(outcome, took);
+        }
+    }
+
+    /// The outcome of a transaction of which no branch was told. It is the one that callers got in
+    /// the same turn or, if none waited, the one in the log.
+    fn outcome(&mut self, gid: &Arc<str>) -> Option<Outcome> {
+        if let Some((_, outcome)) = self.told.as_ref().filter(|(told, _)| told == gid) {
+            return Some(*outcome);
+        }
+        match self.partition.look(gid).ok()??.0.known?.decision? {
+            Decision::Commit => Some(Outcome::Committed),
+            Decision::Abort(_) => Some(Outcome::Aborted),
+        }
+    }
+
+    fn decided(&self, run: RunId, outcome: Outcome) {
+        let (took, may_queue) = self.inner.runs.decided(run, outcome);
+        if may_queue {
+            self.inner.admission.decided(run);
+            self.inner.sessions.end(run);
+        }
+        if let Some(took) = took {
+            self.inner.metrics.decided(outcome, took);
+        }
+    }
+
+    /// Runs after an operator command on this transaction: a delivery that is dealt with must not
+    /// block those behind it.
+    fn settle_queues(&self, gid: &Arc<str>) {
+        let known = self.partition.machine(gid).and_then(|(saved, _)| saved.known.as_ref());
+        for resource in self.inner.resources.values() {
+            let leaving = resource.ordered.settle(gid, |run, branch, key| {
+                known.is_some_and(|known| known.run == run && ordered::waits(known, branch, key))
+            });
+            for request in leaving {
+                calls::leave(self.inner, resource, request);
+            }
+        }
+    }
+}
+
+/// Whether an answer says how a transaction ended or stands, rather than what became of a request.
+fn tells_outcome(answer: &Answer) -> bool {
+    !matches!(
+        answer,
+        Answer::Taken
+            | Answer::Receipt { .. }
+            | Answer::TooLate(_)
+            | Answer::UnknownSignal(_)
+            | Answer::OtherContent
+            | Answer::Busy
+            | Answer::NoSuchTransaction
+            | Answer::NoSuchBranch
+            | Answer::WrongState(_)
+            | Answer::EndsByItself
+            | Answer::CallUnderWay
+    )
+}

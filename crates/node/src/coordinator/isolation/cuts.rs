@@ -1,0 +1,345 @@
+//! Takes cuts: opens a snapshot at each of several resources, all with the same transactions.
+//!
+//! A [snapshot transaction](reading) reads them at once. A [kept](kept) cut is read by an
+//! application.
+
+mod across;
+mod kept;
+mod reading;
+
+use std::sync::Arc;
+
+use futures_util::future::try_join_all;
+use handfast_core::{
+    share::Map,
+    vote::{Cause, Refusal},
+    work::Work,
+};
+use handfast_participants::Reader;
+use prometheus_client::{
+    metrics::{counter::Counter, histogram::Histogram},
+    registry::Registry,
+};
+use tokio::{
+    sync::OwnedSemaphorePermit,
+    time::{Duration, Instant, sleep_until, timeout_at},
+};
+
+pub(crate) use self::{across::Step as CutStep, reading::ReadSnapshot};
+use super::gates::{Closed, HOLD_MAX};
+use crate::{
+    coordinator::{
+        Coordinator, execution::branches::refusal, model::requests::Rejected, recovery::lost,
+        resources::resource::Resource, telemetry::metrics,
+    },
+    hold::Hold,
+    problem::{Problem, codes},
+};
+
+/// Most time that a cut waits for commits in doubt. It holds nobody meanwhile.
+const DOUBT_WAIT: Duration = Duration::from_secs(2);
+/// A participant gets this much longer than its limit, so that it can say itself what was slow.
+const MARGIN: Duration = Duration::from_millis(500);
+const LOSS_CURE: &str = "See `handfast loss status`.";
+
+/// What a node knows of cuts.
+pub(crate) struct Cuts {
+    kept: kept::Kept,
+    across: across::Across,
+    taken: Counter,
+    refused: Counter,
+    held: Histogram,
+}
+
+impl Default for Cuts {
+    fn default() -> Self {
+        let (across, taken, refused) = Default::default();
+        Self { kept: kept::Kept::default(), across, taken, refused, held: metrics::seconds() }
+    }
+}
+
+/// One resource of a cut.
+struct Part {
+    resource: Arc<Resource>,
+    /// All that will be read there.
+    works: Vec<Work>,
+}
+
+/// A reader, and the turn that it has at its resource. The reader is dropped first.
+struct Admitted {
+    reader: Box<dyn Reader>,
+    _turn: Option<OwnedSemaphorePermit>,
+}
+
+/// The open snapshots, in the order of the parts.
+type Readers = Vec<Admitted>;
+
+/// Why there is no cut.
+enum Failed {
+    /// The resource of the part with this index refused.
+    At(usize, Refusal),
+    /// The node refuses.
+    Refused(Problem),
+}
+
+impl<P: Into<Problem>> From<P> for Failed {
+    fn from(problem: P) -> Self {
+        Self::Refused(problem.into())
+    }
+}
+
+/// Why one try did not succeed.
+enum Missed {
+    /// The part with this index was too slow, or has a commit in doubt. Another try may succeed.
+    Late(usize),
+    Failed(Failed),
+}
+
+impl Coordinator {
+    /// Adds the metrics of cuts.
+    pub(crate) fn register_cuts(&self, registry: &mut Registry) {
+        let Cuts { kept, taken, refused, held, .. } = &self.inner.cuts;
+        registry.register("cuts_taken", "Consistent cuts that were taken", taken.clone());
+        registry.register("cuts_refused", "Cuts that could not be taken", refused.clone());
+        registry.register("cut_hold_seconds", "How long tries of cuts held writers", held.clone());
+        registry.register("cuts_kept", "Cuts that applications can join now", kept.gauge());
+    }
+
+    /// A part without work. Refuses a resource that has no snapshots.
+    fn part(&self, name: &str) -> Result<Part, Problem> {
+        let resource = self.inner.resources.get(name);
+        let resource = resource.ok_or_else(|| Rejected::NoSuchResource(name.into()))?;
+        if !resource.can.takes_snapshots {
+            let kind = resource.participant.kind();
+            let detail = format!("resource `{name}` ({kind}) has no snapshots");
+            let cure = "Read only databases, shards and the event store in a snapshot.";
+            return Err(Problem::new(&codes::BAD_ISOLATION, detail).cure(cure));
+        }
+        Ok(Part { resource: Arc::clone(resource), works: Vec::new() })
+    }
+
+    /// Opens the snapshots of one cut. The parts are in the order of their names, so that two cuts
+    /// never wait for each other's readers.
+    async fn cut(&self, parts: &Arc<[Part]>, deadline: Instant) -> Result<Readers, Failed> {
+        let cut = self.try_until(parts, deadline).await;
+        let Cuts { taken, refused, .. } = &self.inner.cuts;
+        if cut.is_ok() { taken } else { refused }.inc();
+        cut
+    }
+
+    async fn try_until(&self, parts: &Arc<[Part]>, deadline: Instant) -> Result<Readers, Failed> {
+        let inner = &self.inner;
+        let in_time = |_| no_snapshot("the node did not answer in time".into());
+        timeout_at(deadline, self.check_log(parts)).await.map_err(in_time)??;
+        let mut patience = DOUBT_WAIT;
+        loop {
+            let since = Instant::now();
+            after_doubts(parts, deadline.min(since + patience)).await?;
+            let map = match inner.members() {
+                Some(members) => {
+                    let times = (deadline.min(since + patience), deadline);
+                    Some(self.check_shares(members, parts, times).await?)
+                }
+                None => None,
+            };
+            patience = patience.saturating_sub(since.elapsed());
+            let readers = self.connect(parts, deadline).await?;
+            let since = Instant::now();
+            // In a task, so that the gates open in time even if the caller is not polled.
+            let tried = self.clone().try_once((Arc::clone(parts), map), readers, deadline);
+            let tried = inner.in_task(tried);
+            let late = match tried.await.ok_or(Rejected::Stopping)? {
+                Ok(readers) => {
+                    // The commits of a successor pass no gate of this node.
+                    inner.ownership.confirm().await?;
+                    inner.ownership.check_for_open_work().await?;
+                    return Ok(readers);
+                }
+                Err(Missed::Failed(failed)) => return Err(failed),
+                Err(Missed::Late(at)) => &parts[at].resource,
+            };
+            // Writers get as much time as they have lost.
+            let again = Instant::now() + since.elapsed();
+            if again >= deadline {
+                let slow = format!("the snapshot at resource `{}` did not open in time", late.name);
+                return Err(in_doubt(late).unwrap_or_else(|| no_snapshot(slow)).into());
+            }
+            if late.gate.in_doubt().is_none() {
+                sleep_until(again).await;
+            }
+        }
+    }
+
+    /// Refuses a cut if the log may lack a transaction that is applied in part.
+    async fn check_log(&self, parts: &[Part]) -> Result<(), Problem> {
+        self.check_own_log()?;
+        for Part { resource, .. } in parts {
+            if let Some(why) = lost::why_unclear(&self.inner, resource).await {
+                return Err(no_snapshot(why).cure(LOSS_CURE));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_own_log(&self) -> Result<(), Problem> {
+        if self.hold().is_some_and(Hold::is_on) {
+            let detail = "the node is on hold, because its log may lack decisions";
+            return Err(no_snapshot(detail.into()).cure(LOSS_CURE));
+        }
+        if self.damaged() > 0 {
+            let detail = "a transaction whose records are damaged may be applied in part";
+            return Err(no_snapshot(detail.into()).cure("See docs/how-to/recover.md."));
+        }
+        Ok(())
+    }
+
+    /// Gets the connections first, so that no writer waits for one to be made.
+    async fn connect(&self, parts: &[Part], deadline: Instant) -> Result<Readers, Failed> {
+        let mut readers = Vec::new();
+        let turns = turns(parts, deadline).await?;
+        for (at, (Part { resource, .. }, turn)) in parts.iter().zip(turns).enumerate() {
+            let connect = async {
+                match resource.refuses(&self.inner).await {
+                    Some(fault) => Err(refusal("resource_down", &fault)),
+                    None => resource.participant.reader(left(deadline)).await,
+                }
+            };
+            match by(deadline, connect).await {
+                Ok(reader) => readers.push(Admitted { reader, _turn: turn }),
+                Err(refusal) => return Err(self.failed_at(at, resource, refusal)),
+            }
+        }
+        Ok(readers)
+    }
+
+    async fn try_once(
+        self,
+        (parts, map): (Arc<[Part]>, Option<Arc<Map>>),
+        mut readers: Readers,
+        deadline: Instant,
+    ) -> Result<Readers, Missed> {
+        let (all, since) = (Arc::clone(&parts), Instant::now());
+        let shares = match self.inner.members().zip(map) {
+            Some((members, map)) => {
+                Some(self.close_shares(members, map, &parts).await.ok_or(Missed::Late(0))?)
+            }
+            None => None,
+        };
+        let close = move |_: &mut _| all.iter().map(|part| part.resource.gate.close()).collect();
+        let closed = timeout_at(deadline, self.ask(close)).await.unwrap_or(Err(Rejected::Busy));
+        let closed: Vec<Closed> = closed.map_err(|why| Missed::Failed(why.into()))?;
+        let since = if shares.is_some() { since } else { Instant::now() };
+        let mut opening = Vec::new();
+        for (at, (Admitted { reader, .. }, closed)) in readers.iter_mut().zip(closed).enumerate() {
+            opening.push(self.open_at((at, &parts[at]), &mut **reader, closed, deadline));
+        }
+        // The first failure drops the others, which opens their gates.
+        let opened = try_join_all(opening).await;
+        self.inner.cuts.held.observe(since.elapsed().as_secs_f64());
+        opened?;
+        match shares {
+            Some(shares) => shares.open(deadline).await.then_some(readers).ok_or(Missed::Late(0)),
+            None => Ok(readers),
+        }
+    }
+
+    /// Opens one snapshot, and then its gate.
+    async fn open_at(
+        &self,
+        (at, part): (usize, &Part),
+        reader: &mut dyn Reader,
+        closed: Closed,
+        deadline: Instant,
+    ) -> Result<(), Missed> {
+        let open = async {
+            if !closed.is_clear().await {
+                return Err(Missed::Late(at));
+            }
+            let opened = reader.open(&part.works, HOLD_MAX + MARGIN).await;
+            opened.map_err(|why| Missed::Failed(self.failed_at(at, &part.resource, why)))?;
+            // A branch may have turned out to be lost meanwhile.
+            if closed.is_clear().await { Ok(()) } else { Err(Missed::Late(at)) }
+        };
+        timeout_at(closed.until.min(deadline), open).await.unwrap_or(Err(Missed::Late(at)))
+    }
+
+    fn failed_at(&self, at: usize, resource: &Arc<Resource>, refusal: Refusal) -> Failed {
+        if refusal.cause != Cause::Passing {
+            return Failed::At(at, refusal);
+        }
+        resource.suspect(&self.inner);
+        in_doubt(resource).map_or(Failed::At(at, refusal), Failed::Refused)
+    }
+}
+
+/// Waits until each resource has a reader to spare, in the order of arrival. A quarter of the time
+/// is kept for reading, so that a late turn is not blamed on a resource.
+async fn turns(
+    parts: &[Part],
+    deadline: Instant,
+) -> Result<Vec<Option<OwnedSemaphorePermit>>, Problem> {
+    let until = Instant::now() + left(deadline) * 3 / 4;
+    let mut turns = Vec::new();
+    for Part { resource, .. } in parts {
+        let Some(readers) = resource.readers.clone() else {
+            turns.push(None);
+            continue;
+        };
+        let Ok(Ok(turn)) = timeout_at(until, readers.acquire_owned()).await else {
+            let name = &resource.name;
+            let detail = format!(
+                "other snapshots have all readers of resource `{name}`, and this one's turn did \
+                 not come within three quarters of `timeout_ms`"
+            );
+            let cure = "Send it again after the time in `Retry-After`, send fewer snapshots at \
+                        once, or raise `timeout_ms`. A database gets more readers with a higher \
+                        `connections_max`.";
+            return Err(Problem::new(&codes::BUSY, detail).cure(cure));
+        };
+        turns.push(Some(turn));
+    }
+    Ok(turns)
+}
+
+/// Waits until no commit is in doubt, but not for a resource that is down.
+async fn after_doubts(parts: &[Part], until: Instant) -> Result<(), Problem> {
+    let down = parts.iter().filter(|part| part.resource.is_down());
+    if let Some(problem) = down.filter_map(|part| in_doubt(&part.resource)).next() {
+        return Err(problem);
+    }
+    for Part { resource, .. } in parts {
+        if timeout_at(until, resource.gate.after_doubts()).await.is_err() {
+            in_doubt(resource).map_or(Ok(()), Err)?;
+        }
+    }
+    Ok(())
+}
+
+/// The refusal of a cut, if a commit is in doubt at this resource.
+fn in_doubt(resource: &Resource) -> Option<Problem> {
+    let (name, gate) = (&resource.name, &resource.gate);
+    let (gid, down) = match resource.is_down() {
+        true => (gate.oldest()?, ", which is down"),
+        false => (gate.in_doubt()?, ""),
+    };
+    let detail = format!("transaction `{gid}` is in doubt or mixed at resource `{name}`{down}");
+    let cure = format!("See `handfast tx show {gid}`, and read again when it has ended.");
+    Some(no_snapshot(detail).cure(cure))
+}
+
+fn no_snapshot(detail: String) -> Problem {
+    Problem::new(&codes::NO_SNAPSHOT, detail)
+}
+
+fn left(deadline: Instant) -> Duration {
+    deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(1))
+}
+
+/// Ends a call of a participant that does not keep its time.
+async fn by<T>(
+    deadline: Instant,
+    call: impl Future<Output = Result<T, Refusal>>,
+) -> Result<T, Refusal> {
+    let late = |_| Err(refusal("timeout", "no answer came in time"));
+    timeout_at(deadline + MARGIN, call).await.unwrap_or_else(late)
+}

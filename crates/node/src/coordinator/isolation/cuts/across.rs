@@ -1,0 +1,268 @@
+//! Cuts in a spread cluster. The owner opens the snapshots, and each share has gates of its own.
+//!
+//! 1. [`Step::Check`]: all shares answer, and have no commit in doubt. Nobody is held yet.
+//! 2. [`Step::Close`]: each closes its gates, and takes no turn. A later transaction could
+//!    otherwise release its locks, and one that depends on it could be in the cut at another share.
+//! 3. [`Step::Clear`]: all have closed, so they go on, and wait for their earlier commits.
+//! 4. [`Step::Open`]: the snapshots are open. Each proves that it has held its commits since.
+
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+        mpsc,
+    },
+};
+
+use futures_util::future::join_all;
+use handfast_core::share::{Blocks, Map};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::{
+    sync::oneshot,
+    time::{Duration, Instant, sleep, sleep_until, timeout, timeout_at},
+};
+
+use super::{Part, after_doubts, no_snapshot};
+use crate::{
+    coordinator::{
+        Coordinator, Inner,
+        isolation::gates::{Closed, HOLD_MAX},
+        model::requests::Rejected,
+    },
+    members::{Call, Members},
+    problem::{Problem, codes},
+};
+
+/// Most time for which a share takes no turn.
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// How long a share may take to answer a check, beyond its wait for commits.
+const CHECK_WITHIN: Duration = Duration::from_secs(1);
+/// The time between two checks while blocks move.
+const AGAIN: Duration = Duration::from_millis(20);
+
+/// The owner's epoch, and its count of tries.
+type Id = (u32, u64);
+
+/// What the owner asks of each share.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Step {
+    Check { resources: Vec<String>, wait_ms: u64 },
+    Close { id: Id, resources: Vec<String> },
+    Clear { id: Id },
+    Open { id: Id },
+}
+
+impl Call for Step {
+    const NAME: &'static str = "cut";
+    const MAY_REPEAT: bool = false;
+    /// The blocks for which the share vouches. None if the step has failed.
+    type Answer = Blocks;
+}
+
+/// The cuts that are under way.
+#[derive(Default)]
+pub(super) struct Across {
+    /// At the owner: held while shares take no turn. Two cuts could otherwise wait for each other.
+    closing: tokio::sync::Mutex<()>,
+    tries: AtomicU64,
+    /// At a share: each is removed after [`HOLD_MAX`] at the latest.
+    closed: Mutex<HashMap<Id, Arc<AtShare>>>,
+    /// At a share: how often blocks have left, and with them commits that a cut may wait for.
+    moves: AtomicU64,
+}
+
+/// One cut at a share.
+struct AtShare {
+    gates: Vec<Closed>,
+    blocks: Blocks,
+    moves: u64,
+    /// Ends the pause of the partition. Sending fails if that has ended by itself.
+    resume: mpsc::SyncSender<()>,
+}
+
+/// The gates of all shares, as the owner has closed them. They open when this is dropped.
+pub(super) struct AllClosed {
+    inner: Arc<Inner>,
+    members: Members,
+    map: Arc<Map>,
+    id: Id,
+    is_open: bool,
+}
+
+impl Inner {
+    /// Makes the cuts fail that are under way. Runs on the partition's thread.
+    pub(crate) fn blocks_leave_cuts(&self) {
+        self.cuts.across.moves.fetch_add(1, Ordering::SeqCst);
+    }
+}
+
+impl Coordinator {
+    /// Waits until every block is at a share that answers, and has no commit in doubt.
+    pub(super) async fn check_shares(
+        &self,
+        members: &Members,
+        parts: &[Part],
+        (doubts_until, deadline): (Instant, Instant),
+    ) -> Result<Arc<Map>, Problem> {
+        loop {
+            let (map, wait) = (members.spread.map(), doubts_until.duration_since(Instant::now()));
+            let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
+            let check = members.call_all(&map, Step::Check { resources: names(parts), wait_ms });
+            let answers = timeout(wait + CHECK_WITHIN, check).await.unwrap_or_default();
+            let mut refusals = answers.iter().filter_map(|answer| answer.as_ref().err());
+            if let Some(refusal) = refusals.find(|it| it.wire().code == codes::NO_SNAPSHOT.name) {
+                return Err(refusal.wire().clone().into());
+            }
+            if are_all(&answers) {
+                return Ok(map);
+            }
+            if Instant::now() + AGAIN >= deadline {
+                let detail = "a node of the cluster does not answer, or its share is moving";
+                let cure = "Send it again. `handfast cluster status` shows the nodes.";
+                return Err(no_snapshot(detail.into()).cure(cure));
+            }
+            sleep(AGAIN).await;
+        }
+    }
+
+    /// Closes the gates of all shares at one moment, and waits for their earlier commits. `None` if
+    /// a share was too slow.
+    pub(super) async fn close_shares(
+        &self,
+        members: &Members,
+        map: Arc<Map>,
+        parts: &[Part],
+    ) -> Option<AllClosed> {
+        let (inner, members) = (Arc::clone(&self.inner), members.clone());
+        let across = &self.inner.cuts.across;
+        let id = (inner.runs.epoch, across.tries.fetch_add(1, Ordering::Relaxed));
+        let closing = across.closing.lock().await;
+        let all = AllClosed { inner, members, map, id, is_open: false };
+        let until = Instant::now() + HOLD_MAX;
+        all.take(Step::Close { id, resources: names(parts) }, Instant::now() + PAUSE_MAX).await?;
+        drop(closing);
+        all.take(Step::Clear { id }, until).await?;
+        Some(all)
+    }
+
+    /// Takes one step of a cut, at a share.
+    pub(crate) async fn take_cut_step(&self, step: Step) -> Result<Blocks, Problem> {
+        let across = &self.inner.cuts.across;
+        match step {
+            Step::Check { resources, wait_ms } => {
+                let parts = self.parts_at_share(&resources)?;
+                self.check_own_log()?;
+                after_doubts(&parts, Instant::now() + Duration::from_millis(wait_ms)).await?;
+                Ok(self.inner.held_blocks())
+            }
+            Step::Close { id, resources } => {
+                self.close_here(id, self.parts_at_share(&resources)?).await
+            }
+            Step::Clear { id } => {
+                let cut = across.closed.lock().get(&id).cloned();
+                let Some(cut) = cut.filter(|cut| cut.resume.try_send(()).is_ok()) else {
+                    return Ok(Blocks::NONE);
+                };
+                Ok(cut.vouched(across, Instant::now() + HOLD_MAX).await)
+            }
+            Step::Open { id } => {
+                let Some(cut) = across.closed.lock().remove(&id) else { return Ok(Blocks::NONE) };
+                let blocks = cut.vouched(across, Instant::now()).await;
+                drop(cut);
+                // The commits of a later holder of its blocks pass no gate here.
+                self.inner.ownership.confirm().await?;
+                Ok(blocks)
+            }
+        }
+    }
+
+    fn parts_at_share(&self, resources: &[String]) -> Result<Vec<Part>, Problem> {
+        let part = |name: &String| {
+            let resource = self.inner.resources.get(name).cloned().ok_or_else(|| {
+                no_snapshot(format!("another node of the cluster lacks the resource `{name}`"))
+                    .cure("Give all nodes the same resources.")
+            })?;
+            Ok(Part { resource, works: Vec::new() })
+        };
+        resources.iter().map(part).collect()
+    }
+
+    /// Returns while the partition's thread still waits.
+    async fn close_here(&self, id: Id, parts: Vec<Part>) -> Result<Blocks, Problem> {
+        let (inner, (tell, told)) = (Arc::clone(&self.inner), oneshot::channel());
+        let job = move |_: &mut _| {
+            if tell.is_closed() {
+                return;
+            }
+            let (across, (resume, resumed)) = (&inner.cuts.across, mpsc::sync_channel(1));
+            let gates = parts.iter().map(|part| part.resource.gate.close()).collect();
+            let (blocks, moves) = (inner.held_blocks(), across.moves.load(Ordering::SeqCst));
+            if tell.send(AtShare { gates, blocks, moves, resume }).is_ok() {
+                let _ = resumed.recv_timeout(PAUSE_MAX);
+            }
+        };
+        let this = self.clone();
+        self.inner.tasks.spawn(async move { drop(this.ask(job).await) });
+        let cut = told.await.map_err(|_| Rejected::Busy)?;
+        let (inner, blocks) = (Arc::clone(&self.inner), cut.blocks);
+        let until = cut.gates.iter().map(|gate| gate.until).min().unwrap_or_else(Instant::now);
+        inner.cuts.across.closed.lock().insert(id, Arc::new(cut));
+        self.inner.tasks.spawn(async move {
+            sleep_until(until).await;
+            inner.cuts.across.closed.lock().remove(&id);
+        });
+        Ok(blocks)
+    }
+}
+
+impl AtShare {
+    /// Its blocks, if their earlier commits are applied by this time, and none has left.
+    async fn vouched(&self, across: &Across, by: Instant) -> Blocks {
+        let until = self.gates.iter().map(|gate| gate.until).fold(by, Instant::min);
+        let clear = timeout_at(until, join_all(self.gates.iter().map(Closed::is_clear))).await;
+        let is_clear = clear.is_ok_and(|all| !all.contains(&false));
+        let has_moved = across.moves.load(Ordering::SeqCst) != self.moves;
+        if is_clear && !has_moved { self.blocks } else { Blocks::NONE }
+    }
+}
+
+impl AllClosed {
+    /// Opens the gates. Returns whether all shares have held their commits until now.
+    pub(super) async fn open(mut self, deadline: Instant) -> bool {
+        self.is_open = true;
+        let until = deadline.min(Instant::now() + HOLD_MAX + CHECK_WITHIN);
+        self.take(Step::Open { id: self.id }, until).await.is_some()
+    }
+
+    async fn take(&self, step: Step, until: Instant) -> Option<()> {
+        let answers = timeout_at(until, self.members.call_all(&self.map, step)).await.ok()?;
+        are_all(&answers).then_some(())
+    }
+}
+
+impl Drop for AllClosed {
+    fn drop(&mut self) {
+        if !self.is_open {
+            let (members, map, id) = (self.members.clone(), Arc::clone(&self.map), self.id);
+            self.inner.tasks.spawn(async move {
+                drop(timeout(HOLD_MAX, members.call_all(&map, Step::Open { id })).await);
+            });
+        }
+    }
+}
+
+/// Whether every share has answered, and each block is at exactly one of them.
+fn are_all(answers: &[Result<Blocks, Problem>]) -> bool {
+    let add = |all: Blocks, answer: &Result<Blocks, Problem>| {
+        let blocks = *answer.as_ref().ok()?;
+        (blocks.without(all) == blocks).then(|| all.with(blocks))
+    };
+    answers.iter().try_fold(Blocks::NONE, add) == Some(Blocks::ALL)
+}
+
+fn names(parts: &[Part]) -> Vec<String> {
+    parts.iter().map(|part| part.resource.name.clone()).collect()
+}

@@ -1,0 +1,286 @@
+//! Serializable transactions: strict two-phase locking, with one lock for each database.
+//!
+//! A run asks for all its locks when its first branch is to prepare, and no branch starts before it
+//! has them. It takes its ticket in [the queue](admission) only then: with a ticket, it
+//! could keep the holder of a lock waiting while it waits for that lock. A session asks for its
+//! lock before it is recorded. `table` says when locks are released.
+//!
+//! Shared holders rely on row locks, which cover only statements that succeed. So the refusal of a
+//! shared holder counts only if it is repeated when all earlier commits are visible.
+
+mod metrics;
+mod table;
+
+use std::{sync::Arc, time::Instant};
+
+use futures_util::future::join_all;
+use handfast_core::{
+    id::RunId,
+    plan::CallContext,
+    resource_locks::Mode,
+    transaction::{Input, Voting},
+    vote::{Refusal, Vote},
+    work::{Sql, Work},
+};
+use handfast_wire::{self as wire, TransactionIsolation};
+use tokio::{sync::OnceCell, time::timeout};
+
+pub(crate) use self::table::{AskLocks, KeepLocks, PollLocks};
+use self::table::{Name, NotHeld};
+pub(crate) use self::table::{Serial, connect};
+use super::admission::{Turn, Wanted, patience};
+use crate::{
+    context::Permit,
+    coordinator::{
+        Coordinator, Inner,
+        execution::branches::refusal,
+        model::requests::{Begin, Present, Rejected},
+        resources::resource::Resource,
+        transactions::Transactions,
+    },
+    problem::{Problem, codes},
+};
+
+/// What a branch waits for before it prepares.
+pub(crate) enum Start {
+    Turn(Turn),
+    /// The locks of its run, and then the run's turn.
+    Locks(Arc<Asking>),
+}
+
+/// The request of a run for its locks. Its branches share it, also those of later runs.
+pub(crate) struct Asking {
+    gid: Arc<str>,
+    /// The statements of each branch at a database.
+    branches: Vec<(Name, Arc<Resource>, Sql)>,
+    /// `None` if it takes no ticket.
+    ticket: Option<Wanted>,
+    deadline: Instant,
+    /// The locks that it got, one for each branch.
+    answer: OnceCell<Result<Vec<(Name, Mode)>, NotHeld>>,
+}
+
+/// A lock that a run holds beside others.
+pub(crate) struct SharedLock {
+    name: Name,
+    /// Until when the run may wait for other holders.
+    deadline: Instant,
+}
+
+impl Start {
+    /// The run's request for locks, if it makes one.
+    pub(crate) fn asking(&self) -> Option<Arc<Asking>> {
+        match self {
+            Self::Turn(_) => None,
+            Self::Locks(asking) => Some(Arc::clone(asking)),
+        }
+    }
+}
+
+pub(crate) fn is_serializable(begin: &Begin) -> bool {
+    begin.isolation == Some(TransactionIsolation::Serializable)
+}
+
+impl Inner {
+    /// Whether a new transaction has a branch that waits for a lock before it prepares.
+    pub(crate) fn needs_locks(&self, begin: &Begin) -> bool {
+        let mut sql = begin.branches.iter().filter(|one| matches!(one.planned.work, Work::Sql(_)));
+        is_serializable(begin) && sql.any(|one| self.serial.name(&one.resource).is_some())
+    }
+
+    /// What a branch must wait for before it prepares; `None` if nothing.
+    pub(crate) fn start<'a>(
+        &self,
+        (gid, run): (&Arc<str>, RunId),
+        (context, timeout_ms): (Option<&CallContext>, u64),
+        voting: impl Fn() -> Option<&'a Voting>,
+    ) -> Option<Start> {
+        let is_serializable = match context {
+            Some(context) => context.plan.terms.serializable,
+            None => self.runs.is_serializable(run),
+        };
+        // Without `voting` the run is aborted already.
+        let asking = is_serializable.then(&voting).flatten().and_then(|voting| {
+            self.serial.asking(gid, run, || self.asking(gid, voting, timeout_ms))
+        });
+        match asking {
+            Some(asking) if asking.ticket.is_some() => Some(Start::Locks(asking)),
+            // It has a session. So it gets no ticket, but may have too many branches.
+            Some(asking) => {
+                Some(self.turn(gid, run, voting).map_or(Start::Locks(asking), Start::Turn))
+            }
+            None => self.turn(gid, run, voting).map(Start::Turn),
+        }
+    }
+
+    /// `None` if the run needs no lock besides those of its sessions.
+    fn asking(&self, gid: &Arc<str>, voting: &Voting, timeout_ms: u64) -> Option<Asking> {
+        let branches = voting.works().filter_map(|(resource, work)| match work {
+            Work::Sql(sql) if !work.is_session() => {
+                let name = Arc::clone(self.serial.name(resource)?);
+                Some((name, Arc::clone(self.resources.get(resource)?), sql.clone()))
+            }
+            _ => None,
+        });
+        let branches = Some(branches.collect::<Vec<_>>()).filter(|all| !all.is_empty())?;
+        let has_session = voting.works().any(|(_, work)| work.is_session());
+        Some(Asking {
+            gid: Arc::clone(gid),
+            branches,
+            ticket: (!has_session).then(|| self.wanted(voting)),
+            deadline: Instant::now() + patience(timeout_ms),
+            answer: OnceCell::new(),
+        })
+    }
+
+    /// Waits until a branch may prepare. Returns false if its run was aborted before.
+    pub(crate) async fn may_prepare(
+        self: &Arc<Self>,
+        run: RunId,
+        start: Start,
+    ) -> Result<bool, Refusal> {
+        let asking = match start {
+            Start::Turn(turn) => return self.admission.wait(turn).await,
+            Start::Locks(asking) => asking,
+        };
+        // Boxed, because every branch holds this future, and few come here.
+        match Box::pin(asking.answer.get_or_init(|| self.lock(&asking))).await {
+            Ok(_) => {}
+            Err(NotHeld::Decided) => return Ok(false),
+            Err(NotHeld::Refused(why)) => return Err(why.clone()),
+        }
+        let Asking { gid, ticket, deadline, .. } = &*asking;
+        let enter = || self.admission.enter_run((gid, run), ticket.as_ref()?, *deadline);
+        // After the decision, nothing would give the ticket back in time.
+        match self.serial.unless_decided(gid, enter) {
+            Some(Some(turn)) => self.admission.wait(turn).await,
+            Some(None) => Ok(true),
+            None => Ok(false),
+        }
+    }
+
+    /// The lock that a run has got for a resource, unless it is exclusive.
+    pub(crate) fn shared_lock(&self, asking: &Asking, resource: &str) -> Option<SharedLock> {
+        let (name, held) = (self.serial.name(resource)?, asking.answer.get()?.as_ref().ok()?);
+        let mode = held.iter().filter(|(held, _)| held == name).map(|(_, mode)| *mode).max()?;
+        (mode == Mode::Shared).then(|| SharedLock { name: name.clone(), deadline: asking.deadline })
+    }
+
+    /// Waits until the database of a lock shows the commits that its holders have decided by now.
+    /// These wait for no lock, so this closes no cycle.
+    pub(crate) async fn wait_for_commits(&self, lock: &SharedLock) -> Result<(), Refusal> {
+        self.serial.wait_for_commits(self.members(), &lock.name, lock.deadline).await
+    }
+
+    /// Takes the locks of a run.
+    async fn lock(self: &Arc<Self>, asking: &Asking) -> Result<Vec<(Name, Mode)>, NotHeld> {
+        // Statements count as not keyed if their database does not tell in this time.
+        let within = asking.deadline.saturating_duration_since(Instant::now()) / 2;
+        let mut wanted = Vec::new();
+        for (name, resource, sql) in &asking.branches {
+            wanted.push(async move {
+                // Its wait would be in vain, and delay those behind it at its other databases.
+                if let Some(fault) = resource.refuses(self).await {
+                    let why = format!("`{}`: {fault}", resource.name);
+                    return Err(NotHeld::Refused(refusal(codes::RESOURCE_DOWN.name, &why)));
+                }
+                let is_keyed = timeout(within, resource.participant.is_keyed(sql)).await;
+                let mode = if is_keyed == Ok(true) { Mode::Shared } else { Mode::Exclusive };
+                Ok((Arc::clone(name), mode))
+            });
+        }
+        let wanted: Vec<_> = join_all(wanted).await.into_iter().collect::<Result<_, _>>()?;
+        self.hold(&asking.gid, &wanted, asking.deadline).await.map(|()| wanted)
+    }
+
+    /// Waits until a transaction holds these locks.
+    async fn hold(
+        &self,
+        gid: &Arc<str>,
+        wanted: &[(Name, Mode)],
+        deadline: Instant,
+    ) -> Result<(), NotHeld> {
+        match self.members() {
+            Some(members) => self.serial.hold_at_owner(members, (gid, wanted), deadline).await,
+            None => self.serial.hold(gid, wanted, deadline).await,
+        }
+    }
+}
+
+impl Coordinator {
+    /// Takes the lock for a session that is about to be added, if its transaction needs one.
+    /// Returns the transaction if it has aborted instead, to end a deadlock.
+    pub(crate) async fn lock_for_session(
+        &self,
+        Present { gid, plan, .. }: &Present,
+        resource: &str,
+    ) -> Result<Option<wire::Transaction>, Problem> {
+        let is_needed = plan.terms.serializable && plan.terms.open;
+        let name = self.inner.serial.name(resource).filter(|_| is_needed);
+        let Some(name) = name else { return Ok(None) };
+        let (inner, gid) = (Arc::clone(&self.inner), Arc::<str>::from(gid.as_str()));
+        let joining = Arc::clone(&gid);
+        // On the partition's thread, so that no decision comes between the look and the entry.
+        let joined = self.ask(move |partition| {
+            let known = partition.look(&joining)?.and_then(|(saved, _)| saved.known);
+            let open = known.filter(|known| known.decision.is_none() && !known.sealed);
+            open.iter().for_each(|known| inner.serial.join(&joining, known.run));
+            Ok::<_, Rejected>(open.is_some())
+        });
+        if !joined.await?? {
+            // The machine takes no new branch.
+            return Ok(None);
+        }
+        let deadline = Instant::now() + patience(plan.terms.timeout_ms);
+        let wanted = [(Arc::clone(name), Mode::Exclusive)];
+        let held = self.inner.hold(&gid, &wanted, deadline);
+        let why = match self.inner.ownership.unless_stopping(held).await {
+            None => return Err(Rejected::Stopping.into()),
+            Some(Ok(()) | Err(NotHeld::Decided)) => return Ok(None),
+            Some(Err(NotHeld::Refused(why))) => why,
+        };
+        if why.code == codes::DEADLOCK.name
+            && let Some(aborted) = self.give_way(&gid, why.clone()).await?
+        {
+            return Ok(Some(aborted));
+        }
+        let code = codes::find(&why.code).unwrap_or(&codes::RESOURCE_LOCKED);
+        Err(Problem::new(code, why.message)
+            .cure("The transaction is still open: send this request again, or abort it."))
+    }
+
+    /// Aborts a transaction through one of its sessions. `None` if none is recorded yet.
+    async fn give_way(
+        &self,
+        gid: &Arc<str>,
+        why: Refusal,
+    ) -> Result<Option<wire::Transaction>, Rejected> {
+        let known = self.look(gid).await?.and_then(|(saved, _)| saved.known);
+        let session = known.and_then(|known| {
+            let mut branches = (0..).take(known.branches.len());
+            Some((known.run, branches.find(|at| known.is_session(*at))?))
+        });
+        let Some((run, branch)) = session else { return Ok(None) };
+        self.inner.send(gid, Input::Voted { run, branch, vote: Vote::Lost(why), tried: None });
+        Ok(self.known_view(gid).await.filter(|view| view.outcome == wire::Outcome::Aborted))
+    }
+}
+
+impl Transactions {
+    /// To be called before a session is added to a transaction, or it is told to commit. If that
+    /// may wait for a lock, the request gives its place to others: the holder needs one to end. The
+    /// requests of a holder keep theirs, so that those who wait for it cannot keep it out.
+    ///
+    /// # Errors
+    /// Too many requests wait already.
+    pub async fn make_room(&self, gid: &str, permit: &dyn Permit) -> Result<(), Problem> {
+        if !self.coordinator().inner.serial.is_held_by_others_only(gid) {
+            return Ok(());
+        }
+        match self.coordinator().present(gid).await {
+            Ok(present) if present.plan.terms.serializable && !present.is_decided => permit.wait(),
+            // The request itself reports what is wrong.
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+}

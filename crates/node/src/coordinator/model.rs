@@ -1,0 +1,11 @@
+//! The types of requests, their checks, and the views of transactions. Nothing here does I/O.
+
+pub(super) mod attempts;
+pub mod checks;
+mod convert;
+pub(super) mod filling;
+pub(super) mod growing;
+pub(super) mod requests;
+pub(super) mod responses;
+pub(super) mod trace_id;
+pub(super) mod view;

@@ -1,0 +1,327 @@
+//! Checks plans: the order of branches, the outputs that they use, and the terms of the whole plan.
+
+use std::collections::BTreeSet;
+
+use handfast_core::{
+    limits::OUTPUT_BYTES_MAX,
+    plan::{Ask, Call, Kind, Planned, Terms},
+    transaction::Index,
+    vote::Proof,
+    work::Work,
+};
+use handfast_saga::{
+    Misplaced, Order, WAIT_MS_MAX, check_together, is_plain, known,
+    template::{self, Use},
+};
+use handfast_wire::{self as wire, BeginTransaction, BranchKind, template::Name};
+use serde_json::Value as Json;
+
+use super::{Rules, Trace, retry, rules, sql_steps, within};
+use crate::{
+    config::Speaks,
+    problem::{Problem, codes},
+    template::check,
+};
+
+/// The maximum time in which a transaction must be decided.
+pub(super) const DEADLINE_MS_MAX: u64 = WAIT_MS_MAX;
+/// The default deadline of a transaction that waits for `:commit` or `:abort`.
+const DEADLINE_MS: u64 = 60_000;
+
+/// Whether a request has more than branches that prepare, so that it needs a plan.
+pub(super) fn is_needed(request: &BeginTransaction) -> bool {
+    let BeginTransaction { open, deadline_ms, input, ask, branches, .. } = request;
+    let is_more = |branch: &wire::Branch| {
+        // Without steps and input, there is nothing that the data of events could name.
+        let outputs = || {
+            let uses = template::uses(branch);
+            branch.events.is_none() && uses.map_or(true, |uses| !uses.is_empty())
+        };
+        kind(branch) != BranchKind::Prepare
+            || !is_plain(branch)
+            || branch.attempt.is_some()
+            || branch.after.as_ref().is_some_and(|after| !after.is_empty())
+            || outputs()
+    };
+    *open
+        || deadline_ms.is_some()
+        || input.is_some()
+        || ask.is_some()
+        || branches.iter().any(is_more)
+}
+
+pub(super) fn kind(branch: &wire::Branch) -> BranchKind {
+    branch.kind.unwrap_or_default()
+}
+
+/// The order of branches, if there is a valid one.
+pub(super) fn order(branches: &[wire::Branch]) -> Result<Order, Problem> {
+    let order = Order::of(branches).map_err(|faults| {
+        let fault = faults.first().expect("there is no order for a reason");
+        let code = match fault {
+            Misplaced::TooMany(_) => codes::TOO_MANY_BRANCHES,
+            Misplaced::SameName(_) => codes::DUPLICATE_BRANCH,
+            Misplaced::Unknown { .. } => codes::UNKNOWN_AFTER,
+            Misplaced::AfterDelivery { .. } => codes::AFTER_DELIVERY,
+            Misplaced::Cycle(_) | Misplaced::Unreachable { .. } => codes::CYCLE,
+        };
+        let problem = Problem::new(&code, fault.to_string());
+        match fault.branch() {
+            Some(branch) => problem.branch(branch),
+            None => problem,
+        }
+    })?;
+    check_together(branches, &order).map_err(rules::problem)?;
+    Ok(order)
+}
+
+/// Whether a branch is the point of no return, or comes after it.
+pub(super) fn must_succeed(branches: &[wire::Branch], at: usize, order: &Order) -> bool {
+    let point = branches.iter().position(|branch| branch.no_return);
+    point.is_some_and(|point| point == at || order.is_before(point, at))
+}
+
+/// A branch with its position in the plan. `input` is [its input](rules::input_for), as JSON.
+pub(super) fn planned(
+    branches: &[wire::Branch],
+    at: usize,
+    work: Work,
+    order: &Order,
+    input: Option<&str>,
+) -> Result<Planned, Problem> {
+    let branch = &branches[at];
+    if has_personal_data(branch) {
+        let detail = "`personal` cannot be used in a transaction with services or an input, or in \
+                      an open one: the log keeps its request, where it could not be forgotten";
+        let cure = "Append the personal data before the transaction, in an event of its own.";
+        return Err(Problem::new(&codes::BAD_EVENTS, detail).cure(cure));
+    }
+    sql_steps::check_texts(branch, branches)?;
+    let kind = match kind(branch) {
+        BranchKind::Prepare => Kind::Prepare,
+        BranchKind::Step => Kind::Step,
+        BranchKind::Deliver => Kind::Deliver,
+    };
+    // A delivery always comes after what is done before the decision, so this is not stored.
+    let counts = |before: &usize| {
+        kind != Kind::Deliver || self::kind(&branches[*before]) == BranchKind::Deliver
+    };
+    let (patience, persistence) = retry::patience(branch, must_succeed(branches, at, order))?;
+    Ok(Planned {
+        kind,
+        after: order.before(at).filter(counts).map(index).collect(),
+        uses: uses(branches, at, order, input)?,
+        patience,
+        persistence,
+        work,
+    })
+}
+
+pub(super) fn has_personal_data(branch: &wire::Branch) -> bool {
+    branch.events.iter().flatten().any(|event| !event.personal.is_empty())
+}
+
+/// The branches whose outputs a branch uses. Checks that every value is known by then.
+pub(super) fn uses(
+    branches: &[wire::Branch],
+    at: usize,
+    order: &Order,
+    input: Option<&str>,
+) -> Result<Vec<Index>, Problem> {
+    let bad = |(field, why)| Problem::new(&codes::BAD_TEMPLATE, format!("`{field}`: {why}"));
+    let named = template::uses(&branches[at]).map_err(bad)?;
+    let input = input.map(|input| serde_json::from_str::<Json>(input).ok());
+    // Polls use the first response.
+    let mut uses = BTreeSet::from_iter(branches[at].poll.as_ref().map(|_| at));
+    for used in &named {
+        if used.name.root == Name::INPUT {
+            input.iter().try_for_each(|input| check_input(used, input.as_ref()))?;
+            continue;
+        }
+        known(branches, order, at, used).map_err(|(code, why)| {
+            let code = match code {
+                "no_output" => codes::NO_OUTPUT,
+                "used_too_early" => codes::USED_TOO_EARLY,
+                _ => codes::UNKNOWN_NAME,
+            };
+            let Use { field, name, .. } = used;
+            Problem::new(&code, format!("`{field}` uses {{{{{name}}}}}, but {why}"))
+        })?;
+        uses.extend(branches.iter().position(|branch| branch.name == used.name.root));
+    }
+    Ok(uses.into_iter().map(index).collect())
+}
+
+fn check_input(used: &Use<'_>, input: Option<&Json>) -> Result<(), Problem> {
+    if used.is_optional || has(input, &used.name) {
+        return Ok(());
+    }
+    let Use { field, name, .. } = used;
+    let detail = format!("`{field}` uses {{{{{name}}}}}, and the input has no such field");
+    Err(Problem::new(&codes::MISSING_INPUT, detail))
+}
+
+/// Checks that the outputs that a branch uses exist, as far as this can be known. `outputs` are
+/// those that will not change any more, by branch name.
+pub(super) fn check_outputs(
+    branch: &wire::Branch,
+    outputs: &[(String, Proof)],
+) -> Result<(), Problem> {
+    let named = template::uses(branch).unwrap_or_default();
+    // A condition may ask whether a field is there, and decides whether the others are needed.
+    let is_needed = |used: &&Use<'_>| {
+        let is_own_of_poll = branch.poll.is_some() && used.name.root == branch.name;
+        used.name.root != Name::INPUT
+            && !used.is_optional
+            && !is_own_of_poll
+            && branch.only_if.is_none()
+    };
+    for Use { field, name, .. } in named.iter().filter(is_needed) {
+        let output = outputs.iter().find(|(other, _)| other == name.root);
+        let Some((_, Proof(output))) = output else { continue };
+        if !has(serde_json::from_str(output).ok().as_ref(), name) {
+            let detail = format!("`{field}` uses {{{{{name}}}}}, which is missing from the output");
+            return Err(Problem::new(&codes::MISSING_OUTPUT, detail));
+        }
+    }
+    Ok(())
+}
+
+/// Checks the calls of a branch as they will be made, so that none turns out to be impossible after
+/// others are done. `outputs` are the known ones. For any other output, a fitting value is assumed.
+pub(super) fn check_calls(
+    branch: &wire::Branch,
+    work: &Work,
+    input: Option<&str>,
+    outputs: &[(String, Proof)],
+) -> Result<(), Problem> {
+    let (Work::Calls(calls), Some(input)) = (work, input) else { return Ok(()) };
+    if branch.wait || calls.act.sql.is_some() {
+        return Ok(());
+    }
+    // Its condition may be there to skip it if the outputs do not fit.
+    let outputs = if branch.only_if.is_some() { &[] } else { outputs };
+    let act = match (&branch.message, &branch.attempt) {
+        (Some(_), _) => "message",
+        (None, Some(_)) => "try",
+        (None, None) => "do",
+    };
+    let undo = if branch.cancel.is_some() { "cancel" } else { "undo" };
+    let confirm = calls.confirm.as_ref().map(|call| ("confirm", call));
+    let undo = calls.undo.as_ref().map(|call| (undo, call));
+    let poll = calls.poll.as_ref().map(|poll| ("poll", &poll.call));
+    let mut all = [Some((act, &calls.act)), confirm, undo, poll].into_iter().flatten();
+    all.try_for_each(|(field, call)| check_call(field, call, input, outputs))
+}
+
+fn check_call(
+    field: &str,
+    call: &Call,
+    input: &str,
+    outputs: &[(String, Proof)],
+) -> Result<(), Problem> {
+    let line = format!("{} {}", call.method, call.path);
+    check(call, input, outputs).map_err(|why| unfit(field, &line, why))
+}
+
+fn unfit(field: &str, text: &str, why: String) -> Problem {
+    let detail = format!("`{field}`, {text:?}, cannot be called with these values: {why}");
+    let cure = "Send other values, or put them in the call's body, where any text is allowed.";
+    Problem::new(&codes::BAD_CALL, detail).cure(cure)
+}
+
+fn has(value: Option<&Json>, name: &Name<'_>) -> bool {
+    value.and_then(|value| name.value_in(value)).is_some()
+}
+
+pub(super) fn index(at: usize) -> Index {
+    Index::try_from(at).expect("there are at most 64 branches")
+}
+
+impl Rules {
+    /// The terms of the whole plan.
+    pub(super) fn terms(
+        &self,
+        request: &BeginTransaction,
+        timeout_ms: u64,
+        trace: &Trace,
+        now_ms: u64,
+    ) -> Result<Terms, Problem> {
+        if !request.decide.is_log() {
+            let detail =
+                "steps, deliveries, reservations and open transactions are decided by `log`";
+            return Err(Problem::new(&codes::DECIDE_UNSUPPORTED, detail));
+        }
+        let BeginTransaction { open, hold, .. } = *request;
+        let waits = (open || hold).then_some(DEADLINE_MS);
+        let deadline_ms = within("deadline_ms", request.deadline_ms, DEADLINE_MS_MAX)?.or(waits);
+        Ok(Terms {
+            open,
+            hold,
+            timeout_ms,
+            deadline_ms: deadline_ms.map(|ms| now_ms.saturating_add(ms)),
+            ask: request.ask.as_ref().map(|ask| self.ask(ask, request)).transpose()?,
+            input: request.input.as_ref().map(input).transpose()?.unwrap_or_default(),
+            saga: None,
+            trace: trace.parent.clone(),
+            trace_state: trace.state.clone(),
+            rules: rules::of_all(request)?,
+            serializable: request.isolation == Some(wire::TransactionIsolation::Serializable),
+        })
+    }
+
+    fn ask(&self, ask: &wire::Ask, request: &BeginTransaction) -> Result<Box<Ask>, Problem> {
+        let wrong = |detail: &str| Err(Problem::new(&codes::BAD_ASK, detail));
+        if !request.open {
+            return wrong(
+                "`ask` needs `open`: other transactions do not wait for a commit or an abort",
+            );
+        }
+        check_asking(&request.branches)?;
+        match self.resources.get(&ask.resource) {
+            None => return Err(self.unknown_resource(&ask.resource)),
+            Some(Speaks::Service) if !self.brokers.contains_key(&ask.resource) => {}
+            Some(_) => return wrong("only a service can be asked"),
+        }
+        let asks = wire::Branch { act: Some(ask.call.clone()), ..wire::Branch::default() };
+        let named = template::uses(&asks)
+            .map_err(|(_, why)| Problem::new(&codes::BAD_TEMPLATE, format!("`ask`: {why}")))?;
+        if named.iter().any(|used| ![Name::INPUT, template::GID].contains(&used.name.root)) {
+            return wrong("its call may use the input and nothing else");
+        }
+        handfast_saga::responses::check_all_rules(&asks).map_err(rules::problem)?;
+        let inputs = named.into_iter().filter(|used| used.name.root == Name::INPUT);
+        let mut inputs = inputs.map(|used| Use { field: "ask", ..used });
+        inputs.try_for_each(|used| check_input(&used, request.input.as_ref()))?;
+        let call = self.call("ask", &ask.call)?;
+        let input = request.input.as_ref().map(Json::to_string).unwrap_or_default();
+        check_call("ask", &call, &input, &[])?;
+        Ok(Ask { resource: ask.resource.clone(), call }.into())
+    }
+}
+
+/// When `ask` is answered, the transaction continues by itself. If a branch then failed to prepare,
+/// no caller would be there to run the transaction again.
+pub(super) fn check_asking(branches: &[wire::Branch]) -> Result<(), Problem> {
+    match branches.iter().find(|branch| kind(branch) == BranchKind::Prepare) {
+        None => Ok(()),
+        Some(branch) => {
+            let detail = "`ask` goes with steps and deliveries: a branch that prepares may fail \
+                          after the caller's own transaction has committed";
+            Err(Problem::new(&codes::BAD_ASK, detail).branch(&branch.name))
+        }
+    }
+}
+
+/// Checks the input, and returns it as JSON.
+fn input(input: &Json) -> Result<String, Problem> {
+    let bad = |detail: String| Err(Problem::new(&codes::BAD_INPUT, detail));
+    if !input.is_object() {
+        return bad("`input` is not an object".into());
+    }
+    let text = input.to_string();
+    match text.len() {
+        ..=OUTPUT_BYTES_MAX => Ok(text),
+        length => bad(format!("`input` has {length} bytes; the limit is {OUTPUT_BYTES_MAX}")),
+    }
+}

@@ -1,0 +1,318 @@
+//! The values for a call: the plan, and the outputs of earlier branches.
+
+mod null_outputs;
+mod responses;
+
+use std::{sync::Arc, time::Duration};
+
+use handfast_core::{
+    id::BranchId,
+    limits::OUTPUT_BYTES_MAX,
+    plan::{self, Ask, CallContext, Calls, Kind, Plan, Verb},
+    rules::{Rules, Time},
+    transaction::{Index, Known, Transaction, Voted},
+    vote::{Proof, Refusal},
+    work::{Sql, Work},
+};
+use handfast_participants::{Absent, Branch, LaterReply, ServiceCall, SqlStep};
+use handfast_saga::WAIT_MS_MAX;
+
+pub(crate) use self::responses::{other_values, with_first_response};
+use super::trace_id::traceparent;
+use crate::{
+    coordinator::execution::{calls::missing, publishing},
+    events::BranchWork,
+    host::Partition,
+    template,
+};
+
+/// The least time for which a service is asked to remember a step. It does so that long anyway.
+const KEEP_MS_MIN: u64 = 3_600_000;
+
+/// The values that the calls of a branch may use now.
+#[derive(Default)]
+pub(crate) struct Filling {
+    plan: Arc<Plan>,
+    /// Outputs, by the names of their branches; then the responses, and the gid.
+    outputs: Vec<(String, Proof)>,
+    /// The steps whose results are polled, each with the body of its first response.
+    polled: Box<[(Index, String)]>,
+    /// The names of all branches, if one of them uses an output or has rules.
+    names: Vec<String>,
+    /// The branches that were skipped, and the waits that ended without a signal.
+    null_outputs: Box<[Index]>,
+    is_undecided: bool,
+    /// The call undoes a SQL step that is recorded as done.
+    is_known_done: bool,
+    attempt: u32,
+    is_early: bool,
+    is_repeated: bool,
+}
+
+impl Filling {
+    /// Reads the names of the branches from the transaction's recorded state in the partition.
+    pub(crate) fn new(partition: &Partition<Transaction>, gid: &str, context: CallContext) -> Self {
+        let uses_none = context.plan.branches.iter().all(|branch| branch.uses.is_empty());
+        let known = match uses_none && !context.plan.has_rules() {
+            true => None,
+            false => partition.machine(gid).and_then(|(saved, _)| saved.known.as_ref()),
+        };
+        Self::of(gid, known, context)
+    }
+
+    /// `known` is the recorded state of the transaction. It names the branches, so without it there
+    /// are no outputs.
+    pub(crate) fn of(gid: &str, known: Option<&Known>, context: CallContext) -> Self {
+        let CallContext { plan, mut outputs, attempt, is_early, is_repeated } = context;
+        let all = || (0..).zip(&plan.branches).map(|(at, _): (Index, _)| at);
+        let is_null = |at: &Index| known.is_some_and(|known| known.has_null_output(*at));
+        let null_outputs: Box<[_]> = all().filter(is_null).collect();
+        // The point of no return checks all later branches, with the outputs that they use.
+        if !null_outputs.is_empty() && plan.no_return().is_some() {
+            let others = all().filter(|at| outputs.iter().all(|(used, _)| used != at));
+            let others = others.filter_map(|at| Some((at, known?.output(at)?.clone())));
+            let others: Vec<_> = others.collect();
+            outputs.extend(others);
+        }
+        let named = |(branch, output): (Index, Proof)| {
+            Some((known?.branches.get(usize::from(branch))?.name.clone(), output))
+        };
+        let mut outputs: Vec<_> = outputs.into_iter().filter_map(named).collect();
+        outputs.extend(responses::other_values(gid, known));
+        let names = known.iter().flat_map(|known| &known.branches);
+        let names = names.map(|branch| branch.name.clone()).collect();
+        let is_undecided = known.is_some_and(|known| known.decision.is_none());
+        Self {
+            plan,
+            outputs,
+            polled: known.map(responses::polled).unwrap_or_default(),
+            names,
+            null_outputs,
+            is_undecided,
+            is_known_done: false,
+            attempt,
+            is_early,
+            is_repeated,
+        }
+    }
+
+    /// The values for evaluating the rules of a branch whose turn has come.
+    pub(crate) fn for_rules(plan: Plan, outputs: Vec<(String, Proof)>) -> Self {
+        Self { plan: Arc::new(plan), outputs, ..Self::default() }
+    }
+
+    /// Notes whether the SQL step that is undone is done, also if an operator declared that. An
+    /// undo that finds no mark must not pass for done then.
+    pub(crate) fn undoing(mut self, branch: Index, known: Option<&Known>) -> Self {
+        let step = known.and_then(|known| known.branches.get(usize::from(branch)));
+        self.is_known_done = step.is_some_and(|step| step.vote == Voted::Yes);
+        self
+    }
+
+    pub(crate) fn rules(&self, branch: Index) -> Option<&Rules> {
+        self.plan.rules(branch)
+    }
+
+    /// Whether another branch uses the output of this one.
+    pub(crate) fn is_used(&self, branch: Index) -> bool {
+        self.plan.branches.iter().any(|planned| planned.uses.contains(&branch))
+    }
+
+    /// The value of a condition.
+    pub(crate) fn evaluate(&self, expression: &str) -> Result<bool, String> {
+        template::evaluate(expression, &self.plan.terms.input, &self.outputs)
+    }
+
+    /// Whether a delivery publishes something of this branch's output.
+    pub(crate) fn is_published(&self, branch: Index) -> bool {
+        publishing::is_published(&self.plan, branch)
+    }
+
+    /// A short text, with its templates filled in.
+    pub(crate) fn text(&self, text: &str) -> Result<String, Refusal> {
+        template::text(text, &self.plan.terms.input, &self.outputs).map_err(missing)
+    }
+
+    /// The header that says how much later an undo may come, because the run waits. A barrier that
+    /// had forgotten the step by then would undo nothing.
+    pub(crate) fn keep_header(
+        &self,
+        verb: Verb,
+        now_ms: impl FnOnce() -> u64,
+    ) -> Option<(String, String)> {
+        let terms = &self.plan.terms;
+        let may_wait = self.plan.has_rules() || terms.open || terms.hold;
+        if !may_wait || !matches!(verb, Verb::Do | Verb::Try) {
+            return None;
+        }
+        let longest_ms = |(at, rules): &(Index, Rules)| match &rules.time {
+            _ if self.plan.kind(*at) == Kind::Deliver => 0,
+            Some(Time::AfterMs(ms)) => *ms,
+            Some(Time::Until(_)) => WAIT_MS_MAX,
+            None if rules.signal.is_some() => WAIT_MS_MAX,
+            // Both its do and its undo may take so long.
+            None => 2 * rules.reply_within_ms.unwrap_or(0),
+        };
+        let for_caller = terms.deadline_ms.filter(|_| terms.open || terms.hold);
+        let for_caller_ms = for_caller.map_or(0, |at_ms| at_ms.saturating_sub(now_ms()));
+        let keep_ms = for_caller_ms + terms.rules.iter().map(longest_ms).sum::<u64>();
+        (keep_ms >= KEEP_MS_MIN).then(|| ("handfast-keep-ms".into(), keep_ms.to_string()))
+    }
+
+    /// What the service must know if it may accept this call and reply later.
+    pub(crate) fn later_reply(&self, verb: Verb, branch: Index) -> Option<LaterReply> {
+        let within_ms = self.plan.reply_within_ms(branch).filter(|_| verb != Verb::Ask)?;
+        Some(LaterReply { branch: self.names.get(usize::from(branch))?.clone(), within_ms })
+    }
+
+    /// The calls of a branch, if it has any.
+    pub(crate) fn calls(&self, branch: Index) -> Option<&Calls> {
+        match &self.plan.branches.get(usize::from(branch))?.work {
+            Work::Calls(calls) => Some(calls),
+            Work::Sql(_) | Work::Keys(_) | Work::Events(_) => None,
+        }
+    }
+
+    fn template(&self, verb: Verb, branch: Index) -> Option<&plan::Call> {
+        match verb {
+            Verb::Do if self.is_polled(branch) => Some(&self.calls(branch)?.poll.as_ref()?.call),
+            Verb::Do | Verb::Deliver | Verb::Try => self.calls(branch).map(|calls| &calls.act),
+            Verb::Undo | Verb::Cancel => self.calls(branch)?.undo.as_ref(),
+            Verb::Confirm => self.calls(branch)?.confirm.as_ref(),
+            Verb::Ask => self.plan.terms.ask.as_ref().map(|ask| &ask.call),
+        }
+    }
+
+    /// The call, with its templates filled in.
+    pub(crate) fn call(
+        &self,
+        verb: Verb,
+        branch: Index,
+        as_texts: bool,
+    ) -> Result<plan::Call, Refusal> {
+        if matches!(verb, Verb::Do | Verb::Try) && !self.is_polled(branch) {
+            self.check_later_calls(branch)?;
+        }
+        let call = self.template(verb, branch);
+        let call = call.ok_or_else(|| missing("the plan has no such call".into()))?;
+        if let Some(sql) = call.sql.clone() {
+            let sql = Some(self.sql(*sql, as_texts)?.into());
+            return Ok(plan::Call { sql, ..plan::Call::default() });
+        }
+        template::render(call, &self.plan.terms.input, &self.outputs_for(branch)).map_err(missing)
+    }
+
+    /// The output to record for the answer of a branch.
+    pub(crate) fn output(&self, branch: Index, answer: Proof) -> Proof {
+        if answer.0.len() <= OUTPUT_BYTES_MAX {
+            return answer;
+        }
+        let name = self.names.get(usize::from(branch)).map_or("", String::as_str);
+        Proof(template::shorten(&answer.0, name, &self.plan))
+    }
+
+    /// Adds to a refusal which service was asked, and by which call, whether the caller's local
+    /// transaction committed.
+    pub(crate) fn asked_back(&self, refusal: Refusal) -> Refusal {
+        let Some(Ask { resource, call }) = self.plan.terms.ask.as_deref() else { return refusal };
+        let plan::Call { method, path, .. } = call;
+        let said = &refusal.message;
+        let message = format!(
+            "{resource} was asked `{method} {path}` whether its caller's local transaction \
+             committed, and it never will: {said}"
+        );
+        Refusal { message, ..refusal }
+    }
+
+    /// The work of a branch that prepares, with the values that it uses.
+    pub(crate) fn work(&self, work: Work, as_texts: bool) -> Result<Work, Refusal> {
+        Ok(match work {
+            Work::Sql(sql) => Work::Sql(self.sql(sql, as_texts)?),
+            Work::Events(append) if append.contains("{{") => Work::Events(self.events(&append)?),
+            work => work,
+        })
+    }
+
+    fn events(&self, append: &str) -> Result<String, Refusal> {
+        let filled = || {
+            let mut append: BranchWork = serde_json::from_str(append).map_err(said)?;
+            template::fill_events(&mut append.events, &self.plan.terms.input, &self.outputs)?;
+            serde_json::to_string(&append).map_err(said)
+        };
+        filled().map_err(missing)
+    }
+
+    /// The statements, with the outputs of other branches as parameters.
+    pub(crate) fn sql(&self, mut sql: Sql, as_texts: bool) -> Result<Sql, Refusal> {
+        let has_rows = |name: &str| {
+            let mut branches = self.names.iter().zip(&self.plan.branches);
+            branches.find(|(other, _)| *other == name).is_some_and(|(_, planned)| {
+                match &planned.work {
+                    Work::Calls(calls) => calls.act.sql.is_some(),
+                    work => matches!(work, Work::Sql(_)),
+                }
+            })
+        };
+        let values = (&*self.plan.terms.input, &*self.outputs);
+        template::fill_from_rows(&mut sql, values, as_texts, has_rows).map_err(missing)?;
+        Ok(sql)
+    }
+
+    /// One try of a SQL step or delivery. `epoch` is that of this start of the node.
+    pub(crate) fn sql_step(
+        &self,
+        branch: Branch,
+        verb: Verb,
+        sql: Sql,
+        (within, epoch): (Duration, u32),
+    ) -> SqlStep {
+        let BranchId { run, index, .. } = branch.id;
+        // From the point of no return on, a step that is refused in a repeat is tried again.
+        let point = self.plan.no_return();
+        let is_last_word =
+            point.is_none_or(|at| at != index && self.plan.followers(at).all(|it| it != index));
+        let is_repeated = self.is_repeated || run.epoch < epoch;
+        let mut step = SqlStep::new(branch, verb, sql, within);
+        step.refusal_is_final = verb == Verb::Do && is_repeated && is_last_word;
+        step.is_known_done = self.is_known_done;
+        step
+    }
+
+    pub(crate) fn service_call(
+        &self,
+        gid: &str,
+        branch: BranchId,
+        verb: Verb,
+        call: plan::Call,
+        (within, epoch): (Duration, u32),
+    ) -> ServiceCall {
+        let absent = match self.calls(branch.index) {
+            Some(calls) if calls.absent_is_undone && self.is_early => Absent::TooEarly,
+            Some(calls) if calls.absent_is_undone => Absent::Undone,
+            _ => Absent::Nonsense,
+        };
+        let trace = match &*self.plan.terms.trace {
+            "" => traceparent(gid, &branch),
+            callers => callers.into(),
+        };
+        // This process does not know which calls an earlier start of the node has made.
+        let is_act = matches!(verb, Verb::Do | Verb::Try);
+        let is_repeated = self.is_repeated || !is_act && branch.run.epoch < epoch;
+        ServiceCall {
+            gid: gid.into(),
+            branch,
+            verb,
+            attempt: self.attempt,
+            call,
+            trace,
+            trace_state: self.plan.terms.trace_state.clone(),
+            within,
+            absent,
+            is_repeated,
+        }
+    }
+}
+
+fn said(error: serde_json::Error) -> String {
+    format!("the events cannot be read: {error}")
+}

@@ -1,0 +1,160 @@
+//! The responses of services as values: `response(step)`, and the outputs of steps that are polled.
+
+use std::{borrow::Cow, collections::BTreeMap};
+
+use handfast_core::{
+    plan::{Responses, Verb},
+    transaction::{Index, Known},
+    vote::Proof,
+};
+use handfast_participants::service::ServiceResponse;
+use handfast_saga::{response_name, template::GID};
+use serde_json::{Value, json, value::RawValue};
+
+use super::Filling;
+use crate::template::{Used, may_use_responses};
+
+/// A longer header is not kept.
+const HEADER_BYTES_MAX: usize = 8 * 1024;
+
+type Fields<'a> = BTreeMap<Cow<'a, str>, &'a RawValue>;
+
+/// What templates can use besides the input and the outputs.
+pub(crate) fn other_values(
+    gid: &str,
+    known: Option<&Known>,
+) -> impl Iterator<Item = (String, Proof)> {
+    let branches = move || known.into_iter().flat_map(|known| (0..).zip(&known.branches));
+    let responses = branches().filter_map(move |(at, branch)| {
+        let known = known?;
+        let skipped = || known.skipped(at).map(|_| Proof("null".into()));
+        let response = known.response(at).cloned().or_else(skipped)?;
+        Some((response_name(&branch.name), response))
+    });
+    let is_taken = branches().any(|(_, branch)| branch.name == GID);
+    // A gid has no character that JSON escapes.
+    responses.chain((!is_taken).then(|| (GID.into(), Proof(["\"", gid, "\""].concat()))))
+}
+
+/// The steps whose results are polled, each with the body of its first response.
+pub(super) fn polled(known: &Known) -> Box<[(Index, String)]> {
+    let all = (0..).take(known.branches.len());
+    all.filter_map(|at| Some((at, first_body(known, at)?))).collect()
+}
+
+fn first_body(known: &Known, branch: Index) -> Option<String> {
+    let response = known.polling(branch).and(known.response(branch))?;
+    let fields: Fields<'_> = serde_json::from_str(&response.0).ok()?;
+    Some(fields.get("body").map_or("", |body| body.get()).into())
+}
+
+/// Makes the outputs those that a branch's own calls see.
+pub(crate) fn with_first_response(
+    outputs: &mut Vec<(String, Proof)>,
+    known: &Known,
+    branch: Index,
+) {
+    if let Some(first) = first_body(known, branch) {
+        prefer(outputs, &known.branches[usize::from(branch)].name, &first);
+    }
+}
+
+/// An undo must mean the same whether the work has ended or not, so in a step's own calls the
+/// fields of its first response win.
+fn prefer(outputs: &mut Vec<(String, Proof)>, name: &str, first: &str) {
+    let last = outputs.iter().find(|(of, _)| of == name).map_or("", |(_, output)| &output.0);
+    let output = Proof(merged(first, last));
+    outputs.insert(0, (name.into(), output));
+}
+
+/// The fields of one object, and those of another that it lacks.
+fn merged(preferred: &str, other: &str) -> String {
+    let fields = |json| serde_json::from_str::<Fields<'_>>(json);
+    match (fields(preferred), fields(other)) {
+        (Ok(preferred), Ok(mut all)) => {
+            all.extend(preferred);
+            // The mark of an object that is kept in part must stay its first field.
+            let mark = all.remove("handfast.omitted").map(|_| "\"handfast.omitted\":true");
+            let json = serde_json::to_string(&all).expect("its keys are texts");
+            let comma = if mark.is_some() && !all.is_empty() { "," } else { "" };
+            ["{", mark.unwrap_or_default(), comma, &json[1..]].concat()
+        }
+        _ if ["", "null"].contains(&preferred) => other.into(),
+        _ => preferred.into(),
+    }
+}
+
+impl Filling {
+    /// Whether the do of this step is a poll by now.
+    pub(crate) fn is_polled(&self, branch: Index) -> bool {
+        self.polled.iter().any(|(at, _)| *at == branch)
+    }
+
+    pub(crate) fn input(&self) -> &str {
+        &self.plan.terms.input
+    }
+
+    /// Whether the step is never given up, because it is the point of no return or follows it.
+    pub(crate) fn must_succeed(&self, branch: Index) -> bool {
+        let follows = |point| point == branch || self.plan.followers(point).any(|it| it == branch);
+        self.plan.no_return().is_some_and(follows)
+    }
+
+    /// The rules of the call that is made now.
+    pub(crate) fn responses(&self, verb: Verb, branch: Index) -> Option<&Responses> {
+        self.template(verb, branch)?.responses.as_deref()
+    }
+
+    /// The outputs that a branch's own calls see.
+    pub(super) fn outputs_for(&self, branch: Index) -> Cow<'_, [(String, Proof)]> {
+        let mut outputs = Cow::from(&self.outputs);
+        if let Some((_, first)) = self.polled.iter().find(|(at, _)| *at == branch) {
+            prefer(outputs.to_mut(), &self.names[usize::from(branch)], first);
+        }
+        outputs
+    }
+
+    /// The output of a step whose last poll gave `last`.
+    pub(crate) fn polled_output(&self, branch: Index, last: &Proof) -> Proof {
+        let first = self.polled.iter().find(|(at, _)| *at == branch);
+        Proof(merged(&last.0, first.map_or("", |(_, first)| first)))
+    }
+
+    /// What is to be recorded of the response to a do or try: what the plan uses, and with
+    /// `begins_polling` the body. Empty if that is nothing.
+    pub(crate) fn response_values(
+        &self,
+        branch: Index,
+        response: &ServiceResponse<'_>,
+        begins_polling: bool,
+    ) -> Proof {
+        let is_used = || self.is_used(branch) && may_use_responses(&self.plan);
+        let Some(name) =
+            self.names.get(usize::from(branch)).filter(|_| is_used() || begins_polling)
+        else {
+            return Proof::default();
+        };
+        let used = Used::in_plan(&self.plan);
+        let paths = Vec::from_iter(used.response_reads(name).map(|read| &read.path));
+        if paths.is_empty() && !begins_polling {
+            return Proof::default();
+        }
+        let all = response.headers();
+        let named = paths.iter().filter(|path| path[0] == "headers").filter_map(|path| path.get(1));
+        let headers = named.filter_map(|name| {
+            let value = all.get(&name.to_ascii_lowercase())?;
+            (value.len() <= HEADER_BYTES_MAX).then(|| (name.clone(), Value::from(&**value)))
+        });
+        let (status, location) = (response.status(), response.location());
+        let headers = Value::Object(headers.collect());
+        let mut values =
+            json!({ "status": status, "location": location, "headers": headers }).to_string();
+        if begins_polling || paths.iter().any(|path| path[0] == "body") {
+            // As text, so that no digit is lost.
+            let Proof(body) = self.output(branch, Proof(response.body()));
+            values.pop();
+            values.extend([",\"body\":", if body.is_empty() { "null" } else { &body }, "}"]);
+        }
+        Proof(values)
+    }
+}

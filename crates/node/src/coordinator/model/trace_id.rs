@@ -1,0 +1,74 @@
+//! The trace of a transaction: its caller's, or one that is made for it.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use handfast_core::{
+    id::{BranchId, Cluster, RunId},
+    transaction::Known,
+    work::Work,
+};
+
+/// The `traceparent` (W3C Trace Context) of a transaction whose caller sent none. It is computed
+/// from recorded values that no other run has. So all calls of the transaction have the same one,
+/// also after a restart, and a repeated request does not differ from the first. It is computed for
+/// every call, so it must cost little.
+///
+/// It is hashed because samplers that keep a part of all traces decide by the bits of the trace id.
+/// The flag says "sampled" although nothing has decided that: the usual samplers follow the parent,
+/// and would otherwise record nothing of the trace.
+pub(crate) fn traceparent(gid: &str, BranchId { cluster, run, .. }: &BranchId) -> String {
+    let (trace, parent) = made(cluster.as_str(), *run, gid);
+    format!("00-{trace:032x}-{parent:016x}-01")
+}
+
+/// The trace id that is made for a run, and the id of its transaction's span.
+pub(crate) fn made(cluster: &str, run: RunId, gid: &str) -> (u128, u64) {
+    let [high, low, span] = [0_u8, 1, 2].map(|part| hashed(part, cluster, run, gid));
+    // An id of zeros is invalid.
+    (u128::from(high) << 64 | u128::from(low.max(1)), span.max(1))
+}
+
+fn hashed(part: u8, cluster: &str, run: RunId, gid: &str) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (part, cluster, run, gid).hash(&mut hasher);
+    hasher.finish()
+}
+
+/// Whether this trace id is the one that is made for a run.
+pub(crate) fn is_made_for(id: u128, cluster: &str, run: RunId, gid: &str) -> bool {
+    let half = |part| u128::from(hashed(part, cluster, run, gid));
+    half(0) == id >> 64 && half(1).max(1) == id & u128::from(u64::MAX)
+}
+
+/// The trace id of a transaction; `None` if its caller sent none and it calls no service.
+pub(crate) fn trace_id(gid: &str, cluster: &Cluster, known: &Known) -> Option<String> {
+    let plan = known.plan.as_ref()?;
+    if let Some(callers) = plan.terms.trace_id() {
+        return Some(callers.into());
+    }
+    let calls = plan.branches.iter().any(|planned| matches!(planned.work, Work::Calls(_)));
+    let branch = BranchId { cluster: cluster.clone(), run: known.run, index: 0 };
+    let made = (calls || plan.terms.ask.is_some()).then(|| traceparent(gid, &branch))?;
+    made.split('-').nth(1).map(String::from)
+}
+
+#[cfg(test)]
+mod tests {
+    use handfast_core::transaction::Index;
+
+    use super::*;
+
+    #[test]
+    fn a_made_traceparent_is_one_for_each_run_and_not_for_each_branch() {
+        let of = |gid: &str, number: u64, index: Index| {
+            let cluster = Cluster::new("test").unwrap();
+            let run = RunId { epoch: 1, number };
+            traceparent(gid, &BranchId { cluster, run, index })
+        };
+        let made = of("a", 1, 0);
+        assert_eq!(made, of("a", 1, 5));
+        assert_ne!(made[3..35], of("a", 2, 0)[3..35]);
+        assert_ne!(made[3..35], of("b", 1, 0)[3..35]);
+        assert_ne!(made[3..19], made[19..35]);
+    }
+}

@@ -1,0 +1,109 @@
+//! The values of a transaction: its input, and its calls as they are sent.
+
+use handfast_core::{
+    plan::{Call, Plan, Verb},
+    transaction::{Index, Known, Live},
+    vote::{Proof, Vote},
+    work::{Statement, Work},
+};
+use handfast_participants::service::idempotency_key;
+use handfast_wire::{BranchState, BranchView, SentCall, Transaction};
+
+use super::branch::{each_call, line, output, verb_word};
+use crate::{coordinator::model::filling, template};
+
+/// No more calls are filled in once their bodies have this many bytes together.
+const BODIES_BYTES_MAX: usize = 4 << 20;
+
+/// Adds the values to a view that has its calls.
+pub(crate) fn add_values(view: &mut Transaction, known: &Known, live: &Live) {
+    let Some(plan) = &known.plan else { return };
+    view.input = serde_json::from_str(&plan.terms.input).ok();
+    let mut bytes = 0;
+    for (at, planned) in plan.branches.iter().enumerate() {
+        let Work::Calls(calls) = &planned.work else { continue };
+        if view.branches.get(at).is_some_and(|branch| branch.wait) {
+            continue;
+        }
+        let mut outputs = outputs(known, live, &planned.uses);
+        outputs.extend(filling::other_values(&view.gid, Some(known)));
+        filling::with_first_response(&mut outputs, known, at as Index);
+        for (verb, call) in each_call(planned.kind, calls) {
+            let sent = match bytes < BODIES_BYTES_MAX {
+                true => filled(plan, call, &outputs),
+                false => Err("the earlier calls have reached the display limit of 4 MiB".into()),
+            };
+            let sent = sent.map_err(|why| explained(why, &view.branches));
+            bytes += sent.as_ref().map_or(0, |call| call.body.len() + params_bytes(call));
+            let Some(BranchView { id, calls, .. }) = view.branches.get_mut(at) else { return };
+            if let Some(shown) = calls.iter_mut().find(|shown| shown.verb == verb_word(verb)) {
+                match sent {
+                    Ok(call) => shown.sent = Some(sent_call(id, verb, call)),
+                    Err(why) => shown.missing = Some(why),
+                }
+            }
+        }
+    }
+}
+
+/// The outputs that exist of these branches, by their names.
+fn outputs(known: &Known, live: &Live, uses: &[Index]) -> Vec<(String, Proof)> {
+    let of = |used: &Index| {
+        let branch = known.branches.get(usize::from(*used))?;
+        let proof = match live.voting.as_ref().and_then(|voting| voting.vote(*used)) {
+            Some(Vote::Yes(proof)) => proof,
+            _ => &branch.proof,
+        };
+        let text = known.skipped(*used).map(|_| "null").or(output(known, *used, proof))?;
+        Some((branch.name.clone(), Proof(text.into())))
+    };
+    uses.iter().filter_map(of).collect()
+}
+
+fn filled(plan: &Plan, call: &Call, outputs: &[(String, Proof)]) -> Result<Call, String> {
+    if let Some(mut sql) = call.sql.clone() {
+        template::fill(&mut sql, &plan.terms.input, outputs, false)?;
+        return Ok(Call { sql: Some(sql), ..Call::default() });
+    }
+    template::render(call, &plan.terms.input, outputs).map_err(|why| {
+        // An error may quote a header, which may be a secret.
+        let is_quoted = |(_, text): &(String, String)| why.contains(&format!("of `{text}`"));
+        match call.headers.iter().find(|header| is_quoted(header)) {
+            Some((name, _)) => format!("the header `{name}` becomes too long"),
+            None => why,
+        }
+    })
+}
+
+/// Adds to an error about a missing value that its branch has not answered.
+fn explained(why: String, branches: &[BranchView]) -> String {
+    let is_named = |branch: &&BranchView| {
+        let rest = why.strip_prefix("`{{").and_then(|name| name.strip_prefix(&*branch.name));
+        rest.is_some_and(|rest| rest.starts_with(['.', '}']))
+    };
+    let is_silent = |branch: &&BranchView| branch.output.is_none() && branch.output_json.is_none();
+    match branches.iter().filter(is_silent).find(is_named) {
+        Some(BranchView { name, state: BranchState::Waiting | BranchState::Working, .. }) => {
+            format!("{why}: branch {name} has no output yet")
+        }
+        Some(BranchView { name, .. }) => format!("{why}: branch {name} has no output"),
+        None => why,
+    }
+}
+
+/// About the size of the parameters of a call's statements.
+fn params_bytes(call: &Call) -> usize {
+    let params = call.sql.iter().flat_map(|sql| &sql.statements).flat_map(|one| &one.params);
+    params.map(|param| super::value(param.clone()).to_string().len()).sum()
+}
+
+fn sent_call(branch_id: &str, verb: Verb, call: Call) -> SentCall {
+    let statements = call.sql.iter().flat_map(|sql| &sql.statements);
+    let values = |one: &Statement| one.params.iter().cloned().map(super::value).collect();
+    SentCall {
+        call: line(&call),
+        params: statements.map(values).collect(),
+        idempotency_key: idempotency_key(branch_id, verb, call.key),
+        body: Some(call.body).filter(|body| !body.is_empty()),
+    }
+}

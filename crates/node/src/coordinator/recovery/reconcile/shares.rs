@@ -1,0 +1,107 @@
+//! Reconciliation where transactions are spread. Only the owner reads the log and the marks. It
+//! asks the holders about open transactions, and tells them what differs.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Difference, Ended, ended_in_memory, record};
+use crate::{
+    coordinator::{Coordinator, Inner, model::requests::Rejected, role::holders::call_holders},
+    members::{Call, Members, To},
+    problem::Problem,
+};
+
+/// Asks which branches of open transactions have finished at a resource.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct EndedBranches {
+    resource: String,
+    /// Each gid, and when it changed last.
+    open: Vec<(String, u64)>,
+}
+
+/// Tells which branches have ended otherwise than is known.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Differences {
+    found: Vec<Difference>,
+}
+
+/// Tells the owner of another server, which may have come while there was no owner. The answer is
+/// whether its data were compared back to that time.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ServerChanged {
+    resource: String,
+    server: String,
+    /// When the previous server last answered.
+    seen_at_ms: u64,
+}
+
+impl Call for EndedBranches {
+    const NAME: &'static str = "ended-branches";
+    const MAY_REPEAT: bool = true;
+    type Answer = Vec<Ended>;
+}
+
+impl Call for Differences {
+    const NAME: &'static str = "differences";
+    const MAY_REPEAT: bool = true;
+    type Answer = ();
+}
+
+impl Call for ServerChanged {
+    const NAME: &'static str = "server-changed";
+    const MAY_REPEAT: bool = true;
+    type Answer = bool;
+}
+
+pub(super) async fn ended(
+    members: &Members,
+    resource: &str,
+    open: Vec<(String, u64)>,
+) -> Result<Vec<Ended>, Rejected> {
+    let call = |open| EndedBranches { resource: resource.into(), open };
+    let answers = call_holders(members, open, |(gid, _)| gid, call).await;
+    Ok(all(answers)?.into_iter().flatten().collect())
+}
+
+pub(super) async fn tell(members: &Members, found: Vec<Difference>) -> Result<(), Rejected> {
+    all(call_holders(members, found, |one| &one.gid, |found| Differences { found }).await).map(drop)
+}
+
+fn all<T>(answers: Vec<Result<T, Problem>>) -> Result<Vec<T>, Rejected> {
+    answers.into_iter().collect::<Result<_, _>>().map_err(|problem| {
+        tracing::warn!(why = problem.line(), "a share has not answered for a comparison");
+        Rejected::Stopping
+    })
+}
+
+/// A share reports a change with each search, until the owner has compared the data.
+pub(super) async fn report(inner: Arc<Inner>, resource: String, server: String, seen_at_ms: u64) {
+    let Some(members) = inner.members() else { return };
+    let changed = ServerChanged { resource: resource.clone(), server: server.clone(), seen_at_ms };
+    let is_done = !inner.servers.has_seen_one(&resource)
+        || members.call(To::Owner, changed).await.unwrap_or(false);
+    inner.servers.compared(&resource, is_done.then_some(&*server));
+}
+
+impl Coordinator {
+    pub(crate) async fn ended_branches(&self, asked: EndedBranches) -> Result<Vec<Ended>, Problem> {
+        let gids = || asked.open.iter().map(|(gid, _)| &**gid);
+        self.inner.check_holds(gids())?;
+        let ended = ended_in_memory(&self.inner, &asked.resource, &asked.open).await?;
+        // A transaction that has left meanwhile was skipped.
+        self.inner.check_holds(gids())?;
+        Ok(ended)
+    }
+
+    pub(crate) async fn differences(&self, told: Differences) -> Result<(), Problem> {
+        let gids = || told.found.iter().map(|one| &*one.gid);
+        self.inner.check_holds(gids())?;
+        record(&self.inner, &told.found).await?;
+        Ok(self.inner.check_holds(gids())?)
+    }
+
+    pub(crate) fn server_changed(&self, told: &ServerChanged) -> bool {
+        self.inner.servers.compare_back_to(&told.resource, &told.server, told.seen_at_ms)
+    }
+}

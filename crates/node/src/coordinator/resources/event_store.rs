@@ -1,0 +1,71 @@
+//! The event store among the resources: the owner's own, and a share's way to it.
+
+use std::{sync::Arc, time::Duration};
+
+use handfast_core::id::Cluster;
+use handfast_participants::Participant;
+
+use super::resource::{Receiver, Resource};
+use crate::{
+    coordinator::{Coordinator, lifecycle::adding::Unlisted},
+    events::{AskEvents, ChangeEvents, EVENTS, EventStore, Events, RemoteStore},
+    members::Call,
+    ownership::Ownership,
+    problem::{Problem, codes},
+};
+
+/// How many deliveries run at once, and how long each may take. They share the store's syncs.
+const CALLS: (usize, Duration) = (256, Duration::from_secs(10));
+
+/// The resource of this node's `events`. A share has none, and uses those of the owner.
+pub(crate) fn resource(
+    events: Option<Events>,
+    cluster: Cluster,
+    ownership: &Ownership,
+) -> Option<Unlisted> {
+    let (participant, receiver): (Arc<dyn Participant>, _) = match events {
+        Some(events) => {
+            (Arc::new(EventStore::new(events.clone(), cluster)), Receiver::Store(events))
+        }
+        None => {
+            let (members, epoch) = (ownership.members()?.clone(), ownership.epoch()?.number);
+            let store = RemoteStore { members, epoch };
+            (Arc::new(store.clone()), Receiver::RemoteStore(store))
+        }
+    };
+    let (receiver, service) = (Some(receiver), Default::default());
+    Some(Unlisted { name: EVENTS.into(), participant, calls: CALLS, receiver, service })
+}
+
+impl Coordinator {
+    /// Carries out a change for a share.
+    pub(crate) async fn change_events(
+        &self,
+        change: ChangeEvents,
+    ) -> Result<<ChangeEvents as Call>::Answer, Problem> {
+        let (resource, events) = self.own_store()?;
+        // A hand-over waits for it, so that its answer is not lost.
+        let _working = resource.working();
+        change.at((events, &resource.participant)).await
+    }
+
+    /// Answers a share's question.
+    pub(crate) async fn ask_events(
+        &self,
+        question: AskEvents,
+    ) -> Result<<AskEvents as Call>::Answer, Problem> {
+        let (resource, events) = self.own_store()?;
+        question.at((events, &resource.participant)).await
+    }
+
+    fn own_store(&self) -> Result<(&Resource, &Events), Problem> {
+        match self.inner.resources.get(EVENTS).map(|it| (it, &it.receiver)) {
+            Some((resource, Some(Receiver::Store(events)))) => Ok((resource, events)),
+            _ => {
+                let detail = format!("at the owner, the resource `{EVENTS}` hides the event store");
+                let cure = "Give all nodes the same resources.";
+                Err(Problem::new(&codes::NO_SUCH_RESOURCE, detail).cure(cure))
+            }
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! Runs that only wait leave memory, and are woken as after a restart.
+//!
+//! So a million of them cost a gid and a timer each, and a start need not read their records before
+//! the node is ready: the log's labels tell which they are.
+
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use handfast_core::{
+    id::RunId,
+    share::Blocks,
+    transaction::{Input, Known, Live, Timer, Transaction},
+};
+use handfast_log::{Line, LogError};
+use handfast_runtime::{Armed, NotTaken};
+
+use super::{loss::Loss, table::Runs};
+use crate::{
+    coordinator::{
+        Coordinator, Inner,
+        model::requests::Rejected,
+        telemetry::{metrics::Metrics, troubles::Troubles},
+    },
+    host::Partition,
+};
+
+/// A shorter wait is not worth a restart of the machine.
+const SLEEP_MS_MIN: u64 = 5_000;
+/// So many sleeping runs are loaded before the node is ready, so that most nodes know all by then.
+const LOADED_FIRST: usize = 2_048;
+/// How many of the others are loaded in one turn.
+const LOADED_AT_ONCE: usize = 256;
+/// The wait before the partition is asked again.
+const AGAIN: Duration = Duration::from_millis(5);
+/// An input that changes nothing, because no run has this id.
+const NUDGE: Timer = Timer::Deadline(RunId { epoch: 0, number: 0 });
+
+/// The open transactions of a log.
+pub(crate) struct Found {
+    /// Those to load now.
+    pub(crate) first: Vec<Line>,
+    /// The gids of those that sleep, the latest to wake first.
+    pub(crate) later: Vec<Arc<str>>,
+}
+
+impl Found {
+    /// Reads the labels, and adds the runs that sleep to `runs`. [`load`] must follow.
+    pub(crate) fn read(
+        visit_open: impl FnOnce(&mut dyn FnMut(Line)) -> Result<(), LogError>,
+        runs: &Runs,
+        loss: &Loss,
+    ) -> Result<Self, LogError> {
+        runs.loading.fetch_add(1, Ordering::AcqRel);
+        let (mut first, mut asleep) = (Vec::new(), Vec::new());
+        visit_open(&mut |line| match (run_of(&line), asleep_until(&line)) {
+            (Some(run), Some(until_ms)) if !loss.holds(&line.name, run) => {
+                asleep.push((until_ms, run, Arc::<str>::from(line.name)));
+            }
+            _ => first.push(line),
+        })?;
+        first.sort_unstable_by_key(|line| line.last_position);
+        asleep.sort_unstable_by_key(|(until_ms, run, _)| std::cmp::Reverse((*until_ms, *run)));
+        runs.insert_asleep(asleep.iter().map(|(_, run, gid)| (*run, Arc::clone(gid))));
+        Ok(Self { first, later: asleep.iter().map(|(.., gid)| Arc::clone(gid)).collect() })
+    }
+
+    /// The streams to load before the node is ready.
+    pub(crate) fn take_first(&mut self) -> Vec<Arc<str>> {
+        let soonest = self.later.drain(self.later.len().saturating_sub(LOADED_FIRST)..).rev();
+        self.first.iter().map(|line| Arc::from(&*line.name)).chain(soonest).collect()
+    }
+
+    /// Restores since when transactions of an earlier process fail, and are in doubt.
+    pub(crate) fn date(&self, of: Blocks, runs: &Runs, troubles: &Troubles) {
+        for line in self.first.iter().filter(|line| of.holds(&line.name)) {
+            troubles.date(&line.name, line.changed_at_ms);
+            let is_decided = matches!(&*line.state, "deciding" | "committing" | "aborting");
+            if let Some(run) = run_of(line).filter(|_| is_decided) {
+                runs.began(run, line.changed_at_ms);
+            }
+        }
+    }
+}
+
+/// Reports the transactions that were not loaded.
+pub(crate) fn report(damaged: &[LogError], metrics: &Metrics) {
+    for error in damaged {
+        tracing::error!(%error, "a transaction does not go on, since its records are damaged");
+        metrics.damaged();
+    }
+}
+
+/// The run in a line's [`Known::mark`].
+pub(crate) fn run_of(line: &Line) -> Option<RunId> {
+    let (epoch, number) = line.label.split(' ').next()?.strip_prefix('!')?.split_once('.')?;
+    Some(RunId { epoch: epoch.parse().ok()?, number: number.parse().ok()? })
+}
+
+fn asleep_until(line: &Line) -> Option<u64> {
+    line.label.split(' ').find_map(|word| word.strip_prefix(Known::ASLEEP))?.parse().ok()
+}
+
+/// Follows which runs of a partition wait, and lets them sleep.
+pub(crate) fn watch(inner: &Arc<Inner>, partition: &mut Partition<Transaction>) {
+    let [for_change, for_evict, for_wake] = [(); 3].map(|()| Arc::clone(inner));
+    partition.on_change(Arc::new(move |_, saved, _, _| {
+        if let Some(known) = saved.known.as_ref().filter(|known| known.only_waits()) {
+            for_change.runs.rests(known.run);
+        }
+    }));
+    partition.on_evict(Arc::new(move |gid, saved, live| {
+        let known = saved.known.as_ref();
+        let useless = known.and_then(|known| for_evict.fall_asleep(gid, known, live));
+        useless.map(|all| all.into_iter().for_each(|it| for_evict.driver.disarm(it))).is_some()
+    }));
+    partition.on_wake(Arc::new(move |_, saved, _| {
+        if let Some(armed) = saved.known.as_ref().and_then(|known| for_wake.runs.wake(known.run)) {
+            for_wake.driver.disarm(armed);
+        }
+    }));
+}
+
+/// Wakes each run once, the earliest first: that arms its timer, and counts it.
+pub(crate) async fn load(inner: Arc<Inner>, mut gids: Vec<Arc<str>>) {
+    while !gids.is_empty() {
+        for gid in gids.drain(gids.len().saturating_sub(LOADED_AT_ONCE)..).rev() {
+            inner.send(&gid, Input::Fired(NUDGE));
+        }
+        if inner.after_turn(|| ()).await.is_err() {
+            return;
+        }
+    }
+    inner.runs.loading.fetch_sub(1, Ordering::AcqRel);
+}
+
+impl Inner {
+    /// Returns the timers to disarm; `None` if a restart would lose something, or comes too soon.
+    fn fall_asleep(&self, gid: &str, known: &Known, live: &Live) -> Option<Vec<Armed>> {
+        let until_ms = known.asleep_until()?;
+        let has_caller = !live.waiters.is_empty()
+            || !live.adders.is_empty()
+            || live.voting.as_ref().is_some_and(|voting| voting.hold || voting.open);
+        let is_long = until_ms > self.now_ms().saturating_add(SLEEP_MS_MIN);
+        let may_sleep = is_long && !has_caller;
+        (may_sleep && !self.loss.holds(gid, known.run)).then_some(())?;
+        self.runs.fall_asleep(known.run, until_ms).inspect(|_| self.spans.forget(known.run))
+    }
+
+    /// Runs `job` on the partition's thread after the next turn. Waits for room in its queue.
+    async fn after_turn<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> T + Clone + Send + 'static,
+    ) -> Result<T, NotTaken> {
+        loop {
+            let job = job.clone();
+            match self.driver.ask(move |_| job()).await {
+                Err(NotTaken::Full) => tokio::time::sleep(AGAIN).await,
+                done => return done,
+            }
+        }
+    }
+}
+
+impl Coordinator {
+    /// Moves the clock forward, and returns its time when the timers that are due have fired.
+    pub(crate) async fn skip(&self, ms: u64) -> Result<u64, Rejected> {
+        let inner = &self.inner;
+        // Inputs that came before must arm their timers by the old time.
+        self.ask(|_| ()).await?;
+        inner.driver.skip(ms);
+        let for_job = Arc::clone(inner);
+        let is_done =
+            move || for_job.runs.loading.load(Ordering::Acquire) == 0 && !for_job.driver.has_due();
+        while !inner.after_turn(is_done.clone()).await? {
+            tokio::time::sleep(AGAIN).await;
+        }
+        Ok(inner.now_ms())
+    }
+}

@@ -1,0 +1,126 @@
+//! Where the open runs of sagas are. Machines in memory are looked at when somebody asks. An
+//! evicted one cannot be, so its position is noted before it leaves. Runs that only wait are
+//! counted elsewhere, at less cost.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
+
+use foldhash::fast::RandomState;
+use handfast_core::{
+    limits::BRANCHES_MAX,
+    transaction::{Activity, BranchState, Decision, Known, Live, Transaction},
+};
+use parking_lot::Mutex;
+
+use crate::{
+    coordinator::{Coordinator, model::requests::Rejected},
+    host::Partition,
+};
+
+/// Most machines that are looked at between two turns.
+const SLICE: usize = 2_000;
+
+const _: () = assert!(BRANCHES_MAX <= u64::BITS as usize);
+
+/// Where a run is. Each set of branches has a bit for each index.
+#[derive(Clone)]
+pub(crate) struct Position {
+    /// The saga, with its version: `order@3`.
+    pub saga: Arc<str>,
+    /// Whether it is decided to abort.
+    pub undoes: bool,
+    /// The branches that are called, or wait for their next call, and need no operator.
+    pub at_work: u64,
+    /// The branches that need an operator.
+    pub stuck: u64,
+    /// The branches that wait for a signal, a time or a reply.
+    pub waiting: u64,
+}
+
+impl Position {
+    /// `None` unless it is an open run of a saga, and does more than wait.
+    fn of(known: &Known, live: &Live, names: &mut HashSet<Arc<str>, RandomState>) -> Option<Self> {
+        let saga = known.saga().filter(|_| !known.finished && !known.only_waits())?;
+        let saga = names.get(saga).cloned().unwrap_or_else(|| {
+            let new: Arc<str> = saga.into();
+            names.insert(Arc::clone(&new));
+            new
+        });
+        let (mut at_work, mut stuck, mut waiting) = (0, 0, 0);
+        for at in (0..).take(known.branches.len()) {
+            let is_called = !matches!(live.activity(at), Activity::Idle | Activity::Finished);
+            if known.needs_operator(live, at).is_some() {
+                stuck |= 1 << at;
+            } else if known.waits(at).is_some() {
+                waiting |= 1 << at;
+            } else if is_called || known.branch_state(live, at) == BranchState::Working {
+                at_work |= 1 << at;
+            }
+        }
+        let undoes = matches!(known.decision, Some(Decision::Abort(_)));
+        Some(Self { saga, undoes, at_work, stuck, waiting })
+    }
+}
+
+/// The positions of the open runs that were evicted. Bounded by the number of open runs.
+#[derive(Default)]
+pub(crate) struct Positions(Mutex<Table>);
+
+#[derive(Default)]
+struct Table {
+    runs: HashMap<Arc<str>, Position, RandomState>,
+    /// Each version's name is stored once.
+    names: HashSet<Arc<str>, RandomState>,
+}
+
+impl Positions {
+    pub(crate) fn forget(&self, gid: &str) {
+        self.0.lock().runs.remove(gid);
+    }
+
+    /// Notes a run that may have changed; `leaves` if it is evicted, or only waits. An entry stays
+    /// while its run is back in memory, so that a count cannot miss it in both.
+    pub(crate) fn note(&self, gid: &Arc<str>, known: &Known, live: &Live, leaves: bool) {
+        if !(leaves || known.finished) || known.saga().is_none() {
+            return;
+        }
+        let Table { runs, names } = &mut *self.0.lock();
+        match Position::of(known, live, names) {
+            Some(position) => drop(runs.insert(Arc::clone(gid), position)),
+            None if runs.remove(gid).is_some() && runs.is_empty() => runs.shrink_to_fit(),
+            None => {}
+        }
+    }
+}
+
+/// Runs by gid.
+type Runs = Vec<(Arc<str>, Position)>;
+
+impl Coordinator {
+    /// The open runs of sagas that do more than wait, each once. Turns go on meanwhile, so this is
+    /// not one moment.
+    pub(crate) async fn positions(&self) -> Result<Runs, Rejected> {
+        let (mut all, mut next) = (Runs::new(), Some(Arc::<str>::from("")));
+        while let Some(first) = next {
+            let slice;
+            (slice, next) = self.ask(move |partition| in_memory(partition, &first)).await?;
+            all.extend(slice);
+        }
+        // Copied, so that the partition's thread does not wait for more than that.
+        let noted: Runs = self.inner.troubles.positions.0.lock().runs.clone().into_iter().collect();
+        let seen: HashSet<_, RandomState> = all.iter().map(|(gid, _)| Arc::clone(gid)).collect();
+        all.extend(noted.into_iter().filter(|(gid, _)| !seen.contains(gid)));
+        Ok(all)
+    }
+}
+
+/// The runs among the next machines, and where to go on.
+fn in_memory(partition: &Partition<Transaction>, first: &str) -> (Runs, Option<Arc<str>>) {
+    let (mut machines, mut names) = (partition.machines_from(first), HashSet::default());
+    let found = machines.by_ref().take(SLICE).filter_map(|(gid, saved, live)| {
+        Some((Arc::clone(gid), Position::of(saved.known.as_ref()?, live, &mut names)?))
+    });
+    (found.collect(), machines.next().map(|(gid, ..)| Arc::clone(gid)))
+}

@@ -1,0 +1,273 @@
+//! The open transactions that fail or are evicted, by what is wrong with them.
+//!
+//! The last answers of branches are only in memory, and an evicted machine cannot be looked at
+//! without reading the log. So the partition's thread notes both here after each turn. Transactions
+//! with the same troubles share one [`Shape`]. One that goes well has no entry, and takes no lock
+//! while the table is empty. Neither has one that only waits: see [`Waiting`].
+
+mod list;
+mod pattern;
+mod summary;
+mod waiting;
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    ops::Bound,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use foldhash::fast::RandomState;
+use handfast_core::{
+    id::RunId,
+    transaction::{Activity, Fate, Index, Known, Live, Saved, Transaction},
+};
+use handfast_runtime::now_ms;
+use handfast_storage::Spread;
+use handfast_wire::{self as wire, ConcernKind};
+use parking_lot::{Mutex, MutexGuard};
+
+use self::{pattern::pattern, waiting::Waiting};
+use super::positions::Positions;
+use crate::{coordinator::model::view, host::Partition, members::Members};
+pub(crate) use list::is_selected_here;
+pub(crate) use waiting::Group as WaitingRuns;
+
+/// A branch is retrying after this many failed calls. Fewer are the usual noise of a network.
+const FAILED_CALLS_MIN: u32 = 3;
+
+/// Most entries that are copied, or machines that are counted, while a turn may wait.
+const AT_ONCE: usize = 1_024;
+
+/// Bounded by the number of open transactions.
+#[derive(Default)]
+pub(crate) struct Troubles {
+    /// Tells the time, if there are other shares whose times are compared with these.
+    spread: Option<Arc<dyn Spread>>,
+    has_entries: AtomicBool,
+    table: Mutex<Table>,
+    pub(crate) waiting: Waiting,
+    pub(crate) positions: Positions,
+}
+
+#[derive(Default)]
+struct Table {
+    entries: BTreeMap<Arc<str>, Entry>,
+    shapes: HashMap<Arc<Shape>, Sharers, RandomState>,
+}
+
+#[derive(Clone)]
+struct Entry {
+    run: RunId,
+    /// When it got this entry; for one from before this process, when it last changed.
+    since_ms: u64,
+    shape: Arc<Shape>,
+}
+
+/// All that counts and filters need to know of a transaction.
+#[derive(PartialEq, Eq, Hash)]
+struct Shape {
+    state: &'static str,
+    /// Without its version.
+    saga: Option<String>,
+    /// Sorted, and each once.
+    troubles: Vec<Trouble>,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Trouble {
+    kind: ConcernKind,
+    resource: String,
+    /// The [`pattern`] of the answer.
+    error: String,
+}
+
+/// The transactions of a shape.
+struct Sharers {
+    count: u64,
+    /// For each trouble, a recent answer.
+    answers: Vec<String>,
+}
+
+/// The kind of a trouble, its resource, and the answer.
+type Found<'a> = (ConcernKind, &'a str, &'a str);
+
+impl Troubles {
+    /// Follows the machines of a partition from now on.
+    pub(crate) fn watch(
+        partition: &mut Partition<Transaction>,
+        members: Option<&Members>,
+    ) -> Arc<Self> {
+        let spread = members.map(|members| Arc::clone(&members.spread));
+        let troubles = Arc::new(Self { spread, ..Self::default() });
+        for (gid, saved, live) in partition.machines() {
+            troubles.note(gid, saved, live, false);
+        }
+        let noted = Arc::clone(&troubles);
+        partition.on_change(Arc::new(move |gid, saved, live, is_evicted| {
+            noted.note(gid, saved, live, is_evicted);
+        }));
+        troubles
+    }
+
+    /// Notes a machine that may have changed.
+    fn note(&self, gid: &Arc<str>, saved: &Saved, live: &Live, is_evicted: bool) {
+        let only_waits = saved.known.as_ref().is_some_and(|known| {
+            let only_waits = self.waiting.note(gid, known);
+            self.positions.note(gid, known, live, is_evicted || only_waits);
+            only_waits
+        });
+        let known = saved.known.as_ref().filter(|known| !known.finished && !only_waits);
+        let Some(known) = known.filter(|known| is_evicted || found(known, live).next().is_some())
+        else {
+            if self.has_entries.load(Ordering::Relaxed) {
+                let mut table = self.table.lock();
+                table.remove(gid);
+                self.has_entries.store(!table.entries.is_empty(), Ordering::Relaxed);
+            }
+            return;
+        };
+        let (shape, answers) = shape(known, live);
+        let mut table = self.table.lock();
+        let shape = table.share(shape, answers);
+        let now_ms = || self.spread.as_ref().map_or_else(now_ms, |spread| spread.now_ms());
+        let since_ms = table.remove(gid).unwrap_or_else(now_ms);
+        table.entries.insert(Arc::clone(gid), Entry { run: known.run, since_ms, shape });
+        self.has_entries.store(true, Ordering::Relaxed);
+    }
+
+    /// Forgets a transaction that has moved to another node.
+    pub(crate) fn forget(&self, gid: &Arc<str>, run: RunId) {
+        self.waiting.forget(gid, run);
+        self.positions.forget(gid);
+        self.table.lock().remove(gid);
+    }
+
+    /// A copy of the entries. The partition's thread gets the lock between its pieces.
+    fn entries(&self) -> Vec<(Arc<str>, Entry)> {
+        let mut all = Vec::<(Arc<str>, Entry)>::new();
+        loop {
+            all.reserve(AT_ONCE);
+            let after =
+                all.last().map_or(Bound::Unbounded, |it| Bound::Excluded(Arc::clone(&it.0)));
+            let (before, table) = (all.len(), self.table.lock());
+            let piece = table.entries.range((after, Bound::Unbounded)).take(AT_ONCE);
+            all.extend(piece.map(|(gid, entry)| (Arc::clone(gid), entry.clone())));
+            MutexGuard::unlock_fair(table);
+            if all.len() - before < AT_ONCE {
+                return all;
+            }
+        }
+    }
+
+    /// Tells since when a transaction from before this process waits.
+    pub(crate) fn date(&self, gid: &str, at_ms: u64) {
+        if let Some(entry) = self.table.lock().entries.get_mut(gid) {
+            entry.since_ms = entry.since_ms.min(at_ms);
+        }
+    }
+}
+
+impl Table {
+    fn share(&mut self, shape: Shape, answers: Vec<String>) -> Arc<Shape> {
+        let before = self.shapes.remove_entry(&shape).map(|(shape, them)| (shape, them.count));
+        let (shape, count) = before.unwrap_or_else(|| (Arc::new(shape), 0));
+        self.shapes.insert(Arc::clone(&shape), Sharers { count: count + 1, answers });
+        shape
+    }
+
+    /// Returns since when the entry was there.
+    fn remove(&mut self, gid: &str) -> Option<u64> {
+        let Entry { shape, since_ms, .. } = self.entries.remove(gid)?;
+        let sharers = self.shapes.get_mut(&shape)?;
+        sharers.count -= 1;
+        if sharers.count == 0 {
+            self.shapes.remove(&shape);
+        }
+        if self.shapes.is_empty() {
+            // Frees the memory that an outage needed.
+            *self = Self::default();
+        }
+        Some(since_ms)
+    }
+}
+
+fn shape(known: &Known, live: &Live) -> (Shape, Vec<String>) {
+    let trouble = |(kind, resource, answer): Found| {
+        let trouble = Trouble { kind, resource: resource.into(), error: pattern(answer) };
+        (trouble, view::stuck::short_answer(answer))
+    };
+    let mut all: Vec<_> = found(known, live).map(trouble).collect();
+    all.sort_unstable();
+    all.dedup_by(|one, other| one.0 == other.0);
+    let (troubles, answers) = all.into_iter().unzip();
+    let saga = known.saga().and_then(|saga| saga.rsplit_once('@')).map(|(name, _)| name.into());
+    (Shape { state: state(Some(known), live), saga, troubles }, answers)
+}
+
+/// The name of the state of an open transaction.
+fn state(known: Option<&Known>, live: &Live) -> &'static str {
+    match known {
+        _ if live.voting.as_ref().is_some_and(|voting| voting.is_held()) => "held",
+        Some(known) => known.state(),
+        None => "preparing",
+    }
+}
+
+fn found<'a>(known: &'a Known, live: &'a Live) -> impl Iterator<Item = Found<'a>> {
+    let branches = (0..).take(known.branches.len()).filter_map(|at| of_branch(known, live, at));
+    branches.chain(of_question(known, live))
+}
+
+fn of_branch<'a>(known: &'a Known, live: &'a Live, at: Index) -> Option<Found<'a>> {
+    let branch = &known.branches[usize::from(at)];
+    let (kind, answer) = match &branch.fate {
+        Fate::Heuristic(found) => (ConcernKind::Mixed, found.as_str()),
+        // It stays stuck in the log until its transaction ends.
+        Fate::Stuck(_) if live.activity(at) == Activity::Finished => return None,
+        Fate::Stuck(_) => (ConcernKind::Stuck, known.needs_operator(live, at)?),
+        Fate::Open | Fate::Applied | Fate::Resolved { .. } | Fate::Rerun(_) => {
+            let progress = live.progress.get(usize::from(at))?;
+            let goes_on = progress.activity == Activity::Waiting || progress.activity.is_called();
+            let fails =
+                goes_on && progress.calls() >= FAILED_CALLS_MIN && known.waits(at).is_none();
+            (ConcernKind::Retrying, progress.last_answer.as_deref().filter(|_| fails)?)
+        }
+    };
+    Some((kind, &branch.resource, answer))
+}
+
+/// The service that is asked whether its caller's local transaction has committed.
+fn of_question<'a>(known: &'a Known, live: &'a Live) -> Option<Found<'a>> {
+    let answer = live.ask_answer.as_ref().or(known.ask_stuck.as_ref())?;
+    let ask = known.plan.as_ref().filter(|_| known.decision.is_none())?.terms.ask.as_ref()?;
+    let kind = match known.ask_stuck {
+        Some(_) => ConcernKind::Stuck,
+        None => (live.asks > FAILED_CALLS_MIN).then_some(ConcernKind::Retrying)?,
+    };
+    Some((kind, &ask.resource, answer))
+}
+
+impl Trouble {
+    /// A wait has none.
+    fn resource(&self) -> Option<String> {
+        Some(self.resource.clone()).filter(|resource| !resource.is_empty())
+    }
+
+    /// The filter that selects the transactions with this trouble.
+    fn filter(&self) -> wire::ListFilter {
+        let state = match self.kind {
+            ConcernKind::Mixed => "mixed",
+            ConcernKind::Stuck => "stuck",
+            _ => "retrying",
+        };
+        wire::ListFilter {
+            state: Some(state.into()),
+            resource: self.resource(),
+            error: Some(self.error.clone()),
+            ..wire::ListFilter::default()
+        }
+    }
+}

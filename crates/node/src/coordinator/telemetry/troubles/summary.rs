@@ -1,0 +1,279 @@
+//! How many transactions are in each state, and which of them have the same trouble.
+
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+};
+
+use handfast_core::transaction::{Known, Transaction};
+use handfast_wire::{self as wire, ConcernKind};
+
+use super::{AT_ONCE, Entry, Shape, Trouble, Troubles, WaitingRuns, state};
+use crate::{
+    coordinator::{Coordinator, api::survey::Survey, model::requests::Rejected},
+    gather::{Gathered, gather},
+    host::Partition,
+    scope::{Hide, Scope},
+};
+
+/// How many transactions a concern names.
+const EXAMPLES: usize = 3;
+
+/// Open transactions by their state, and grouped by their troubles.
+type Census = (wire::StateCounts, Vec<wire::Concern>);
+
+/// The oldest transactions, each with its time, the oldest first.
+#[derive(Default)]
+struct Oldest<'a>(Vec<(u64, &'a Arc<str>)>);
+
+impl<'a> Oldest<'a> {
+    fn add(&mut self, one: (u64, &'a Arc<str>)) {
+        if self.0.get(EXAMPLES - 1).is_none_or(|last| one < *last) {
+            self.0.insert(self.0.partition_point(|other| *other < one), one);
+            self.0.truncate(EXAMPLES);
+        }
+    }
+}
+
+/// Counts shapes, each with the number of its transactions.
+fn counts<'a>(shapes: impl Iterator<Item = (&'a Shape, u64)>) -> wire::StateCounts {
+    let mut counts = wire::StateCounts::default();
+    for (shape, count) in shapes {
+        add(&mut counts, shape.state, count);
+        let retries = || shape.troubles.iter().map(|one| one.kind == ConcernKind::Retrying);
+        counts.stuck += count * u64::from(retries().any(|retries| !retries));
+        counts.retrying += count * u64::from(retries().any(|retries| retries));
+    }
+    counts
+}
+
+/// The transactions with one trouble.
+struct Group<'a> {
+    count: u64,
+    oldest: Oldest<'a>,
+    /// A shape that has the trouble, and where.
+    source: (&'a Shape, usize),
+}
+
+impl Troubles {
+    fn concerns(&self, entries: &[(Arc<str>, Entry)]) -> Vec<wire::Concern> {
+        let mut groups = BTreeMap::<&Trouble, Group>::new();
+        for (gid, entry) in entries {
+            for (at, trouble) in entry.shape.troubles.iter().enumerate() {
+                let source = (&*entry.shape, at);
+                let new = || Group { count: 0, oldest: Oldest::default(), source };
+                let group = groups.entry(trouble).or_insert_with(new);
+                group.count += 1;
+                group.oldest.add((entry.since_ms, gid));
+            }
+        }
+        let concern =
+            |(trouble, Group { count, oldest, source }): (&Trouble, Group)| wire::Concern {
+                kind: trouble.kind,
+                resource: trouble.resource(),
+                group: None,
+                flow: None,
+                error: self.answer(source).unwrap_or_else(|| trouble.error.clone()),
+                count,
+                at_least: false,
+                oldest_at_ms: oldest.0.first().map(|(since_ms, _)| *since_ms),
+                examples: oldest.0.iter().map(|(_, gid)| gid.to_string()).collect(),
+                filter: Some(trouble.filter()),
+            };
+        groups.into_iter().map(concern).collect()
+    }
+
+    /// How many transactions have a branch against the decision that nobody has resolved.
+    pub(crate) fn mixed(&self) -> u64 {
+        let is_mixed =
+            |shape: &Shape| shape.troubles.iter().any(|it| it.kind == ConcernKind::Mixed);
+        let table = self.table.lock();
+        table.shapes.iter().filter(|(shape, _)| is_mixed(shape)).map(|(_, them)| them.count).sum()
+    }
+
+    /// A recent answer for a trouble of a shape, if a transaction still has that shape.
+    fn answer(&self, (shape, at): (&Shape, usize)) -> Option<String> {
+        self.table.lock().shapes.get(shape)?.answers.get(at).cloned()
+    }
+
+    /// Counts some of the machines that have no entry. Returns the first of the rest.
+    fn count_others(
+        &self,
+        partition: &Partition<Transaction>,
+        first: &str,
+        counts: &mut wire::StateCounts,
+    ) -> Option<Arc<str>> {
+        let (table, mut machines) = (self.table.lock(), partition.machines_from(first));
+        for (gid, saved, live) in machines.by_ref().take(AT_ONCE) {
+            let known = saved.known.as_ref();
+            let is_open = known.map_or(live.voting.is_some(), |known| !known.finished);
+            if is_open && !known.is_some_and(Known::only_waits) && !table.entries.contains_key(gid)
+            {
+                add(counts, state(known, live), 1);
+            }
+        }
+        machines.next().map(|(gid, ..)| Arc::clone(gid))
+    }
+}
+
+impl Coordinator {
+    /// The open transactions by their state, and grouped by their troubles. Work goes on meanwhile,
+    /// so one that changes may be counted twice or not at all.
+    pub(crate) async fn census(&self) -> Result<Census, Rejected> {
+        let (inner, mut next) = (Arc::clone(&self.inner), Some(Arc::<str>::from("")));
+        // After a start, the partition evicts machines before it answers.
+        self.ask(|_| ()).await?;
+        let noted = self.inner.tasks.blocking(move || {
+            let entries = inner.troubles.entries();
+            let shapes = entries.iter().map(|(_, entry)| (&*entry.shape, 1));
+            (counts(shapes), inner.troubles.concerns(&entries))
+        });
+        let (mut counts, concerns) = noted.await.ok_or(Rejected::Stopping)?;
+        while let Some(first) = next {
+            let inner = Arc::clone(&self.inner);
+            let count = move |partition: &mut Partition<Transaction>| {
+                (inner.troubles.count_others(partition, &first, &mut counts), counts)
+            };
+            (next, counts) = self.ask(count).await?;
+        }
+        counts.waiting = self.inner.troubles.waiting.count();
+        Ok((counts, concerns))
+    }
+
+    /// As [`Coordinator::census`], for a scope and all shares, and what was not counted. Only a
+    /// list can tell what is in scope, so this counts a list.
+    pub(crate) async fn census_within(
+        &self,
+        scope: &Scope,
+    ) -> Result<(Census, Vec<String>), Rejected> {
+        if scope.is_all() {
+            return Ok(match self.shares() {
+                Some(shares) => sum(gather(shares, Survey::Census {}).await),
+                None => (self.census().await?, Vec::new()),
+            });
+        }
+        let open = |waiting| {
+            let (state, waiting) = (Some("open".into()), Some(waiting));
+            self.lines_within(wire::ListFilter { state, waiting, ..Default::default() }, scope)
+        };
+        let (busy, waiting) = tokio::try_join!(open(false), open(true))?;
+        let gids = busy.transactions.iter().filter(|_| scope.resources().is_some());
+        let (scope, gids) = (scope.clone(), gids.map(|line| line.gid.clone()).collect());
+        let ((mut counts, concerns), mut unchecked) = match self.shares() {
+            Some(shares) => sum(gather(shares, Survey::TroublesWithin { scope, gids }).await),
+            None => (self.troubles_within(scope, gids).await?, Vec::new()),
+        };
+        counts.waiting = waiting.transactions.len() as u64;
+        for line in &busy.transactions {
+            let state = serde_json::to_value(line.state).unwrap_or_default();
+            add(&mut counts, state.as_str().unwrap_or_default(), 1);
+        }
+        if unchecked.is_empty() {
+            let too_many = busy.next.map(|_| "transactions: too many are open to count".into());
+            unchecked.extend(busy.unchecked.into_iter().next().or(too_many));
+        }
+        Ok(((counts, concerns), unchecked))
+    }
+
+    /// The troubles in a scope that this coordinator has. If the scope has resources, `gids` are
+    /// its open transactions.
+    pub(crate) async fn troubles_within(
+        &self,
+        scope: Scope,
+        gids: Vec<String>,
+    ) -> Result<Census, Rejected> {
+        let inner = Arc::clone(&self.inner);
+        let counted = self.inner.tasks.blocking(move || {
+            let gids: HashSet<&str> = gids.iter().map(String::as_str).collect();
+            let mut entries = inner.troubles.entries();
+            entries.retain(|(gid, _)| match scope.resources() {
+                Some(_) => gids.contains(&**gid),
+                None => scope.has_name(gid),
+            });
+            let all = counts(entries.iter().map(|(_, entry)| (&*entry.shape, 1)));
+            let wire::StateCounts { stuck, retrying, .. } = all;
+            let mut concerns = inner.troubles.concerns(&entries);
+            for concern in &mut concerns {
+                // The recent answer may be that of another team's transaction; its pattern is not.
+                concern.error = concern.filter.iter().flat_map(|it| it.error.clone()).collect();
+                concern.error.hide(&scope);
+            }
+            (wire::StateCounts { stuck, retrying, ..Default::default() }, concerns)
+        });
+        counted.await.ok_or(Rejected::Stopping)
+    }
+
+    /// How many transactions are open and do more than wait, and how many wait for an operator.
+    pub(crate) fn open_and_stuck(&self) -> (u64, u64) {
+        let troubles = &self.inner.troubles;
+        let open = (self.inner.runs.len() as u64).saturating_sub(troubles.waiting.count());
+        let table = troubles.table.lock();
+        (open, counts(table.shapes.iter().map(|(shape, them)| (&**shape, them.count))).stuck)
+    }
+
+    /// The runs that only wait, by where they do.
+    pub(crate) fn waiting_runs(&self) -> Vec<WaitingRuns> {
+        self.inner.troubles.waiting.groups()
+    }
+
+    /// All resources. Unlike [`Coordinator::resources`], this does not read the log.
+    pub(crate) fn resources_now(&self) -> Vec<wire::Resource> {
+        let mut stuck = BTreeMap::<String, u64>::new();
+        for (shape, sharers) in &self.inner.troubles.table.lock().shapes {
+            let waiting = shape.troubles.iter().filter(|one| one.kind != ConcernKind::Retrying);
+            let mut there: Vec<_> = waiting.map(|one| &one.resource).collect();
+            there.sort_unstable();
+            there.dedup();
+            for resource in there {
+                *stuck.entry(resource.clone()).or_default() += sharers.count;
+            }
+        }
+        self.resources_with(Some(&stuck))
+    }
+}
+
+/// Adds up what the shares have counted. Also returns what is missing.
+fn sum(all: Gathered<Census>) -> (Census, Vec<String>) {
+    let unchecked = Vec::from_iter(all.unchecked("open transactions"));
+    let (mut counts, mut found) = (wire::StateCounts::default(), Vec::new());
+    for (more, concerns) in all.found() {
+        counts.preparing += more.preparing;
+        counts.running += more.running;
+        counts.held += more.held;
+        counts.deciding += more.deciding;
+        counts.committing += more.committing;
+        counts.aborting += more.aborting;
+        counts.mixed += more.mixed;
+        counts.stuck += more.stuck;
+        counts.retrying += more.retrying;
+        counts.waiting += more.waiting;
+        found.extend(concerns);
+    }
+    // The oldest first, so that its time and its examples are kept.
+    found.sort_by_key(|concern| concern.oldest_at_ms);
+    let mut concerns = BTreeMap::<_, wire::Concern>::new();
+    for concern in found {
+        let pattern = concern.filter.as_ref().and_then(|filter| filter.error.clone());
+        let join = |same: &mut wire::Concern| {
+            same.count += concern.count;
+            same.examples.extend_from_slice(&concern.examples);
+            same.examples.truncate(EXAMPLES);
+        };
+        let same = concerns.entry((concern.kind, concern.resource.clone(), pattern));
+        same.and_modify(join)
+            .or_insert(wire::Concern { at_least: !unchecked.is_empty(), ..concern });
+    }
+    ((counts, concerns.into_values().collect()), unchecked)
+}
+
+fn add(counts: &mut wire::StateCounts, state: &str, count: u64) {
+    *match state {
+        "held" => &mut counts.held,
+        "running" => &mut counts.running,
+        "deciding" => &mut counts.deciding,
+        "committing" => &mut counts.committing,
+        "aborting" => &mut counts.aborting,
+        "mixed" => &mut counts.mixed,
+        _ => &mut counts.preparing,
+    } += count;
+}
