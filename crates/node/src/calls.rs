@@ -4,11 +4,12 @@ use crate::{
     audit::WriteAudit,
     coordinator::WakeLanes,
     coordinator::{AskLocks, CutStep, KeepLocks, PollLocks, ReadSnapshot},
+    coordinator::{ChangeTransaction, ShowTransaction, Survey},
     coordinator::{
-        Differences, EndedBranches, Inquire, OpenRuns, PeerMessages, SeenResources, ServerChanged,
+        Differences, EndedBranches, Inquire, ListOpenRuns, ListResources, PeerMessages,
+        ServerChanged,
     },
     coordinator::{GiveWay, ReportWaits},
-    coordinator::{Show, Survey, Tell},
     events::{AskEvents, ChangeEvents},
     locks::{ListLocks, ReleaseLocks, TakeLocks},
     loss::Resume,
@@ -82,19 +83,25 @@ async fn at_share(share: &Share, name: &str, body: &[u8]) -> Result<Vec<u8>, Pro
         Differences::NAME => {
             serve(body, |it: Differences| share.coordinator().differences(it)).await
         }
-        OpenRuns::NAME => {
-            serve(body, |it: OpenRuns| std::future::ready(Ok(share.coordinator().open_runs(&it))))
-                .await
+        ListOpenRuns::NAME => {
+            serve(body, |it: ListOpenRuns| {
+                std::future::ready(Ok(share.coordinator().open_runs(&it)))
+            })
+            .await
         }
-        SeenResources::NAME => {
-            serve(body, |_: SeenResources| {
+        ListResources::NAME => {
+            serve(body, |_: ListResources| {
                 std::future::ready(Ok(share.coordinator().seen_resources()))
             })
             .await
         }
         Resume::NAME => serve(body, |_: Resume| std::future::ready(Resume::at(share))).await,
-        Show::NAME => serve(body, |it: Show| it.at(share.transactions())).await,
-        Tell::NAME => serve(body, |it: Tell| it.at(share.transactions())).await,
+        ShowTransaction::NAME => {
+            serve(body, |it: ShowTransaction| it.at(share.transactions())).await
+        }
+        ChangeTransaction::NAME => {
+            serve(body, |it: ChangeTransaction| it.at(share.transactions())).await
+        }
         RunSaga::NAME => serve(body, |it: RunSaga| it.at(share.sagas())).await,
         Survey::NAME => serve(body, |it: Survey| it.at(share.coordinator(), share.members())).await,
         CountRuns::NAME => {

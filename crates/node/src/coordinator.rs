@@ -44,9 +44,9 @@ use self::{
     model::{growing, trace_id, view},
     recovery::{ended, health, lost, reconcile, strays},
     runs::{
-        callers::{Answered, RecordedRequests, Results, Wants},
+        callers::{CallerResult, RecordedRequests, ResponseDetail, ReturnedRows},
         loss::Loss,
-        table::Runs,
+        table::RunTable,
     },
     telemetry::{metrics::Metrics, spans, troubles},
 };
@@ -56,7 +56,9 @@ use crate::{
     ownership::Ownership,
     tasks::Tasks,
 };
-pub(crate) use api::at_holder::{Said, Show, Tell, ask_holder, said};
+pub(crate) use api::at_holder::{
+    ChangeTransaction, HolderResponse, ShowTransaction, ask_holder, encode_response,
+};
 pub use api::bulk::BulkCommand;
 pub use api::scoped::Scoped;
 pub(crate) use api::survey::Survey;
@@ -72,10 +74,10 @@ pub use lifecycle::start::{CoordinatorSettings, MakeResources, NodeSettings, Sta
 pub use model::checks;
 pub use model::requests::{Begin, Present, Rejected, WantedLocks};
 pub(crate) use model::view::reason_in_brief;
-pub(crate) use recovery::health::{shares::SeenResources, steps::OpenRuns};
+pub(crate) use recovery::health::{shares::ListResources, steps::ListOpenRuns};
 pub(crate) use recovery::inquiries::Inquire;
 pub(crate) use recovery::reconcile::shares::{Differences, EndedBranches, ServerChanged};
-pub(crate) use telemetry::positions::Position;
+pub(crate) use telemetry::positions::RunPosition;
 pub(crate) use telemetry::troubles::WaitingRuns;
 pub use transactions::{OperatorCommand, Transactions};
 
@@ -89,20 +91,20 @@ pub struct Coordinator {
 struct Inner {
     driver: Driver<Transaction>,
     cluster: Cluster,
-    callers: Callers<Wants, Answered>,
+    callers: Callers<ResponseDetail, CallerResult>,
     recorded: RecordedRequests,
-    results: Results,
-    runs: Runs,
+    results: ReturnedRows,
+    runs: RunTable,
     moves: moves::Moves,
     scans: crate::scans::Scans,
     admission: Admission,
     deadlocks: Deadlocks,
     cuts: cuts::Cuts,
-    watched: gates::Watched,
-    serial: serial::Serial,
+    watched: gates::UnappliedCommits,
+    serial: serial::DatabaseLocks,
     lanes: lanes::Lanes,
-    sessions: sessions::Watches,
-    resources: growing::Growing<adding::Resources>,
+    sessions: sessions::SessionWatches,
+    resources: growing::Growing<adding::ResourceTable>,
     adding: adding::Adding,
     protocols: Protocols,
     reader: Arc<dyn LogReader>,
@@ -110,7 +112,7 @@ struct Inner {
     reads: Arc<tokio::sync::Semaphore>,
     servers: reconcile::Servers,
     health: health::Health,
-    strangers: lost::Strangers,
+    strangers: lost::OtherClusters,
     strays: strays::Strays,
     ended: ended::Ended,
     troubles: Arc<troubles::Troubles>,

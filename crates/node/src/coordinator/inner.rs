@@ -19,8 +19,8 @@ use super::{
         view,
     },
     runs::{
-        callers::{Shown, Told},
-        table::Open,
+        callers::{MachineResponse, ViewWithAttempts},
+        table::OpenRun,
     },
 };
 use crate::{host::Partition, members::Members};
@@ -159,10 +159,10 @@ impl Inner {
     }
 
     /// Forgets a run that has ended, or never began.
-    pub(crate) fn forget(&self, run: RunId) -> Option<Open> {
+    pub(crate) fn forget(&self, run: RunId) -> Option<OpenRun> {
         let open = self.runs.remove(run);
         self.spans.forget(run);
-        if open.as_ref().is_none_or(Open::may_queue) {
+        if open.as_ref().is_none_or(OpenRun::may_queue) {
             self.admission.closed(run);
             self.sessions.end(run);
         }
@@ -183,7 +183,7 @@ impl Inner {
     }
 
     /// All that this process knows of a transaction. Its timeline is in the log.
-    pub(crate) fn shown(&self, gid: &str, saved: &Saved, live: &Live) -> Option<Shown> {
+    pub(crate) fn shown(&self, gid: &str, saved: &Saved, live: &Live) -> Option<ViewWithAttempts> {
         let mut view = self.view(gid, saved, live)?;
         let known = saved.known.as_ref();
         if let Some(plan) = known.and_then(|known| known.plan.as_ref()) {
@@ -191,15 +191,20 @@ impl Inner {
         }
         let run = view::run(saved, live);
         let attempts = run.map(|run| self.runs.attempts(run)).unwrap_or_default();
-        Some(Shown { view, attempts })
+        Some(ViewWithAttempts { view, attempts })
     }
 
-    pub(crate) fn reply(&self, request: RequestId, answer: Answer, known: Option<Shown>) {
+    pub(crate) fn reply(
+        &self,
+        request: RequestId,
+        answer: Answer,
+        known: Option<ViewWithAttempts>,
+    ) {
         if self.ownership.why_inactive_now().is_some() {
             // Another node may have decided otherwise, so the outcome is not known.
             return self.callers.leave(request);
         }
         self.metrics.answered(&answer);
-        self.callers.answer(request, Ok(Told { answer, known: known.map(Box::new) }));
+        self.callers.answer(request, Ok(MachineResponse { answer, known: known.map(Box::new) }));
     }
 }

@@ -10,7 +10,7 @@ use handfast_wire::{self as wire, fence::Dialect};
 
 use super::{
     Coordinator,
-    api::at_holder::{Show, Word},
+    api::at_holder::{HolderCommand, ShowTransaction},
     execution::publishing::publishes,
     isolation::sessions::AddedSession,
     model::{
@@ -103,8 +103,10 @@ impl Transactions {
         if let Some(shares) = self.coordinator.shares() {
             let gid = wanted.gid.clone().unwrap_or_else(|| Scope::ALL.new_gid());
             let wanted = Box::new(wire::BeginTransaction { gid: Some(gid.clone()), ..wanted });
-            return Box::pin(Word::Begin { wanted, trace: trace.clone() }.tell(shares, &gid, ""))
-                .await;
+            return Box::pin(
+                HolderCommand::Begin { wanted, trace: trace.clone() }.tell(shares, &gid, ""),
+            )
+            .await;
         }
         let begin = self.checked_begin(wanted, trace, permit)?;
         self.run_under(begin, trace).await
@@ -214,7 +216,9 @@ impl Transactions {
     async fn shown(&self, gid: &str, with_values: bool) -> Result<wire::Transaction, Problem> {
         self.check_about(gid).await?;
         if let Some(shares) = self.coordinator.shares() {
-            return Show { gid: gid.into(), scope: Scope::ALL, with_values }.ask(shares).await;
+            return ShowTransaction { gid: gid.into(), scope: Scope::ALL, with_values }
+                .ask(shares)
+                .await;
         }
         let shown = self.coordinator.shown(gid, with_values).await;
         shown.map_err(|rejected| self.coordinator.inner.loss.explain(rejected.into()))

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::{Caused, Definitions};
 use crate::{
     context::Unlimited,
-    coordinator::{Said, ask_holder, checks::Trace, said},
+    coordinator::{HolderResponse, ask_holder, checks::Trace, encode_response},
     members::{Call, Members, To},
     problem::Problem,
     scope::Scope,
@@ -26,7 +26,7 @@ pub(crate) struct RunSaga {
 impl Call for RunSaga {
     const NAME: &'static str = "run-saga";
     const MAY_REPEAT: bool = false;
-    type Answer = Said;
+    type Answer = HolderResponse;
 }
 
 impl RunSaga {
@@ -36,8 +36,10 @@ impl RunSaga {
     }
 
     /// Carries it out at a share.
-    pub(crate) async fn at(self, sagas: &Definitions) -> Result<Said, Problem> {
+    pub(crate) async fn at(self, sagas: &Definitions) -> Result<HolderResponse, Problem> {
         let Self { name, wanted, caused, trace, scope } = self;
-        said(sagas.within(&scope).run_caused(&name, wanted, &caused, &trace, &Unlimited).await)
+        encode_response(
+            sagas.within(&scope).run_caused(&name, wanted, &caused, &trace, &Unlimited).await,
+        )
     }
 }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::window::{How, Window};
 use crate::{
-    coordinator::{Coordinator, Position, Rejected, WaitingRuns},
+    coordinator::{Coordinator, Rejected, RunPosition, WaitingRuns},
     gather::{Part, gather, part},
     members::{Call, Members},
     problem::Problem,
@@ -183,9 +183,9 @@ impl Open {
         Ok(open)
     }
 
-    fn of(positions: Vec<(Arc<str>, Position)>, waiting: Vec<WaitingRuns>) -> Versions {
+    fn of(positions: Vec<(Arc<str>, RunPosition)>, waiting: Vec<WaitingRuns>) -> Versions {
         let mut versions: HashMap<_, wire::VersionRuns> = HashMap::new();
-        for (gid, Position { saga, undoes, at_work, stuck, waiting }) in positions {
+        for (gid, RunPosition { saga, undoes, at_work, stuck, waiting }) in positions {
             let runs = versions.entry(saga).or_default();
             runs.open += 1;
             runs.stuck += u64::from(stuck != 0);

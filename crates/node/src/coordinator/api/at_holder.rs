@@ -15,11 +15,11 @@ use crate::{
 
 /// The holder's answer as JSON, or its refusal. The refusal travels inside the answer, so that no
 /// fault on the way is taken for a word about the transaction.
-pub(crate) type Said = Result<Box<RawValue>, wire::Problem>;
+pub(crate) type HolderResponse = Result<Box<RawValue>, wire::Problem>;
 
 /// Shows a transaction.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Show {
+pub(crate) struct ShowTransaction {
     pub gid: String,
     pub scope: Scope,
     pub with_values: bool,
@@ -28,51 +28,51 @@ pub(crate) struct Show {
 /// Changes a transaction. It is not sent again by itself: a refusal of the second call would hide
 /// that the first may have been carried out.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Tell {
+pub(crate) struct ChangeTransaction {
     gid: String,
     by: String,
-    word: Word,
+    word: HolderCommand,
 }
 
 /// What a transaction is told.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Word {
+pub(crate) enum HolderCommand {
     Begin { wanted: Box<wire::BeginTransaction>, trace: Trace },
     Signal(wire::SendSignal),
     Reply(wire::SendReply),
     Bulk { command: Box<BulkCommand>, scope: Scope },
 }
 
-impl Call for Show {
+impl Call for ShowTransaction {
     const NAME: &'static str = "show-transaction";
     const MAY_REPEAT: bool = true;
-    type Answer = Said;
+    type Answer = HolderResponse;
 }
 
-impl Call for Tell {
+impl Call for ChangeTransaction {
     const NAME: &'static str = "tell-transaction";
     const MAY_REPEAT: bool = false;
-    type Answer = Said;
+    type Answer = HolderResponse;
 }
 
-impl Show {
+impl ShowTransaction {
     /// Sends it from the owner.
     pub(crate) async fn ask(self, shares: &Members) -> Result<wire::Transaction, Problem> {
         Box::pin(ask_holder(shares, To::holder_of(&self.gid), self)).await
     }
 
     /// Answers it at a share.
-    pub(crate) async fn at(self, all: &Transactions) -> Result<Said, Problem> {
+    pub(crate) async fn at(self, all: &Transactions) -> Result<HolderResponse, Problem> {
         all.coordinator().inner.check_holds([&*self.gid])?;
         let shown = all.within(&self.scope).show(&self.gid, self.with_values).await;
         // "No such transaction" would be wrong if the block has left meanwhile.
         all.coordinator().inner.check_holds([&*self.gid])?;
-        said(shown)
+        encode_response(shown)
     }
 }
 
-impl Word {
+impl HolderCommand {
     /// Sends it from the owner. `T` is what the method of the same name returns.
     pub(crate) async fn tell<T: DeserializeOwned>(
         self,
@@ -80,22 +80,24 @@ impl Word {
         gid: &str,
         by: &str,
     ) -> Result<T, Problem> {
-        let tell = Tell { gid: gid.into(), by: by.into(), word: self };
+        let tell = ChangeTransaction { gid: gid.into(), by: by.into(), word: self };
         Box::pin(ask_holder(shares, To::holder_of(gid), tell)).await
     }
 }
 
-impl Tell {
+impl ChangeTransaction {
     /// Carries it out at a share.
-    pub(crate) async fn at(self, all: &Transactions) -> Result<Said, Problem> {
+    pub(crate) async fn at(self, all: &Transactions) -> Result<HolderResponse, Problem> {
         let Self { gid, by, word } = self;
         all.coordinator().inner.check_holds([&*gid])?;
         match word {
-            Word::Begin { wanted, trace } => said(all.begin(*wanted, &trace, &Unlimited).await),
-            Word::Signal(signal) => said(all.signal(&gid, signal, &by).await),
-            Word::Reply(reply) => said(all.reply(&gid, reply, &by).await),
-            Word::Bulk { command, scope } => {
-                said(command.give_one(all.within(&scope), &gid, &by).await)
+            HolderCommand::Begin { wanted, trace } => {
+                encode_response(all.begin(*wanted, &trace, &Unlimited).await)
+            }
+            HolderCommand::Signal(signal) => encode_response(all.signal(&gid, signal, &by).await),
+            HolderCommand::Reply(reply) => encode_response(all.reply(&gid, reply, &by).await),
+            HolderCommand::Bulk { command, scope } => {
+                encode_response(command.give_one(all.within(&scope), &gid, &by).await)
             }
         }
     }
@@ -110,7 +112,7 @@ impl Coordinator {
 
 /// The holder's answer or refusal. A fault on the way is `unknown` if something may have happened,
 /// and else has the status 503: nobody gives up a message for it.
-pub(crate) async fn ask_holder<C: Call<Answer = Said>, T: DeserializeOwned>(
+pub(crate) async fn ask_holder<C: Call<Answer = HolderResponse>, T: DeserializeOwned>(
     shares: &Members,
     holder: To,
     call: C,
@@ -129,7 +131,9 @@ pub(crate) async fn ask_holder<C: Call<Answer = Said>, T: DeserializeOwned>(
 }
 
 /// A result as it travels. After a 503 nothing has happened, so another share may get the call.
-pub(crate) fn said(result: Result<impl Serialize, Problem>) -> Result<Said, Problem> {
+pub(crate) fn encode_response(
+    result: Result<impl Serialize, Problem>,
+) -> Result<HolderResponse, Problem> {
     match result {
         Ok(answer) => Ok(Ok(to_raw_value(&answer).expect("answers have text keys only"))),
         Err(problem) if problem.wire().status == 503 => Err(problem),

@@ -18,7 +18,7 @@ use crate::coordinator::{
         requests::{Begin, Rejected},
         view,
     },
-    runs::callers::{Answered, Told, TrackedRequest, Wants},
+    runs::callers::{CallerResult, MachineResponse, ResponseDetail, TrackedRequest},
 };
 
 /// For how many turns a request without an answer is looked for. A look can overtake requests in a
@@ -27,13 +27,13 @@ const LOOKS_MAX: usize = 64;
 
 /// A request that was sent to its machine.
 struct SentRequest<'a> {
-    waiting: Waiting<Wants, Answered>,
+    waiting: Waiting<ResponseDetail, CallerResult>,
     tracked: TrackedRequest<'a>,
 }
 
 impl<'a> SentRequest<'a> {
     fn new(inner: &'a Inner) -> Self {
-        let waiting = inner.callers.wait(Wants::Outcome);
+        let waiting = inner.callers.wait(ResponseDetail::Outcome);
         Self { tracked: inner.recorded.track(waiting.request), waiting }
     }
 }
@@ -136,7 +136,7 @@ impl Coordinator {
                 // The partition ended without an answer: whether it was decided is not known.
                 Some(None) => break,
                 // The current state says more than this answer.
-                Some(Some(Ok(Told { answer: Answer::Stuck, .. }))) => true,
+                Some(Some(Ok(MachineResponse { answer: Answer::Stuck, .. }))) => true,
                 Some(Some(told)) => return answer_view(gid, told?, ack),
                 None => false,
             };
@@ -190,7 +190,7 @@ impl Coordinator {
 
 fn answer_view(
     gid: &str,
-    Told { answer, known }: Told,
+    MachineResponse { answer, known }: MachineResponse,
     ack: AckWhen,
 ) -> Result<wire::Transaction, Rejected> {
     // A refusal holds whatever the transaction does.

@@ -5,7 +5,7 @@ use handfast_core::transaction::Command;
 use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 
-use super::{at_holder::Word, commands::check_outcome, scoped::Scoped};
+use super::{at_holder::HolderCommand, commands::check_outcome, scoped::Scoped};
 use crate::{
     coordinator::{
         model::{checks, view},
@@ -194,7 +194,10 @@ async fn run(to: Scoped<'_>, by: &str, command: &BulkCommand) -> Result<wire::Bu
     let results = lines.into_iter().map(|line| async move {
         let result = match to.all.coordinator().shares() {
             Some(shares) => {
-                let word = Word::Bulk { command: command.clone().into(), scope: to.scope.clone() };
+                let word = HolderCommand::Bulk {
+                    command: command.clone().into(),
+                    scope: to.scope.clone(),
+                };
                 word.tell(shares, &line.gid, by).await
             }
             None => run_one(to, why, &line.gid, bulk, dry_run).await,

@@ -20,7 +20,7 @@ use crate::coordinator::{
         view,
     },
     recovery::lost::Handling,
-    runs::callers::{Answered, Told, Wants, first},
+    runs::callers::{CallerResult, MachineResponse, ResponseDetail, first_run_id},
 };
 
 impl Coordinator {
@@ -53,9 +53,10 @@ impl Coordinator {
         let (name, branch) = (command.name(), command.branch());
         tracing::info!(gid, by, command = name, branch, reason, "a command");
         let resolves = matches!(command, Command::Resolve { .. });
-        let waiting = self.inner.callers.wait(Wants::Everything);
+        let waiting = self.inner.callers.wait(ResponseDetail::Everything);
         let input = input(waiting.request, command, reason, by);
-        let Some(Told { answer, known }) = self.ask_machine(gid, input, waiting, wait_ms).await?
+        let Some(MachineResponse { answer, known }) =
+            self.ask_machine(gid, input, waiting, wait_ms).await?
         else {
             return Ok(self.transaction(gid).await.unwrap_or_else(|_| view::unknown(gid)));
         };
@@ -193,7 +194,7 @@ impl Coordinator {
     ) -> Result<(bool, wire::Transaction), Rejected> {
         let name = branch.name.clone();
         self.check_resources([&branch])?;
-        let waiting = self.inner.callers.wait(Wants::Outcome);
+        let waiting = self.inner.callers.wait(ResponseDetail::Outcome);
         let request = waiting.request;
         let input = match rules {
             None => Input::Add { request, branch },
@@ -204,7 +205,9 @@ impl Coordinator {
                 let known = self.known_view(gid).await;
                 Ok((false, known.unwrap_or_else(|| view::unknown(gid))))
             }
-            Some(Told { answer: Answer::OtherContent, .. }) => Err(Rejected::OtherBranch(name)),
+            Some(MachineResponse { answer: Answer::OtherContent, .. }) => {
+                Err(Rejected::OtherBranch(name))
+            }
             Some(told) => {
                 let is_taken = matches!(told.answer, Answer::Added | Answer::Done(_));
                 let answered = view::answered(gid, told.answer, AckWhen::Decided)?;
@@ -218,7 +221,7 @@ impl Coordinator {
     pub(crate) async fn date_abort(&self, aborted: &mut wire::Transaction, run: RunId) {
         let known = self.look(&aborted.gid).await.ok().flatten().and_then(|(saved, _)| saved.known);
         // After a collision a transaction has a later run id, but it is still the same request.
-        if known.is_none_or(|known| first(known.run) == first(run)) {
+        if known.is_none_or(|known| first_run_id(known.run) == first_run_id(run)) {
             return;
         }
         let gid = aborted.gid.clone();
@@ -241,9 +244,9 @@ impl Coordinator {
         &self,
         gid: &str,
         input: Input,
-        waiting: Waiting<Wants, Answered>,
+        waiting: Waiting<ResponseDetail, CallerResult>,
         wait_ms: u64,
-    ) -> Result<Option<Told>, Rejected> {
+    ) -> Result<Option<MachineResponse>, Rejected> {
         let sent = Addressed { stream: Arc::from(gid), input, fresh: false };
         self.inner.driver.try_send(sent)?;
         match tokio::time::timeout(Duration::from_millis(wait_ms), waiting).await {

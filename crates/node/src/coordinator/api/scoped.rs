@@ -7,7 +7,7 @@ use handfast_core::transaction::{Live, Saved};
 use handfast_wire as wire;
 
 use super::{
-    at_holder::Show,
+    at_holder::ShowTransaction,
     bulk::{self, BulkCommand},
     search,
 };
@@ -124,7 +124,7 @@ impl Scoped<'_> {
             self.scope.check_name("gid", gid)?;
             self.all.check_about(gid).await?;
             let scope = self.scope.clone();
-            return Show { gid: gid.into(), scope, with_values }.ask(shares).await;
+            return ShowTransaction { gid: gid.into(), scope, with_values }.ask(shares).await;
         }
         self.check_gid(gid).await?;
         self.scope.hidden(match with_values {

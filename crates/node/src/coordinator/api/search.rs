@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The transactions of a trace.
-pub(crate) struct Traced {
+pub(crate) struct TraceMatches {
     /// The last changed first.
     pub gids: Vec<String>,
     /// Whether all of the log was searched.
@@ -79,7 +79,7 @@ impl Coordinator {
 
     /// Up to `limit` transactions whose callers sent this trace id, and the one for which it was
     /// made. A made id is not stored, so it is computed again for every transaction.
-    pub(crate) async fn traced(&self, id: u128, limit: usize) -> Result<Traced, Rejected> {
+    pub(crate) async fn traced(&self, id: u128, limit: usize) -> Result<TraceMatches, Rejected> {
         let label = Some(format!("{}{id:032x}", Summary::ALIAS));
         let query = ListQuery { label, limit, ..ListQuery::default() };
         let inner = Arc::clone(&self.inner);
@@ -99,7 +99,7 @@ impl Coordinator {
         let (sent, (made, is_whole)) = futures_util::future::try_join(sent, made).await?;
         let is_whole = is_whole && (sent.next.is_none() || sent.lines.len() == limit);
         let gids = made.into_iter().chain(sent.lines.into_iter().map(|line| line.name)).collect();
-        Ok(Traced { gids, is_whole })
+        Ok(TraceMatches { gids, is_whole })
     }
 }
 

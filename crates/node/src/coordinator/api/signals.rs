@@ -15,13 +15,13 @@ use handfast_wire::{self as wire, RawJson, ReceiptStatus, ReplyOp, ReplyResult};
 use tokio::time::{Instant, sleep};
 
 use self::same_json::is_same_json;
-use super::{at_holder::Word, commands};
+use super::{at_holder::HolderCommand, commands};
 use crate::{
     coordinator::{
         Coordinator,
         execution::{calls, publishing, verdicts},
         model::{requests::Rejected, view},
-        runs::callers::{Wants, first},
+        runs::callers::{ResponseDetail, first_run_id},
         transactions::Transactions,
     },
     nearest::nearest,
@@ -47,7 +47,7 @@ impl Transactions {
     ) -> Result<wire::Receipt, Problem> {
         self.check_about(gid).await?;
         if let Some(shares) = self.coordinator().shares() {
-            return Word::Signal(signal).tell(shares, gid, by).await;
+            return HolderCommand::Signal(signal).tell(shares, gid, by).await;
         }
         let (data, now_ms) = (bounded("data", compact(&signal.data))?, self.arrival_ms(gid));
         let known = self.coordinator().recorded(gid).await?;
@@ -88,7 +88,7 @@ impl Transactions {
     ) -> Result<wire::Receipt, Problem> {
         self.check_about(gid).await?;
         if let Some(shares) = self.coordinator().shares() {
-            return Word::Reply(reply).tell(shares, gid, by).await;
+            return HolderCommand::Reply(reply).tell(shares, gid, by).await;
         }
         let wire::SendReply { branch, op, result, output, reason } = reply;
         let known = self.coordinator().recorded(gid).await?;
@@ -169,7 +169,8 @@ impl Transactions {
     /// the same.
     pub(crate) fn named(&self, known: &Known, id: &str) -> Option<String> {
         let BranchId { cluster, run, index } = BranchId::parse(id)?;
-        let is_its = cluster == *self.coordinator().cluster() && first(run) == first(known.run);
+        let is_its = cluster == *self.coordinator().cluster()
+            && first_run_id(run) == first_run_id(known.run);
         Some(known.branches.get(usize::from(index)).filter(|_| is_its)?.name.clone())
     }
 
@@ -194,7 +195,7 @@ impl Transactions {
         coordinator.check_begun(gid).await?;
         let (name, branch) = (command.name(), command.branch());
         tracing::debug!(gid, by, command = name, branch, "a transaction is told");
-        let waiting = coordinator.inner.callers.wait(Wants::Answer);
+        let waiting = coordinator.inner.callers.wait(ResponseDetail::Answer);
         let input = commands::input(waiting.request, command, reason, by);
         let told = coordinator.ask_machine(gid, input, waiting, self.rules().limits.wait_ms_max);
         Ok(told.await?.map(|told| told.answer))

@@ -22,18 +22,18 @@ use tokio::{sync::oneshot, task::AbortHandle};
 use super::rerun;
 use crate::coordinator::{
     Inner,
-    isolation::serial::{SharedLock, Start},
+    isolation::serial::{PrepareWait, SharedLock},
     lifecycle::moves,
     model::filling::Filling,
-    resources::resource::{self, Resource},
-    telemetry::{metrics, spans::AttemptSpan},
+    resources::resource::{Resource, TimedCall},
+    telemetry::{metrics::CallKind, spans::AttemptSpan},
 };
 
 /// Most time for one call that tells a branch the decision.
 pub(crate) const TELL_WITHIN: Duration = Duration::from_secs(10);
 
 /// One call to one participant about one branch.
-pub(crate) struct Call {
+pub(crate) struct BranchCall {
     pub(crate) inner: Arc<Inner>,
     pub(crate) gid: Arc<str>,
     pub(crate) run: RunId,
@@ -41,20 +41,20 @@ pub(crate) struct Call {
     pub(crate) resource: String,
     /// The values that its work may use, if there is a plan.
     pub(crate) filling: Option<Filling>,
-    pub(crate) _under_way: Option<moves::UnderWay>,
+    pub(crate) _under_way: Option<moves::BlockGuard>,
 }
 
 /// The task of a prepare.
-pub(crate) struct Preparing {
+pub(crate) struct PrepareTask {
     pub(crate) task: AbortHandle,
     /// Is closed when the task has dropped its call.
     pub(crate) ended: oneshot::Receiver<()>,
 }
 
-impl Call {
+impl BranchCall {
     pub(crate) async fn prepare(
         self,
-        start: Option<Start>,
+        start: Option<PrepareWait>,
         work: Work,
         one_phase: bool,
         within: Duration,
@@ -62,7 +62,7 @@ impl Call {
     ) {
         let mut vote = VoteOnce::new(&self);
         let start = start.filter(|_| !work.is_session());
-        let asking = start.as_ref().and_then(Start::asking);
+        let asking = start.as_ref().and_then(PrepareWait::asking);
         if let Some(start) = start {
             match self.inner.may_prepare(self.run, start).await {
                 Ok(true) => {}
@@ -104,7 +104,7 @@ impl Call {
         vote.send(prepared.vote);
     }
 
-    /// As [`Call::work`], beside other holders of the database's lock. A refusal because of the
+    /// As [`BranchCall::work`], beside other holders of the database's lock. A refusal because of the
     /// data counts only if their commits cannot have caused it. The run's timeout ends the loop.
     async fn keyed_work(
         &self,
@@ -147,7 +147,7 @@ impl Call {
             let vote = unasked(&work, refusal("resource_down", &fault));
             return Prepared { vote, rows: Vec::new() };
         }
-        let kind = if one_phase { metrics::Call::Hold } else { metrics::Call::Prepare };
+        let kind = if one_phase { CallKind::Hold } else { CallKind::Prepare };
         let mut asked = self.ask(resource, kind);
         stop_point::reach(format_args!("before_prepare.{}", self.branch));
         let id = self.inner.branch_id(self.run, self.branch);
@@ -201,7 +201,7 @@ impl Call {
             return;
         }
         let Some(resource) = self.open_resource(&mut ack).await else { return };
-        let asked = self.ask(&resource, metrics::Call::Commit);
+        let asked = self.ask(&resource, CallKind::Commit);
         stop_point::reach(format_args!("before_commit.{}", self.branch));
         let id = self.inner.branch_id(self.run, self.branch);
         let call = match one_phase {
@@ -228,7 +228,7 @@ impl Call {
                 Err(missing) => return ack.give(Ack::Heuristic(missing.message)),
             };
         }
-        let asked = self.ask(&resource, metrics::Call::Hold);
+        let asked = self.ask(&resource, CallKind::Hold);
         let id = self.inner.branch_id(self.run, self.branch);
         let branch = Branch { id, gid: Arc::clone(&self.gid) };
         let answer = rerun::run_again(&*resource.participant, branch, proof, sql).await;
@@ -236,7 +236,7 @@ impl Call {
         ack.send(answer, &resource);
     }
 
-    pub(crate) async fn abort(self, prepare: Option<Preparing>, proof: Proof, is_session: bool) {
+    pub(crate) async fn abort(self, prepare: Option<PrepareTask>, proof: Proof, is_session: bool) {
         if let Some(prepare) = prepare {
             // The task must have ended, so that this process cannot send a late prepare.
             prepare.task.abort();
@@ -251,7 +251,7 @@ impl Call {
             return;
         }
         let Some(resource) = self.open_resource(&mut ack).await else { return };
-        let asked = self.ask(&resource, metrics::Call::Abort);
+        let asked = self.ask(&resource, CallKind::Abort);
         stop_point::reach(format_args!("before_abort.{}", self.branch));
         let id = self.inner.branch_id(self.run, self.branch);
         let answer = within(resource.abort(id, proof, is_session)).await;
@@ -261,10 +261,10 @@ impl Call {
     }
 
     /// Records a call until it is answered, for metrics and timelines.
-    fn ask<'a>(&'a self, resource: &'a Resource, kind: metrics::Call) -> Asked<'a> {
+    fn ask<'a>(&'a self, resource: &'a Resource, kind: CallKind) -> RunningCall<'a> {
         self.inner.runs.asked(self.run, self.branch, kind);
         let span = self.inner.spans.attempt((self.run, self.branch), kind, resource);
-        Asked { call: self, kind, calling: resource.calling(kind), span }
+        RunningCall { call: self, kind, calling: resource.calling(kind), span }
     }
 
     fn resource(&self) -> Option<Arc<Resource>> {
@@ -313,16 +313,16 @@ pub(crate) fn refusal(code: &str, message: &str) -> Refusal {
 }
 
 /// A running call, for metrics, timelines and traces.
-struct Asked<'a> {
-    call: &'a Call,
-    kind: metrics::Call,
-    calling: resource::Calling<'a>,
+struct RunningCall<'a> {
+    call: &'a BranchCall,
+    kind: CallKind,
+    calling: TimedCall<'a>,
     span: AttemptSpan,
 }
 
-impl Asked<'_> {
+impl RunningCall<'_> {
     fn answered(self, fault: Option<&str>) {
-        let Call { inner, run, branch, .. } = self.call;
+        let BranchCall { inner, run, branch, .. } = self.call;
         inner.runs.answered(*run, *branch, self.kind, self.calling.took(), fault);
     }
 
@@ -341,19 +341,19 @@ impl Asked<'_> {
 
 /// Sends the vote exactly once. If the task is stopped or panics first, the vote is `Lost`.
 struct VoteOnce<'a> {
-    call: &'a Call,
+    call: &'a BranchCall,
     sent: bool,
     since: Instant,
 }
 
 impl<'a> VoteOnce<'a> {
-    fn new(call: &'a Call) -> Self {
+    fn new(call: &'a BranchCall) -> Self {
         Self { call, sent: false, since: Instant::now() }
     }
 
     fn send(&mut self, vote: Vote) {
         self.sent = true;
-        let Call { inner, gid, run, branch, filling, .. } = self.call;
+        let BranchCall { inner, gid, run, branch, filling, .. } = self.call;
         // Only records of a plan contain this.
         let tried = filling.as_ref().map(|_| Tried {
             times: 1,
@@ -377,14 +377,14 @@ impl Drop for VoteOnce<'_> {
 
 /// Sends the acknowledgement exactly once. If the task is stopped or panics first, it is `Unknown`.
 struct AckOnce<'a> {
-    call: &'a Call,
+    call: &'a BranchCall,
     is_of_commit: bool,
     sent: bool,
     since: Instant,
 }
 
 impl<'a> AckOnce<'a> {
-    fn new(call: &'a Call) -> Self {
+    fn new(call: &'a BranchCall) -> Self {
         Self { call, is_of_commit: false, sent: false, since: Instant::now() }
     }
 
@@ -401,7 +401,7 @@ impl<'a> AckOnce<'a> {
 
     fn give(&mut self, ack: Ack) {
         self.sent = true;
-        let Call { inner, gid, run, branch, .. } = self.call;
+        let BranchCall { inner, gid, run, branch, .. } = self.call;
         let took_ms = u64::try_from(self.since.elapsed().as_millis()).unwrap_or(u64::MAX);
         if self.is_of_commit {
             inner.commit_answered(gid, (*run, *branch), &self.call.resource, &ack);

@@ -21,20 +21,20 @@ use handfast_participants::{
 };
 use handfast_runtime::stop_point;
 
-use super::{line::Line, ordered};
+use super::{line::CallQueue, ordered};
 use crate::{
     brokers::ORDER_KEY,
     coordinator::{
         Inner,
         model::{filling::Filling, responses::Received},
         resources::resource::Resource,
-        telemetry::{metrics::Call, spans::AttemptSpan},
+        telemetry::{metrics::CallKind, spans::AttemptSpan},
     },
     template::PUBLISH,
 };
 
 /// A call to make.
-pub(crate) struct Request {
+pub(crate) struct CallRequest {
     pub(crate) gid: Arc<str>,
     pub(crate) run: RunId,
     /// 0 if the caller's service is asked back.
@@ -45,7 +45,7 @@ pub(crate) struct Request {
 }
 
 /// Makes a call, unless the resource is down. An ordered delivery first waits for those before it.
-pub(crate) fn call(inner: &Arc<Inner>, resource: &Arc<Resource>, request: Request) {
+pub(crate) fn call(inner: &Arc<Inner>, resource: &Arc<Resource>, request: CallRequest) {
     let key = request.lane().map(str::to_owned);
     let request = match &key {
         Some(key) if inner.members().is_some() => inner.lanes.enter(resource, key, request),
@@ -58,12 +58,12 @@ pub(crate) fn call(inner: &Arc<Inner>, resource: &Arc<Resource>, request: Reques
 }
 
 /// Makes a call that waits for no other delivery of its ordered queue.
-pub(crate) fn leave(inner: &Arc<Inner>, resource: &Arc<Resource>, request: Request) {
+pub(crate) fn leave(inner: &Arc<Inner>, resource: &Arc<Resource>, request: CallRequest) {
     match resource.down() {
-        None => Line::call(inner, resource, Waiting { request, since: Instant::now() }),
+        None => CallQueue::call(inner, resource, QueuedCall { request, since: Instant::now() }),
         Some(fault) => {
             let since = Instant::now();
-            Asked { inner, resource: Some(resource), request, since, answered: false }
+            UnansweredCall { inner, resource: Some(resource), request, since, answered: false }
                 .answer(Reply::Unsent(fault));
         }
     }
@@ -77,20 +77,25 @@ pub(crate) fn withdraw(inner: &Arc<Inner>, gid: &str, known: &Known, branch: Ind
         None => name.and_then(|name| inner.resources.get(name)?.ordered.withdraw(gid, branch)),
     };
     if let Some(request) = queued {
-        let mut asked =
-            Asked { inner, resource: None, request, since: Instant::now(), answered: false };
+        let mut asked = UnansweredCall {
+            inner,
+            resource: None,
+            request,
+            since: Instant::now(),
+            answered: false,
+        };
         asked.answer(Reply::Unsent("it waited for an earlier delivery".into()));
     }
 }
 
 /// Answers a call as broken without making it. The branch then waits for an operator.
-pub(crate) fn broken(inner: &Arc<Inner>, why: String, request: Request) {
+pub(crate) fn broken(inner: &Arc<Inner>, why: String, request: CallRequest) {
     let since = Instant::now();
-    let mut asked = Asked { inner, resource: None, request, since, answered: false };
+    let mut asked = UnansweredCall { inner, resource: None, request, since, answered: false };
     asked.answer(Reply::Broken(why));
 }
 
-impl Request {
+impl CallRequest {
     /// The order key, if this is an ordered delivery.
     fn lane(&self) -> Option<&str> {
         let calls = self.filling.calls(self.branch).filter(|_| self.verb == Verb::Deliver)?;
@@ -99,12 +104,12 @@ impl Request {
 }
 
 /// A request that waits until it may run.
-pub(crate) struct Waiting {
-    request: Request,
+pub(crate) struct QueuedCall {
+    request: CallRequest,
     pub(crate) since: Instant,
 }
 
-impl Waiting {
+impl QueuedCall {
     pub(crate) fn gid(&self) -> &str {
         &self.request.gid
     }
@@ -112,7 +117,7 @@ impl Waiting {
     /// Waits until the resource's pace lets the call leave. False if its time is over first: a step
     /// must not wait behind a backlog for longer than its caller allows.
     async fn wait_for_turn(&self, resource: &Resource) -> bool {
-        let Request { verb, within, .. } = self.request;
+        let CallRequest { verb, within, .. } = self.request;
         if !matches!(verb, Verb::Do | Verb::Try) {
             resource.pace.turn().await;
             return true;
@@ -127,7 +132,8 @@ impl Waiting {
         else {
             return;
         };
-        let mut asked = Asked { inner, resource: Some(resource), request, since, answered: false };
+        let mut asked =
+            UnansweredCall { inner, resource: Some(resource), request, since, answered: false };
         // A call that began with its last milliseconds would have an unknown result.
         let waited = if has_waited { Duration::ZERO } else { since.elapsed() };
         match asked.call(resource, waited).await {
@@ -138,19 +144,19 @@ impl Waiting {
 }
 
 /// A request that must be answered. If it is dropped first, its result is not known.
-struct Asked<'a> {
+struct UnansweredCall<'a> {
     inner: &'a Arc<Inner>,
     resource: Option<&'a Arc<Resource>>,
-    request: Request,
+    request: CallRequest,
     since: Instant,
     answered: bool,
 }
 
-impl Asked<'_> {
+impl UnansweredCall<'_> {
     /// `None` if the service has accepted the call, and replies later. It has `waited` so much of
     /// its time.
     async fn call(&self, resource: &Arc<Resource>, mut waited: Duration) -> Option<Reply> {
-        let Request { run, branch, verb, within, filling, .. } = &self.request;
+        let CallRequest { run, branch, verb, within, filling, .. } = &self.request;
         if resource.can.takes_snapshots
             && let Some(held) = resource.gate.holds_calls()
         {
@@ -175,8 +181,9 @@ impl Asked<'_> {
             Ok(call) => call,
             Err(missing) => return Some(unfilled(*verb, filling.is_polled(*branch), missing)),
         };
-        let kind = Call::from(*verb);
-        let shown = if kind == Call::Do && filling.is_polled(*branch) { Call::Poll } else { kind };
+        let kind = CallKind::from(*verb);
+        let shown =
+            if kind == CallKind::Do && filling.is_polled(*branch) { CallKind::Poll } else { kind };
         self.inner.runs.asked(*run, *branch, shown);
         let calling = resource.calling(kind);
         stop_point::reach(format_args!("before_{}.{branch}", kind.name()));
@@ -209,7 +216,7 @@ impl Asked<'_> {
         within: Duration,
         span: &mut AttemptSpan,
     ) -> (Option<Reply>, Option<u16>) {
-        let Request { gid, run, branch, verb, filling, .. } = &self.request;
+        let CallRequest { gid, run, branch, verb, filling, .. } = &self.request;
         let (id, terms) = (self.inner.branch_id(*run, *branch), (within, self.inner.runs.epoch));
         if let Some(sql) = call.sql {
             let step = filling.sql_step(Branch { id, gid: Arc::clone(gid) }, *verb, *sql, terms);
@@ -241,7 +248,7 @@ impl Asked<'_> {
         call: ServiceCall,
         options: CallOptions,
     ) -> (Option<Reply>, Option<u16>) {
-        let Request { ref gid, run, branch, ref filling, .. } = self.request;
+        let CallRequest { ref gid, run, branch, ref filling, .. } = self.request;
         let sent_at = tokio::time::Instant::now();
         let response = match service.send(call, &options).await {
             Ok(response) => response,
@@ -268,14 +275,14 @@ impl Asked<'_> {
 
     fn accepted(&mut self) {
         self.answered = true;
-        let Request { ref gid, run, branch, verb, .. } = self.request;
+        let CallRequest { ref gid, run, branch, verb, .. } = self.request;
         let (undo, now_ms) = (verb == Verb::Undo, self.inner.now_ms());
         self.inner.send(gid, Input::Accepted { run, branch, undo, now_ms });
     }
 
     fn answer(&mut self, reply: Reply) {
         self.answered = true;
-        let Request { gid, run, branch, verb, filling, .. } = &self.request;
+        let CallRequest { gid, run, branch, verb, filling, .. } = &self.request;
         if let Some(fault) = fault(&reply) {
             let (gid, name) = (&**gid, verb.name());
             tracing::debug!(gid, branch, verb = name, fault = &*fault, "a call was not done");
@@ -295,7 +302,7 @@ impl Asked<'_> {
             (_, Reply::Done(answer)) => Reply::Done(filling.output(branch, answer)),
             (_, reply) => reply,
         };
-        let input = heard(*verb, run, branch, reply, took_ms);
+        let input = reply_input(*verb, run, branch, reply, took_ms);
         let is_finished = matches!(input, Input::Acked { ack: Ack::Finished, .. });
         self.inner.send(gid, input);
         if let (true, Some(resource), Some(key)) = (is_finished, self.resource, self.request.lane())
@@ -306,7 +313,7 @@ impl Asked<'_> {
     }
 }
 
-impl Drop for Asked<'_> {
+impl Drop for UnansweredCall<'_> {
     fn drop(&mut self) {
         if !self.answered {
             self.answer(Reply::Unknown("the call was stopped before it answered".into()));
@@ -315,7 +322,13 @@ impl Drop for Asked<'_> {
 }
 
 /// The machine's input for an answer.
-pub(crate) fn heard(verb: Verb, run: RunId, branch: Index, reply: Reply, took_ms: u64) -> Input {
+pub(crate) fn reply_input(
+    verb: Verb,
+    run: RunId,
+    branch: Index,
+    reply: Reply,
+    took_ms: u64,
+) -> Input {
     match verb {
         Verb::Do | Verb::Try => Input::Answered { run, branch, reply, took_ms },
         Verb::Ask => Input::AskedBack { run, reply },
@@ -367,7 +380,7 @@ pub(crate) fn fault(reply: &Reply) -> Option<std::borrow::Cow<'_, str>> {
 }
 
 /// The refusal of a call that uses a missing output, or a missing part of the input.
-pub(crate) fn missing(message: String) -> Refusal {
+pub(crate) fn missing_output(message: String) -> Refusal {
     Refusal { code: "missing_output".into(), message, cause: Cause::Request }
 }
 
@@ -379,7 +392,7 @@ mod tests {
 
     #[test]
     fn what_is_decided_cannot_be_refused() {
-        let refusal = missing("too late".into());
+        let refusal = missing_output("too late".into());
         let later = |may_be_done| RetryAfter {
             detail: "429".into(),
             after_ms: 7,

@@ -8,7 +8,7 @@ use handfast_saga::span;
 use handfast_wire::{self as wire, BranchState};
 use serde_json::Value;
 
-use crate::coordinator::{Inner, telemetry::metrics::Call};
+use crate::coordinator::{Inner, telemetry::metrics::CallKind};
 
 impl Inner {
     /// Adds the last status, the cure and the warning of each branch.
@@ -85,16 +85,16 @@ enum Cure {
     },
 }
 
-fn cure(known: &Known, at: Index, call: Call, status: u16, is_stuck: bool) -> Option<Cure> {
+fn cure(known: &Known, at: Index, call: CallKind, status: u16, is_stuck: bool) -> Option<Cure> {
     let field = match call {
         // The undo could not be called, so the last response is still that to the do.
-        Call::Do | Call::Try | Call::Poll if known.decision.is_some() => {
+        CallKind::Do | CallKind::Try | CallKind::Poll if known.decision.is_some() => {
             return (is_stuck && known.output(at).is_none()).then_some(Cure::Text(MAY_BE_DONE));
         }
-        Call::Poll => "poll",
-        Call::Do | Call::Try | Call::Deliver => "",
-        Call::Undo | Call::Cancel => "undo",
-        Call::Confirm => "confirm",
+        CallKind::Poll => "poll",
+        CallKind::Do | CallKind::Try | CallKind::Deliver => "",
+        CallKind::Undo | CallKind::Cancel => "undo",
+        CallKind::Confirm => "confirm",
         _ => return None,
     };
     let (means, list) = match (status, call) {
@@ -102,10 +102,10 @@ fn cure(known: &Known, at: Index, call: Call, status: u16, is_stuck: bool) -> Op
         _ if !is_stuck => return None,
         (401 | 403 | 407, _) => return Some(Cure::Text(CREDENTIALS)),
         (..=399 | 408 | 425 | 429 | 500.., _) => return None,
-        (_, Call::Do | Call::Try | Call::Poll) if !known.is_past_no_return() => {
+        (_, CallKind::Do | CallKind::Try | CallKind::Poll) if !known.is_past_no_return() => {
             ("a refusal", "refused")
         }
-        (_, Call::Do | Call::Try | Call::Poll) => return None,
+        (_, CallKind::Do | CallKind::Try | CallKind::Poll) => return None,
         _ => ("that nothing is left to do", "done"),
     };
     Some(Cure::Rule { means, field, list, status })

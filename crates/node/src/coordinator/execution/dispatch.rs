@@ -23,18 +23,18 @@ use parking_lot::Mutex;
 use tokio::{runtime::Handle, sync::oneshot};
 
 use super::{
-    branches::{Call, Preparing, refusal, unasked},
-    calls::{self, Request},
+    branches::{BranchCall, PrepareTask, refusal, unasked},
+    calls::{self, CallRequest},
     ordered,
     verdicts::{Check, Checks},
 };
 use crate::{
     coordinator::{
         Inner,
-        isolation::gates::Held,
+        isolation::gates::HeldWrite,
         model::filling::Filling,
         runs::{
-            callers::{Shown, Wants},
+            callers::{ResponseDetail, ViewWithAttempts},
             loss,
         },
         telemetry::{metrics::Outcome, stuck_log::StuckLog},
@@ -43,7 +43,7 @@ use crate::{
 };
 
 /// The running prepares, so that an abort can stop them first.
-type Prepares = Arc<Mutex<HashMap<(RunId, Index), Preparing>>>;
+type Prepares = Arc<Mutex<HashMap<(RunId, Index), PrepareTask>>>;
 
 /// The function that the partition's thread calls with the effects of each turn. It blocks until
 /// effects may leave, and never again: every call is a task of its own.
@@ -97,7 +97,7 @@ struct Turn<'a> {
     /// effects have left, so that they show the calls that run now.
     commands: Vec<(Arc<str>, RequestId, Answer)>,
     /// The branches whose calls wait for a cut.
-    held: BTreeMap<(RunId, Index), Held>,
+    held: BTreeMap<(RunId, Index), HeldWrite>,
 }
 
 impl Turn<'_> {
@@ -158,9 +158,9 @@ impl Turn<'_> {
             return self.inner.callers.leave(request);
         }
         let known = match self.inner.callers.wants(request) {
-            Some(Wants::Everything) => return self.commands.push((gid, request, answer)),
-            Some(Wants::Outcome) => self.with_plan(&gid),
-            Some(Wants::Answer) | None => None,
+            Some(ResponseDetail::Everything) => return self.commands.push((gid, request, answer)),
+            Some(ResponseDetail::Outcome) => self.with_plan(&gid),
+            Some(ResponseDetail::Answer) | None => None,
         };
         self.inner.reply(request, answer, known);
     }
@@ -178,11 +178,11 @@ impl Turn<'_> {
     }
 
     /// The current state of a transaction with a plan: its caller gets the branches, too.
-    fn with_plan(&self, gid: &str) -> Option<Shown> {
+    fn with_plan(&self, gid: &str) -> Option<ViewWithAttempts> {
         let (saved, live) = self.partition.machine(gid)?;
         saved.known.as_ref()?.plan.as_ref()?;
         let view = self.inner.view(gid, saved, live)?;
-        Some(Shown { view, attempts: Vec::new() })
+        Some(ViewWithAttempts { view, attempts: Vec::new() })
     }
 
     fn answer_commands(&mut self) {
@@ -253,7 +253,7 @@ impl Turn<'_> {
         }
     }
 
-    fn commit(&mut self, call: Call, proof: Proof, one_phase: bool) {
+    fn commit(&mut self, call: BranchCall, proof: Proof, one_phase: bool) {
         match self.held.remove(&(call.run, call.branch)) {
             None => self.inner.tasks.spawn(call.commit(proof, one_phase)),
             Some(held) => {
@@ -275,7 +275,7 @@ impl Turn<'_> {
             prepare.await;
             done.lock().remove(&branch);
         });
-        running.insert(branch, Preparing { task, ended });
+        running.insert(branch, PrepareTask { task, ended });
     }
 
     fn branch(
@@ -285,10 +285,10 @@ impl Turn<'_> {
         branch: Index,
         resource: String,
         context: Option<CallContext>,
-    ) -> Call {
+    ) -> BranchCall {
         let filling = context.map(|context| Filling::new(self.partition, &gid, context));
         let (inner, under_way) = (Arc::clone(self.inner), self.inner.under_way(&gid));
-        Call { inner, gid, run, branch, resource, filling, _under_way: under_way }
+        BranchCall { inner, gid, run, branch, resource, filling, _under_way: under_way }
     }
 
     fn call(
@@ -310,7 +310,7 @@ impl Turn<'_> {
             filling = filling.undoing(branch, known);
         }
         let within = Duration::from_millis(within_ms);
-        let request = Request { gid, run, branch, verb, within, filling };
+        let request = CallRequest { gid, run, branch, verb, within, filling };
         match self.inner.resources.get(resource) {
             _ if self.inner.loss.holds(&request.gid, run) => {
                 calls::broken(self.inner, loss::HELD.into(), request);

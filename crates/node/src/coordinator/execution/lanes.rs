@@ -29,7 +29,7 @@ use tokio::{
 };
 
 use super::{
-    calls::{self, Request},
+    calls::{self, CallRequest},
     ordered,
 };
 use crate::{
@@ -55,7 +55,7 @@ pub(crate) struct Lanes {
 struct State {
     lanes: BTreeMap<Arc<str>, Lane>,
     /// By gid, so that no queue is ever searched.
-    places: HashMap<Arc<str>, Vec<Place>>,
+    places: HashMap<Arc<str>, Vec<QueuePosition>>,
     /// The queues to read, and whether a delivery of this share has left each.
     changed: BTreeMap<Arc<str>, bool>,
     /// The last queue that was read, and the last that was polled.
@@ -71,14 +71,14 @@ struct Lane {
     front: Front,
 }
 
-struct Place {
+struct QueuePosition {
     branch: Index,
     key: Arc<str>,
     /// The call that waits for its turn.
-    call: Option<Kept>,
+    call: Option<WaitingDelivery>,
 }
 
-type Kept = (Arc<Resource>, Request);
+type WaitingDelivery = (Arc<Resource>, CallRequest);
 
 /// Tells a share that it has the first of these queues.
 #[derive(Serialize, Deserialize)]
@@ -113,8 +113,8 @@ impl Lanes {
         &self,
         resource: &Arc<Resource>,
         key: &str,
-        request: Request,
-    ) -> Option<Request> {
+        request: CallRequest,
+    ) -> Option<CallRequest> {
         let (key, mut state) = (Known::lane(&resource.name, key), self.state.lock());
         let front = state.lanes.get(&*key).map(|lane| &lane.front);
         if front
@@ -131,7 +131,7 @@ impl Lanes {
     }
 
     /// Takes back the request of a delivery that waits for its turn. It keeps its place.
-    pub(crate) fn withdraw(&self, gid: &str, branch: Index) -> Option<Request> {
+    pub(crate) fn withdraw(&self, gid: &str, branch: Index) -> Option<CallRequest> {
         let mut state = self.state.lock();
         let place = state.places.get_mut(gid)?.iter_mut().find(|place| place.branch == branch)?;
         place.call.take().map(|(_, request)| request)
@@ -162,7 +162,7 @@ impl Lanes {
         let queued = saved.known.as_ref().and_then(Known::queued).unwrap_or_default();
         let mut state = self.state.lock();
         let had = state.places.remove(gid).unwrap_or_default();
-        let stays = |place: &Place| {
+        let stays = |place: &QueuePosition| {
             queued.iter().any(|it| it.branch == place.branch && *it.key == *place.key)
         };
         let (kept, gone): (Vec<_>, Vec<_>) = had.into_iter().partition(stays);
@@ -198,21 +198,21 @@ fn next_keys<T>(all: &BTreeMap<Arc<str>, T>, cursor: &mut Option<Arc<str>>) -> V
 
 impl State {
     /// The place of a delivery, which is added if need be.
-    fn place(&mut self, gid: &Arc<str>, branch: Index, key: &str) -> &mut Place {
+    fn place(&mut self, gid: &Arc<str>, branch: Index, key: &str) -> &mut QueuePosition {
         let places = self.places.entry(Arc::clone(gid)).or_default();
         let found = places.iter().position(|it| (it.branch, &*it.key) == (branch, key));
         let at = found.unwrap_or_else(|| {
             let key = self.lanes.get_key_value(key).map_or_else(|| key.into(), |it| it.0.clone());
             self.lanes.entry(Arc::clone(&key)).or_default().own += 1;
             self.changed.entry(Arc::clone(&key)).or_default();
-            places.push(Place { branch, key, call: None });
+            places.push(QueuePosition { branch, key, call: None });
             places.len() - 1
         });
         &mut places[at]
     }
 
     /// Takes a place that was removed out of its queue.
-    fn leave(&mut self, gid: &str, place: &Place) {
+    fn leave(&mut self, gid: &str, place: &QueuePosition) {
         let Some(lane) = self.lanes.get_mut(&place.key) else { return };
         lane.own -= 1;
         if lane.own == 0 {
@@ -228,7 +228,7 @@ impl State {
     }
 
     /// Notes the front of a queue. Returns the call that has got its turn.
-    fn note(&mut self, key: &str, front: Front) -> Option<Kept> {
+    fn note(&mut self, key: &str, front: Front) -> Option<WaitingDelivery> {
         let lane = self.lanes.get_mut(key)?;
         lane.front = front;
         let (gid, branch) = lane.front.first.as_ref()?;

@@ -7,11 +7,11 @@ use std::{collections::VecDeque, sync::Arc};
 use futures_util::FutureExt as _;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::calls::Waiting;
+use super::calls::QueuedCall;
 use crate::coordinator::{Inner, resources::resource::Resource};
 
 /// The queue of one resource. Bounded by the number of transactions that may be open.
-pub(crate) struct Line {
+pub(crate) struct CallQueue {
     line: Mutex<State>,
 }
 
@@ -19,16 +19,16 @@ pub(crate) struct Line {
 struct State {
     running: usize,
     running_max: usize,
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<QueuedCall>,
 }
 
-impl Line {
+impl CallQueue {
     pub(crate) fn new(running_max: usize) -> Self {
         Self { line: Mutex::new(State { running_max, ..State::default() }) }
     }
 
     /// Makes a call now, or as soon as another one has ended.
-    pub(crate) fn call(inner: &Arc<Inner>, resource: &Arc<Resource>, request: Waiting) {
+    pub(crate) fn call(inner: &Arc<Inner>, resource: &Arc<Resource>, request: QueuedCall) {
         let Some(request) = resource.line.enter(request) else { return };
         Self::run(inner, resource, request);
     }
@@ -45,7 +45,7 @@ impl Line {
         }
     }
 
-    fn run(inner: &Arc<Inner>, resource: &Arc<Resource>, request: Waiting) {
+    fn run(inner: &Arc<Inner>, resource: &Arc<Resource>, request: QueuedCall) {
         let (tasks, inner, resource) = (&inner.tasks, Arc::clone(inner), Arc::clone(resource));
         tasks.spawn(async move {
             let mut next = Some(request);
@@ -69,7 +69,7 @@ impl Line {
         line.running >= line.running_max
     }
 
-    fn enter(&self, request: Waiting) -> Option<Waiting> {
+    fn enter(&self, request: QueuedCall) -> Option<QueuedCall> {
         let mut line = self.lock();
         if line.running >= line.running_max {
             line.waiting.push_back(request);
@@ -80,7 +80,7 @@ impl Line {
     }
 
     /// Ends a call. Returns the next one, if one waits.
-    fn leave(&self) -> Option<Waiting> {
+    fn leave(&self) -> Option<QueuedCall> {
         let mut line = self.lock();
         let next = if line.running > line.running_max { None } else { line.waiting.pop_front() };
         if next.is_none() {

@@ -24,7 +24,7 @@ use handfast_core::{
 use handfast_log::{Entry, Log as _, LogError, Position};
 use parking_lot::{Mutex, MutexGuard};
 
-use super::calls::Request;
+use super::calls::CallRequest;
 use crate::host::Partition;
 
 /// The ordered queues of one resource.
@@ -36,17 +36,17 @@ struct State {
     /// Queues by key. Within a queue, deliveries are sorted by number.
     ordered: HashMap<Arc<str>, Lane>,
     /// Places by gid, so that no queue is ever searched.
-    places: HashMap<Arc<str>, Vec<Place>>,
+    places: HashMap<Arc<str>, Vec<QueuePosition>>,
     /// The last number that was assigned.
     last: u64,
 }
 
 /// Gid and queued request. The request is `None` for the first delivery, which is being called or
 /// waits for a retry, and for one whose condition is being evaluated.
-type Lane = BTreeMap<u64, (Arc<str>, Option<Request>)>;
+type Lane = BTreeMap<u64, (Arc<str>, Option<CallRequest>)>;
 
 /// The place of a delivery in its queue.
-struct Place {
+struct QueuePosition {
     run: RunId,
     branch: Index,
     key: Arc<str>,
@@ -57,7 +57,7 @@ impl OrderedQueues {
     /// Adds a delivery to its queue, and returns it if it is the first and may be called now. A
     /// delivery that has a place keeps it: the first is retried, and any other is called in its
     /// turn.
-    pub(crate) fn enter(&self, key: &str, request: Request) -> Option<Request> {
+    pub(crate) fn enter(&self, key: &str, request: CallRequest) -> Option<CallRequest> {
         let mut state = self.lock();
         let number = state.reserve(key, &request.gid, (request.run, request.branch));
         if state.is_first(key, number) {
@@ -74,7 +74,7 @@ impl OrderedQueues {
     }
 
     /// Takes back the request of a delivery that waits for its turn. It keeps its place.
-    pub(crate) fn withdraw(&self, gid: &str, branch: Index) -> Option<Request> {
+    pub(crate) fn withdraw(&self, gid: &str, branch: Index) -> Option<CallRequest> {
         let State { ordered, places, .. } = &mut *self.lock();
         let place = places.get(gid)?.iter().find(|place| place.branch == branch)?;
         ordered.get_mut(&place.key)?.get_mut(&place.number)?.1.take()
@@ -110,7 +110,7 @@ impl OrderedQueues {
     }
 
     /// Removes a finished delivery that was the first. Returns the next, which may be called now.
-    pub(crate) fn finished(&self, key: &str, done: &Request) -> Option<Request> {
+    pub(crate) fn finished(&self, key: &str, done: &CallRequest) -> Option<CallRequest> {
         let mut state = self.lock();
         let number = state.number(key, done)?;
         if !state.is_first(key, number) {
@@ -126,9 +126,9 @@ impl OrderedQueues {
         &self,
         gid: &str,
         still_waits: impl Fn(RunId, Index, &str) -> bool,
-    ) -> Vec<Request> {
+    ) -> Vec<CallRequest> {
         let mut state = self.lock();
-        let goes = |place: &Place| !still_waits(place.run, place.branch, &place.key);
+        let goes = |place: &QueuePosition| !still_waits(place.run, place.branch, &place.key);
         let touched = state.take_out(gid, goes);
         touched.into_iter().filter_map(|key| state.next(&key)).collect()
     }
@@ -148,19 +148,20 @@ impl State {
         let number = self.last;
         let key =
             self.ordered.get_key_value(key).map_or_else(|| key.into(), |(key, _)| key.clone());
-        let place = Place { run, branch, key: Arc::clone(&key), number };
+        let place = QueuePosition { run, branch, key: Arc::clone(&key), number };
         self.places.entry(Arc::clone(gid)).or_default().push(place);
         self.ordered.entry(key).or_default().insert(number, (Arc::clone(gid), None));
         number
     }
 
-    fn number(&self, key: &str, request: &Request) -> Option<u64> {
+    fn number(&self, key: &str, request: &CallRequest) -> Option<u64> {
         self.place(&request.gid, (request.run, request.branch), key)
     }
 
     fn place(&self, gid: &str, delivery: (RunId, Index), key: &str) -> Option<u64> {
         let mut places = self.places.get(gid)?.iter();
-        let is_its = |place: &&Place| ((place.run, place.branch), &*place.key) == (delivery, key);
+        let is_its =
+            |place: &&QueuePosition| ((place.run, place.branch), &*place.key) == (delivery, key);
         places.find(is_its).map(|place| place.number)
     }
 
@@ -170,7 +171,7 @@ impl State {
     }
 
     /// Removes deliveries of a transaction from their queues; returns the keys of these queues.
-    fn take_out(&mut self, gid: &str, goes: impl Fn(&Place) -> bool) -> BTreeSet<Arc<str>> {
+    fn take_out(&mut self, gid: &str, goes: impl Fn(&QueuePosition) -> bool) -> BTreeSet<Arc<str>> {
         let mut touched = BTreeSet::new();
         let Some(places) = self.places.get_mut(gid) else { return touched };
         for gone in places.extract_if(.., |place| goes(place)) {
@@ -186,7 +187,7 @@ impl State {
     }
 
     /// Takes the first request of a queue, if it was not called yet. Removes an empty queue.
-    fn next(&mut self, key: &str) -> Option<Request> {
+    fn next(&mut self, key: &str) -> Option<CallRequest> {
         match self.ordered.get_mut(key)?.first_entry() {
             Some(mut first) => first.get_mut().1.take(),
             None => {
@@ -286,8 +287,8 @@ mod tests {
     use super::*;
     use crate::coordinator::filling::Filling;
 
-    fn delivery(number: u64, branch: Index) -> Request {
-        Request {
+    fn delivery(number: u64, branch: Index) -> CallRequest {
+        CallRequest {
             gid: format!("t{number}").into(),
             run: RunId { epoch: 1, number },
             branch,
@@ -297,7 +298,7 @@ mod tests {
         }
     }
 
-    fn gid(request: Option<Request>) -> Option<String> {
+    fn gid(request: Option<CallRequest>) -> Option<String> {
         request.map(|request| request.gid.to_string())
     }
 
@@ -324,7 +325,7 @@ mod tests {
     #[test]
     fn a_reserved_place_is_not_overtaken() {
         let ordered = OrderedQueues::default();
-        for Request { gid, run, branch, .. } in [delivery(0, 0), delivery(1, 0)] {
+        for CallRequest { gid, run, branch, .. } in [delivery(0, 0), delivery(1, 0)] {
             ordered.reserve("k", &gid, (run, branch));
         }
         assert_eq!(gid(ordered.enter("k", delivery(2, 0))), None);

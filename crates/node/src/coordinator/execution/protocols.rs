@@ -26,7 +26,7 @@ use crate::{
     coordinator::{
         Coordinator, Inner,
         model::{growing::Growing, requests::Rejected},
-        resources::resource::{Resource, Speaks},
+        resources::resource::{ProtocolSupport, Resource},
         role::holders::call_holders,
     },
     members::Call,
@@ -116,7 +116,7 @@ impl Protocols {
         decide: Decide,
         branches: &[Branch],
         resources: &BTreeMap<String, Arc<Resource>>,
-    ) -> Result<Option<Terms>, Rejected> {
+    ) -> Result<Option<ProtocolChoice>, Rejected> {
         let algorithm = match decide {
             Decide::Log => return Ok(None),
             Decide::ThreePhase => Algorithm::ThreePhase,
@@ -124,17 +124,20 @@ impl Protocols {
         };
         for Branch { name, resource, .. } in branches {
             match resources.get(resource).map(|known| known.speaks_with_peers()) {
-                Some(Speaks::No(why)) => return Err(unsupported(Some(name), why)),
-                Some(Speaks::NotKnown { is_down: false }) => return Err(Rejected::NotReady),
+                Some(ProtocolSupport::No(why)) => return Err(unsupported(Some(name), why)),
+                Some(ProtocolSupport::NotKnown { is_down: false }) => {
+                    return Err(Rejected::NotReady);
+                }
                 // If it is down, its branch votes no, as in any other transaction.
-                Some(Speaks::Yes | Speaks::NotKnown { is_down: true }) | None => {}
+                Some(ProtocolSupport::Yes | ProtocolSupport::NotKnown { is_down: true }) | None => {
+                }
             }
         }
         let acceptors = match algorithm {
             Algorithm::ThreePhase => Vec::new(),
             Algorithm::Paxos => self.acceptors(resources)?,
         };
-        Ok(Some(Terms { algorithm, acceptors }))
+        Ok(Some(ProtocolChoice { algorithm, acceptors }))
     }
 
     fn acceptors(
@@ -142,7 +145,9 @@ impl Protocols {
         resources: &BTreeMap<String, Arc<Resource>>,
     ) -> Result<Vec<String>, Rejected> {
         for name in &self.acceptors {
-            if let Some(Speaks::No(why)) = resources.get(name).map(|one| one.speaks_with_peers()) {
+            if let Some(ProtocolSupport::No(why)) =
+                resources.get(name).map(|one| one.speaks_with_peers())
+            {
                 return Err(unsupported(None, format!("acceptor: {why}")));
             }
         }
@@ -151,9 +156,9 @@ impl Protocols {
         }
         let mut some_may_come = false;
         let first = resources.values().filter(|one| match one.speaks_with_peers() {
-            Speaks::Yes => true,
-            Speaks::No(_) => false,
-            Speaks::NotKnown { .. } => {
+            ProtocolSupport::Yes => true,
+            ProtocolSupport::No(_) => false,
+            ProtocolSupport::NotKnown { .. } => {
                 some_may_come = true;
                 false
             }
@@ -182,7 +187,7 @@ impl Protocols {
             self.shards.get(name)?.caller.call(Method::GET, "/v1/check", Vec::new(), CHECK_WITHIN);
         let (_, body) = answer.await.ok()?;
         let knows = serde_json::from_slice::<Check>(&body).ok()?.knows?;
-        let speaks = |one: &&Arc<Resource>| matches!(one.speaks_with_peers(), Speaks::Yes);
+        let speaks = |one: &&Arc<Resource>| matches!(one.speaks_with_peers(), ProtocolSupport::Yes);
         let speaking = resources.values().filter(speaks).map(|one| &one.name);
         let others: BTreeSet<_> = speaking.chain(&self.acceptors).filter(|o| *o != name).collect();
         let strangers = others.iter().filter(|other| !knows.peers.contains(other));
@@ -214,12 +219,12 @@ impl Protocols {
 }
 
 /// How a transaction is decided if this node dies.
-pub(crate) struct Terms {
+pub(crate) struct ProtocolChoice {
     algorithm: Algorithm,
     acceptors: Vec<String>,
 }
 
-impl Terms {
+impl ProtocolChoice {
     /// The commit protocol of a run.
     pub(crate) fn protocol(
         self,

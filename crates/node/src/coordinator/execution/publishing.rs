@@ -23,8 +23,8 @@ use crate::{
         Coordinator, Inner,
         api::commands,
         model::requests::Begin,
-        resources::resource::Receiver,
-        runs::callers::{Wants, first},
+        resources::resource::MessageReceiver,
+        runs::callers::{ResponseDetail, first_run_id},
         transactions::Transactions,
     },
     problem::{Problem, codes},
@@ -155,8 +155,8 @@ impl Transactions {
 impl Inner {
     pub(crate) fn publisher(&self, resource: &str) -> Option<&Arc<Publisher>> {
         match self.resources.get(resource)?.receiver.as_ref()? {
-            Receiver::Broker(publisher) => Some(publisher),
-            Receiver::Store(_) | Receiver::RemoteStore(_) => None,
+            MessageReceiver::Broker(publisher) => Some(publisher),
+            MessageReceiver::Store(_) | MessageReceiver::RemoteStore(_) => None,
         }
     }
 
@@ -172,15 +172,16 @@ impl Inner {
         else {
             return;
         };
-        let Some(known) =
-            saved.known.filter(|it| first(it.run) == first(run) && it.decision.is_none())
+        let Some(known) = saved
+            .known
+            .filter(|it| first_run_id(it.run) == first_run_id(run) && it.decision.is_none())
         else {
             return;
         };
         if let Err(problem) = self.check_users(&known, branch, output).await
             && !self.loss.holds(gid, run)
         {
-            let waiting = self.callers.wait(Wants::Answer);
+            let waiting = self.callers.wait(ResponseDetail::Answer);
             let input =
                 commands::input(waiting.request, Command::Abort, &problem.line(), "the node");
             // Past the point of no return, the machine refuses this, and the delivery gets stuck.
@@ -237,15 +238,15 @@ impl Inner {
             let unless_passing =
                 |why: Problem| if why.wire().retryable { Ok(()) } else { Err(why) };
             match &resource.receiver {
-                Some(Receiver::Store(events)) => {
+                Some(MessageReceiver::Store(events)) => {
                     events.check_delivery(&least, is_complete()).await.or_else(unless_passing)?;
                 }
-                Some(Receiver::RemoteStore(store)) => {
+                Some(MessageReceiver::RemoteStore(store)) => {
                     // Only the owner has the schemas. While it is away, nobody waits for it.
                     let may_ask = !resource.is_down() && is_complete();
                     store.check_delivery(&least, may_ask).await.or_else(unless_passing)?;
                 }
-                Some(Receiver::Broker(publisher)) => {
+                Some(MessageReceiver::Broker(publisher)) => {
                     let Ok(to) = template::text(&call.path, input, outputs) else { continue };
                     match publisher.destination(&to, resource.is_down()).await {
                         Destination::Unknown => resource.suspect(self),

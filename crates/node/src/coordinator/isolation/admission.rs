@@ -53,7 +53,7 @@ use crate::coordinator::{
     Coordinator, Inner,
     model::requests::{Begin, Rejected},
     resources::resource::Resource,
-    runs::callers::first,
+    runs::callers::first_run_id,
 };
 
 /// The queue of a node.
@@ -61,23 +61,23 @@ use crate::coordinator::{
 pub(crate) struct Admission(Mutex<Tickets>);
 
 /// The ticket of a transaction that has no run yet. It is given back when this is dropped.
-pub(crate) struct Entry<'a> {
+pub(crate) struct TicketGuard<'a> {
     admission: &'a Admission,
     number: Option<Number>,
 }
 
 /// A turn that has not come yet, or never will.
-pub(crate) enum Turn {
+pub(crate) enum QueueTurn {
     Later { number: Number, deadline: Option<Instant>, status: watch::Receiver<Status> },
     Never(Refusal),
 }
 
 /// What a run that has begun will ask the queue for.
 #[derive(Clone)]
-pub(crate) struct Wanted(Result<Needs, Refusal>);
+pub(crate) struct RunNeeds(Result<Needs, Refusal>);
 
 /// A transaction that waits, for its view.
-pub(crate) struct Queued {
+pub(crate) struct QueuedTransaction {
     /// The name and the resource of each branch, if it has no run yet.
     pub(crate) branches: Vec<(String, String)>,
     /// The branch that has to wait, and for what.
@@ -125,9 +125,9 @@ impl Coordinator {
         &self,
         gid: &Arc<str>,
         begin: &mut Begin,
-    ) -> Result<Entry<'_>, Rejected> {
+    ) -> Result<TicketGuard<'_>, Rejected> {
         let admission = &self.inner.admission;
-        let no_entry = Entry { admission, number: None };
+        let no_entry = TicketGuard { admission, number: None };
         let Some(needs) = self.needs_now(begin)? else { return Ok(no_entry) };
         let since = Instant::now();
         let deadline_ms = begin.terms.as_ref().and_then(|terms| terms.deadline_ms);
@@ -237,7 +237,9 @@ impl Inner {
     /// Looks for hot rows if half of the connections of a resource wait for locks.
     pub(crate) fn learn_hot_rows(&self, resource: &Resource, waits: &[Wait]) {
         let ours = |party: &Party| match party {
-            Party::Branch(id) if id.cluster == self.cluster => Some((first(id.run), id.index)),
+            Party::Branch(id) if id.cluster == self.cluster => {
+                Some((first_run_id(id.run), id.index))
+            }
             _ => None,
         };
         // A session of others stands in no ticket, but connects those that wait for it.
@@ -258,32 +260,32 @@ impl Inner {
         gid: &Arc<str>,
         run: RunId,
         voting: impl FnOnce() -> Option<&'a Voting>,
-    ) -> Option<Turn> {
+    ) -> Option<QueueTurn> {
         let mut tickets = self.admission.lock();
-        let known = tickets.of_run(first(run));
+        let known = tickets.of_run(first_run_id(run));
         if let Some(number) = known.filter(|number| !tickets.is_aside(*number)) {
-            return Turn::resumed(&mut tickets, number);
+            return QueueTurn::resumed(&mut tickets, number);
         }
         drop(tickets);
         let voting = voting()?;
         let plan = voting.plan.as_ref()?;
         if voting.works().any(|(_, work)| work.is_session()) {
             let own = voting.works().filter(|(_, work)| !work.is_session());
-            return needs::connections(self, own).err().map(Turn::Never);
+            return needs::connections(self, own).err().map(QueueTurn::Never);
         }
-        let Wanted(needs) = self.wanted(voting);
+        let RunNeeds(needs) = self.wanted(voting);
         let (mut tickets, now) = (self.admission.lock(), Instant::now());
         let deadline = now + patience(plan.terms.timeout_ms);
         let number = match known {
             Some(number) => tickets.come_back(number, needs, deadline, now)?,
             None => tickets.add(gid, needs, deadline, now),
         };
-        tickets.begun(number, first(run));
-        Turn::of(&tickets, number)
+        tickets.begun(number, first_run_id(run));
+        QueueTurn::of(&tickets, number)
     }
 
     /// What a run without a session needs, with the outputs that it has now.
-    pub(crate) fn wanted(&self, voting: &Voting) -> Wanted {
+    pub(crate) fn wanted(&self, voting: &Voting) -> RunNeeds {
         let outputs = voting.branches.iter().filter_map(|voter| match &voter.vote {
             Some(Vote::Yes(output)) => Some((voter.name.clone(), output.clone())),
             _ => None,
@@ -294,11 +296,11 @@ impl Inner {
             Needs::of(self, voting.works(), (input, &outputs.collect::<Vec<_>>()), hold);
         let connections = needs.iter_mut().flat_map(|needs| &mut needs.connections);
         connections.for_each(|connection| connection.is_kept |= voting.one_phase);
-        Wanted(needs)
+        RunNeeds(needs)
     }
 }
 
-impl Turn {
+impl QueueTurn {
     fn deadline(&self) -> Option<Instant> {
         match self {
             Self::Later { deadline, .. } => *deadline,
@@ -323,7 +325,7 @@ impl Turn {
     }
 }
 
-impl Entry<'_> {
+impl TicketGuard<'_> {
     /// Frees the rows of a transaction that runs its steps first. It keeps its place in the queue.
     fn step_aside_if(self, has_steps: bool) -> Self {
         if let Some(number) = self.number.filter(|_| has_steps) {
@@ -340,7 +342,7 @@ impl Entry<'_> {
     }
 }
 
-impl Drop for Entry<'_> {
+impl Drop for TicketGuard<'_> {
     fn drop(&mut self) {
         if let Some(number) = self.number {
             self.admission.lock().remove(number);
@@ -357,40 +359,40 @@ impl Admission {
         needs: Needs,
         deadline: Instant,
         begin: &Begin,
-    ) -> (Entry<'_>, Option<Turn>) {
+    ) -> (TicketGuard<'_>, Option<QueueTurn>) {
         let mut tickets = self.lock();
         if let Some(other) = tickets.of_gid(gid) {
-            return (Entry { admission: self, number: None }, Turn::of(&tickets, other));
+            return (TicketGuard { admission: self, number: None }, QueueTurn::of(&tickets, other));
         }
         let number = tickets.add(gid, Ok(needs), deadline, Instant::now());
         if tickets.get(number).is_some_and(|ticket| ticket.status == Status::Waiting) {
             let names = begin.branches.iter().map(|one| (one.name.clone(), one.resource.clone()));
             tickets.add_caller(number, names.collect());
         }
-        (Entry { admission: self, number: Some(number) }, Turn::of(&tickets, number))
+        (TicketGuard { admission: self, number: Some(number) }, QueueTurn::of(&tickets, number))
     }
 
     /// The turn of a run that has begun without a ticket. Its first branch to ask makes one.
     pub(crate) fn enter_run(
         &self,
         (gid, run): (&Arc<str>, RunId),
-        Wanted(needs): &Wanted,
+        RunNeeds(needs): &RunNeeds,
         deadline: Instant,
-    ) -> Option<Turn> {
+    ) -> Option<QueueTurn> {
         let mut tickets = self.lock();
-        if let Some(number) = tickets.of_run(first(run)) {
-            return Turn::resumed(&mut tickets, number);
+        if let Some(number) = tickets.of_run(first_run_id(run)) {
+            return QueueTurn::resumed(&mut tickets, number);
         }
         let number = tickets.add(gid, needs.clone(), deadline, Instant::now());
-        tickets.begun(number, first(run));
-        Turn::of(&tickets, number)
+        tickets.begun(number, first_run_id(run));
+        QueueTurn::of(&tickets, number)
     }
 
     /// Waits for a turn. Returns false if its ticket was given back before.
-    pub(crate) async fn wait(&self, turn: Turn) -> Result<bool, Refusal> {
+    pub(crate) async fn wait(&self, turn: QueueTurn) -> Result<bool, Refusal> {
         let (number, deadline, mut status) = match turn {
-            Turn::Later { number, deadline, status } => (number, deadline, status),
-            Turn::Never(refusal) => return Err(refusal),
+            QueueTurn::Later { number, deadline, status } => (number, deadline, status),
+            QueueTurn::Never(refusal) => return Err(refusal),
         };
         let has_ended = |status: &Status| *status != Status::Waiting;
         if let Some(deadline) = deadline
@@ -412,7 +414,7 @@ impl Admission {
     /// The transaction collided, and continues as the run `next`. Its second run starts at once,
     /// and so keeps its rows; later ones start after a pause.
     pub(crate) fn again(&self, next: RunId) {
-        let is_second = next.number == first(next).number + 1;
+        let is_second = next.number == first_run_id(next).number + 1;
         self.change(next, |tickets, number| tickets.pause(number, is_second));
     }
 
@@ -424,7 +426,7 @@ impl Admission {
     /// Whether a run was aborted before its turn came, so that no branch has anything of it.
     pub(crate) fn never_prepared(&self, run: RunId) -> bool {
         let tickets = self.lock();
-        let ticket = tickets.of_run(first(run)).and_then(|number| tickets.get(number));
+        let ticket = tickets.of_run(first_run_id(run)).and_then(|number| tickets.get(number));
         ticket.is_some_and(|it| !it.was_admitted && matches!(it.status, Status::Refused(_)))
     }
 
@@ -444,11 +446,14 @@ impl Admission {
     }
 
     /// The transaction, if it has a ticket and may still run.
-    pub(crate) fn queued(&self, gid: &str) -> Option<Queued> {
+    pub(crate) fn queued(&self, gid: &str) -> Option<QueuedTransaction> {
         let tickets = self.lock();
         let number = tickets.of_gid(gid)?;
         let ticket = tickets.get(number).filter(|it| !matches!(it.status, Status::Refused(_)))?;
-        Some(Queued { branches: ticket.branches.clone(), waits_for: tickets.waits_for(number) })
+        Some(QueuedTransaction {
+            branches: ticket.branches.clone(),
+            waits_for: tickets.waits_for(number),
+        })
     }
 
     /// Whether a transaction has a ticket and no run yet.
@@ -459,7 +464,7 @@ impl Admission {
 
     fn change(&self, run: RunId, change: impl FnOnce(&mut Tickets, Number)) {
         let mut tickets = self.lock();
-        if let Some(number) = tickets.of_run(first(run)) {
+        if let Some(number) = tickets.of_run(first_run_id(run)) {
             change(&mut tickets, number);
         }
     }

@@ -25,8 +25,8 @@ use tokio::{
     time::{Duration, Instant, sleep_until, timeout_at},
 };
 
-pub(crate) use self::{across::Step as CutStep, reading::ReadSnapshot};
-use super::gates::{Closed, HOLD_MAX};
+pub(crate) use self::{across::CutStep, reading::ReadSnapshot};
+use super::gates::{ClosedGate, HOLD_MAX};
 use crate::{
     coordinator::{
         Coordinator, execution::branches::refusal, model::requests::Rejected, recovery::lost,
@@ -44,8 +44,8 @@ const LOSS_CURE: &str = "See `handfast loss status`.";
 
 /// What a node knows of cuts.
 pub(crate) struct Cuts {
-    kept: kept::Kept,
-    across: across::Across,
+    kept: kept::KeptCuts,
+    across: across::CutsAtShares,
     taken: Counter,
     refused: Counter,
     held: Histogram,
@@ -54,45 +54,45 @@ pub(crate) struct Cuts {
 impl Default for Cuts {
     fn default() -> Self {
         let (across, taken, refused) = Default::default();
-        Self { kept: kept::Kept::default(), across, taken, refused, held: metrics::seconds() }
+        Self { kept: kept::KeptCuts::default(), across, taken, refused, held: metrics::seconds() }
     }
 }
 
 /// One resource of a cut.
-struct Part {
+struct CutResource {
     resource: Arc<Resource>,
     /// All that will be read there.
     works: Vec<Work>,
 }
 
 /// A reader, and the turn that it has at its resource. The reader is dropped first.
-struct Admitted {
+struct AdmittedReader {
     reader: Box<dyn Reader>,
     _turn: Option<OwnedSemaphorePermit>,
 }
 
 /// The open snapshots, in the order of the parts.
-type Readers = Vec<Admitted>;
+type Readers = Vec<AdmittedReader>;
 
 /// Why there is no cut.
-enum Failed {
+enum CutError {
     /// The resource of the part with this index refused.
     At(usize, Refusal),
     /// The node refuses.
     Refused(Problem),
 }
 
-impl<P: Into<Problem>> From<P> for Failed {
+impl<P: Into<Problem>> From<P> for CutError {
     fn from(problem: P) -> Self {
         Self::Refused(problem.into())
     }
 }
 
 /// Why one try did not succeed.
-enum Missed {
+enum AttemptError {
     /// The part with this index was too slow, or has a commit in doubt. Another try may succeed.
     Late(usize),
-    Failed(Failed),
+    Failed(CutError),
 }
 
 impl Coordinator {
@@ -106,7 +106,7 @@ impl Coordinator {
     }
 
     /// A part without work. Refuses a resource that has no snapshots.
-    fn part(&self, name: &str) -> Result<Part, Problem> {
+    fn part(&self, name: &str) -> Result<CutResource, Problem> {
         let resource = self.inner.resources.get(name);
         let resource = resource.ok_or_else(|| Rejected::NoSuchResource(name.into()))?;
         if !resource.can.takes_snapshots {
@@ -115,19 +115,27 @@ impl Coordinator {
             let cure = "Read only databases, shards and the event store in a snapshot.";
             return Err(Problem::new(&codes::BAD_ISOLATION, detail).cure(cure));
         }
-        Ok(Part { resource: Arc::clone(resource), works: Vec::new() })
+        Ok(CutResource { resource: Arc::clone(resource), works: Vec::new() })
     }
 
     /// Opens the snapshots of one cut. The parts are in the order of their names, so that two cuts
     /// never wait for each other's readers.
-    async fn cut(&self, parts: &Arc<[Part]>, deadline: Instant) -> Result<Readers, Failed> {
+    async fn cut(
+        &self,
+        parts: &Arc<[CutResource]>,
+        deadline: Instant,
+    ) -> Result<Readers, CutError> {
         let cut = self.try_until(parts, deadline).await;
         let Cuts { taken, refused, .. } = &self.inner.cuts;
         if cut.is_ok() { taken } else { refused }.inc();
         cut
     }
 
-    async fn try_until(&self, parts: &Arc<[Part]>, deadline: Instant) -> Result<Readers, Failed> {
+    async fn try_until(
+        &self,
+        parts: &Arc<[CutResource]>,
+        deadline: Instant,
+    ) -> Result<Readers, CutError> {
         let inner = &self.inner;
         let in_time = |_| no_snapshot("the node did not answer in time".into());
         timeout_at(deadline, self.check_log(parts)).await.map_err(in_time)??;
@@ -155,8 +163,8 @@ impl Coordinator {
                     inner.ownership.check_for_open_work().await?;
                     return Ok(readers);
                 }
-                Err(Missed::Failed(failed)) => return Err(failed),
-                Err(Missed::Late(at)) => &parts[at].resource,
+                Err(AttemptError::Failed(failed)) => return Err(failed),
+                Err(AttemptError::Late(at)) => &parts[at].resource,
             };
             // Writers get as much time as they have lost.
             let again = Instant::now() + since.elapsed();
@@ -171,9 +179,9 @@ impl Coordinator {
     }
 
     /// Refuses a cut if the log may lack a transaction that is applied in part.
-    async fn check_log(&self, parts: &[Part]) -> Result<(), Problem> {
+    async fn check_log(&self, parts: &[CutResource]) -> Result<(), Problem> {
         self.check_own_log()?;
-        for Part { resource, .. } in parts {
+        for CutResource { resource, .. } in parts {
             if let Some(why) = lost::why_unclear(&self.inner, resource).await {
                 return Err(no_snapshot(why).cure(LOSS_CURE));
             }
@@ -194,10 +202,10 @@ impl Coordinator {
     }
 
     /// Gets the connections first, so that no writer waits for one to be made.
-    async fn connect(&self, parts: &[Part], deadline: Instant) -> Result<Readers, Failed> {
+    async fn connect(&self, parts: &[CutResource], deadline: Instant) -> Result<Readers, CutError> {
         let mut readers = Vec::new();
         let turns = turns(parts, deadline).await?;
-        for (at, (Part { resource, .. }, turn)) in parts.iter().zip(turns).enumerate() {
+        for (at, (CutResource { resource, .. }, turn)) in parts.iter().zip(turns).enumerate() {
             let connect = async {
                 match resource.refuses(&self.inner).await {
                     Some(fault) => Err(refusal("resource_down", &fault)),
@@ -205,7 +213,7 @@ impl Coordinator {
                 }
             };
             match by(deadline, connect).await {
-                Ok(reader) => readers.push(Admitted { reader, _turn: turn }),
+                Ok(reader) => readers.push(AdmittedReader { reader, _turn: turn }),
                 Err(refusal) => return Err(self.failed_at(at, resource, refusal)),
             }
         }
@@ -214,23 +222,25 @@ impl Coordinator {
 
     async fn try_once(
         self,
-        (parts, map): (Arc<[Part]>, Option<Arc<Map>>),
+        (parts, map): (Arc<[CutResource]>, Option<Arc<Map>>),
         mut readers: Readers,
         deadline: Instant,
-    ) -> Result<Readers, Missed> {
+    ) -> Result<Readers, AttemptError> {
         let (all, since) = (Arc::clone(&parts), Instant::now());
         let shares = match self.inner.members().zip(map) {
             Some((members, map)) => {
-                Some(self.close_shares(members, map, &parts).await.ok_or(Missed::Late(0))?)
+                Some(self.close_shares(members, map, &parts).await.ok_or(AttemptError::Late(0))?)
             }
             None => None,
         };
         let close = move |_: &mut _| all.iter().map(|part| part.resource.gate.close()).collect();
         let closed = timeout_at(deadline, self.ask(close)).await.unwrap_or(Err(Rejected::Busy));
-        let closed: Vec<Closed> = closed.map_err(|why| Missed::Failed(why.into()))?;
+        let closed: Vec<ClosedGate> = closed.map_err(|why| AttemptError::Failed(why.into()))?;
         let since = if shares.is_some() { since } else { Instant::now() };
         let mut opening = Vec::new();
-        for (at, (Admitted { reader, .. }, closed)) in readers.iter_mut().zip(closed).enumerate() {
+        for (at, (AdmittedReader { reader, .. }, closed)) in
+            readers.iter_mut().zip(closed).enumerate()
+        {
             opening.push(self.open_at((at, &parts[at]), &mut **reader, closed, deadline));
         }
         // The first failure drops the others, which opens their gates.
@@ -238,7 +248,9 @@ impl Coordinator {
         self.inner.cuts.held.observe(since.elapsed().as_secs_f64());
         opened?;
         match shares {
-            Some(shares) => shares.open(deadline).await.then_some(readers).ok_or(Missed::Late(0)),
+            Some(shares) => {
+                shares.open(deadline).await.then_some(readers).ok_or(AttemptError::Late(0))
+            }
             None => Ok(readers),
         }
     }
@@ -246,41 +258,41 @@ impl Coordinator {
     /// Opens one snapshot, and then its gate.
     async fn open_at(
         &self,
-        (at, part): (usize, &Part),
+        (at, part): (usize, &CutResource),
         reader: &mut dyn Reader,
-        closed: Closed,
+        closed: ClosedGate,
         deadline: Instant,
-    ) -> Result<(), Missed> {
+    ) -> Result<(), AttemptError> {
         let open = async {
             if !closed.is_clear().await {
-                return Err(Missed::Late(at));
+                return Err(AttemptError::Late(at));
             }
             let opened = reader.open(&part.works, HOLD_MAX + MARGIN).await;
-            opened.map_err(|why| Missed::Failed(self.failed_at(at, &part.resource, why)))?;
+            opened.map_err(|why| AttemptError::Failed(self.failed_at(at, &part.resource, why)))?;
             // A branch may have turned out to be lost meanwhile.
-            if closed.is_clear().await { Ok(()) } else { Err(Missed::Late(at)) }
+            if closed.is_clear().await { Ok(()) } else { Err(AttemptError::Late(at)) }
         };
-        timeout_at(closed.until.min(deadline), open).await.unwrap_or(Err(Missed::Late(at)))
+        timeout_at(closed.until.min(deadline), open).await.unwrap_or(Err(AttemptError::Late(at)))
     }
 
-    fn failed_at(&self, at: usize, resource: &Arc<Resource>, refusal: Refusal) -> Failed {
+    fn failed_at(&self, at: usize, resource: &Arc<Resource>, refusal: Refusal) -> CutError {
         if refusal.cause != Cause::Passing {
-            return Failed::At(at, refusal);
+            return CutError::At(at, refusal);
         }
         resource.suspect(&self.inner);
-        in_doubt(resource).map_or(Failed::At(at, refusal), Failed::Refused)
+        in_doubt(resource).map_or(CutError::At(at, refusal), CutError::Refused)
     }
 }
 
 /// Waits until each resource has a reader to spare, in the order of arrival. A quarter of the time
 /// is kept for reading, so that a late turn is not blamed on a resource.
 async fn turns(
-    parts: &[Part],
+    parts: &[CutResource],
     deadline: Instant,
 ) -> Result<Vec<Option<OwnedSemaphorePermit>>, Problem> {
     let until = Instant::now() + left(deadline) * 3 / 4;
     let mut turns = Vec::new();
-    for Part { resource, .. } in parts {
+    for CutResource { resource, .. } in parts {
         let Some(readers) = resource.readers.clone() else {
             turns.push(None);
             continue;
@@ -302,12 +314,12 @@ async fn turns(
 }
 
 /// Waits until no commit is in doubt, but not for a resource that is down.
-async fn after_doubts(parts: &[Part], until: Instant) -> Result<(), Problem> {
+async fn after_doubts(parts: &[CutResource], until: Instant) -> Result<(), Problem> {
     let down = parts.iter().filter(|part| part.resource.is_down());
     if let Some(problem) = down.filter_map(|part| in_doubt(&part.resource)).next() {
         return Err(problem);
     }
-    for Part { resource, .. } in parts {
+    for CutResource { resource, .. } in parts {
         if timeout_at(until, resource.gate.after_doubts()).await.is_err() {
             in_doubt(resource).map_or(Ok(()), Err)?;
         }

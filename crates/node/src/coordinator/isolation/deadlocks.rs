@@ -54,14 +54,14 @@ const CROWD: usize = 6;
 #[derive(Default)]
 pub(crate) struct Deadlocks {
     /// The resources that have slow prepares, or sessions.
-    watched: Mutex<BTreeMap<String, Watched>>,
+    watched: Mutex<BTreeMap<String, WatchedResource>>,
     outbox: shares::Outbox,
     reports: Mutex<shares::Reports>,
 }
 
 /// A resource with slow prepares, or sessions.
 #[derive(Default)]
-struct Watched {
+struct WatchedResource {
     /// The number of slow prepares.
     slow: usize,
     /// The number of session branches that are not decided.
@@ -71,10 +71,10 @@ struct Watched {
 }
 
 /// One of the numbers of a watched resource.
-type Count = fn(&mut Watched) -> &mut usize;
+type Count = fn(&mut WatchedResource) -> &mut usize;
 
 /// Counts a slow prepare or a session until it is dropped.
-struct Slow<'a> {
+struct WatchGuard<'a> {
     count: Count,
     inner: &'a Inner,
     resource: &'a str,
@@ -101,13 +101,13 @@ impl Inner {
         std::future::pending().await
     }
 
-    fn slow<'a>(self: &'a Arc<Self>, resource: &'a Arc<Resource>, count: Count) -> Slow<'a> {
+    fn slow<'a>(self: &'a Arc<Self>, resource: &'a Arc<Resource>, count: Count) -> WatchGuard<'a> {
         let mut all = self.deadlocks.lock();
         if !all.contains_key(&resource.name) {
             self.tasks.spawn(ask(Arc::clone(self), Arc::clone(resource)));
         }
         *count(all.entry(resource.name.clone()).or_default()) += 1;
-        Slow { count, inner: self, resource: &resource.name }
+        WatchGuard { count, inner: self, resource: &resource.name }
     }
 
     /// Whether the branches of a new transaction prepare one after the other.
@@ -277,7 +277,7 @@ async fn ask(inner: Arc<Inner>, resource: Arc<Resource>) {
     }
 }
 
-impl Drop for Slow<'_> {
+impl Drop for WatchGuard<'_> {
     fn drop(&mut self) {
         if let Some(watched) = self.inner.deadlocks.lock().get_mut(self.resource) {
             *(self.count)(watched) -= 1;
@@ -286,7 +286,7 @@ impl Drop for Slow<'_> {
 }
 
 impl Deadlocks {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Watched>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, WatchedResource>> {
         self.watched.lock()
     }
 }

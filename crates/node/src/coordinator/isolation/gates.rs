@@ -46,10 +46,10 @@ pub(crate) struct Gate {
 }
 
 /// A write that must wait for cuts.
-pub(crate) struct Held(Arc<Gate>, Ticket);
+pub(crate) struct HeldWrite(Arc<Gate>, Ticket);
 
 /// A cut at one gate. The gate opens when this is dropped.
-pub(crate) struct Closed {
+pub(crate) struct ClosedGate {
     gate: Arc<Gate>,
     cut: Ticket,
     pub(crate) until: Instant,
@@ -64,22 +64,22 @@ impl Drop for Listening<'_> {
 }
 
 impl Gate {
-    fn enter(self: &Arc<Self>, key: Key, gid: &Arc<str>) -> Option<Held> {
+    fn enter(self: &Arc<Self>, key: Key, gid: &Arc<str>) -> Option<HeldWrite> {
         let mut state = self.state.lock();
         let ticket = state.enter(key, gid);
-        (!state.may_pass(ticket)).then(|| Held(Arc::clone(self), ticket))
+        (!state.may_pass(ticket)).then(|| HeldWrite(Arc::clone(self), ticket))
     }
 
     /// What a step or a delivery waits for. It may follow a commit that is not in a cut.
-    pub(crate) fn holds_calls(self: &Arc<Self>) -> Option<Held> {
+    pub(crate) fn holds_calls(self: &Arc<Self>) -> Option<HeldWrite> {
         let state = self.state.lock();
-        (!state.may_pass(state.now())).then(|| Held(Arc::clone(self), state.now()))
+        (!state.may_pass(state.now())).then(|| HeldWrite(Arc::clone(self), state.now()))
     }
 
     /// Takes a cut. This must run on the partition's thread, for all gates of the cut in one job.
-    pub(crate) fn close(self: &Arc<Self>) -> Closed {
+    pub(crate) fn close(self: &Arc<Self>) -> ClosedGate {
         let cut = self.state.lock().close();
-        Closed { gate: Arc::clone(self), cut, until: Instant::now() + HOLD_MAX }
+        ClosedGate { gate: Arc::clone(self), cut, until: Instant::now() + HOLD_MAX }
     }
 
     /// The gid of a commit that keeps cuts out.
@@ -121,7 +121,7 @@ impl Gate {
     }
 }
 
-impl Held {
+impl HeldWrite {
     /// Runs `write` when the cuts before it have ended here.
     pub(crate) async fn then<T>(self, write: impl Future<Output = T>) -> T {
         let Self(gate, ticket) = self;
@@ -136,7 +136,7 @@ impl Held {
     }
 }
 
-impl Closed {
+impl ClosedGate {
     /// Waits for the earlier commits. Returns whether the snapshot may open.
     pub(crate) async fn is_clear(&self) -> bool {
         let known = |state: &gate::Gate| Some(state.turn(self.cut)).filter(|it| *it != Turn::Wait);
@@ -144,7 +144,7 @@ impl Closed {
     }
 }
 
-impl Drop for Closed {
+impl Drop for ClosedGate {
     fn drop(&mut self) {
         self.gate.change(|state| {
             if Instant::now() >= self.until {
@@ -159,17 +159,17 @@ impl Drop for Closed {
 /// The commits that do not simply leave by themselves, by their gids. Bounded by the open
 /// transactions.
 #[derive(Default)]
-pub(crate) struct Watched {
+pub(crate) struct UnappliedCommits {
     /// Spares each turn the lock while the table is empty.
     has_entries: AtomicBool,
-    table: Mutex<HashMap<Arc<str>, Vec<Entered>>>,
+    table: Mutex<HashMap<Arc<str>, Vec<GateEntry>>>,
     /// By resource: the branches that it has brought back, and whose commit has failed.
     brought_back: Mutex<BTreeMap<String, BTreeSet<BranchId>>>,
 }
 
-type Entered = (Key, Arc<Resource>);
+type GateEntry = (Key, Arc<Resource>);
 
-impl Watched {
+impl UnappliedCommits {
     fn add(&self, gid: &Arc<str>, key: Key, resource: &Arc<Resource>) {
         let mut table = self.table.lock();
         let entered = table.entry(Arc::clone(gid)).or_default();
@@ -180,7 +180,7 @@ impl Watched {
     }
 
     /// Takes out the commits of a transaction that have ended.
-    fn take(&self, gid: &str, has_ended: impl Fn(Key) -> bool) -> Vec<Entered> {
+    fn take(&self, gid: &str, has_ended: impl Fn(Key) -> bool) -> Vec<GateEntry> {
         let mut table = self.table.lock();
         let Some(entered) = table.get_mut(gid) else { return Vec::new() };
         let ended = entered.extract_if(.., |(key, _)| has_ended(*key)).collect();
@@ -216,7 +216,7 @@ impl Inner {
         &self,
         partition: &Partition<Transaction>,
         effects: &Effects<Transaction>,
-    ) -> BTreeMap<Key, Held> {
+    ) -> BTreeMap<Key, HeldWrite> {
         let mut held = BTreeMap::new();
         let mut enter = |gid: &Arc<str>, key: Key, resource: &str| {
             let resource = self.resources.get(resource)?;

@@ -22,9 +22,9 @@ use crate::{
 };
 
 /// The locks of a transaction that has not begun. Dropped, they are released.
-pub(crate) enum Taken {
+pub(crate) enum TakenLocks {
     Here(locks::Taken),
-    AtOwner(table::Taking),
+    AtOwner(table::PendingLocks),
 }
 
 impl Coordinator {
@@ -35,7 +35,7 @@ impl Coordinator {
         gid: &str,
         is_new: bool,
         wanted: &WantedLocks,
-    ) -> Result<Option<Taken>, Rejected> {
+    ) -> Result<Option<TakenLocks>, Rejected> {
         if wanted.names.is_empty() || !is_new && self.look(gid).await?.is_some() {
             return Ok(None);
         }
@@ -43,11 +43,13 @@ impl Coordinator {
             (Some(locks), None) => {
                 let asker = Asker { epoch: self.inner.runs.epoch, number: 0 };
                 let taken = locks.take(gid, asker, &wanted.names, wanted.wait).await;
-                taken.map(Taken::Here).map_err(Rejected::from)
+                taken.map(TakenLocks::Here).map_err(Rejected::from)
             }
             (None, Some(members)) => {
                 // Boxed, because every request holds this future, and few come here.
-                Box::pin(self.inner.take_at_owner(members, gid, wanted)).await.map(Taken::AtOwner)
+                Box::pin(self.inner.take_at_owner(members, gid, wanted))
+                    .await
+                    .map(TakenLocks::AtOwner)
             }
             // The owner of a spread storage runs no transaction.
             _ => Err(Rejected::Stopping),
@@ -69,17 +71,17 @@ impl Coordinator {
         &self,
         begin: Addressed<Transaction>,
         run: RunId,
-        taken: Option<Taken>,
+        taken: Option<TakenLocks>,
     ) -> Result<(), Rejected> {
         let send = || Ok(self.inner.driver.try_send(begin)?);
         let sent = match taken {
             None => send(),
-            Some(Taken::Here(taken)) => {
+            Some(TakenLocks::Here(taken)) => {
                 // Before the machine has the input, because it may end at once.
                 taken.keep();
                 send().map(|()| taken.begun())
             }
-            Some(Taken::AtOwner(taking)) => taking.begin(run, send),
+            Some(TakenLocks::AtOwner(taking)) => taking.begin(run, send),
         };
         sent.inspect_err(|_| drop(self.inner.forget(run)))
     }

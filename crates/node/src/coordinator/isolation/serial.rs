@@ -26,9 +26,9 @@ use handfast_wire::{self as wire, TransactionIsolation};
 use tokio::{sync::OnceCell, time::timeout};
 
 pub(crate) use self::table::{AskLocks, KeepLocks, PollLocks};
-use self::table::{Name, NotHeld};
-pub(crate) use self::table::{Serial, connect};
-use super::admission::{Turn, Wanted, patience};
+pub(crate) use self::table::{DatabaseLocks, connect};
+use self::table::{LockName, NotHeld};
+use super::admission::{QueueTurn, RunNeeds, patience};
 use crate::{
     context::Permit,
     coordinator::{
@@ -42,34 +42,34 @@ use crate::{
 };
 
 /// What a branch waits for before it prepares.
-pub(crate) enum Start {
-    Turn(Turn),
+pub(crate) enum PrepareWait {
+    Turn(QueueTurn),
     /// The locks of its run, and then the run's turn.
-    Locks(Arc<Asking>),
+    Locks(Arc<LockRequest>),
 }
 
 /// The request of a run for its locks. Its branches share it, also those of later runs.
-pub(crate) struct Asking {
+pub(crate) struct LockRequest {
     gid: Arc<str>,
     /// The statements of each branch at a database.
-    branches: Vec<(Name, Arc<Resource>, Sql)>,
+    branches: Vec<(LockName, Arc<Resource>, Sql)>,
     /// `None` if it takes no ticket.
-    ticket: Option<Wanted>,
+    ticket: Option<RunNeeds>,
     deadline: Instant,
     /// The locks that it got, one for each branch.
-    answer: OnceCell<Result<Vec<(Name, Mode)>, NotHeld>>,
+    answer: OnceCell<Result<Vec<(LockName, Mode)>, NotHeld>>,
 }
 
 /// A lock that a run holds beside others.
 pub(crate) struct SharedLock {
-    name: Name,
+    name: LockName,
     /// Until when the run may wait for other holders.
     deadline: Instant,
 }
 
-impl Start {
+impl PrepareWait {
     /// The run's request for locks, if it makes one.
-    pub(crate) fn asking(&self) -> Option<Arc<Asking>> {
+    pub(crate) fn asking(&self) -> Option<Arc<LockRequest>> {
         match self {
             Self::Turn(_) => None,
             Self::Locks(asking) => Some(Arc::clone(asking)),
@@ -94,7 +94,7 @@ impl Inner {
         (gid, run): (&Arc<str>, RunId),
         (context, timeout_ms): (Option<&CallContext>, u64),
         voting: impl Fn() -> Option<&'a Voting>,
-    ) -> Option<Start> {
+    ) -> Option<PrepareWait> {
         let is_serializable = match context {
             Some(context) => context.plan.terms.serializable,
             None => self.runs.is_serializable(run),
@@ -104,17 +104,17 @@ impl Inner {
             self.serial.asking(gid, run, || self.asking(gid, voting, timeout_ms))
         });
         match asking {
-            Some(asking) if asking.ticket.is_some() => Some(Start::Locks(asking)),
+            Some(asking) if asking.ticket.is_some() => Some(PrepareWait::Locks(asking)),
             // It has a session. So it gets no ticket, but may have too many branches.
-            Some(asking) => {
-                Some(self.turn(gid, run, voting).map_or(Start::Locks(asking), Start::Turn))
-            }
-            None => self.turn(gid, run, voting).map(Start::Turn),
+            Some(asking) => Some(
+                self.turn(gid, run, voting).map_or(PrepareWait::Locks(asking), PrepareWait::Turn),
+            ),
+            None => self.turn(gid, run, voting).map(PrepareWait::Turn),
         }
     }
 
     /// `None` if the run needs no lock besides those of its sessions.
-    fn asking(&self, gid: &Arc<str>, voting: &Voting, timeout_ms: u64) -> Option<Asking> {
+    fn asking(&self, gid: &Arc<str>, voting: &Voting, timeout_ms: u64) -> Option<LockRequest> {
         let branches = voting.works().filter_map(|(resource, work)| match work {
             Work::Sql(sql) if !work.is_session() => {
                 let name = Arc::clone(self.serial.name(resource)?);
@@ -124,7 +124,7 @@ impl Inner {
         });
         let branches = Some(branches.collect::<Vec<_>>()).filter(|all| !all.is_empty())?;
         let has_session = voting.works().any(|(_, work)| work.is_session());
-        Some(Asking {
+        Some(LockRequest {
             gid: Arc::clone(gid),
             branches,
             ticket: (!has_session).then(|| self.wanted(voting)),
@@ -137,11 +137,11 @@ impl Inner {
     pub(crate) async fn may_prepare(
         self: &Arc<Self>,
         run: RunId,
-        start: Start,
+        start: PrepareWait,
     ) -> Result<bool, Refusal> {
         let asking = match start {
-            Start::Turn(turn) => return self.admission.wait(turn).await,
-            Start::Locks(asking) => asking,
+            PrepareWait::Turn(turn) => return self.admission.wait(turn).await,
+            PrepareWait::Locks(asking) => asking,
         };
         // Boxed, because every branch holds this future, and few come here.
         match Box::pin(asking.answer.get_or_init(|| self.lock(&asking))).await {
@@ -149,7 +149,7 @@ impl Inner {
             Err(NotHeld::Decided) => return Ok(false),
             Err(NotHeld::Refused(why)) => return Err(why.clone()),
         }
-        let Asking { gid, ticket, deadline, .. } = &*asking;
+        let LockRequest { gid, ticket, deadline, .. } = &*asking;
         let enter = || self.admission.enter_run((gid, run), ticket.as_ref()?, *deadline);
         // After the decision, nothing would give the ticket back in time.
         match self.serial.unless_decided(gid, enter) {
@@ -160,7 +160,7 @@ impl Inner {
     }
 
     /// The lock that a run has got for a resource, unless it is exclusive.
-    pub(crate) fn shared_lock(&self, asking: &Asking, resource: &str) -> Option<SharedLock> {
+    pub(crate) fn shared_lock(&self, asking: &LockRequest, resource: &str) -> Option<SharedLock> {
         let (name, held) = (self.serial.name(resource)?, asking.answer.get()?.as_ref().ok()?);
         let mode = held.iter().filter(|(held, _)| held == name).map(|(_, mode)| *mode).max()?;
         (mode == Mode::Shared).then(|| SharedLock { name: name.clone(), deadline: asking.deadline })
@@ -173,7 +173,10 @@ impl Inner {
     }
 
     /// Takes the locks of a run.
-    async fn lock(self: &Arc<Self>, asking: &Asking) -> Result<Vec<(Name, Mode)>, NotHeld> {
+    async fn lock(
+        self: &Arc<Self>,
+        asking: &LockRequest,
+    ) -> Result<Vec<(LockName, Mode)>, NotHeld> {
         // Statements count as not keyed if their database does not tell in this time.
         let within = asking.deadline.saturating_duration_since(Instant::now()) / 2;
         let mut wanted = Vec::new();
@@ -197,7 +200,7 @@ impl Inner {
     async fn hold(
         &self,
         gid: &Arc<str>,
-        wanted: &[(Name, Mode)],
+        wanted: &[(LockName, Mode)],
         deadline: Instant,
     ) -> Result<(), NotHeld> {
         match self.members() {

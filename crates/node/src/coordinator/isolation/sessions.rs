@@ -110,9 +110,9 @@ impl Resource {
 /// The session branches of runs that are not decided, each with the task that has its resource
 /// searched for deadlocks.
 #[derive(Default)]
-pub(crate) struct Watches(Mutex<HashMap<RunId, Vec<(Index, AbortHandle)>>>);
+pub(crate) struct SessionWatches(Mutex<HashMap<RunId, Vec<(Index, AbortHandle)>>>);
 
-impl Watches {
+impl SessionWatches {
     /// Whether a run that is not decided has a session branch.
     pub(crate) fn has(&self, run: RunId) -> bool {
         self.0.lock().contains_key(&run)

@@ -20,7 +20,7 @@ use crate::{
         recovery::orphans,
         resources::{
             pace::Pace,
-            resource::{Place, Receiver, Resource},
+            resource::{MessageReceiver, Resource, ResourceIndex},
         },
         telemetry::metrics::Metrics,
         transactions::Transactions,
@@ -28,7 +28,7 @@ use crate::{
     ownership::Ownership,
 };
 
-pub(crate) type Resources = BTreeMap<String, Arc<Resource>>;
+pub(crate) type ResourceTable = BTreeMap<String, Arc<Resource>>;
 
 /// What later resources have in common with those of the start.
 pub(crate) struct Adding {
@@ -41,12 +41,12 @@ pub(crate) struct Adding {
 }
 
 /// A resource that is in no table, and has not connected.
-pub(crate) struct Unlisted {
+pub(crate) struct NewResource {
     pub(crate) name: String,
     pub(crate) participant: Arc<dyn Participant>,
     /// How many calls run at once, and how long each may take.
     pub(crate) calls: (usize, Duration),
-    pub(crate) receiver: Option<Receiver>,
+    pub(crate) receiver: Option<MessageReceiver>,
     pub(crate) service: ServiceSettings,
 }
 
@@ -54,7 +54,7 @@ pub(crate) struct Unlisted {
 /// nothing has happened.
 pub struct ResourceChange {
     transactions: Transactions,
-    new: Vec<(config::Resource, Unlisted, Option<Shard>)>,
+    new: Vec<(config::Resource, NewResource, Option<Shard>)>,
     headers: Vec<(Arc<dyn Participant>, Settings)>,
 }
 
@@ -64,7 +64,7 @@ impl Adding {
     }
 }
 
-impl Unlisted {
+impl NewResource {
     /// `broker` is given for a broker, with its destination for replies.
     pub(crate) fn open(
         settings: Settings,
@@ -83,16 +83,23 @@ impl Unlisted {
         let publisher = Arc::new(Publisher::open(settings, replies)?);
         let calls = (calls.0 * MESSAGES_PER_CONNECTION, calls.1);
         let participant = Arc::clone(&publisher) as _;
-        Ok(Self { name, participant, calls, receiver: Some(Receiver::Broker(publisher)), service })
+        Ok(Self {
+            name,
+            participant,
+            calls,
+            receiver: Some(MessageReceiver::Broker(publisher)),
+            service,
+        })
     }
 
     /// Puts it into a table. Returns whether it replaces another one of its name.
-    pub(crate) fn enter(self, all: &mut Resources, metrics: &Metrics, of: &Ownership) -> bool {
+    pub(crate) fn enter(self, all: &mut ResourceTable, metrics: &Metrics, of: &Ownership) -> bool {
         let Self { name, participant, calls, receiver, service } = self;
         let mut resource = Resource::new(name.clone(), participant, calls, metrics, of.clone());
         resource.receiver = receiver;
         (resource.responses, resource.pace) = (service.responses, Pace::new(service.interval));
-        resource.place = all.get(&name).map_or(Place::try_from(all.len()).ok(), |old| old.place);
+        resource.place =
+            all.get(&name).map_or(ResourceIndex::try_from(all.len()).ok(), |old| old.place);
         gates::share(&mut resource, all);
         all.insert(name, Arc::new(resource)).is_some()
     }
@@ -118,7 +125,7 @@ impl Transactions {
             }
             let shard = Shard::open(&settings, &inner.tasks)?;
             let broker = one.is_broker().then(|| one.replies.clone());
-            new.push((one.clone(), Unlisted::open(settings, broker, claimant)?, shard));
+            new.push((one.clone(), NewResource::open(settings, broker, claimant)?, shard));
         }
         if added.len() + new.len() > GROWTHS_MAX {
             return Err(format!("at most {GROWTHS_MAX} resources can be added without a restart"));
@@ -147,7 +154,7 @@ impl ResourceChange {
 
 async fn add(
     transactions: &Transactions,
-    new: Vec<(config::Resource, Unlisted, Option<Shard>)>,
+    new: Vec<(config::Resource, NewResource, Option<Shard>)>,
 ) -> bool {
     let inner = &transactions.coordinator().inner;
     let (configured, unlisted): (Vec<_>, Vec<_>) =
@@ -166,7 +173,7 @@ async fn add(
 /// Enters resources into the tables between two turns, so that no effect sees only a part of that.
 async fn list(
     inner: &Arc<Inner>,
-    unlisted: Vec<(Unlisted, Option<Shard>)>,
+    unlisted: Vec<(NewResource, Option<Shard>)>,
 ) -> Option<Vec<Arc<Resource>>> {
     let for_job = Arc::clone(inner);
     let listed = inner.ask(move |partition| {

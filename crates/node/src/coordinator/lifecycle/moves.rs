@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use crate::{
     coordinator::{
         Inner,
-        execution::{branches::TELL_WITHIN, calls::Waiting, line::Line},
+        execution::{branches::TELL_WITHIN, calls::QueuedCall, line::CallQueue},
         model::requests::Rejected,
         resources::resource::Resource,
     },
@@ -32,7 +32,7 @@ pub(crate) struct Moves(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    /// How many [`UnderWay`] each block has.
+    /// How many [`BlockGuard`] each block has.
     under_way: BTreeMap<u8, usize>,
     /// Since when each block is draining.
     draining_since: BTreeMap<u8, Instant>,
@@ -41,7 +41,7 @@ struct State {
     /// Since when each of them is quiet.
     quiet_since: BTreeMap<u8, Instant>,
     /// The calls of quiet blocks. They are made after all if their block is needed again.
-    parked: Vec<(Arc<Resource>, Waiting)>,
+    parked: Vec<(Arc<Resource>, QueuedCall)>,
     /// When each block left last. A call that was queued before then is its next holder's to make.
     left_at: BTreeMap<u8, Instant>,
     /// Since when each of these transactions keeps its block from leaving.
@@ -53,15 +53,15 @@ struct State {
 }
 
 /// Keeps a block from leaving until it is dropped.
-pub(crate) struct UnderWay {
+pub(crate) struct BlockGuard {
     state: Arc<Mutex<State>>,
     block: u8,
 }
 
 impl Moves {
-    fn enter(&self, state: &mut State, block: u8) -> UnderWay {
+    fn enter(&self, state: &mut State, block: u8) -> BlockGuard {
         *state.under_way.entry(block).or_default() += 1;
-        UnderWay { state: Arc::clone(&self.0), block }
+        BlockGuard { state: Arc::clone(&self.0), block }
     }
 
     /// Whether a transaction may have locks at the owner that this share has not heard of.
@@ -77,7 +77,7 @@ impl Moves {
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for BlockGuard {
     fn drop(&mut self) {
         self.state.lock().under_way.entry(self.block).and_modify(|count| *count -= 1);
     }
@@ -86,13 +86,13 @@ impl Drop for UnderWay {
 impl Inner {
     /// Keeps the block of a gid here, unless it has begun to leave already. So check that
     /// afterwards, or call this on the partition's thread.
-    pub(crate) fn under_way(&self, gid: &str) -> Option<UnderWay> {
+    pub(crate) fn under_way(&self, gid: &str) -> Option<BlockGuard> {
         self.members()?;
         Some(self.moves.enter(&mut self.moves.0.lock(), block(gid)))
     }
 
     /// Keeps the block of a new transaction here. It may have begun to leave while that waited.
-    pub(crate) fn begins_here(&self, gid: &str) -> Result<Option<UnderWay>, Rejected> {
+    pub(crate) fn begins_here(&self, gid: &str) -> Result<Option<BlockGuard>, Rejected> {
         let under_way = self.under_way(gid);
         if self.takes_new(gid) { Ok(under_way) } else { Err(Rejected::Stopping) }
     }
@@ -102,8 +102,8 @@ impl Inner {
     pub(crate) fn unless_moving(
         &self,
         resource: &Arc<Resource>,
-        call: Waiting,
-    ) -> Option<(Waiting, Option<UnderWay>)> {
+        call: QueuedCall,
+    ) -> Option<(QueuedCall, Option<BlockGuard>)> {
         let Some(members) = self.members() else { return Some((call, None)) };
         let (block, mut state) = (block(call.gid()), self.moves.0.lock());
         let has_left = state.left_at.get(&block).is_some_and(|at| call.since <= *at);
@@ -150,7 +150,7 @@ impl Inner {
             for (resource, mut call) in woken {
                 // This wait does not count against its time limit.
                 call.since = Instant::now();
-                Line::call(self, &resource, call);
+                CallQueue::call(self, &resource, call);
             }
         }
         idle

@@ -18,7 +18,7 @@ use handfast_runtime::Callers;
 use handfast_storage::{Collection, LogName, OpenError, Part, Restored};
 
 use super::{
-    adding::{Adding, Resources, Unlisted},
+    adding::{Adding, NewResource, ResourceTable},
     moves,
 };
 use crate::{
@@ -33,17 +33,17 @@ use crate::{
             cuts,
             deadlocks::Deadlocks,
             gates, locking,
-            serial::{self, Serial},
+            serial::{self, DatabaseLocks},
             sessions,
         },
         model::growing::Growing,
         recovery::{ended, health, lost, orphans, reconcile, strays},
         resources::event_store,
         runs::{
-            callers::{self, RecordedRequests, Results},
+            callers::{self, RecordedRequests, ReturnedRows},
             loss::Loss,
-            sleep,
-            table::Runs,
+            sleep::{self, OpenAtLoad},
+            table::RunTable,
         },
         telemetry::{metrics::Metrics, spans::Spans, troubles::Troubles},
     },
@@ -275,7 +275,7 @@ impl Coordinator {
         let Parts { log, locks, configured, tasks, ownership, .. } = parts;
         let (cluster, reader, metrics) = (log.cluster().clone(), log.reader(), Metrics::new());
         let loss = Loss::new(log.accepted_loss(), log.held()?, parts.hold);
-        let runs = Runs::new(log.epoch(), (parts.open_max, parts.waiting_max), &ownership);
+        let runs = RunTable::new(log.epoch(), (parts.open_max, parts.waiting_max), &ownership);
         let protocols = Protocols::new(parts.paxos_acceptors, &configured, &tasks);
         let protocols = protocols.map_err(StartError::Resource)?;
         let adding = Adding::new(start_of(&*log), parts.recovery_interval);
@@ -294,7 +294,7 @@ impl Coordinator {
             cluster,
             callers: Callers::default(),
             recorded: RecordedRequests::default(),
-            results: Results::default(),
+            results: ReturnedRows::default(),
             reads: Arc::new(tokio::sync::Semaphore::new(READS_MAX)),
             runs,
             moves: moves::Moves::default(),
@@ -303,16 +303,16 @@ impl Coordinator {
             admission: Admission::default(),
             deadlocks: Deadlocks::default(),
             cuts: cuts::Cuts::default(),
-            watched: gates::Watched::default(),
-            serial: Serial::new(&resources, &recovered.partition),
-            sessions: sessions::Watches::default(),
+            watched: gates::UnappliedCommits::default(),
+            serial: DatabaseLocks::new(&resources, &recovered.partition),
+            sessions: sessions::SessionWatches::default(),
             resources: Growing::new(resources),
             adding,
             protocols,
             reader,
             servers: reconcile::Servers::new(),
             health: health::Health::default(),
-            strangers: lost::Strangers::default(),
+            strangers: lost::OtherClusters::default(),
             strays: strays::Strays::default(),
             ended: ended::Ended::default(),
             troubles,
@@ -366,11 +366,11 @@ fn start_of(log: &dyn NodeLog) -> Start {
 /// One with damaged records is reported and does not continue.
 fn recover(
     mut log: Box<dyn NodeLog>,
-    (runs, locks, loss): (&Runs, Option<&Locks>, &Loss),
+    (runs, locks, loss): (&RunTable, Option<&Locks>, &Loss),
     tasks: &Tasks,
     metrics: &Metrics,
-) -> Result<(Recovered<Transaction>, sleep::Found), LogError> {
-    let mut found = sleep::Found::read(|visit| log.visit_open(visit), runs, loss)?;
+) -> Result<(Recovered<Transaction>, OpenAtLoad), LogError> {
+    let mut found = OpenAtLoad::read(|visit| log.visit_open(visit), runs, loss)?;
     let first = found.take_first();
     let recovered = Recovered::<Transaction>::open_only(log, &first, runs.clock.clone(), tasks)?;
     if let Some(locks) = locks {
@@ -393,15 +393,15 @@ fn open_resources(
     claimant: &Claimant,
     metrics: &Metrics,
     ownership: &Ownership,
-) -> Result<Resources, StartError> {
-    let mut resources = Resources::new();
-    let mut add = |one: Unlisted| one.enter(&mut resources, metrics, ownership);
+) -> Result<ResourceTable, StartError> {
+    let mut resources = ResourceTable::new();
+    let mut add = |one: NewResource| one.enter(&mut resources, metrics, ownership);
     if let Some(store) = event_store::resource(events, cluster, ownership) {
         add(store);
     }
     for one in configured {
         let broker = brokers.remove(&one.name);
-        let hides = add(Unlisted::open(one, broker, claimant).map_err(StartError::Resource)?);
+        let hides = add(NewResource::open(one, broker, claimant).map_err(StartError::Resource)?);
         if hides {
             tracing::warn!(
                 "the configured resource `{EVENTS}` hides the event store of this node: no \
@@ -415,7 +415,7 @@ fn open_resources(
         };
         check_name(&name).map_err(|why| refuse(&why.to_string()))?;
         let (calls, service) = (GIVEN_CALLS, Default::default());
-        if add(Unlisted { name: name.clone(), participant, calls, receiver: None, service }) {
+        if add(NewResource { name: name.clone(), participant, calls, receiver: None, service }) {
             return Err(refuse("another resource has this name"));
         }
     }

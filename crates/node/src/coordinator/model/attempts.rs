@@ -8,7 +8,7 @@ use std::{num::NonZeroU32, time::Duration};
 use handfast_core::transaction::Index;
 use handfast_runtime::now_ms;
 
-use crate::coordinator::telemetry::metrics::Call;
+use crate::coordinator::telemetry::metrics::CallKind;
 
 /// Most attempts that are kept for one run; older ones are forgotten.
 const ATTEMPTS_MAX: usize = 32;
@@ -24,7 +24,7 @@ pub(crate) struct Attempt {
     /// Which branch.
     pub(crate) branch: Index,
     /// The kind of call.
-    pub(crate) call: Call,
+    pub(crate) call: CallKind,
     /// When, in ms since 1970.
     pub(crate) at_ms: u64,
     /// One more than the milliseconds until the answer; `None` until there is one.
@@ -48,7 +48,7 @@ pub(crate) struct Attempts(Box<[Attempt]>);
 
 impl Attempts {
     /// `open` is the number of open runs.
-    pub(crate) fn asked(&mut self, branch: Index, call: Call, open: usize) {
+    pub(crate) fn asked(&mut self, branch: Index, call: CallKind, open: usize) {
         let most = if open > MANY { ATTEMPTS_OF_MANY } else { ATTEMPTS_MAX };
         let mut all = std::mem::take(&mut self.0).into_vec();
         all.drain(..(all.len() + 1).saturating_sub(most));
@@ -62,7 +62,7 @@ impl Attempts {
     pub(crate) fn answered(
         &mut self,
         branch: Index,
-        call: Call,
+        call: CallKind,
         took: Duration,
         fault: Option<&str>,
     ) {
@@ -83,7 +83,7 @@ impl Attempts {
     }
 
     /// The kind and the HTTP status of the last answered attempt of a branch, if that has failed.
-    pub(crate) fn last_status(&self, branch: Index) -> Option<(Call, u16)> {
+    pub(crate) fn last_status(&self, branch: Index) -> Option<(CallKind, u16)> {
         let last = self.0.iter().rfind(|one| one.branch == branch && one.took.is_some())?;
         (last.status > 0).then_some((last.call, last.status))
     }
@@ -105,12 +105,12 @@ mod tests {
     fn the_newest_attempts_are_remembered_with_their_answers() {
         let mut attempts = Attempts::default();
         for branch in 0..=ATTEMPTS_MAX as u8 {
-            attempts.asked(branch, Call::Do, 1);
+            attempts.asked(branch, CallKind::Do, 1);
         }
         let long = "é".repeat(ANSWER_BYTES_MAX);
-        attempts.answered(1, Call::Do, Duration::from_millis(7), Some(&long));
-        attempts.answered(1, Call::Do, Duration::from_millis(9), None);
-        attempts.answered(2, Call::Undo, Duration::ZERO, None);
+        attempts.answered(1, CallKind::Do, Duration::from_millis(7), Some(&long));
+        attempts.answered(1, CallKind::Do, Duration::from_millis(9), None);
+        attempts.answered(2, CallKind::Undo, Duration::ZERO, None);
         let all = attempts.all();
         assert_eq!((all.len(), all[0].branch, all[0].took_ms()), (ATTEMPTS_MAX, 1, Some(7)));
         assert_eq!(all[0].answer.as_deref(), Some(&long[..ANSWER_BYTES_MAX]));
@@ -121,9 +121,9 @@ mod tests {
     fn of_many_runs_less_is_remembered() {
         let mut attempts = Attempts::default();
         for branch in 0..ATTEMPTS_MAX as u8 {
-            attempts.asked(branch, Call::Do, MANY);
+            attempts.asked(branch, CallKind::Do, MANY);
         }
-        attempts.asked(99, Call::Do, MANY + 1);
+        attempts.asked(99, CallKind::Do, MANY + 1);
         let branches: Vec<_> = attempts.all().iter().map(|attempt| attempt.branch).collect();
         assert_eq!(branches, [99]);
     }

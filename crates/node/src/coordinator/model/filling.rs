@@ -20,7 +20,7 @@ use handfast_saga::WAIT_MS_MAX;
 pub(crate) use self::responses::{other_values, with_first_response};
 use super::trace_id::traceparent;
 use crate::{
-    coordinator::execution::{calls::missing, publishing},
+    coordinator::execution::{calls::missing_output, publishing},
     events::BranchWork,
     host::Partition,
     template,
@@ -130,7 +130,7 @@ impl Filling {
 
     /// A short text, with its templates filled in.
     pub(crate) fn text(&self, text: &str) -> Result<String, Refusal> {
-        template::text(text, &self.plan.terms.input, &self.outputs).map_err(missing)
+        template::text(text, &self.plan.terms.input, &self.outputs).map_err(missing_output)
     }
 
     /// The header that says how much later an undo may come, because the run waits. A barrier that
@@ -194,12 +194,13 @@ impl Filling {
             self.check_later_calls(branch)?;
         }
         let call = self.template(verb, branch);
-        let call = call.ok_or_else(|| missing("the plan has no such call".into()))?;
+        let call = call.ok_or_else(|| missing_output("the plan has no such call".into()))?;
         if let Some(sql) = call.sql.clone() {
             let sql = Some(self.sql(*sql, as_texts)?.into());
             return Ok(plan::Call { sql, ..plan::Call::default() });
         }
-        template::render(call, &self.plan.terms.input, &self.outputs_for(branch)).map_err(missing)
+        template::render(call, &self.plan.terms.input, &self.outputs_for(branch))
+            .map_err(missing_output)
     }
 
     /// The output to record for the answer of a branch.
@@ -239,7 +240,7 @@ impl Filling {
             template::fill_events(&mut append.events, &self.plan.terms.input, &self.outputs)?;
             serde_json::to_string(&append).map_err(said)
         };
-        filled().map_err(missing)
+        filled().map_err(missing_output)
     }
 
     /// The statements, with the outputs of other branches as parameters.
@@ -254,7 +255,7 @@ impl Filling {
             })
         };
         let values = (&*self.plan.terms.input, &*self.outputs);
-        template::fill_from_rows(&mut sql, values, as_texts, has_rows).map_err(missing)?;
+        template::fill_from_rows(&mut sql, values, as_texts, has_rows).map_err(missing_output)?;
         Ok(sql)
     }
 

@@ -20,7 +20,7 @@ use handfast_core::{
 use handfast_wire as wire;
 
 use super::requests::Rejected;
-use crate::coordinator::{execution::waits::add_turn, isolation::admission::Queued};
+use crate::coordinator::{execution::waits::add_turn, isolation::admission::QueuedTransaction};
 pub(crate) use branch::add_calls;
 pub(crate) use later::later;
 pub(crate) use timeline::{add_attempts, add_timeline, dry_record};
@@ -37,7 +37,10 @@ pub(crate) fn recorded(gid: &str) -> wire::Transaction {
 }
 
 /// A transaction that waits for its turn. Its branches have no ids yet.
-pub(crate) fn queued(gid: &str, Queued { branches, waits_for }: Queued) -> wire::Transaction {
+pub(crate) fn queued(
+    gid: &str,
+    QueuedTransaction { branches, waits_for }: QueuedTransaction,
+) -> wire::Transaction {
     let blocked = waits_for.as_ref().map(|(at, _)| usize::from(*at));
     let branch = |(at, (name, resource)): (usize, &(String, String))| {
         let state = if blocked == Some(at) { BranchState::Working } else { BranchState::Waiting };

@@ -43,7 +43,7 @@ pub(crate) struct Ended {
 }
 
 /// The runs that one search answers for.
-pub(crate) struct Reach {
+pub(crate) struct SearchRange {
     /// The newest run of this node.
     last: RunId,
     /// Where shares work: the newest epoch that the store has given out.
@@ -52,7 +52,7 @@ pub(crate) struct Reach {
     ended: Option<Arc<Map>>,
 }
 
-impl Reach {
+impl SearchRange {
     /// For branches that were listed before this call.
     pub(crate) async fn of(inner: &Inner, found: &InDoubt) -> Result<Self, Problem> {
         let Some(members) = inner.members() else {
@@ -219,13 +219,13 @@ mod tests {
     fn each_run_has_at_most_one_judge_and_none_while_another_share_lives() {
         let share = |epoch| Share { number: 1, epoch, blocks: Blocks::NONE, is_leaving: false };
         let map = Arc::new(Map { version: 1, last_epoch: 7, shares: vec![share(3), share(7)] });
-        let reach = |epoch, ended| Reach {
+        let reach = |epoch, ended| SearchRange {
             last: RunId { epoch, number: 100 },
             last_epoch: Some(map.last_epoch),
             ended,
         };
         let all = [reach(3, None), reach(7, None), reach(5, Some(Arc::clone(&map)))];
-        let those = |run, is: fn(&Reach, RunId) -> bool| {
+        let those = |run, is: fn(&SearchRange, RunId) -> bool| {
             Vec::from_iter(all.iter().filter(|one| is(one, run)).map(|one| one.last.epoch))
         };
         for (epoch, number, judges, alarmed) in [
@@ -237,7 +237,10 @@ mod tests {
             (8, 1, vec![], vec![3, 7, 5]),
         ] {
             let run = RunId { epoch, number };
-            assert_eq!((those(run, Reach::has), those(run, Reach::is_ahead)), (judges, alarmed));
+            assert_eq!(
+                (those(run, SearchRange::has), those(run, SearchRange::is_ahead)),
+                (judges, alarmed)
+            );
         }
     }
 }

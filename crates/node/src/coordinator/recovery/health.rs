@@ -32,10 +32,10 @@ const PRUNE_AFTER_MS: (u64, u64) = (300_000, 3_600_000);
 
 /// Results of the last searches and checks, by resource.
 #[derive(Default)]
-pub(crate) struct Health(Mutex<BTreeMap<String, Found>>);
+pub(crate) struct Health(Mutex<BTreeMap<String, ResourceStatus>>);
 
 #[derive(Default)]
-struct Found {
+struct ResourceStatus {
     searched_at_ms: u64,
     /// Our branches that were prepared, and since when, in ms since 1970.
     prepared: BTreeMap<BranchId, u64>,
@@ -91,7 +91,7 @@ impl Health {
         self.lock().entry(resource.into()).or_default().unfit = bad.map(|bad| bad.message.clone());
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Found>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, ResourceStatus>> {
         self.0.lock()
     }
 }

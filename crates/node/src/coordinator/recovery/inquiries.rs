@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ended::lives, orphans::gid_of};
 use crate::{
-    coordinator::{Coordinator, model::requests::Rejected, runs::callers::Wants},
+    coordinator::{Coordinator, model::requests::Rejected, runs::callers::ResponseDetail},
     members::{Call, To},
     problem::Problem,
 };
@@ -110,7 +110,7 @@ impl Coordinator {
         if inner.loss.is_unclear(Some(&gid), run) {
             return Err(Rejected::DecisionLost);
         }
-        let waiting = inner.callers.wait(Wants::Outcome);
+        let waiting = inner.callers.wait(ResponseDetail::Outcome);
         let input = Input::Inquired { request: waiting.request, run };
         inner.driver.try_send(Addressed { stream: gid, input, fresh: false })?;
         let told = inner.ownership.unless_down(waiting).await.flatten();

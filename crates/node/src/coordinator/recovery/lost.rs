@@ -260,15 +260,15 @@ async fn unknown(
 /// The branches of other clusters that were prepared at this start, by resource. If they stay so,
 /// they may be this node's own: a node on an empty directory begins a new cluster.
 #[derive(Default)]
-pub(crate) struct Strangers(Mutex<BTreeMap<String, AtStart>>);
+pub(crate) struct OtherClusters(Mutex<BTreeMap<String, PreparedAtStart>>);
 
 #[derive(Default)]
-struct AtStart {
+struct PreparedAtStart {
     branches: BTreeSet<BranchId>,
     is_logged: bool,
 }
 
-impl Strangers {
+impl OtherClusters {
     /// Handles the result of a search. A branch of a living node has ended by the second one.
     pub(crate) async fn searched(&self, inner: &Inner, resource: &Arc<Resource>, found: &InDoubt) {
         if inner.members().is_some_and(Members::is_share) {
@@ -282,7 +282,7 @@ impl Strangers {
                     0 => Some(BTreeSet::new()),
                     _ => prepared(inner, resource).await,
                 };
-                let first = branches.map(|branches| AtStart { branches, is_logged: false });
+                let first = branches.map(|branches| PreparedAtStart { branches, is_logged: false });
                 self.0.lock().extend(first.map(|first| (name.clone(), first)));
             }
             Some(true) => {

@@ -28,12 +28,12 @@ use handfast_participants::InDoubt;
 use handfast_runtime::TURN_MAX;
 
 use super::{
-    ended::{self, Reach, end_sessions},
+    ended::{self, SearchRange, end_sessions},
     health,
 };
 use crate::coordinator::{
     Inner, lifecycle::claims, model::requests::Rejected, resources::resource::Resource, runs::loss,
-    telemetry::metrics::Call,
+    telemetry::metrics::CallKind,
 };
 
 /// Time between the searches right after the start. A prepare that the dead node sent may arrive at
@@ -44,7 +44,7 @@ pub(super) const SOON: [Duration; 4] = [Duration::from_millis(500); 4];
 const FINISHED_AT_ONCE: usize = 64;
 
 /// A decision, and of each branch its proof and whether it is a session.
-type Told = (Decision, Vec<(Proof, bool)>);
+type LoggedDecision = (Decision, Vec<(Proof, bool)>);
 
 /// Claims the resources and lets effects leave. Then searches all resources, now and
 /// regularly, each on its own.
@@ -95,7 +95,7 @@ pub(crate) async fn search(inner: &Arc<Inner>, resource: &Arc<Resource>) {
         return;
     }
     forget_gone(inner, resource, failed, &prepared);
-    let Ok(reach) = Reach::of(inner, &prepared).await else { return };
+    let Ok(reach) = SearchRange::of(inner, &prepared).await else { return };
     inner.strays.take_out(inner, (resource, &reach), &mut prepared).await;
     health::searched(inner, resource, &prepared);
     inner.strangers.searched(inner, resource, &prepared).await;
@@ -169,7 +169,7 @@ fn leave_lost(
     inner: &Inner,
     resource: &Resource,
     runs: BTreeSet<RunId>,
-    decided: &mut BTreeMap<RunId, Option<Told>>,
+    decided: &mut BTreeMap<RunId, Option<LoggedDecision>>,
 ) {
     for run in runs.into_iter().filter(|run| inner.loss.is_before(*run)) {
         let is_unknown = !decided.contains_key(&run);
@@ -189,7 +189,10 @@ fn leave_lost(
 /// Finds branches that are prepared again although they had finished, while their transaction is
 /// still open because of others. A database that failed over or was restored has brought them back,
 /// and the machine would not call them again.
-async fn brought_back(inner: &Inner, listed: &Listed<BranchId>) -> Vec<(BranchId, Option<Told>)> {
+async fn brought_back(
+    inner: &Inner,
+    listed: &Listed<BranchId>,
+) -> Vec<(BranchId, Option<LoggedDecision>)> {
     let open = listed.iter().filter_map(|(branch, run)| {
         let gid = inner.runs.gid(run).filter(|gid| !inner.loss.holds(gid, run))?;
         Some((gid, branch.clone()))
@@ -219,7 +222,7 @@ async fn brought_back(inner: &Inner, listed: &Listed<BranchId>) -> Vec<(BranchId
 
 /// The decision that a branch has carried out; `None` if it has not, or if an operator has declared
 /// how it ended.
-fn told_before(saved: &Saved, live: &Live, branch: &BranchId) -> Option<Told> {
+fn told_before(saved: &Saved, live: &Live, branch: &BranchId) -> Option<LoggedDecision> {
     let known = saved.known.as_ref().filter(|known| known.run == branch.run)?;
     let fate = &known.branches.get(usize::from(branch.index))?.fate;
     let is_left_to_log = matches!(fate, Fate::Open | Fate::Applied);
@@ -229,7 +232,7 @@ fn told_before(saved: &Saved, live: &Live, branch: &BranchId) -> Option<Told> {
     told(known)
 }
 
-fn told(known: &Known) -> Option<Told> {
+fn told(known: &Known) -> Option<LoggedDecision> {
     let branches = (0..).zip(&known.branches);
     let proofs = branches.map(|(at, branch)| (branch.proof.clone(), known.is_session(at)));
     Some((known.decision.clone()?, proofs.collect()))
@@ -237,7 +240,12 @@ fn told(known: &Known) -> Option<Told> {
 
 /// Finishes an orphan by its decision, or rolls it back if there is none. Returns whether that
 /// succeeded.
-async fn finish(inner: &Inner, resource: &Resource, branch: BranchId, told: Option<Told>) -> bool {
+async fn finish(
+    inner: &Inner,
+    resource: &Resource,
+    branch: BranchId,
+    told: Option<LoggedDecision>,
+) -> bool {
     if !may_judge(inner, resource) {
         return false;
     }
@@ -248,13 +256,13 @@ async fn finish(inner: &Inner, resource: &Resource, branch: BranchId, told: Opti
     let (proof, is_session) = told.as_ref().map(|(_, own)| own.clone()).unwrap_or_default();
     let ack = match &told {
         Some((Decision::Commit, _)) => {
-            let _call = resource.calling(Call::Commit);
+            let _call = resource.calling(CallKind::Commit);
             tracing::warn!(%branch, "prepared again after its commit: was the server restored?");
             let commit = resource.participant.commit(branch.clone(), proof);
             inner.commit_again(resource, &branch, commit).await
         }
         Some((Decision::Abort(_), _)) | None => {
-            let _call = resource.calling(Call::Abort);
+            let _call = resource.calling(CallKind::Abort);
             resource.abort(branch.clone(), Proof::default(), is_session).await
         }
     };
@@ -292,7 +300,7 @@ pub(crate) async fn gid_of(inner: &Inner, run: RunId) -> Result<Option<Arc<str>>
 async fn decided(
     inner: &Inner,
     runs: BTreeSet<RunId>,
-) -> Result<BTreeMap<RunId, Option<Told>>, Rejected> {
+) -> Result<BTreeMap<RunId, Option<LoggedDecision>>, Rejected> {
     let recorded = inner.read(move |reader| {
         let mut recorded = BTreeMap::new();
         for run in runs {
@@ -328,7 +336,7 @@ pub(crate) fn known(entries: &[Entry]) -> Option<Known> {
 }
 
 /// The decision about a run, and the proofs of its branches.
-fn decision(run: RunId, entries: &[Entry]) -> Option<Told> {
+fn decision(run: RunId, entries: &[Entry]) -> Option<LoggedDecision> {
     told(&known(entries).filter(|known| known.run == run)?)
 }
 

@@ -148,7 +148,7 @@ async fn newest(
     resource: &Arc<Resource>,
     seen_at_ms: u64,
 ) -> Result<(usize, u64), Rejected> {
-    let (mut query, mut certain_ms) = (Query::default(), None);
+    let (mut query, mut certain_ms) = (PageQuery::default(), None);
     let (mut found, mut asked, mut empty_pages) = (0, 0, 0);
     loop {
         let page = compare(inner, resource, &query).await?;
@@ -171,7 +171,7 @@ async fn newest(
 
 /// Which transactions are compared, and how.
 #[derive(Clone, Default)]
-struct Query {
+struct PageQuery {
     /// Only what changed before this position.
     before: Option<Position>,
     /// Only what changed at this time or later, in ms since 1970.
@@ -181,7 +181,7 @@ struct Query {
 }
 
 /// The result of a page.
-struct Compared {
+struct ComparedPage {
     found: Vec<wire::Differing>,
     asked: u64,
     untold: u64,
@@ -192,7 +192,7 @@ struct Compared {
 
 /// A branch that is finished, as far as the node knows.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Ended {
+pub(crate) struct FinishedBranch {
     gid: String,
     run: RunId,
     branch: Index,
@@ -212,7 +212,7 @@ struct Difference {
 }
 
 /// A transaction of a page.
-struct Line {
+struct LoggedTransaction {
     gid: String,
     at_ms: u64,
     /// The recorded state; `None` if only memory knows the progress of the branches.
@@ -235,12 +235,12 @@ impl Coordinator {
         let before = wanted.after.as_ref().map(|after| {
             after.parse().map_err(|_| Rejected::WrongState(format!("`{after}` is no page")))
         });
-        let query = Query {
+        let query = PageQuery {
             before: before.transpose()?,
             since_ms: wanted.since_ms.unwrap_or_default(),
             is_dry: wanted.dry_run,
         };
-        let Compared { found, asked, untold, next, .. } =
+        let ComparedPage { found, asked, untold, next, .. } =
             compare(&self.inner, found, &query).await?;
         let next = next.map(|position| position.to_string());
         Ok(wire::Reconciled { dry_run: query.is_dry, asked, untold, found, next })
@@ -252,8 +252,8 @@ impl Coordinator {
 async fn compare(
     inner: &Arc<Inner>,
     resource: &Arc<Resource>,
-    query: &Query,
-) -> Result<Compared, Rejected> {
+    query: &PageQuery,
+) -> Result<ComparedPage, Rejected> {
     let (node, name, wanted) = (Arc::clone(inner), resource.name.clone(), query.clone());
     let read = inner.read(move |reader| page(reader, &name, &wanted, || node.is_stopping()));
     let (lines, next) = read.await?;
@@ -297,7 +297,7 @@ async fn compare(
             None => record(inner, &differences).await?,
         }
     }
-    Ok(Compared { asked: marks.len() as u64, untold, found, changed_ms, next })
+    Ok(ComparedPage { asked: marks.len() as u64, untold, found, changed_ms, next })
 }
 
 /// Returns when the partition has taken them, so that a list of mixed transactions shows them.
@@ -317,9 +317,9 @@ async fn record(inner: &Inner, differences: &[Difference]) -> Result<(), Rejecte
 fn page(
     reader: &dyn LogReader,
     resource: &str,
-    query: &Query,
+    query: &PageQuery,
     is_stopping: impl Fn() -> bool,
-) -> Result<(Vec<Line>, Option<Position>), LogError> {
+) -> Result<(Vec<LoggedTransaction>, Option<Position>), LogError> {
     let label = Some(resource.to_owned());
     let wanted = ListQuery { label, before: query.before, limit: PAGE, ..ListQuery::default() };
     let page = reader.list(&wanted)?;
@@ -337,7 +337,7 @@ fn page(
             Some(saved)
         };
         let saved = if line.open { None } else { read() };
-        Line { gid: line.name, at_ms: line.changed_at_ms, saved }
+        LoggedTransaction { gid: line.name, at_ms: line.changed_at_ms, saved }
     };
     let lines = lines.take_while(|_| !is_stopping());
     Ok((lines.map(line).collect(), page.next.filter(|_| !is_last)))
@@ -347,8 +347,8 @@ fn page(
 async fn ended(
     inner: &Arc<Inner>,
     resource: &str,
-    lines: Vec<Line>,
-) -> Result<Vec<Ended>, Rejected> {
+    lines: Vec<LoggedTransaction>,
+) -> Result<Vec<FinishedBranch>, Rejected> {
     let mut all = Vec::new();
     let (closed, open): (Vec<_>, Vec<_>) = lines.into_iter().partition(|line| line.saved.is_some());
     for line in closed {
@@ -370,7 +370,7 @@ async fn ended_in_memory(
     inner: &Inner,
     resource: &str,
     open: &[(String, u64)],
-) -> Result<Vec<Ended>, Rejected> {
+) -> Result<Vec<FinishedBranch>, Rejected> {
     let mut all = Vec::new();
     for some in open.chunks(TURN_MAX) {
         let (some, name) = (some.to_vec(), resource.to_owned());
@@ -388,12 +388,17 @@ async fn ended_in_memory(
     Ok(all)
 }
 
-fn ended_of(known: &Known, live: &Live, resource: &str, (gid, at_ms): (&str, u64)) -> Vec<Ended> {
+fn ended_of(
+    known: &Known,
+    live: &Live,
+    resource: &str,
+    (gid, at_ms): (&str, u64),
+) -> Vec<FinishedBranch> {
     let here = (0..)
         .zip(&known.branches)
         .filter(|(at, branch)| branch.resource == resource && !known.is_called(*at));
     let ended = here.filter_map(|(at, branch)| {
-        Some(Ended {
+        Some(FinishedBranch {
             gid: gid.into(),
             run: known.run,
             branch: at,

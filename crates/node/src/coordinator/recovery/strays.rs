@@ -15,7 +15,7 @@ use handfast_participants::{Finding, InDoubt, Level, Preparer, Unreachable};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use super::ended::Reach;
+use super::ended::SearchRange;
 use crate::coordinator::{Inner, resources::resource::Resource};
 
 /// Most time for a resource to tell who prepared a branch.
@@ -34,7 +34,7 @@ impl Strays {
     pub(crate) async fn take_out(
         &self,
         inner: &Inner,
-        (resource, reach): (&Resource, &Reach),
+        (resource, reach): (&Resource, &SearchRange),
         found: &mut InDoubt,
     ) {
         let name = &resource.name;

@@ -5,9 +5,9 @@ use std::{sync::Arc, time::Duration};
 use handfast_core::id::Cluster;
 use handfast_participants::Participant;
 
-use super::resource::{Receiver, Resource};
+use super::resource::{MessageReceiver, Resource};
 use crate::{
-    coordinator::{Coordinator, lifecycle::adding::Unlisted},
+    coordinator::{Coordinator, lifecycle::adding::NewResource},
     events::{AskEvents, ChangeEvents, EVENTS, EventStore, Events, RemoteStore},
     members::Call,
     ownership::Ownership,
@@ -22,19 +22,19 @@ pub(crate) fn resource(
     events: Option<Events>,
     cluster: Cluster,
     ownership: &Ownership,
-) -> Option<Unlisted> {
+) -> Option<NewResource> {
     let (participant, receiver): (Arc<dyn Participant>, _) = match events {
         Some(events) => {
-            (Arc::new(EventStore::new(events.clone(), cluster)), Receiver::Store(events))
+            (Arc::new(EventStore::new(events.clone(), cluster)), MessageReceiver::Store(events))
         }
         None => {
             let (members, epoch) = (ownership.members()?.clone(), ownership.epoch()?.number);
             let store = RemoteStore { members, epoch };
-            (Arc::new(store.clone()), Receiver::RemoteStore(store))
+            (Arc::new(store.clone()), MessageReceiver::RemoteStore(store))
         }
     };
     let (receiver, service) = (Some(receiver), Default::default());
-    Some(Unlisted { name: EVENTS.into(), participant, calls: CALLS, receiver, service })
+    Some(NewResource { name: EVENTS.into(), participant, calls: CALLS, receiver, service })
 }
 
 impl Coordinator {
@@ -60,7 +60,7 @@ impl Coordinator {
 
     fn own_store(&self) -> Result<(&Resource, &Events), Problem> {
         match self.inner.resources.get(EVENTS).map(|it| (it, &it.receiver)) {
-            Some((resource, Some(Receiver::Store(events)))) => Ok((resource, events)),
+            Some((resource, Some(MessageReceiver::Store(events)))) => Ok((resource, events)),
             _ => {
                 let detail = format!("at the owner, the resource `{EVENTS}` hides the event store");
                 let cure = "Give all nodes the same resources.";

@@ -28,10 +28,10 @@ use crate::{
     brokers::Publisher,
     coordinator::{
         Inner,
-        execution::{line::Line, ordered::OrderedQueues},
+        execution::{line::CallQueue, ordered::OrderedQueues},
         isolation::gates::Gate,
         recovery::orphans,
-        telemetry::metrics::{Call, Metrics, Times},
+        telemetry::metrics::{CallKind, Metrics, ResourceMetrics},
     },
     events::Events,
     ownership::Ownership,
@@ -51,19 +51,19 @@ const STALE_AFTER: Duration = Duration::from_secs(12);
 const CLAIM_FRESH: Duration = Duration::from_secs(1);
 
 /// The index of a resource among all of them. It takes less memory than the name.
-pub(crate) type Place = u16;
+pub(crate) type ResourceIndex = u16;
 
 pub(crate) struct Resource {
     pub(crate) name: String,
     /// It stays when others are added. `None` if there are too many.
-    pub(crate) place: Option<Place>,
+    pub(crate) place: Option<ResourceIndex>,
     pub(crate) participant: Arc<dyn Participant>,
     /// What its participant can do.
     pub(crate) can: Capabilities,
     /// What takes its messages, if it is a broker or the event store.
-    pub(crate) receiver: Option<Receiver>,
+    pub(crate) receiver: Option<MessageReceiver>,
     calls: AtomicU64,
-    times: Times,
+    times: ResourceMetrics,
     /// Most time for one call to a service.
     pub(crate) call_within: Duration,
     /// The rules for the responses of a service.
@@ -73,7 +73,7 @@ pub(crate) struct Resource {
     /// When it was last counted whether it has a backlog, and the result.
     pub(crate) backlog: Mutex<Option<(Instant, bool)>>,
     /// Limits how many calls or SQL steps run at once.
-    pub(crate) line: Line,
+    pub(crate) line: CallQueue,
     /// Its ordered deliveries.
     pub(crate) ordered: OrderedQueues,
     /// Keeps its commits and snapshots apart.
@@ -86,12 +86,12 @@ pub(crate) struct Resource {
     ownership: Ownership,
     /// Held during a claim, so that only one claim runs at a time.
     claiming: tokio::sync::Mutex<()>,
-    seen: Mutex<Seen>,
-    whole: part::Whole,
+    seen: Mutex<ProbedState>,
+    whole: part::ClusterLimits,
 }
 
 /// What is asked before the decision whether it would take a message.
-pub(crate) enum Receiver {
+pub(crate) enum MessageReceiver {
     Broker(Arc<Publisher>),
     Store(Events),
     /// The event store, as a share reaches it.
@@ -100,7 +100,7 @@ pub(crate) enum Receiver {
 
 /// The last known state.
 #[derive(Default)]
-struct Seen {
+struct ProbedState {
     scanned_at_ms: Option<u64>,
     /// When it was last claimed with success.
     claimed: Option<Instant>,
@@ -116,7 +116,7 @@ struct Seen {
     read_only: bool,
 }
 
-impl Seen {
+impl ProbedState {
     fn is_claimed(&self, within: Duration) -> bool {
         self.claimed.is_some_and(|claimed| claimed.elapsed() < within)
     }
@@ -131,7 +131,7 @@ impl Seen {
 }
 
 /// Whether a resource takes part in commit protocols.
-pub(crate) enum Speaks {
+pub(crate) enum ProtocolSupport {
     /// It does.
     Yes,
     /// It does not, and why.
@@ -144,20 +144,20 @@ pub(crate) enum Speaks {
 }
 
 /// A call that runs.
-pub(crate) struct Calling<'a> {
+pub(crate) struct TimedCall<'a> {
     calls: &'a AtomicU64,
     times: Option<&'a Histogram>,
     since: Instant,
 }
 
-impl Calling<'_> {
+impl TimedCall<'_> {
     /// How long it has been running.
     pub(crate) fn took(&self) -> Duration {
         self.since.elapsed()
     }
 }
 
-impl Drop for Calling<'_> {
+impl Drop for TimedCall<'_> {
     fn drop(&mut self) {
         if let Some(times) = self.times {
             times.observe(self.since.elapsed().as_secs_f64());
@@ -167,7 +167,7 @@ impl Drop for Calling<'_> {
 }
 
 impl Inner {
-    pub(crate) fn place_of(&self, resource: &str) -> Option<Place> {
+    pub(crate) fn place_of(&self, resource: &str) -> Option<ResourceIndex> {
         self.resources.get(resource)?.place
     }
 }
@@ -185,7 +185,7 @@ impl Resource {
     ) -> Self {
         let can = participant.capabilities();
         let branches = participant.capacity().map_or(usize::MAX, |capacity| capacity.branches);
-        let whole = part::Whole::new(calls_max, branches);
+        let whole = part::ClusterLimits::new(calls_max, branches);
         let (calls_max, call_within) = match participant.capacity() {
             // Its statements have timeouts of their own.
             Some(capacity) if can.takes_sql_steps => {
@@ -207,7 +207,7 @@ impl Resource {
             responses: Responses::default(),
             pace: Pace::new(None),
             backlog: Mutex::default(),
-            line: Line::new(calls_max),
+            line: CallQueue::new(calls_max),
             ordered: OrderedQueues::default(),
             gate: Arc::default(),
             calls: AtomicU64::new(0),
@@ -226,15 +226,15 @@ impl Resource {
     }
 
     /// Counts and times a call, until the returned value is dropped.
-    pub(crate) fn calling(&self, call: Call) -> Calling<'_> {
+    pub(crate) fn calling(&self, call: CallKind) -> TimedCall<'_> {
         self.calls.fetch_add(1, Ordering::Relaxed);
-        Calling { calls: &self.calls, times: self.times.of(call), since: Instant::now() }
+        TimedCall { calls: &self.calls, times: self.times.of(call), since: Instant::now() }
     }
 
     /// Counts a call that another node times, until the returned value is dropped.
-    pub(crate) fn working(&self) -> Calling<'_> {
+    pub(crate) fn working(&self) -> TimedCall<'_> {
         self.calls.fetch_add(1, Ordering::Relaxed);
-        Calling { calls: &self.calls, times: None, since: Instant::now() }
+        TimedCall { calls: &self.calls, times: None, since: Instant::now() }
     }
 
     /// Whether a branch is being prepared or finished there. SQL steps do not count.
@@ -300,23 +300,25 @@ impl Resource {
     /// Whether a call should claim the resource first. If it is down, only the probe claims it:
     /// otherwise each call would wait for a server that hangs.
     fn lacks_claim(&self) -> bool {
-        let lacks = |seen: &Seen| !seen.is_down && !seen.is_claimed(STALE_AFTER);
+        let lacks = |seen: &ProbedState| !seen.is_down && !seen.is_claimed(STALE_AFTER);
         lacks(&self.seen()) && self.ownership.why_kept_off(&self.name).is_none()
     }
 
     /// Whether it can take part in a commit protocol. While a resource is down, its last known
     /// answer counts.
-    pub(crate) fn speaks_with_peers(&self) -> Speaks {
+    pub(crate) fn speaks_with_peers(&self) -> ProtocolSupport {
         let (name, kind, seen) = (&self.name, self.participant.kind(), self.seen());
         match &seen.peer {
-            Some(peer) if peer == name => Speaks::Yes,
-            Some(peer) => Speaks::No(format!(
+            Some(peer) if peer == name => ProtocolSupport::Yes,
+            Some(peer) => ProtocolSupport::No(format!(
                 "resource `{name}` is the shard `{peer}`: give both the same name"
             )),
             None if self.can.may_have_peers && seen.scanned_at_ms.is_none() => {
-                Speaks::NotKnown { is_down: seen.is_down }
+                ProtocolSupport::NotKnown { is_down: seen.is_down }
             }
-            None => Speaks::No(format!("resource `{name}` ({kind}) has no peers to finish with")),
+            None => ProtocolSupport::No(format!(
+                "resource `{name}` ({kind}) has no peers to finish with"
+            )),
         }
     }
 
@@ -443,7 +445,7 @@ impl Resource {
         }
     }
 
-    fn seen(&self) -> MutexGuard<'_, Seen> {
+    fn seen(&self) -> MutexGuard<'_, ProbedState> {
         self.seen.lock()
     }
 }

@@ -25,7 +25,7 @@ use crate::{
 
 /// What a caller needs besides the machine's answer.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Wants {
+pub(crate) enum ResponseDetail {
     /// Nothing.
     Answer,
     /// The state of the branches, if the transaction has a plan. The answer implies all else.
@@ -35,21 +35,21 @@ pub(crate) enum Wants {
 }
 
 /// The answer to a caller, or why the machine was not asked.
-pub(crate) type Answered = Result<Told, Rejected>;
+pub(crate) type CallerResult = Result<MachineResponse, Rejected>;
 
 /// The machine's answer, and the state of the transaction at that time, if the caller needs it.
-pub(crate) struct Told {
+pub(crate) struct MachineResponse {
     pub(crate) answer: Answer,
-    pub(crate) known: Option<Box<Shown>>,
+    pub(crate) known: Option<Box<ViewWithAttempts>>,
 }
 
 /// A transaction as users see it, still without its timeline.
-pub(crate) struct Shown {
+pub(crate) struct ViewWithAttempts {
     pub(crate) view: wire::Transaction,
     pub(crate) attempts: Vec<Attempt>,
 }
 
-impl Shown {
+impl ViewWithAttempts {
     /// Adds the timeline; `entries` are the records of the transaction.
     pub(crate) fn with_timeline(self, entries: &[Entry]) -> wire::Transaction {
         let Self { mut view, attempts } = self;
@@ -112,24 +112,24 @@ type RowsByRun = HashMap<RunId, BTreeMap<Index, Vec<Rows>>>;
 /// Rows that branches have returned, for callers that still wait. The key is the first run of the
 /// transaction; rows of a later run replace those of an earlier one.
 #[derive(Clone, Default)]
-pub(crate) struct Results(Arc<Mutex<RowsByRun>>);
+pub(crate) struct ReturnedRows(Arc<Mutex<RowsByRun>>);
 
 /// The rows of one transaction. They are removed when this is dropped.
-pub(crate) struct Collected {
+pub(crate) struct CollectedRows {
     run: RunId,
-    results: Results,
+    results: ReturnedRows,
 }
 
-impl Results {
+impl ReturnedRows {
     /// Collects the rows that the branches of this run, and of its later runs, return.
-    pub(crate) fn collect(&self, run: RunId) -> Collected {
+    pub(crate) fn collect(&self, run: RunId) -> CollectedRows {
         self.lock().insert(run, BTreeMap::new());
-        Collected { run, results: self.clone() }
+        CollectedRows { run, results: self.clone() }
     }
 
     pub(crate) fn keep(&self, run: RunId, branch: Index, rows: Vec<Rows>) {
         if !rows.is_empty()
-            && let Some(results) = self.lock().get_mut(&first(run))
+            && let Some(results) = self.lock().get_mut(&first_run_id(run))
         {
             results.insert(branch, rows);
         }
@@ -140,7 +140,7 @@ impl Results {
     }
 }
 
-impl Collected {
+impl CollectedRows {
     /// The rows, by the branches' `names`.
     pub(crate) fn take(self, names: &[String]) -> BTreeMap<String, Vec<wire::ResultSet>> {
         let rows = self.results.lock().remove(&self.run).unwrap_or_default();
@@ -152,7 +152,7 @@ impl Collected {
     }
 }
 
-impl Drop for Collected {
+impl Drop for CollectedRows {
     fn drop(&mut self) {
         self.results.lock().remove(&self.run);
     }
@@ -192,6 +192,6 @@ pub(crate) fn refuse(inner: &Inner, refused: Vec<Refused<Transaction>>) {
 }
 
 /// The first run id of the transaction that has this run.
-pub(crate) fn first(run: RunId) -> RunId {
+pub(crate) fn first_run_id(run: RunId) -> RunId {
     RunId { number: run.number - run.number % RunId::RESERVED, ..run }
 }

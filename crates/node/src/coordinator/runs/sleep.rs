@@ -16,7 +16,7 @@ use handfast_core::{
 use handfast_log::{Line, LogError};
 use handfast_runtime::{Armed, NotTaken};
 
-use super::{loss::Loss, table::Runs};
+use super::{loss::Loss, table::RunTable};
 use crate::{
     coordinator::{
         Coordinator, Inner,
@@ -38,18 +38,18 @@ const AGAIN: Duration = Duration::from_millis(5);
 const NUDGE: Timer = Timer::Deadline(RunId { epoch: 0, number: 0 });
 
 /// The open transactions of a log.
-pub(crate) struct Found {
+pub(crate) struct OpenAtLoad {
     /// Those to load now.
     pub(crate) first: Vec<Line>,
     /// The gids of those that sleep, the latest to wake first.
     pub(crate) later: Vec<Arc<str>>,
 }
 
-impl Found {
+impl OpenAtLoad {
     /// Reads the labels, and adds the runs that sleep to `runs`. [`load`] must follow.
     pub(crate) fn read(
         visit_open: impl FnOnce(&mut dyn FnMut(Line)) -> Result<(), LogError>,
-        runs: &Runs,
+        runs: &RunTable,
         loss: &Loss,
     ) -> Result<Self, LogError> {
         runs.loading.fetch_add(1, Ordering::AcqRel);
@@ -73,7 +73,7 @@ impl Found {
     }
 
     /// Restores since when transactions of an earlier process fail, and are in doubt.
-    pub(crate) fn date(&self, of: Blocks, runs: &Runs, troubles: &Troubles) {
+    pub(crate) fn date(&self, of: Blocks, runs: &RunTable, troubles: &Troubles) {
         for line in self.first.iter().filter(|line| of.holds(&line.name)) {
             troubles.date(&line.name, line.changed_at_ms);
             let is_decided = matches!(&*line.state, "deciding" | "committing" | "aborting");

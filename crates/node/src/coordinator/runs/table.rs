@@ -32,15 +32,15 @@ use crate::{
             attempts::{Attempt, Attempts},
             requests::Begin,
         },
-        resources::resource::Place,
-        telemetry::metrics::{Call, Outcome},
+        resources::resource::ResourceIndex,
+        telemetry::metrics::{CallKind, Outcome},
     },
     host,
     ownership::Ownership,
 };
 
 /// Open runs. Bounded: with `open_max` of them that never waited, a new one is refused.
-pub(crate) struct Runs {
+pub(crate) struct RunTable {
     /// The epoch of this start of the node.
     pub(crate) epoch: u32,
     last: AtomicU64,
@@ -56,7 +56,7 @@ pub(crate) struct Runs {
 /// No run is in both maps.
 #[derive(Default)]
 struct Table {
-    awake: HashMap<RunId, Open, RandomState>,
+    awake: HashMap<RunId, OpenRun, RandomState>,
     /// How many of `awake` have waited.
     waited: usize,
     asleep: BTreeMap<RunId, Sleeper>,
@@ -65,7 +65,7 @@ struct Table {
 }
 
 impl Table {
-    fn remove(&mut self, run: RunId) -> Option<Open> {
+    fn remove(&mut self, run: RunId) -> Option<OpenRun> {
         let open = self.awake.remove(&run)?;
         self.waited -= usize::from(open.has_waited);
         Some(open)
@@ -73,7 +73,7 @@ impl Table {
 }
 
 /// What this process knows of a run.
-pub(crate) struct Open {
+pub(crate) struct OpenRun {
     gid: Arc<str>,
     /// Its begin, or the end of its last wait: waiting is neither slow nor in doubt.
     since: Instant,
@@ -89,21 +89,21 @@ pub(crate) struct Open {
     is_serializable: bool,
     decided: Option<Outcome>,
     /// The timers that may still run, at most one of each kind.
-    timers: Box<[Kept]>,
+    timers: Box<[ArmedTimer]>,
     attempts: Attempts,
 }
 
 /// An armed timer.
-struct Kept {
-    what: What,
+struct ArmedTimer {
+    what: TimerKind,
     armed: Armed,
     /// The resource that is called again when the timer expires.
-    awaited: Option<Place>,
+    awaited: Option<ResourceIndex>,
 }
 
 /// A timer without its run, which is the key of the entry.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum What {
+enum TimerKind {
     Votes,
     Retry(Index),
     Lead,
@@ -111,7 +111,7 @@ enum What {
     Due(Index),
 }
 
-impl From<Timer> for What {
+impl From<Timer> for TimerKind {
     fn from(timer: Timer) -> Self {
         match timer {
             Timer::Votes(_) => Self::Votes,
@@ -123,7 +123,7 @@ impl From<Timer> for What {
     }
 }
 
-impl What {
+impl TimerKind {
     /// The timer, if it is one that can end in a call of a resource.
     fn of(self, run: RunId) -> Option<Timer> {
         match self {
@@ -134,7 +134,7 @@ impl What {
     }
 }
 
-impl Open {
+impl OpenRun {
     fn new(gid: Arc<str>, is_ours: bool) -> Self {
         Self {
             gid,
@@ -181,7 +181,7 @@ impl Open {
         self.timers.iter().map(|kept| kept.armed)
     }
 
-    fn keep_timer(&mut self, timer: Kept) -> Option<Armed> {
+    fn keep_timer(&mut self, timer: ArmedTimer) -> Option<Armed> {
         if let Some(kept) = self.timers.iter_mut().find(|kept| kept.what == timer.what) {
             return Some(std::mem::replace(kept, timer).armed);
         }
@@ -193,7 +193,7 @@ impl Open {
     }
 }
 
-impl Runs {
+impl RunTable {
     pub(crate) fn new(epoch: u32, (open_max, waiting_max): (usize, usize), of: &Ownership) -> Self {
         let share = of.members().and_then(|members| members.spread.share()).unwrap_or(0);
         let last = AtomicU64::new(first_run(share) / RunId::RESERVED);
@@ -211,9 +211,10 @@ impl Runs {
         if table.awake.len() - table.waited >= self.open_max {
             return None;
         }
-        table
-            .awake
-            .insert(run, Open { may_queue, is_serializable, ..Open::new(Arc::clone(gid), true) });
+        table.awake.insert(
+            run,
+            OpenRun { may_queue, is_serializable, ..OpenRun::new(Arc::clone(gid), true) },
+        );
         Some(run)
     }
 
@@ -240,7 +241,7 @@ impl Runs {
     /// Adds a run that began before this process.
     pub(crate) fn insert(&self, run: RunId, gid: Arc<str>) {
         self.wake(run);
-        self.lock().awake.entry(run).or_insert_with(|| Open::new(gid, false));
+        self.lock().awake.entry(run).or_insert_with(|| OpenRun::new(gid, false));
     }
 
     /// Sets when a run from before this process was decided, in ms since 1970.
@@ -252,7 +253,7 @@ impl Runs {
     }
 
     /// The age of the oldest decided run that waits to call a resource again, in ms.
-    pub(crate) fn oldest_told_ms(&self, resource: Place) -> Option<u64> {
+    pub(crate) fn oldest_told_ms(&self, resource: ResourceIndex) -> Option<u64> {
         let open = &self.lock().awake;
         let told = open.values().filter(|open| {
             open.decided.is_some() && open.timers.iter().any(|kept| kept.awaited == Some(resource))
@@ -262,7 +263,7 @@ impl Runs {
 
     /// Reopens a finished run, because a branch of it has ended otherwise.
     pub(crate) fn open_again(&self, run: RunId, gid: &Arc<str>) {
-        self.lock().awake.entry(run).or_insert_with(|| Open::new(Arc::clone(gid), false));
+        self.lock().awake.entry(run).or_insert_with(|| OpenRun::new(Arc::clone(gid), false));
     }
 
     pub(crate) fn gid(&self, run: RunId) -> Option<Arc<str>> {
@@ -278,20 +279,20 @@ impl Runs {
         run: RunId,
         timer: Timer,
         armed: Armed,
-        awaited: Option<Place>,
+        awaited: Option<ResourceIndex>,
     ) -> Option<Armed> {
         match self.lock().awake.get_mut(&run) {
             Some(open) => {
                 open.works();
-                open.keep_timer(Kept { what: timer.into(), armed, awaited })
+                open.keep_timer(ArmedTimer { what: timer.into(), armed, awaited })
             }
             None => Some(armed),
         }
     }
 
     /// Everything that waits for a resource: the gids, and the timers that end the waits.
-    pub(crate) fn waiting_for(&self, resource: Place) -> Vec<(Arc<str>, Timer)> {
-        let is_for = |kept: &&Kept| {
+    pub(crate) fn waiting_for(&self, resource: ResourceIndex) -> Vec<(Arc<str>, Timer)> {
+        let is_for = |kept: &&ArmedTimer| {
             kept.awaited == Some(resource) && !kept.armed.left_on(&self.clock).is_zero()
         };
         let open = &self.lock().awake;
@@ -324,7 +325,7 @@ impl Runs {
     }
 
     /// Notes a call to a branch.
-    pub(crate) fn asked(&self, run: RunId, branch: Index, call: Call) {
+    pub(crate) fn asked(&self, run: RunId, branch: Index, call: CallKind) {
         let all = &mut self.lock().awake;
         let count = all.len();
         if let Some(open) = all.get_mut(&run) {
@@ -339,14 +340,14 @@ impl Runs {
         &self,
         run: RunId,
         branch: Index,
-        call: Call,
+        call: CallKind,
         took: Duration,
         fault: Option<&str>,
     ) {
         if let Some(open) = self.lock().awake.get_mut(&run) {
             if fault.is_none() {
                 // The branch does not wait for its resource any more.
-                let of_branch = |kept: &&mut Kept| kept.what == What::Retry(branch);
+                let of_branch = |kept: &&mut ArmedTimer| kept.what == TimerKind::Retry(branch);
                 open.timers.iter_mut().filter(of_branch).for_each(|kept| kept.awaited = None);
             }
             open.attempts.answered(branch, call, took, fault);
@@ -360,13 +361,13 @@ impl Runs {
     }
 
     /// The kind and the HTTP status of a branch's last call, if that has failed.
-    pub(crate) fn last_status(&self, run: RunId, branch: Index) -> Option<(Call, u16)> {
+    pub(crate) fn last_status(&self, run: RunId, branch: Index) -> Option<(CallKind, u16)> {
         self.lock().awake.get(&run)?.attempts.last_status(branch)
     }
 
     /// Whether so many runs wait to call a resource again that they are a backlog.
-    pub(crate) fn is_backlog(&self, resource: Place) -> bool {
-        let waits = |open: &&Open| open.timers.iter().any(|kept| kept.awaited == Some(resource));
+    pub(crate) fn is_backlog(&self, resource: ResourceIndex) -> bool {
+        let waits = |open: &&OpenRun| open.timers.iter().any(|kept| kept.awaited == Some(resource));
         self.lock().awake.values().filter(waits).nth(self.open_max / 64).is_some()
     }
 
@@ -375,7 +376,7 @@ impl Runs {
         self.lock().awake.get(&run).map(|open| open.attempts.all()).unwrap_or_default()
     }
 
-    /// [`Runs::since`] in ms since 1970.
+    /// [`RunTable::since`] in ms since 1970.
     pub(crate) fn since_ms(&self, run: RunId) -> Option<u64> {
         let took_ms = self.lock().awake.get(&run)?.took().as_millis();
         Some(self.clock.now_ms().saturating_sub(u64::try_from(took_ms).ok()?))
@@ -407,7 +408,7 @@ impl Runs {
     }
 
     /// Forgets a run.
-    pub(crate) fn remove(&self, run: RunId) -> Option<Open> {
+    pub(crate) fn remove(&self, run: RunId) -> Option<OpenRun> {
         self.lock().remove(run)
     }
 
@@ -444,7 +445,7 @@ mod tests {
 
     #[test]
     fn an_open_run_takes_little_memory() {
-        let sizes = (size_of::<Open>(), size_of::<Kept>());
+        let sizes = (size_of::<OpenRun>(), size_of::<ArmedTimer>());
         assert!(sizes.0 <= 72 && sizes.1 <= 32, "{sizes:?}");
         assert!(size_of::<Sleeper>() <= 40, "{}", size_of::<Sleeper>());
     }

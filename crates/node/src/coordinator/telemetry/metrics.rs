@@ -21,24 +21,24 @@ pub(crate) struct Metrics {
     registry: Registry,
     begun: Counter,
     again: Counter,
-    answered: Family<Answered, Counter>,
+    answered: Family<OutcomeLabel, Counter>,
     heuristic: Counter,
     orphans: Counter,
     damaged: Counter,
-    took: Family<Took, Histogram, fn() -> Histogram>,
-    calls: Family<Called, Histogram, fn() -> Histogram>,
-    replies: Family<Replied, Counter>,
+    took: Family<DurationLabels, Histogram, fn() -> Histogram>,
+    calls: Family<CallLabels, Histogram, fn() -> Histogram>,
+    replies: Family<ReplyLabels, Counter>,
     pub(crate) sagas: sagas::Sagas,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Answered {
+struct OutcomeLabel {
     outcome: &'static str,
 }
 
 /// The labels of a duration that starts with the begin of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Took {
+struct DurationLabels {
     until: &'static str,
     outcome: &'static str,
 }
@@ -51,20 +51,20 @@ pub(crate) enum Outcome {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Called {
+struct CallLabels {
     resource: String,
     call: &'static str,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Replied {
+struct ReplyLabels {
     resource: String,
     reply: &'static str,
 }
 
 /// A kind of call to a participant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Call {
+pub(crate) enum CallKind {
     Prepare,
     Hold,
     Commit,
@@ -80,7 +80,7 @@ pub(crate) enum Call {
     Poll,
 }
 
-impl Call {
+impl CallKind {
     /// Calls to databases and shards.
     const PREPARING: [Self; 4] = [Self::Prepare, Self::Hold, Self::Commit, Self::Abort];
     /// Calls to databases that run SQL steps.
@@ -108,7 +108,7 @@ impl Call {
     }
 }
 
-impl From<Verb> for Call {
+impl From<Verb> for CallKind {
     fn from(verb: Verb) -> Self {
         match verb {
             Verb::Do => Self::Do,
@@ -123,20 +123,20 @@ impl From<Verb> for Call {
 }
 
 /// Durations of calls to one resource, and counts of a service's answers.
-pub(crate) struct Times {
+pub(crate) struct ResourceMetrics {
     resource: String,
-    family: Family<Called, Histogram, fn() -> Histogram>,
+    family: Family<CallLabels, Histogram, fn() -> Histogram>,
     /// Those of SQL steps begin with their first call, since most databases get none.
-    calls: Vec<(Call, OnceLock<Histogram>)>,
+    calls: Vec<(CallKind, OnceLock<Histogram>)>,
     replies: Vec<(&'static str, Counter)>,
 }
 
-impl Times {
+impl ResourceMetrics {
     /// The histogram of a kind of call; `None` if this resource gets no such calls.
-    pub(crate) fn of(&self, call: Call) -> Option<&Histogram> {
+    pub(crate) fn of(&self, call: CallKind) -> Option<&Histogram> {
         let (_, took) = self.calls.iter().find(|(kind, _)| *kind == call)?;
         Some(took.get_or_init(|| {
-            let called = Called { resource: self.resource.clone(), call: call.name() };
+            let called = CallLabels { resource: self.resource.clone(), call: call.name() };
             self.family.get_or_create_owned(&called)
         }))
     }
@@ -174,7 +174,7 @@ impl Metrics {
     pub(crate) fn new() -> Self {
         let mut registry = Registry::with_prefix("handfast");
         let (begun, again) = (Counter::default(), Counter::default());
-        let answered = Family::<Answered, Counter>::default();
+        let answered = Family::<OutcomeLabel, Counter>::default();
         let took = Family::new_with_constructor(seconds as fn() -> Histogram);
         let calls = Family::new_with_constructor(seconds as fn() -> Histogram);
         registry.register(
@@ -183,7 +183,7 @@ impl Metrics {
             took.clone(),
         );
         registry.register("call_seconds", "How long participants took to answer", calls.clone());
-        let replies = Family::<Replied, Counter>::default();
+        let replies = Family::<ReplyLabels, Counter>::default();
         registry.register("replies", "What services answered", replies.clone());
         let (heuristic, orphans) = (Counter::default(), Counter::default());
         registry.register("transactions_begun", "Requests to run a transaction", begun.clone());
@@ -242,7 +242,7 @@ impl Metrics {
             Answer::OtherContent | Answer::Busy => "refused",
             _ => return,
         };
-        self.answered.get_or_create(&Answered { outcome }).inc();
+        self.answered.get_or_create(&OutcomeLabel { outcome }).inc();
     }
 
     /// A transaction was decided.
@@ -260,23 +260,23 @@ impl Metrics {
             Outcome::Committed => "committed",
             Outcome::Aborted => "aborted",
         };
-        self.took.get_or_create(&Took { until, outcome }).observe(took.as_secs_f64());
+        self.took.get_or_create(&DurationLabels { until, outcome }).observe(took.as_secs_f64());
     }
 
     /// The metrics of one resource.
-    pub(crate) fn times(&self, resource: &str, is_service: bool) -> Times {
-        let calls: &[Call] = if is_service { &Call::CALLED } else { &Call::PREPARING };
+    pub(crate) fn times(&self, resource: &str, is_service: bool) -> ResourceMetrics {
+        let calls: &[CallKind] = if is_service { &CallKind::CALLED } else { &CallKind::PREPARING };
         let replies: &[&'static str] = if is_service { &REPLIES } else { &[] };
-        let took = |call: &Call| {
-            let called = Called { resource: resource.into(), call: call.name() };
+        let took = |call: &CallKind| {
+            let called = CallLabels { resource: resource.into(), call: call.name() };
             (*call, self.calls.get_or_create_owned(&called).into())
         };
         let replied = |reply: &&'static str| {
-            let replied = Replied { resource: resource.into(), reply };
+            let replied = ReplyLabels { resource: resource.into(), reply };
             (*reply, self.replies.get_or_create_owned(&replied))
         };
-        let steps = Call::SQL_STEPS.into_iter().filter(|_| !is_service);
-        Times {
+        let steps = CallKind::SQL_STEPS.into_iter().filter(|_| !is_service);
+        ResourceMetrics {
             resource: resource.into(),
             family: self.calls.clone(),
             calls: calls

@@ -26,7 +26,7 @@ const _: () = assert!(BRANCHES_MAX <= u64::BITS as usize);
 
 /// Where a run is. Each set of branches has a bit for each index.
 #[derive(Clone)]
-pub(crate) struct Position {
+pub(crate) struct RunPosition {
     /// The saga, with its version: `order@3`.
     pub saga: Arc<str>,
     /// Whether it is decided to abort.
@@ -39,7 +39,7 @@ pub(crate) struct Position {
     pub waiting: u64,
 }
 
-impl Position {
+impl RunPosition {
     /// `None` unless it is an open run of a saga, and does more than wait.
     fn of(known: &Known, live: &Live, names: &mut HashSet<Arc<str>, RandomState>) -> Option<Self> {
         let saga = known.saga().filter(|_| !known.finished && !known.only_waits())?;
@@ -70,7 +70,7 @@ pub(crate) struct Positions(Mutex<Table>);
 
 #[derive(Default)]
 struct Table {
-    runs: HashMap<Arc<str>, Position, RandomState>,
+    runs: HashMap<Arc<str>, RunPosition, RandomState>,
     /// Each version's name is stored once.
     names: HashSet<Arc<str>, RandomState>,
 }
@@ -87,7 +87,7 @@ impl Positions {
             return;
         }
         let Table { runs, names } = &mut *self.0.lock();
-        match Position::of(known, live, names) {
+        match RunPosition::of(known, live, names) {
             Some(position) => drop(runs.insert(Arc::clone(gid), position)),
             None if runs.remove(gid).is_some() && runs.is_empty() => runs.shrink_to_fit(),
             None => {}
@@ -96,20 +96,21 @@ impl Positions {
 }
 
 /// Runs by gid.
-type Runs = Vec<(Arc<str>, Position)>;
+type PositionsByGid = Vec<(Arc<str>, RunPosition)>;
 
 impl Coordinator {
     /// The open runs of sagas that do more than wait, each once. Turns go on meanwhile, so this is
     /// not one moment.
-    pub(crate) async fn positions(&self) -> Result<Runs, Rejected> {
-        let (mut all, mut next) = (Runs::new(), Some(Arc::<str>::from("")));
+    pub(crate) async fn positions(&self) -> Result<PositionsByGid, Rejected> {
+        let (mut all, mut next) = (PositionsByGid::new(), Some(Arc::<str>::from("")));
         while let Some(first) = next {
             let slice;
             (slice, next) = self.ask(move |partition| in_memory(partition, &first)).await?;
             all.extend(slice);
         }
         // Copied, so that the partition's thread does not wait for more than that.
-        let noted: Runs = self.inner.troubles.positions.0.lock().runs.clone().into_iter().collect();
+        let noted: PositionsByGid =
+            self.inner.troubles.positions.0.lock().runs.clone().into_iter().collect();
         let seen: HashSet<_, RandomState> = all.iter().map(|(gid, _)| Arc::clone(gid)).collect();
         all.extend(noted.into_iter().filter(|(gid, _)| !seen.contains(gid)));
         Ok(all)
@@ -117,10 +118,13 @@ impl Coordinator {
 }
 
 /// The runs among the next machines, and where to go on.
-fn in_memory(partition: &Partition<Transaction>, first: &str) -> (Runs, Option<Arc<str>>) {
+fn in_memory(
+    partition: &Partition<Transaction>,
+    first: &str,
+) -> (PositionsByGid, Option<Arc<str>>) {
     let (mut machines, mut names) = (partition.machines_from(first), HashSet::default());
     let found = machines.by_ref().take(SLICE).filter_map(|(gid, saved, live)| {
-        Some((Arc::clone(gid), Position::of(saved.known.as_ref()?, live, &mut names)?))
+        Some((Arc::clone(gid), RunPosition::of(saved.known.as_ref()?, live, &mut names)?))
     });
     (found.collect(), machines.next().map(|(gid, ..)| Arc::clone(gid)))
 }

@@ -58,12 +58,12 @@ struct Tracer {
     threshold: u64,
     follows_caller: bool,
     /// The runs that are open and do not sleep, by their first id.
-    runs: Mutex<HashMap<RunId, Arc<Traced>, RandomState>>,
+    runs: Mutex<HashMap<RunId, Arc<RunTrace>, RandomState>>,
     queue: Arc<Queue>,
 }
 
 /// The trace of one run.
-struct Traced {
+struct RunTrace {
     gid: Arc<str>,
     /// Those of the transaction's span.
     ids: Ids,
@@ -72,18 +72,18 @@ struct Traced {
     state: String,
     /// When its request came, if this entry is as old as that.
     began_ns: Option<u64>,
-    seen: Mutex<Seen>,
+    seen: Mutex<TracedAttempts>,
 }
 
 #[derive(Default)]
-struct Seen {
-    branches: Vec<SeenBranch>,
+struct TracedAttempts {
+    branches: Vec<TracedBranch>,
     /// The attempts that are held back; `None` if they leave at once.
     held: Option<Vec<Span>>,
 }
 
 #[derive(Clone, Default)]
-struct SeenBranch {
+struct TracedBranch {
     name: String,
     resource: String,
     /// The begin of its first attempt, and the end of its last.
@@ -167,7 +167,7 @@ impl Drop for Tracer {
 
 impl Tracer {
     /// `parent` is a checked `traceparent`, or empty.
-    fn traced(&self, gid: Arc<str>, run: RunId, parent: &str, state: &str) -> Traced {
+    fn traced(&self, gid: Arc<str>, run: RunId, parent: &str, state: &str) -> RunTrace {
         let (made, span) = trace_id::made(self.cluster.as_str(), first(run), &gid);
         let callers = parse(parent);
         let (trace, flags) = callers.map_or((made, 0), |(trace, _, flags)| (trace, flags));
@@ -175,7 +175,7 @@ impl Tracer {
             true => flags & SAMPLED != 0,
             false => trace as u64 & ((1 << RANDOM_BITS) - 1) >= self.threshold,
         };
-        Traced {
+        RunTrace {
             gid,
             ids: Ids { trace, span, parent: callers.map(|(_, parent, _)| parent) },
             flags: flags & !SAMPLED | u8::from(is_sampled),
@@ -186,7 +186,7 @@ impl Tracer {
     }
 
     /// The entry of a machine's run. After a restart or a sleep it is made from the plan.
-    fn entry(&self, gid: &Arc<str>, run: RunId, saved: &Saved, live: &Live) -> Arc<Traced> {
+    fn entry(&self, gid: &Arc<str>, run: RunId, saved: &Saved, live: &Live) -> Arc<RunTrace> {
         let again = || {
             if let Some(Plan { terms, .. }) = plan(saved, live) {
                 return Arc::new(self.traced(gid.clone(), run, &terms.trace, &terms.trace_state));
@@ -201,7 +201,7 @@ impl Tracer {
     }
 }
 
-impl Traced {
+impl RunTrace {
     fn is_sampled(&self) -> bool {
         self.flags & SAMPLED != 0
     }
@@ -226,7 +226,7 @@ impl Traced {
         let branches = &mut self.seen.lock().branches;
         for (name, resource) in all.skip(branches.len()) {
             let (name, resource) = (name.clone(), resource.clone());
-            branches.push(SeenBranch { name, resource, times_ns: None });
+            branches.push(TracedBranch { name, resource, times_ns: None });
         }
     }
 

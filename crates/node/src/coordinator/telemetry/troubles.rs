@@ -2,8 +2,8 @@
 //!
 //! The last answers of branches are only in memory, and an evicted machine cannot be looked at
 //! without reading the log. So the partition's thread notes both here after each turn. Transactions
-//! with the same troubles share one [`Shape`]. One that goes well has no entry, and takes no lock
-//! while the table is empty. Neither has one that only waits: see [`Waiting`].
+//! with the same troubles share one [`TroubleProfile`]. One that goes well has no entry, and takes no lock
+//! while the table is empty. Neither has one that only waits: see [`WaitCounts`].
 
 mod list;
 mod pattern;
@@ -29,11 +29,11 @@ use handfast_storage::Spread;
 use handfast_wire::{self as wire, ConcernKind};
 use parking_lot::{Mutex, MutexGuard};
 
-use self::{pattern::pattern, waiting::Waiting};
+use self::{pattern::pattern, waiting::WaitCounts};
 use super::positions::Positions;
 use crate::{coordinator::model::view, host::Partition, members::Members};
 pub(crate) use list::is_selected_here;
-pub(crate) use waiting::Group as WaitingRuns;
+pub(crate) use waiting::WaitingRuns;
 
 /// A branch is retrying after this many failed calls. Fewer are the usual noise of a network.
 const FAILED_CALLS_MIN: u32 = 3;
@@ -48,27 +48,27 @@ pub(crate) struct Troubles {
     spread: Option<Arc<dyn Spread>>,
     has_entries: AtomicBool,
     table: Mutex<Table>,
-    pub(crate) waiting: Waiting,
+    pub(crate) waiting: WaitCounts,
     pub(crate) positions: Positions,
 }
 
 #[derive(Default)]
 struct Table {
-    entries: BTreeMap<Arc<str>, Entry>,
-    shapes: HashMap<Arc<Shape>, Sharers, RandomState>,
+    entries: BTreeMap<Arc<str>, TroubledRun>,
+    shapes: HashMap<Arc<TroubleProfile>, ProfileCount, RandomState>,
 }
 
 #[derive(Clone)]
-struct Entry {
+struct TroubledRun {
     run: RunId,
     /// When it got this entry; for one from before this process, when it last changed.
     since_ms: u64,
-    shape: Arc<Shape>,
+    shape: Arc<TroubleProfile>,
 }
 
 /// All that counts and filters need to know of a transaction.
 #[derive(PartialEq, Eq, Hash)]
-struct Shape {
+struct TroubleProfile {
     state: &'static str,
     /// Without its version.
     saga: Option<String>,
@@ -85,14 +85,14 @@ struct Trouble {
 }
 
 /// The transactions of a shape.
-struct Sharers {
+struct ProfileCount {
     count: u64,
     /// For each trouble, a recent answer.
     answers: Vec<String>,
 }
 
 /// The kind of a trouble, its resource, and the answer.
-type Found<'a> = (ConcernKind, &'a str, &'a str);
+type FailingCall<'a> = (ConcernKind, &'a str, &'a str);
 
 impl Troubles {
     /// Follows the machines of a partition from now on.
@@ -134,7 +134,7 @@ impl Troubles {
         let shape = table.share(shape, answers);
         let now_ms = || self.spread.as_ref().map_or_else(now_ms, |spread| spread.now_ms());
         let since_ms = table.remove(gid).unwrap_or_else(now_ms);
-        table.entries.insert(Arc::clone(gid), Entry { run: known.run, since_ms, shape });
+        table.entries.insert(Arc::clone(gid), TroubledRun { run: known.run, since_ms, shape });
         self.has_entries.store(true, Ordering::Relaxed);
     }
 
@@ -146,8 +146,8 @@ impl Troubles {
     }
 
     /// A copy of the entries. The partition's thread gets the lock between its pieces.
-    fn entries(&self) -> Vec<(Arc<str>, Entry)> {
-        let mut all = Vec::<(Arc<str>, Entry)>::new();
+    fn entries(&self) -> Vec<(Arc<str>, TroubledRun)> {
+        let mut all = Vec::<(Arc<str>, TroubledRun)>::new();
         loop {
             all.reserve(AT_ONCE);
             let after =
@@ -171,16 +171,16 @@ impl Troubles {
 }
 
 impl Table {
-    fn share(&mut self, shape: Shape, answers: Vec<String>) -> Arc<Shape> {
+    fn share(&mut self, shape: TroubleProfile, answers: Vec<String>) -> Arc<TroubleProfile> {
         let before = self.shapes.remove_entry(&shape).map(|(shape, them)| (shape, them.count));
         let (shape, count) = before.unwrap_or_else(|| (Arc::new(shape), 0));
-        self.shapes.insert(Arc::clone(&shape), Sharers { count: count + 1, answers });
+        self.shapes.insert(Arc::clone(&shape), ProfileCount { count: count + 1, answers });
         shape
     }
 
     /// Returns since when the entry was there.
     fn remove(&mut self, gid: &str) -> Option<u64> {
-        let Entry { shape, since_ms, .. } = self.entries.remove(gid)?;
+        let TroubledRun { shape, since_ms, .. } = self.entries.remove(gid)?;
         let sharers = self.shapes.get_mut(&shape)?;
         sharers.count -= 1;
         if sharers.count == 0 {
@@ -194,8 +194,8 @@ impl Table {
     }
 }
 
-fn shape(known: &Known, live: &Live) -> (Shape, Vec<String>) {
-    let trouble = |(kind, resource, answer): Found| {
+fn shape(known: &Known, live: &Live) -> (TroubleProfile, Vec<String>) {
+    let trouble = |(kind, resource, answer): FailingCall| {
         let trouble = Trouble { kind, resource: resource.into(), error: pattern(answer) };
         (trouble, view::stuck::short_answer(answer))
     };
@@ -204,7 +204,7 @@ fn shape(known: &Known, live: &Live) -> (Shape, Vec<String>) {
     all.dedup_by(|one, other| one.0 == other.0);
     let (troubles, answers) = all.into_iter().unzip();
     let saga = known.saga().and_then(|saga| saga.rsplit_once('@')).map(|(name, _)| name.into());
-    (Shape { state: state(Some(known), live), saga, troubles }, answers)
+    (TroubleProfile { state: state(Some(known), live), saga, troubles }, answers)
 }
 
 /// The name of the state of an open transaction.
@@ -216,12 +216,12 @@ fn state(known: Option<&Known>, live: &Live) -> &'static str {
     }
 }
 
-fn found<'a>(known: &'a Known, live: &'a Live) -> impl Iterator<Item = Found<'a>> {
+fn found<'a>(known: &'a Known, live: &'a Live) -> impl Iterator<Item = FailingCall<'a>> {
     let branches = (0..).take(known.branches.len()).filter_map(|at| of_branch(known, live, at));
     branches.chain(of_question(known, live))
 }
 
-fn of_branch<'a>(known: &'a Known, live: &'a Live, at: Index) -> Option<Found<'a>> {
+fn of_branch<'a>(known: &'a Known, live: &'a Live, at: Index) -> Option<FailingCall<'a>> {
     let branch = &known.branches[usize::from(at)];
     let (kind, answer) = match &branch.fate {
         Fate::Heuristic(found) => (ConcernKind::Mixed, found.as_str()),
@@ -240,7 +240,7 @@ fn of_branch<'a>(known: &'a Known, live: &'a Live, at: Index) -> Option<Found<'a
 }
 
 /// The service that is asked whether its caller's local transaction has committed.
-fn of_question<'a>(known: &'a Known, live: &'a Live) -> Option<Found<'a>> {
+fn of_question<'a>(known: &'a Known, live: &'a Live) -> Option<FailingCall<'a>> {
     let answer = live.ask_answer.as_ref().or(known.ask_stuck.as_ref())?;
     let ask = known.plan.as_ref().filter(|_| known.decision.is_none())?.terms.ask.as_ref()?;
     let kind = match known.ask_stuck {

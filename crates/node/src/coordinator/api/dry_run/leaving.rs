@@ -14,7 +14,7 @@ use crate::coordinator::{
     Inner,
     execution::{branches, calls},
     model::filling::Filling,
-    telemetry::metrics::Call,
+    telemetry::metrics::CallKind,
 };
 
 /// An effect that would be visible outside of the node.
@@ -45,20 +45,20 @@ impl Leaving {
         let of_no_branch = |step| Self { branch: None, step, instead: None };
         Some(match effect {
             Effect::Call { run, branch, resource, verb, context, .. } => {
-                let leaving = to(Call::from(verb).name(), branch, resource);
+                let leaving = to(CallKind::from(verb).name(), branch, resource);
                 match Filling::of(gid, known, context).call(verb, branch, false) {
                     Ok(plan::Call { sql: Some(sql), .. }) => leaving.detail(counted(&sql)),
                     Ok(call) => leaving.calls(format!("{} {}", call.method, call.path)),
                     Err(missing) => leaving.not_called(missing, |missing| {
                         let is_polled = known.is_some_and(|it| it.polling(branch).is_some());
                         let reply = calls::unfilled(verb, is_polled, missing);
-                        calls::heard(verb, run, branch, reply, 0)
+                        calls::reply_input(verb, run, branch, reply, 0)
                     }),
                 }
             }
             Effect::Prepare { run, branch, resource, work, context, .. } => {
                 let away = down(&resource).map(|fault| branches::refusal("resource_down", &fault));
-                let mut leaving = to(Call::Prepare.name(), branch, resource);
+                let mut leaving = to(CallKind::Prepare.name(), branch, resource);
                 // A branch that prepares does not wait for a resource that is down: it votes no.
                 leaving.step.when = DryWhen::Now;
                 let filling = context.map(|context| Filling::of(gid, known, context));
@@ -67,12 +67,16 @@ impl Leaving {
                     Some(missing) => leaving.not_called(missing, |why| voted_no(run, branch, why)),
                 }
             }
-            Effect::Commit { branch, resource, .. } => to(Call::Commit.name(), branch, resource),
-            Effect::Abort { branch, resource, .. } => to(Call::Abort.name(), branch, resource),
+            Effect::Commit { branch, resource, .. } => {
+                to(CallKind::Commit.name(), branch, resource)
+            }
+            Effect::Abort { branch, resource, .. } => to(CallKind::Abort.name(), branch, resource),
             Effect::Rerun { branch, resource, sql, .. } => {
                 to("rerun", branch, resource).detail(counted(&sql))
             }
-            Effect::Ask { resource, .. } => of_no_branch(step(inner, Call::Ask.name(), resource)),
+            Effect::Ask { resource, .. } => {
+                of_no_branch(step(inner, CallKind::Ask.name(), resource))
+            }
             Effect::Send { to, message } => {
                 let (action, detail) = ("inform".into(), sent(&to, &message));
                 of_no_branch(DryStep { action, detail, ..DryStep::default() })

@@ -23,7 +23,7 @@ use crate::{
             requests::Rejected,
             view::{WAITING, rules, state, stuck, voting_state},
         },
-        runs::table::Runs,
+        runs::table::RunTable,
     },
     host::Partition,
     scans::Scans,
@@ -177,7 +177,7 @@ impl List {
     pub(crate) fn voting(
         &self,
         partition: &mut Partition<Transaction>,
-        runs: &Runs,
+        runs: &RunTable,
     ) -> VotingLines {
         let found = partition.machines().filter_map(|(gid, saved, live)| {
             // Once a transaction has records, the log knows its state, but not that it is held.

@@ -6,7 +6,7 @@ use handfast_core::{id::RunId, retry, transaction::Timer};
 use handfast_runtime::Armed;
 
 use super::Turn;
-use crate::coordinator::resources::resource::Place;
+use crate::coordinator::resources::resource::ResourceIndex;
 
 impl Turn<'_> {
     pub(super) fn arm_after(&mut self, gid: Arc<str>, timer: Timer, after_ms: u64) {
@@ -40,7 +40,7 @@ impl Turn<'_> {
         self.keep(timer, armed, None);
     }
 
-    fn keep(&self, timer: Timer, armed: Armed, awaited: Option<Place>) {
+    fn keep(&self, timer: Timer, armed: Armed, awaited: Option<ResourceIndex>) {
         if let Some(useless) = self.inner.runs.keep_timer(run_of(timer), timer, armed, awaited) {
             self.inner.driver.disarm(useless);
         }
@@ -73,7 +73,7 @@ impl Turn<'_> {
     }
 
     /// The resource that is called again when a timer expires.
-    fn awaited(&self, gid: &str, timer: Timer) -> Option<Place> {
+    fn awaited(&self, gid: &str, timer: Timer) -> Option<ResourceIndex> {
         let known = self.partition.machine(gid)?.0.known.as_ref()?;
         let name = match timer {
             Timer::Retry(_, branch) => &known.branches.get(usize::from(branch))?.resource,

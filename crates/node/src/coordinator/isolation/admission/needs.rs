@@ -8,7 +8,7 @@ use handfast_core::{
 
 use super::rows::{self, Row};
 use crate::{
-    coordinator::{Inner, resources::resource::Place},
+    coordinator::{Inner, resources::resource::ResourceIndex},
     template,
 };
 
@@ -31,7 +31,7 @@ pub(crate) struct Needs {
 #[derive(Clone, Copy)]
 pub(super) struct Connection {
     pub(super) branch: Index,
-    pub(super) resource: Place,
+    pub(super) resource: ResourceIndex,
     /// How many branches can work at the resource at once.
     pub(super) capacity: usize,
     /// Whether the branch keeps it after its vote, until the decision.

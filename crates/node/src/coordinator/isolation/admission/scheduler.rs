@@ -18,13 +18,13 @@ use super::{
     line::{Line, Number},
     rows::Row,
 };
-use crate::coordinator::resources::resource::Place;
+use crate::coordinator::resources::resource::ResourceIndex;
 
 /// Most refusals for one change of a line. Thousands at once would hold up the work of the others.
 const REFUSALS_PER_CHANGE: usize = 4;
 
 /// The resource of each branch that needs a connection, sorted.
-pub(super) type Connections = Vec<Place>;
+pub(super) type Connections = Vec<ResourceIndex>;
 
 /// What a transaction waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub(super) enum Blocker {
     /// A row, and the transaction that got it last.
     Row(u64, Number),
     /// A connection to this resource.
-    Connection(Place),
+    Connection(ResourceIndex),
 }
 
 /// The place of a transaction in its longest line.
@@ -106,7 +106,7 @@ impl RowState {
 
 impl Scheduler {
     /// Sets how many connections a resource has.
-    pub(super) fn set_capacity(&mut self, resource: Place, connections: usize) {
+    pub(super) fn set_capacity(&mut self, resource: ResourceIndex, connections: usize) {
         let at = usize::from(resource);
         self.pools.resize(self.pools.len().max(at + 1), (0, 0));
         self.pools[at].1 = connections;
@@ -145,7 +145,7 @@ impl Scheduler {
     }
 
     /// Takes one connection back from an admitted transaction.
-    pub(super) fn release_connection(&mut self, number: Number, resource: Place) {
+    pub(super) fn release_connection(&mut self, number: Number, resource: ResourceIndex) {
         if let Some(Request { connections, .. }) = self.admitted(number)
             && let Ok(at) = connections.binary_search(&resource)
         {
@@ -182,7 +182,7 @@ impl Scheduler {
                 (Blocker::Row(*id, row.last_holder), row.line.as_deref()?)
             }
             Stage::Connections => {
-                let spare = |at: &&Place| {
+                let spare = |at: &&ResourceIndex| {
                     let (used, all) = self.pools[usize::from(**at)];
                     all.saturating_sub(used)
                 };
@@ -346,7 +346,7 @@ impl Scheduler {
 
 /// Whether the connections are free. A transaction that needs more than a resource has runs alone
 /// there: its branches take turns.
-fn fits(connections: &[Place], pools: &[(usize, usize)]) -> bool {
+fn fits(connections: &[ResourceIndex], pools: &[(usize, usize)]) -> bool {
     connections.chunk_by(PartialEq::eq).all(|same| {
         let (used, all) = pools[usize::from(same[0])];
         used == 0 || used + same.len() <= all

@@ -1,10 +1,10 @@
 //! Cuts in a spread cluster. The owner opens the snapshots, and each share has gates of its own.
 //!
-//! 1. [`Step::Check`]: all shares answer, and have no commit in doubt. Nobody is held yet.
-//! 2. [`Step::Close`]: each closes its gates, and takes no turn. A later transaction could
+//! 1. [`CutStep::Check`]: all shares answer, and have no commit in doubt. Nobody is held yet.
+//! 2. [`CutStep::Close`]: each closes its gates, and takes no turn. A later transaction could
 //!    otherwise release its locks, and one that depends on it could be in the cut at another share.
-//! 3. [`Step::Clear`]: all have closed, so they go on, and wait for their earlier commits.
-//! 4. [`Step::Open`]: the snapshots are open. Each proves that it has held its commits since.
+//! 3. [`CutStep::Clear`]: all have closed, so they go on, and wait for their earlier commits.
+//! 4. [`CutStep::Open`]: the snapshots are open. Each proves that it has held its commits since.
 
 use std::{
     collections::HashMap,
@@ -24,11 +24,11 @@ use tokio::{
     time::{Duration, Instant, sleep, sleep_until, timeout, timeout_at},
 };
 
-use super::{Part, after_doubts, no_snapshot};
+use super::{CutResource, after_doubts, no_snapshot};
 use crate::{
     coordinator::{
         Coordinator, Inner,
-        isolation::gates::{Closed, HOLD_MAX},
+        isolation::gates::{ClosedGate, HOLD_MAX},
         model::requests::Rejected,
     },
     members::{Call, Members},
@@ -48,14 +48,14 @@ type Id = (u32, u64);
 /// What the owner asks of each share.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Step {
+pub(crate) enum CutStep {
     Check { resources: Vec<String>, wait_ms: u64 },
     Close { id: Id, resources: Vec<String> },
     Clear { id: Id },
     Open { id: Id },
 }
 
-impl Call for Step {
+impl Call for CutStep {
     const NAME: &'static str = "cut";
     const MAY_REPEAT: bool = false;
     /// The blocks for which the share vouches. None if the step has failed.
@@ -64,19 +64,19 @@ impl Call for Step {
 
 /// The cuts that are under way.
 #[derive(Default)]
-pub(super) struct Across {
+pub(super) struct CutsAtShares {
     /// At the owner: held while shares take no turn. Two cuts could otherwise wait for each other.
     closing: tokio::sync::Mutex<()>,
     tries: AtomicU64,
     /// At a share: each is removed after [`HOLD_MAX`] at the latest.
-    closed: Mutex<HashMap<Id, Arc<AtShare>>>,
+    closed: Mutex<HashMap<Id, Arc<ClosedGates>>>,
     /// At a share: how often blocks have left, and with them commits that a cut may wait for.
     moves: AtomicU64,
 }
 
 /// One cut at a share.
-struct AtShare {
-    gates: Vec<Closed>,
+struct ClosedGates {
+    gates: Vec<ClosedGate>,
     blocks: Blocks,
     moves: u64,
     /// Ends the pause of the partition. Sending fails if that has ended by itself.
@@ -104,13 +104,13 @@ impl Coordinator {
     pub(super) async fn check_shares(
         &self,
         members: &Members,
-        parts: &[Part],
+        parts: &[CutResource],
         (doubts_until, deadline): (Instant, Instant),
     ) -> Result<Arc<Map>, Problem> {
         loop {
             let (map, wait) = (members.spread.map(), doubts_until.duration_since(Instant::now()));
             let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
-            let check = members.call_all(&map, Step::Check { resources: names(parts), wait_ms });
+            let check = members.call_all(&map, CutStep::Check { resources: names(parts), wait_ms });
             let answers = timeout(wait + CHECK_WITHIN, check).await.unwrap_or_default();
             let mut refusals = answers.iter().filter_map(|answer| answer.as_ref().err());
             if let Some(refusal) = refusals.find(|it| it.wire().code == codes::NO_SNAPSHOT.name) {
@@ -134,7 +134,7 @@ impl Coordinator {
         &self,
         members: &Members,
         map: Arc<Map>,
-        parts: &[Part],
+        parts: &[CutResource],
     ) -> Option<AllClosed> {
         let (inner, members) = (Arc::clone(&self.inner), members.clone());
         let across = &self.inner.cuts.across;
@@ -142,33 +142,34 @@ impl Coordinator {
         let closing = across.closing.lock().await;
         let all = AllClosed { inner, members, map, id, is_open: false };
         let until = Instant::now() + HOLD_MAX;
-        all.take(Step::Close { id, resources: names(parts) }, Instant::now() + PAUSE_MAX).await?;
+        all.take(CutStep::Close { id, resources: names(parts) }, Instant::now() + PAUSE_MAX)
+            .await?;
         drop(closing);
-        all.take(Step::Clear { id }, until).await?;
+        all.take(CutStep::Clear { id }, until).await?;
         Some(all)
     }
 
     /// Takes one step of a cut, at a share.
-    pub(crate) async fn take_cut_step(&self, step: Step) -> Result<Blocks, Problem> {
+    pub(crate) async fn take_cut_step(&self, step: CutStep) -> Result<Blocks, Problem> {
         let across = &self.inner.cuts.across;
         match step {
-            Step::Check { resources, wait_ms } => {
+            CutStep::Check { resources, wait_ms } => {
                 let parts = self.parts_at_share(&resources)?;
                 self.check_own_log()?;
                 after_doubts(&parts, Instant::now() + Duration::from_millis(wait_ms)).await?;
                 Ok(self.inner.held_blocks())
             }
-            Step::Close { id, resources } => {
+            CutStep::Close { id, resources } => {
                 self.close_here(id, self.parts_at_share(&resources)?).await
             }
-            Step::Clear { id } => {
+            CutStep::Clear { id } => {
                 let cut = across.closed.lock().get(&id).cloned();
                 let Some(cut) = cut.filter(|cut| cut.resume.try_send(()).is_ok()) else {
                     return Ok(Blocks::NONE);
                 };
                 Ok(cut.vouched(across, Instant::now() + HOLD_MAX).await)
             }
-            Step::Open { id } => {
+            CutStep::Open { id } => {
                 let Some(cut) = across.closed.lock().remove(&id) else { return Ok(Blocks::NONE) };
                 let blocks = cut.vouched(across, Instant::now()).await;
                 drop(cut);
@@ -179,19 +180,19 @@ impl Coordinator {
         }
     }
 
-    fn parts_at_share(&self, resources: &[String]) -> Result<Vec<Part>, Problem> {
+    fn parts_at_share(&self, resources: &[String]) -> Result<Vec<CutResource>, Problem> {
         let part = |name: &String| {
             let resource = self.inner.resources.get(name).cloned().ok_or_else(|| {
                 no_snapshot(format!("another node of the cluster lacks the resource `{name}`"))
                     .cure("Give all nodes the same resources.")
             })?;
-            Ok(Part { resource, works: Vec::new() })
+            Ok(CutResource { resource, works: Vec::new() })
         };
         resources.iter().map(part).collect()
     }
 
     /// Returns while the partition's thread still waits.
-    async fn close_here(&self, id: Id, parts: Vec<Part>) -> Result<Blocks, Problem> {
+    async fn close_here(&self, id: Id, parts: Vec<CutResource>) -> Result<Blocks, Problem> {
         let (inner, (tell, told)) = (Arc::clone(&self.inner), oneshot::channel());
         let job = move |_: &mut _| {
             if tell.is_closed() {
@@ -200,7 +201,7 @@ impl Coordinator {
             let (across, (resume, resumed)) = (&inner.cuts.across, mpsc::sync_channel(1));
             let gates = parts.iter().map(|part| part.resource.gate.close()).collect();
             let (blocks, moves) = (inner.held_blocks(), across.moves.load(Ordering::SeqCst));
-            if tell.send(AtShare { gates, blocks, moves, resume }).is_ok() {
+            if tell.send(ClosedGates { gates, blocks, moves, resume }).is_ok() {
                 let _ = resumed.recv_timeout(PAUSE_MAX);
             }
         };
@@ -218,11 +219,11 @@ impl Coordinator {
     }
 }
 
-impl AtShare {
+impl ClosedGates {
     /// Its blocks, if their earlier commits are applied by this time, and none has left.
-    async fn vouched(&self, across: &Across, by: Instant) -> Blocks {
+    async fn vouched(&self, across: &CutsAtShares, by: Instant) -> Blocks {
         let until = self.gates.iter().map(|gate| gate.until).fold(by, Instant::min);
-        let clear = timeout_at(until, join_all(self.gates.iter().map(Closed::is_clear))).await;
+        let clear = timeout_at(until, join_all(self.gates.iter().map(ClosedGate::is_clear))).await;
         let is_clear = clear.is_ok_and(|all| !all.contains(&false));
         let has_moved = across.moves.load(Ordering::SeqCst) != self.moves;
         if is_clear && !has_moved { self.blocks } else { Blocks::NONE }
@@ -234,10 +235,10 @@ impl AllClosed {
     pub(super) async fn open(mut self, deadline: Instant) -> bool {
         self.is_open = true;
         let until = deadline.min(Instant::now() + HOLD_MAX + CHECK_WITHIN);
-        self.take(Step::Open { id: self.id }, until).await.is_some()
+        self.take(CutStep::Open { id: self.id }, until).await.is_some()
     }
 
-    async fn take(&self, step: Step, until: Instant) -> Option<()> {
+    async fn take(&self, step: CutStep, until: Instant) -> Option<()> {
         let answers = timeout_at(until, self.members.call_all(&self.map, step)).await.ok()?;
         are_all(&answers).then_some(())
     }
@@ -248,7 +249,7 @@ impl Drop for AllClosed {
         if !self.is_open {
             let (members, map, id) = (self.members.clone(), Arc::clone(&self.map), self.id);
             self.inner.tasks.spawn(async move {
-                drop(timeout(HOLD_MAX, members.call_all(&map, Step::Open { id })).await);
+                drop(timeout(HOLD_MAX, members.call_all(&map, CutStep::Open { id })).await);
             });
         }
     }
@@ -263,6 +264,6 @@ fn are_all(answers: &[Result<Blocks, Problem>]) -> bool {
     answers.iter().try_fold(Blocks::NONE, add) == Some(Blocks::ALL)
 }
 
-fn names(parts: &[Part]) -> Vec<String> {
+fn names(parts: &[CutResource]) -> Vec<String> {
     parts.iter().map(|part| part.resource.name.clone()).collect()
 }

@@ -17,7 +17,7 @@ use tokio::{
     time::{Duration, Instant, sleep, timeout_at},
 };
 
-use super::{Admitted, Failed, Part, by, no_snapshot};
+use super::{AdmittedReader, CutError, CutResource, by, no_snapshot};
 use crate::{
     coordinator::{Coordinator, api::scoped::Scoped, transactions::Transactions},
     problem::{Problem, codes},
@@ -32,14 +32,14 @@ const KEPT_MAX: usize = 2;
 
 /// The kept cuts. Each one's readers belong to a task, so that they end with the node.
 #[derive(Default)]
-pub(super) struct Kept {
+pub(super) struct KeptCuts {
     /// By id, each with its resources.
     tasks: Mutex<HashMap<String, (AbortHandle, Vec<String>)>>,
     /// By resource.
     room: Mutex<BTreeMap<String, Arc<Semaphore>>>,
 }
 
-impl Kept {
+impl KeptCuts {
     pub(super) fn gauge(&self) -> Gauge {
         let gauge = Gauge::default();
         gauge.set(i64::try_from(self.tasks.lock().len()).unwrap_or(i64::MAX));
@@ -140,7 +140,7 @@ impl Coordinator {
     async fn keep_cut(
         &self,
         id: String,
-        parts: Arc<[Part]>,
+        parts: Arc<[CutResource]>,
         deadline: Instant,
         keep_ms: u64,
     ) -> Result<wire::Cut, Problem> {
@@ -151,10 +151,10 @@ impl Coordinator {
         let refused = |failed| refusal(&parts, failed);
         let mut readers = self.cut(&parts, deadline).await.map_err(refused)?;
         let mut resources = BTreeMap::new();
-        for (at, Admitted { reader, .. }) in readers.iter_mut().enumerate() {
+        for (at, AdmittedReader { reader, .. }) in readers.iter_mut().enumerate() {
             let shared = by(deadline, reader.share()).await;
             let Shared { snapshot, begin, position } =
-                shared.map_err(|why| refused(Failed::At(at, why)))?;
+                shared.map_err(|why| refused(CutError::At(at, why)))?;
             let name = parts[at].resource.name.clone();
             resources.insert(name, wire::CutResource { snapshot, begin, position });
         }
@@ -174,7 +174,7 @@ impl Coordinator {
 }
 
 /// Refuses a resource that cannot share a snapshot, before any writer is held for it.
-fn sharing(part: Part) -> Result<Part, Problem> {
+fn sharing(part: CutResource) -> Result<CutResource, Problem> {
     if part.resource.can.shares_snapshots {
         return Ok(part);
     }
@@ -185,10 +185,10 @@ fn sharing(part: Part) -> Result<Part, Problem> {
     Err(Problem::new(&codes::BAD_ISOLATION, detail).cure(cure))
 }
 
-fn refusal(parts: &[Part], failed: Failed) -> Problem {
+fn refusal(parts: &[CutResource], failed: CutError) -> Problem {
     let (at, refusal) = match failed {
-        Failed::At(at, refusal) => (at, refusal),
-        Failed::Refused(problem) => return problem,
+        CutError::At(at, refusal) => (at, refusal),
+        CutError::Refused(problem) => return problem,
     };
     let detail = format!("resource `{}`: {}", parts[at].resource.name, refusal.message);
     match refusal.cause {

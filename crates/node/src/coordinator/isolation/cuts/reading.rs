@@ -11,7 +11,7 @@ use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Duration, Instant};
 
-use super::{Admitted, Failed, Part, by, left};
+use super::{AdmittedReader, CutError, CutResource, by, left};
 use crate::{
     context::Unlimited,
     coordinator::{
@@ -107,8 +107,8 @@ impl Coordinator {
                 }
                 try_join_all(reading).await
             }
-            Err(Failed::At(at, refusal)) => Err(reason(&names[at][0], refusal)),
-            Err(Failed::Refused(problem)) => return Err(problem),
+            Err(CutError::At(at, refusal)) => Err(reason(&names[at][0], refusal)),
+            Err(CutError::Refused(problem)) => return Err(problem),
         };
         let (answer, state, results) = match read {
             Ok(results) => (Answer::Committed, wire::State::Committed, results),
@@ -129,7 +129,7 @@ impl Coordinator {
     }
 
     /// One part for each resource, and the names of its branches.
-    fn parts(&self, branches: Vec<Branch>) -> Result<(Arc<[Part]>, Names), Problem> {
+    fn parts(&self, branches: Vec<Branch>) -> Result<(Arc<[CutResource]>, Names), Problem> {
         let mut all = BTreeMap::new();
         for Branch { name, resource, planned } in branches {
             let empty = self.part(&resource).map_err(|problem| problem.branch(&name))?;
@@ -144,8 +144,8 @@ impl Coordinator {
 
 /// Reads the branches at one resource, one after the other.
 async fn read(
-    mut admitted: Admitted,
-    part: &Part,
+    mut admitted: AdmittedReader,
+    part: &CutResource,
     names: &[String],
     deadline: Instant,
 ) -> Result<Results, Reason> {

@@ -69,7 +69,7 @@ enum State {
 }
 
 /// Locks for a transaction that has not begun. Dropped, they are released, unless it has begun.
-pub(crate) struct Taking {
+pub(crate) struct PendingLocks {
     inner: Arc<Inner>,
     gid: Arc<str>,
     asker: Asker,
@@ -152,7 +152,7 @@ impl Table {
     }
 }
 
-impl Taking {
+impl PendingLocks {
     /// Runs `submit`, which gives the run to its machine, unless the block has left meanwhile.
     pub(super) fn begin(
         self,
@@ -166,7 +166,7 @@ impl Taking {
     }
 }
 
-impl Drop for Taking {
+impl Drop for PendingLocks {
     fn drop(&mut self) {
         let is_this = |entry: &Entry| entry.asker == self.asker && entry.state == State::Taking;
         self.inner.release_where(&self.gid, is_this);
@@ -180,7 +180,7 @@ impl Inner {
         members: &Members,
         gid: &str,
         WantedLocks { names, wait }: &WantedLocks,
-    ) -> Result<Taking, Rejected> {
+    ) -> Result<PendingLocks, Rejected> {
         let until = Instant::now() + *wait;
         let busy = || Refused::Busy(names.iter().min().cloned().unwrap_or_default());
         let own_block = Blocks::from_iter([block(gid)]);
@@ -226,7 +226,10 @@ impl Inner {
     }
 
     /// Notes a try before the owner hears of it, so that no sweep releases its locks.
-    fn begin_try(self: &Arc<Self>, gid: &str) -> Result<(Taking, watch::Receiver<()>), Rejected> {
+    fn begin_try(
+        self: &Arc<Self>,
+        gid: &str,
+    ) -> Result<(PendingLocks, watch::Receiver<()>), Rejected> {
         let number = self.owners_locks.last_try.fetch_add(1, Ordering::Relaxed) + 1;
         let (asker, gid) = (Asker { epoch: self.runs.epoch, number }, Arc::<str>::from(gid));
         let mut table = self.owners_locks.lock();
@@ -234,7 +237,7 @@ impl Inner {
             return Err(Rejected::Stopping);
         }
         let life = table.add(Arc::clone(&gid), asker, State::Taking, Vec::new());
-        Ok((Taking { inner: Arc::clone(self), gid, asker }, life))
+        Ok((PendingLocks { inner: Arc::clone(self), gid, asker }, life))
     }
 
     /// Releases the locks of a transaction whose end is durable.

@@ -29,42 +29,42 @@ use prometheus_client::registry::Registry;
 use tokio::{sync::watch, time::timeout_at};
 
 pub(crate) use self::across::connect;
-use self::across::{Across, AtShare, NO_RUN, gid_in};
 pub(crate) use self::across::{AskLocks, KeepLocks, PollLocks};
-use super::{Asking, metrics::LockMetrics};
+use self::across::{NO_RUN, SharedTableState, UnsentHolders, gid_in};
+use super::{LockRequest, metrics::LockMetrics};
 use crate::{
     coordinator::{
         execution::branches::refusal, model::growing::Growing, resources::resource::Resource,
-        runs::callers::first,
+        runs::callers::first_run_id,
     },
     host::Partition,
     problem::codes,
 };
 
 /// The name of a lock: that of the first resource that leads to its database.
-pub(super) type Name = Arc<str>;
+pub(super) type LockName = Arc<str>;
 type Gid = Arc<str>;
 
 /// The locks of a node's databases.
-pub(crate) struct Serial {
+pub(crate) struct DatabaseLocks {
     /// The lock of each resource that needs one.
-    names: Growing<BTreeMap<String, Name>>,
+    names: Growing<BTreeMap<String, LockName>>,
     table: Mutex<Table>,
     /// False only if the table is empty, so that other transactions need not lock it. It is set on
     /// the partition's thread, before any effect that the new member must see.
     is_used: AtomicBool,
     metrics: LockMetrics,
-    across: Arc<Across>,
+    across: Arc<SharedTableState>,
 }
 
 #[derive(Default)]
 struct Table {
-    locks: ResourceLocks<Gid, Name>,
+    locks: ResourceLocks<Gid, LockName>,
     members: HashMap<Gid, Member>,
     /// How many members there were.
     joined: u64,
     /// At a share, `locks` only notes what the owner has granted.
-    at_share: Option<AtShare>,
+    at_share: Option<UnsentHolders>,
 }
 
 /// A transaction that holds or wants locks.
@@ -73,9 +73,9 @@ struct Member {
     run: RunId,
     /// Wakes those who wait for it. It counts how often it had to give way in a cycle.
     woken: watch::Sender<u32>,
-    asking: Option<Arc<Asking>>,
+    asking: Option<Arc<LockRequest>>,
     /// Once it is decided: the branches for which it keeps locks.
-    unapplied: Option<Vec<(Index, Name)>>,
+    unapplied: Option<Vec<(Index, LockName)>>,
     number: u64,
     /// At a share: the epoch of the owner that has granted all its locks, or 0.
     granted_by: u32,
@@ -89,7 +89,7 @@ pub(super) enum NotHeld {
 
 /// Withdraws a request whose caller does not wait any more.
 struct Waiter<'a> {
-    serial: &'a Serial,
+    serial: &'a DatabaseLocks,
     gid: &'a Gid,
     /// Since when it waits; `None` if it does not.
     since: Option<Instant>,
@@ -130,7 +130,7 @@ impl Table {
     }
 
     /// Makes a member an exclusive holder, beside any others.
-    fn restore(&mut self, gid: &Gid, names: impl IntoIterator<Item = Name>) {
+    fn restore(&mut self, gid: &Gid, names: impl IntoIterator<Item = LockName>) {
         names.into_iter().for_each(|name| self.locks.restore(gid, name));
         self.members.get_mut(gid).into_iter().for_each(|member| member.granted_by = 0);
         self.report(gid, false);
@@ -142,12 +142,12 @@ impl Table {
 
     /// Notes that a member is decided, and releases its locks unless a branch for which `stays`
     /// holds needs them. `all` are its branches, if it was not decided before.
-    fn keep(&mut self, gid: &Gid, all: &[(Index, Name)], stays: impl Fn(Index) -> bool) {
+    fn keep(&mut self, gid: &Gid, all: &[(Index, LockName)], stays: impl Fn(Index) -> bool) {
         let Some(member) = self.members.get_mut(gid) else { return };
         let was_undecided = member.unapplied.is_none();
         let unapplied = member.unapplied.get_or_insert_with(|| all.to_vec());
         unapplied.retain(|(branch, _)| stays(*branch));
-        let is_free = |name: &&Name| unapplied.iter().all(|(_, kept)| kept != *name);
+        let is_free = |name: &&LockName| unapplied.iter().all(|(_, kept)| kept != *name);
         let free: Vec<_> = self.locks.held_by(gid).filter(is_free).cloned().collect();
         member.asking = None;
         member.wake();
@@ -163,7 +163,7 @@ impl Table {
     }
 
     /// The first lock for which a transaction waits, and who is in its way.
-    fn waits_for(&self, gid: &Gid, at: Option<&Name>) -> Option<String> {
+    fn waits_for(&self, gid: &Gid, at: Option<&LockName>) -> Option<String> {
         if self.at_share.is_some() {
             let is_asking = self.undecided(gid).is_some_and(|member| member.asking.is_some());
             let name = at.filter(|name| is_asking && self.locks.holds(gid, name).is_none())?;
@@ -182,7 +182,7 @@ impl Table {
 }
 
 /// Adds the resources that need a lock and have none. A lock never changes its name.
-fn name_locks(names: &mut BTreeMap<String, Name>, resources: &BTreeMap<String, Arc<Resource>>) {
+fn name_locks(names: &mut BTreeMap<String, LockName>, resources: &BTreeMap<String, Arc<Resource>>) {
     for one in resources.values().filter(|one| one.can.needs_resource_lock) {
         let database = one.participant.database();
         let is_same = |name: &str| resources[name].participant.database() == database;
@@ -192,7 +192,7 @@ fn name_locks(names: &mut BTreeMap<String, Name>, resources: &BTreeMap<String, A
     }
 }
 
-impl Serial {
+impl DatabaseLocks {
     /// The locks of these resources, with the holders that the log knows.
     pub(crate) fn new(
         resources: &BTreeMap<String, Arc<Resource>>,
@@ -212,7 +212,7 @@ impl Serial {
     }
 
     /// The lock of a resource, if it needs one.
-    pub(super) fn name(&self, resource: &str) -> Option<&Name> {
+    pub(super) fn name(&self, resource: &str) -> Option<&LockName> {
         self.names.get(resource)
     }
 
@@ -255,7 +255,7 @@ impl Serial {
         table.restore(&holder, [Arc::clone(name)]);
     }
 
-    /// Releases what [`Serial::lock_for`] has given.
+    /// Releases what [`DatabaseLocks::lock_for`] has given.
     pub(crate) fn unlock_for(&self, branch: &BranchId, resource: &str) {
         if self.name(resource).is_some() {
             self.lock().remove(&holder(branch));
@@ -275,7 +275,7 @@ impl Serial {
         let mut table = self.lock();
         for (gid, effect) in effects {
             let Some(member) = table.members.get(gid) else { continue };
-            if matches!(effect, Effect::Close { run } if first(*run) == member.run) {
+            if matches!(effect, Effect::Close { run } if first_run_id(*run) == member.run) {
                 table.remove(gid);
             } else if let Some((saved, live)) = partition.machine(gid)
                 && let Some(known) = saved.known.as_ref().filter(|known| !known.is_undecided())
@@ -294,7 +294,7 @@ impl Serial {
             return;
         }
         let mut table = self.lock();
-        let member = table.members.get(gid).filter(|member| member.run == first(run));
+        let member = table.members.get(gid).filter(|member| member.run == first_run_id(run));
         if member.is_some_and(|member| member.unapplied.is_some()) {
             table.keep(gid, &[], |at| at != branch);
         }
@@ -305,13 +305,13 @@ impl Serial {
         self.member(&mut self.lock(), gid, run);
     }
 
-    /// As [`Serial::join`], with the transaction's request. It is made at the first call.
+    /// As [`DatabaseLocks::join`], with the transaction's request. It is made at the first call.
     pub(super) fn asking(
         &self,
         gid: &Gid,
         run: RunId,
-        make: impl FnOnce() -> Option<Asking>,
-    ) -> Option<Arc<Asking>> {
+        make: impl FnOnce() -> Option<LockRequest>,
+    ) -> Option<Arc<LockRequest>> {
         let made = self.lock().members.get(gid).and_then(|member| member.asking.clone());
         made.or_else(|| {
             let asking = Arc::new(make()?);
@@ -329,7 +329,7 @@ impl Serial {
     pub(super) async fn hold(
         &self,
         gid: &Gid,
-        wanted: &[(Name, Mode)],
+        wanted: &[(LockName, Mode)],
         deadline: Instant,
     ) -> Result<(), NotHeld> {
         let mut woken = self.lock().undecided(gid).ok_or(NotHeld::Decided)?.woken.subscribe();
@@ -355,7 +355,7 @@ impl Serial {
     fn ask(
         &self,
         gid: &Gid,
-        wanted: &[(Name, Mode)],
+        wanted: &[(LockName, Mode)],
         (woken, gave_way): (&mut watch::Receiver<u32>, u32),
         is_late: bool,
     ) -> Option<Result<(), NotHeld>> {
@@ -408,7 +408,7 @@ impl Serial {
     }
 
     /// The branches that prepare at databases and for which `is_meant` holds, with their locks.
-    fn branches(&self, known: &Known, is_meant: impl Fn(Index) -> bool) -> Vec<(Index, Name)> {
+    fn branches(&self, known: &Known, is_meant: impl Fn(Index) -> bool) -> Vec<(Index, LockName)> {
         let all = (0..).zip(&known.branches);
         let meant = all.filter(|(at, _)| known.kind(*at) == Kind::Prepare && is_meant(*at));
         meant.filter_map(|(at, one)| Some((at, Arc::clone(self.name(&one.resource)?)))).collect()
@@ -420,7 +420,7 @@ impl Serial {
         table.members.entry(Arc::clone(gid)).or_insert_with(|| Member {
             number: table.joined,
             granted_by: 0,
-            run: first(run),
+            run: first_run_id(run),
             woken: watch::Sender::new(0),
             asking: None,
             unapplied: None,

@@ -12,7 +12,7 @@ use crate::{
     coordinator::{
         Coordinator, Inner,
         execution::lanes,
-        runs::sleep::{self, Found},
+        runs::sleep::{self, OpenAtLoad},
     },
     holding::Phase,
     members::Members,
@@ -48,14 +48,14 @@ impl Inner {
         self: &Arc<Self>,
         members: &Members,
         blocks: Blocks,
-    ) -> Result<(Found, Vec<Arc<str>>), NotTaken> {
+    ) -> Result<(OpenAtLoad, Vec<Arc<str>>), NotTaken> {
         let held = self.driver.change(|partition| Ok((partition.log().held()?, Staged::default())));
         self.loss.hold_only(blocks, held.await?);
         let (inner, spread) = (Arc::clone(self), Arc::clone(&members.spread));
         let found = self.tasks.blocking(move || {
             let visit_open =
                 |visit: &mut dyn FnMut(_)| spread.visit_open(LogName::Transactions, blocks, visit);
-            let mut found = Found::read(visit_open, &inner.runs, &inner.loss)?;
+            let mut found = OpenAtLoad::read(visit_open, &inner.runs, &inner.loss)?;
             let first = found.take_first();
             Ok::<_, LogError>((found, first))
         });
@@ -70,7 +70,7 @@ impl Inner {
         self: &Arc<Self>,
         blocks: Blocks,
         gids: Vec<Arc<str>>,
-        found: &Arc<Found>,
+        found: &Arc<OpenAtLoad>,
     ) -> Result<(), NotTaken> {
         let inner = Arc::clone(self);
         let restarted = self.driver.change(move |partition| {

@@ -21,7 +21,7 @@ use handfast_saga::{
 use handfast_wire::template::Name;
 
 use super::Filling;
-use crate::{coordinator::execution::calls::missing, template};
+use crate::{coordinator::execution::calls::missing_output, template};
 
 /// The part of a branch that cannot work, and why.
 type Unusable = (&'static str, String);
@@ -136,6 +136,6 @@ impl Filling {
              it was skipped or got no signal; test for that in the `if` of {name}"
         );
         message.truncate(message.floor_char_boundary(REASON_BYTES_MAX));
-        missing(message)
+        missing_output(message)
     }
 }

@@ -12,7 +12,7 @@ use handfast_log::Entry;
 use handfast_wire::{self as wire, BranchKind, BranchState};
 
 use super::message;
-use crate::coordinator::{model::attempts::Attempt, telemetry::metrics::Call};
+use crate::coordinator::{model::attempts::Attempt, telemetry::metrics::CallKind};
 
 /// Most characters of an output that a timeline shows.
 const OUTPUT_CHARS_MAX: usize = 256;
@@ -66,7 +66,7 @@ struct Line {
     branch: Option<String>,
     detail: String,
     /// The call that ended, with its number of tries and its duration.
-    call: Option<(Call, Tried)>,
+    call: Option<(CallKind, Tried)>,
 }
 
 impl Line {
@@ -79,7 +79,7 @@ impl Line {
         Self::of(what, None, fates(view, case, None))
     }
 
-    fn after(self, call: Call, tried: Option<Tried>) -> Self {
+    fn after(self, call: CallKind, tried: Option<Tried>) -> Self {
         Self { call: tried.map(|tried| (call, tried)), ..self }
     }
 
@@ -177,9 +177,9 @@ fn told(view: &wire::Transaction, record: Record) -> Line {
 }
 
 /// What it means that the first call of a branch has succeeded, and that call.
-fn done(view: &wire::Transaction, branch: Index) -> (&'static str, Call) {
+fn done(view: &wire::Transaction, branch: Index) -> (&'static str, CallKind) {
     let reserves = view.branches.get(usize::from(branch)).is_some_and(is_reservation);
-    if reserves { ("voted yes", Call::Try) } else { ("done", Call::Do) }
+    if reserves { ("voted yes", CallKind::Try) } else { ("done", CallKind::Do) }
 }
 
 /// The line of a branch, whose rules say what a record means.
@@ -229,11 +229,11 @@ fn ended(view: &wire::Transaction, case: &Case, reason: Option<&Reason>) -> Vec<
     view.branches.iter().zip(&case.branches).filter_map(line).collect()
 }
 
-fn asked(branch: &wire::BranchView) -> Call {
+fn asked(branch: &wire::BranchView) -> CallKind {
     match branch.kind {
-        BranchKind::Step => Call::Do,
-        _ if is_reservation(branch) => Call::Try,
-        BranchKind::Prepare | BranchKind::Deliver => Call::Prepare,
+        BranchKind::Step => CallKind::Do,
+        _ if is_reservation(branch) => CallKind::Try,
+        BranchKind::Prepare | BranchKind::Deliver => CallKind::Prepare,
     }
 }
 
@@ -285,22 +285,22 @@ fn not_done(
 }
 
 fn is_reservation(branch: &wire::BranchView) -> bool {
-    branch.calls.iter().any(|call| call.verb == Call::Try.name())
+    branch.calls.iter().any(|call| call.verb == CallKind::Try.name())
 }
 
 /// How a branch has applied the decision.
-fn applied(view: &wire::Transaction, at: Index) -> (&'static str, Call) {
+fn applied(view: &wire::Transaction, at: Index) -> (&'static str, CallKind) {
     let branch = view.branches.get(usize::from(at));
     let (kind, is_reserved) =
         (branch.map(|branch| branch.kind), branch.is_some_and(is_reservation));
     let aborts = view.reason.is_some();
     match (kind, aborts, is_reserved) {
-        (Some(BranchKind::Deliver), ..) => ("delivered", Call::Deliver),
-        (Some(BranchKind::Step) | None, ..) => ("undone", Call::Undo),
-        (Some(BranchKind::Prepare), false, true) => ("confirmed", Call::Confirm),
-        (Some(BranchKind::Prepare), false, false) => ("committed", Call::Commit),
-        (Some(BranchKind::Prepare), true, true) => ("cancelled", Call::Cancel),
-        (Some(BranchKind::Prepare), true, false) => ("rolled back", Call::Abort),
+        (Some(BranchKind::Deliver), ..) => ("delivered", CallKind::Deliver),
+        (Some(BranchKind::Step) | None, ..) => ("undone", CallKind::Undo),
+        (Some(BranchKind::Prepare), false, true) => ("confirmed", CallKind::Confirm),
+        (Some(BranchKind::Prepare), false, false) => ("committed", CallKind::Commit),
+        (Some(BranchKind::Prepare), true, true) => ("cancelled", CallKind::Cancel),
+        (Some(BranchKind::Prepare), true, false) => ("rolled back", CallKind::Abort),
     }
 }
 
@@ -338,7 +338,7 @@ fn with_steps_back(
 fn asked_then(view: &wire::Transaction, attempt: &Attempt) -> wire::TimelineEntry {
     // Asking back belongs to no branch.
     let branch = view.branches.get(usize::from(attempt.branch));
-    let branch = branch.filter(|_| attempt.call != Call::Ask);
+    let branch = branch.filter(|_| attempt.call != CallKind::Ask);
     let mut detail = attempt.call.name().to_owned();
     detail += &match attempt.took_ms() {
         Some(ms) => format!(", took {ms} ms"),

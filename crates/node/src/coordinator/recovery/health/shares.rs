@@ -18,29 +18,29 @@ const WITHIN: Duration = Duration::from_secs(1);
 
 /// Asks a share how it sees the resources.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct SeenResources {}
+pub(crate) struct ListResources {}
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Seen {
+pub(crate) struct ResourceAtShare {
     resource: wire::Resource,
     /// The warning about transactions that others have prepared under this share's ids.
     strays: Option<String>,
 }
 
-impl Call for SeenResources {
+impl Call for ListResources {
     const NAME: &'static str = "seen-resources";
     const MAY_REPEAT: bool = true;
-    type Answer = Vec<Seen>;
+    type Answer = Vec<ResourceAtShare>;
 }
 
 /// Each resource as each share sees it, with the share's number. Empty but at their owner.
-async fn seen_by_shares(inner: &Inner) -> Vec<(u8, Seen)> {
+async fn seen_by_shares(inner: &Inner) -> Vec<(u8, ResourceAtShare)> {
     let Some(members) = inner.members().filter(|members| !members.is_share()) else {
         return Vec::new();
     };
     let (map, mut calls, mut all) = (members.spread.map(), Vec::new(), Vec::new());
     for share in &map.shares {
-        calls.push(timeout(WITHIN, members.call(To::Share(share.epoch), SeenResources {})));
+        calls.push(timeout(WITHIN, members.call(To::Share(share.epoch), ListResources {})));
     }
     for (share, answer) in map.shares.iter().zip(join_all(calls).await) {
         all.extend(answer.into_iter().flatten().flatten().map(|seen| (share.number, seen)));
@@ -83,7 +83,7 @@ impl Coordinator {
             map.free().is_empty() && map.shares.iter().all(|share| has_answered(share.number))
         });
         all.iter_mut().for_each(|own| own.stuck = own.stuck.filter(|_| is_whole));
-        for (share, Seen { resource: seen, .. }) in others {
+        for (share, ResourceAtShare { resource: seen, .. }) in others {
             let Some(own) = all.iter_mut().find(|own| own.name == seen.name) else { continue };
             own.calls += seen.calls;
             own.stuck = own.stuck.zip(seen.stuck).map(|(own, more)| own + more);
@@ -96,9 +96,9 @@ impl Coordinator {
         all
     }
 
-    pub(crate) fn seen_resources(&self) -> Vec<Seen> {
+    pub(crate) fn seen_resources(&self) -> Vec<ResourceAtShare> {
         let strays = |name: &str| self.inner.strays.finding(name).map(|finding| finding.message);
         let all = self.resources_now().into_iter();
-        all.map(|resource| Seen { strays: strays(&resource.name), resource }).collect()
+        all.map(|resource| ResourceAtShare { strays: strays(&resource.name), resource }).collect()
     }
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     coordinator::{
         Coordinator, Inner, model::requests::Rejected, resources::resource::Resource,
-        runs::callers::first,
+        runs::callers::first_run_id,
     },
     members::{Call, Members, To},
     problem::Problem,
@@ -21,12 +21,12 @@ const PAGE: usize = 20_000;
 
 /// Asks a share for its open runs after this one.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct OpenRuns {
+pub(crate) struct ListOpenRuns {
     after: Option<RunId>,
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Runs {
+pub(crate) struct OpenRunsPage {
     /// The lowest ones, in rising order.
     open: Vec<RunId>,
     /// The newest that the share has begun.
@@ -35,10 +35,10 @@ pub(crate) struct Runs {
     blocks: Blocks,
 }
 
-impl Call for OpenRuns {
+impl Call for ListOpenRuns {
     const NAME: &'static str = "open-runs";
     const MAY_REPEAT: bool = true;
-    type Answer = Runs;
+    type Answer = OpenRunsPage;
 }
 
 pub(super) async fn prune(inner: Arc<Inner>, resource: Arc<Resource>) {
@@ -71,11 +71,11 @@ async fn open_at_shares(inner: &Inner, members: &Members) -> Result<IsOpen, Prob
     for share in &map.shares {
         let mut after = None;
         loop {
-            let page = members.call(To::Share(share.epoch), OpenRuns { after }).await?;
+            let page = members.call(To::Share(share.epoch), ListOpenRuns { after }).await?;
             lasts.entry(share.epoch).or_insert(page.last);
             is_whole &= page.blocks == share.blocks;
             after = page.open.last().copied().filter(|_| page.open.len() == PAGE);
-            open.extend(page.open.into_iter().map(first));
+            open.extend(page.open.into_iter().map(first_run_id));
             if after.is_none() {
                 break;
             }
@@ -88,17 +88,17 @@ async fn open_at_shares(inner: &Inner, members: &Members) -> Result<IsOpen, Prob
     open.sort_unstable();
     Ok(Arc::new(move |run| {
         let is_later = lasts.get(&run.epoch).map_or(!map.has_ended(run), |last| run > *last);
-        is_later || open.binary_search(&first(run)).is_ok()
+        is_later || open.binary_search(&first_run_id(run)).is_ok()
     }))
 }
 
 impl Coordinator {
-    pub(crate) fn open_runs(&self, asked: &OpenRuns) -> Runs {
+    pub(crate) fn open_runs(&self, asked: &ListOpenRuns) -> OpenRunsPage {
         let inner = &self.inner;
         let known = inner.members().filter(|_| inner.damaged() == 0);
         let blocks = || known.map_or(Blocks::NONE, |members| members.holding.blocks());
         let (last, before) = (inner.runs.last(), blocks());
         let open = inner.runs.open_after(asked.after, PAGE);
-        Runs { open, last, blocks: if blocks() == before { before } else { Blocks::NONE } }
+        OpenRunsPage { open, last, blocks: if blocks() == before { before } else { Blocks::NONE } }
     }
 }

@@ -21,7 +21,7 @@ use crate::{
         model::requests::Rejected,
         recovery::orphans::{gid_of, known},
         resources::resource::Resource,
-        telemetry::metrics::Call,
+        telemetry::metrics::CallKind,
     },
     problem::{Problem, codes},
 };
@@ -132,7 +132,7 @@ async fn check_evidence(
 }
 
 pub(super) async fn end(resource: &Resource, id: BranchId, commits: bool) -> Ack {
-    let _call = resource.calling(if commits { Call::Commit } else { Call::Abort });
+    let _call = resource.calling(if commits { CallKind::Commit } else { CallKind::Abort });
     let ack = within(match commits {
         true => resource.participant.commit(id, Proof::default()),
         false => resource.participant.abort(id, Proof::default()),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Difference, Ended, ended_in_memory, record};
+use super::{Difference, FinishedBranch, ended_in_memory, record};
 use crate::{
     coordinator::{Coordinator, Inner, model::requests::Rejected, role::holders::call_holders},
     members::{Call, Members, To},
@@ -39,7 +39,7 @@ pub(crate) struct ServerChanged {
 impl Call for EndedBranches {
     const NAME: &'static str = "ended-branches";
     const MAY_REPEAT: bool = true;
-    type Answer = Vec<Ended>;
+    type Answer = Vec<FinishedBranch>;
 }
 
 impl Call for Differences {
@@ -58,7 +58,7 @@ pub(super) async fn ended(
     members: &Members,
     resource: &str,
     open: Vec<(String, u64)>,
-) -> Result<Vec<Ended>, Rejected> {
+) -> Result<Vec<FinishedBranch>, Rejected> {
     let call = |open| EndedBranches { resource: resource.into(), open };
     let answers = call_holders(members, open, |(gid, _)| gid, call).await;
     Ok(all(answers)?.into_iter().flatten().collect())
@@ -85,7 +85,10 @@ pub(super) async fn report(inner: Arc<Inner>, resource: String, server: String, 
 }
 
 impl Coordinator {
-    pub(crate) async fn ended_branches(&self, asked: EndedBranches) -> Result<Vec<Ended>, Problem> {
+    pub(crate) async fn ended_branches(
+        &self,
+        asked: EndedBranches,
+    ) -> Result<Vec<FinishedBranch>, Problem> {
         let gids = || asked.open.iter().map(|(gid, _)| &**gid);
         self.inner.check_holds(gids())?;
         let ended = ended_in_memory(&self.inner, &asked.resource, &asked.open).await?;

@@ -115,7 +115,7 @@ impl Resource {
 
     /// Whether a share reaches it only through the owner, who may be away.
     pub(crate) fn is_at_owner(&self) -> bool {
-        matches!(self.receiver, Some(super::Receiver::RemoteStore(_)))
+        matches!(self.receiver, Some(super::MessageReceiver::RemoteStore(_)))
     }
 
     /// The warning about a shard that does not show the owner's claim, and so has only one floor.

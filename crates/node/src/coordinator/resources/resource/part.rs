@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use super::Resource;
 use crate::{
-    coordinator::{Inner, execution::line::Line},
+    coordinator::{Inner, execution::line::CallQueue},
     members::Members,
 };
 
@@ -21,7 +21,7 @@ const FEWEST: usize = 4;
 const WIDER_FOR: Duration = Duration::from_secs(60);
 
 /// The limits of the whole cluster at one resource.
-pub(super) struct Whole {
+pub(super) struct ClusterLimits {
     /// Connections; of a service or broker, calls.
     most: usize,
     /// How many of them can work on branches.
@@ -30,7 +30,7 @@ pub(super) struct Whole {
     wider: Mutex<Option<(usize, Instant)>>,
 }
 
-impl Whole {
+impl ClusterLimits {
     pub(super) fn new(most: usize, branches: usize) -> Self {
         Self { most, branches, wider: Mutex::default() }
     }
@@ -53,7 +53,7 @@ impl Resource {
         let Some(members) = inner.members() else { return };
         let Some(sharing) = self.participant.sharing() else {
             self.pace.share_among(shares(members));
-            return Line::limit(inner, self, (self.whole.most / shares(members)).max(1));
+            return CallQueue::limit(inner, self, (self.whole.most / shares(members)).max(1));
         };
         let mut wider = self.whole.wider.lock();
         if !members.is_share() {
@@ -67,7 +67,7 @@ impl Resource {
         sharing.limit_connections(self.whole.part(shares(members)).max(needed));
         drop(wider);
         if let Some(capacity) = self.participant.capacity().filter(|_| self.can.takes_sql_steps) {
-            Line::limit(inner, self, (capacity.branches / 2).max(1));
+            CallQueue::limit(inner, self, (capacity.branches / 2).max(1));
         }
     }
 

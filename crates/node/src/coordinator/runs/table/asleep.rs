@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use handfast_core::id::RunId;
 use handfast_runtime::Armed;
 
-use super::{Open, Runs};
+use super::{OpenRun, RunTable};
 use crate::coordinator::telemetry::metrics::Outcome;
 
 /// A run whose machine is not in memory at all.
@@ -19,7 +19,7 @@ pub(super) struct Sleeper {
     pub(super) decided: Option<Outcome>,
 }
 
-impl Runs {
+impl RunTable {
     /// Whether another transaction that can wait may begin.
     pub(crate) fn has_room_to_wait(&self) -> bool {
         self.waited() < self.waiting_max
@@ -79,7 +79,7 @@ impl Runs {
         }
         let open = table.remove(run)?;
         let others = open.timers().filter(|armed| Some(*armed) != timer).collect();
-        let (is_measured, Open { gid, may_queue, decided, .. }) = (open.is_measured(), open);
+        let (is_measured, OpenRun { gid, may_queue, decided, .. }) = (open.is_measured(), open);
         table
             .asleep
             .insert(run, Sleeper { gid, timer, is_read: true, is_measured, may_queue, decided });
@@ -91,8 +91,8 @@ impl Runs {
         let mut table = self.lock();
         let Sleeper { gid, timer, is_read, is_measured, may_queue, decided } =
             table.asleep.remove(&run)?;
-        let open = Open { has_begun: true, has_waited: true, ..Open::new(gid, is_measured) };
-        table.awake.insert(run, Open { may_queue, decided, ..open });
+        let open = OpenRun { has_begun: true, has_waited: true, ..OpenRun::new(gid, is_measured) };
+        table.awake.insert(run, OpenRun { may_queue, decided, ..open });
         table.waited += 1;
         table.unread -= usize::from(!is_read);
         timer

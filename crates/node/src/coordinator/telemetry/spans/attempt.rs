@@ -14,15 +14,15 @@ use handfast_participants::ServiceCall;
 use handfast_wire::fence::Dialect;
 
 use super::{
-    Spans, Traced,
+    RunTrace, Spans,
     export::{Item, Queue},
     first, now_ns,
 };
 use crate::{
     config::Speaks,
     coordinator::{
-        resources::resource::{Receiver, Resource},
-        telemetry::metrics::Call,
+        resources::resource::{MessageReceiver, Resource},
+        telemetry::metrics::CallKind,
         transactions::speaks,
     },
     otlp::{Kind, Span},
@@ -36,7 +36,7 @@ const HELD_MAX: usize = 256;
 pub(crate) struct AttemptSpan(Option<Box<Running>>);
 
 struct Running {
-    traced: Arc<Traced>,
+    traced: Arc<RunTrace>,
     queue: Arc<Queue>,
     /// `None` if the caller's service is asked back.
     branch: Option<Index>,
@@ -51,12 +51,12 @@ impl Spans {
     pub(crate) fn attempt(
         &self,
         (run, branch): (RunId, Index),
-        call: Call,
+        call: CallKind,
         resource: &Resource,
     ) -> AttemptSpan {
         AttemptSpan(self.0.as_ref().and_then(|tracer| {
             let traced = Arc::clone(tracer.runs.lock().get(&first(run))?);
-            let branch = (call != Call::Ask).then_some(branch);
+            let branch = (call != CallKind::Ask).then_some(branch);
             // The last 62 bits of a UUID are random.
             let id = uuid::Uuid::now_v7().as_u64_pair().1;
             let span = traced.is_sampled().then(|| describe(&traced, id, branch, call, resource));
@@ -66,9 +66,15 @@ impl Spans {
     }
 }
 
-fn describe(traced: &Traced, id: u64, branch: Option<Index>, call: Call, at: &Resource) -> Span {
+fn describe(
+    traced: &RunTrace,
+    id: u64,
+    branch: Option<Index>,
+    call: CallKind,
+    at: &Resource,
+) -> Span {
     let parent = branch.map_or(traced.ids.span, |branch| traced.branch_id(branch));
-    let is_broker = matches!(at.receiver, Some(Receiver::Broker(_)));
+    let is_broker = matches!(at.receiver, Some(MessageReceiver::Broker(_)));
     let kind = if is_broker { Kind::Producer } else { Kind::Client };
     let mut span = traced.span((id, Some(parent)), &format!("{} {}", call.name(), at.name), kind);
     let seen = traced.seen.lock();

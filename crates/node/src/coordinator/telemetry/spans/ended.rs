@@ -13,12 +13,12 @@ use handfast_log::Entry;
 use handfast_wire::{self as wire, BranchKind, BranchState, Outcome};
 use serde::Serialize;
 
-use super::{SeenBranch, Traced, now_ns};
+use super::{RunTrace, TracedBranch, now_ns};
 use crate::otlp::{Kind, Span};
 
 /// What the spans of a transaction say.
 pub(super) struct Ended {
-    traced: Arc<Traced>,
+    traced: Arc<RunTrace>,
     ended_ns: u64,
     outcome: Outcome,
     saga: Option<String>,
@@ -56,7 +56,7 @@ struct RecordedBranch {
 }
 
 impl Ended {
-    pub(super) fn new(traced: Arc<Traced>, known: &Known, view: wire::Transaction) -> Self {
+    pub(super) fn new(traced: Arc<RunTrace>, known: &Known, view: wire::Transaction) -> Self {
         let planned = |at: usize| known.plan.as_deref()?.branches.get(at);
         let branch = |(at, view): (usize, &wire::BranchView)| EndedBranch {
             kind: view.kind,
@@ -76,7 +76,7 @@ impl Ended {
     }
 
     /// A transaction that this node does not finish.
-    pub(super) fn unknown(traced: Arc<Traced>) -> Self {
+    pub(super) fn unknown(traced: Arc<RunTrace>) -> Self {
         let (saga, reason, branches, has_plan, has_rules) = Default::default();
         let outcome = Outcome::Unknown;
         Self { traced, ended_ns: now_ns(), outcome, saga, reason, branches, has_plan, has_rules }
@@ -128,7 +128,7 @@ impl Ended {
         span
     }
 
-    fn branch(&self, at: Index, seen: &SeenBranch) -> Span {
+    fn branch(&self, at: Index, seen: &TracedBranch) -> Span {
         let ended = self.branches.get(usize::from(at));
         let noun = if ended.is_some_and(|it| it.is_wait) { "wait" } else { "branch" };
         let ids = (self.traced.branch_id(at), Some(self.traced.ids.span));
@@ -149,7 +149,7 @@ impl Ended {
     }
 
     /// From its turn to the last that happened to it. One that never began is a point at the end.
-    fn times(&self, at: usize, seen: &SeenBranch, recorded: &Recorded) -> (u64, u64) {
+    fn times(&self, at: usize, seen: &TracedBranch, recorded: &Recorded) -> (u64, u64) {
         let (Some(first), Some(ended)) = (recorded.first, self.branches.get(at)) else {
             return seen.times_ns.unwrap_or((self.ended_ns, self.ended_ns));
         };

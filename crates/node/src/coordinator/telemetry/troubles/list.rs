@@ -11,7 +11,7 @@ use handfast_core::{
 use handfast_log::{LogError, LogReader};
 use handfast_wire::{self as wire, ConcernKind};
 
-use super::{Shape, Trouble, Troubles, of_branch, pattern};
+use super::{Trouble, TroubleProfile, Troubles, of_branch, pattern};
 use crate::{
     coordinator::{
         Coordinator,
@@ -32,16 +32,16 @@ pub(crate) fn is_selected_here(filter: &wire::ListFilter) -> bool {
 }
 
 /// Gids, each with its run.
-type Selected = Vec<(RunId, String)>;
+type SelectedRuns = Vec<(RunId, String)>;
 
-struct Wanted {
+struct TroubleFilter {
     /// Its error is a pattern.
     filter: wire::ListFilter,
     after: Option<RunId>,
     limit: usize,
 }
 
-impl Wanted {
+impl TroubleFilter {
     fn new(mut filter: wire::ListFilter) -> Result<Self, Rejected> {
         let wrong = |why: String| Rejected::WrongState(why);
         if filter.error.as_ref().is_some_and(|error| error.trim().is_empty()) {
@@ -61,7 +61,7 @@ impl Wanted {
         Ok(Self { after: after.transpose()?, limit, filter })
     }
 
-    fn fits(&self, shape: &Shape) -> bool {
+    fn fits(&self, shape: &TroubleProfile) -> bool {
         let wire::ListFilter { state, resource, saga, error, .. } = &self.filter;
         let fits = |trouble: &Trouble| {
             let state_fits = match state.as_deref() {
@@ -84,7 +84,7 @@ impl Wanted {
 
 impl Troubles {
     /// The transactions of a page, and one more if there is one.
-    fn select(&self, wanted: &Wanted, scope: &Scope) -> Selected {
+    fn select(&self, wanted: &TroubleFilter, scope: &Scope) -> SelectedRuns {
         let prefix = wanted.filter.prefix.as_deref().unwrap_or_default();
         let found = self.entries().into_iter().filter(|(gid, entry)| {
             wanted.after.is_none_or(|after| entry.run < after)
@@ -109,12 +109,12 @@ impl Coordinator {
         filter: wire::ListFilter,
         scope: Scope,
     ) -> Result<wire::TransactionPage, Rejected> {
-        let (wanted, is_spread) = (Wanted::new(filter.clone())?, self.shares().is_some());
+        let (wanted, is_spread) = (TroubleFilter::new(filter.clone())?, self.shares().is_some());
         let (mut found, unchecked, away) = match self.shares() {
             None => (self.troubled(filter, scope.clone()).await?, None, Blocks::NONE),
             Some(shares) => {
                 let survey = Survey::Troubled { filter, scope: scope.clone() };
-                let all = gather::<_, Selected>(shares, survey).await;
+                let all = gather::<_, SelectedRuns>(shares, survey).await;
                 let (unchecked, away) = (all.unchecked("failing transactions"), all.missing);
                 (all.found().flatten().collect(), unchecked, away)
             }
@@ -147,8 +147,8 @@ impl Coordinator {
         &self,
         filter: wire::ListFilter,
         scope: Scope,
-    ) -> Result<Selected, Rejected> {
-        let (wanted, inner) = (Wanted::new(filter)?, Arc::clone(&self.inner));
+    ) -> Result<SelectedRuns, Rejected> {
+        let (wanted, inner) = (TroubleFilter::new(filter)?, Arc::clone(&self.inner));
         // A node that was replaced must not answer from its memory.
         self.ask(|_| ()).await?;
         self.read(move |_| Ok(inner.troubles.select(&wanted, &scope))).await

@@ -8,7 +8,7 @@ use std::{
 use handfast_core::transaction::{Known, Transaction};
 use handfast_wire::{self as wire, ConcernKind};
 
-use super::{AT_ONCE, Entry, Shape, Trouble, Troubles, WaitingRuns, state};
+use super::{AT_ONCE, Trouble, TroubleProfile, TroubledRun, Troubles, WaitingRuns, state};
 use crate::{
     coordinator::{Coordinator, api::survey::Survey, model::requests::Rejected},
     gather::{Gathered, gather},
@@ -36,7 +36,7 @@ impl<'a> Oldest<'a> {
 }
 
 /// Counts shapes, each with the number of its transactions.
-fn counts<'a>(shapes: impl Iterator<Item = (&'a Shape, u64)>) -> wire::StateCounts {
+fn counts<'a>(shapes: impl Iterator<Item = (&'a TroubleProfile, u64)>) -> wire::StateCounts {
     let mut counts = wire::StateCounts::default();
     for (shape, count) in shapes {
         add(&mut counts, shape.state, count);
@@ -52,11 +52,11 @@ struct Group<'a> {
     count: u64,
     oldest: Oldest<'a>,
     /// A shape that has the trouble, and where.
-    source: (&'a Shape, usize),
+    source: (&'a TroubleProfile, usize),
 }
 
 impl Troubles {
-    fn concerns(&self, entries: &[(Arc<str>, Entry)]) -> Vec<wire::Concern> {
+    fn concerns(&self, entries: &[(Arc<str>, TroubledRun)]) -> Vec<wire::Concern> {
         let mut groups = BTreeMap::<&Trouble, Group>::new();
         for (gid, entry) in entries {
             for (at, trouble) in entry.shape.troubles.iter().enumerate() {
@@ -86,13 +86,13 @@ impl Troubles {
     /// How many transactions have a branch against the decision that nobody has resolved.
     pub(crate) fn mixed(&self) -> u64 {
         let is_mixed =
-            |shape: &Shape| shape.troubles.iter().any(|it| it.kind == ConcernKind::Mixed);
+            |shape: &TroubleProfile| shape.troubles.iter().any(|it| it.kind == ConcernKind::Mixed);
         let table = self.table.lock();
         table.shapes.iter().filter(|(shape, _)| is_mixed(shape)).map(|(_, them)| them.count).sum()
     }
 
     /// A recent answer for a trouble of a shape, if a transaction still has that shape.
-    fn answer(&self, (shape, at): (&Shape, usize)) -> Option<String> {
+    fn answer(&self, (shape, at): (&TroubleProfile, usize)) -> Option<String> {
         self.table.lock().shapes.get(shape)?.answers.get(at).cloned()
     }
 

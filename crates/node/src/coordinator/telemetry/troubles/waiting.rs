@@ -14,19 +14,19 @@ use parking_lot::Mutex;
 
 /// Most gids that are kept as examples of a place.
 const EXAMPLES: usize = 5;
-/// What can be waited for, in the order of [`Place::kinds`].
+/// What can be waited for, in the order of [`WaitPoint::kinds`].
 const KINDS: [WaitsFor; 3] = [WaitsFor::Signal, WaitsFor::Time, WaitsFor::Reply];
 
 /// Bounded by the number of open runs.
 #[derive(Default)]
-pub(crate) struct Waiting(Mutex<Table>);
+pub(crate) struct WaitCounts(Mutex<Table>);
 
 #[derive(Default)]
 struct Table {
     /// The number of each run's group.
     runs: HashMap<Key, u32, RandomState>,
-    numbers: HashMap<Place, u32, RandomState>,
-    groups: HashMap<u32, Group, RandomState>,
+    numbers: HashMap<WaitPoint, u32, RandomState>,
+    groups: HashMap<u32, WaitingRuns, RandomState>,
     last_number: u32,
 }
 
@@ -35,7 +35,7 @@ type Key = [u32; 3];
 
 /// Where runs wait.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Place {
+pub(crate) struct WaitPoint {
     /// The saga, with its version.
     pub saga: Option<String>,
     /// A bit for each branch that waits.
@@ -45,14 +45,14 @@ pub(crate) struct Place {
 
 /// The runs that wait at one place.
 #[derive(Clone, Debug)]
-pub(crate) struct Group {
-    pub place: Place,
+pub(crate) struct WaitingRuns {
+    pub place: WaitPoint,
     pub count: u64,
     /// Some of the runs. One that leaves is replaced by the next that comes.
     pub gids: Vec<Arc<str>>,
 }
 
-impl Place {
+impl WaitPoint {
     fn of(known: &Known) -> Self {
         let (mut branches, mut kinds) = (0, [false; 3]);
         for (at, wait) in known.waiting() {
@@ -63,13 +63,13 @@ impl Place {
     }
 }
 
-impl Waiting {
+impl WaitCounts {
     /// Notes a run that may have changed. Returns whether it only waits.
     pub(super) fn note(&self, gid: &Arc<str>, known: &Known) -> bool {
         if !known.has_rules() {
             return false;
         }
-        let place = known.only_waits().then(|| Place::of(known));
+        let place = known.only_waits().then(|| WaitPoint::of(known));
         let waits = place.is_some();
         self.0.lock().set(gid, known.run, place);
         waits
@@ -92,13 +92,13 @@ impl Waiting {
         })
     }
 
-    pub(crate) fn groups(&self) -> Vec<Group> {
+    pub(crate) fn groups(&self) -> Vec<WaitingRuns> {
         self.0.lock().groups.values().cloned().collect()
     }
 }
 
 impl Table {
-    fn set(&mut self, gid: &Arc<str>, run: RunId, place: Option<Place>) {
+    fn set(&mut self, gid: &Arc<str>, run: RunId, place: Option<WaitPoint>) {
         let key = [run.epoch, (run.number >> 32) as u32, run.number as u32];
         let before = match place {
             Some(place) => {
@@ -115,7 +115,7 @@ impl Table {
         }
     }
 
-    fn join(&mut self, gid: &Arc<str>, place: Place) -> u32 {
+    fn join(&mut self, gid: &Arc<str>, place: WaitPoint) -> u32 {
         let number = self.numbers.get(&place).copied().unwrap_or_else(|| {
             while self.groups.contains_key(&self.last_number) {
                 self.last_number = self.last_number.wrapping_add(1);
@@ -123,7 +123,8 @@ impl Table {
             self.numbers.insert(place.clone(), self.last_number);
             self.last_number
         });
-        let group = self.groups.entry(number).or_insert(Group { place, count: 0, gids: vec![] });
+        let group =
+            self.groups.entry(number).or_insert(WaitingRuns { place, count: 0, gids: vec![] });
         group.count += 1;
         if group.gids.len() < EXAMPLES && !group.gids.contains(gid) {
             group.gids.push(Arc::clone(gid));
@@ -149,10 +150,10 @@ mod tests {
 
     #[test]
     fn a_run_counts_once_where_it_was_last_seen() {
-        let waiting = Waiting::default();
+        let waiting = WaitCounts::default();
         let set = |number: u64, kind: Option<usize>| {
             let kinds = std::array::from_fn(|one| Some(one) == kind);
-            let place = kind.map(|kind| Place { saga: None, branches: 1 << kind, kinds });
+            let place = kind.map(|kind| WaitPoint { saga: None, branches: 1 << kind, kinds });
             waiting.0.lock().set(&number.to_string().into(), RunId { epoch: 1, number }, place);
             waiting.by_kind().map(|(_, count)| count)
         };

@@ -22,7 +22,7 @@ use tokio::{
     time::{sleep, timeout, timeout_at},
 };
 
-use super::{BRANCH, Gid, Name, NotHeld, Serial, Table};
+use super::{BRANCH, DatabaseLocks, Gid, LockName, NotHeld, Table};
 use crate::{
     coordinator::{Coordinator, Inner, execution::branches::refusal},
     members::{Call, Members, To},
@@ -45,7 +45,7 @@ pub(super) const NO_RUN: RunId = RunId { epoch: 0, number: 0 };
 pub(crate) struct Holder {
     /// Its name at the owner: see [`key`].
     key: Gid,
-    locks: Vec<Name>,
+    locks: Vec<LockName>,
     /// It asks for no more, and needs only these.
     is_decided: bool,
     /// The epoch of the owner that has granted all of them; 0 if they follow from records.
@@ -57,7 +57,7 @@ pub(crate) struct Holder {
 pub(crate) struct AskLocks {
     key: Gid,
     /// Each with whether it is wanted exclusively.
-    wanted: Vec<(Name, bool)>,
+    wanted: Vec<(LockName, bool)>,
     wait_ms: u64,
 }
 
@@ -93,7 +93,7 @@ impl Call for PollLocks {
 }
 
 /// What wakes the task of a share, or that of the owner.
-pub(super) struct Across {
+pub(super) struct SharedTableState {
     has_work: Notify,
     is_share: AtomicBool,
     asking: Semaphore,
@@ -110,7 +110,7 @@ struct Poll {
     decided: Option<Vec<Holder>>,
 }
 
-impl Default for Across {
+impl Default for SharedTableState {
     fn default() -> Self {
         let (asking, may_grant) = (Semaphore::new(ASKING_MAX), watch::Sender::new(false));
         let (has_work, is_share, last_poll) = Default::default();
@@ -118,19 +118,19 @@ impl Default for Across {
     }
 }
 
-impl Across {
+impl SharedTableState {
     pub(super) fn is_share(&self) -> bool {
         self.is_share.load(Ordering::Relaxed)
     }
 }
 
 /// The part of the table that only a share has.
-pub(super) struct AtShare {
+pub(super) struct UnsentHolders {
     epoch: u32,
     /// The newest owner that has polled. What an older one grants later is not in its table.
     owner: u32,
     unsent: HashMap<Gid, Holder>,
-    across: Arc<Across>,
+    across: Arc<SharedTableState>,
 }
 
 /// A gid may have holders at several shares, and one after the other at one. No gid has a NUL.
@@ -172,7 +172,7 @@ impl Table {
     }
 }
 
-impl Serial {
+impl DatabaseLocks {
     /// Makes the owner's table agree with what a share has said.
     fn apply(&self, table: &mut Table, holder: &Holder, epoch: u32) {
         let Holder { key, .. } = holder;
@@ -196,15 +196,15 @@ impl Serial {
     }
 
     /// Nodes that got their resources in another order call a database's lock by another name.
-    fn own_name(&self, name: &Name) -> Name {
+    fn own_name(&self, name: &LockName) -> LockName {
         Arc::clone(self.name(name).unwrap_or(name))
     }
 
-    /// As [`Serial::hold`], at a share.
+    /// As [`DatabaseLocks::hold`], at a share.
     pub(in crate::coordinator::isolation::serial) async fn hold_at_owner(
         &self,
         members: &Members,
-        (gid, wanted): (&Gid, &[(Name, Mode)]),
+        (gid, wanted): (&Gid, &[(LockName, Mode)]),
         deadline: Instant,
     ) -> Result<(), NotHeld> {
         let mut woken = self.lock().undecided(gid).ok_or(NotHeld::Decided)?.woken.subscribe();
@@ -226,7 +226,7 @@ impl Serial {
     async fn ask_owner(
         &self,
         members: &Members,
-        (gid, wanted): (&Gid, &[(Name, Mode)]),
+        (gid, wanted): (&Gid, &[(LockName, Mode)]),
         deadline: Instant,
     ) -> Result<(), NotHeld> {
         let holder = self.lock().holder(gid).ok_or(NotHeld::Decided)?;
@@ -257,7 +257,7 @@ impl Serial {
         &self,
         gid: &Gid,
         key: &Gid,
-        wanted: &[(Name, Mode)],
+        wanted: &[(LockName, Mode)],
         owner: u32,
     ) -> Result<bool, NotHeld> {
         let mut table = self.lock();
@@ -280,7 +280,7 @@ impl Serial {
     pub(super) async fn committing_at_shares(
         &self,
         members: &Members,
-        name: &Name,
+        name: &LockName,
     ) -> Option<Vec<Gid>> {
         let called = Instant::now();
         let mut last = self.across.last_poll.lock().await;
@@ -369,7 +369,7 @@ pub(crate) fn connect(inner: &Arc<Inner>) {
     if members.is_share() {
         let (epoch, across) = (inner.runs.epoch, Arc::clone(&inner.serial.across));
         across.is_share.store(true, Ordering::Relaxed);
-        let share = AtShare { epoch, owner: 0, unsent: HashMap::new(), across };
+        let share = UnsentHolders { epoch, owner: 0, unsent: HashMap::new(), across };
         inner.serial.lock().at_share = Some(share);
         inner.tasks.spawn(keep_reporting(Arc::clone(inner), members));
     } else {

@@ -5,19 +5,19 @@ use std::time::{Duration, Instant};
 use handfast_core::vote::Refusal;
 use tokio::time::{sleep_until, timeout_at};
 
-use super::{Gid, Name, Serial};
+use super::{DatabaseLocks, Gid, LockName};
 use crate::{coordinator::execution::branches::refusal, members::Members, problem::codes};
 
 /// The pause between two looks doubles from the first to the second. Most commits take about 1 ms.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
-impl Serial {
+impl DatabaseLocks {
     /// Waits until the holders that are decided now have released a lock.
     pub(in crate::coordinator::isolation::serial) async fn wait_for_commits(
         &self,
         members: Option<&Members>,
-        name: &Name,
+        name: &LockName,
         deadline: Instant,
     ) -> Result<(), Refusal> {
         // `None` until all holders were seen once. Those that are decided later do not count.
@@ -47,7 +47,7 @@ impl Serial {
     }
 
     /// The transactions of this node that keep a lock for their commits.
-    fn committing(&self, name: &Name) -> Vec<Gid> {
+    fn committing(&self, name: &LockName) -> Vec<Gid> {
         let table = self.lock();
         let decided = table.members.iter().filter(|(_, member)| member.unapplied.is_some());
         let holders = decided.filter(|(gid, _)| table.locks.holds(gid, name).is_some());
@@ -55,7 +55,7 @@ impl Serial {
     }
 }
 
-fn too_late(name: &Name, holder: Option<&Gid>) -> Refusal {
+fn too_late(name: &LockName, holder: Option<&Gid>) -> Refusal {
     let awaited = match holder {
         Some(gid) => format!("the commit of `{gid}` to be applied at `{name}`"),
         None => format!("all nodes to list their commits at `{name}`"),
