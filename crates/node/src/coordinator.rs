@@ -1,14 +1,15 @@
 //! The coordinator of a node: runs transactions, and recovers them.
 //!
 //! Decisions are in the partition's log, and nowhere else. The coordinator holds only the callers
-//! that wait, the calls that run, and the last known state of the resources.
+//! that wait, the calls that run, and the last known state of the resources. It has ten parts, each
+//! of which imports only those below it: see `ARCHITECTURE.md`. The handles here have no logic.
 
 mod api;
 mod execution;
-mod inner;
 mod isolation;
 mod lifecycle;
 mod model;
+mod node_calls;
 mod recovery;
 mod resources;
 mod role;
@@ -16,296 +17,238 @@ mod runs;
 mod telemetry;
 mod transactions;
 
-use std::{
-    sync::{
-        Arc, OnceLock,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
-use futures_util::future::join_all;
 use handfast_core::{
-    id::Cluster,
-    transaction::{Branch, Live, Saved, Transaction},
-    work::Work,
+    id::{BranchId, Cluster},
+    rules::Rules,
+    transaction::Branch,
 };
-use handfast_log::{LogError, LogReader};
-use handfast_runtime::Callers;
 use handfast_wire as wire;
 use prometheus_client::registry::Registry;
 
-use self::{
-    execution::{lanes, protocols::Protocols},
-    isolation::{
-        admission::Admission, cuts, deadlocks::Deadlocks, gates, locking, serial, sessions,
+pub use self::{
+    api::{
+        bulk::BulkCommand, scoped::Scoped, sessions::AddedSession, transactions::OperatorCommand,
     },
-    lifecycle::{adding, hand_over, moves},
-    model::{growing, trace_id, view},
-    recovery::{ended, health, lost, reconcile, strays},
-    runs::{
-        callers::{CallerResult, RecordedRequests, ResponseDetail, ReturnedRows},
-        loss::Loss,
-        table::RunTable,
+    lifecycle::{
+        adding::ResourceChange,
+        start::{CoordinatorSettings, MakeResources, NodeSettings},
+        start_error::StartError,
     },
-    telemetry::{metrics::Metrics, spans, troubles},
+    model::{
+        checks,
+        requests::{Begin, Present, Rejected, WantedLocks},
+    },
+    transactions::Transactions,
 };
-use crate::{
-    host::{self, Driver, Partition},
-    locks::Locks,
-    ownership::Ownership,
-    tasks::Tasks,
+use self::{lifecycle::Lifecycle, model::checks::trace::Trace};
+pub(crate) use self::{
+    model::view::reason_in_brief,
+    role::holder_response::{HolderResponse, encode_response},
+    telemetry::{positions::RunPosition, troubles::WaitingRuns},
 };
-pub(crate) use api::at_holder::{
-    ChangeTransaction, HolderResponse, ShowTransaction, ask_holder, encode_response,
-};
-pub use api::bulk::BulkCommand;
-pub use api::scoped::Scoped;
-pub(crate) use api::survey::Survey;
-pub(crate) use execution::lanes::WakeLanes;
-pub(crate) use execution::protocols::PeerMessages;
+use crate::{config::Config, context::Context, ownership::Ownership, scope::Scope};
 pub use handfast_core::transaction::Command;
-pub(crate) use isolation::cuts::{CutStep, ReadSnapshot};
-pub(crate) use isolation::deadlocks::{GiveWay, ReportWaits};
-pub(crate) use isolation::serial::{AskLocks, KeepLocks, PollLocks};
-pub use isolation::sessions::AddedSession;
-pub use lifecycle::adding::ResourceChange;
-pub use lifecycle::start::{CoordinatorSettings, MakeResources, NodeSettings, StartError};
-pub use model::checks;
-pub use model::requests::{Begin, Present, Rejected, WantedLocks};
-pub(crate) use model::view::reason_in_brief;
-pub(crate) use recovery::health::{shares::ListResources, steps::ListOpenRuns};
-pub(crate) use recovery::inquiries::Inquire;
-pub(crate) use recovery::reconcile::shares::{Differences, EndedBranches, ServerChanged};
-pub(crate) use telemetry::positions::RunPosition;
-pub(crate) use telemetry::troubles::WaitingRuns;
-pub use transactions::{OperatorCommand, Transactions};
 
 /// A running coordinator, which takes checked requests in the types of the core. [`Transactions`]
 /// takes those of the API. Cheap to clone.
 #[derive(Clone)]
-pub struct Coordinator {
-    inner: Arc<Inner>,
-}
-
-struct Inner {
-    driver: Driver<Transaction>,
-    cluster: Cluster,
-    callers: Callers<ResponseDetail, CallerResult>,
-    recorded: RecordedRequests,
-    results: ReturnedRows,
-    runs: RunTable,
-    moves: moves::Moves,
-    scans: crate::scans::Scans,
-    admission: Admission,
-    deadlocks: Deadlocks,
-    cuts: cuts::Cuts,
-    watched: gates::UnappliedCommits,
-    serial: serial::DatabaseLocks,
-    lanes: lanes::Lanes,
-    sessions: sessions::SessionWatches,
-    resources: growing::Growing<adding::ResourceTable>,
-    adding: adding::Adding,
-    protocols: Protocols,
-    reader: Arc<dyn LogReader>,
-    /// A permit for each [`Inner::read`].
-    reads: Arc<tokio::sync::Semaphore>,
-    servers: reconcile::Servers,
-    health: health::Health,
-    strangers: lost::OtherClusters,
-    strays: strays::Strays,
-    ended: ended::Ended,
-    troubles: Arc<troubles::Troubles>,
-    /// `None` at a share: they are at the owner.
-    locks: Option<Locks>,
-    owners_locks: locking::OwnersLocks,
-    metrics: Metrics,
-    spans: spans::Spans,
-    loss: Loss,
-    tasks: Tasks,
-    /// No node closes the tasks, so [`Coordinator::stop`] does.
-    owns_tasks: bool,
-    /// Whether this node may act.
-    ownership: Ownership,
-    /// The partition's thread waits for this before the first effect: for the claims, or the stop.
-    effects_allowed: OnceLock<()>,
-    stopping: AtomicBool,
-    ready: AtomicBool,
-}
+pub struct Coordinator(Arc<Lifecycle>);
 
 impl Coordinator {
-    /// The transaction as it is now, if it ever began.
-    async fn known(
-        &self,
-        gid: &str,
-        fingerprint: &str,
-    ) -> Result<Option<wire::Transaction>, Rejected> {
-        let Some((saved, live)) = self.look(gid).await? else { return Ok(None) };
-        if view::fingerprint(&saved, &live).is_some_and(|begun| begun != fingerprint) {
-            return Err(Rejected::OtherContent);
-        }
-        Ok(self.inner.view(gid, &saved, &live))
-    }
-
-    async fn known_view(&self, gid: &str) -> Option<wire::Transaction> {
-        let (saved, live) = self.look(gid).await.ok()??;
-        self.inner.view(gid, &saved, &live)
-    }
-
-    fn check_resources<'b>(
-        &self,
-        branches: impl IntoIterator<Item = &'b Branch>,
-    ) -> Result<(), Rejected> {
-        let is_unknown = |branch: &&Branch| {
-            !self.inner.resources.contains_key(&branch.resource) && !is_wait(branch)
-        };
-        match branches.into_iter().find(is_unknown) {
-            Some(branch) => Err(Rejected::NoSuchResource(branch.resource.clone())),
-            None => Ok(()),
-        }
-    }
-
-    /// The current state of a transaction, with its timeline.
+    /// Takes the log of transactions, loads the open ones, and starts recovery. Blocks, and must
+    /// run inside tokio.
     ///
     /// # Errors
-    /// The gid is not known, or the node is too busy to look.
-    pub async fn transaction(&self, gid: &str) -> Result<wire::Transaction, Rejected> {
-        self.shown(gid, false).await
+    /// It did not start; nothing has happened.
+    pub fn open(context: &Context, settings: CoordinatorSettings) -> Result<Self, StartError> {
+        let CoordinatorSettings { config, locks, events, participants } = settings;
+        Lifecycle::open(context, config, Some((locks, events)), participants).map(Self)
     }
 
-    async fn shown(&self, gid: &str, with_values: bool) -> Result<wire::Transaction, Rejected> {
-        let detailed = |(saved, live): (Saved, Live)| {
-            let mut shown = self.inner.shown(gid, &saved, &live)?;
-            if let Some(known) = &saved.known {
-                shown.view.trace_id = trace_id::trace_id(gid, &self.inner.cluster, known);
-                if with_values {
-                    view::add_values(&mut shown.view, known, &live);
-                }
-            }
-            Some(shown)
-        };
-        let look = async || Ok::<_, Rejected>(self.look(gid).await?.and_then(detailed));
-        let shown = match look().await? {
-            Some(shown) => shown,
-            None => match self.inner.admission.queued(gid) {
-                Some(queued) => return Ok(view::queued(gid, queued)),
-                // It may have moved from the queue to its machine meanwhile.
-                None => look().await?.ok_or(Rejected::NoSuchTransaction)?,
-            },
-        };
-        let name = gid.to_owned();
-        let entries = self.read(move |reader| reader.stream(&name)).await?;
-        let mut shown = shown.with_timeline(&entries);
-        self.inner.check_locks(&mut shown).await;
-        self.inner.add_outputs(&mut shown).await;
-        Ok(shown)
+    /// As [`Coordinator::open`], for a share. It begins without blocks.
+    pub(crate) fn open_share(context: &Context, config: &Config) -> Result<Self, StartError> {
+        Lifecycle::open(context, config, None, Vec::new()).map(Self)
+    }
+
+    /// As [`Coordinator::open`], on a log that the caller has opened. [`Coordinator::stop`] then
+    /// also ends its tasks and gives up its claims.
+    ///
+    /// # Errors
+    /// It did not start; nothing has happened.
+    pub fn start(settings: NodeSettings) -> Result<Self, StartError> {
+        Lifecycle::start(settings).map(Self)
+    }
+
+    pub(crate) fn parts(&self) -> &Arc<Lifecycle> {
+        &self.0
     }
 
     /// The cluster's name.
     pub fn cluster(&self) -> &Cluster {
-        &self.inner.cluster
+        self.0.runs().cluster()
+    }
+
+    /// The time for all that a transaction sees, in ms since 1970. It follows the test clock.
+    pub fn now_ms(&self) -> u64 {
+        self.0.runs().now_ms()
     }
 
     /// True once every resource was searched for orphans, or the search was tried. False while the
     /// node is stopping or must not act.
     pub fn is_ready(&self) -> bool {
-        let Inner { ready, ownership, tasks, .. } = &*self.inner;
-        let is_running = !self.inner.is_stopping() && tasks.failure().is_none();
-        let may_act = ownership.why_inactive_now().is_none() && ownership.check_available().is_ok();
-        ready.load(Ordering::Acquire) && is_running && may_act && !ownership.is_handing_over()
+        self.0.is_ready()
     }
 
     /// Whether this node may act.
     pub fn ownership(&self) -> &Ownership {
-        &self.inner.ownership
+        self.0.role().ownership()
     }
 
     /// The same as [`Ownership::why_inactive`].
     pub async fn doubt(&self) -> Option<String> {
-        self.inner.ownership.why_inactive().await
+        self.ownership().why_inactive().await
     }
 
     /// Prometheus text, with the metrics of other features.
     pub async fn metrics(&self, others: &Registry) -> String {
-        let resources = self.resources().await;
-        let Inner { metrics, troubles, protocols, .. } = &*self.inner;
-        let open = (self.open_and_stuck().0, troubles.mixed(), troubles.waiting.by_kind());
-        metrics.text(others, open, protocols.counts(), &resources)
+        self.0.api().metrics(others).await
     }
 
-    /// The counters and histograms of transactions and calls, as Prometheus text.
-    pub(crate) fn own_metrics(&self) -> String {
-        self.inner.metrics.own_text()
+    /// Adds the metrics of the queue.
+    pub fn register(&self, registry: &mut Registry) {
+        self.0.isolation().register(registry);
     }
 
-    /// How many transactions do not go on, because their records are damaged.
-    pub(crate) fn damaged(&self) -> u64 {
-        self.inner.damaged()
+    /// Sets how many requests the API serves at once. An eighth of them never waits in the queue.
+    /// Without this, as many wait as the program has asked for.
+    pub fn limit_queue(&self, requests: usize) {
+        self.0.isolation().limit_queue(requests);
     }
 
-    /// How many transactions were requested since the start.
-    pub(crate) fn begun(&self) -> u64 {
-        self.inner.metrics.begun_count()
+    /// All resources.
+    pub async fn resources(&self) -> Vec<wire::Resource> {
+        self.0.recovery().resource_views().await
     }
 
     /// Refuses new transactions, waits up to `grace` for the callers that wait, syncs and closes
     /// the log. Unfinished transactions continue at the next start.
     pub async fn stop(&self, grace: Duration) {
-        let inner = &self.inner;
-        inner.stopping.store(true, Ordering::Release);
-        inner.ownership.end_waits();
-        // The partition's thread may be blocked until effects may leave; this ends that wait. If
-        // this node must not act, no call leaves all the same.
-        inner.allow_effects();
-        inner.admission.stop();
-        match inner.ownership.is_handing_over() {
-            true => drop(tokio::time::timeout(grace, hand_over::drain(inner)).await),
-            false => drop(tokio::time::timeout(grace, inner.callers.emptied()).await),
-        }
-        inner.reader.close();
-        inner.driver.stop().await;
-        inner.spans.stop();
-        inner.callers.leave_all();
-        if inner.owns_tasks {
-            inner.tasks.close().await;
-            self.release_resources().await;
-        }
+        self.0.stop(grace).await;
     }
 
     /// Closes the participants, which gives up their claims. The tasks must be closed before: one
     /// that still called a resource could disturb the next node.
     pub async fn release_resources(&self) {
-        self.inner.ownership.close();
-        let all = self.inner.resources.values().map(|resource| resource.participant.close());
-        tokio::join!(join_all(all), self.inner.protocols.close());
-    }
-
-    async fn look(&self, gid: &str) -> Result<Option<(Saved, Live)>, Rejected> {
-        let (inner, gid) = (Arc::clone(&self.inner), Arc::<str>::from(gid));
-        let looked = self.inner.driver.ask_about(Arc::clone(&gid), move |partition| {
-            inner.holds(&gid).then(|| partition.look(&gid))
-        });
-        let looked = host::while_available(&self.inner.ownership, looked);
-        looked.await?.ok_or(Rejected::Stopping)?.map_err(Rejected::from)
-    }
-
-    async fn ask<T: Send + 'static>(
-        &self,
-        question: impl FnOnce(&mut Partition<Transaction>) -> T + Send + 'static,
-    ) -> Result<T, Rejected> {
-        Ok(host::ask(&self.inner.ownership, &self.inner.driver, question).await?)
-    }
-
-    pub(crate) async fn read<T: Send + 'static>(
-        &self,
-        question: impl FnOnce(&dyn LogReader) -> Result<T, LogError> + Send + 'static,
-    ) -> Result<T, Rejected> {
-        let ownership = &self.inner.ownership;
-        ownership.check_available().map_err(|_| Rejected::Busy)?;
-        ownership.unless_down(self.inner.read(question)).await.ok_or(Rejected::Busy)?
+        self.0.release_resources().await;
     }
 }
 
-fn is_wait(branch: &Branch) -> bool {
-    branch.resource.is_empty() && matches!(branch.planned.work, Work::Calls(_))
+/// The requests. After an error nothing has happened, and [`Rejected`] says why.
+impl Coordinator {
+    /// Runs a transaction. Answers when it is decided or applied, or with outcome `unknown` when
+    /// the wait is over. A request with a known gid and the same content attaches to that
+    /// transaction. The state `preparing` without any branch means that it may not have begun.
+    pub async fn begin(&self, begin: Begin) -> Result<wire::Transaction, Rejected> {
+        self.0.api().begin(begin, &Trace::default()).await
+    }
+
+    /// The current state of a transaction, with its timeline.
+    pub async fn transaction(&self, gid: &str) -> Result<wire::Transaction, Rejected> {
+        self.0.api().show(gid, false).await
+    }
+
+    /// A page of transactions, newest first. `WrongState` means an invalid filter.
+    pub async fn list(&self, filter: wire::ListFilter) -> Result<wire::TransactionPage, Rejected> {
+        self.0.api().list_within(filter, &Scope::ALL).await
+    }
+
+    /// The current state of a transaction with a plan.
+    pub async fn present(&self, gid: &str) -> Result<Present, Rejected> {
+        self.0.api().present(gid).await
+    }
+
+    /// Adds a branch to an open transaction. Returns whether it was added, and the current state of
+    /// the transaction. A step that runs before the caller's `:commit` counts only when it is done.
+    pub async fn add(
+        &self,
+        gid: &str,
+        branch: Branch,
+        wait_ms: u64,
+    ) -> Result<(bool, wire::Transaction), Rejected> {
+        self.add_with(gid, branch, None, wait_ms).await
+    }
+
+    /// As [`Coordinator::add`], for a branch that may have rules.
+    pub async fn add_with(
+        &self,
+        gid: &str,
+        branch: Branch,
+        rules: Option<Rules>,
+        wait_ms: u64,
+    ) -> Result<(bool, wire::Transaction), Rejected> {
+        self.0.api().add(gid, branch, rules, wait_ms).await
+    }
+
+    /// Sends a command to a transaction; `reason` and `by` are kept for the audit trail. Returns
+    /// the machine's answer, or the current state when `wait_ms` is over.
+    pub async fn command(
+        &self,
+        gid: &str,
+        command: Command,
+        (reason, by): (&str, &str),
+        wait_ms: u64,
+    ) -> Result<wire::Transaction, Rejected> {
+        self.0.api().command(gid, command, (reason, by), wait_ms).await
+    }
+
+    /// What a command would do now, up to the calls that would leave. Nothing is changed.
+    pub async fn dry_run(
+        &self,
+        gid: &str,
+        command: Command,
+        (reason, by): (&str, &str),
+    ) -> Result<wire::DryRun, Rejected> {
+        self.0.api().dry_run(gid, command, (reason, by)).await
+    }
+
+    /// The names of the stuck branches: only the one called `named`, and only those at the resource
+    /// `at`, if these are given. It is an error if none matches.
+    pub async fn stuck(
+        &self,
+        gid: &str,
+        named: Option<&str>,
+        at: Option<&str>,
+    ) -> Result<Vec<String>, Rejected> {
+        self.0.api().stuck(gid, named, at).await
+    }
+
+    /// The names of the branches that may be lost, at one resource if it is given. It is an error
+    /// if none matches.
+    pub async fn lost(&self, gid: &str, at: Option<&str>) -> Result<Vec<String>, Rejected> {
+        self.0.api().lost(gid, at).await
+    }
+
+    /// What was decided for the branch of a participant. If only another node can tell, it is
+    /// pending. After an error, ask again.
+    pub async fn inquire(&self, branch: BranchId) -> Result<wire::Inquiry, Rejected> {
+        self.0.recovery().inquire(branch).await
+    }
+
+    /// Checks one resource now.
+    pub async fn check(&self, resource: &str) -> Result<Vec<wire::Finding>, Rejected> {
+        self.0.recovery().check_resource(resource).await
+    }
+
+    /// Compares one page of the transactions that ended at a resource with the resource's data,
+    /// from the newest back. Transactions that differ become mixed, unless it is a dry run; also
+    /// those that were found before an error.
+    pub async fn reconcile(
+        &self,
+        resource: &str,
+        wanted: &wire::Reconcile,
+    ) -> Result<wire::Reconciled, Rejected> {
+        self.0.recovery().reconcile(resource, wanted).await
+    }
 }

@@ -16,7 +16,10 @@ pub use self::{
     machines::{Answered, Machines, NotAsked},
     pruning::keep_pruned,
 };
-use crate::{ownership::Ownership, tasks::Tasks};
+use crate::{
+    ownership::{ClusterRole, Ownership},
+    tasks::Tasks,
+};
 
 /// The machines of one kind, and their log.
 pub type Partition<M> = handfast_runtime::Partition<M, Box<dyn NodeLog>>;
@@ -94,6 +97,18 @@ impl<M: Machine> Recovered<M> {
 pub(crate) fn clock_of(ownership: &Ownership) -> Clock {
     let spread = ownership.members().map(|members| Arc::clone(&members.spread));
     spread.map_or_else(Clock::default, |spread| Clock::reading(move || spread.now_ms()))
+}
+
+/// The clock for the leases of a log. Those of a share follow the store's, since its blocks move.
+fn lease_clock<R: serde::de::DeserializeOwned>(
+    log: &mut dyn NodeLog,
+    ownership: &Ownership,
+    stamp: impl Fn(&R) -> u64,
+) -> Result<clock::Clock, LogError> {
+    match ownership.role() {
+        ClusterRole::Share(members) => clock::Clock::of_share(log, &*members.spread),
+        ClusterRole::Single | ClusterRole::Owner(_) => clock::Clock::after(log, stamp),
+    }
 }
 
 /// As [`Driver::ask`], for a job that only reads. It does not wait for a store that is down: the

@@ -226,7 +226,7 @@ impl Opened {
             tracing::warn!(%error, "the storage was not closed cleanly; nothing is lost");
         }
         if let Some(coordinator) = coordinator {
-            coordinator.flush_spans().await;
+            coordinator.parts().telemetry().spans().flush().await;
         }
     }
 }

@@ -74,11 +74,6 @@ pub struct Members {
 }
 
 impl Members {
-    /// Whether this is a share, and not the owner.
-    pub(crate) fn is_share(&self) -> bool {
-        self.spread.share().is_some()
-    }
-
     /// Fails as [`Transport::send`] does.
     pub(crate) async fn call<C: Call>(&self, to: To, call: C) -> Result<C::Answer, Problem> {
         self.send::<C>(to, encode(&call)).await
@@ -115,6 +110,11 @@ pub(crate) async fn serve<C: Call, F: Future<Output = Result<C::Answer, Problem>
         Problem::new(&codes::BUG_HERE, format!("the call `{}` is not readable: {error}", C::NAME))
     })?;
     Ok(encode(&carry_out(call).await?))
+}
+
+pub(crate) fn no_such_call(name: &str) -> Problem {
+    Problem::new(&codes::BUG_HERE, format!("this node does not know the call {name:?}"))
+        .cure("Run the same version of Handfast on all nodes.")
 }
 
 fn encode(value: &impl Serialize) -> Vec<u8> {

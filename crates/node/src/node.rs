@@ -148,8 +148,8 @@ impl Node {
             &self.0.features;
         let mut registry = Registry::with_prefix("handfast");
         coordinator.register(&mut registry);
-        coordinator.register_cuts(&mut registry);
-        coordinator.register_spans(&mut registry);
+        coordinator.parts().isolation().register_cuts(&mut registry);
+        coordinator.parts().telemetry().spans().register(&mut registry);
         self.overview().last_reload().register(&mut registry);
         locks.register(&mut registry);
         keys.register(&mut registry);
@@ -257,7 +257,7 @@ impl Features {
         let coordinator = Coordinator::open(context, settings)?;
         opened.coordinator = Some(coordinator.clone());
         events.begin_maintenance();
-        coordinator.erase_deleted_events(&events);
+        coordinator.parts().runs().erase_deleted_events(&events);
         let transactions = Transactions::new(config, coordinator.clone());
         transactions.consume_replies();
         let sagas = Definitions::new(sagas, transactions.clone());

@@ -21,7 +21,6 @@ pub use self::reloads::LastReload;
 pub(crate) use self::shares::Measure;
 use self::{
     history::{History, SAMPLE_EVERY},
-    reading::Reading,
     shares::{Measured, Meter},
     unknown_keys::UnknownKeys,
 };
@@ -77,10 +76,11 @@ impl Overview {
     ) -> Self {
         let history = Arc::new(Mutex::new(History::new()));
         let meter = Arc::new(Meter::new(coordinator.clone(), keys.clone()));
-        let samples = take_samples(coordinator.clone(), Arc::clone(&meter), Arc::clone(&history));
+        let samples =
+            shares::take_samples(coordinator.clone(), Arc::clone(&meter), Arc::clone(&history));
         context.tasks.spawn(samples);
         Self(Arc::new(Shared {
-            started_at_ms: coordinator.time_of_day_ms(),
+            started_at_ms: coordinator.parts().role().time_of_day_ms(),
             coordinator,
             groups,
             projections,
@@ -139,42 +139,19 @@ impl Overview {
     }
 }
 
-async fn take_samples(coordinator: Coordinator, meter: Arc<Meter>, history: Arc<Mutex<History>>) {
-    if coordinator.shares().is_some() {
-        // What the shares have counted until now is not of this owner's time.
-        meter.measure().await;
-        loop {
-            tokio::time::sleep(SAMPLE_EVERY).await;
-            let Measured { reading, open, .. } = meter.measure().await;
-            history.lock().add(coordinator.time_of_day_ms(), reading, open);
-        }
-    }
-    let (mut reading, mut was_idle) = (Reading::default(), None);
-    loop {
-        tokio::time::sleep(SAMPLE_EVERY).await;
-        // The histograms stay as they are while nothing is open and nothing begins.
-        let (begun, open) = (coordinator.begun(), coordinator.open_and_stuck());
-        let is_idle = (open.0 == 0).then_some(begun);
-        if is_idle.is_none() || is_idle != was_idle {
-            reading = Reading::of(&coordinator.own_metrics());
-        }
-        was_idle = is_idle;
-        history.lock().add(coordinator.time_of_day_ms(), reading.clone(), open);
-    }
-}
-
 impl Shared {
     async fn make(&self, scope: &Scope) -> Result<wire::Overview, Problem> {
         let Self { coordinator, meter, .. } = self;
-        let at_ms = coordinator.time_of_day_ms();
-        let resources = async {
-            match coordinator.shares() {
-                Some(_) => coordinator.resources_of_all().await,
-                None => coordinator.resources_now(),
-            }
-        };
-        let (census, mut resources, Measured { reading, damaged, .. }) =
-            tokio::join!(coordinator.census_within(scope), resources, meter.measure());
+        let at_ms = coordinator.parts().role().time_of_day_ms();
+        let resources = coordinator
+            .parts()
+            .recovery()
+            .with_shares(coordinator.parts().recovery().resources_now());
+        let (census, mut resources, Measured { reading, damaged, .. }) = tokio::join!(
+            coordinator.parts().api().census_within(scope),
+            resources,
+            meter.measure()
+        );
         let ((mut counts, mut concerns), uncounted) = census?;
         resources.retain(|resource| scope.has_resource(&resource.name));
         resources.iter_mut().for_each(|resource| resource.hide(scope));

@@ -28,6 +28,7 @@ use std::{
 use handfast_participants::{CLAIM_LASTS, Claim};
 use tokio::sync::watch;
 
+pub(crate) use self::store::ClusterRole;
 use self::store::Store;
 use crate::problem::{Problem, codes};
 

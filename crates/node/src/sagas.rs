@@ -23,6 +23,7 @@ use crate::{
     context::Permit,
     coordinator::{Rejected, Transactions, checks::Trace},
     host::NotAsked,
+    members::To,
     ownership::Ownership,
     problem::{Problem, codes},
     scope::{Hide, Scope},
@@ -105,7 +106,7 @@ impl Definitions {
             problem.hide(&self.scope);
             problem
         })?;
-        let resources = self.transactions.coordinator().resources_now();
+        let resources = self.transactions.coordinator().parts().recovery().resources_now();
         let limit_ms = |name: &str| resources.iter().find(|it| it.name == name)?.call_timeout_ms;
         findings.extend(handfast_saga::call_limits(&definition, limit_ms));
         let saga = wire::Saga { definition, findings, applied_at_ms: now_ms() };
@@ -169,17 +170,18 @@ impl Definitions {
         permit: &dyn Permit,
     ) -> Result<wire::Transaction, Problem> {
         self.transactions.check_active().await?;
-        if let Some(shares) = self.transactions.coordinator().shares()
-            && let Some(holder) = wanted.gid.as_deref().map(crate::members::To::holder_of)
-        {
+        let forwarded = |mut wanted: wire::RunSaga| {
+            let holder = To::holder_of(wanted.gid.get_or_insert_with(|| self.scope.new_gid()));
             let (caused, trace, scope) = (caused.clone(), trace.clone(), self.scope.clone());
-            let run = RunSaga { name: name.into(), wanted, caused, trace, scope };
-            return Box::pin(run.ask(shares, holder)).await;
-        }
-        self.scope.check_saga("name", name)?;
-        wanted.gid.iter().try_for_each(|gid| self.scope.check_name("gid", gid))?;
-        self.refresh().await?;
-        RunRequest { definitions: self, name, caused, trace, permit }.run(wanted).await
+            (holder, RunSaga { name: name.into(), wanted, caused, trace, scope })
+        };
+        let here = |wanted: wire::RunSaga| async move {
+            self.scope.check_saga("name", name)?;
+            wanted.gid.iter().try_for_each(|gid| self.scope.check_name("gid", gid))?;
+            self.refresh().await?;
+            RunRequest { definitions: self, name, caused, trace, permit }.run(wanted).await
+        };
+        self.transactions.coordinator().parts().role().at_holder(wanted, forwarded, here).await
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {

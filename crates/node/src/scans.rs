@@ -91,6 +91,11 @@ impl Scans {
             found => found,
         }
     }
+
+    /// Whether other nodes write to this log, too.
+    pub(crate) fn has_many_writers(&self) -> bool {
+        self.has_many_writers
+    }
 }
 
 impl Seen {

@@ -80,16 +80,16 @@ impl Search<'_> {
     async fn by_id(&self, text: &str) -> Part {
         let (coordinator, mut part) = (self.node.coordinator(), Searched::default());
         let transactions = self.node.transactions();
-        if transactions.has(text).await? {
+        if transactions.unscoped().exists(text).await? {
             part.found.push(found("transaction", text, "gid"));
         }
         if let Some(id) = branch_id_in(text)
-            && let Some(gid) = coordinator.gid_of_branch(&id).await?
+            && let Some(gid) = coordinator.parts().api().gid_of_branch(&id).await?
         {
             part.found.push(found("transaction", &gid, "branch id"));
         }
         if let Some((gid, branch)) = text.split_once('/')
-            && transactions.has(gid).await?
+            && transactions.unscoped().exists(gid).await?
             && transactions.show(gid).await?.branches.iter().any(|it| it.name == branch)
         {
             part.found.push(found("transaction", gid, "message id"));
@@ -112,7 +112,7 @@ impl Search<'_> {
     async fn by_trace(&self, text: &str) -> Part {
         let mut part = Searched::default();
         let Some(id) = trace_id_in(text) else { return Ok(part) };
-        let traced = self.node.coordinator().traced(id, TRACED_MAX + 1).await?;
+        let traced = self.node.coordinator().parts().api().traced(id, TRACED_MAX + 1).await?;
         if traced.gids.len() > TRACED_MAX {
             part.incomplete.push(format!("The trace has more than {TRACED_MAX} transactions."));
         }
@@ -131,7 +131,7 @@ impl Search<'_> {
         }
         let limit = u32::try_from(FOUND_MAX + 1).ok();
         let filter = wire::ListFilter { prefix: Some(text.into()), limit, ..Default::default() };
-        let page = self.node.coordinator().list_within(filter, self.scope).await?;
+        let page = self.node.coordinator().parts().api().list_within(filter, self.scope).await?;
         let gids = page.transactions.into_iter().map(|line| line.gid);
         let mut part = named("transaction", text, gids, page.next.is_some());
         part.found.retain(|it| it.name != text);
@@ -207,7 +207,7 @@ impl Search<'_> {
     }
 
     fn resource_names(&self, text: &str) -> Searched {
-        let names = self.node.coordinator().resource_names();
+        let names = self.node.coordinator().parts().api().resource_names();
         named("resource", text, names.filter(|name| self.scope.has_resource(name)), false)
     }
 }

@@ -17,6 +17,7 @@ use crate::{
     keys::Keys,
     life::{Opened, Running},
     members::{Members, Transport},
+    ownership::ClusterRole,
     sagas::Definitions,
 };
 
@@ -102,8 +103,8 @@ impl Share {
         let Features { coordinator, keys, .. } = &self.0.features;
         let mut registry = Registry::with_prefix("handfast");
         coordinator.register(&mut registry);
-        coordinator.register_cuts(&mut registry);
-        coordinator.register_spans(&mut registry);
+        coordinator.parts().isolation().register_cuts(&mut registry);
+        coordinator.parts().telemetry().spans().register(&mut registry);
         keys.register(&mut registry);
         coordinator.metrics(&registry).await
     }
@@ -142,18 +143,20 @@ impl Share {
 impl Features {
     fn open(opened: &mut Opened, config: &Config) -> Result<Self, StartError> {
         let context = opened.context.clone();
-        let members = context.ownership.members().filter(|members| members.is_share()).cloned();
-        let members = members.ok_or_else(|| LogError::Unusable {
-            location: context.storage.location(),
-            cause: "it was not opened for a share".into(),
-            cure: "Open it as a node.".into(),
-        })?;
+        let ClusterRole::Share(members) = context.ownership.role() else {
+            return Err(StartError::Log(LogError::Unusable {
+                location: context.storage.location(),
+                cause: "it was not opened for a share".into(),
+                cure: "Open it as a node.".into(),
+            }));
+        };
+        let members = members.clone();
         let retention = Duration::from_millis(config.keys_retention_ms);
         let keys = Keys::open(&context, retention).map_err(StartError::Keys)?;
         opened.keys = Some(keys.clone());
         let coordinator = Coordinator::open_share(&context, config)?;
         opened.coordinator = Some(coordinator.clone());
-        coordinator.begin_sweeping_locks();
+
         let transactions = Transactions::new(config, coordinator.clone());
         let sagas =
             Definitions::copied(context.storage.documents(Collection::Sagas), transactions.clone());

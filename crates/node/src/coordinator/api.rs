@@ -3,12 +3,104 @@
 pub(super) mod at_holder;
 mod begin;
 pub(super) mod bulk;
-pub(super) mod commands;
+mod commands;
+pub(super) mod cuts;
 mod dry_run;
 mod known;
-pub(super) mod lists;
-mod replies;
+mod lists;
+pub(super) mod replies;
 pub(super) mod scoped;
 mod search;
+pub(super) mod sessions;
 mod signals;
 pub(super) mod survey;
+pub(super) mod transactions;
+mod troubles;
+
+use std::sync::Arc;
+
+use handfast_core::transaction::{Live, Saved};
+use handfast_wire as wire;
+use prometheus_client::registry::Registry;
+
+use super::{
+    execution::Execution,
+    isolation::Isolation,
+    model::{requests::Rejected, trace_id, view},
+    recovery::Recovery,
+    resources::Resources,
+    role::Role,
+    runs::Runs,
+    telemetry::Telemetry,
+};
+
+/// Answers requests that are checked already. [`scoped::Scoped`] takes those of the wire.
+pub(crate) struct Api {
+    role: Arc<Role>,
+    telemetry: Arc<Telemetry>,
+    runs: Arc<Runs>,
+    resources: Arc<Resources>,
+    isolation: Arc<Isolation>,
+    execution: Arc<Execution>,
+    recovery: Arc<Recovery>,
+}
+
+impl Api {
+    pub(crate) fn new(
+        resources: &Arc<Resources>,
+        isolation: &Arc<Isolation>,
+        execution: &Arc<Execution>,
+        recovery: &Arc<Recovery>,
+    ) -> Self {
+        let runs = resources.runs();
+        Self {
+            role: Arc::clone(runs.role()),
+            telemetry: Arc::clone(runs.telemetry()),
+            runs: Arc::clone(runs),
+            resources: Arc::clone(resources),
+            isolation: Arc::clone(isolation),
+            execution: Arc::clone(execution),
+            recovery: Arc::clone(recovery),
+        }
+    }
+
+    /// Prometheus text, with the metrics of other features.
+    pub(crate) async fn metrics(&self, others: &Registry) -> String {
+        let resources = self.recovery.resource_views().await;
+        let troubles = self.telemetry.troubles();
+        let open = (self.runs.open_and_stuck().0, troubles.mixed(), troubles.waiting.by_kind());
+        self.telemetry.metrics().text(others, open, self.execution.protocols().counts(), &resources)
+    }
+
+    /// The current state of a transaction, with its timeline.
+    pub(crate) async fn show(
+        &self,
+        gid: &str,
+        with_values: bool,
+    ) -> Result<wire::Transaction, Rejected> {
+        let detailed = |(saved, live): (Saved, Live)| {
+            let mut shown = self.execution.shown(gid, &saved, &live)?;
+            if let Some(known) = &saved.known {
+                shown.view.trace_id = trace_id::trace_id(gid, self.runs.cluster(), known);
+                if with_values {
+                    view::add_values(&mut shown.view, known, &live);
+                }
+            }
+            Some(shown)
+        };
+        let look = async || Ok::<_, Rejected>(self.runs.look(gid).await?.and_then(detailed));
+        let shown = match look().await? {
+            Some(shown) => shown,
+            None => match self.isolation.admission().queued(gid) {
+                Some(queued) => return Ok(view::queued(gid, queued)),
+                // It may have moved from the queue to its machine meanwhile.
+                None => look().await?.ok_or(Rejected::NoSuchTransaction)?,
+            },
+        };
+        let entries = self.runs.entries(gid).await?;
+        let mut shown = shown.with_timeline(&entries);
+        self.isolation.named_locks().refresh(&mut shown).await;
+        self.execution.add_outputs(&mut shown).await;
+        Ok(shown)
+    }
+}

@@ -2,14 +2,167 @@
 
 mod backlog;
 pub(super) mod branches;
+mod call_queue;
 pub(super) mod calls;
 mod cures;
 pub(super) mod dispatch;
 pub(super) mod lanes;
-pub(super) mod line;
+mod moving;
+mod order;
 pub(super) mod ordered;
 pub(super) mod protocols;
-pub(super) mod publishing;
+mod publishing;
 mod rerun;
-pub(super) mod verdicts;
-pub(super) mod waits;
+mod verdicts;
+mod views;
+mod waits;
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+};
+
+use handfast_core::{
+    id::RunId,
+    transaction::{Input, Transaction},
+};
+use handfast_runtime::Refused;
+
+use self::{
+    call_queue::CallQueue, lanes::Lanes, moving::MovingBlocks, ordered::OrderedQueues,
+    protocols::Protocols,
+};
+use super::{
+    isolation::Isolation,
+    model::{growing::Growing, requests::Rejected},
+    resources::{ResourceTable, Resources, resource::Resource},
+    role::Role,
+    runs::{Runs, table::OpenRun},
+    telemetry::Telemetry,
+};
+use crate::members::Members;
+
+/// The calls that run or wait at the resources, and the messages to shards.
+pub(crate) struct Execution {
+    role: Arc<Role>,
+    telemetry: Arc<Telemetry>,
+    runs: Arc<Runs>,
+    resources: Arc<Resources>,
+    isolation: Arc<Isolation>,
+    protocols: Protocols,
+    by_resource: Growing<BTreeMap<String, Arc<ResourceQueues>>>,
+    /// The ordered deliveries, if the store keeps their order.
+    lanes: Option<Arc<Lanes>>,
+    /// `None` if no transaction can move to another node.
+    moving: Option<MovingBlocks>,
+    /// The partition's thread waits for this before the first effect: for the claims, or the stop.
+    effects_allowed: OnceLock<()>,
+}
+
+struct ResourceQueues {
+    calls: CallQueue,
+    ordered: OrderedQueues,
+}
+
+impl Execution {
+    /// A share gives its `members`: its blocks can move, and the store orders its deliveries.
+    pub(crate) fn new(
+        resources: &Arc<Resources>,
+        isolation: &Arc<Isolation>,
+        protocols: Protocols,
+        members: Option<&Members>,
+    ) -> Self {
+        let runs = resources.runs();
+        Self {
+            role: Arc::clone(runs.role()),
+            telemetry: Arc::clone(runs.telemetry()),
+            runs: Arc::clone(runs),
+            resources: Arc::clone(resources),
+            isolation: Arc::clone(isolation),
+            protocols,
+            by_resource: Growing::new(BTreeMap::new()),
+            lanes: members.map(|_| Arc::default()),
+            moving: members.map(|members| MovingBlocks::new(Arc::clone(&members.holding))),
+            effects_allowed: OnceLock::new(),
+        }
+    }
+
+    /// Gives the new ones among these resources their queues.
+    pub(crate) fn add_resources(&self, all: &ResourceTable) {
+        self.by_resource.grow(|by_resource| {
+            for resource in all.values() {
+                let (calls, ordered) =
+                    (CallQueue::new(resource.calls_max), OrderedQueues::default());
+                by_resource
+                    .entry(resource.name.clone())
+                    .or_insert(Arc::new(ResourceQueues { calls, ordered }));
+            }
+        });
+    }
+
+    pub(crate) fn protocols(&self) -> &Protocols {
+        &self.protocols
+    }
+
+    fn queues(&self, resource: &Resource) -> &ResourceQueues {
+        &self.by_resource[&resource.name]
+    }
+
+    /// Limits this node to its part of a resource.
+    pub(crate) fn take_part(self: &Arc<Self>, resource: &Arc<Resource>) {
+        resource.take_part().into_iter().for_each(|most| CallQueue::limit(self, resource, most));
+    }
+
+    /// Whether a branch is being prepared or finished anywhere.
+    pub(crate) fn is_working(&self) -> bool {
+        self.resources.values().any(|it| it.is_working(self.queues(it).calls.running()))
+    }
+
+    /// Lets effects leave.
+    pub(crate) fn allow_effects(&self) {
+        self.effects_allowed.get_or_init(|| ());
+    }
+
+    /// Forgets a run that has ended, or never began.
+    pub(crate) fn forget(&self, run: RunId) -> Option<OpenRun> {
+        let open = self.runs.table().remove(run);
+        self.telemetry.spans().forget(run);
+        if open.as_ref().is_none_or(OpenRun::may_queue) {
+            self.isolation.closed(run);
+        }
+        open
+    }
+}
+
+/// Answers requests about transactions with damaged records, or in blocks that are not here.
+pub(crate) fn refuse(execution: &Execution, refused: Vec<Refused<Transaction>>) {
+    for refused in refused {
+        let (is_elsewhere, Refused { input, why }) = (refused.is_elsewhere(), refused);
+        if !is_elsewhere {
+            tracing::error!(gid = &*input.stream, why, "a transaction's records are damaged");
+        }
+        let request = match input.input {
+            Input::Begin(begin) => {
+                execution.forget(begin.run);
+                begin.request
+            }
+            Input::Command { request, .. }
+            | Input::Add { request, .. }
+            | Input::AddWith { request, .. }
+            | Input::Inquired { request, .. } => request,
+            Input::Voted { .. }
+            | Input::Acked { .. }
+            | Input::Answered { .. }
+            | Input::AskedBack { .. }
+            | Input::Checked { .. }
+            | Input::Accepted { .. }
+            | Input::Returned { .. }
+            | Input::Responded { .. }
+            | Input::Seen { .. }
+            | Input::Fired(_)
+            | Input::Received { .. } => continue,
+        };
+        let rejected = if is_elsewhere { Rejected::Stopping } else { Rejected::Damaged };
+        execution.runs.callers().answer(request, Err(rejected));
+    }
+}

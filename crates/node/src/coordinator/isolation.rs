@@ -1,9 +1,115 @@
 //! Keeps transactions apart: the queue, deadlocks, locks and snapshots.
 
-pub(super) mod admission;
+mod admission;
 pub(super) mod cuts;
 pub(super) mod deadlocks;
 pub(super) mod gates;
 pub(super) mod locking;
 pub(super) mod serial;
-pub(super) mod sessions;
+mod sessions;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use handfast_core::{id::RunId, share::Blocks};
+
+use self::{
+    admission::Admission,
+    cuts::Cuts,
+    deadlocks::Deadlocks,
+    gates::{Gate, UnappliedCommits},
+    locking::NamedLocks,
+    serial::table::DatabaseLocks,
+    sessions::SessionWatches,
+};
+use super::{
+    model::growing::Growing,
+    resources::{ResourceTable, Resources, resource::Resource},
+    role::Role,
+    runs::Runs,
+    telemetry::Telemetry,
+};
+use crate::members::Members;
+
+/// The state by which transactions wait for each other.
+pub(crate) struct Isolation {
+    role: Arc<Role>,
+    telemetry: Arc<Telemetry>,
+    runs: Arc<Runs>,
+    resources: Arc<Resources>,
+    admission: Admission,
+    deadlocks: Deadlocks,
+    sessions: SessionWatches,
+    /// By resource. Resources that are one database share theirs.
+    gates: Growing<BTreeMap<String, Arc<Gate>>>,
+    unapplied: UnappliedCommits,
+    cuts: Cuts,
+    serial: DatabaseLocks,
+    locks: NamedLocks,
+}
+
+impl Isolation {
+    /// `other_nodes` are those whose transactions can meet this node's at the resources.
+    pub(crate) fn new(
+        resources: &Arc<Resources>,
+        locks: NamedLocks,
+        other_nodes: Option<&Members>,
+    ) -> Self {
+        let runs = resources.runs();
+        Self {
+            role: Arc::clone(runs.role()),
+            telemetry: Arc::clone(runs.telemetry()),
+            runs: Arc::clone(runs),
+            resources: Arc::clone(resources),
+            admission: Admission::default(),
+            deadlocks: Deadlocks::new(other_nodes.cloned()),
+            sessions: SessionWatches::default(),
+            gates: Growing::new(BTreeMap::new()),
+            unapplied: UnappliedCommits::default(),
+            cuts: Cuts::new(other_nodes.cloned()),
+            serial: DatabaseLocks::new(),
+            locks,
+        }
+    }
+
+    /// Gives the new ones among these resources their gates and locks.
+    pub(crate) fn add_resources(&self, all: &ResourceTable) {
+        self.gates.grow(|gates| gates::add(gates, all));
+        self.serial.add(all);
+    }
+
+    /// Forgets the transactions of blocks that have left.
+    pub(crate) fn drop_blocks(&self, blocks: Blocks, runs: &[(RunId, Arc<str>)]) {
+        runs.iter().for_each(|(_, gid)| self.leave_gates(gid));
+        self.serial.dropped(blocks);
+        self.locks.dropped(blocks);
+        self.blocks_leave_cuts();
+    }
+
+    /// The run is decided, and waits for nothing any more.
+    pub(crate) fn decided(&self, run: RunId) {
+        self.admission.decided(run);
+        self.sessions.end(run);
+    }
+
+    /// The run has ended, or never began.
+    pub(crate) fn closed(&self, run: RunId) {
+        self.admission.closed(run);
+        self.sessions.end(run);
+    }
+
+    pub(crate) fn admission(&self) -> &Admission {
+        &self.admission
+    }
+
+    pub(crate) fn database_locks(&self) -> &DatabaseLocks {
+        &self.serial
+    }
+
+    pub(crate) fn named_locks(&self) -> &NamedLocks {
+        &self.locks
+    }
+
+    fn gate(&self, resource: &Resource) -> &Arc<Gate> {
+        &self.gates[&resource.name]
+    }
+}

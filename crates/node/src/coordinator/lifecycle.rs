@@ -1,7 +1,132 @@
 //! Builds the parts, starts their tasks, adds resources, moves blocks, and stops.
 
 pub(super) mod adding;
-pub(super) mod claims;
-pub(super) mod hand_over;
-pub(super) mod moves;
+mod claims;
+mod hand_over;
+mod moves;
+mod roles;
 pub(super) mod start;
+pub(super) mod start_error;
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+
+use self::{adding::Adding, moves::Moves};
+use super::{
+    api::{Api, replies},
+    execution::Execution,
+    isolation::Isolation,
+    model::{checks::Rules, growing::Growing},
+    recovery::Recovery,
+    resources::Resources,
+    role::Role,
+    runs::Runs,
+    telemetry::Telemetry,
+};
+
+/// All parts of a running coordinator.
+pub(crate) struct Lifecycle {
+    role: Arc<Role>,
+    telemetry: Arc<Telemetry>,
+    runs: Arc<Runs>,
+    resources: Arc<Resources>,
+    isolation: Arc<Isolation>,
+    execution: Arc<Execution>,
+    recovery: Arc<Recovery>,
+    api: Arc<Api>,
+    adding: Adding,
+    moves: Mutex<Moves>,
+    reads_replies: bool,
+    /// No node closes the tasks, so [`Lifecycle::stop`] does.
+    owns_tasks: bool,
+    /// Every resource was searched for orphans, or the search was tried.
+    has_recovered: AtomicBool,
+}
+
+impl Lifecycle {
+    pub(crate) fn role(&self) -> &Role {
+        &self.role
+    }
+
+    pub(crate) fn telemetry(&self) -> &Telemetry {
+        &self.telemetry
+    }
+
+    pub(crate) fn runs(&self) -> &Arc<Runs> {
+        &self.runs
+    }
+
+    pub(crate) fn resources(&self) -> &Resources {
+        &self.resources
+    }
+
+    pub(crate) fn isolation(&self) -> &Arc<Isolation> {
+        &self.isolation
+    }
+
+    pub(crate) fn execution(&self) -> &Execution {
+        &self.execution
+    }
+
+    pub(crate) fn recovery(&self) -> &Arc<Recovery> {
+        &self.recovery
+    }
+
+    pub(crate) fn api(&self) -> &Arc<Api> {
+        &self.api
+    }
+
+    pub(crate) fn is_ready(&self) -> bool {
+        let ownership = self.role.ownership();
+        let is_running = !self.role.is_stopping() && self.role.tasks().failure().is_none();
+        let may_act = ownership.why_inactive_now().is_none() && ownership.check_available().is_ok();
+        self.has_recovered.load(Ordering::Acquire)
+            && is_running
+            && may_act
+            && !ownership.is_handing_over()
+    }
+
+    /// Starts to consume the replies at these resources, unless another node does.
+    pub(crate) fn consume_replies<'a>(
+        &self,
+        rules: &Arc<Growing<Rules>>,
+        resources: impl Iterator<Item = &'a String>,
+    ) {
+        for resource in resources.filter(|_| self.reads_replies) {
+            replies::consume(&self.api, rules, resource);
+        }
+    }
+
+    pub(crate) async fn stop(&self, grace: Duration) {
+        self.role.begin_stop();
+        // The partition's thread may be blocked until effects may leave; this ends that wait. If
+        // this node must not act, no call leaves all the same.
+        self.execution.allow_effects();
+        self.isolation.admission().stop();
+        match self.role.ownership().is_handing_over() {
+            true => drop(tokio::time::timeout(grace, hand_over::drain(self)).await),
+            false => drop(tokio::time::timeout(grace, self.runs.callers().emptied()).await),
+        }
+        self.runs.close().await;
+        self.telemetry.spans().stop();
+        self.runs.callers().leave_all();
+        if self.owns_tasks {
+            self.role.tasks().close().await;
+            self.release_resources().await;
+        }
+    }
+
+    pub(crate) async fn release_resources(&self) {
+        self.role.ownership().close();
+        let all = self.resources.values().map(|resource| resource.participant.close());
+        tokio::join!(join_all(all), self.execution.protocols().close());
+    }
+}

@@ -2,9 +2,13 @@
 
 pub(super) mod attempts;
 pub mod checks;
+pub(super) mod conditions;
 mod convert;
 pub(super) mod filling;
 pub(super) mod growing;
+pub(super) mod messages;
+pub(super) mod records;
+pub(super) mod replies;
 pub(super) mod requests;
 pub(super) mod responses;
 pub(super) mod trace_id;

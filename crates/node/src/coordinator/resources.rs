@@ -1,5 +1,148 @@
 //! The resources: their participants, claims and health.
 
-pub(super) mod event_store;
-pub(super) mod pace;
+mod event_store;
+mod pace;
 pub(super) mod resource;
+
+use std::{collections::BTreeMap, ops::Deref, sync::Arc, time::Duration};
+
+use handfast_brokers::Broker;
+use handfast_core::{transaction::Branch, work::Work};
+use handfast_participants::{Claimant, Participant, ServiceSettings, Settings};
+
+use self::resource::{MessageReceiver, Resource};
+use super::{
+    model::{growing::Growing, requests::Rejected},
+    role::Role,
+    runs::{Runs, table::ResourceIndex},
+    telemetry::Telemetry,
+};
+use crate::brokers::{MESSAGES_PER_CONNECTION, Publisher};
+
+pub(crate) type ResourceTable = BTreeMap<String, Arc<Resource>>;
+
+/// The resources by their names. A reload can add some.
+pub(crate) struct Resources {
+    role: Arc<Role>,
+    telemetry: Arc<Telemetry>,
+    runs: Arc<Runs>,
+    table: Growing<ResourceTable>,
+}
+
+impl Deref for Resources {
+    type Target = ResourceTable;
+
+    fn deref(&self) -> &ResourceTable {
+        &self.table
+    }
+}
+
+/// A resource that is in no table, and has not connected.
+pub(crate) struct NewResource {
+    pub(crate) name: String,
+    pub(crate) participant: Arc<dyn Participant>,
+    /// How many calls run at once, and how long each may take.
+    pub(crate) calls: (usize, Duration),
+    pub(crate) receiver: Option<MessageReceiver>,
+    pub(crate) service: ServiceSettings,
+}
+
+impl NewResource {
+    /// `broker` is given for a broker, with its destination for replies.
+    pub(crate) fn open(
+        settings: Settings,
+        broker: Option<Option<String>>,
+        claimant: &Claimant,
+    ) -> Result<Self, String> {
+        let name = settings.name.clone();
+        let calls = (settings.connections_max, settings.statement_timeout);
+        let service = settings.service.clone();
+        let Some(replies) = broker else {
+            let calls =
+                (calls.0, if service.has_default_timeout { Duration::MAX } else { calls.1 });
+            let participant = handfast_participants::open_as(settings, claimant)?;
+            return Ok(Self { name, participant, calls, receiver: None, service });
+        };
+        let publisher = Arc::new(Publisher::open(settings, replies)?);
+        let calls = (calls.0 * MESSAGES_PER_CONNECTION, calls.1);
+        let participant = Arc::clone(&publisher) as _;
+        Ok(Self {
+            name,
+            participant,
+            calls,
+            receiver: Some(MessageReceiver::Broker(publisher)),
+            service,
+        })
+    }
+}
+
+impl Resources {
+    /// It has no resource yet.
+    pub(crate) fn new(runs: Arc<Runs>) -> Self {
+        let (role, telemetry) = (Arc::clone(runs.role()), Arc::clone(runs.telemetry()));
+        Self { role, telemetry, runs, table: Growing::new(ResourceTable::new()) }
+    }
+
+    /// Adds resources; a later one replaces an earlier one of its name. `prepare` gets the new table
+    /// before anybody else can see it.
+    pub(crate) fn add(&self, new: Vec<NewResource>, prepare: impl FnOnce(&ResourceTable)) {
+        self.table.grow(|table| {
+            for one in new {
+                let index =
+                    table.get(&one.name).map_or(table.len().try_into().ok(), |old| old.index);
+                table.insert(one.name.clone(), Arc::new(Resource::new(one, index, self)));
+            }
+            prepare(table);
+        });
+    }
+
+    pub(crate) fn find(&self, name: &str) -> Result<&Arc<Resource>, Rejected> {
+        self.get(name).ok_or_else(|| Rejected::NoSuchResource(name.into()))
+    }
+
+    pub(crate) fn index_of(&self, name: &str) -> Option<ResourceIndex> {
+        self.get(name)?.index
+    }
+
+    /// Refuses branches at resources that do not exist. A wait has none.
+    pub(crate) fn check_known(&self, branches: &[Branch]) -> Result<(), Rejected> {
+        let is_wait = |branch: &Branch| {
+            branch.resource.is_empty() && matches!(branch.planned.work, Work::Calls(_))
+        };
+        branches
+            .iter()
+            .filter(|it| !is_wait(it))
+            .try_for_each(|it| self.find(&it.resource).map(drop))
+    }
+    /// Whether a new transaction has only one branch, and its participant can prove how that ended.
+    pub(crate) fn commits_in_one_phase(&self, branches: &[Branch]) -> bool {
+        matches!(branches, [only] if self.table[&only.resource].participant.one_phase())
+    }
+
+    pub(crate) fn publisher(&self, resource: &str) -> Option<&Arc<Publisher>> {
+        match self.table.get(resource)?.receiver.as_ref()? {
+            MessageReceiver::Broker(publisher) => Some(publisher),
+            MessageReceiver::Store(_) | MessageReceiver::RemoteStore(_) => None,
+        }
+    }
+
+    /// The broker of a resource, if it is one. It is closed with the resources.
+    pub(crate) fn broker(&self, resource: &str) -> Option<Arc<dyn Broker>> {
+        Some(Arc::clone(&self.publisher(resource)?.broker))
+    }
+
+    /// Adds destinations to those that a check of a broker looks at.
+    pub(crate) fn name_destinations(
+        &self,
+        resource: &str,
+        names: impl IntoIterator<Item = String>,
+    ) {
+        if let Some(publisher) = self.publisher(resource) {
+            publisher.name(names);
+        }
+    }
+
+    pub(crate) fn runs(&self) -> &Arc<Runs> {
+        &self.runs
+    }
+}

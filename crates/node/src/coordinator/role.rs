@@ -1,4 +1,241 @@
 //! Whether this node runs alone, as the owner of a spread cluster or as a share, and how a
 //! request reaches the node that answers it.
 
-pub(super) mod holders;
+pub(super) mod holder_response;
+mod holders;
+
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use futures_util::future::{Either, join_all};
+use handfast_core::{
+    id::RunId,
+    share::{Blocks, Map},
+};
+use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
+use tokio::{sync::oneshot, time::timeout};
+
+use self::{
+    holder_response::{HolderResponse, ask_holder},
+    holders::call_holders,
+};
+use super::model::requests::Rejected;
+use crate::{
+    gather::{Gathered, PATIENCE, Part, gather_of},
+    members::{Call, To},
+    ownership::{ClusterRole, Ownership},
+    problem::Problem,
+    tasks::Tasks,
+};
+
+/// This node's right to act, its tasks, and its way to the other nodes.
+pub(crate) struct Role {
+    ownership: Ownership,
+    tasks: Tasks,
+    is_stopping: AtomicBool,
+    /// The newest confirmed map. An epoch never begins again, so what has ended there stays so.
+    confirmed_map: Mutex<Arc<Map>>,
+}
+
+impl Role {
+    pub(crate) fn new(ownership: Ownership, tasks: Tasks) -> Self {
+        Self {
+            ownership,
+            tasks,
+            is_stopping: AtomicBool::new(false),
+            confirmed_map: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn ownership(&self) -> &Ownership {
+        &self.ownership
+    }
+
+    pub(crate) fn tasks(&self) -> &Tasks {
+        &self.tasks
+    }
+
+    /// Refuses new transactions from now on, and ends the waits for the right to act.
+    pub(crate) fn begin_stop(&self) {
+        self.is_stopping.store(true, Ordering::Release);
+        self.ownership.end_waits();
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::Acquire)
+    }
+
+    /// Starts `work` in a task, which goes on if the returned future is dropped. The result is
+    /// `None` if the node was closed before, or the task panicked.
+    pub(crate) fn in_task<T, W>(&self, work: W) -> impl Future<Output = Option<T>> + use<T, W>
+    where
+        T: Send + 'static,
+        W: Future<Output = T> + Send + 'static,
+    {
+        let (sender, result) = oneshot::channel();
+        self.tasks.spawn(async move { drop(sender.send(work.await)) });
+        async { result.await.ok() }
+    }
+
+    /// Whether this coordinator answers for a gid. The owner of a spread storage holds none.
+    pub(crate) fn holds(&self, gid: &str) -> bool {
+        self.ownership.members().is_none_or(|members| members.holding.holds(gid))
+    }
+
+    /// The blocks whose open transactions are all in memory here.
+    pub(crate) fn held_blocks(&self) -> Blocks {
+        self.ownership.members().map_or(Blocks::ALL, |members| members.holding.blocks())
+    }
+
+    /// Whether a transaction may begin here under a gid.
+    pub(crate) fn takes_new(&self, gid: &str) -> bool {
+        self.ownership.members().is_none_or(|members| members.holding.takes_new(gid))
+    }
+
+    /// A request that has waited for its locks or its turn does not begin during a hand-over,
+    /// however the wait has ended. It can be sent to the successor.
+    pub(crate) fn unless_handing_over<T>(
+        &self,
+        waited: Result<T, Rejected>,
+    ) -> Result<T, Rejected> {
+        if self.ownership.is_handing_over() { Err(Rejected::Stopping) } else { waited }
+    }
+
+    /// Refuses a call about gids of which another share holds one.
+    pub(crate) fn check_holds<'a>(
+        &self,
+        gids: impl IntoIterator<Item = &'a str>,
+    ) -> Result<(), Rejected> {
+        gids.into_iter().all(|gid| self.holds(gid)).then_some(()).ok_or(Rejected::Stopping)
+    }
+
+    /// The time of day in ms since 1970: that of the cluster, without the test clock.
+    pub(crate) fn time_of_day_ms(&self) -> u64 {
+        self.ownership.members().map_or_else(handfast_runtime::now_ms, |it| it.spread.now_ms())
+    }
+
+    /// The newest epoch that the store is known to have given out, if shares take epochs.
+    pub(crate) fn last_epoch(&self) -> Option<u32> {
+        self.ownership.members().map(|members| members.spread.map().last_epoch)
+    }
+
+    /// A confirmed map. It is at least as new as this call, unless all these epochs have ended in
+    /// an older one.
+    pub(crate) async fn map_after(&self, epochs: &BTreeSet<u32>) -> Result<Arc<Map>, Problem> {
+        let known = Arc::clone(&self.confirmed_map.lock());
+        if epochs.iter().all(|&epoch| known.has_ended(RunId { epoch, number: 0 })) {
+            return Ok(known);
+        }
+        let map = self.ownership.confirmed_map().await?;
+        *self.confirmed_map.lock() = Arc::clone(&map);
+        Ok(map)
+    }
+}
+
+/// The routing of requests. A node that is alone runs `here`, and sends nothing.
+impl Role {
+    /// Runs a request about one transaction. The owner sends it to the holder, as `forwarded`.
+    pub(crate) fn at_holder<R, C, T, F>(
+        &self,
+        request: R,
+        forwarded: impl FnOnce(R) -> (To, C),
+        here: impl FnOnce(R) -> F,
+    ) -> impl Future<Output = Result<T, Problem>>
+    where
+        C: Call<Answer = HolderResponse>,
+        T: DeserializeOwned,
+        F: Future<Output = Result<T, Problem>>,
+    {
+        let ClusterRole::Owner(shares) = self.ownership.role() else {
+            return Either::Left(here(request));
+        };
+        let (holder, call) = forwarded(request);
+        Either::Right(Box::pin(ask_holder(shares, holder, call)))
+    }
+
+    /// Runs a request that only the owner can answer. A share sends it there.
+    pub(crate) async fn at_owner<C: Call>(
+        &self,
+        call: C,
+        here: impl Future<Output = Result<C::Answer, Problem>>,
+    ) -> Result<C::Answer, Problem> {
+        match self.ownership.role() {
+            ClusterRole::Share(members) => members.call(To::Owner, call).await,
+            ClusterRole::Single | ClusterRole::Owner(_) => here.await,
+        }
+    }
+
+    /// Asks all holders of transactions for what only their memory knows.
+    pub(crate) async fn gather<C: Call<Answer = Part> + Clone, T: DeserializeOwned, E>(
+        &self,
+        call: C,
+        here: impl Future<Output = Result<T, E>>,
+    ) -> Result<Gathered<T>, E> {
+        self.gather_of((Blocks::ALL, PATIENCE), call, here).await
+    }
+
+    /// As [`Role::gather`], for the holders of some blocks.
+    pub(crate) async fn gather_of<C: Call<Answer = Part> + Clone, T: DeserializeOwned, E>(
+        &self,
+        (blocks, patience): (Blocks, Duration),
+        call: C,
+        here: impl Future<Output = Result<T, E>>,
+    ) -> Result<Gathered<T>, E> {
+        Ok(match self.ownership.role() {
+            ClusterRole::Owner(shares) => gather_of(shares, blocks, call, patience).await,
+            _ => Gathered { parts: vec![(0, here.await?)], missing: Blocks::NONE },
+        })
+    }
+
+    /// Brings each item to the holder of its gid, and returns the responses of the holders.
+    pub(crate) async fn call_holders<T: Clone, C: Call, F, E>(
+        &self,
+        (items, gid): (Vec<T>, fn(&T) -> &str),
+        call: impl Fn(Vec<T>) -> C,
+        here: impl FnOnce(Vec<T>) -> F,
+    ) -> Result<Vec<Result<C::Answer, Problem>>, E>
+    where
+        F: Future<Output = Result<C::Answer, E>>,
+    {
+        Ok(match self.ownership.members() {
+            Some(members) => call_holders(members, items, gid, call).await,
+            None => vec![Ok(here(items).await?)],
+        })
+    }
+
+    /// At the owner: calls every share that has joined by now.
+    pub(crate) async fn call_all_shares<C: Call>(
+        &self,
+        call: C,
+    ) -> Result<Vec<Result<C::Answer, Problem>>, Problem> {
+        let ClusterRole::Owner(shares) = self.ownership.role() else { return Ok(Vec::new()) };
+        Ok(shares.call_all(&*self.ownership.confirmed_map().await?, call).await)
+    }
+
+    /// At the owner: the responses that come in time, each with the number of its share, and
+    /// whether they cover all blocks.
+    pub(crate) async fn poll_shares<C: Call + Clone>(
+        &self,
+        call: C,
+        within: Duration,
+    ) -> (Vec<(u8, C::Answer)>, bool) {
+        let ClusterRole::Owner(shares) = self.ownership.role() else { return (Vec::new(), true) };
+        let (map, mut calls) = (shares.spread.map(), Vec::new());
+        for share in &map.shares {
+            calls.push(timeout(within, shares.call(To::Share(share.epoch), call.clone())));
+        }
+        let responses = map.shares.iter().zip(join_all(calls).await);
+        let in_time =
+            responses.filter_map(|(share, response)| Some((share.number, response.ok()?.ok()?)));
+        let in_time: Vec<_> = in_time.collect();
+        let is_whole = map.free().is_empty() && in_time.len() == map.shares.len();
+        (in_time, is_whole)
+    }
+}

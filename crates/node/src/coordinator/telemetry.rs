@@ -5,3 +5,35 @@ pub(super) mod positions;
 pub(super) mod spans;
 pub(super) mod stuck_log;
 pub(super) mod troubles;
+
+use std::sync::Arc;
+
+use handfast_runtime::Clock;
+
+use self::{metrics::Metrics, spans::Spans, troubles::Troubles};
+
+/// What the coordinator reports about its work.
+pub(crate) struct Telemetry {
+    metrics: Metrics,
+    spans: Spans,
+    troubles: Arc<Troubles>,
+}
+
+impl Telemetry {
+    /// `clock` tells the cluster's time of day.
+    pub(crate) fn new(spans: Spans, clock: Clock) -> Self {
+        Self { metrics: Metrics::new(), spans, troubles: Arc::new(Troubles::new(clock)) }
+    }
+
+    pub(crate) fn metrics(&self) -> &Metrics {
+        &self.metrics
+    }
+
+    pub(crate) fn spans(&self) -> &Spans {
+        &self.spans
+    }
+
+    pub(crate) fn troubles(&self) -> &Arc<Troubles> {
+        &self.troubles
+    }
+}

@@ -163,13 +163,9 @@ impl EventStore {
         }
     }
 
-    /// Whether a wait for the end of a branch is over in time. An owner that stops does not wait:
-    /// the shares end their branches at its successor.
+    /// Whether a wait for the end of a branch is over in time.
     async fn unless_leaving<T, E>(&self, wait: impl Future<Output = Result<T, E>>) -> bool {
-        match self.events.ownership() {
-            alone if alone.members().is_none() => wait.await.is_ok(),
-            owner => matches!(owner.unless_stopping(wait).await, Some(Ok(_))),
-        }
+        matches!(self.events.ownership().unless_leaving(wait).await, Some(Ok(_)))
     }
 
     fn waits_for<'a>(&'a self, branch: &'a BranchId, holder: &str) -> Option<Waiting<'a>> {

@@ -212,7 +212,7 @@ impl Flows {
     /// The last try that is known, and its number. Earlier ones may be forgotten.
     async fn last_try(&self, first: &str) -> Result<Option<(usize, wire::Transaction)>, Problem> {
         let gids = (1..=TRIES_MAX).rev().map(|tries| gid_of(first, tries)).collect();
-        let found = self.0.transactions.coordinator().first_known(gids).await?;
+        let found = self.0.transactions.coordinator().parts().api().first_known(gids).await?;
         let Some(tries) = found.map(|index| TRIES_MAX - index) else { return Ok(None) };
         Ok(self.transaction(&gid_of(first, tries)).await?.map(|last| (tries, last)))
     }

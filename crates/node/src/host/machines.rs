@@ -84,10 +84,7 @@ impl<M: Machine, A: Send + 'static> Machines<M, A> {
         stamp: impl Fn(&M::Record) -> u64,
         forget_ends: fn(&mut M::Live, Now),
     ) -> Result<(Self, Recovered<M>), LogError> {
-        let clock = match context.ownership.members().filter(|members| members.is_share()) {
-            Some(members) => Clock::of_share(&*log, &*members.spread)?,
-            None => Clock::after(&mut *log, stamp)?,
-        };
+        let clock = super::lease_clock(&mut *log, &context.ownership, stamp)?;
         let timers = super::clock_of(&context.ownership);
         let mut recovered = Recovered::open_only(log, open, timers, &context.tasks)?;
         if context.ownership.has_epochs() {

@@ -5,18 +5,20 @@
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::reading::Reading;
+use super::{History, SAMPLE_EVERY, reading::Reading};
 use crate::{
     coordinator::Coordinator,
     gather::{Part, gather, part},
     keys::Keys,
     members::{Call, Members},
+    ownership::ClusterRole,
     problem::Problem,
 };
 
@@ -55,9 +57,9 @@ pub(super) struct Measured {
 impl Measured {
     fn of(coordinator: &Coordinator, keys: &Keys) -> Self {
         Self {
-            reading: Reading::of(&coordinator.own_metrics()),
-            open: coordinator.open_and_stuck(),
-            damaged: coordinator.damaged(),
+            reading: Reading::of(&coordinator.parts().telemetry().metrics().own_text()),
+            open: coordinator.parts().runs().open_and_stuck(),
+            damaged: coordinator.parts().runs().damaged(),
             unknown_key_ago: keys.last_unknown().map(|at| at.elapsed()),
         }
     }
@@ -81,13 +83,13 @@ struct Sums {
 
 impl Meter {
     pub fn new(coordinator: Coordinator, keys: Keys) -> Self {
-        let older = coordinator.shares().map_or(0, |shares| shares.spread.map().last_epoch);
+        let older = coordinator.parts().role().last_epoch().unwrap_or(0);
         Self { coordinator, keys, sums: Mutex::new(Sums { older, ..Sums::default() }) }
     }
 
     /// A share that is away counts as it was last seen.
     pub async fn measure(&self) -> Measured {
-        let Some(shares) = self.coordinator.shares() else {
+        let ClusterRole::Owner(shares) = self.coordinator.ownership().role() else {
             return Measured::of(&self.coordinator, &self.keys);
         };
         let parts = gather::<_, Measured>(shares, Measure {}).await.parts;
@@ -127,6 +129,38 @@ impl Sums {
             (last.open, last.damaged) = (now.open, now.damaged);
         }
         self.last.retain(|epoch, _| lives(*epoch));
+    }
+}
+
+/// Adds a sample to the history at regular times.
+pub(super) async fn take_samples(
+    coordinator: Coordinator,
+    meter: Arc<Meter>,
+    history: Arc<Mutex<History>>,
+) {
+    if let ClusterRole::Owner(_) = coordinator.ownership().role() {
+        // What the shares have counted until now is not of this owner's time.
+        meter.measure().await;
+        loop {
+            tokio::time::sleep(SAMPLE_EVERY).await;
+            let Measured { reading, open, .. } = meter.measure().await;
+            history.lock().add(coordinator.parts().role().time_of_day_ms(), reading, open);
+        }
+    }
+    let (mut reading, mut was_idle) = (Reading::default(), None);
+    loop {
+        tokio::time::sleep(SAMPLE_EVERY).await;
+        // The histograms stay as they are while nothing is open and nothing begins.
+        let (begun, open) = (
+            coordinator.parts().telemetry().metrics().begun_count(),
+            coordinator.parts().runs().open_and_stuck(),
+        );
+        let is_idle = (open.0 == 0).then_some(begun);
+        if is_idle.is_none() || is_idle != was_idle {
+            reading = Reading::of(&coordinator.parts().telemetry().metrics().own_text());
+        }
+        was_idle = is_idle;
+        history.lock().add(coordinator.parts().role().time_of_day_ms(), reading.clone(), open);
     }
 }
 

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use handfast_core::share::Map;
+use handfast_core::{id::RunId, share::Map};
 use handfast_log::LogError;
 use handfast_participants::{Epoch, Unreachable};
 use handfast_storage::{Epochs, Storage};
@@ -32,6 +32,17 @@ pub(super) struct Store {
     confirmed: Mutex<Option<Instant>>,
 }
 
+/// The place of a node in its cluster. The owner of a cluster that is not spread is `Single`.
+#[derive(Clone, Copy)]
+pub(crate) enum ClusterRole<'a> {
+    /// It has all transactions, locks and events.
+    Single,
+    /// It has the locks and events, and no transaction.
+    Owner(&'a Members),
+    /// It has the transactions of its blocks.
+    Share(&'a Members),
+}
+
 impl Ownership {
     /// For the node or share that has opened this storage. One that is spread needs the way to
     /// the other nodes.
@@ -47,6 +58,28 @@ impl Ownership {
     /// The other nodes, if transactions and keys are spread over them.
     pub fn members(&self) -> Option<&Members> {
         self.1.as_ref()?.members.as_ref()
+    }
+
+    pub(crate) fn role(&self) -> ClusterRole<'_> {
+        match self.members() {
+            None => ClusterRole::Single,
+            Some(members) if members.spread.share().is_some() => ClusterRole::Share(members),
+            Some(members) => ClusterRole::Owner(members),
+        }
+    }
+
+    /// Whether the share that began a run is known to have ended.
+    pub(crate) fn has_share_ended(&self, run: RunId) -> bool {
+        self.members().is_some_and(|members| members.spread.map().has_ended(run))
+    }
+
+    /// Waits for the end of a branch. An owner that stops does not: the shares end their branches
+    /// at its successor.
+    pub(crate) async fn unless_leaving<T>(&self, wait: impl Future<Output = T>) -> Option<T> {
+        match self.role() {
+            ClusterRole::Single => Some(wait.await),
+            ClusterRole::Owner(_) | ClusterRole::Share(_) => self.unless_stopping(wait).await,
+        }
     }
 
     /// This node's epoch, if other nodes can take over while it runs.
@@ -152,7 +185,7 @@ impl Ownership {
         let epochs = self.1.as_ref().and_then(|store| store.epochs.clone());
         let Some((epochs, ours)) = epochs.zip(self.epoch()) else { return Ok(()) };
         let Epoch { number, id, progress } = other;
-        let is_earlier = number < ours.number || self.members().is_some_and(Members::is_share);
+        let is_earlier = number < ours.number || matches!(self.role(), ClusterRole::Share(_));
         let is_known = self.ask(move || {
             Ok(epochs.knows(number, id)?
                 && (!is_earlier || epochs.has_reached(number, progress)?))

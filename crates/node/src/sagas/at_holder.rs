@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use super::{Caused, Definitions};
 use crate::{
     context::Unlimited,
-    coordinator::{HolderResponse, ask_holder, checks::Trace, encode_response},
-    members::{Call, Members, To},
+    coordinator::{HolderResponse, checks::Trace, encode_response},
+    members::Call,
     problem::Problem,
     scope::Scope,
 };
@@ -30,11 +30,6 @@ impl Call for RunSaga {
 }
 
 impl RunSaga {
-    /// Sends it from the owner.
-    pub(super) async fn ask(self, shares: &Members, to: To) -> Result<wire::Transaction, Problem> {
-        ask_holder(shares, to, self).await
-    }
-
     /// Carries it out at a share.
     pub(crate) async fn at(self, sagas: &Definitions) -> Result<HolderResponse, Problem> {
         let Self { name, wanted, caused, trace, scope } = self;

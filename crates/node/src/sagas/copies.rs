@@ -20,6 +20,7 @@ use super::{Definitions, Sagas, messages};
 use crate::{
     coordinator::Transactions,
     members::{Call, Members, To},
+    ownership::ClusterRole,
     problem::{Problem, codes},
 };
 
@@ -59,7 +60,7 @@ impl Definitions {
 
     /// At a share: reads the definitions again if they have changed.
     pub(super) async fn refresh(&self) -> Result<(), Problem> {
-        let Some(members) = self.ownership().members().filter(|it| it.is_share()) else {
+        let ClusterRole::Share(members) = self.ownership().role() else {
             return Ok(());
         };
         let wanted = members.spread.definitions_version();

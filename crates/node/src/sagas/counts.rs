@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::window::{How, Window};
 use crate::{
     coordinator::{Coordinator, Rejected, RunPosition, WaitingRuns},
-    gather::{Part, gather, part},
+    gather::{Part, part},
     members::{Call, Members},
     problem::Problem,
     scope::{Hide, Scope},
@@ -59,17 +59,23 @@ impl Call for CountRuns {
 impl CountRuns {
     /// Answers it at a share.
     pub(crate) async fn at(self, here: &Coordinator, members: &Members) -> Result<Part, Problem> {
-        let named = |(saga, runs): (Arc<str>, _)| (saga.to_string(), runs);
-        let count = async { Ok(Vec::from_iter(self.count(here).await?.into_iter().map(named))) };
-        part(members, count).await
+        part(members, async { Ok(self.count(here).await?) }).await
     }
 
     /// The counts of those that only wait know no gids, so a scope with prefixes has none of them.
-    async fn count(&self, coordinator: &Coordinator) -> Result<Versions, Rejected> {
-        let mut positions = coordinator.positions().await?;
+    async fn count(
+        &self,
+        coordinator: &Coordinator,
+    ) -> Result<Vec<(String, wire::VersionRuns)>, Rejected> {
+        let mut positions = coordinator.parts().api().positions().await?;
         positions.retain(|(gid, _)| self.scope.has_name(gid));
-        let waiting = self.scope.prefixes().is_none().then(|| coordinator.waiting_runs());
-        Ok(Open::of(positions, waiting.unwrap_or_default()))
+        let waiting = self
+            .scope
+            .prefixes()
+            .is_none()
+            .then(|| coordinator.parts().telemetry().troubles().waiting.groups());
+        let versions = Open::of(positions, waiting.unwrap_or_default());
+        Ok(versions.into_iter().map(|(saga, runs)| (saga.to_string(), runs)).collect())
     }
 }
 
@@ -108,8 +114,9 @@ impl Counts {
         };
         let shared = Arc::clone(self.windows.lock().entry(name.into()).or_default());
         let window = shared.get(|before| {
-            let (name, is_spread) = (name.to_owned(), coordinator.shares().is_some());
-            coordinator.read(move |reader| {
+            let (name, is_spread) =
+                (name.to_owned(), coordinator.parts().runs().scans().has_many_writers());
+            coordinator.parts().runs().read_if_available(move |reader| {
                 let mut window = Window::clone(&before);
                 window.look(reader, &name, is_spread).map(|()| window)
             })
@@ -139,17 +146,13 @@ impl Open {
     /// Adds up the counts of all coordinators.
     async fn count(coordinator: &Coordinator, scope: Scope) -> Result<Self, Rejected> {
         let (count, mut open) = (CountRuns { scope }, Self::default());
-        match coordinator.shares() {
-            None => open.versions = count.count(coordinator).await?,
-            Some(shares) => {
-                let all = gather::<_, Vec<(String, wire::VersionRuns)>>(shares, count).await;
-                open.unchecked.extend(all.unchecked("open runs"));
-                for (saga, runs) in all.found().flatten() {
-                    add_runs(open.versions.entry(saga.into()).or_default(), runs);
-                }
-            }
+        let all =
+            coordinator.parts().role().gather(count.clone(), count.count(coordinator)).await?;
+        open.unchecked.extend(all.unchecked("open runs"));
+        for (saga, runs) in all.found().flatten() {
+            add_runs(open.versions.entry(saga.into()).or_default(), runs);
         }
-        Ok(Self { at_ms: coordinator.time_of_day_ms(), ..open })
+        Ok(Self { at_ms: coordinator.parts().role().time_of_day_ms(), ..open })
     }
 
     /// The runs of one saga whose gids are in a scope. The shared counts of those that only wait
@@ -163,7 +166,7 @@ impl Open {
         let mut open = Self::count(coordinator, scope.clone()).await?;
         let (saga, waiting) = (Some(name.into()), Some(true));
         let filter = wire::ListFilter { saga, waiting, ..wire::ListFilter::default() };
-        let page = coordinator.lines_within(filter, scope).await?;
+        let page = coordinator.parts().api().lines_within(filter, scope).await?;
         open.unchecked.extend(page.unchecked);
         for definition in versions {
             let saga = format!("{name}@{}", definition.version);

@@ -52,7 +52,7 @@ impl RunRequest<'_> {
     /// The version of the run that this request may repeat, and whether it was an older one then.
     async fn first_version(&self, wanted: &wire::RunSaga) -> Result<Option<(u32, bool)>, Problem> {
         let Some(gid) = &wanted.gid else { return Ok(None) };
-        let run = self.definitions.transactions.coordinator().saga_of(gid).await?;
+        let run = self.definitions.transactions.coordinator().parts().api().saga_of(gid).await?;
         Ok(run.and_then(|(saga, fingerprint)| {
             let version = saga.strip_prefix(self.name)?.strip_prefix('@')?.parse().ok()?;
             let is_older = fingerprint.ends_with(OLDER_VERSION);
@@ -96,7 +96,7 @@ impl RunRequest<'_> {
         let (wanted, as_sent) = checked.map_err(|findings| found(&codes::BAD_INPUT, &findings))?;
         definitions.check_names(&saga.saga.definition, &wanted)?;
         let wanted = wire::BeginTransaction { wait, ack, ..wanted };
-        let mut begin = definitions.transactions.checked_begin(wanted, trace, permit)?;
+        let mut begin = definitions.transactions.unscoped().checked_begin(wanted, trace, permit)?;
         begin.is_new = is_new;
         // A run that a release without defaults has begun must still be found by its repeat.
         let rules = definitions.transactions.rules();
@@ -111,6 +111,6 @@ impl RunRequest<'_> {
             terms.saga = Some(format!("{name}@{version}"));
         }
         caused.pass_on(&saga.saga.definition, &mut begin);
-        definitions.transactions.run_under(begin, trace).await
+        definitions.transactions.coordinator().parts().api().check_and_begin(begin, trace).await
     }
 }

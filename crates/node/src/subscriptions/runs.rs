@@ -158,7 +158,14 @@ impl Subscriber {
     /// The first try that has a run. Those that aborted may be forgotten while a later one waits.
     async fn first_kept(&self, first: &str) -> Result<usize, Problem> {
         let gids = (1..=TRIES_MAX).map(|tries| gid_of(first, tries)).collect();
-        Ok(self.transactions.coordinator().first_known(gids).await?.map_or(1, |index| index + 1))
+        Ok(self
+            .transactions
+            .coordinator()
+            .parts()
+            .api()
+            .first_known(gids)
+            .await?
+            .map_or(1, |index| index + 1))
     }
 
     async fn find(&self, gid: &str) -> Result<Option<wire::Transaction>, Problem> {

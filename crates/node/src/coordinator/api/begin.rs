@@ -5,20 +5,28 @@ use std::{sync::Arc, time::Duration};
 use futures_util::FutureExt as _;
 use handfast_core::{
     machine::{Machine as _, Output},
-    transaction::{AckWhen, Answer, Branch, Input, Live, Saved, Transaction},
+    transaction::{AckWhen, Answer, Branch, Input, Live, Transaction},
     work::Work,
 };
 use handfast_runtime::{Addressed, Waiting, stop_point};
 use handfast_wire as wire;
 
-use crate::coordinator::{
-    Coordinator, Inner,
-    model::{
-        checks::Trace,
-        requests::{Begin, Rejected},
-        view,
+use super::Api;
+use crate::{
+    coordinator::{
+        model::{
+            checks::{self, Trace},
+            messages::publishes,
+            records::replay,
+            requests::{Begin, Rejected},
+            view,
+        },
+        runs::{
+            Runs,
+            callers::{CallerResult, MachineResponse, ResponseDetail, TrackedRequest},
+        },
     },
-    runs::callers::{CallerResult, MachineResponse, ResponseDetail, TrackedRequest},
+    problem::{Problem, codes},
 };
 
 /// For how many turns a request without an answer is looked for. A look can overtake requests in a
@@ -32,59 +40,56 @@ struct SentRequest<'a> {
 }
 
 impl<'a> SentRequest<'a> {
-    fn new(inner: &'a Inner) -> Self {
-        let waiting = inner.callers.wait(ResponseDetail::Outcome);
-        Self { tracked: inner.recorded.track(waiting.request), waiting }
+    fn new(runs: &'a Runs) -> Self {
+        let waiting = runs.callers().wait(ResponseDetail::Outcome);
+        Self { tracked: runs.recorded().track(waiting.request), waiting }
     }
 }
 
-impl Coordinator {
-    /// Runs a transaction. Answers when it is decided or applied, or with outcome `unknown` when
-    /// the wait is over. A request with a known gid and the same content attaches to that
-    /// transaction. The state `preparing` without any branch means that it may not have begun.
-    ///
-    /// # Errors
-    /// Nothing has happened.
-    pub async fn begin(&self, begin: Begin) -> Result<wire::Transaction, Rejected> {
-        self.begin_under(begin, &Trace::default()).await
-    }
-
-    /// As [`Coordinator::begin`], with its spans under the caller's trace.
-    pub(crate) async fn begin_under(
+impl Api {
+    /// Runs a transaction, with its spans under the caller's trace.
+    pub(crate) async fn begin(
         &self,
         mut begin: Begin,
         trace: &Trace,
     ) -> Result<wire::Transaction, Rejected> {
-        let (inner, began) = (&self.inner, self.inner.spans.now());
-        inner.check_takes(&begin)?;
+        let began = self.telemetry.spans().now();
+        self.check_takes(&begin)?;
         let gid: Arc<str> = begin.gid.as_str().into();
-        self.check_resources(&begin.branches)?;
-        let terms = match inner.protocols.agree(begin.decide, &begin.branches, &inner.resources) {
+        self.resources.check_known(&begin.branches)?;
+        let terms = match self.execution.protocols().agree(
+            begin.decide,
+            &begin.branches,
+            &self.resources,
+        ) {
             Ok(terms) => terms,
             // A transaction that began when this was possible still has its answer.
-            Err(why) => return self.known(&gid, &begin.fingerprint).await?.ok_or(why),
+            Err(why) => {
+                return self.execution.repeated_view(&gid, &begin.fingerprint).await?.ok_or(why);
+            }
         };
-        inner.check_marks(&gid, &begin.branches).await?;
-        let taken = self.take_locks(&gid, begin.is_new, &begin.locks).await?;
-        let entry = inner.unless_handing_over(self.wait_for_turn(&gid, &mut begin).await)?;
-        let under_way = inner.begins_here(&gid)?;
-        let run = inner.runs.begin(&gid, Some(&begin)).ok_or(Rejected::Busy)?;
+        self.recovery.check_marks(&gid, &begin.branches).await?;
+        let taken = self.isolation.take_locks(&begin).await?;
+        let entry =
+            self.role.unless_handing_over(self.isolation.wait_for_turn(&gid, &mut begin).await)?;
+        let under_way = self.execution.begins_here(&gid)?;
+        let run = self.runs.table().begin(&gid, Some(&begin)).ok_or(Rejected::Busy)?;
         entry.begun(run);
-        inner.spans.begun(run, &begin, trace, began);
+        self.telemetry.spans().begun(run, &begin, trace, began);
         let branches = begin.branches;
         let has_rows = branches.iter().any(|branch| !matches!(branch.planned.work, Work::Calls(_)));
-        let request = SentRequest::new(inner);
-        let rows = has_rows.then(|| inner.results.collect(run));
+        let request = SentRequest::new(&self.runs);
+        let rows = has_rows.then(|| self.runs.results().collect(run));
         let names: Vec<String> = branches.iter().map(|branch| branch.name.clone()).collect();
         let ack = ack_when(begin.ack);
         let has_outputs = begin.terms.is_some() || appends(&branches);
-        let protocol = terms.map(|terms| terms.protocol(&inner.cluster, run, &gid, &branches));
+        let protocol = terms.map(|terms| terms.protocol(self.runs.cluster(), run, &gid, &branches));
         let input = Input::Begin(handfast_core::transaction::Begin {
             request: request.waiting.request,
             run,
             fingerprint: begin.fingerprint.clone(),
-            one_phase: has_rows && inner.commits_in_one_phase(&branches),
-            in_order: inner.goes_in_order(&branches),
+            one_phase: has_rows && self.resources.commits_in_one_phase(&branches),
+            in_order: self.isolation.goes_in_order(&branches),
             branches,
             timeout_ms: begin.timeout_ms,
             ack,
@@ -92,17 +97,22 @@ impl Coordinator {
             protocol,
             terms: begin.terms,
         });
-        inner.metrics.begun();
+        self.telemetry.metrics().begun();
         stop_point::reach("request_taken");
         let sent = Addressed { stream: Arc::clone(&gid), input, fresh: begin.is_new };
-        self.submit(sent, run, taken)?;
+        let submit = || Ok(self.runs.driver().try_send(sent)?);
+        let submitted = match taken {
+            Some(taken) => taken.begin(run, submit),
+            None => submit(),
+        };
+        submitted.inspect_err(|_| drop(self.execution.forget(run)))?;
         drop(under_way);
         let mut transaction =
             self.outcome(&gid, request, begin.wait_ms, ack, &begin.fingerprint).await?;
         if has_outputs && transaction.branches.is_empty() && transaction != view::unknown(&gid) {
             transaction.branches = self.with_outputs(&gid).await.unwrap_or_default();
         }
-        inner.add_outputs(&mut transaction).await;
+        self.execution.add_outputs(&mut transaction).await;
         transaction.results = rows.map(|rows| rows.take(&names)).unwrap_or_default();
         transaction.decide = begin.decide;
         if transaction.outcome == wire::Outcome::Aborted && !begin.is_new {
@@ -123,7 +133,7 @@ impl Coordinator {
         fingerprint: &str,
     ) -> Result<wire::Transaction, Rejected> {
         // The log of a fenced node is not the one that counts.
-        let unanswered = || match tracked.is_recorded() && !self.inner.ownership.is_fenced() {
+        let unanswered = || match tracked.is_recorded() && !self.role.ownership().is_fenced() {
             true => view::recorded(gid),
             false => view::unknown(gid),
         };
@@ -140,7 +150,7 @@ impl Coordinator {
                 Some(Some(told)) => return answer_view(gid, told?, ack),
                 None => false,
             };
-            let has_looked = match self.known(gid, fingerprint).await {
+            let has_looked = match self.execution.repeated_view(gid, fingerprint).await {
                 Err(Rejected::OtherContent) => return Err(Rejected::OtherContent),
                 Ok(Some(mut view)) => {
                     if ack == AckWhen::Applied && view.outcome == wire::Outcome::Committed {
@@ -165,7 +175,7 @@ impl Coordinator {
     /// The node cannot look now, or the transaction is about to begin.
     pub(crate) async fn saga_of(&self, gid: &str) -> Result<Option<(String, String)>, Rejected> {
         self.check_begun(gid).await?;
-        let Some((saved, live)) = self.look(gid).await? else { return Ok(None) };
+        let Some((saved, live)) = self.runs.look(gid).await? else { return Ok(None) };
         let recorded = saved.known.as_ref().and_then(|known| known.plan.as_ref());
         let plan = recorded.or_else(|| live.voting.as_ref()?.plan.as_ref());
         let saga = plan.and_then(|plan| plan.terms.saga.clone());
@@ -174,17 +184,72 @@ impl Coordinator {
 
     /// The branches of a transaction. If it has moved since its answer, they are read from the log.
     async fn with_outputs(&self, gid: &Arc<str>) -> Option<Vec<wire::BranchView>> {
-        if let Some(view) = self.known_view(gid).await {
+        if let Some(view) = self.execution.known_view(gid).await {
             return Some(view.branches);
         }
-        self.inner.members()?;
-        let (name, mut saved) = (Arc::clone(gid), Saved::default());
-        for entry in self.read(move |reader| reader.stream(&name)).await.ok()? {
-            Transaction::apply(&mut saved, &serde_json::from_str(&entry.body).ok()?);
-        }
+        let saved = replay(&self.runs.entries(gid).await.ok()?)?;
         let mut live = Live::default();
         Transaction::restart(&saved, &mut live, &mut Output::new());
-        Some(self.inner.view(gid, &saved, &live)?.branches)
+        Some(self.execution.view(gid, &saved, &live)?.branches)
+    }
+
+    /// Refuses a transaction that must not get a machine.
+    fn check_takes(&self, begin: &Begin) -> Result<(), Rejected> {
+        if self.role.is_stopping() || !self.role.takes_new(&begin.gid) {
+            return Err(Rejected::Stopping);
+        }
+        if begin.isolation == Some(wire::TransactionIsolation::Snapshot) {
+            return Err(Rejected::WrongState("a snapshot is read by `Transactions::begin`".into()));
+        }
+        Ok(())
+    }
+
+    /// As [`Api::begin`], unless the transaction's times have passed, its messages cannot be published,
+    /// or the node is on hold.
+    pub(crate) async fn check_and_begin(
+        &self,
+        begin: Begin,
+        trace: &Trace,
+    ) -> Result<wire::Transaction, Problem> {
+        // Boxed, because every request holds this future, and few come there.
+        if begin.terms.as_ref().is_some_and(|terms| !terms.rules.is_empty()) {
+            Box::pin(self.check_waits(&begin)).await?;
+        }
+        if begin.branches.iter().any(|branch| publishes(&branch.planned.work)) {
+            Box::pin(self.execution.check_messages(&begin)).await?;
+        }
+        if begin.terms.is_some() && self.runs.table().is_half_full() {
+            Box::pin(self.execution.check_backlogs(&begin)).await?;
+        }
+        let has_locks = !begin.locks.names.is_empty();
+        if self.runs.loss().is_on_hold()
+            || has_locks && self.isolation.named_locks().may_be_on_hold()
+        {
+            Box::pin(self.recovery.check_hold(&begin)).await?;
+        }
+        Ok(self.begin(begin, trace).await?)
+    }
+
+    /// Refuses a new transaction whose times have passed, or that finds no room to wait.
+    async fn check_waits(&self, begin: &Begin) -> Result<(), Problem> {
+        let mut rules = begin.terms.iter().flat_map(|terms| &terms.rules).map(|(_, rules)| rules);
+        let checked = checks::check_times(begin, self.runs.now_ms());
+        let checked = checked.and_then(|()| rules.try_for_each(|rules| self.check_room(rules)));
+        let Err(refusal) = checked else { return Ok(()) };
+        if self.runs.is_repeated(begin).await? { Ok(()) } else { Err(refusal) }
+    }
+
+    /// Refuses a branch that may wait while too many transactions do.
+    pub(crate) fn check_room(&self, rules: &handfast_core::rules::Rules) -> Result<(), Problem> {
+        let may_wait =
+            rules.signal.is_some() || rules.time.is_some() || rules.reply_within_ms.is_some();
+        if !may_wait || self.runs.table().has_room_to_wait() {
+            return Ok(());
+        }
+        Err(Problem::new(
+            &codes::BUSY,
+            "the number of waiting transactions has reached `waiting_max`",
+        ))
     }
 }
 

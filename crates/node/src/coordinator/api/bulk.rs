@@ -5,15 +5,11 @@ use handfast_core::transaction::Command;
 use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 
-use super::{at_holder::HolderCommand, commands::check_outcome, scoped::Scoped};
+use super::{at_holder::HolderCommand, scoped::Scoped};
 use crate::{
-    coordinator::{
-        model::{checks, view},
-        transactions::Transactions,
-    },
+    coordinator::model::{checks, requests::check_outcome, view},
     operator::{self, needed_reason},
     problem::{Problem, codes},
-    scope::Scope,
 };
 
 /// The maximum number of transactions that get the command at the same time.
@@ -44,24 +40,18 @@ struct Page {
     dry_run: bool,
 }
 
-impl Transactions {
-    /// Gives a command to one page of transactions; `by` is kept for the audit trail. The answer
-    /// says which of them accepted it.
+impl Scoped<'_> {
+    /// Gives a command to one page of the transactions in scope; `by` is kept for the audit trail.
     ///
     /// # Errors
     /// Nothing has happened.
-    pub async fn bulk(&self, command: BulkCommand, by: &str) -> Result<wire::BulkDone, Problem> {
-        give(self.within(&Scope::ALL), command, by).await
+    pub async fn bulk(self, command: BulkCommand, by: &str) -> Result<wire::BulkDone, Problem> {
+        if let BulkCommand::Edit(edit) = &command {
+            self.scope.check_text(&[], std::slice::from_ref(&edit.branch))?;
+        }
+        self.api.role.ownership().check().await?;
+        run(self, by, &command).await
     }
-}
-
-pub(crate) async fn give(
-    to: Scoped<'_>,
-    command: BulkCommand,
-    by: &str,
-) -> Result<wire::BulkDone, Problem> {
-    to.all.check_active().await?;
-    run(to, by, &command).await
 }
 
 impl BulkCommand {
@@ -72,7 +62,7 @@ impl BulkCommand {
         gid: &str,
         by: &str,
     ) -> Result<Option<String>, Problem> {
-        to.all.check_about(gid).await?;
+        to.check_gid(gid).await?;
         let (Page { reason, dry_run, .. }, bulk) = self.checked()?;
         run_one(to, (&reason, by), gid, &bulk, dry_run).await
     }
@@ -149,25 +139,19 @@ impl Bulk {
     }
 
     /// The commands for one transaction.
-    async fn commands(
-        &self,
-        transactions: &Transactions,
-        gid: &str,
-    ) -> Result<Vec<Command>, Problem> {
-        let coordinator = transactions.coordinator();
+    async fn commands(&self, to: Scoped<'_>, gid: &str) -> Result<Vec<Command>, Problem> {
+        let api = to.api;
         match self {
             Self::Same(command) => Ok(vec![command.clone()]),
-            Self::Edit(edit) => {
-                Ok(vec![transactions.checked_edit(gid, wire::Edit::clone(edit)).await?.0])
-            }
+            Self::Edit(edit) => Ok(vec![to.checked_edit(gid, wire::Edit::clone(edit)).await?.0]),
             Self::Rerun { at, error } => {
-                let lost = coordinator.lost(gid, at.as_deref()).await?;
-                let lost = coordinator.with_error(gid, lost, error.as_deref()).await?.into_iter();
+                let lost = api.lost(gid, at.as_deref()).await?;
+                let lost = api.with_error(gid, lost, error.as_deref()).await?.into_iter();
                 Ok(lost.map(|branch| Command::Rerun { branch: Some(branch) }).collect())
             }
             Self::ResolveStuck { branch, at, error, committed } => {
-                let stuck = coordinator.stuck(gid, branch.as_deref(), at.as_deref()).await?;
-                let stuck = coordinator.with_error(gid, stuck, error.as_deref()).await?;
+                let stuck = api.stuck(gid, branch.as_deref(), at.as_deref()).await?;
+                let stuck = api.with_error(gid, stuck, error.as_deref()).await?;
                 let (committed, anyway) = (*committed, false);
                 let resolve = |branch| Command::Resolve { branch, committed, anyway };
                 Ok(stuck.into_iter().map(resolve).collect())
@@ -178,7 +162,7 @@ impl Bulk {
 
 async fn run(to: Scoped<'_>, by: &str, command: &BulkCommand) -> Result<wire::BulkDone, Problem> {
     let (Page { filter, reason, dry_run }, bulk) = command.clone().checked()?;
-    to.all.check_limit(filter.limit)?;
+    to.check_limit(filter.limit)?;
     let wire::ListFilter { state, resource, saga, prefix, error, .. } = &filter;
     let texts = [state, resource, saga, prefix, error];
     if texts.into_iter().flatten().all(String::is_empty) && filter.waiting != Some(true) {
@@ -192,16 +176,12 @@ async fn run(to: Scoped<'_>, by: &str, command: &BulkCommand) -> Result<wire::Bu
     let (already, lines): (Vec<_>, Vec<_>) = page.transactions.into_iter().partition(is_done);
     done.already = already.into_iter().map(|line| line.gid).collect();
     let results = lines.into_iter().map(|line| async move {
-        let result = match to.all.coordinator().shares() {
-            Some(shares) => {
-                let word = HolderCommand::Bulk {
-                    command: command.clone().into(),
-                    scope: to.scope.clone(),
-                };
-                word.tell(shares, &line.gid, by).await
-            }
-            None => run_one(to, why, &line.gid, bulk, dry_run).await,
+        let forwarded = |()| {
+            let (command, scope) = (command.clone().into(), to.scope.clone());
+            HolderCommand::Bulk { command, scope }.to(&line.gid, by)
         };
+        let here = |()| run_one(to, why, &line.gid, bulk, dry_run);
+        let result = to.api.role.at_holder((), forwarded, here).await;
         (line.gid, result)
     });
     let mut results = stream::iter(results).buffered(AT_ONCE);
@@ -227,19 +207,17 @@ async fn run_one(
     bulk: &Bulk,
     dry_run: bool,
 ) -> Result<Option<String>, Problem> {
-    to.check_told(gid, matches!(bulk, Bulk::Rerun { .. })).await?;
-    let (transactions, mut refused, mut warning) = (to.all, None, None);
-    for command in bulk.commands(transactions, gid).await? {
+    let content = to.content_in_scope(gid).await?;
+    to.check_rerun(content.filter(|_| matches!(bulk, Bulk::Rerun { .. })))?;
+    let (mut refused, mut warning) = (None, None);
+    for command in bulk.commands(to, gid).await? {
         let result = match dry_run {
-            true => {
-                transactions.coordinator().dry_run(gid, command.clone(), why).await.map(|dry| {
-                    warning = warning.take().or(dry.warning);
-                })
-            }
+            true => to.api.dry_run(gid, command.clone(), why).await.map(|dry| {
+                warning = warning.take().or(dry.warning);
+            }),
             false => {
-                let wait_ms = transactions.rules().limits.wait_ms_max;
-                let known =
-                    transactions.coordinator().command(gid, command.clone(), why, wait_ms).await;
+                let wait_ms = to.rules.limits.wait_ms_max;
+                let known = to.api.command(gid, command.clone(), why, wait_ms).await;
                 if known.as_ref().is_ok_and(|known| *known == view::unknown(gid)) {
                     let detail = "the node stopped, lost its store or gave the transaction away";
                     return Err(Problem::new(&codes::UNKNOWN, detail));

@@ -1,35 +1,30 @@
 //! Commands on existing transactions, and the queries that select their branches.
 
-use std::{sync::Arc, time::Duration};
-
 use handfast_core::{
-    id::{RequestId, RunId},
+    id::RunId,
     rules::Rules,
     transaction::{
         AckWhen, Activity, Answer, Branch, Command, Fate, Index, Input, Known, KnownBranch,
     },
 };
 use handfast_log::Entry;
-use handfast_runtime::{Addressed, Waiting};
 use handfast_wire as wire;
 
+use super::Api;
 use crate::coordinator::{
-    Coordinator,
     model::{
-        requests::{Present, Rejected},
+        records::first_run_id,
+        requests::{Present, Rejected, command_input},
         view,
     },
-    recovery::lost::Handling,
-    runs::callers::{CallerResult, MachineResponse, ResponseDetail, first_run_id},
+    recovery::lost::held::Handling,
+    runs::callers::{MachineResponse, ResponseDetail},
 };
 
-impl Coordinator {
+impl Api {
     /// Sends a command to a transaction; `reason` and `by` are kept for the audit trail. Returns
     /// the machine's answer, or the current state when `wait_ms` is over.
-    ///
-    /// # Errors
-    /// Nothing has happened.
-    pub async fn command(
+    pub(crate) async fn command(
         &self,
         gid: &str,
         command: Command,
@@ -38,46 +33,45 @@ impl Coordinator {
     ) -> Result<wire::Transaction, Rejected> {
         self.check_begun(gid).await?;
         // Boxed, because every command holds this future, and few come far.
-        match Box::pin(self.check_lost_period(gid, &command)).await? {
+        match Box::pin(self.recovery.check_lost_period(gid, &command)).await? {
             Handling::AsUsual => {}
-            Handling::Withhold => return self.transaction(gid).await,
+            Handling::Withhold => return self.show(gid, false).await,
             Handling::Commit(found) => {
                 tracing::info!(gid, by, command = command.name(), reason, "a command");
-                self.commit_lost(gid, found, by).await?;
-                return Ok(self.transaction(gid).await.unwrap_or_else(|_| view::unknown(gid)));
+                self.recovery.commit_lost(gid, found, by).await?;
+                return Ok(self.show(gid, false).await.unwrap_or_else(|_| view::unknown(gid)));
             }
         }
         if matches!(command, Command::Retry { .. } | Command::Edit { .. }) {
-            self.inner.release(gid, command.branch()).await?;
+            self.runs.release(gid, command.branch()).await?;
         }
         let (name, branch) = (command.name(), command.branch());
         tracing::info!(gid, by, command = name, branch, reason, "a command");
         let resolves = matches!(command, Command::Resolve { .. });
-        let waiting = self.inner.callers.wait(ResponseDetail::Everything);
-        let input = input(waiting.request, command, reason, by);
+        let waiting = self.runs.callers().wait(ResponseDetail::Everything);
+        let input = command_input(waiting.request, command, reason, by);
         let Some(MachineResponse { answer, known }) =
-            self.ask_machine(gid, input, waiting, wait_ms).await?
+            self.runs.ask_machine(gid, input, waiting, wait_ms).await?
         else {
-            return Ok(self.transaction(gid).await.unwrap_or_else(|_| view::unknown(gid)));
+            return Ok(self.show(gid, false).await.unwrap_or_else(|_| view::unknown(gid)));
         };
         let answered = view::answered(gid, answer, AckWhen::Decided)?;
         if resolves {
             // The command was carried out. If this fails, the transaction only stays listed.
-            let _ = self.inner.release_finished(gid).await;
+            let _ = self.runs.release_finished(gid).await;
         }
         let Some(known) = known else { return Ok(answered) };
         // The command was carried out, also if its timeline cannot be read now.
-        let name = gid.to_owned();
-        let entries = self.read(move |reader| reader.stream(&name)).await.unwrap_or_default();
+        let entries = self.runs.entries(gid).await.unwrap_or_default();
         let mut shown = known.with_timeline(&entries);
-        self.inner.add_outputs(&mut shown).await;
+        self.execution.add_outputs(&mut shown).await;
         Ok(shown)
     }
 
     /// Refuses a command to a transaction that waits for its turn. "No such transaction" would be
     /// wrong: it may still commit.
     pub(crate) async fn check_begun(&self, gid: &str) -> Result<(), Rejected> {
-        if self.inner.admission.is_before_begin(gid) && self.look(gid).await?.is_none() {
+        if self.isolation.admission().is_before_begin(gid) && self.runs.look(gid).await?.is_none() {
             let why = "the transaction waits for its turn, and takes commands once it has begun";
             return Err(Rejected::Overloaded(why.into()));
         }
@@ -85,11 +79,8 @@ impl Coordinator {
     }
 
     /// The current state of a transaction with a plan.
-    ///
-    /// # Errors
-    /// There is no such transaction, or it has no plan.
-    pub async fn present(&self, gid: &str) -> Result<Present, Rejected> {
-        let (saved, _) = self.look(gid).await?.ok_or(Rejected::NoSuchTransaction)?;
+    pub(crate) async fn present(&self, gid: &str) -> Result<Present, Rejected> {
+        let (saved, _) = self.runs.look(gid).await?.ok_or(Rejected::NoSuchTransaction)?;
         let no_plan =
             || Rejected::WrongState("its branches are all plain ones that prepare".into());
         let known = saved.known.ok_or_else(no_plan)?;
@@ -105,17 +96,13 @@ impl Coordinator {
     /// The names of the stuck branches: only the one called `named`, and only those at the resource
     /// `at`, if these are given. A branch that ended against the decision must be looked at by
     /// itself, so it is included only by its name.
-    ///
-    /// # Errors
-    /// No branch matches. Or the transaction has a commit protocol and is not decided yet: a
-    /// command about one branch would then decide it.
-    pub async fn stuck(
+    pub(crate) async fn stuck(
         &self,
         gid: &str,
         named: Option<&str>,
         at: Option<&str>,
     ) -> Result<Vec<String>, Rejected> {
-        let (saved, live) = self.look(gid).await?.ok_or(Rejected::NoSuchTransaction)?;
+        let (saved, live) = self.runs.look(gid).await?.ok_or(Rejected::NoSuchTransaction)?;
         if saved.known.as_ref().is_some_and(Known::is_left_to_protocol) {
             return Err(Rejected::WrongState(
                 "it is not decided, and must be handled individually".into(),
@@ -146,11 +133,8 @@ impl Coordinator {
     /// The names of the branches that may be lost, at one resource if it is given: those that ended
     /// against the decision, and stuck ones of databases. Sessions are left out, because they
     /// cannot run again.
-    ///
-    /// # Errors
-    /// No branch matches.
-    pub async fn lost(&self, gid: &str, at: Option<&str>) -> Result<Vec<String>, Rejected> {
-        let (saved, _) = self.look(gid).await?.ok_or(Rejected::NoSuchTransaction)?;
+    pub(crate) async fn lost(&self, gid: &str, at: Option<&str>) -> Result<Vec<String>, Rejected> {
+        let (saved, _) = self.runs.look(gid).await?.ok_or(Rejected::NoSuchTransaction)?;
         let lost = saved.known.into_iter().flat_map(|known| {
             let is_lost = |(at, branch): &(Index, &KnownBranch)| {
                 let is_against = matches!(branch.fate, Fate::Heuristic(_));
@@ -167,25 +151,8 @@ impl Coordinator {
         }
     }
 
-    /// Adds a branch to an open transaction. Returns whether it was added, and the current state of
-    /// the transaction. A step that runs before the caller's `:commit` counts only when it is done.
-    ///
-    /// # Errors
-    /// Nothing has happened.
-    pub async fn add(
-        &self,
-        gid: &str,
-        branch: Branch,
-        wait_ms: u64,
-    ) -> Result<(bool, wire::Transaction), Rejected> {
-        self.add_with(gid, branch, None, wait_ms).await
-    }
-
-    /// As [`Coordinator::add`], for a branch that may have rules.
-    ///
-    /// # Errors
-    /// Nothing has happened.
-    pub async fn add_with(
+    /// Adds a branch to an open transaction. Returns whether it was added, and the transaction.
+    pub(crate) async fn add(
         &self,
         gid: &str,
         branch: Branch,
@@ -193,16 +160,16 @@ impl Coordinator {
         wait_ms: u64,
     ) -> Result<(bool, wire::Transaction), Rejected> {
         let name = branch.name.clone();
-        self.check_resources([&branch])?;
-        let waiting = self.inner.callers.wait(ResponseDetail::Outcome);
+        self.resources.check_known(std::slice::from_ref(&branch))?;
+        let waiting = self.runs.callers().wait(ResponseDetail::Outcome);
         let request = waiting.request;
         let input = match rules {
             None => Input::Add { request, branch },
             Some(rules) => Input::AddWith { request, branch, rules: rules.into() },
         };
-        match self.ask_machine(gid, input, waiting, wait_ms).await? {
+        match self.runs.ask_machine(gid, input, waiting, wait_ms).await? {
             None => {
-                let known = self.known_view(gid).await;
+                let known = self.execution.known_view(gid).await;
                 Ok((false, known.unwrap_or_else(|| view::unknown(gid))))
             }
             Some(MachineResponse { answer: Answer::OtherContent, .. }) => {
@@ -219,65 +186,22 @@ impl Coordinator {
     /// If an earlier run decided this abort, adds when that was, and that the gid keeps this
     /// answer.
     pub(crate) async fn date_abort(&self, aborted: &mut wire::Transaction, run: RunId) {
-        let known = self.look(&aborted.gid).await.ok().flatten().and_then(|(saved, _)| saved.known);
+        let known =
+            self.runs.look(&aborted.gid).await.ok().flatten().and_then(|(saved, _)| saved.known);
         // After a collision a transaction has a later run id, but it is still the same request.
         if known.is_none_or(|known| first_run_id(known.run) == first_run_id(run)) {
             return;
         }
-        let gid = aborted.gid.clone();
-        let Ok(entries) = self.read(move |reader| reader.stream(&gid)).await else { return };
+        let Ok(entries) = self.runs.entries(&aborted.gid).await else { return };
         let is_decision = |entry: &&Entry| entry.body.starts_with(r#"{"kind":"decided""#);
         let Some(decided) = entries.iter().find(is_decision) else { return };
         aborted.decided_at_ms = Some(decided.at_ms);
         if let Some(reason) = &mut aborted.reason {
-            let ago_s = self.now_ms().saturating_sub(decided.at_ms) / 1000;
+            let ago_s = self.runs.now_ms().saturating_sub(decided.at_ms) / 1000;
             reason.cure = Some(format!(
                 "This was decided {ago_s} s ago, and the gid keeps this answer. Fix the cause, \
                  then send the same request under a new gid."
             ));
         }
-    }
-
-    /// The machine's answer. `None` if the wait ended first, or the partition did: it is then not
-    /// known whether the machine took the input.
-    pub(crate) async fn ask_machine(
-        &self,
-        gid: &str,
-        input: Input,
-        waiting: Waiting<ResponseDetail, CallerResult>,
-        wait_ms: u64,
-    ) -> Result<Option<MachineResponse>, Rejected> {
-        let sent = Addressed { stream: Arc::from(gid), input, fresh: false };
-        self.inner.driver.try_send(sent)?;
-        match tokio::time::timeout(Duration::from_millis(wait_ms), waiting).await {
-            Ok(Some(told)) => told.map(Some),
-            Ok(None) | Err(_) => Ok(None),
-        }
-    }
-}
-
-/// The machine's input for a command, with its reason as the log keeps it.
-pub(crate) fn input(request: RequestId, command: Command, reason: &str, by: &str) -> Input {
-    let signed = match reason.trim() {
-        "" => format!("no reason given (by {by})"),
-        reason => format!("{reason} (by {by})"),
-    };
-    let reason = match command {
-        Command::Retry { fresh_key: true, .. } => format!("a fresh key: {signed}"),
-        _ => signed,
-    };
-    Input::Command { request, command, reason }
-}
-
-/// Returns an error if the outcome is not what the command wants.
-pub(crate) fn check_outcome(command: &Command, outcome: wire::Outcome) -> Result<(), Rejected> {
-    match (command, outcome) {
-        (Command::Commit, wire::Outcome::Aborted) => {
-            Err(Rejected::WrongState("it is aborted".into()))
-        }
-        (Command::Abort, wire::Outcome::Committed) => {
-            Err(Rejected::WrongState("it is committed".into()))
-        }
-        _ => Ok(()),
     }
 }

@@ -18,12 +18,16 @@ use handfast_core::{
 use handfast_wire::{DryRun, DryStep};
 
 use self::leaving::Leaving;
-use super::commands::{check_outcome, input};
+use super::Api;
 use crate::coordinator::{
-    Coordinator, Inner,
-    execution::{ordered, verdicts::verdict},
-    model::{filling::Filling, requests::Rejected, view},
-    recovery::lost::Handling,
+    execution::ordered,
+    model::{
+        conditions::verdict,
+        filling::Filling,
+        requests::{Rejected, check_outcome, command_input},
+        view,
+    },
+    recovery::lost::held::Handling,
 };
 
 /// A request id that no caller has.
@@ -32,23 +36,21 @@ const NOBODY: RequestId = RequestId(0);
 /// this.
 const TURNS_MAX: usize = 1_000;
 
-impl Coordinator {
+impl Api {
     /// What a command would do now. Nothing is changed.
     ///
     /// The answers of services are not known, so the dry run ends with the calls that would leave.
     /// It continues only after conditions, and after calls that cannot be made because they use a
     /// missing value.
-    ///
-    /// # Errors
-    /// The command would be refused.
-    pub async fn dry_run(
+    pub(crate) async fn dry_run(
         &self,
         gid: &str,
         command: Command,
         (reason, by): (&str, &str),
     ) -> Result<DryRun, Rejected> {
-        let handling = self.check_lost_period(gid, &command).await?;
-        let (mut saved, mut live) = self.look(gid).await?.ok_or(Rejected::NoSuchTransaction)?;
+        let handling = self.recovery.check_lost_period(gid, &command).await?;
+        let (mut saved, mut live) =
+            self.runs.look(gid).await?.ok_or(Rejected::NoSuchTransaction)?;
         let before = saved.known.clone();
         let warning = handling.warning().or_else(|| already(&command, before.as_ref()));
         let mut foreseen = Foreseen { warning, ..Foreseen::default() };
@@ -57,7 +59,7 @@ impl Coordinator {
         let mut out = Output::new();
         match handling {
             Handling::AsUsual => {
-                let first = input(NOBODY, command.clone(), reason, by);
+                let first = command_input(NOBODY, command.clone(), reason, by);
                 Transaction::step(&saved, &mut live, first, &mut out);
             }
             Handling::Withhold => {}
@@ -75,7 +77,7 @@ impl Coordinator {
             for effect in effects {
                 if let Effect::Check { run, branch, context } = effect {
                     let filling = Filling::of(gid, saved.known.as_ref(), context);
-                    let mut verdict = verdict(&filling, branch, self.now_ms());
+                    let mut verdict = verdict(&filling, branch, self.runs.now_ms());
                     let kept = saved.known.as_ref().and_then(|known| known.signal_data(branch));
                     if let (Verdict::Go { until_ms, .. }, Some(_)) = (&mut verdict, kept) {
                         // A signal that is known to be late is not kept.
@@ -84,19 +86,19 @@ impl Coordinator {
                     inputs.push_back(Input::Checked { run, branch, verdict });
                     continue;
                 }
-                let leaving = Leaving::of(&self.inner, gid, saved.known.as_ref(), effect);
+                let leaving = Leaving::of(self, gid, saved.known.as_ref(), effect);
                 inputs.extend(leaving.and_then(|leaving| foreseen.add(leaving)));
             }
             let Some(input) = inputs.pop_front() else { break };
             Transaction::step(&saved, &mut live, input, &mut out);
         }
         if let (Some(before), Some(after)) = (&before, &saved.known) {
-            for leaving in set_free(&self.inner, gid, before, after) {
+            for leaving in set_free(self, gid, before, after) {
                 foreseen.add(leaving);
             }
             foreseen.warning = foreseen.warning.or_else(|| mixed(before, after));
         }
-        Ok(foreseen.into_answer(&self.inner, gid, (&saved, &live)))
+        Ok(foreseen.into_answer(self, gid, (&saved, &live)))
     }
 }
 
@@ -120,9 +122,11 @@ impl Foreseen {
     }
 
     /// `saved` and `live` are the state of the transaction after the command.
-    fn into_answer(self, inner: &Inner, gid: &str, (saved, live): (&Saved, &Live)) -> DryRun {
+    fn into_answer(self, api: &Api, gid: &str, (saved, live): (&Saved, &Live)) -> DryRun {
         let Self { warning, records, mut steps, branches } = self;
-        let Some(mut after) = inner.view(gid, saved, live) else { return DryRun::default() };
+        let Some(mut after) = api.execution.view(gid, saved, live) else {
+            return DryRun::default();
+        };
         if let Some(plan) = saved.known.as_ref().and_then(|known| known.plan.as_ref()) {
             view::add_calls(&mut after, plan);
         }
@@ -161,20 +165,19 @@ fn mixed(before: &Known, after: &Known) -> Option<String> {
 }
 
 /// Ordered deliveries of other transactions that wait for this one, and would then be called.
-fn set_free(inner: &Inner, gid: &str, before: &Known, after: &Known) -> Vec<Leaving> {
+fn set_free(api: &Api, gid: &str, before: &Known, after: &Known) -> Vec<Leaving> {
     let branches = before.plan.iter().flat_map(|plan| (0..).zip(&plan.branches));
     let line = |(at, planned): (Index, &Planned)| {
         let Work::Calls(calls) = &planned.work else { return None };
         let key = ordered::key(calls).filter(|_| planned.kind == Kind::Deliver)?;
         let branch = before.branches.get(usize::from(at))?;
-        let resource = inner.resources.get(&branch.resource)?;
-        let next = resource.ordered.second_after(gid, (before.run, at), key);
-        let next = next.or_else(|| inner.lanes.second_after(gid, at))?;
+        let resource = api.resources.get(&branch.resource)?;
+        let next = api.execution.delivered_after(resource, key, gid, (before.run, at))?;
         let step = DryStep {
             branch: Some(branch.name.clone()),
             gid: Some(next.to_string()),
             detail: format!("order key {key:?}"),
-            ..leaving::step(inner, "release", branch.resource.clone())
+            ..leaving::step(api, "release", branch.resource.clone())
         };
         (!ordered::waits(after, at, key)).then_some(Leaving { branch: None, step, instead: None })
     };

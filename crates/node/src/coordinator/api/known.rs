@@ -1,22 +1,26 @@
 //! Looks for many gids at once.
 
-use crate::coordinator::{Coordinator, model::requests::Rejected};
+use handfast_core::share::Blocks;
 
-impl Coordinator {
+use super::Api;
+use crate::coordinator::model::requests::Rejected;
+
+impl Api {
     /// The index of the first of these gids that a transaction has.
     pub(crate) async fn first_known(&self, gids: Vec<String>) -> Result<Option<usize>, Rejected> {
-        if self.shares().is_some() {
+        if self.role.held_blocks() != Blocks::ALL {
             // The gids are spread over all shares, and one that is away must not stop all messages.
-            return self.read(move |reader| reader.first_stored(&gids)).await;
+            return self.runs.read_if_available(move |reader| reader.first_stored(&gids)).await;
         }
-        self.ask(move |partition| {
-            for (index, gid) in gids.iter().enumerate() {
-                if partition.look(gid)?.is_some_and(|(saved, _)| saved.known.is_some()) {
-                    return Ok(Some(index));
+        self.runs
+            .ask_if_available(move |partition| {
+                for (index, gid) in gids.iter().enumerate() {
+                    if partition.look(gid)?.is_some_and(|(saved, _)| saved.known.is_some()) {
+                        return Ok(Some(index));
+                    }
                 }
-            }
-            Ok(None)
-        })
-        .await?
+                Ok(None)
+            })
+            .await?
     }
 }

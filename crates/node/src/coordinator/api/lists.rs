@@ -1,54 +1,47 @@
 //! Lists of transactions: of the whole node, or of a scope.
 
-pub(crate) mod page;
+pub(super) mod page;
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use handfast_core::share::{Blocks, block};
 use handfast_wire as wire;
 
-use self::page::{Latest, List, VotingLines, merge};
-use super::survey::Survey;
+use self::page::{Latest, List, VotingLines};
+use super::{Api, survey::Survey};
 use crate::{
-    coordinator::{Coordinator, model::requests::Rejected, telemetry::troubles},
-    gather::{PATIENCE, gather, gather_of},
+    coordinator::{model::requests::Rejected, telemetry::troubles::list::is_selected_here},
+    gather::PATIENCE,
     scope::Scope,
 };
 
 /// Most transactions that are read to count those of a scope.
 const COUNTED_MAX: usize = 2_000;
 
-impl Coordinator {
-    /// A page of transactions, newest first.
-    ///
-    /// # Errors
-    /// `WrongState` for an invalid filter.
-    pub async fn list(&self, filter: wire::ListFilter) -> Result<wire::TransactionPage, Rejected> {
-        self.list_within(filter, &Scope::ALL).await
-    }
-
+impl Api {
+    /// A page of transactions, newest first. `WrongState` means an invalid filter.
     pub(crate) async fn list_within(
-        &self,
+        self: &Arc<Self>,
         filter: wire::ListFilter,
         scope: &Scope,
     ) -> Result<wire::TransactionPage, Rejected> {
-        if troubles::is_selected_here(&filter) {
+        if is_selected_here(&filter) {
             return self.list_troubled(filter, scope.clone()).await;
         }
         let list = self.list_of(filter.clone(), scope)?;
         let (mut unchecked, mut away) = (None, Blocks::NONE);
-        let voting = match self.shares() {
-            _ if !list.begins_in_memory() => Vec::new(),
-            None => self.voting(list.clone()).await?,
-            Some(shares) => {
-                let survey = Survey::Voting { filter, scope: scope.clone() };
-                let all = gather::<_, VotingLines>(shares, survey).await;
-                (unchecked, away) = (all.unchecked("undecided transactions"), all.missing);
-                merge(all.found().flatten().collect())
-            }
-        };
-        let (inner, asked) = (Arc::clone(&self.inner), list.clone());
-        let mut page = self.read(move |reader| asked.page(reader, &inner.scans, voting)).await?;
+        let mut voting = Vec::new();
+        if list.begins_in_memory() {
+            let survey = Survey::Voting { filter, scope: scope.clone() };
+            let all = self.role.gather(survey, self.voting(list.clone())).await?;
+            (unchecked, away) = (all.unchecked("undecided transactions"), all.missing);
+            voting = list.merge(all.found().flatten().collect());
+        }
+        let (api, asked) = (Arc::clone(self), list.clone());
+        let mut page = self
+            .runs
+            .read_if_available(move |reader| asked.page(reader, api.runs.scans(), voting))
+            .await?;
         page.unchecked.extend(unchecked);
         self.tell_live(&list, &mut page, away).await?;
         Ok(page)
@@ -59,13 +52,13 @@ impl Coordinator {
         filter: wire::ListFilter,
         scope: &Scope,
     ) -> Result<List, Rejected> {
-        Ok(List::new(filter)?.within(scope).spread(self.inner.members().is_some()))
+        Ok(List::new(filter)?.within(scope).spread(self.runs.scans().has_many_writers()))
     }
 
     /// The lines of a list that only the memory of this coordinator has.
-    pub(crate) async fn voting(&self, list: List) -> Result<VotingLines, Rejected> {
-        let inner = Arc::clone(&self.inner);
-        self.ask(move |partition| list.voting(partition, &inner.runs)).await
+    pub(crate) async fn voting(self: &Arc<Self>, list: List) -> Result<VotingLines, Rejected> {
+        let api = Arc::clone(self);
+        self.runs.ask_if_available(move |partition| list.voting(partition, api.runs.table())).await
     }
 
     /// What the memory of this coordinator knows of these transactions.
@@ -73,11 +66,12 @@ impl Coordinator {
         &self,
         gids: Vec<String>,
     ) -> Result<BTreeMap<String, Latest>, Rejected> {
-        self.ask(move |partition| {
-            let of = |gid: String| Latest::of(partition, &gid).map(|latest| (gid, latest));
-            gids.into_iter().filter_map(of).collect()
-        })
-        .await
+        self.runs
+            .ask_if_available(move |partition| {
+                let of = |gid: String| Latest::of(partition, &gid).map(|latest| (gid, latest));
+                gids.into_iter().filter_map(of).collect()
+            })
+            .await
     }
 
     /// Adds to a page what memory knows. The page says already that the blocks `away` are.
@@ -89,24 +83,20 @@ impl Coordinator {
     ) -> Result<(), Rejected> {
         let lines = page.transactions.iter().filter(|line| List::is_more_in_memory(line));
         let gids: Vec<_> = lines.map(|line| line.gid.clone()).collect();
-        let latest = match self.shares() {
-            _ if gids.is_empty() => return Ok(()),
-            None => self.latest(gids).await?,
-            Some(shares) => {
-                let blocks = gids.iter().map(|gid| block(gid)).collect::<Blocks>().without(away);
-                let survey = Survey::Latest { gids };
-                let all = gather_of::<_, BTreeMap<_, _>>(shares, blocks, survey, PATIENCE).await;
-                page.unchecked.extend(all.unchecked("the latest state of transactions"));
-                all.found().flatten().collect()
-            }
-        };
-        list.tell_live(latest, page);
+        if gids.is_empty() {
+            return Ok(());
+        }
+        let blocks = gids.iter().map(|gid| block(gid)).collect::<Blocks>().without(away);
+        let survey = Survey::Latest { gids: gids.clone() };
+        let all = self.role.gather_of((blocks, PATIENCE), survey, self.latest(gids)).await?;
+        page.unchecked.extend(all.unchecked("the latest state of transactions"));
+        list.tell_live(all.found().flatten().collect(), page);
         Ok(())
     }
 
     /// The first transactions of a scope that a filter selects, as one page.
     pub(crate) async fn lines_within(
-        &self,
+        self: &Arc<Self>,
         filter: wire::ListFilter,
         scope: &Scope,
     ) -> Result<wire::TransactionPage, Rejected> {

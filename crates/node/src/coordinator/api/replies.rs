@@ -8,11 +8,12 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 use futures_util::future::join_all;
 use handfast_brokers::{Consumer, Failure, Incoming, Start};
 
+use super::{Api, scoped::Scoped};
 use crate::{
     brokers::{Publisher, read_reply},
-    coordinator::transactions::Transactions,
-    members::Members,
+    coordinator::model::{checks::Rules, growing::Growing},
     problem::codes,
+    scope::Scope,
 };
 
 const BATCH_MAX: usize = 256;
@@ -23,7 +24,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(4);
 
 /// The replies of one resource.
 struct Replies {
-    transactions: Transactions,
+    api: Arc<Api>,
+    rules: Arc<Growing<Rules>>,
     resource: String,
     publisher: Arc<Publisher>,
     from: String,
@@ -31,24 +33,13 @@ struct Replies {
     pause: Duration,
 }
 
-impl Transactions {
-    /// Starts the consumers, which end with the node's tasks.
-    pub(crate) fn consume_replies(&self) {
-        self.coordinator().inner.resources.keys().for_each(|name| self.consume_replies_of(name));
-    }
-
-    pub(crate) fn consume_replies_of(&self, resource: &str) {
-        let inner = &self.coordinator().inner;
-        if inner.members().is_some_and(Members::is_share) {
-            // The owner reads them, and passes them on.
-            return;
-        }
-        let Some(publisher) = inner.publisher(resource) else { return };
-        let Some(from) = publisher.replies.clone() else { return };
-        let (transactions, publisher) = (self.clone(), Arc::clone(publisher));
-        let resource = resource.to_owned();
-        inner.tasks.spawn(Replies { transactions, resource, publisher, from, pause: PAUSE }.run());
-    }
+/// Starts the consumer of a resource, if it has replies. It ends with the node's tasks.
+pub(crate) fn consume(api: &Arc<Api>, rules: &Arc<Growing<Rules>>, resource: &str) {
+    let Some(publisher) = api.resources.publisher(resource).cloned() else { return };
+    let Some(from) = publisher.replies.clone() else { return };
+    let (rules, resource) = (Arc::clone(rules), resource.to_owned());
+    let replies = Replies { api: Arc::clone(api), rules, resource, publisher, from, pause: PAUSE };
+    api.role.tasks().spawn(replies.run());
 }
 
 impl Replies {
@@ -70,7 +61,7 @@ impl Replies {
 
     /// Returns why it stopped. The broker then hands out again what was not acknowledged.
     async fn consume(&mut self) -> Result<Infallible, String> {
-        let cluster = self.transactions.coordinator().cluster();
+        let cluster = self.api.runs.cluster();
         // No subscription has such a name. NATS allows no dots in it.
         let name = format!("handfast_replies-{cluster}-{}", self.resource.replace(['.', ':'], "_"));
         let subscribed = self.publisher.broker.subscribe(&self.from, &name, Start::Oldest).await;
@@ -81,7 +72,7 @@ impl Replies {
             let taken = join_all(batch.iter().map(|message| self.take(message))).await;
             taken.into_iter().collect::<Result<(), _>>()?;
             // A node that was replaced does not know the transactions of its successor.
-            let confirmed = self.transactions.coordinator().ownership().confirm().await;
+            let confirmed = self.api.role.ownership().confirm().await;
             confirmed.map_err(|problem| problem.line())?;
             consumer.acknowledge().await.map_err(|why| why.to_string())?;
             self.pause = PAUSE;
@@ -110,7 +101,8 @@ impl Replies {
             }
         };
         let by = format!("a reply at {resource}");
-        while let Err(problem) = self.transactions.reply(gid, reply.clone(), &by).await {
+        let all = Scoped::new(&self.api, &self.rules, &Scope::ALL);
+        while let Err(problem) = all.reply(gid, reply.clone(), &by).await {
             self.check_active().await?;
             let (code, why) = (&problem.wire().code, problem.line());
             let open = [codes::NOT_WRITTEN, codes::NOT_ALONE, codes::UNKNOWN];
@@ -134,7 +126,7 @@ impl Replies {
 
     /// Open work needs its replies also during a hand-over.
     async fn check_active(&self) -> Result<(), String> {
-        let ownership = self.transactions.coordinator().ownership();
+        let ownership = self.api.role.ownership();
         ownership.check_for_open_work().await.map_err(|problem| problem.line())
     }
 }

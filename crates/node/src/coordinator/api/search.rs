@@ -3,20 +3,16 @@
 use std::{iter, ops::ControlFlow, sync::Arc};
 
 use handfast_core::{
-    id::{BranchId, RunId, check_name},
+    id::{BranchId, check_name},
     machine::Summary,
     transaction::Known,
 };
 use handfast_log::ListQuery;
 
-use super::survey::Survey;
+use super::{Api, scoped::Scoped, survey::Survey};
 use crate::{
-    coordinator::{
-        Coordinator,
-        model::{requests::Rejected, trace_id::is_made_for},
-        transactions::Transactions,
-    },
-    gather::{PATIENCE, gather},
+    coordinator::model::{records::marked_run, requests::Rejected, trace_id::is_made_for},
+    gather::PATIENCE,
     problem::{Problem, codes},
 };
 
@@ -28,19 +24,19 @@ pub(crate) struct TraceMatches {
     pub is_whole: bool,
 }
 
-impl Coordinator {
+impl Api {
     /// The names of all resources, in order.
     pub(crate) fn resource_names(&self) -> impl Iterator<Item = String> {
-        self.inner.resources.keys().cloned()
+        self.resources.keys().cloned()
     }
 
     /// Whether a transaction of this coordinator has this gid.
     async fn has(&self, gid: &str) -> Result<bool, Rejected> {
         // The queue first: a transaction moves from there to its machine.
-        if self.inner.admission.queued(gid).is_some() {
+        if self.isolation.admission().queued(gid).is_some() {
             return Ok(true);
         }
-        match self.look(gid).await {
+        match self.runs.look(gid).await {
             Ok(found) => {
                 Ok(found.is_some_and(|(it, live)| it.known.is_some() || live.voting.is_some()))
             }
@@ -51,23 +47,17 @@ impl Coordinator {
 
     /// The gid of a branch, also if the transaction was run again since, after a conflict.
     pub(crate) async fn gid_of_branch(&self, id: &BranchId) -> Result<Option<String>, Problem> {
-        if id.cluster != self.inner.cluster {
+        if id.cluster != *self.runs.cluster() {
             return Ok(None);
         }
-        let (open, unchecked) = match self.shares() {
-            None => (self.open_gid(id.run), None),
-            Some(shares) => {
-                let all =
-                    gather::<_, Option<String>>(shares, Survey::OpenGid { run: id.run }).await;
-                let unchecked = all.unchecked("undecided ones");
-                (all.found().flatten().next(), unchecked)
-            }
-        };
+        let here = async { Ok::<_, Problem>(self.open_gid(id.run)) };
+        let all = self.role.gather(Survey::OpenGid { run: id.run }, here).await?;
+        let (unchecked, open) = (all.unchecked("undecided ones"), all.found().flatten().next());
         if open.is_some() {
             return Ok(open);
         }
         let runs = iter::successors(Some(id.run), |run| run.again());
-        let recorded = self.read(move |reader| {
+        let recorded = self.runs.read_if_available(move |reader| {
             let found = runs.map(|run| reader.marked(&Known::mark(run)));
             found.filter_map(Result::transpose).next().transpose()
         });
@@ -79,16 +69,20 @@ impl Coordinator {
 
     /// Up to `limit` transactions whose callers sent this trace id, and the one for which it was
     /// made. A made id is not stored, so it is computed again for every transaction.
-    pub(crate) async fn traced(&self, id: u128, limit: usize) -> Result<TraceMatches, Rejected> {
+    pub(crate) async fn traced(
+        self: &Arc<Self>,
+        id: u128,
+        limit: usize,
+    ) -> Result<TraceMatches, Rejected> {
         let label = Some(format!("{}{id:032x}", Summary::ALIAS));
         let query = ListQuery { label, limit, ..ListQuery::default() };
-        let inner = Arc::clone(&self.inner);
-        let sent = self.read(move |reader| inner.scans.page(reader, &query));
-        let cluster = self.inner.cluster.as_str().to_owned();
-        let made = self.read(move |reader| {
+        let api = Arc::clone(self);
+        let sent = self.runs.read_if_available(move |reader| api.runs.scans().page(reader, &query));
+        let cluster = self.runs.cluster().as_str().to_owned();
+        let made = self.runs.read_if_available(move |reader| {
             let mut found = None;
             let is_whole = reader.visit_marks(&mut |gid, mark| {
-                if !run_of(mark).is_some_and(|run| is_made_for(id, &cluster, run, gid)) {
+                if !marked_run(mark).is_some_and(|run| is_made_for(id, &cluster, run, gid)) {
                     return ControlFlow::Continue(());
                 }
                 found = Some(gid.to_owned());
@@ -103,16 +97,16 @@ impl Coordinator {
     }
 }
 
-impl Transactions {
+impl Scoped<'_> {
     /// Whether a transaction has this gid.
-    pub(crate) async fn has(&self, gid: &str) -> Result<bool, Problem> {
+    pub(crate) async fn exists(self, gid: &str) -> Result<bool, Problem> {
         if check_name(gid).is_err() {
             return Ok(false);
         }
-        if self.coordinator().shares().is_none() {
-            return Ok(self.coordinator().has(gid).await?);
+        if self.api.role.holds(gid) {
+            return Ok(self.api.has(gid).await?);
         }
-        match promptly(self.show(gid)).await {
+        match promptly(self.show(gid, false)).await {
             Err(problem) if problem.wire().code == codes::NO_SUCH_TRANSACTION.name => Ok(false),
             Err(problem) if problem.wire().code != codes::DAMAGED.name => Err(problem),
             _ => Ok(true),
@@ -126,10 +120,4 @@ pub(crate) async fn promptly<T>(
 ) -> Result<T, Problem> {
     let away = |_| Problem::new(&codes::NO_OWNER, "the node that holds the gid is unavailable");
     tokio::time::timeout(PATIENCE, look).await.map_err(away)?
-}
-
-/// The reverse of [`Known::mark`].
-fn run_of(mark: &str) -> Option<RunId> {
-    let (epoch, number) = mark.strip_prefix('!')?.split_once('.')?;
-    Some(RunId { epoch: epoch.parse().ok()?, number: number.parse().ok()? })
 }

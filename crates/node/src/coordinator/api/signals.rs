@@ -15,14 +15,21 @@ use handfast_wire::{self as wire, RawJson, ReceiptStatus, ReplyOp, ReplyResult};
 use tokio::time::{Instant, sleep};
 
 use self::same_json::is_same_json;
-use super::{at_holder::HolderCommand, commands};
+use super::{
+    at_holder::HolderCommand,
+    scoped::{Content, Scoped},
+};
 use crate::{
     coordinator::{
-        Coordinator,
-        execution::{calls, publishing, verdicts},
-        model::{requests::Rejected, view},
-        runs::callers::{ResponseDetail, first_run_id},
-        transactions::Transactions,
+        execution::calls,
+        model::{
+            conditions::is_over_before_turn,
+            messages::is_published,
+            records::first_run_id,
+            requests::{Rejected, command_input},
+            view,
+        },
+        runs::callers::ResponseDetail,
     },
     nearest::nearest,
     problem::{Problem, codes},
@@ -34,23 +41,30 @@ const CANCEL_WAITS: Duration = Duration::from_secs(2);
 /// How often it asks for that result.
 const CANCEL_ASKS_EVERY: Duration = Duration::from_millis(10);
 
-impl Transactions {
+impl Scoped<'_> {
     /// Sends a signal to the wait that has its name. `by` says who sent it, for the log.
     ///
     /// # Errors
     /// It does not count. After `not_written` it may: send it again.
     pub async fn signal(
-        &self,
+        self,
         gid: &str,
         signal: wire::SendSignal,
         by: &str,
     ) -> Result<wire::Receipt, Problem> {
-        self.check_about(gid).await?;
-        if let Some(shares) = self.coordinator().shares() {
-            return HolderCommand::Signal(signal).tell(shares, gid, by).await;
-        }
+        self.check_transaction(gid).await?;
+        let forwarded = |signal| HolderCommand::Signal(signal).to(gid, by);
+        self.api.role.at_holder(signal, forwarded, |signal| self.signal_here(gid, signal, by)).await
+    }
+
+    async fn signal_here(
+        self,
+        gid: &str,
+        signal: wire::SendSignal,
+        by: &str,
+    ) -> Result<wire::Receipt, Problem> {
         let (data, now_ms) = (bounded("data", compact(&signal.data))?, self.arrival_ms(gid));
-        let known = self.coordinator().recorded(gid).await?;
+        let known = self.api.runs.known(gid).await?;
         if known.is_some_and(|known| misses_its_wait(&known, &signal.name, now_ms)) {
             return Err(Problem::new(&codes::TOO_LATE, Late::TimedOut.to_string()));
         }
@@ -62,13 +76,13 @@ impl Transactions {
     /// The machine compares the data of a repeat as text. This compares them as JSON, with those
     /// that `first` finds in the records.
     async fn compare_repeat(
-        &self,
+        self,
         mut receipt: wire::Receipt,
         data: &str,
         first: impl Fn(&Known, Index) -> Option<&str>,
     ) -> Result<wire::Receipt, Problem> {
         if receipt.differs
-            && let Some(known) = self.coordinator().recorded(&receipt.gid).await?
+            && let Some(known) = self.api.runs.known(&receipt.gid).await?
             && let Some(first) = index_of(&known, &receipt.branch).and_then(|at| first(&known, at))
         {
             receipt.differs = !is_same_json(first, data);
@@ -77,22 +91,36 @@ impl Transactions {
     }
 
     /// Reports how a call ended that a service has accepted. The step is given by its name or id.
+    /// That is the word of the step's resource, so the token needs the resource: who may only run a
+    /// saga cannot say that its payment is done.
     ///
     /// # Errors
     /// It does not count. After `not_written` it may: send it again.
     pub async fn reply(
-        &self,
+        self,
         gid: &str,
         reply: wire::SendReply,
         by: &str,
     ) -> Result<wire::Receipt, Problem> {
-        self.check_about(gid).await?;
-        if let Some(shares) = self.coordinator().shares() {
-            return HolderCommand::Reply(reply).tell(shares, gid, by).await;
-        }
+        let content = self.check_transaction(gid).await?;
+        let forwarded = |reply| HolderCommand::Reply(reply).to(gid, by);
+        let here = |reply| self.reply_here((gid, content), reply, by);
+        self.api.role.at_holder(reply, forwarded, here).await
+    }
+
+    async fn reply_here(
+        self,
+        (gid, content): (&str, Option<Content>),
+        reply: wire::SendReply,
+        by: &str,
+    ) -> Result<wire::Receipt, Problem> {
         let wire::SendReply { branch, op, result, output, reason } = reply;
-        let known = self.coordinator().recorded(gid).await?;
+        let known = self.api.runs.known(gid).await?;
         let branch = known.as_ref().and_then(|known| self.named(known, &branch)).unwrap_or(branch);
+        if let Some(content) = content {
+            let step = content.branches.iter().find(|(name, _)| *name == branch);
+            self.scope.check_resource("branch", &step.ok_or(Rejected::NoSuchBranch)?.1)?;
+        }
         let plan = known.as_ref().and_then(|known| known.plan.clone());
         let (output, reason) = (compact(&output), reason.unwrap_or_default());
         let result = match (result, plan) {
@@ -106,12 +134,13 @@ impl Transactions {
         let (undo, now_ms) = (op == ReplyOp::Undo, self.arrival_ms(gid));
         if let (Ok(output), Some(known), false) = (&result, &known, undo)
             && let Some(at) = index_of(known, &branch)
-            && known.plan.as_ref().is_some_and(|plan| {
-                plan.reply_within_ms(at).is_some() && publishing::is_published(plan, at)
-            })
+            && known
+                .plan
+                .as_ref()
+                .is_some_and(|plan| plan.reply_within_ms(at).is_some() && is_published(plan, at))
         {
-            let (inner, gid) = (&self.coordinator().inner, gid.into());
-            Box::pin(inner.check_output((&gid, known.run, at), output)).await;
+            let gid = gid.into();
+            Box::pin(self.api.execution.check_output((&gid, known.run, at), output)).await;
         }
         let command = Command::Reply { branch, undo, result: result.clone(), now_ms };
         let receipt = self.tell(gid, command, ("", by)).await?;
@@ -130,13 +159,13 @@ impl Transactions {
     /// # Errors
     /// It is not cancelled. After `not_written` it may be: send it again.
     pub async fn cancel(
-        &self,
+        self,
         gid: &str,
         wire::CancelDelivery { branch }: wire::CancelDelivery,
         by: &str,
     ) -> Result<wire::Receipt, Problem> {
-        self.check_about(gid).await?;
-        if self.coordinator().inner.loss.holds_gid(gid) {
+        self.check_transaction(gid).await?;
+        if self.api.runs.loss().holds_gid(gid) {
             let detail = "the node's log has lost its end, and the delivery may have left since";
             let cure = "Look at its receiver. Then let the transaction continue with `:retry`, and \
                         cancel the delivery again; or resolve it.";
@@ -149,10 +178,10 @@ impl Transactions {
             if answer != Some(Answer::CallUnderWay) || Instant::now() >= end {
                 return self.respond(gid, &command, answer);
             }
-            if let Some(known) = self.coordinator().recorded(gid).await?
+            if let Some(known) = self.api.runs.known(gid).await?
                 && let Some(at) = index_of(&known, &branch)
             {
-                calls::withdraw(&self.coordinator().inner, gid, &known, at);
+                calls::withdraw(&self.api.execution, gid, &known, at);
             }
             sleep(CANCEL_ASKS_EVERY).await;
         }
@@ -160,22 +189,22 @@ impl Transactions {
 
     /// The time against which timeouts are judged. None is over for a transaction that is held
     /// after a loss: its abort would not undo the steps of the lost part.
-    fn arrival_ms(&self, gid: &str) -> u64 {
-        let inner = &self.coordinator().inner;
-        if inner.loss.holds_gid(gid) { 0 } else { inner.now_ms() }
+    fn arrival_ms(self, gid: &str) -> u64 {
+        let api = self.api;
+        if api.runs.loss().holds_gid(gid) { 0 } else { api.runs.now_ms() }
     }
 
     /// The name of the branch with this id. An id of another run names none, though its gid may be
     /// the same.
-    pub(crate) fn named(&self, known: &Known, id: &str) -> Option<String> {
+    pub(crate) fn named(self, known: &Known, id: &str) -> Option<String> {
         let BranchId { cluster, run, index } = BranchId::parse(id)?;
-        let is_its = cluster == *self.coordinator().cluster()
-            && first_run_id(run) == first_run_id(known.run);
+        let is_its =
+            cluster == *self.api.runs.cluster() && first_run_id(run) == first_run_id(known.run);
         Some(known.branches.get(usize::from(index)).filter(|_| is_its)?.name.clone())
     }
 
     async fn tell(
-        &self,
+        self,
         gid: &str,
         command: Command,
         reason: (&str, &str),
@@ -186,23 +215,23 @@ impl Transactions {
 
     /// The machine's answer; `None` if it is not known whether it took the command.
     async fn send_command(
-        &self,
+        self,
         gid: &str,
         command: Command,
         (reason, by): (&str, &str),
     ) -> Result<Option<Answer>, Problem> {
-        let coordinator = self.coordinator();
-        coordinator.check_begun(gid).await?;
+        let api = self.api;
+        api.check_begun(gid).await?;
         let (name, branch) = (command.name(), command.branch());
         tracing::debug!(gid, by, command = name, branch, "a transaction is told");
-        let waiting = coordinator.inner.callers.wait(ResponseDetail::Answer);
-        let input = commands::input(waiting.request, command, reason, by);
-        let told = coordinator.ask_machine(gid, input, waiting, self.rules().limits.wait_ms_max);
+        let waiting = api.runs.callers().wait(ResponseDetail::Answer);
+        let input = command_input(waiting.request, command, reason, by);
+        let told = api.runs.ask_machine(gid, input, waiting, self.rules.limits.wait_ms_max);
         Ok(told.await?.map(|told| told.answer))
     }
 
     fn respond(
-        &self,
+        self,
         gid: &str,
         command: &Command,
         answer: Option<Answer>,
@@ -225,7 +254,7 @@ impl Transactions {
             Some(Answer::TooLate(why)) => Problem::new(&codes::TOO_LATE, why.to_string()),
             Some(Answer::UnknownSignal(names)) => unknown_signal(signal, &names),
             other => match other.map(|answer| view::answered(gid, answer, AckWhen::Decided)) {
-                Some(Err(rejected)) => self.coordinator().inner.loss.explain(rejected.into()),
+                Some(Err(rejected)) => self.explain(rejected),
                 Some(Ok(_)) | None => {
                     let detail = format!("it is not known whether the {name} was recorded");
                     Problem::new(&codes::NOT_WRITTEN, detail).cure("Send it again: it counts once.")
@@ -233,13 +262,6 @@ impl Transactions {
             },
         };
         Err(command.branch().into_iter().fold(problem, |problem, branch| problem.branch(branch)))
-    }
-}
-
-impl Coordinator {
-    /// What the log says of a transaction.
-    pub(crate) async fn recorded(&self, gid: &str) -> Result<Option<Known>, Rejected> {
-        Ok(self.look(gid).await?.and_then(|(saved, _)| saved.known))
     }
 }
 
@@ -263,7 +285,7 @@ fn misses_its_wait(known: &Known, signal: &str, now_ms: u64) -> bool {
         && known.decision.is_none()
         && known.waits(at).is_none()
         && known.signal_data(at).is_none()
-        && verdicts::is_over_before_turn(known, at, now_ms)
+        && is_over_before_turn(known, at, now_ms)
 }
 
 fn receipt(gid: &str, branch: String, status: Receipt) -> wire::Receipt {

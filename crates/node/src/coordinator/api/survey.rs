@@ -6,9 +6,9 @@ use handfast_core::{id::RunId, share::Blocks};
 use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 
+use super::Api;
 use crate::{
-    coordinator::Coordinator,
-    gather::{Part, gather_of, part},
+    gather::{Part, part},
     members::{Call, Members},
     problem::{Problem, codes},
     scope::Scope,
@@ -38,7 +38,7 @@ impl Call for Survey {
 
 impl Survey {
     /// Answers it at a share.
-    pub(crate) async fn at(self, here: &Coordinator, members: &Members) -> Result<Part, Problem> {
+    pub(crate) async fn at(self, here: &Arc<Api>, members: &Members) -> Result<Part, Problem> {
         macro_rules! found {
             ($found:expr) => {
                 part(members, async { Ok($found) }).await
@@ -60,25 +60,25 @@ impl Survey {
     }
 }
 
-impl Coordinator {
+impl Api {
     /// The gid of an open run, also if it was run again since, after a conflict.
     pub(crate) fn open_gid(&self, run: RunId) -> Option<String> {
         let mut runs = std::iter::successors(Some(run), |run| run.again());
-        runs.find_map(|run| self.inner.runs.gid(run)).map(|gid: Arc<str>| (*gid).into())
+        runs.find_map(|run| self.runs.table().gid(run)).map(|gid: Arc<str>| (*gid).into())
     }
 
-    /// As [`Coordinator::skip`], at all shares. They are told a time, and no step: so a call can be
+    /// As [`Runs::skip`], at all shares. They are told a time, and no step: so a call can be
     /// repeated, and a node that has joined since the last step catches up.
     pub(crate) async fn skip_all(&self, ms: u64) -> Result<u64, Problem> {
-        let Some(shares) = self.shares() else { return Ok(self.skip(ms).await?) };
-        let to = |now_ms| gather_of(shares, Blocks::ALL, Survey::SkipTo { now_ms }, FIRED_WITHIN);
-        let before = to(0).await;
+        let all = (Blocks::ALL, FIRED_WITHIN);
+        let to = |now_ms| self.role.gather_of(all, Survey::SkipTo { now_ms }, self.skip_to(now_ms));
+        let before = to(0).await?;
         if let Some(missing) = before.unchecked("transactions") {
             return Err(Problem::new(&codes::NO_OWNER, missing));
         }
         self.skip_to(before.found().max().unwrap_or(0)).await?;
-        let now_ms = self.skip(ms).await?;
-        match to(now_ms).await.unchecked("the clock may be behind") {
+        let now_ms = self.runs.skip(ms).await?;
+        match to(now_ms).await?.unchecked("the clock may be behind") {
             None => Ok(now_ms),
             Some(behind) => Err(Problem::new(&codes::UNKNOWN, behind)
                 .cure("Send `by_ms` 0: that brings all nodes to the same time.")),
@@ -86,11 +86,6 @@ impl Coordinator {
     }
 
     async fn skip_to(&self, now_ms: u64) -> Result<u64, Problem> {
-        Ok(self.skip(now_ms.saturating_sub(self.now_ms())).await?)
-    }
-
-    /// The time of day in ms since 1970: that of the cluster, without the test clock.
-    pub(crate) fn time_of_day_ms(&self) -> u64 {
-        self.inner.members().map_or_else(handfast_runtime::now_ms, |it| it.spread.now_ms())
+        Ok(self.runs.skip(now_ms.saturating_sub(self.runs.now_ms())).await?)
     }
 }

@@ -5,21 +5,19 @@ use std::time::{Duration, Instant};
 
 use handfast_core::{rules::Rules, transaction::Branch, work::Work};
 
-use super::publishing::is_wanted;
+use super::Execution;
 use crate::{
-    coordinator::{Coordinator, Inner, model::requests::Begin, resources::resource::Resource},
+    coordinator::{
+        model::{messages::is_wanted, requests::Begin},
+        resources::resource::Resource,
+    },
     problem::{Problem, codes},
 };
 
 /// Counting a backlog walks all open runs, so the result is used for this long.
 const COUNT_EVERY: Duration = Duration::from_millis(100);
 
-impl Coordinator {
-    /// Whether new calls may be refused because of a backlog.
-    pub(crate) fn is_half_full(&self) -> bool {
-        self.inner.runs.is_half_full()
-    }
-
+impl Execution {
     /// Refuses a new transaction that would add to a backlog. A repeated request gets the answer of
     /// its transaction.
     pub(crate) async fn check_backlogs(&self, begin: &Begin) -> Result<(), Problem> {
@@ -29,8 +27,7 @@ impl Coordinator {
             self.check_backlog(branch, rules, &terms.input)
         });
         let Err(refusal) = checked else { return Ok(()) };
-        let is_known = !begin.is_new && self.look(&begin.gid).await?.is_some();
-        if is_known { Ok(()) } else { Err(refusal) }
+        if self.runs.is_repeated(begin).await? { Ok(()) } else { Err(refusal) }
     }
 
     /// Refuses a branch that would add to a backlog, unless it is certainly skipped.
@@ -40,10 +37,10 @@ impl Coordinator {
         rules: Option<&Rules>,
         input: &str,
     ) -> Result<(), Problem> {
-        let is_behind = |called: &Resource| self.inner.is_behind(called);
+        let is_behind = |called: &Resource| self.is_behind(called);
         let is_refused = matches!(planned.work, Work::Calls(_))
-            && self.is_half_full()
-            && self.inner.resources.get(resource).is_some_and(|called| is_behind(called))
+            && self.runs.table().is_half_full()
+            && self.resources.get(resource).is_some_and(|called| is_behind(called))
             && is_wanted(rules, (input, &[])) != Some(false);
         if !is_refused {
             return Ok(());
@@ -53,17 +50,16 @@ impl Coordinator {
                     `open_max`, or deliver to `events` and go on from there with a subscription.";
         Err(Problem::new(&codes::BUSY, detail).cure(cure).branch(name))
     }
-}
 
-impl Inner {
     fn is_behind(&self, resource: &Resource) -> bool {
-        if resource.is_down() || resource.line.is_full() {
+        if resource.is_down() || self.queues(resource).calls.is_full() {
             return true;
         }
         // A service that answers with errors is not down, and its calls wait in timers.
         let mut counted = resource.backlog.lock();
         let recent = counted.filter(|(at, _)| at.elapsed() < COUNT_EVERY);
-        let count = || (Instant::now(), resource.place.is_some_and(|it| self.runs.is_backlog(it)));
+        let count =
+            || (Instant::now(), resource.index.is_some_and(|it| self.runs.table().is_backlog(it)));
         counted.insert(recent.unwrap_or_else(count)).1
     }
 }

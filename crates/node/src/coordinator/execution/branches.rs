@@ -12,21 +12,23 @@ use handfast_core::{
     id::RunId,
     protocol::Protocol,
     transaction::{Index, Input, Tried},
-    vote::{Ack, Cause, Proof, Refusal, Vote},
+    vote::{Ack, Cause, Proof, Vote},
     work::{Sql, Work},
 };
 use handfast_participants::{Branch, Prepared};
 use handfast_runtime::stop_point;
 use tokio::{sync::oneshot, task::AbortHandle};
 
-use super::rerun;
+use super::{Execution, moving::BlockGuard, rerun};
 use crate::coordinator::{
-    Inner,
     isolation::serial::{PrepareWait, SharedLock},
-    lifecycle::moves,
-    model::filling::Filling,
+    model::{
+        attempts::CallKind,
+        filling::Filling,
+        replies::{refusal, unasked},
+    },
     resources::resource::{Resource, TimedCall},
-    telemetry::{metrics::CallKind, spans::AttemptSpan},
+    telemetry::spans::AttemptSpan,
 };
 
 /// Most time for one call that tells a branch the decision.
@@ -34,14 +36,14 @@ pub(crate) const TELL_WITHIN: Duration = Duration::from_secs(10);
 
 /// One call to one participant about one branch.
 pub(crate) struct BranchCall {
-    pub(crate) inner: Arc<Inner>,
+    pub(crate) execution: Arc<Execution>,
     pub(crate) gid: Arc<str>,
     pub(crate) run: RunId,
     pub(crate) branch: Index,
     pub(crate) resource: String,
     /// The values that its work may use, if there is a plan.
     pub(crate) filling: Option<Filling>,
-    pub(crate) _under_way: Option<moves::BlockGuard>,
+    pub(crate) _under_way: Option<BlockGuard>,
 }
 
 /// The task of a prepare.
@@ -64,7 +66,7 @@ impl BranchCall {
         let start = start.filter(|_| !work.is_session());
         let asking = start.as_ref().and_then(PrepareWait::asking);
         if let Some(start) = start {
-            match self.inner.may_prepare(self.run, start).await {
+            match self.execution.isolation.may_prepare(self.run, start).await {
                 Ok(true) => {}
                 // The transaction was aborted while it waited.
                 Ok(false) => return,
@@ -79,7 +81,8 @@ impl BranchCall {
             Some(filling) if !work.is_session() => filling.work(work, resource.reads_texts()),
             _ => Ok(work),
         };
-        let shared = asking.and_then(|asking| self.inner.shared_lock(&asking, &self.resource));
+        let shared =
+            asking.and_then(|asking| self.execution.isolation.shared_lock(&asking, &self.resource));
         let prepared = match (filled, shared) {
             (Ok(Work::Sql(sql)), Some(lock)) => {
                 // Boxed, because every branch holds this future, and few come here.
@@ -97,10 +100,10 @@ impl BranchCall {
                 "a branch did not prepare"
             );
             if refusal.cause == Cause::Passing {
-                resource.suspect(&self.inner);
+                resource.suspect();
             }
         }
-        self.inner.results.keep(self.run, self.branch, prepared.rows);
+        self.execution.runs.results().keep(self.run, self.branch, prepared.rows);
         vote.send(prepared.vote);
     }
 
@@ -119,15 +122,15 @@ impl BranchCall {
             if !matches!(&prepared.vote, Vote::No(why) if why.cause == Cause::Business) {
                 return prepared;
             }
-            let id = self.inner.branch_id(self.run, self.branch);
+            let id = self.execution.runs.branch_id(self.run, self.branch);
             let branch = Branch { id, gid: Arc::clone(&self.gid) };
             let Some(recheck) = resource.participant.recheck(branch, sql.clone(), within) else {
                 return prepared;
             };
-            if let Err(why) = self.inner.wait_for_commits(&lock).await {
+            if let Err(why) = self.execution.isolation.wait_for_commits(&lock).await {
                 return Prepared::no(why);
             }
-            let rechecked = self.inner.watch(resource, recheck).await;
+            let rechecked = self.execution.isolation.watch(resource, recheck).await;
             if rechecked.vote != Vote::ReadOnly {
                 return rechecked;
             }
@@ -143,14 +146,14 @@ impl BranchCall {
         within: Duration,
         protocol: Option<Protocol>,
     ) -> Prepared {
-        if let Some(fault) = resource.refuses(&self.inner).await {
+        if let Some(fault) = resource.refuses().await {
             let vote = unasked(&work, refusal("resource_down", &fault));
             return Prepared { vote, rows: Vec::new() };
         }
         let kind = if one_phase { CallKind::Hold } else { CallKind::Prepare };
         let mut asked = self.ask(resource, kind);
         stop_point::reach(format_args!("before_prepare.{}", self.branch));
-        let id = self.inner.branch_id(self.run, self.branch);
+        let id = self.execution.runs.branch_id(self.run, self.branch);
         let branch = Branch { id, gid: Arc::clone(&self.gid) };
         let prepare = match (protocol, one_phase) {
             _ if work.is_session() => resource.participant.session_vote(branch, within),
@@ -161,7 +164,7 @@ impl BranchCall {
             (None, false) => resource.participant.prepare(branch, work, within),
             (None, true) => resource.participant.hold(branch, work, within),
         };
-        let prepared = self.inner.watch(resource, prepare).await;
+        let prepared = self.execution.isolation.watch(resource, prepare).await;
         stop_point::reach(format_args!("after_prepare.{}", self.branch));
         let fault = match &prepared.vote {
             Vote::Yes(_) | Vote::ReadOnly => None,
@@ -185,9 +188,9 @@ impl BranchCall {
             let (run, branch) = (self.run, self.branch);
             let output = filling.output(branch, Proof(rows));
             let published = filling.is_published(branch).then(|| output.clone());
-            self.inner.send(&self.gid, Input::Returned { run, branch, output });
+            self.execution.runs.send(&self.gid, Input::Returned { run, branch, output });
             if let Some(output) = published {
-                self.inner.check_output((&self.gid, run, branch), &output).await;
+                self.execution.check_output((&self.gid, run, branch), &output).await;
             }
         }
         prepared
@@ -203,7 +206,7 @@ impl BranchCall {
         let Some(resource) = self.open_resource(&mut ack).await else { return };
         let asked = self.ask(&resource, CallKind::Commit);
         stop_point::reach(format_args!("before_commit.{}", self.branch));
-        let id = self.inner.branch_id(self.run, self.branch);
+        let id = self.execution.runs.branch_id(self.run, self.branch);
         let call = match one_phase {
             false => resource.participant.commit(id, proof),
             true => resource.participant.commit_one_phase(id, proof),
@@ -229,7 +232,7 @@ impl BranchCall {
             };
         }
         let asked = self.ask(&resource, CallKind::Hold);
-        let id = self.inner.branch_id(self.run, self.branch);
+        let id = self.execution.runs.branch_id(self.run, self.branch);
         let branch = Branch { id, gid: Arc::clone(&self.gid) };
         let answer = rerun::run_again(&*resource.participant, branch, proof, sql).await;
         asked.acked(&answer);
@@ -244,7 +247,7 @@ impl BranchCall {
         }
         let mut ack = AckOnce::new(&self);
         // Under overload, these rollbacks would take the connections that commits need.
-        if self.inner.admission.never_prepared(self.run) {
+        if self.execution.isolation.admission().never_prepared(self.run) {
             return ack.give(Ack::Finished);
         }
         if self.is_left_to_next_holder(&mut ack) {
@@ -253,7 +256,7 @@ impl BranchCall {
         let Some(resource) = self.open_resource(&mut ack).await else { return };
         let asked = self.ask(&resource, CallKind::Abort);
         stop_point::reach(format_args!("before_abort.{}", self.branch));
-        let id = self.inner.branch_id(self.run, self.branch);
+        let id = self.execution.runs.branch_id(self.run, self.branch);
         let answer = within(resource.abort(id, proof, is_session)).await;
         stop_point::reach(format_args!("after_abort.{}", self.branch));
         asked.acked(&answer);
@@ -262,18 +265,22 @@ impl BranchCall {
 
     /// Records a call until it is answered, for metrics and timelines.
     fn ask<'a>(&'a self, resource: &'a Resource, kind: CallKind) -> RunningCall<'a> {
-        self.inner.runs.asked(self.run, self.branch, kind);
-        let span = self.inner.spans.attempt((self.run, self.branch), kind, resource);
+        self.execution.runs.table().asked(self.run, self.branch, kind);
+        let span = self.execution.telemetry.spans().attempt(
+            (self.run, self.branch),
+            kind,
+            resource.for_span(),
+        );
         RunningCall { call: self, kind, calling: resource.calling(kind), span }
     }
 
     fn resource(&self) -> Option<Arc<Resource>> {
-        self.inner.resources.get(&self.resource).cloned()
+        self.execution.resources.get(&self.resource).cloned()
     }
 
     /// Answers without a call if the transaction's block must leave first.
     fn is_left_to_next_holder(&self, ack: &mut AckOnce<'_>) -> bool {
-        let is_overdue = self.inner.is_overdue(&self.gid);
+        let is_overdue = self.execution.is_overdue(&self.gid);
         if is_overdue {
             ack.give(Ack::Unsent("its transaction is moving to another node".into()));
         }
@@ -287,7 +294,7 @@ impl BranchCall {
             ack.give(Ack::Broken(format!("resource `{name}` is not configured any more")));
             return None;
         };
-        if let Some(fault) = resource.refuses(&self.inner).await {
+        if let Some(fault) = resource.refuses().await {
             ack.give(Ack::Unsent(fault));
             return None;
         }
@@ -302,16 +309,6 @@ pub(crate) async fn within(call: impl Future<Output = Ack>) -> Ack {
     }
 }
 
-/// The vote of a branch whose participant is not asked. It holds nothing, unless an application
-/// works on it.
-pub(crate) fn unasked(work: &Work, why: Refusal) -> Vote {
-    if work.is_session() { Vote::Lost(why) } else { Vote::No(why) }
-}
-
-pub(crate) fn refusal(code: &str, message: &str) -> Refusal {
-    Refusal { code: code.into(), message: message.into(), cause: Cause::Passing }
-}
-
 /// A running call, for metrics, timelines and traces.
 struct RunningCall<'a> {
     call: &'a BranchCall,
@@ -322,8 +319,8 @@ struct RunningCall<'a> {
 
 impl RunningCall<'_> {
     fn answered(self, fault: Option<&str>) {
-        let BranchCall { inner, run, branch, .. } = self.call;
-        inner.runs.answered(*run, *branch, self.kind, self.calling.took(), fault);
+        let BranchCall { execution, run, branch, .. } = self.call;
+        execution.runs.table().answered(*run, *branch, self.kind, self.calling.took(), fault);
     }
 
     fn acked(mut self, ack: &Ack) {
@@ -353,14 +350,14 @@ impl<'a> VoteOnce<'a> {
 
     fn send(&mut self, vote: Vote) {
         self.sent = true;
-        let BranchCall { inner, gid, run, branch, filling, .. } = self.call;
+        let BranchCall { execution, gid, run, branch, filling, .. } = self.call;
         // Only records of a plan contain this.
         let tried = filling.as_ref().map(|_| Tried {
             times: 1,
             last_ms: u32::try_from(self.since.elapsed().as_millis()).unwrap_or(u32::MAX),
         });
-        inner.admission.voted(*run, *branch, &vote);
-        inner.send(gid, Input::Voted { run: *run, branch: *branch, vote, tried });
+        execution.isolation.admission().voted(*run, *branch, &vote);
+        execution.runs.send(gid, Input::Voted { run: *run, branch: *branch, vote, tried });
     }
 }
 
@@ -394,21 +391,21 @@ impl<'a> AckOnce<'a> {
             tracing::warn!(gid, resource, answer, "a branch is not finished; it is tried again");
         }
         if matches!(ack, Ack::Unknown(_) | Ack::Unsent(_)) {
-            resource.suspect(&self.call.inner);
+            resource.suspect();
         }
         self.give(ack);
     }
 
     fn give(&mut self, ack: Ack) {
         self.sent = true;
-        let BranchCall { inner, gid, run, branch, .. } = self.call;
+        let BranchCall { execution, gid, run, branch, .. } = self.call;
         let took_ms = u64::try_from(self.since.elapsed().as_millis()).unwrap_or(u64::MAX);
         if self.is_of_commit {
-            inner.commit_answered(gid, (*run, *branch), &self.call.resource, &ack);
+            execution.isolation.commit_answered(gid, (*run, *branch), &self.call.resource, &ack);
         }
-        inner.admission.acked(*run);
-        inner.serial.acked(gid, *run, *branch, &ack);
-        inner.send(gid, Input::Acked { run: *run, branch: *branch, ack, took_ms });
+        execution.isolation.admission().acked(*run);
+        execution.isolation.database_locks().acked(gid, *run, *branch, &ack);
+        execution.runs.send(gid, Input::Acked { run: *run, branch: *branch, ack, took_ms });
     }
 }
 

@@ -10,10 +10,9 @@ use std::{
 
 use handfast_core::{
     id::RunId,
-    limits::REASON_BYTES_MAX,
     plan::{self, Verb},
     transaction::{Index, Input, Known},
-    vote::{Ack, Cause, Refusal, Reply},
+    vote::{Ack, Reply},
 };
 use handfast_participants::{
     Branch, ServiceCall,
@@ -21,14 +20,18 @@ use handfast_participants::{
 };
 use handfast_runtime::stop_point;
 
-use super::{line::CallQueue, ordered};
+use super::{Execution, call_queue::CallQueue, ordered};
 use crate::{
     brokers::ORDER_KEY,
     coordinator::{
-        Inner,
-        model::{filling::Filling, responses::Received},
+        model::{
+            attempts::CallKind,
+            filling::Filling,
+            replies::{fault, reply_input, unfilled},
+            responses::Received,
+        },
         resources::resource::Resource,
-        telemetry::{metrics::CallKind, spans::AttemptSpan},
+        telemetry::spans::AttemptSpan,
     },
     template::PUBLISH,
 };
@@ -45,40 +48,36 @@ pub(crate) struct CallRequest {
 }
 
 /// Makes a call, unless the resource is down. An ordered delivery first waits for those before it.
-pub(crate) fn call(inner: &Arc<Inner>, resource: &Arc<Resource>, request: CallRequest) {
+pub(crate) fn call(execution: &Arc<Execution>, resource: &Arc<Resource>, request: CallRequest) {
     let key = request.lane().map(str::to_owned);
     let request = match &key {
-        Some(key) if inner.members().is_some() => inner.lanes.enter(resource, key, request),
-        Some(key) => resource.ordered.enter(key, request),
+        Some(key) => execution.enter_in_order(resource, key, request),
         None => Some(request),
     };
     if let Some(request) = request {
-        leave(inner, resource, request);
+        leave(execution, resource, request);
     }
 }
 
 /// Makes a call that waits for no other delivery of its ordered queue.
-pub(crate) fn leave(inner: &Arc<Inner>, resource: &Arc<Resource>, request: CallRequest) {
+pub(crate) fn leave(execution: &Arc<Execution>, resource: &Arc<Resource>, request: CallRequest) {
     match resource.down() {
-        None => CallQueue::call(inner, resource, QueuedCall { request, since: Instant::now() }),
+        None => CallQueue::call(execution, resource, QueuedCall { request, since: Instant::now() }),
         Some(fault) => {
             let since = Instant::now();
-            UnansweredCall { inner, resource: Some(resource), request, since, answered: false }
+            UnansweredCall { execution, resource: Some(resource), request, since, answered: false }
                 .answer(Reply::Unsent(fault));
         }
     }
 }
 
 /// Answers a delivery's call as not sent, if it waits in its ordered queue. It keeps its place.
-pub(crate) fn withdraw(inner: &Arc<Inner>, gid: &str, known: &Known, branch: Index) {
+pub(crate) fn withdraw(execution: &Arc<Execution>, gid: &str, known: &Known, branch: Index) {
     let name = known.branches.get(usize::from(branch)).map(|branch| &branch.resource);
-    let queued = match inner.members() {
-        Some(_) => inner.lanes.withdraw(gid, branch),
-        None => name.and_then(|name| inner.resources.get(name)?.ordered.withdraw(gid, branch)),
-    };
-    if let Some(request) = queued {
+    let resource = name.and_then(|name| execution.resources.get(name));
+    if let Some(request) = resource.and_then(|it| execution.withdraw_from_order(it, gid, branch)) {
         let mut asked = UnansweredCall {
-            inner,
+            execution,
             resource: None,
             request,
             since: Instant::now(),
@@ -89,9 +88,9 @@ pub(crate) fn withdraw(inner: &Arc<Inner>, gid: &str, known: &Known, branch: Ind
 }
 
 /// Answers a call as broken without making it. The branch then waits for an operator.
-pub(crate) fn broken(inner: &Arc<Inner>, why: String, request: CallRequest) {
+pub(crate) fn broken(execution: &Arc<Execution>, why: String, request: CallRequest) {
     let since = Instant::now();
-    let mut asked = UnansweredCall { inner, resource: None, request, since, answered: false };
+    let mut asked = UnansweredCall { execution, resource: None, request, since, answered: false };
     asked.answer(Reply::Broken(why));
 }
 
@@ -126,14 +125,14 @@ impl QueuedCall {
         !left.is_zero() && tokio::time::timeout(left, resource.pace.turn()).await.is_ok()
     }
 
-    pub(crate) async fn run(self, inner: &Arc<Inner>, resource: &Arc<Resource>) {
+    pub(crate) async fn run(self, execution: &Arc<Execution>, resource: &Arc<Resource>) {
         let has_waited = resource.pace.is_limited() && Box::pin(self.wait_for_turn(resource)).await;
-        let Some((Self { request, since }, _under_way)) = inner.unless_moving(resource, self)
+        let Some((Self { request, since }, _under_way)) = execution.unless_moving(resource, self)
         else {
             return;
         };
         let mut asked =
-            UnansweredCall { inner, resource: Some(resource), request, since, answered: false };
+            UnansweredCall { execution, resource: Some(resource), request, since, answered: false };
         // A call that began with its last milliseconds would have an unknown result.
         let waited = if has_waited { Duration::ZERO } else { since.elapsed() };
         match asked.call(resource, waited).await {
@@ -145,7 +144,7 @@ impl QueuedCall {
 
 /// A request that must be answered. If it is dropped first, its result is not known.
 struct UnansweredCall<'a> {
-    inner: &'a Arc<Inner>,
+    execution: &'a Arc<Execution>,
     resource: Option<&'a Arc<Resource>>,
     request: CallRequest,
     since: Instant,
@@ -158,7 +157,7 @@ impl UnansweredCall<'_> {
     async fn call(&self, resource: &Arc<Resource>, mut waited: Duration) -> Option<Reply> {
         let CallRequest { run, branch, verb, within, filling, .. } = &self.request;
         if resource.can.takes_snapshots
-            && let Some(held) = resource.gate.holds_calls()
+            && let Some(held) = self.execution.isolation.holds_calls(resource)
         {
             Box::pin(held.then(async {})).await;
             waited = self.since.elapsed();
@@ -167,7 +166,7 @@ impl UnansweredCall<'_> {
             return Some(Reply::Unsent(fault));
         }
         let is_act = matches!(verb, Verb::Do | Verb::Try);
-        if is_act && self.inner.runs.is_decided(*run) {
+        if is_act && self.execution.runs.table().is_decided(*run) {
             return Some(Reply::Unsent("it was decided while the call waited".into()));
         }
         let within = resource.call_within.min(*within);
@@ -184,26 +183,33 @@ impl UnansweredCall<'_> {
         let kind = CallKind::from(*verb);
         let shown =
             if kind == CallKind::Do && filling.is_polled(*branch) { CallKind::Poll } else { kind };
-        self.inner.runs.asked(*run, *branch, shown);
+        self.execution.runs.table().asked(*run, *branch, shown);
         let calling = resource.calling(kind);
         stop_point::reach(format_args!("before_{}.{branch}", kind.name()));
-        let mut span = self.inner.spans.attempt((*run, *branch), kind, resource);
+        let mut span =
+            self.execution.telemetry.spans().attempt((*run, *branch), kind, resource.for_span());
         let (reply, status) = self.send(resource, call, left, &mut span).await;
         span.replied(reply.as_ref());
         stop_point::reach(format_args!("after_{}.{branch}", kind.name()));
         let fault = reply.as_ref().and_then(fault);
-        self.inner.runs.answered(*run, *branch, shown, calling.took(), fault.as_deref());
+        self.execution.runs.table().answered(
+            *run,
+            *branch,
+            shown,
+            calling.took(),
+            fault.as_deref(),
+        );
         if let Some(status) = status.filter(|_| fault.is_some()) {
-            self.inner.runs.note_status(*run, *branch, status);
+            self.execution.runs.table().note_status(*run, *branch, status);
         }
-        resource.replied(self.inner, reply.as_ref().unwrap_or(&Reply::InProgress(0)));
+        resource.replied(reply.as_ref().unwrap_or(&Reply::InProgress(0)));
         if let Some(Reply::Done(answer)) = &reply
             && is_act
             && filling.is_published(*branch)
         {
             let (of, output) =
                 ((&self.request.gid, *run, *branch), filling.output(*branch, answer.clone()));
-            Box::pin(self.inner.check_output(of, &output)).await;
+            Box::pin(self.execution.check_output(of, &output)).await;
         }
         reply
     }
@@ -217,14 +223,17 @@ impl UnansweredCall<'_> {
         span: &mut AttemptSpan,
     ) -> (Option<Reply>, Option<u16>) {
         let CallRequest { gid, run, branch, verb, filling, .. } = &self.request;
-        let (id, terms) = (self.inner.branch_id(*run, *branch), (within, self.inner.runs.epoch));
+        let (id, terms) = (
+            self.execution.runs.branch_id(*run, *branch),
+            (within, self.execution.runs.table().epoch),
+        );
         if let Some(sql) = call.sql {
             let step = filling.sql_step(Branch { id, gid: Arc::clone(gid) }, *verb, *sql, terms);
             return (Some(resource.participant.run_step(step).await), None);
         }
         let mut call = filling.service_call(gid, id, *verb, call, terms);
         span.pass_on(&mut call);
-        call.call.headers.extend(filling.keep_header(*verb, || self.inner.now_ms()));
+        call.call.headers.extend(filling.keep_header(*verb, || self.execution.runs.now_ms()));
         if let Some(key) = self.request.lane().filter(|_| call.call.method == PUBLISH) {
             call.call.headers.push((ORDER_KEY.into(), key.into()));
         }
@@ -268,7 +277,7 @@ impl UnansweredCall<'_> {
         let received = Received { response: &response, branch, filling };
         let meant = received.interpret(&resource.responses, options.later.is_some());
         if let Some(response) = meant.record {
-            self.inner.send(gid, Input::Responded { run, branch, response });
+            self.execution.runs.send(gid, Input::Responded { run, branch, response });
         }
         (meant.reply, Some(status))
     }
@@ -276,8 +285,8 @@ impl UnansweredCall<'_> {
     fn accepted(&mut self) {
         self.answered = true;
         let CallRequest { ref gid, run, branch, verb, .. } = self.request;
-        let (undo, now_ms) = (verb == Verb::Undo, self.inner.now_ms());
-        self.inner.send(gid, Input::Accepted { run, branch, undo, now_ms });
+        let (undo, now_ms) = (verb == Verb::Undo, self.execution.runs.now_ms());
+        self.execution.runs.send(gid, Input::Accepted { run, branch, undo, now_ms });
     }
 
     fn answer(&mut self, reply: Reply) {
@@ -304,11 +313,10 @@ impl UnansweredCall<'_> {
         };
         let input = reply_input(*verb, run, branch, reply, took_ms);
         let is_finished = matches!(input, Input::Acked { ack: Ack::Finished, .. });
-        self.inner.send(gid, input);
+        self.execution.runs.send(gid, input);
         if let (true, Some(resource), Some(key)) = (is_finished, self.resource, self.request.lane())
-            && let Some(next) = resource.ordered.finished(key, &self.request)
         {
-            leave(self.inner, resource, next);
+            self.execution.finish_in_order(resource, key, &self.request);
         }
     }
 }
@@ -317,100 +325,6 @@ impl Drop for UnansweredCall<'_> {
     fn drop(&mut self) {
         if !self.answered {
             self.answer(Reply::Unknown("the call was stopped before it answered".into()));
-        }
-    }
-}
-
-/// The machine's input for an answer.
-pub(crate) fn reply_input(
-    verb: Verb,
-    run: RunId,
-    branch: Index,
-    reply: Reply,
-    took_ms: u64,
-) -> Input {
-    match verb {
-        Verb::Do | Verb::Try => Input::Answered { run, branch, reply, took_ms },
-        Verb::Ask => Input::AskedBack { run, reply },
-        Verb::Undo | Verb::Deliver | Verb::Confirm | Verb::Cancel => {
-            Input::Acked { run, branch, ack: ack(reply), took_ms }
-        }
-    }
-}
-
-/// Begins a reason that comes from this node and not from the service.
-const NOT_CALLED: &str = "it could not be called: ";
-
-/// The answer to a call that uses a missing value. The call is not made. A step that
-/// `is_polled` has begun, so that is no refusal.
-pub(crate) fn unfilled(verb: Verb, is_polled: bool, missing: Refusal) -> Reply {
-    match verb {
-        Verb::Do | Verb::Try if !is_polled => Reply::Refused(missing),
-        _ => Reply::Broken(format!("{NOT_CALLED}{}", missing.message)),
-    }
-}
-
-/// The meaning of a service's answer after the decision. A refusal is not possible then.
-pub(crate) fn ack(reply: Reply) -> Ack {
-    match reply {
-        Reply::Done(_) => Ack::Finished,
-        Reply::InProgress(after_ms) => Ack::InProgress(after_ms),
-        Reply::Unsent(detail) => Ack::Unsent(detail),
-        Reply::RetryAfter(later) => Ack::RetryAfter(later),
-        Reply::Unknown(detail) => Ack::Unknown(detail),
-        Reply::Refused(refusal) => Ack::Broken(format!("it refused: {}", refusal.message)),
-        Reply::Broken(detail) => Ack::Broken(detail),
-    }
-}
-
-/// Why an answer is not a success; `None` if it is.
-pub(crate) fn fault(reply: &Reply) -> Option<std::borrow::Cow<'_, str>> {
-    match reply {
-        Reply::Done(_) => None,
-        Reply::Refused(Refusal { message, .. }) => {
-            // A service's refusal may be as long as an output.
-            let end = message.floor_char_boundary(REASON_BYTES_MAX);
-            Some(format!("refused: {}", &message[..end]).into())
-        }
-        Reply::InProgress(_) => Some("in progress".into()),
-        Reply::Unsent(detail) => Some(format!("not sent: {detail}").into()),
-        Reply::RetryAfter(later) => Some((&*later.detail).into()),
-        Reply::Unknown(detail) | Reply::Broken(detail) => Some(detail.into()),
-    }
-}
-
-/// The refusal of a call that uses a missing output, or a missing part of the input.
-pub(crate) fn missing_output(message: String) -> Refusal {
-    Refusal { code: "missing_output".into(), message, cause: Cause::Request }
-}
-
-#[cfg(test)]
-mod tests {
-    use handfast_core::vote::{Proof, RetryAfter};
-
-    use super::*;
-
-    #[test]
-    fn what_is_decided_cannot_be_refused() {
-        let refusal = missing_output("too late".into());
-        let later = |may_be_done| RetryAfter {
-            detail: "429".into(),
-            after_ms: 7,
-            may_be_done,
-            is_worked_on: false,
-        };
-        let table = [
-            (Reply::Done(Proof("1".into())), Ack::Finished),
-            (Reply::Refused(refusal), Ack::Broken("it refused: too late".into())),
-            (Reply::InProgress(7), Ack::InProgress(7)),
-            (Reply::Unsent("away".into()), Ack::Unsent("away".into())),
-            (Reply::RetryAfter(later(false)), Ack::RetryAfter(later(false))),
-            (Reply::RetryAfter(later(true)), Ack::RetryAfter(later(true))),
-            (Reply::Unknown("500".into()), Ack::Unknown("500".into())),
-            (Reply::Broken("404".into()), Ack::Broken("404".into())),
-        ];
-        for (reply, wanted) in table {
-            assert_eq!(ack(reply), wanted);
         }
     }
 }

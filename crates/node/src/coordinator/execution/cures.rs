@@ -8,9 +8,10 @@ use handfast_saga::span;
 use handfast_wire::{self as wire, BranchState};
 use serde_json::Value;
 
-use crate::coordinator::{Inner, telemetry::metrics::CallKind};
+use super::Execution;
+use crate::coordinator::model::attempts::CallKind;
 
-impl Inner {
+impl Execution {
     /// Adds the last status, the cure and the warning of each branch.
     pub(crate) fn add_cures(&self, view: &mut wire::Transaction, known: &Known) {
         let planned = known.plan.iter().flat_map(|plan| &plan.branches);
@@ -22,7 +23,7 @@ impl Inner {
             if branch.last_answer.is_none() {
                 continue;
             }
-            let last = self.runs.last_status(known.run, at);
+            let last = self.runs.table().last_status(known.run, at);
             branch.last_status = last.map(|(_, status)| status);
             let is_stuck = branch.state == BranchState::Stuck;
             let cure = |(call, status)| cure(known, at, call, status, is_stuck);

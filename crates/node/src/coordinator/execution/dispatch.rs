@@ -23,16 +23,19 @@ use parking_lot::Mutex;
 use tokio::{runtime::Handle, sync::oneshot};
 
 use super::{
-    branches::{BranchCall, PrepareTask, refusal, unasked},
+    Execution,
+    branches::{BranchCall, PrepareTask},
     calls::{self, CallRequest},
     ordered,
     verdicts::{Check, Checks},
 };
 use crate::{
     coordinator::{
-        Inner,
         isolation::gates::HeldWrite,
-        model::filling::Filling,
+        model::{
+            filling::Filling,
+            replies::{refusal, unasked},
+        },
         runs::{
             callers::{ResponseDetail, ViewWithAttempts},
             loss,
@@ -51,15 +54,15 @@ type Prepares = Arc<Mutex<HashMap<(RunId, Index), PrepareTask>>>;
 /// `decided_at` sorts the ordered deliveries of the first turn, which recovery started, into the
 /// order in which they entered their queues.
 pub(crate) fn dispatcher(
-    inner: Arc<Inner>,
+    execution: Arc<Execution>,
     decided_at: HashMap<(Arc<str>, Index), Position>,
 ) -> impl FnMut(&mut Partition<Transaction>, Effects<Transaction>) + Send + 'static {
     let (runtime, prepares, mut stuck_log) =
         (Handle::current(), Prepares::default(), StuckLog::default());
     let (mut recovered, checks) = (Some(decided_at), Checks::new());
     move |partition, mut effects| {
-        inner.effects_allowed.wait();
-        let (inner, _entered) = (&inner, runtime.enter());
+        execution.effects_allowed.wait();
+        let (execution, _entered) = (&execution, runtime.enter());
         if let Some(decided_at) = recovered.take() {
             effects.sort_by_key(|(gid, effect)| match effect {
                 Effect::Call { verb: Verb::Deliver, branch, .. } | Effect::Check { branch, .. }
@@ -70,13 +73,18 @@ pub(crate) fn dispatcher(
                 _ => None,
             });
         }
-        stuck_log.follow(partition.blocks(), |run| inner.runs.gid(run).is_some());
-        inner.recorded.follow(partition, &effects);
-        inner.serial.follow(partition, &effects);
-        inner.follow_spans(partition, &effects);
+        stuck_log.follow(partition.blocks(), |run| execution.runs.table().gid(run).is_some());
+        execution.runs.recorded().follow(partition, &effects);
+        execution.isolation.database_locks().follow(partition, &effects);
+        execution
+            .telemetry
+            .spans()
+            .follow(partition, &effects, |gid, saved, live| execution.view(gid, saved, live));
         let (prepares, checks, stuck_log) = (&prepares, &checks, &mut stuck_log);
-        let (told, commands, held) = (None, Vec::new(), inner.enter_gates(partition, &effects));
-        let mut turn = Turn { inner, prepares, checks, partition, stuck_log, told, commands, held };
+        let (told, commands, held) =
+            (None, Vec::new(), execution.isolation.enter_gates(partition, &effects));
+        let mut turn =
+            Turn { execution, prepares, checks, partition, stuck_log, told, commands, held };
         for (gid, effect) in effects {
             turn.dispatch(gid, effect);
         }
@@ -86,7 +94,7 @@ pub(crate) fn dispatcher(
 
 /// Carries out the effects of one turn.
 struct Turn<'a> {
-    inner: &'a Arc<Inner>,
+    execution: &'a Arc<Execution>,
     prepares: &'a Prepares,
     checks: &'a Checks,
     partition: &'a mut Partition<Transaction>,
@@ -109,14 +117,18 @@ impl Turn<'_> {
             Effect::Again { run, next } => {
                 let machine = self.partition.machine(&gid);
                 let voting = machine.and_then(|(_, live)| live.voting.as_ref());
-                self.inner.again((run, next), voting);
+                self.execution.isolation.again((run, next), voting);
             }
             Effect::Recall { run } => self.decided(run, Outcome::Aborted),
             Effect::Close { run } => self.close(&gid, run),
             Effect::Alarm { run, branch, detail } => {
-                self.inner.runs.open_again(run, &gid);
-                self.inner.serial.restore(self.partition, &gid, Some(branch));
-                self.inner.metrics.heuristic();
+                self.execution.runs.table().open_again(run, &gid);
+                self.execution.isolation.database_locks().restore(
+                    self.partition,
+                    &gid,
+                    Some(branch),
+                );
+                self.execution.telemetry.metrics().heuristic();
                 tracing::error!(
                     gid = &*gid,
                     branch,
@@ -137,7 +149,7 @@ impl Turn<'_> {
                 self.call((gid, run, 0), &resource, Verb::Ask, within_ms, context);
             }
             Effect::Check { run, branch, context } => self.check(gid, run, branch, context),
-            Effect::Send { to, message } => self.inner.tell(to, message),
+            Effect::Send { to, message } => self.execution.tell(to, message),
         }
     }
 
@@ -147,28 +159,28 @@ impl Turn<'_> {
             Answer::Committed => self.told = Some((Arc::clone(&gid), Outcome::Committed)),
             Answer::Aborted(_) => self.told = Some((Arc::clone(&gid), Outcome::Aborted)),
             Answer::Taken | Answer::Receipt { .. } => self.settle_queues(&gid),
-            Answer::Added => self.inner.watch_sessions(self.partition, &gid),
+            Answer::Added => self.execution.isolation.watch_sessions(self.partition, &gid),
             _ => {}
         }
         if tells_outcome(&answer) && self.is_held(&gid) {
             // A caller who opens a transaction would take "recorded" for "open".
             if !self.was_opened(&gid) {
-                self.inner.recorded.note(request);
+                self.execution.runs.recorded().note(request);
             }
-            return self.inner.callers.leave(request);
+            return self.execution.runs.callers().leave(request);
         }
-        let known = match self.inner.callers.wants(request) {
+        let known = match self.execution.runs.callers().wants(request) {
             Some(ResponseDetail::Everything) => return self.commands.push((gid, request, answer)),
             Some(ResponseDetail::Outcome) => self.with_plan(&gid),
             Some(ResponseDetail::Answer) | None => None,
         };
-        self.inner.reply(request, answer, known);
+        self.execution.reply(request, answer, known);
     }
 
     /// Whether the log may lack newer records of this transaction.
     fn is_held(&self, gid: &str) -> bool {
         let known = self.partition.machine(gid).and_then(|(saved, _)| saved.known.as_ref());
-        known.is_some_and(|known| self.inner.loss.holds(gid, known.run))
+        known.is_some_and(|known| self.execution.runs.loss().holds(gid, known.run))
     }
 
     /// Whether the transaction was begun with `open`.
@@ -181,24 +193,26 @@ impl Turn<'_> {
     fn with_plan(&self, gid: &str) -> Option<ViewWithAttempts> {
         let (saved, live) = self.partition.machine(gid)?;
         saved.known.as_ref()?.plan.as_ref()?;
-        let view = self.inner.view(gid, saved, live)?;
+        let view = self.execution.view(gid, saved, live)?;
         Some(ViewWithAttempts { view, attempts: Vec::new() })
     }
 
     fn answer_commands(&mut self) {
         for (gid, request, answer) in std::mem::take(&mut self.commands) {
             let machine = self.partition.machine(&gid);
-            let known = machine.and_then(|(saved, live)| self.inner.shown(&gid, saved, live));
-            self.inner.reply(request, answer, known);
+            let known = machine.and_then(|(saved, live)| self.execution.shown(&gid, saved, live));
+            self.execution.reply(request, answer, known);
         }
     }
 
     /// Calls a branch that prepares.
     fn tell_branch(&mut self, gid: Arc<str>, effect: Effect) {
         match effect {
-            Effect::Prepare { run, branch, work, .. } if self.inner.loss.holds(&gid, run) => {
+            Effect::Prepare { run, branch, work, .. }
+                if self.execution.runs.loss().holds(&gid, run) =>
+            {
                 let vote = unasked(&work, refusal("log_lost", loss::HELD));
-                self.inner.send(&gid, Input::Voted { run, branch, vote, tried: None });
+                self.execution.runs.send(&gid, Input::Voted { run, branch, vote, tried: None });
             }
             Effect::Prepare {
                 run,
@@ -212,7 +226,11 @@ impl Turn<'_> {
             } => {
                 let within = Duration::from_millis(within_ms);
                 let voting = || self.partition.machine(&gid)?.1.voting.as_ref();
-                let start = self.inner.start((&gid, run), (context.as_ref(), within_ms), voting);
+                let start = self.execution.isolation.start(
+                    (&gid, run),
+                    (context.as_ref(), within_ms),
+                    voting,
+                );
                 let call = self.branch(gid, run, branch, resource, context);
                 let prepare = move || call.prepare(start, work, one_phase, within, protocol);
                 match self.held.remove(&(run, branch)) {
@@ -223,16 +241,16 @@ impl Turn<'_> {
             Effect::Commit { run, branch, resource, proof, one_phase } => {
                 // In one-phase commit, the commit of the branch *is* the decision, if it succeeds.
                 match one_phase {
-                    true => self.inner.admission.decided(run),
+                    true => self.execution.isolation.admission().decided(run),
                     false => self.decided(run, Outcome::Committed),
                 }
                 self.commit(self.branch(gid, run, branch, resource, None), proof, one_phase);
             }
             // The abort may only result from missing records: the lost part of the log may hold a
             // decision to commit this run.
-            Effect::Abort { run, branch, .. } if self.inner.loss.holds(&gid, run) => {
+            Effect::Abort { run, branch, .. } if self.execution.runs.loss().holds(&gid, run) => {
                 let ack = Ack::Broken(loss::HELD.into());
-                self.inner.send(&gid, Input::Acked { run, branch, ack, took_ms: 0 });
+                self.execution.runs.send(&gid, Input::Acked { run, branch, ack, took_ms: 0 });
             }
             Effect::Abort { run, branch, resource, proof } => {
                 // Without a record this is no decision: the branch is rolled back to run again.
@@ -243,11 +261,11 @@ impl Turn<'_> {
                 }
                 let call = self.branch(gid, run, branch, resource, None);
                 let prepare = self.prepares.lock().remove(&(run, branch));
-                self.inner.tasks.spawn(call.abort(prepare, proof, is_session));
+                self.execution.role.tasks().spawn(call.abort(prepare, proof, is_session));
             }
             Effect::Rerun { run, branch, resource, proof, sql, context } => {
                 let call = self.branch(gid, run, branch, resource, context);
-                self.inner.tasks.spawn(call.rerun(proof, sql));
+                self.execution.role.tasks().spawn(call.rerun(proof, sql));
             }
             _ => {}
         }
@@ -255,10 +273,12 @@ impl Turn<'_> {
 
     fn commit(&mut self, call: BranchCall, proof: Proof, one_phase: bool) {
         match self.held.remove(&(call.run, call.branch)) {
-            None => self.inner.tasks.spawn(call.commit(proof, one_phase)),
-            Some(held) => {
-                self.inner.tasks.spawn(held.then(Box::pin(call.commit(proof, one_phase))))
-            }
+            None => self.execution.role.tasks().spawn(call.commit(proof, one_phase)),
+            Some(held) => self
+                .execution
+                .role
+                .tasks()
+                .spawn(held.then(Box::pin(call.commit(proof, one_phase)))),
         };
     }
 
@@ -269,7 +289,7 @@ impl Turn<'_> {
         // The lock is held over spawn and insert, so that the task cannot remove its entry before
         // it is there.
         let mut running = self.prepares.lock();
-        let task = self.inner.tasks.spawn(async move {
+        let task = self.execution.role.tasks().spawn(async move {
             // Declared first, so that it is dropped after the prepare.
             let _is_running = is_running;
             prepare.await;
@@ -287,8 +307,8 @@ impl Turn<'_> {
         context: Option<CallContext>,
     ) -> BranchCall {
         let filling = context.map(|context| Filling::new(self.partition, &gid, context));
-        let (inner, under_way) = (Arc::clone(self.inner), self.inner.under_way(&gid));
-        BranchCall { inner, gid, run, branch, resource, filling, _under_way: under_way }
+        let (execution, under_way) = (Arc::clone(self.execution), self.execution.under_way(&gid));
+        BranchCall { execution, gid, run, branch, resource, filling, _under_way: under_way }
     }
 
     fn call(
@@ -311,14 +331,14 @@ impl Turn<'_> {
         }
         let within = Duration::from_millis(within_ms);
         let request = CallRequest { gid, run, branch, verb, within, filling };
-        match self.inner.resources.get(resource) {
-            _ if self.inner.loss.holds(&request.gid, run) => {
-                calls::broken(self.inner, loss::HELD.into(), request);
+        match self.execution.resources.get(resource) {
+            _ if self.execution.runs.loss().holds(&request.gid, run) => {
+                calls::broken(self.execution, loss::HELD.into(), request);
             }
-            Some(resource) => calls::call(self.inner, resource, request),
+            Some(resource) => calls::call(self.execution, resource, request),
             None => {
                 let why = format!("resource `{resource}` is not configured any more");
-                calls::broken(self.inner, why, request);
+                calls::broken(self.execution, why, request);
             }
         }
     }
@@ -330,15 +350,15 @@ impl Turn<'_> {
         let is_delayed = filling.rules(branch).is_some_and(|rules| rules.time.is_some());
         let is_due = !is_delayed && !filling.is_delivery_before_commit(branch);
         let key = filling.calls(branch).and_then(ordered::key).filter(|_| is_due);
-        // At a share, the place was written with the record.
-        let queued_at = key.filter(|_| self.inner.members().is_none()).and_then(|key| {
+        let queued_at = key.and_then(|key| {
             let known = self.partition.machine(&gid)?.0.known.as_ref()?;
             let name = &known.branches.get(usize::from(branch))?.resource;
-            let resource = self.inner.resources.get(name)?;
-            resource.ordered.reserve(key, &gid, (run, branch));
-            Some(Arc::clone(resource))
+            let resource = self.execution.resources.get(name)?;
+            self.execution
+                .reserve_in_order(resource, key, &gid, (run, branch))
+                .then(|| Arc::clone(resource))
         });
-        self.checks.start(self.inner, Check { gid, run, branch, filling, queued_at });
+        self.checks.start(self.execution, Check { gid, run, branch, filling, queued_at });
     }
 
     /// Releases the locks of a transaction that has ended. A run may also be closed because it was
@@ -347,25 +367,26 @@ impl Turn<'_> {
         let machine = self.partition.machine(gid);
         let is_open = machine
             .is_some_and(|(saved, live)| live.voting.is_some() || Transaction::is_open(saved));
-        if is_open || self.inner.locks_of(gid).is_empty() {
+        if is_open || self.execution.isolation.named_locks().held_by(gid).is_empty() {
             return;
         }
         // Its end may not be on disk yet. After a crash it would go on without its locks.
-        if let Err(error) = self.partition.flush(self.inner.now_ms()) {
+        if let Err(error) = self.partition.flush(self.execution.runs.now_ms()) {
             return tracing::error!(%error, gid, "its locks are kept until the next start");
         }
-        self.inner.release_locks(gid);
+        self.execution.isolation.named_locks().release(gid);
     }
 
     fn close(&mut self, gid: &Arc<str>, run: RunId) {
         self.stuck_log.close(run);
         self.release_locks(gid);
-        self.inner.loss.closed(self.partition, gid, run);
-        let Some(open) = self.inner.forget(run) else { return };
+        self.execution.runs.loss().closed(self.partition, gid, run);
+        let Some(open) = self.execution.forget(run) else { return };
         for armed in open.timers() {
-            self.inner.driver.disarm(armed);
+            self.execution.runs.driver().disarm(armed);
         }
-        let (metrics, took) = (&self.inner.metrics, open.is_measured().then(|| open.took()));
+        let (metrics, took) =
+            (self.execution.telemetry.metrics(), open.is_measured().then(|| open.took()));
         let known = self.partition.machine(gid).and_then(|(saved, _)| saved.known.as_ref());
         // A repeated request has a run of its own.
         if let Some(known) = known.filter(|known| known.run == run) {
@@ -395,13 +416,12 @@ impl Turn<'_> {
     }
 
     fn decided(&self, run: RunId, outcome: Outcome) {
-        let (took, may_queue) = self.inner.runs.decided(run, outcome);
+        let (took, may_queue) = self.execution.runs.table().decided(run, outcome);
         if may_queue {
-            self.inner.admission.decided(run);
-            self.inner.sessions.end(run);
+            self.execution.isolation.decided(run);
         }
         if let Some(took) = took {
-            self.inner.metrics.decided(outcome, took);
+            self.execution.telemetry.metrics().decided(outcome, took);
         }
     }
 
@@ -409,13 +429,10 @@ impl Turn<'_> {
     /// block those behind it.
     fn settle_queues(&self, gid: &Arc<str>) {
         let known = self.partition.machine(gid).and_then(|(saved, _)| saved.known.as_ref());
-        for resource in self.inner.resources.values() {
-            let leaving = resource.ordered.settle(gid, |run, branch, key| {
+        for resource in self.execution.resources.values() {
+            self.execution.settle_order(resource, gid, |run, branch, key| {
                 known.is_some_and(|known| known.run == run && ordered::waits(known, branch, key))
             });
-            for request in leaving {
-                calls::leave(self.inner, resource, request);
-            }
         }
     }
 }

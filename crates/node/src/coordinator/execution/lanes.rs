@@ -29,11 +29,12 @@ use tokio::{
 };
 
 use super::{
+    Execution,
     calls::{self, CallRequest},
     ordered,
 };
 use crate::{
-    coordinator::{Coordinator, Inner, resources::resource::Resource},
+    coordinator::resources::resource::Resource,
     host::Partition,
     members::{Call, Members, To},
     problem::Problem,
@@ -94,8 +95,8 @@ impl Call for WakeLanes {
 
 impl WakeLanes {
     /// A queue in which the share has nothing yet is read when it gets something.
-    pub(crate) async fn at(self, coordinator: &Coordinator) -> Result<(), Problem> {
-        let lanes = &coordinator.inner.lanes;
+    pub(crate) async fn at(self, execution: &Execution) -> Result<(), Problem> {
+        let Some(lanes) = &execution.lanes else { return Ok(()) };
         let mut state = lanes.state.lock();
         for key in self.keys {
             if state.lanes.contains_key(&*key) {
@@ -241,11 +242,19 @@ impl State {
 }
 
 /// Lets a share follow its ordered deliveries. Must run inside tokio.
-pub(crate) fn watch(inner: &Arc<Inner>, partition: &mut Partition<Transaction>) {
-    let Some(members) = inner.members().filter(|members| members.is_share()) else { return };
-    let for_change = Arc::clone(inner);
-    partition.on_change(Arc::new(move |gid, saved, _, _| for_change.lanes.follow(gid, saved)));
-    inner.tasks.spawn(keep_reading(Arc::clone(inner), members.clone()));
+pub(crate) fn watch(
+    execution: &Arc<Execution>,
+    partition: &mut Partition<Transaction>,
+    members: &Members,
+) {
+    let Some(lanes) = &execution.lanes else { return };
+    let for_change = Arc::clone(lanes);
+    partition.on_change(Arc::new(move |gid, saved, _, _| for_change.follow(gid, saved)));
+    execution.role.tasks().spawn(keep_reading(
+        Arc::clone(execution),
+        Arc::clone(lanes),
+        members.clone(),
+    ));
 }
 
 /// Gives the store the deliveries of loaded blocks that were queued before it kept their places.
@@ -268,8 +277,8 @@ pub(crate) fn adopted(
     partition.log().lanes().map_or(Ok(()), |lanes| lanes.fill(unfilled, &places))
 }
 
-async fn keep_reading(inner: Arc<Inner>, members: Members) {
-    let (lanes, mut poll) = (&inner.lanes, interval(POLL_EVERY));
+async fn keep_reading(execution: Arc<Execution>, lanes: Arc<Lanes>, members: Members) {
+    let mut poll = interval(POLL_EVERY);
     poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
@@ -284,14 +293,15 @@ async fn keep_reading(inner: Arc<Inner>, members: Members) {
         if lanes.state.lock().changed.is_empty() {
             continue;
         }
-        let (for_job, runtime) = (Arc::clone(&inner), Handle::current());
+        let (for_job, own, runtime) =
+            (Arc::clone(&execution), Arc::clone(&lanes), Handle::current());
         let job = move |partition: &mut _| {
             let _entered = runtime.enter();
-            Ok((read(&for_job, partition)?, Staged::default()))
+            Ok((read(&for_job, &own, partition)?, Staged::default()))
         };
-        let Ok(others) = inner.driver.change(job).await else { return };
+        let Ok(others) = execution.runs.driver().change(job).await else { return };
         if !others.is_empty() {
-            inner.tasks.spawn(wake(members.clone(), others));
+            execution.role.tasks().spawn(wake(members.clone(), others));
         }
         // More may be left than one look takes.
         lanes.has_work.notify_one();
@@ -303,24 +313,25 @@ async fn keep_reading(inner: Arc<Inner>, members: Members) {
 ///
 /// It runs on the partition's thread, so no place changes meanwhile, and no block leaves.
 fn read(
-    inner: &Arc<Inner>,
+    execution: &Arc<Execution>,
+    own: &Lanes,
     partition: &mut Partition<Transaction>,
 ) -> Result<Vec<(u8, Arc<str>)>, LogError> {
     let (keys, were_left): (Vec<_>, Vec<_>) = {
-        let State { changed, read_to, .. } = &mut *inner.lanes.state.lock();
+        let State { changed, read_to, .. } = &mut *own.state.lock();
         next_keys(changed, read_to).iter().filter_map(|key| changed.remove_entry(key)).unzip()
     };
     // The end of a delivery is a lazy record.
-    partition.flush(inner.now_ms())?;
+    partition.flush(execution.runs.now_ms())?;
     let Some(lanes) = partition.log().lanes() else { return Ok(Vec::new()) };
     let mut others = Vec::new();
     for ((front, key), was_left) in lanes.fronts(&keys)?.into_iter().zip(keys).zip(were_left) {
         let next = front.first.as_ref().filter(|_| was_left && !front.has_turn);
-        let next = next.filter(|(gid, _)| !inner.holds(gid));
+        let next = next.filter(|(gid, _)| !execution.role.holds(gid));
         others.extend(next.map(|(gid, _)| (block(gid), Arc::clone(&key))));
-        let call = inner.lanes.state.lock().note(&key, front);
+        let call = own.state.lock().note(&key, front);
         if let Some((resource, request)) = call {
-            calls::leave(inner, &resource, request);
+            calls::leave(execution, &resource, request);
         }
     }
     Ok(others)

@@ -216,13 +216,7 @@ pub(crate) fn waits(known: &Known, branch: Index, under: &str) -> bool {
 /// The log positions at which the ordered deliveries that are left entered their queues: that of
 /// the decision, or for a delayed one that at which it became due. They are needed because at a
 /// start the machines are loaded in the order in which they began.
-pub(crate) fn decided_at(
-    partition: &mut Partition<Transaction>,
-) -> Result<HashMap<(Arc<str>, Index), Position>, LogError> {
-    entered_in(partition, Blocks::ALL)
-}
 
-/// As [`decided_at`], for some blocks.
 pub(crate) fn entered_in(
     partition: &mut Partition<Transaction>,
     blocks: Blocks,

@@ -22,12 +22,11 @@ use handfast_runtime::{Addressed, NotTaken};
 use handfast_wire::Decide;
 use serde::{Deserialize, Serialize};
 
+use super::Execution;
 use crate::{
     coordinator::{
-        Coordinator, Inner,
         model::{growing::Growing, requests::Rejected},
         resources::resource::{ProtocolSupport, Resource},
-        role::holders::call_holders,
     },
     members::Call,
     peers::{Incoming, Outbox, Strangers},
@@ -54,11 +53,11 @@ impl Call for PeerMessages {
     type Answer = usize;
 }
 
-impl Coordinator {
+impl Execution {
     pub(crate) async fn peer_messages(&self, passed: PeerMessages) -> Result<usize, Problem> {
-        self.inner.ownership.check_for_open_work().await?;
-        self.inner.check_holds(passed.messages.iter().map(|message| &*message.protocol.gid))?;
-        Ok(self.inner.take_messages(passed.messages).map_err(Rejected::from)?)
+        self.role.ownership().check_for_open_work().await?;
+        self.role.check_holds(passed.messages.iter().map(|message| &*message.protocol.gid))?;
+        Ok(self.take_messages(passed.messages).map_err(Rejected::from)?)
     }
 }
 
@@ -243,11 +242,11 @@ fn unsupported(branch: Option<&String>, why: String) -> Rejected {
     Rejected::DecideUnsupported { branch: branch.cloned(), why }
 }
 
-impl Inner {
+impl Execution {
     fn hear(&self, message: Message) {
         let stream = message.protocol.gid.as_str().into();
         let input = Input::Received { message };
-        self.driver.send_internal(Addressed { stream, input, fresh: false });
+        self.runs.driver().send_internal(Addressed { stream, input, fresh: false });
     }
 
     /// Queues a message; one to this node does not leave the process.
@@ -255,18 +254,20 @@ impl Inner {
         let message = match message.content {
             // This ballot may have been used in the lost part of the log. So the node leads no
             // more: it counts all acceptors as retired, and asks the members how the run ended.
-            Content::Claim { ballot, acceptor } if self.loss.is_before(message.protocol.run) => {
+            Content::Claim { ballot, acceptor }
+                if self.runs.loss().is_before(message.protocol.run) =>
+            {
                 let content = Content::Retired { ballot, acceptor };
                 return self.hear(Message { content, ..message });
             }
             _ => message,
         };
         match &to {
-            Peer::Coordinator if message.protocol.cluster == self.cluster => {
+            Peer::Coordinator if message.protocol.cluster == *self.runs.cluster() => {
                 self.hear(message);
             }
             // Another node may be at work. The message is lost, which the protocols allow.
-            Peer::Shard(name) if self.ownership.why_kept_off(name).is_some() => {}
+            Peer::Shard(name) if self.role.ownership().why_kept_off(name).is_some() => {}
             Peer::Shard(name) => match self.protocols.shards.get(name) {
                 Some(shard) => shard.outbox.put(message),
                 None => self.protocols.strangers.dropped(format!("no resource is called `{name}`")),
@@ -281,34 +282,36 @@ impl Inner {
     /// the shards send them again.
     pub(crate) async fn receive(&self, messages: &Incoming) -> Result<usize, NotTaken> {
         let messages = messages.understood(&self.protocols.strangers);
-        let Some(members) = self.members() else { return self.take_messages(messages) };
-        let call = |messages| PeerMessages { messages };
-        let passed = call_holders(members, messages, |message| &message.protocol.gid, call);
-        let answers = tokio::time::timeout(PASS_WITHIN, passed).await.unwrap_or_default();
+        let passed = self.role.call_holders(
+            (messages, |message| &message.protocol.gid),
+            |messages| PeerMessages { messages },
+            |messages| std::future::ready(self.take_messages(messages)),
+        );
+        let answers = tokio::time::timeout(PASS_WITHIN, passed).await.unwrap_or(Ok(Vec::new()))?;
         Ok(answers.into_iter().flatten().sum())
     }
 
     fn take_messages(&self, messages: Vec<Message>) -> Result<usize, NotTaken> {
-        let known = self.members().map_or(0, |members| members.spread.map().last_epoch);
+        let known = self.role.last_epoch().unwrap_or(0);
         let mut taken = 0;
         for message in messages {
             let protocol = &message.protocol;
             let is_mine = protocol.is_sound()
-                && protocol.cluster == self.cluster
-                && protocol.run.epoch <= self.runs.epoch.max(known)
+                && protocol.cluster == *self.runs.cluster()
+                && protocol.run.epoch <= self.runs.table().epoch.max(known)
                 && message.content.to(protocol) == Some(Peer::Coordinator);
             if !is_mine {
                 self.protocols.strangers.dropped("a message is not for this node".into());
                 continue;
             }
-            if self.loss.is_before(protocol.run) && message.content.is_for_acceptor() {
+            if self.runs.loss().is_before(protocol.run) && message.content.is_for_acceptor() {
                 let why = "the promises of this acceptor are in the lost part of its log";
                 self.protocols.strangers.dropped(why.into());
                 continue;
             }
             let stream = protocol.gid.as_str().into();
             let input = Input::Received { message };
-            match self.driver.try_send_peers(Addressed { stream, input, fresh: false }) {
+            match self.runs.driver().try_send_peers(Addressed { stream, input, fresh: false }) {
                 Ok(()) => taken += 1,
                 Err(NotTaken::Full) => break,
                 Err(NotTaken::Stopped) => return Err(NotTaken::Stopped),

@@ -7,19 +7,10 @@ use handfast_core::{
 };
 use handfast_wire::{self as wire, BranchKind, BranchState};
 
-use super::ordered;
-use crate::coordinator::{Inner, model::view};
+use super::{Execution, ordered};
+use crate::coordinator::model::view;
 
-/// Adds what a transaction waits for in the queue, to the branch that has to wait.
-pub(crate) fn add_turn(view: &mut wire::Transaction, waits_for: Option<(Index, String)>) {
-    if let Some((at, others)) = waits_for
-        && let Some(branch) = view.branches.get_mut(usize::from(at))
-    {
-        branch.waits_for = Some(others);
-    }
-}
-
-impl Inner {
+impl Execution {
     /// Adds when the next attempt or deadline is due, and what the branches wait for.
     pub(crate) fn add_waits(&self, view: &mut wire::Transaction, saved: &Saved, live: &Live) {
         use BranchState::{InDoubt, Stuck, Working};
@@ -32,7 +23,7 @@ impl Inner {
             let activity = live.activity(at);
             // During a call, the timer of the previous try may still run.
             if !activity.is_called() {
-                branch.next_attempt_at_ms = self.runs.due_ms(run, Timer::Retry(run, at));
+                branch.next_attempt_at_ms = self.runs.table().due_ms(run, Timer::Retry(run, at));
             }
             // After an abort, a call that is under way must be answered or given up before its
             // undo.
@@ -41,20 +32,26 @@ impl Inner {
                 BranchKind::Step if is_doing => Some("its do, which is under way".into()),
                 BranchKind::Prepare if is_doing => Some("its try, which is under way".into()),
                 BranchKind::Prepare if branch.state == Working => self
-                    .lock_holder(&branch.resource, &self.branch_id(run, at))
+                    .isolation
+                    .lock_holder(&branch.resource, &self.runs.branch_id(run, at))
                     .map(|holder| format!("{holder}, whose lock it waits for"))
-                    .or_else(|| self.serial.waits_for(&view.gid, &branch.resource)),
+                    .or_else(|| {
+                        self.isolation.database_locks().waits_for(&view.gid, &branch.resource)
+                    }),
                 _ => known.and_then(|known| self.waits_in_lane(&view.gid, known, at)),
             };
         }
         if live.voting.is_some() {
-            add_turn(view, self.admission.queued(&view.gid).and_then(|queued| queued.waits_for));
+            view::add_turn(
+                view,
+                self.isolation.admission().queued(&view.gid).and_then(|queued| queued.waits_for),
+            );
         }
-        let deadline = self.runs.due_ms(run, Timer::Deadline(run));
+        let deadline = self.runs.table().due_ms(run, Timer::Deadline(run));
         match &mut view.asking {
             Some(asking) => asking.next_attempt_at_ms = deadline,
             None if live.voting.is_some() => {
-                let votes = self.runs.due_ms(run, Timer::Votes(run));
+                let votes = self.runs.table().due_ms(run, Timer::Votes(run));
                 view.deadline_at_ms = votes.into_iter().chain(deadline).min();
             }
             None => {}
@@ -67,9 +64,8 @@ impl Inner {
         let planned = known.plan.as_ref()?.branches.get(usize::from(at))?;
         let Work::Calls(calls) = &planned.work else { return None };
         let key = ordered::key(calls).filter(|_| planned.kind == Kind::Deliver)?;
-        let ordered = &self.resources.get(&branch.resource)?.ordered;
-        let first = ordered.first_before(gid, (known.run, at), key);
-        let first = first.or_else(|| self.lanes.first_before(gid, at))?;
+        let resource = self.resources.get(&branch.resource)?;
+        let first = self.delivered_before(resource, key, gid, (known.run, at))?;
         Some(format!("{first} (order key {key:?})"))
     }
 }

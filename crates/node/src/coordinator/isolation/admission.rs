@@ -49,11 +49,14 @@ use self::{
     needs::Needs,
     tickets::{Status, Tickets},
 };
+use super::Isolation;
 use crate::coordinator::{
-    Coordinator, Inner,
-    model::requests::{Begin, Rejected},
+    model::{
+        records::first_run_id,
+        requests::{Begin, Rejected},
+        view::QueuedTransaction,
+    },
     resources::resource::Resource,
-    runs::callers::first_run_id,
 };
 
 /// The queue of a node.
@@ -76,14 +79,6 @@ pub(crate) enum QueueTurn {
 #[derive(Clone)]
 pub(crate) struct RunNeeds(Result<Needs, Refusal>);
 
-/// A transaction that waits, for its view.
-pub(crate) struct QueuedTransaction {
-    /// The name and the resource of each branch, if it has no run yet.
-    pub(crate) branches: Vec<(String, String)>,
-    /// The branch that has to wait, and for what.
-    pub(crate) waits_for: Option<(Index, String)>,
-}
-
 /// The part of a timeout that a transaction may spend in the queue. Work that begins with less
 /// than the rest would often be aborted, and only delay the others.
 pub(crate) fn patience(timeout_ms: u64) -> Duration {
@@ -96,19 +91,6 @@ fn calls_first(begin: &Begin) -> bool {
     planned.any(|planned| matches!(planned.work, Work::Calls(_)) && planned.kind != Kind::Deliver)
 }
 
-fn only_calls(begin: &Begin) -> bool {
-    works(begin).all(|(_, work)| matches!(work, Work::Calls(_)))
-}
-
-fn is_open(begin: &Begin) -> bool {
-    begin.terms.as_ref().is_some_and(|terms| terms.open)
-}
-
-/// Whether a transaction has, or may get, a branch that needs a ticket.
-pub(crate) fn may_queue(begin: &Begin) -> bool {
-    is_open(begin) || !only_calls(begin)
-}
-
 /// The resource and the work of each branch.
 fn works(begin: &Begin) -> impl Iterator<Item = (&str, &Work)> + Clone {
     begin.branches.iter().map(|one| (&*one.resource, &one.planned.work))
@@ -118,7 +100,7 @@ fn too_many(refusal: Refusal) -> Rejected {
     Rejected::TooManyBranches(refusal.message)
 }
 
-impl Coordinator {
+impl Isolation {
     /// Waits until it is the turn of a new transaction, or until its caller wants an answer. The
     /// wait is subtracted from its times.
     pub(crate) async fn wait_for_turn(
@@ -126,12 +108,13 @@ impl Coordinator {
         gid: &Arc<str>,
         begin: &mut Begin,
     ) -> Result<TicketGuard<'_>, Rejected> {
-        let admission = &self.inner.admission;
+        let admission = &self.admission;
         let no_entry = TicketGuard { admission, number: None };
         let Some(needs) = self.needs_now(begin)? else { return Ok(no_entry) };
         let since = Instant::now();
         let deadline_ms = begin.terms.as_ref().and_then(|terms| terms.deadline_ms);
-        let left_ms = deadline_ms.map_or(u64::MAX, |at_ms| at_ms.saturating_sub(self.now_ms()));
+        let left_ms =
+            deadline_ms.map_or(u64::MAX, |at_ms| at_ms.saturating_sub(self.runs.now_ms()));
         let deadline = since + patience(begin.timeout_ms.min(left_ms));
         let answer_at = since + Duration::from_millis(begin.wait_ms);
         let (entry, turn) = admission.enter(gid, needs, deadline, begin);
@@ -157,7 +140,7 @@ impl Coordinator {
         }
         begin.wait_ms = begin.wait_ms.saturating_sub(waited_ms);
         match waited {
-            _ if self.inner.is_stopping() => Err(Rejected::Stopping),
+            _ if self.role.is_stopping() => Err(Rejected::Stopping),
             Ok(true) => Ok(entry.step_aside_if(has_steps)),
             // It waited with the ticket of an equal request, whose caller has left.
             Ok(false) => Box::pin(self.wait_for_turn(gid, begin)).await,
@@ -174,7 +157,7 @@ impl Coordinator {
         is_new: bool,
         wait: impl Future<Output = Result<bool, Refusal>>,
     ) -> Result<Option<Result<bool, Refusal>>, Rejected> {
-        let is_known = async { Ok::<_, Rejected>(!is_new && self.look(gid).await?.is_some()) };
+        let is_known = async { Ok::<_, Rejected>(!is_new && self.runs.look(gid).await?.is_some()) };
         let (mut is_known, mut wait) = (pin!(is_known), pin!(wait));
         tokio::select! {
             biased;
@@ -188,18 +171,20 @@ impl Coordinator {
 
     /// What a new transaction must wait for before it begins; `None` if nothing.
     fn needs_now(&self, begin: &Begin) -> Result<Option<Needs>, Rejected> {
-        if only_calls(begin) {
+        if begin.only_calls() {
             return Ok(None);
         }
-        let enters_later = is_open(begin) || self.inner.needs_locks(begin);
+        let enters_later = begin.is_open() || self.needs_locks(begin);
         if !enters_later && !calls_first(begin) {
             return Ok(Some(self.needs(begin)?).filter(|needs| !needs.is_empty()));
         }
         // It prepares later. Its rows matter now only if others wait for them, and finding them
         // takes time.
-        let admission = &self.inner.admission;
+        let admission = &self.admission;
         if enters_later || !admission.lock().scheduler.has_row_lines() {
-            return needs::connections(&self.inner, works(begin)).map(|_| None).map_err(too_many);
+            return needs::connections(&self.resources, works(begin))
+                .map(|_| None)
+                .map_err(too_many);
         }
         let Needs { rows, .. } = self.needs(begin)?;
         let tickets = admission.lock();
@@ -211,33 +196,29 @@ impl Coordinator {
     fn needs(&self, begin: &Begin) -> Result<Needs, Rejected> {
         let input = begin.terms.as_ref().map_or("", |terms| &terms.input);
         let mut needs =
-            Needs::of(&self.inner, works(begin), (input, &[]), begin.hold).map_err(too_many)?;
-        if self.inner.commits_in_one_phase(&begin.branches) && !begin.hold {
+            Needs::of(&self.resources, works(begin), (input, &[]), begin.hold).map_err(too_many)?;
+        if self.resources.commits_in_one_phase(&begin.branches) && !begin.hold {
             needs.connections.iter_mut().for_each(|connection| connection.is_kept = true);
         }
         Ok(needs)
     }
 
-    /// Sets how many requests the API serves at once. An eighth of them never waits in the queue.
-    /// Without this, as many wait as the program has asked for.
-    pub fn limit_queue(&self, requests: usize) {
-        self.inner.admission.lock().places = Some(requests - requests / 8);
+    pub(crate) fn limit_queue(&self, requests: usize) {
+        self.admission.lock().places = Some(requests - requests / 8);
     }
 
-    /// Adds the metrics of the queue.
-    pub fn register(&self, registry: &mut Registry) {
-        let tickets = self.inner.admission.lock();
+    /// Adds the metrics of the queue, and of the locks of databases.
+    pub(crate) fn register(&self, registry: &mut Registry) {
+        let tickets = self.admission.lock();
         tickets.metrics.register(tickets.scheduler.counts(), registry);
         drop(tickets);
-        self.inner.serial.register(registry);
+        self.serial.register(registry);
     }
-}
 
-impl Inner {
     /// Looks for hot rows if half of the connections of a resource wait for locks.
     pub(crate) fn learn_hot_rows(&self, resource: &Resource, waits: &[Wait]) {
         let ours = |party: &Party| match party {
-            Party::Branch(id) if id.cluster == self.cluster => {
+            Party::Branch(id) if id.cluster == *self.runs.cluster() => {
                 Some((first_run_id(id.run), id.index))
             }
             _ => None,
@@ -271,7 +252,7 @@ impl Inner {
         let plan = voting.plan.as_ref()?;
         if voting.works().any(|(_, work)| work.is_session()) {
             let own = voting.works().filter(|(_, work)| !work.is_session());
-            return needs::connections(self, own).err().map(QueueTurn::Never);
+            return needs::connections(&self.resources, own).err().map(QueueTurn::Never);
         }
         let RunNeeds(needs) = self.wanted(voting);
         let (mut tickets, now) = (self.admission.lock(), Instant::now());
@@ -293,7 +274,7 @@ impl Inner {
         let terms = voting.plan.as_ref().map(|plan| &plan.terms);
         let (input, hold) = terms.map_or(("", voting.hold), |terms| (&*terms.input, terms.hold));
         let mut needs =
-            Needs::of(self, voting.works(), (input, &outputs.collect::<Vec<_>>()), hold);
+            Needs::of(&self.resources, voting.works(), (input, &outputs.collect::<Vec<_>>()), hold);
         let connections = needs.iter_mut().flat_map(|needs| &mut needs.connections);
         connections.for_each(|connection| connection.is_kept |= voting.one_phase);
         RunNeeds(needs)

@@ -3,7 +3,7 @@
 //! A [snapshot transaction](reading) reads them at once. A [kept](kept) cut is read by an
 //! application.
 
-mod across;
+pub(crate) mod across;
 mod kept;
 mod reading;
 
@@ -25,14 +25,17 @@ use tokio::{
     time::{Duration, Instant, sleep_until, timeout_at},
 };
 
-pub(crate) use self::{across::CutStep, reading::ReadSnapshot};
-use super::gates::{ClosedGate, HOLD_MAX};
+use super::{
+    Isolation,
+    gates::{ClosedGate, Gate, HOLD_MAX},
+};
 use crate::{
     coordinator::{
-        Coordinator, execution::branches::refusal, model::requests::Rejected, recovery::lost,
-        resources::resource::Resource, telemetry::metrics,
+        model::{replies::refusal, requests::Rejected},
+        resources::resource::Resource,
+        telemetry::metrics,
     },
-    hold::Hold,
+    members::Members,
     problem::{Problem, codes},
 };
 
@@ -44,6 +47,8 @@ const LOSS_CURE: &str = "See `handfast loss status`.";
 
 /// What a node knows of cuts.
 pub(crate) struct Cuts {
+    /// The nodes whose gates a cut closes, too.
+    shares: Option<Members>,
     kept: kept::KeptCuts,
     across: across::CutsAtShares,
     taken: Counter,
@@ -51,16 +56,24 @@ pub(crate) struct Cuts {
     held: Histogram,
 }
 
-impl Default for Cuts {
-    fn default() -> Self {
+impl Cuts {
+    pub(super) fn new(shares: Option<Members>) -> Self {
         let (across, taken, refused) = Default::default();
-        Self { kept: kept::KeptCuts::default(), across, taken, refused, held: metrics::seconds() }
+        Self {
+            shares,
+            kept: kept::KeptCuts::default(),
+            across,
+            taken,
+            refused,
+            held: metrics::seconds(),
+        }
     }
 }
 
 /// One resource of a cut.
-struct CutResource {
+pub(crate) struct CutResource {
     resource: Arc<Resource>,
+    gate: Arc<Gate>,
     /// All that will be read there.
     works: Vec<Work>,
 }
@@ -95,10 +108,10 @@ enum AttemptError {
     Failed(CutError),
 }
 
-impl Coordinator {
+impl Isolation {
     /// Adds the metrics of cuts.
     pub(crate) fn register_cuts(&self, registry: &mut Registry) {
-        let Cuts { kept, taken, refused, held, .. } = &self.inner.cuts;
+        let Cuts { kept, taken, refused, held, .. } = &self.cuts;
         registry.register("cuts_taken", "Consistent cuts that were taken", taken.clone());
         registry.register("cuts_refused", "Cuts that could not be taken", refused.clone());
         registry.register("cut_hold_seconds", "How long tries of cuts held writers", held.clone());
@@ -107,43 +120,46 @@ impl Coordinator {
 
     /// A part without work. Refuses a resource that has no snapshots.
     fn part(&self, name: &str) -> Result<CutResource, Problem> {
-        let resource = self.inner.resources.get(name);
-        let resource = resource.ok_or_else(|| Rejected::NoSuchResource(name.into()))?;
+        let resource = self.resources.find(name)?;
         if !resource.can.takes_snapshots {
             let kind = resource.participant.kind();
             let detail = format!("resource `{name}` ({kind}) has no snapshots");
             let cure = "Read only databases, shards and the event store in a snapshot.";
             return Err(Problem::new(&codes::BAD_ISOLATION, detail).cure(cure));
         }
-        Ok(CutResource { resource: Arc::clone(resource), works: Vec::new() })
+        Ok(self.without_work(resource))
+    }
+
+    fn without_work(&self, resource: &Arc<Resource>) -> CutResource {
+        let gate = Arc::clone(self.gate(resource));
+        CutResource { resource: Arc::clone(resource), gate, works: Vec::new() }
     }
 
     /// Opens the snapshots of one cut. The parts are in the order of their names, so that two cuts
     /// never wait for each other's readers.
     async fn cut(
-        &self,
+        self: &Arc<Self>,
         parts: &Arc<[CutResource]>,
         deadline: Instant,
     ) -> Result<Readers, CutError> {
         let cut = self.try_until(parts, deadline).await;
-        let Cuts { taken, refused, .. } = &self.inner.cuts;
+        let Cuts { taken, refused, .. } = &self.cuts;
         if cut.is_ok() { taken } else { refused }.inc();
         cut
     }
 
     async fn try_until(
-        &self,
+        self: &Arc<Self>,
         parts: &Arc<[CutResource]>,
         deadline: Instant,
     ) -> Result<Readers, CutError> {
-        let inner = &self.inner;
         let in_time = |_| no_snapshot("the node did not answer in time".into());
         timeout_at(deadline, self.check_log(parts)).await.map_err(in_time)??;
         let mut patience = DOUBT_WAIT;
         loop {
             let since = Instant::now();
             after_doubts(parts, deadline.min(since + patience)).await?;
-            let map = match inner.members() {
+            let map = match &self.cuts.shares {
                 Some(members) => {
                     let times = (deadline.min(since + patience), deadline);
                     Some(self.check_shares(members, parts, times).await?)
@@ -154,22 +170,25 @@ impl Coordinator {
             let readers = self.connect(parts, deadline).await?;
             let since = Instant::now();
             // In a task, so that the gates open in time even if the caller is not polled.
-            let tried = self.clone().try_once((Arc::clone(parts), map), readers, deadline);
-            let tried = inner.in_task(tried);
+            let tried = Arc::clone(self).try_once((Arc::clone(parts), map), readers, deadline);
+            let tried = self.role.in_task(tried);
             let late = match tried.await.ok_or(Rejected::Stopping)? {
                 Ok(readers) => {
                     // The commits of a successor pass no gate of this node.
-                    inner.ownership.confirm().await?;
-                    inner.ownership.check_for_open_work().await?;
+                    self.role.ownership().confirm().await?;
+                    self.role.ownership().check_for_open_work().await?;
                     return Ok(readers);
                 }
                 Err(AttemptError::Failed(failed)) => return Err(failed),
-                Err(AttemptError::Late(at)) => &parts[at].resource,
+                Err(AttemptError::Late(at)) => &parts[at],
             };
             // Writers get as much time as they have lost.
             let again = Instant::now() + since.elapsed();
             if again >= deadline {
-                let slow = format!("the snapshot at resource `{}` did not open in time", late.name);
+                let slow = format!(
+                    "the snapshot at resource `{}` did not open in time",
+                    late.resource.name
+                );
                 return Err(in_doubt(late).unwrap_or_else(|| no_snapshot(slow)).into());
             }
             if late.gate.in_doubt().is_none() {
@@ -182,7 +201,7 @@ impl Coordinator {
     async fn check_log(&self, parts: &[CutResource]) -> Result<(), Problem> {
         self.check_own_log()?;
         for CutResource { resource, .. } in parts {
-            if let Some(why) = lost::why_unclear(&self.inner, resource).await {
+            if let Some(why) = self.why_unclear(resource).await {
                 return Err(no_snapshot(why).cure(LOSS_CURE));
             }
         }
@@ -190,11 +209,11 @@ impl Coordinator {
     }
 
     fn check_own_log(&self) -> Result<(), Problem> {
-        if self.hold().is_some_and(Hold::is_on) {
+        if self.runs.loss().is_on_hold() {
             let detail = "the node is on hold, because its log may lack decisions";
             return Err(no_snapshot(detail.into()).cure(LOSS_CURE));
         }
-        if self.damaged() > 0 {
+        if self.runs.damaged() > 0 {
             let detail = "a transaction whose records are damaged may be applied in part";
             return Err(no_snapshot(detail.into()).cure("See docs/how-to/recover.md."));
         }
@@ -207,34 +226,36 @@ impl Coordinator {
         let turns = turns(parts, deadline).await?;
         for (at, (CutResource { resource, .. }, turn)) in parts.iter().zip(turns).enumerate() {
             let connect = async {
-                match resource.refuses(&self.inner).await {
+                match resource.refuses().await {
                     Some(fault) => Err(refusal("resource_down", &fault)),
                     None => resource.participant.reader(left(deadline)).await,
                 }
             };
             match by(deadline, connect).await {
                 Ok(reader) => readers.push(AdmittedReader { reader, _turn: turn }),
-                Err(refusal) => return Err(self.failed_at(at, resource, refusal)),
+                Err(refusal) => return Err(failed_at(at, &parts[at], refusal)),
             }
         }
         Ok(readers)
     }
 
     async fn try_once(
-        self,
+        self: Arc<Self>,
         (parts, map): (Arc<[CutResource]>, Option<Arc<Map>>),
         mut readers: Readers,
         deadline: Instant,
     ) -> Result<Readers, AttemptError> {
         let (all, since) = (Arc::clone(&parts), Instant::now());
-        let shares = match self.inner.members().zip(map) {
+        let shares = match self.cuts.shares.as_ref().zip(map) {
             Some((members, map)) => {
                 Some(self.close_shares(members, map, &parts).await.ok_or(AttemptError::Late(0))?)
             }
             None => None,
         };
-        let close = move |_: &mut _| all.iter().map(|part| part.resource.gate.close()).collect();
-        let closed = timeout_at(deadline, self.ask(close)).await.unwrap_or(Err(Rejected::Busy));
+        let close = move |_: &mut _| all.iter().map(|part| part.gate.close()).collect();
+        let closed = timeout_at(deadline, self.runs.ask_if_available(close))
+            .await
+            .unwrap_or(Err(Rejected::Busy));
         let closed: Vec<ClosedGate> = closed.map_err(|why| AttemptError::Failed(why.into()))?;
         let since = if shares.is_some() { since } else { Instant::now() };
         let mut opening = Vec::new();
@@ -245,7 +266,7 @@ impl Coordinator {
         }
         // The first failure drops the others, which opens their gates.
         let opened = try_join_all(opening).await;
-        self.inner.cuts.held.observe(since.elapsed().as_secs_f64());
+        self.cuts.held.observe(since.elapsed().as_secs_f64());
         opened?;
         match shares {
             Some(shares) => {
@@ -268,19 +289,30 @@ impl Coordinator {
                 return Err(AttemptError::Late(at));
             }
             let opened = reader.open(&part.works, HOLD_MAX + MARGIN).await;
-            opened.map_err(|why| AttemptError::Failed(self.failed_at(at, &part.resource, why)))?;
+            opened.map_err(|why| AttemptError::Failed(failed_at(at, part, why)))?;
             // A branch may have turned out to be lost meanwhile.
             if closed.is_clear().await { Ok(()) } else { Err(AttemptError::Late(at)) }
         };
         timeout_at(closed.until.min(deadline), open).await.unwrap_or(Err(AttemptError::Late(at)))
     }
 
-    fn failed_at(&self, at: usize, resource: &Arc<Resource>, refusal: Refusal) -> CutError {
-        if refusal.cause != Cause::Passing {
-            return CutError::At(at, refusal);
+    /// Why a resource may lack a part of a transaction that the log has lost; `None` if it does not.
+    async fn why_unclear(&self, resource: &Resource) -> Option<String> {
+        self.runs.loss().position()?;
+        let name = &resource.name;
+        let first = async {
+            let prepared = resource.participant.in_doubt().await.map_err(|fault| fault.0)?.own;
+            let lost = self.runs.unclear(prepared).await.map_err(|why| why.to_string())?;
+            Ok::<_, String>(lost.into_iter().next())
+        };
+        match first.await {
+            Ok(first) => first.map(|(id, _)| {
+                format!("the log may have lost the decision about {id} at resource `{name}`")
+            }),
+            Err(why) => {
+                Some(format!("resource `{name}` did not list its prepared branches: {why}"))
+            }
         }
-        resource.suspect(&self.inner);
-        in_doubt(resource).map_or(CutError::At(at, refusal), CutError::Refused)
     }
 }
 
@@ -316,20 +348,20 @@ async fn turns(
 /// Waits until no commit is in doubt, but not for a resource that is down.
 async fn after_doubts(parts: &[CutResource], until: Instant) -> Result<(), Problem> {
     let down = parts.iter().filter(|part| part.resource.is_down());
-    if let Some(problem) = down.filter_map(|part| in_doubt(&part.resource)).next() {
+    if let Some(problem) = down.filter_map(in_doubt).next() {
         return Err(problem);
     }
-    for CutResource { resource, .. } in parts {
-        if timeout_at(until, resource.gate.after_doubts()).await.is_err() {
-            in_doubt(resource).map_or(Ok(()), Err)?;
+    for part in parts {
+        if timeout_at(until, part.gate.after_doubts()).await.is_err() {
+            in_doubt(part).map_or(Ok(()), Err)?;
         }
     }
     Ok(())
 }
 
 /// The refusal of a cut, if a commit is in doubt at this resource.
-fn in_doubt(resource: &Resource) -> Option<Problem> {
-    let (name, gate) = (&resource.name, &resource.gate);
+fn in_doubt(CutResource { resource, gate, .. }: &CutResource) -> Option<Problem> {
+    let name = &resource.name;
     let (gid, down) = match resource.is_down() {
         true => (gate.oldest()?, ", which is down"),
         false => (gate.in_doubt()?, ""),
@@ -354,4 +386,12 @@ async fn by<T>(
 ) -> Result<T, Refusal> {
     let late = |_| Err(refusal("timeout", "no answer came in time"));
     timeout_at(deadline + MARGIN, call).await.unwrap_or_else(late)
+}
+
+fn failed_at(at: usize, part: &CutResource, refusal: Refusal) -> CutError {
+    if refusal.cause != Cause::Passing {
+        return CutError::At(at, refusal);
+    }
+    part.resource.suspect();
+    in_doubt(part).map_or(CutError::At(at, refusal), CutError::Refused)
 }

@@ -13,7 +13,7 @@
 //! The answers need not be from the same moment: a wait for a transaction lasts until that
 //! transaction ends, and a transaction that waits itself has not ended.
 
-mod shares;
+pub(crate) mod shares;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,8 +30,11 @@ use handfast_participants::{Party, Pending, Prepared, Wait};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::shares::{GiveWay, ReportWaits};
-use crate::coordinator::{Inner, execution::branches::refusal, resources::resource::Resource};
+use super::Isolation;
+use crate::{
+    coordinator::{model::replies::refusal, resources::resource::Resource},
+    members::Members,
+};
 
 /// A prepare that takes longer than this may wait for a lock.
 const SLOW: Duration = Duration::from_millis(20);
@@ -51,8 +54,9 @@ const QUIET_PAUSE: Duration = Duration::from_millis(200);
 const CROWD: usize = 6;
 
 /// What is known of the waits at all resources.
-#[derive(Default)]
 pub(crate) struct Deadlocks {
+    /// The nodes whose transactions can be in a cycle with this node's.
+    other_nodes: Option<Members>,
     /// The resources that have slow prepares, or sessions.
     watched: Mutex<BTreeMap<String, WatchedResource>>,
     outbox: shares::Outbox,
@@ -76,11 +80,11 @@ type Count = fn(&mut WatchedResource) -> &mut usize;
 /// Counts a slow prepare or a session until it is dropped.
 struct WatchGuard<'a> {
     count: Count,
-    inner: &'a Inner,
+    isolation: &'a Isolation,
     resource: &'a str,
 }
 
-impl Inner {
+impl Isolation {
     /// Awaits a prepare, and starts a search for deadlocks if it is slow.
     pub(crate) async fn watch(
         self: &Arc<Self>,
@@ -104,10 +108,10 @@ impl Inner {
     fn slow<'a>(self: &'a Arc<Self>, resource: &'a Arc<Resource>, count: Count) -> WatchGuard<'a> {
         let mut all = self.deadlocks.lock();
         if !all.contains_key(&resource.name) {
-            self.tasks.spawn(ask(Arc::clone(self), Arc::clone(resource)));
+            self.role.tasks().spawn(ask(Arc::clone(self), Arc::clone(resource)));
         }
         *count(all.entry(resource.name.clone()).or_default()) += 1;
-        WatchGuard { count, inner: self, resource: &resource.name }
+        WatchGuard { count, isolation: self, resource: &resource.name }
     }
 
     /// Whether the branches of a new transaction prepare one after the other.
@@ -118,9 +122,9 @@ impl Inner {
 
     /// Notes that a transaction collided with others and continues as another run.
     pub(crate) fn again(&self, (run, next): (RunId, RunId), voting: Option<&Voting>) {
-        self.runs.again(run, next);
+        self.runs.table().again(run, next);
         self.admission.again(next);
-        self.metrics.again();
+        self.telemetry.metrics().again();
         let branches = voting.into_iter().flat_map(|voting| &voting.branches);
         let at = branches.filter_map(|voter| self.resources.get(&voter.resource));
         at.for_each(|resource| resource.collided());
@@ -132,7 +136,11 @@ impl Inner {
         let holder = self.deadlocks.lock().get(resource)?.waits[0].iter().find(is_its)?.clone();
         Some(match holder.holder {
             Party::Branch(other) => {
-                let gid = self.runs.gid(other.run).filter(|_| other.cluster == self.cluster);
+                let gid = self
+                    .runs
+                    .table()
+                    .gid(other.run)
+                    .filter(|_| other.cluster == *self.runs.cluster());
                 gid.map_or_else(|| format!("branch `{other}`"), |gid| format!("`{gid}`"))
             }
             Party::Session(number) => format!("session {number} of the database"),
@@ -155,21 +163,23 @@ impl Inner {
             });
             (waits.collect::<Vec<_>>(), own)
         };
-        for (waiter, holder) in own.into_iter().filter(|(waiter, _)| waiter.cluster == self.cluster)
+        for (waiter, holder) in
+            own.into_iter().filter(|(waiter, _)| waiter.cluster == *self.runs.cluster())
         {
             self.end_own(waiter.run, waiter.index, holder).await;
         }
         let began = |node: &Node| {
-            let run = node.run_of(&self.cluster)?;
-            Some((!self.sessions.has(run), self.runs.since(run)?))
+            let run = node.run_of(self.runs.cluster())?;
+            Some((!self.sessions.has(run), self.runs.table().since(run)?))
         };
-        let mut reported = self.members().is_some().then(|| waits.clone());
+        let mut reported = self.deadlocks.other_nodes.is_some().then(|| waits.clone());
         // A run that is not open any more waits for nothing. One of another share is not open here.
-        let is_gone = |node: &Node| node.run_of(&self.cluster).is_some() && began(node).is_none();
+        let is_gone =
+            |node: &Node| node.run_of(self.runs.cluster()).is_some() && began(node).is_none();
         let waits = waits.into_iter().filter(|edge| !is_gone(&edge.from) && !is_gone(&edge.to));
         let waits: Vec<_> = waits.collect();
         if cycle(&waits).is_some() {
-            let run_of = |edge: &Edge| edge.from.run_of(&self.cluster);
+            let run_of = |edge: &Edge| edge.from.run_of(self.runs.cluster());
             let waiting = waits.iter().filter_map(|edge| Some((run_of(edge)?, edge.branch)));
             let mut waiting: BTreeMap<RunId, Index> = waiting.collect();
             let victims = victims(waits, began);
@@ -197,9 +207,9 @@ impl Inner {
 
     /// Those of these runs whose branches prepare side by side, and that can run again in order.
     async fn unordered(&self, runs: BTreeMap<RunId, Index>) -> Vec<(RunId, Index)> {
-        let named = runs.into_iter().filter_map(|run| Some((self.runs.gid(run.0)?, run)));
+        let named = runs.into_iter().filter_map(|run| Some((self.runs.table().gid(run.0)?, run)));
         let named: Vec<_> = named.collect();
-        let unordered = self.ask(move |partition| {
+        let unordered = self.runs.ask(move |partition| {
             let is_unordered = |gid: &str| {
                 let voting = partition.machine(gid).and_then(|(_, live)| live.voting.as_ref());
                 voting.is_some_and(|it| {
@@ -214,8 +224,8 @@ impl Inner {
     /// Ends a run in which one branch waits for a lock of another. The lock is kept until both have
     /// voted, so waiting cannot help.
     async fn end_own(&self, run: RunId, waiter: Index, holder: Index) {
-        let Some(gid) = self.runs.gid(run) else { return };
-        let names = self.ask(move |partition| {
+        let Some(gid) = self.runs.table().gid(run) else { return };
+        let names = self.runs.ask(move |partition| {
             let voting = partition.machine(&gid)?.1.voting.as_ref()?;
             let name = |at: Index| Some(voting.branches.get(usize::from(at))?.name.clone());
             Some((name(waiter)?, name(holder)?))
@@ -230,15 +240,15 @@ impl Inner {
     }
 
     fn lose(&self, run: RunId, branch: Index, why: Refusal) {
-        let Some(gid) = self.runs.gid(run) else { return };
+        let Some(gid) = self.runs.table().gid(run) else { return };
         tracing::debug!(gid = &*gid, branch, code = why.code, "a branch gives way");
         // If it has voted meanwhile, this changes nothing.
-        self.send(&gid, Input::Voted { run, branch, vote: Vote::Lost(why), tried: None });
+        self.runs.send(&gid, Input::Voted { run, branch, vote: Vote::Lost(why), tried: None });
     }
 }
 
 /// Asks a resource for its waits as long as it has slow prepares, or sessions.
-async fn ask(inner: Arc<Inner>, resource: Arc<Resource>) {
+async fn ask(isolation: Arc<Isolation>, resource: Arc<Resource>) {
     loop {
         let asked = Instant::now();
         let answer = resource.participant.waits().await;
@@ -254,9 +264,9 @@ async fn ask(inner: Arc<Inner>, resource: Arc<Resource>) {
         if resource.is_orderly() && answer.iter().flatten().any(is_between_branches) {
             resource.collided();
         }
-        inner.learn_hot_rows(&resource, answer.as_deref().unwrap_or_default());
+        isolation.learn_hot_rows(&resource, answer.as_deref().unwrap_or_default());
         {
-            let mut all = inner.deadlocks.lock();
+            let mut all = isolation.deadlocks.lock();
             let Some(watched) = all.get_mut(&resource.name) else { return };
             if watched.slow + watched.sessions == 0 {
                 all.remove(&resource.name);
@@ -268,24 +278,29 @@ async fn ask(inner: Arc<Inner>, resource: Arc<Resource>) {
                 pause = pause.max(QUIET_PAUSE);
             }
         }
-        inner.break_cycles().await;
+        isolation.break_cycles().await;
         tokio::time::sleep(pause).await;
     }
-    if inner.members().is_some() {
+    if isolation.deadlocks.other_nodes.is_some() {
         // The owner must hear that the waits at this resource are over.
-        inner.break_cycles().await;
+        isolation.break_cycles().await;
     }
 }
 
 impl Drop for WatchGuard<'_> {
     fn drop(&mut self) {
-        if let Some(watched) = self.inner.deadlocks.lock().get_mut(self.resource) {
+        if let Some(watched) = self.isolation.deadlocks.lock().get_mut(self.resource) {
             *(self.count)(watched) -= 1;
         }
     }
 }
 
 impl Deadlocks {
+    pub(super) fn new(other_nodes: Option<Members>) -> Self {
+        let (watched, outbox, reports) = Default::default();
+        Self { other_nodes, watched, outbox, reports }
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, WatchedResource>> {
         self.watched.lock()
     }

@@ -26,8 +26,9 @@ use tokio::{
     time::{Duration, Instant},
 };
 
+use super::Isolation;
 use crate::{
-    coordinator::{Inner, recovery::orphans::gid_of, resources::resource::Resource},
+    coordinator::resources::{ResourceTable, resource::Resource},
     host::Partition,
 };
 
@@ -192,22 +193,25 @@ impl UnappliedCommits {
     }
 }
 
-/// Gives resources that are one database the same gate: a snapshot of one shows the other's work.
-pub(crate) fn share(resource: &mut Resource, others: &BTreeMap<String, Arc<Resource>>) {
-    let Some(database) = resource.participant.database() else { return };
-    let same = others.values().find(|other| other.participant.database() == Some(database));
-    if let Some(same) = same {
-        resource.gate = Arc::clone(&same.gate);
+/// Gives new resources their gates. Those that are one database get the same: a snapshot of one
+/// shows the other's work.
+pub(super) fn add(gates: &mut BTreeMap<String, Arc<Gate>>, all: &ResourceTable) {
+    for resource in all.values() {
+        let database = resource.participant.database();
+        let is_same =
+            |name: &str| database.is_some() && all[name].participant.database() == database;
+        let same = gates.iter().find(|(name, _)| is_same(name)).map(|(_, gate)| Arc::clone(gate));
+        gates.entry(resource.name.clone()).or_insert_with(|| same.unwrap_or_default());
     }
 }
 
 /// Follows the machines of a partition, from its first turn on.
-pub(crate) fn watch(inner: &Arc<Inner>, partition: &mut Partition<Transaction>) {
-    let inner = Arc::clone(inner);
-    partition.on_change(Arc::new(move |gid, saved, live, _| inner.follow(gid, saved, live)));
+pub(crate) fn watch(isolation: &Arc<Isolation>, partition: &mut Partition<Transaction>) {
+    let isolation = Arc::clone(isolation);
+    partition.on_change(Arc::new(move |gid, saved, live, _| isolation.follow(gid, saved, live)));
 }
 
-impl Inner {
+impl Isolation {
     /// Registers the commits of a turn. Returns those that must wait.
     ///
     /// Shards that decide among themselves may commit as soon as all have prepared. So all branches
@@ -220,7 +224,7 @@ impl Inner {
         let mut held = BTreeMap::new();
         let mut enter = |gid: &Arc<str>, key: Key, resource: &str| {
             let resource = self.resources.get(resource)?;
-            if let Some(waits) = resource.gate.enter(key, gid) {
+            if let Some(waits) = self.gate(resource).enter(key, gid) {
                 held.insert(key, waits);
             }
             Some(resource)
@@ -235,7 +239,7 @@ impl Inner {
                     let Some(voting) = voting.filter(|voting| voting.run == *run) else { continue };
                     for (at, voter) in (0..).zip(&voting.branches) {
                         if let Some(resource) = enter(gid, (*run, at), &voter.resource) {
-                            self.watched.add(gid, (*run, at), resource);
+                            self.unapplied.add(gid, (*run, at), resource);
                         }
                     }
                 }
@@ -249,10 +253,10 @@ impl Inner {
     pub(crate) fn commit_answered(&self, gid: &Arc<str>, key: Key, resource: &str, ack: &Ack) {
         let Some(resource) = self.resources.get(resource) else { return };
         if matches!(ack, Ack::Finished) {
-            return resource.gate.leave(key);
+            return self.gate(resource).leave(key);
         }
-        resource.gate.change(|state| state.doubt(key));
-        self.watched.add(gid, key, resource);
+        self.gate(resource).change(|state| state.doubt(key));
+        self.unapplied.add(gid, key, resource);
     }
 
     /// Commits a branch that its database has brought back. Cuts and serializable transactions are
@@ -263,9 +267,9 @@ impl Inner {
         branch: &BranchId,
         commit: impl Future<Output = Ack>,
     ) -> Ack {
-        let gid = gid_of(self, branch.run).await.ok().flatten();
+        let gid = self.runs.gid_of(branch.run).await.ok().flatten();
         let gid = gid.unwrap_or_else(|| branch.to_string().into());
-        resource.gate.change(|state| {
+        self.gate(resource).change(|state| {
             state.enter(second_key(branch), &gid);
             state.doubt(second_key(branch));
         });
@@ -274,38 +278,43 @@ impl Inner {
         if ack == Ack::Finished {
             self.committed_again(resource, branch);
         } else {
-            let mut all = self.watched.brought_back.lock();
+            let mut all = self.unapplied.brought_back.lock();
             all.entry(resource.name.clone()).or_default().insert(branch.clone());
         }
         ack
     }
 
-    /// The branches for which [`Inner::commit_again`] has failed.
+    /// The branches for which [`Isolation::commit_again`] has failed.
     pub(crate) fn not_committed_again(&self, resource: &Resource) -> BTreeSet<BranchId> {
-        self.watched.brought_back.lock().get(&resource.name).cloned().unwrap_or_default()
+        self.unapplied.brought_back.lock().get(&resource.name).cloned().unwrap_or_default()
     }
 
     /// Notes that a branch which was brought back is not prepared any more.
     pub(crate) fn committed_again(&self, resource: &Resource, branch: &BranchId) {
-        if let Some(failed) = self.watched.brought_back.lock().get_mut(&resource.name) {
+        if let Some(failed) = self.unapplied.brought_back.lock().get_mut(&resource.name) {
             failed.remove(branch);
         }
-        resource.gate.leave(second_key(branch));
+        self.gate(resource).leave(second_key(branch));
         self.serial.unlock_for(branch, &resource.name);
+    }
+
+    /// What a step or a delivery at a resource must wait for.
+    pub(crate) fn holds_calls(&self, resource: &Resource) -> Option<HeldWrite> {
+        self.gate(resource).holds_calls()
     }
 
     /// Whether a cut holds a commit, so that its participant must not learn the decision yet.
     pub(crate) fn is_commit_held(&self, key: Key) -> bool {
-        self.resources.values().any(|resource| {
-            let state = resource.gate.state.lock();
+        self.gates.values().any(|gate| {
+            let state = gate.state.lock();
             state.ticket(key).is_some_and(|ticket| !state.may_pass(ticket))
         })
     }
 
     /// Takes out the commits of a transaction that has moved. Its next holder enters them.
     pub(crate) fn leave_gates(&self, gid: &str) {
-        for (key, resource) in self.watched.take(gid, |_| true) {
-            resource.gate.leave(key);
+        for (key, resource) in self.unapplied.take(gid, |_| true) {
+            self.gate(&resource).leave(key);
         }
     }
 
@@ -315,15 +324,15 @@ impl Inner {
         if let Some(known) = known.filter(|known| !known.finished) {
             self.enter_untold(gid, known, live);
         }
-        if !self.watched.has_entries.load(Ordering::Acquire) {
+        if !self.unapplied.has_entries.load(Ordering::Acquire) {
             return;
         }
         let has_ended = |(run, at): Key| match known.filter(|known| known.run == run) {
             Some(known) => !is_owed(known, live, at),
             None => live.voting.as_ref().is_none_or(|voting| voting.run != run),
         };
-        for (key, resource) in self.watched.take(gid, has_ended) {
-            resource.gate.leave(key);
+        for (key, resource) in self.unapplied.take(gid, has_ended) {
+            self.gate(&resource).leave(key);
         }
     }
 
@@ -336,11 +345,11 @@ impl Inner {
             && let Some(resource) = self.resources.get(&known.branches[usize::from(at)].resource)
         {
             let key = (known.run, at);
-            resource.gate.change(|state| {
+            self.gate(resource).change(|state| {
                 state.enter(key, gid);
                 state.doubt(key);
             });
-            self.watched.add(gid, key, resource);
+            self.unapplied.add(gid, key, resource);
         }
     }
 
@@ -354,13 +363,13 @@ impl Inner {
             }
             let Some(resource) = self.resources.get(&branch.resource) else { continue };
             let key = (known.run, at);
-            resource.gate.change(|state| {
+            self.gate(resource).change(|state| {
                 if is_mixed || state.ticket(key).is_none() {
                     state.enter(key, gid);
                     state.doubt(key);
                 }
             });
-            self.watched.add(gid, key, resource);
+            self.unapplied.add(gid, key, resource);
         }
     }
 }

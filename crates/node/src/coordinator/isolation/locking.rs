@@ -3,128 +3,182 @@
 mod sweep;
 mod table;
 
-use std::{cell::LazyCell, collections::HashSet, sync::Arc};
+use std::{
+    cell::LazyCell,
+    collections::HashSet,
+    sync::{Arc, atomic::Ordering},
+};
 
-use handfast_core::{id::RunId, share::block, transaction::Transaction};
-use handfast_runtime::Addressed;
+use handfast_core::{
+    id::RunId,
+    share::{Blocks, block},
+};
 use handfast_wire as wire;
 use tokio::time::timeout;
 
-pub(crate) use self::table::OwnersLocks;
+use self::table::{OwnersLocks, PendingLocks};
+use super::Isolation;
 use crate::{
     coordinator::{
-        Coordinator, Inner,
-        model::requests::{Rejected, WantedLocks},
-        runs::loss::Loss,
+        model::requests::{Begin, Rejected},
+        role::Role,
+        runs::{Runs, loss::Loss},
     },
     locks::{self, Asker, ListLocks, Locks},
-    members::To,
+    members::{Members, To},
+    problem::Problem,
 };
+
+/// Where the locks are that transactions name.
+pub(crate) enum NamedLocks {
+    Here(Locks),
+    AtOwner(Arc<LocksAtOwner>),
+}
 
 /// The locks of a transaction that has not begun. Dropped, they are released.
 pub(crate) enum TakenLocks {
     Here(locks::Taken),
-    AtOwner(table::PendingLocks),
+    AtOwner(PendingLocks),
 }
 
-impl Coordinator {
+impl TakenLocks {
+    /// Runs `submit`, which gives the run to its machine. It then holds the locks until it has ended.
+    pub(crate) fn begin(
+        self,
+        run: RunId,
+        submit: impl FnOnce() -> Result<(), Rejected>,
+    ) -> Result<(), Rejected> {
+        match self {
+            Self::Here(taken) => {
+                // Before the machine has the input, because it may end at once.
+                taken.keep();
+                submit().map(|()| taken.begun())
+            }
+            Self::AtOwner(pending) => pending.begin(run, submit),
+        }
+    }
+}
+
+impl Isolation {
     /// Takes the locks of a transaction that has not begun yet. `None` if there is nothing to take:
     /// it wants none, or has begun already.
-    pub(crate) async fn take_locks(
-        &self,
-        gid: &str,
-        is_new: bool,
-        wanted: &WantedLocks,
-    ) -> Result<Option<TakenLocks>, Rejected> {
-        if wanted.names.is_empty() || !is_new && self.look(gid).await?.is_some() {
+    pub(crate) async fn take_locks(&self, begin: &Begin) -> Result<Option<TakenLocks>, Rejected> {
+        let Begin { gid, locks: wanted, .. } = begin;
+        if wanted.names.is_empty() || self.runs.is_repeated(begin).await? {
             return Ok(None);
         }
-        let taken = match (&self.inner.locks, self.inner.members()) {
-            (Some(locks), None) => {
-                let asker = Asker { epoch: self.inner.runs.epoch, number: 0 };
+        let taken = match &self.locks {
+            NamedLocks::Here(locks) => {
+                let asker = Asker { epoch: self.runs.table().epoch, number: 0 };
                 let taken = locks.take(gid, asker, &wanted.names, wanted.wait).await;
                 taken.map(TakenLocks::Here).map_err(Rejected::from)
             }
-            (None, Some(members)) => {
-                // Boxed, because every request holds this future, and few come here.
-                Box::pin(self.inner.take_at_owner(members, gid, wanted))
-                    .await
-                    .map(TakenLocks::AtOwner)
+            // Boxed, because every request holds this future, and few come here.
+            NamedLocks::AtOwner(locks) => {
+                Box::pin(locks.take(gid, wanted)).await.map(TakenLocks::AtOwner)
             }
-            // The owner of a spread storage runs no transaction.
-            _ => Err(Rejected::Stopping),
         };
         // The same request may have come twice. Then the first one has, or had, the locks.
-        if !is_new && self.look(gid).await?.is_some() {
+        if self.runs.is_repeated(begin).await? {
             return Ok(None);
         }
-        self.inner.unless_handing_over(taken.map(Some))
-    }
-
-    /// For a share: from now on it looks after the locks that the owner has in its blocks.
-    pub(crate) fn begin_sweeping_locks(&self) {
-        self.inner.tasks.spawn(sweep::keep_sweeping(Arc::clone(&self.inner)));
-    }
-
-    /// Hands a new run to its machine. From then on it holds the locks until it has ended.
-    pub(crate) fn submit(
-        &self,
-        begin: Addressed<Transaction>,
-        run: RunId,
-        taken: Option<TakenLocks>,
-    ) -> Result<(), Rejected> {
-        let send = || Ok(self.inner.driver.try_send(begin)?);
-        let sent = match taken {
-            None => send(),
-            Some(TakenLocks::Here(taken)) => {
-                // Before the machine has the input, because it may end at once.
-                taken.keep();
-                send().map(|()| taken.begun())
-            }
-            Some(TakenLocks::AtOwner(taking)) => taking.begin(run, send),
-        };
-        sent.inspect_err(|_| drop(self.inner.forget(run)))
+        self.role.unless_handing_over(taken.map(Some))
     }
 }
 
-impl Inner {
+impl NamedLocks {
     /// The names of the locks that a transaction holds.
-    pub(crate) fn locks_of(&self, gid: &str) -> Vec<String> {
-        self.locks.as_ref().map_or_else(|| self.owners_locks.names(gid), |it| it.held_by(gid))
+    pub(crate) fn held_by(&self, gid: &str) -> Vec<String> {
+        match self {
+            Self::Here(locks) => locks.held_by(gid),
+            Self::AtOwner(locks) => locks.table.names(gid),
+        }
     }
 
     /// Releases the locks of a transaction whose end is durable.
-    pub(crate) fn release_locks(self: &Arc<Self>, gid: &str) {
-        self.locks.as_ref().map_or_else(|| self.release_at_owner(gid), |locks| locks.ended(gid));
-    }
-
-    /// At a share, before it says that a transaction has ended: the caller may want its locks next.
-    pub(crate) async fn wait_for_release(self: &Arc<Self>, view: &mut wire::Transaction) {
-        if self.locks.is_none() && has_ended(view) {
-            if self.moves.is_unswept(&view.gid) {
-                // It has ended before this share heard of its locks, so nothing has released them.
-                let sweep = self.sweep([block(&view.gid)].into_iter().collect());
-                let _ = Box::pin(timeout(table::BRIEFLY, sweep)).await;
-            }
-            Box::pin(self.until_released(&view.gid)).await;
-            view.locks.clear();
+    pub(crate) fn release(&self, gid: &str) {
+        match self {
+            Self::Here(locks) => locks.ended(gid),
+            Self::AtOwner(locks) => locks.release(gid),
         }
     }
 
-    /// At a share: asks the owner for the locks of an open transaction that has some, or has just
-    /// moved here. An operator may have taken one away.
-    pub(crate) async fn check_locks(&self, view: &mut wire::Transaction) {
-        let Some(members) = self.members().filter(|it| it.is_share() && !has_ended(view)) else {
-            return;
-        };
-        if view.locks.is_empty() && self.owners_locks.lock().known.holds(&view.gid) {
+    /// Whether [`NamedLocks::check_hold`] has anything to check.
+    pub(crate) fn may_be_on_hold(&self) -> bool {
+        match self {
+            Self::Here(locks) => locks.hold().is_on(),
+            Self::AtOwner(locks) => !locks.table.are_granted.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Refuses to take locks while they are on hold after a loss.
+    pub(crate) async fn check_hold(&self) -> Result<(), Problem> {
+        match self {
+            Self::Here(locks) => locks.check_hold(),
+            Self::AtOwner(locks) if self.may_be_on_hold() => locks.check_hold().await,
+            Self::AtOwner(_) => Ok(()),
+        }
+    }
+
+    /// Notes transactions that were loaded with their blocks, and may have locks.
+    pub(crate) fn adopted(&self, gids: &[Arc<str>]) {
+        if let Self::AtOwner(locks) = self {
+            locks.table.lock().unswept.extend(gids.iter().cloned());
+        }
+    }
+
+    pub(super) fn dropped(&self, blocks: Blocks) {
+        if let Self::AtOwner(locks) = self {
+            locks.table.dropped(blocks);
+        }
+    }
+
+    /// To be called before a view says that a transaction has ended: the caller may want its locks
+    /// next.
+    pub(crate) async fn wait_for_release(&self, view: &mut wire::Transaction) {
+        let Self::AtOwner(locks) = self else { return };
+        if !has_ended(view) {
             return;
         }
-        let asked = members.call(To::Owner, ListLocks::Of(view.gid.as_str().into()));
+        if locks.table.lock().unswept.contains(&*view.gid) {
+            // It has ended before this share heard of its locks, so nothing has released them.
+            let sweep = locks.sweep([block(&view.gid)].into_iter().collect());
+            let _ = Box::pin(timeout(table::BRIEFLY, sweep)).await;
+        }
+        Box::pin(locks.until_released(&view.gid)).await;
+        view.locks.clear();
+    }
+
+    /// Asks the owner for the locks of an open transaction that has some, or has just moved here.
+    /// An operator may have taken one away.
+    pub(crate) async fn refresh(&self, view: &mut wire::Transaction) {
+        let Self::AtOwner(locks) = self else { return };
+        if has_ended(view) || view.locks.is_empty() && locks.table.lock().known.holds(&view.gid) {
+            return;
+        }
+        let asked = locks.members.call(To::Owner, ListLocks::Of(view.gid.as_str().into()));
         if let Ok(Ok(listed)) = timeout(table::BRIEFLY, asked).await {
             let held = listed.held.iter().flat_map(|(_, held)| held);
             view.locks = held.map(|held| (*held.lock).into()).collect();
         }
+    }
+}
+
+/// A share's way to the locks of the owner.
+pub(crate) struct LocksAtOwner {
+    role: Arc<Role>,
+    runs: Arc<Runs>,
+    members: Members,
+    table: OwnersLocks,
+}
+
+impl LocksAtOwner {
+    /// Also starts the sweeps.
+    pub(crate) fn start(runs: &Arc<Runs>, members: Members) -> Arc<Self> {
+        let (role, runs) = (Arc::clone(runs.role()), Arc::clone(runs));
+        let locks = Arc::new(Self { role, runs, members, table: OwnersLocks::default() });
+        locks.role.tasks().spawn(sweep::keep_sweeping(Arc::clone(&locks)));
+        locks
     }
 }
 

@@ -9,7 +9,7 @@
 //! shared holder counts only if it is repeated when all earlier commits are visible.
 
 mod metrics;
-mod table;
+pub(crate) mod table;
 
 use std::{sync::Arc, time::Instant};
 
@@ -18,27 +18,26 @@ use handfast_core::{
     id::RunId,
     plan::CallContext,
     resource_locks::Mode,
-    transaction::{Input, Voting},
-    vote::{Refusal, Vote},
+    transaction::Voting,
+    vote::Refusal,
     work::{Sql, Work},
 };
-use handfast_wire::{self as wire, TransactionIsolation};
 use tokio::{sync::OnceCell, time::timeout};
 
-pub(crate) use self::table::{AskLocks, KeepLocks, PollLocks};
-pub(crate) use self::table::{DatabaseLocks, connect};
 use self::table::{LockName, NotHeld};
-use super::admission::{QueueTurn, RunNeeds, patience};
+use super::{
+    Isolation,
+    admission::{QueueTurn, RunNeeds, patience},
+};
 use crate::{
-    context::Permit,
     coordinator::{
-        Coordinator, Inner,
-        execution::branches::refusal,
-        model::requests::{Begin, Present, Rejected},
+        model::{
+            replies::refusal,
+            requests::{Begin, Present, Rejected},
+        },
         resources::resource::Resource,
-        transactions::Transactions,
     },
-    problem::{Problem, codes},
+    problem::codes,
 };
 
 /// What a branch waits for before it prepares.
@@ -77,15 +76,11 @@ impl PrepareWait {
     }
 }
 
-pub(crate) fn is_serializable(begin: &Begin) -> bool {
-    begin.isolation == Some(TransactionIsolation::Serializable)
-}
-
-impl Inner {
+impl Isolation {
     /// Whether a new transaction has a branch that waits for a lock before it prepares.
     pub(crate) fn needs_locks(&self, begin: &Begin) -> bool {
         let mut sql = begin.branches.iter().filter(|one| matches!(one.planned.work, Work::Sql(_)));
-        is_serializable(begin) && sql.any(|one| self.serial.name(&one.resource).is_some())
+        begin.is_serializable() && sql.any(|one| self.serial.name(&one.resource).is_some())
     }
 
     /// What a branch must wait for before it prepares; `None` if nothing.
@@ -97,7 +92,7 @@ impl Inner {
     ) -> Option<PrepareWait> {
         let is_serializable = match context {
             Some(context) => context.plan.terms.serializable,
-            None => self.runs.is_serializable(run),
+            None => self.runs.table().is_serializable(run),
         };
         // Without `voting` the run is aborted already.
         let asking = is_serializable.then(&voting).flatten().and_then(|voting| {
@@ -169,7 +164,7 @@ impl Inner {
     /// Waits until the database of a lock shows the commits that its holders have decided by now.
     /// These wait for no lock, so this closes no cycle.
     pub(crate) async fn wait_for_commits(&self, lock: &SharedLock) -> Result<(), Refusal> {
-        self.serial.wait_for_commits(self.members(), &lock.name, lock.deadline).await
+        self.serial.wait_for_commits(&lock.name, lock.deadline).await
     }
 
     /// Takes the locks of a run.
@@ -183,7 +178,7 @@ impl Inner {
         for (name, resource, sql) in &asking.branches {
             wanted.push(async move {
                 // Its wait would be in vain, and delay those behind it at its other databases.
-                if let Some(fault) = resource.refuses(self).await {
+                if let Some(fault) = resource.refuses().await {
                     let why = format!("`{}`: {fault}", resource.name);
                     return Err(NotHeld::Refused(refusal(codes::RESOURCE_DOWN.name, &why)));
                 }
@@ -203,31 +198,29 @@ impl Inner {
         wanted: &[(LockName, Mode)],
         deadline: Instant,
     ) -> Result<(), NotHeld> {
-        match self.members() {
+        match self.serial.owner() {
             Some(members) => self.serial.hold_at_owner(members, (gid, wanted), deadline).await,
             None => self.serial.hold(gid, wanted, deadline).await,
         }
     }
-}
 
-impl Coordinator {
     /// Takes the lock for a session that is about to be added, if its transaction needs one.
-    /// Returns the transaction if it has aborted instead, to end a deadlock.
+    /// Returns why it did not get it.
     pub(crate) async fn lock_for_session(
-        &self,
+        self: &Arc<Self>,
         Present { gid, plan, .. }: &Present,
         resource: &str,
-    ) -> Result<Option<wire::Transaction>, Problem> {
+    ) -> Result<Option<Refusal>, Rejected> {
         let is_needed = plan.terms.serializable && plan.terms.open;
-        let name = self.inner.serial.name(resource).filter(|_| is_needed);
+        let name = self.serial.name(resource).filter(|_| is_needed);
         let Some(name) = name else { return Ok(None) };
-        let (inner, gid) = (Arc::clone(&self.inner), Arc::<str>::from(gid.as_str()));
+        let (isolation, gid) = (Arc::clone(self), Arc::<str>::from(gid.as_str()));
         let joining = Arc::clone(&gid);
         // On the partition's thread, so that no decision comes between the look and the entry.
-        let joined = self.ask(move |partition| {
+        let joined = self.runs.ask_if_available(move |partition| {
             let known = partition.look(&joining)?.and_then(|(saved, _)| saved.known);
             let open = known.filter(|known| known.decision.is_none() && !known.sealed);
-            open.iter().for_each(|known| inner.serial.join(&joining, known.run));
+            open.iter().for_each(|known| isolation.serial.join(&joining, known.run));
             Ok::<_, Rejected>(open.is_some())
         });
         if !joined.await?? {
@@ -236,54 +229,10 @@ impl Coordinator {
         }
         let deadline = Instant::now() + patience(plan.terms.timeout_ms);
         let wanted = [(Arc::clone(name), Mode::Exclusive)];
-        let held = self.inner.hold(&gid, &wanted, deadline);
-        let why = match self.inner.ownership.unless_stopping(held).await {
-            None => return Err(Rejected::Stopping.into()),
-            Some(Ok(()) | Err(NotHeld::Decided)) => return Ok(None),
-            Some(Err(NotHeld::Refused(why))) => why,
-        };
-        if why.code == codes::DEADLOCK.name
-            && let Some(aborted) = self.give_way(&gid, why.clone()).await?
-        {
-            return Ok(Some(aborted));
-        }
-        let code = codes::find(&why.code).unwrap_or(&codes::RESOURCE_LOCKED);
-        Err(Problem::new(code, why.message)
-            .cure("The transaction is still open: send this request again, or abort it."))
-    }
-
-    /// Aborts a transaction through one of its sessions. `None` if none is recorded yet.
-    async fn give_way(
-        &self,
-        gid: &Arc<str>,
-        why: Refusal,
-    ) -> Result<Option<wire::Transaction>, Rejected> {
-        let known = self.look(gid).await?.and_then(|(saved, _)| saved.known);
-        let session = known.and_then(|known| {
-            let mut branches = (0..).take(known.branches.len());
-            Some((known.run, branches.find(|at| known.is_session(*at))?))
-        });
-        let Some((run, branch)) = session else { return Ok(None) };
-        self.inner.send(gid, Input::Voted { run, branch, vote: Vote::Lost(why), tried: None });
-        Ok(self.known_view(gid).await.filter(|view| view.outcome == wire::Outcome::Aborted))
-    }
-}
-
-impl Transactions {
-    /// To be called before a session is added to a transaction, or it is told to commit. If that
-    /// may wait for a lock, the request gives its place to others: the holder needs one to end. The
-    /// requests of a holder keep theirs, so that those who wait for it cannot keep it out.
-    ///
-    /// # Errors
-    /// Too many requests wait already.
-    pub async fn make_room(&self, gid: &str, permit: &dyn Permit) -> Result<(), Problem> {
-        if !self.coordinator().inner.serial.is_held_by_others_only(gid) {
-            return Ok(());
-        }
-        match self.coordinator().present(gid).await {
-            Ok(present) if present.plan.terms.serializable && !present.is_decided => permit.wait(),
-            // The request itself reports what is wrong.
-            Ok(_) | Err(_) => Ok(()),
+        let held = self.hold(&gid, &wanted, deadline);
+        match self.role.ownership().unless_stopping(held).await.ok_or(Rejected::Stopping)? {
+            Ok(()) | Err(NotHeld::Decided) => Ok(None),
+            Err(NotHeld::Refused(why)) => Ok(Some(why)),
         }
     }
 }

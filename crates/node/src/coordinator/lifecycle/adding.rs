@@ -3,134 +3,83 @@
 //! A new resource first enters the coordinator's tables, where it is like one that was down at the
 //! start. Requests can name it once it was claimed and searched for orphans.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc};
 
-use handfast_participants::{Claimant, Participant, ServiceSettings, Settings, Start};
+use handfast_participants::{Claimant, Participant, Settings, Start};
 use parking_lot::Mutex;
 
-use super::claims;
+use super::{Lifecycle, claims};
 use crate::{
-    brokers::{MESSAGES_PER_CONNECTION, Publisher},
     config::{self, Config},
     coordinator::{
-        Inner,
         execution::protocols::Shard,
-        isolation::gates,
-        model::growing::GROWTHS_MAX,
-        recovery::orphans,
-        resources::{
-            pace::Pace,
-            resource::{MessageReceiver, Resource, ResourceIndex},
+        model::{
+            checks::Rules,
+            growing::{GROWTHS_MAX, Growing},
         },
-        telemetry::metrics::Metrics,
-        transactions::Transactions,
+        recovery::orphans,
+        resources::{NewResource, resource::Resource},
     },
-    ownership::Ownership,
 };
-
-pub(crate) type ResourceTable = BTreeMap<String, Arc<Resource>>;
 
 /// What later resources have in common with those of the start.
 pub(crate) struct Adding {
     pub(crate) claimant: Claimant,
     start: Start,
-    pub(crate) search_every: Duration,
     /// The participants of the resources that were added, also of those that are not in the table
     /// yet.
     added: Mutex<BTreeMap<String, Arc<dyn Participant>>>,
 }
 
-/// A resource that is in no table, and has not connected.
-pub(crate) struct NewResource {
-    pub(crate) name: String,
-    pub(crate) participant: Arc<dyn Participant>,
-    /// How many calls run at once, and how long each may take.
-    pub(crate) calls: (usize, Duration),
-    pub(crate) receiver: Option<MessageReceiver>,
-    pub(crate) service: ServiceSettings,
-}
-
 /// The resources of a configuration, checked against those of a running node. If it is dropped,
 /// nothing has happened.
 pub struct ResourceChange {
-    transactions: Transactions,
+    lifecycle: Arc<Lifecycle>,
+    rules: Arc<Growing<Rules>>,
     new: Vec<(config::Resource, NewResource, Option<Shard>)>,
     headers: Vec<(Arc<dyn Participant>, Settings)>,
 }
 
 impl Adding {
-    pub(crate) fn new(start: Start, search_every: Duration) -> Self {
-        Self { claimant: Claimant::new(), start, search_every, added: Mutex::default() }
+    pub(crate) fn new(start: Start) -> Self {
+        Self { claimant: Claimant::new(), start, added: Mutex::default() }
     }
 }
 
-impl NewResource {
-    /// `broker` is given for a broker, with its destination for replies.
-    pub(crate) fn open(
-        settings: Settings,
-        broker: Option<Option<String>>,
-        claimant: &Claimant,
-    ) -> Result<Self, String> {
-        let name = settings.name.clone();
-        let calls = (settings.connections_max, settings.statement_timeout);
-        let service = settings.service.clone();
-        let Some(replies) = broker else {
-            let calls =
-                (calls.0, if service.has_default_timeout { Duration::MAX } else { calls.1 });
-            let participant = handfast_participants::open_as(settings, claimant)?;
-            return Ok(Self { name, participant, calls, receiver: None, service });
-        };
-        let publisher = Arc::new(Publisher::open(settings, replies)?);
-        let calls = (calls.0 * MESSAGES_PER_CONNECTION, calls.1);
-        let participant = Arc::clone(&publisher) as _;
-        Ok(Self {
-            name,
-            participant,
-            calls,
-            receiver: Some(MessageReceiver::Broker(publisher)),
-            service,
-        })
-    }
-
-    /// Puts it into a table. Returns whether it replaces another one of its name.
-    pub(crate) fn enter(self, all: &mut ResourceTable, metrics: &Metrics, of: &Ownership) -> bool {
-        let Self { name, participant, calls, receiver, service } = self;
-        let mut resource = Resource::new(name.clone(), participant, calls, metrics, of.clone());
-        resource.receiver = receiver;
-        (resource.responses, resource.pace) = (service.responses, Pace::new(service.interval));
-        resource.place =
-            all.get(&name).map_or(ResourceIndex::try_from(all.len()).ok(), |old| old.place);
-        gates::share(&mut resource, all);
-        all.insert(name, Arc::new(resource)).is_some()
-    }
-}
-
-impl Transactions {
-    /// Opens the resources of `config` that the node lacks, without connecting. Of the others only
-    /// the headers count. One change must be applied or dropped before the next is made.
-    ///
-    /// # Errors
-    /// What is wrong, without secrets. Nothing has happened.
-    pub fn change_resources(&self, config: &Config) -> Result<ResourceChange, String> {
-        let inner = &self.coordinator().inner;
-        let Adding { claimant, start, added, .. } = &inner.adding;
+impl Lifecycle {
+    /// See [`Transactions::change_resources`](crate::coordinator::Transactions::change_resources).
+    pub(crate) fn change_resources(
+        self: &Arc<Self>,
+        rules: &Arc<Growing<Rules>>,
+        config: &Config,
+    ) -> Result<ResourceChange, String> {
+        let Adding { claimant, start, added, .. } = &self.adding;
         let added = added.lock().clone();
         let (mut new, mut headers) = (Vec::new(), Vec::new());
-        for (one, settings) in config.resources.iter().zip(config.resources(&inner.cluster, *start))
+        for (one, settings) in
+            config.resources.iter().zip(config.resources(self.runs.cluster(), *start))
         {
-            let listed = inner.resources.get(&one.name).map(|known| &known.participant);
+            let listed = self.resources.get(&one.name).map(|known| &known.participant);
             if let Some(participant) = listed.or(added.get(&one.name)) {
                 headers.push((Arc::clone(participant), settings));
                 continue;
             }
-            let shard = Shard::open(&settings, &inner.tasks)?;
+            let shard = Shard::open(&settings, self.role.tasks())?;
             let broker = one.is_broker().then(|| one.replies.clone());
             new.push((one.clone(), NewResource::open(settings, broker, claimant)?, shard));
         }
         if added.len() + new.len() > GROWTHS_MAX {
             return Err(format!("at most {GROWTHS_MAX} resources can be added without a restart"));
         }
-        Ok(ResourceChange { transactions: self.clone(), new, headers })
+        Ok(ResourceChange { lifecycle: Arc::clone(self), rules: Arc::clone(rules), new, headers })
+    }
+
+    /// The parts above the resources come first, so that none of them meets a resource that it lacks.
+    pub(super) fn add_to_tables(&self, new: Vec<NewResource>) {
+        self.resources.add(new, |all| {
+            self.isolation.add_resources(all);
+            self.execution.add_resources(all);
+        });
     }
 }
 
@@ -138,55 +87,54 @@ impl ResourceChange {
     /// Applies it. The future returns whether requests can name the new resources, or else the node
     /// has ended. The work goes on if it is dropped.
     pub fn apply(self) -> impl Future<Output = bool> + Send + use<> {
-        let Self { transactions, new, headers } = self;
-        let inner = Arc::clone(&transactions.coordinator().inner);
+        let Self { lifecycle, rules, new, headers } = self;
         for (participant, Settings { name, service, .. }) in headers {
             if let Err(why) = participant.set_headers(&service.headers) {
                 tracing::warn!(resource = name, why, "its new headers are not used");
             }
         }
         let added = new.iter().map(|(_, one, _)| (one.name.clone(), Arc::clone(&one.participant)));
-        inner.adding.added.lock().extend(added);
-        let ended = inner.in_task(async move { new.is_empty() || add(&transactions, new).await });
+        lifecycle.adding.added.lock().extend(added);
+        let for_task = Arc::clone(&lifecycle);
+        let ended = lifecycle
+            .role
+            .in_task(async move { new.is_empty() || add(&for_task, &rules, new).await });
         async { ended.await == Some(true) }
     }
 }
 
 async fn add(
-    transactions: &Transactions,
+    lifecycle: &Arc<Lifecycle>,
+    rules: &Arc<Growing<Rules>>,
     new: Vec<(config::Resource, NewResource, Option<Shard>)>,
 ) -> bool {
-    let inner = &transactions.coordinator().inner;
     let (configured, unlisted): (Vec<_>, Vec<_>) =
         new.into_iter().map(|(configured, one, shard)| (configured, (one, shard))).unzip();
     // The start must have claimed its own resources first.
-    inner.ownership.until_active().await;
-    let Some(resources) = list(inner, unlisted).await else { return false };
-    claims::settle(inner, &resources).await;
-    orphans::begin_searches(inner, &resources).await;
-    resources.iter().for_each(|resource| transactions.consume_replies_of(&resource.name));
-    transactions.allow(&configured);
+    lifecycle.role.ownership().until_active().await;
+    let Some(resources) = list(lifecycle, unlisted).await else { return false };
+    claims::settle(lifecycle, &resources).await;
+    orphans::begin_searches(&lifecycle.recovery, &resources).await;
+    lifecycle.consume_replies(rules, resources.iter().map(|resource| &resource.name));
+    rules.grow(|rules| rules.add_resources(&configured));
     tracing::info!(resources = ?Vec::from_iter(resources.iter().map(|one| &one.name)), "added");
     true
 }
 
 /// Enters resources into the tables between two turns, so that no effect sees only a part of that.
 async fn list(
-    inner: &Arc<Inner>,
+    lifecycle: &Arc<Lifecycle>,
     unlisted: Vec<(NewResource, Option<Shard>)>,
 ) -> Option<Vec<Arc<Resource>>> {
-    let for_job = Arc::clone(inner);
-    let listed = inner.ask(move |partition| {
-        let (inner, mut names, mut shards) = (for_job, Vec::new(), Vec::new());
-        inner.resources.grow(|all| {
-            for (one, shard) in unlisted {
-                names.push(one.name.clone());
-                shards.extend(shard.map(|shard| (one.name.clone(), Arc::new(shard))));
-                one.enter(all, &inner.metrics, &inner.ownership);
-            }
-        });
-        inner.protocols.add(shards);
-        inner.serial.add(&inner.resources);
+    let for_job = Arc::clone(lifecycle);
+    let listed = lifecycle.runs.ask(move |partition| {
+        let (lifecycle, (new, shards)): (_, (Vec<_>, Vec<_>)) =
+            (for_job, unlisted.into_iter().unzip());
+        let names: Vec<_> = new.iter().map(|one| one.name.clone()).collect();
+        lifecycle.add_to_tables(new);
+        let shards =
+            names.iter().zip(shards).filter_map(|(name, it)| Some((name.clone(), Arc::new(it?))));
+        lifecycle.execution.protocols().add(shards.collect());
         // Transactions from a start that had such a resource may still owe it their commit.
         for (gid, saved, live) in partition.machines() {
             let Some(known) = saved.known.as_ref().filter(|known| !known.finished) else {
@@ -194,11 +142,11 @@ async fn list(
             };
             for (at, _) in (0..).zip(&known.branches).filter(|(_, it)| names.contains(&it.resource))
             {
-                inner.serial.restore(partition, gid, Some(at));
-                inner.enter_late(gid, known, live, at);
+                lifecycle.isolation.database_locks().restore(partition, gid, Some(at));
+                lifecycle.isolation.enter_late(gid, known, live, at);
             }
         }
-        names.iter().map(|name| Arc::clone(&inner.resources[name])).collect()
+        names.iter().map(|name| Arc::clone(&lifecycle.resources[name])).collect()
     });
     listed.await.ok()
 }

@@ -2,7 +2,7 @@
 //!
 //! Sagas are not waited for. The successor continues them from their records.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use handfast_core::{
     plan::Kind,
@@ -10,38 +10,28 @@ use handfast_core::{
 };
 use tokio::time::{sleep, timeout};
 
-use crate::coordinator::{Inner, model::requests::Rejected};
+use super::Lifecycle;
+use crate::coordinator::model::requests::Rejected;
 
 /// Time between two looks at the open work.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 /// How long the callers of sagas may still get their outcome.
 const CALLERS_WITHIN: Duration = Duration::from_millis(200);
 
-impl Inner {
-    /// A request that has waited for its locks or its turn does not begin during a hand-over,
-    /// however the wait has ended. It can be sent to the successor.
-    pub(crate) fn unless_handing_over<T>(
-        &self,
-        waited: Result<T, Rejected>,
-    ) -> Result<T, Rejected> {
-        if self.ownership.is_handing_over() { Err(Rejected::Stopping) } else { waited }
-    }
-}
-
 /// Returns when no transaction needs this very node any more.
-pub(crate) async fn drain(inner: &Arc<Inner>) {
-    let _ = timeout(CALLERS_WITHIN, inner.callers.emptied()).await;
+pub(crate) async fn drain(lifecycle: &Lifecycle) {
+    let _ = timeout(CALLERS_WITHIN, lifecycle.runs.callers().emptied()).await;
     // Twice, because a request or an answer may be on its way to the partition.
     let mut quiet_looks = 0;
     while quiet_looks < 2 {
-        let is_needed = inner.ask(|partition| {
+        let is_needed = lifecycle.runs.ask(|partition| {
             partition.machines().any(|(_, saved, live)| ends_with_node(saved, live))
         });
         let is_needed = match is_needed.await {
             Err(Rejected::Stopping) => return,
             asked => asked.unwrap_or(true),
         };
-        let is_calling = inner.resources.values().any(|resource| resource.is_working());
+        let is_calling = lifecycle.execution.is_working();
         quiet_looks = if is_needed || is_calling { 0 } else { quiet_looks + 1 };
         sleep(LOOK_EVERY).await;
     }

@@ -5,10 +5,7 @@
 
 use std::{num::NonZeroU32, time::Duration};
 
-use handfast_core::transaction::Index;
-use handfast_runtime::now_ms;
-
-use crate::coordinator::telemetry::metrics::CallKind;
+use handfast_core::{plan::Verb, transaction::Index};
 
 /// Most attempts that are kept for one run; older ones are forgotten.
 const ATTEMPTS_MAX: usize = 32;
@@ -48,13 +45,13 @@ pub(crate) struct Attempts(Box<[Attempt]>);
 
 impl Attempts {
     /// `open` is the number of open runs.
-    pub(crate) fn asked(&mut self, branch: Index, call: CallKind, open: usize) {
+    pub(crate) fn asked(&mut self, branch: Index, call: CallKind, open: usize, at_ms: u64) {
         let most = if open > MANY { ATTEMPTS_OF_MANY } else { ATTEMPTS_MAX };
         let mut all = std::mem::take(&mut self.0).into_vec();
         all.drain(..(all.len() + 1).saturating_sub(most));
         // A vector would reserve room for four.
         all.reserve_exact(1);
-        all.push(Attempt { branch, call, at_ms: now_ms(), took: None, status: 0, answer: None });
+        all.push(Attempt { branch, call, at_ms, took: None, status: 0, answer: None });
         self.0 = all.into();
     }
 
@@ -97,6 +94,66 @@ fn shortened(text: &str) -> Box<str> {
     text[..text.floor_char_boundary(ANSWER_BYTES_MAX)].into()
 }
 
+/// A kind of call to a participant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CallKind {
+    Prepare,
+    Hold,
+    Commit,
+    Abort,
+    Do,
+    Undo,
+    Deliver,
+    Try,
+    Confirm,
+    Cancel,
+    Ask,
+    /// Only in timelines. Metrics count it as a do.
+    Poll,
+}
+
+impl CallKind {
+    /// Calls to databases and shards.
+    pub(crate) const PREPARING: [Self; 4] = [Self::Prepare, Self::Hold, Self::Commit, Self::Abort];
+    /// Calls to databases that run SQL steps.
+    pub(crate) const SQL_STEPS: [Self; 3] = [Self::Do, Self::Undo, Self::Deliver];
+    /// Calls to services.
+    pub(crate) const CALLED: [Self; 7] =
+        [Self::Do, Self::Undo, Self::Deliver, Self::Try, Self::Confirm, Self::Cancel, Self::Ask];
+
+    /// Its name in metrics, in timelines and at stop points.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Prepare => "prepare",
+            Self::Hold => "hold",
+            Self::Commit => "commit",
+            Self::Abort => "abort",
+            Self::Do => "do",
+            Self::Undo => "undo",
+            Self::Deliver => "deliver",
+            Self::Try => "try",
+            Self::Confirm => "confirm",
+            Self::Cancel => "cancel",
+            Self::Ask => "ask",
+            Self::Poll => "poll",
+        }
+    }
+}
+
+impl From<Verb> for CallKind {
+    fn from(verb: Verb) -> Self {
+        match verb {
+            Verb::Do => Self::Do,
+            Verb::Undo => Self::Undo,
+            Verb::Deliver => Self::Deliver,
+            Verb::Try => Self::Try,
+            Verb::Confirm => Self::Confirm,
+            Verb::Cancel => Self::Cancel,
+            Verb::Ask => Self::Ask,
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -105,7 +162,7 @@ mod tests {
     fn the_newest_attempts_are_remembered_with_their_answers() {
         let mut attempts = Attempts::default();
         for branch in 0..=ATTEMPTS_MAX as u8 {
-            attempts.asked(branch, CallKind::Do, 1);
+            attempts.asked(branch, CallKind::Do, 1, 0);
         }
         let long = "é".repeat(ANSWER_BYTES_MAX);
         attempts.answered(1, CallKind::Do, Duration::from_millis(7), Some(&long));
@@ -121,9 +178,9 @@ mod tests {
     fn of_many_runs_less_is_remembered() {
         let mut attempts = Attempts::default();
         for branch in 0..ATTEMPTS_MAX as u8 {
-            attempts.asked(branch, CallKind::Do, MANY);
+            attempts.asked(branch, CallKind::Do, MANY, 0);
         }
-        attempts.asked(99, CallKind::Do, MANY + 1);
+        attempts.asked(99, CallKind::Do, MANY + 1, 0);
         let branches: Vec<_> = attempts.all().iter().map(|attempt| attempt.branch).collect();
         assert_eq!(branches, [99]);
     }

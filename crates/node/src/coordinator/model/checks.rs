@@ -11,7 +11,7 @@ mod retry;
 mod rules;
 mod snapshot;
 mod sql_steps;
-mod trace;
+pub(crate) mod trace;
 
 use std::{borrow::Cow, collections::BTreeMap, time::Duration};
 
@@ -22,7 +22,8 @@ use handfast_core::{
     transaction::Branch,
     work::Work,
 };
-use handfast_wire::{self as wire, AckWhen, BeginTransaction, Decide, Wait};
+use handfast_participants::Capabilities;
+use handfast_wire::{self as wire, AckWhen, BeginTransaction, Decide, Wait, fence::Dialect};
 use sha2::{Digest, Sha256};
 
 use super::{
@@ -407,4 +408,14 @@ fn fingerprint(request: &BeginTransaction, is_planned: bool) -> String {
     let digest = Sha256::digest(canonical);
     let halves = digest.iter().flat_map(|byte| [byte >> 4, byte & 15]);
     halves.map(|half| char::from(b"0123456789abcdef"[usize::from(half)])).collect()
+}
+
+/// What the branches of a participant contain.
+pub(crate) fn speaks(can: Capabilities) -> Speaks {
+    match can {
+        Capabilities { takes_calls: true, .. } => Speaks::Service,
+        Capabilities { runs_sql: true, converts_texts: true, .. } => Speaks::Sql(Dialect::Postgres),
+        Capabilities { runs_sql: true, .. } => Speaks::Sql(Dialect::Mysql),
+        _ => Speaks::Keys,
+    }
 }

@@ -18,13 +18,8 @@ use handfast_participants::{Absent, Branch, LaterReply, ServiceCall, SqlStep};
 use handfast_saga::WAIT_MS_MAX;
 
 pub(crate) use self::responses::{other_values, with_first_response};
-use super::trace_id::traceparent;
-use crate::{
-    coordinator::execution::{calls::missing_output, publishing},
-    events::BranchWork,
-    host::Partition,
-    template,
-};
+use super::{messages, replies::missing_output, trace_id::traceparent};
+use crate::{events::BranchWork, host::Partition, template};
 
 /// The least time for which a service is asked to remember a step. It does so that long anyway.
 const KEEP_MS_MIN: u64 = 3_600_000;
@@ -125,7 +120,7 @@ impl Filling {
 
     /// Whether a delivery publishes something of this branch's output.
     pub(crate) fn is_published(&self, branch: Index) -> bool {
-        publishing::is_published(&self.plan, branch)
+        messages::is_published(&self.plan, branch)
     }
 
     /// A short text, with its templates filled in.

@@ -10,7 +10,7 @@ use std::{
 
 use parking_lot::Mutex;
 
-/// How often a table can grow.
+/// How often a table can grow, after it was filled at the start.
 pub(crate) const GROWTHS_MAX: usize = 1_000;
 
 /// Stands for its newest version. All versions are kept, so a reader takes no lock, writes no
@@ -23,7 +23,7 @@ pub(crate) struct Growing<T> {
 
 impl<T> Growing<T> {
     pub(crate) fn new(first: T) -> Self {
-        let later = (0..GROWTHS_MAX).map(|_| OnceLock::new());
+        let later = (0..=GROWTHS_MAX).map(|_| OnceLock::new());
         let versions = [OnceLock::from(Box::new(first))].into_iter().chain(later).collect();
         Self { versions, newest: AtomicUsize::new(0), writing: Mutex::new(()) }
     }
@@ -31,7 +31,7 @@ impl<T> Growing<T> {
     /// Makes the next version from a copy of the newest.
     ///
     /// # Panics
-    /// It has grown [`GROWTHS_MAX`] times already.
+    /// It has grown more than [`GROWTHS_MAX`] times already.
     pub(crate) fn grow(&self, change: impl FnOnce(&mut T))
     where
         T: Clone,

@@ -3,8 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use handfast_core::{
+    id::RequestId,
     plan::{Plan, Terms},
-    transaction::{Branch, KnownBranch},
+    transaction::{Branch, Command, Input, KnownBranch},
+    work::Work,
 };
 use handfast_log::LogError;
 use handfast_runtime::NotTaken;
@@ -186,5 +188,58 @@ impl From<Rejected> for Problem {
             }
             _ => problem,
         }
+    }
+}
+
+/// The machine's input for a command, with its reason as the log keeps it.
+pub(crate) fn command_input(request: RequestId, command: Command, reason: &str, by: &str) -> Input {
+    let signed = match reason.trim() {
+        "" => format!("no reason given (by {by})"),
+        reason => format!("{reason} (by {by})"),
+    };
+    let reason = match command {
+        Command::Retry { fresh_key: true, .. } => format!("a fresh key: {signed}"),
+        _ => signed,
+    };
+    Input::Command { request, command, reason }
+}
+
+/// Returns an error if the outcome is not what the command wants.
+pub(crate) fn check_outcome(command: &Command, outcome: wire::Outcome) -> Result<(), Rejected> {
+    match (command, outcome) {
+        (Command::Commit, wire::Outcome::Aborted) => {
+            Err(Rejected::WrongState("it is aborted".into()))
+        }
+        (Command::Abort, wire::Outcome::Committed) => {
+            Err(Rejected::WrongState("it is committed".into()))
+        }
+        _ => Ok(()),
+    }
+}
+
+impl Begin {
+    pub(crate) fn is_open(&self) -> bool {
+        self.terms.as_ref().is_some_and(|terms| terms.open)
+    }
+
+    pub(crate) fn only_calls(&self) -> bool {
+        self.branches.iter().all(|branch| matches!(branch.planned.work, Work::Calls(_)))
+    }
+
+    /// Whether it has, or may get, a branch that needs a ticket of the queue.
+    pub(crate) fn may_queue(&self) -> bool {
+        self.is_open() || !self.only_calls()
+    }
+
+    pub(crate) fn is_serializable(&self) -> bool {
+        self.isolation == Some(wire::TransactionIsolation::Serializable)
+    }
+}
+
+/// The refusal of a query, for which `WrongState` means a wrong filter.
+pub(crate) fn bad_query(rejected: Rejected) -> Problem {
+    match rejected {
+        Rejected::WrongState(why) => Problem::new(&codes::BAD_QUERY, why),
+        rejected => rejected.into(),
     }
 }

@@ -20,7 +20,6 @@ use handfast_core::{
 use handfast_wire as wire;
 
 use super::requests::Rejected;
-use crate::coordinator::{execution::waits::add_turn, isolation::admission::QueuedTransaction};
 pub(crate) use branch::add_calls;
 pub(crate) use later::later;
 pub(crate) use timeline::{add_attempts, add_timeline, dry_record};
@@ -313,5 +312,22 @@ fn value(param: Param) -> serde_json::Value {
         Param::Text(text) | Param::Output(text) => text.into(),
         Param::Bytes(bytes) => serde_json::json!({ "bytes": BASE64.encode(&bytes) }),
         Param::List(items) => items.into_iter().map(value).collect(),
+    }
+}
+
+/// A transaction that waits, for its view.
+pub(crate) struct QueuedTransaction {
+    /// The name and the resource of each branch, if it has no run yet.
+    pub(crate) branches: Vec<(String, String)>,
+    /// The branch that has to wait, and for what.
+    pub(crate) waits_for: Option<(Index, String)>,
+}
+
+/// Adds what a transaction waits for in the queue, to the branch that has to wait.
+pub(crate) fn add_turn(view: &mut wire::Transaction, waits_for: Option<(Index, String)>) {
+    if let Some((at, others)) = waits_for
+        && let Some(branch) = view.branches.get_mut(usize::from(at))
+    {
+        branch.waits_for = Some(others);
     }
 }

@@ -4,11 +4,7 @@
 //! run, or the owner once the share's epoch has ended. The end must be confirmed *before* the log
 //! is read: a share could otherwise record a commit between the read and its end.
 
-use std::{
-    collections::{BTreeSet, VecDeque},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use handfast_core::{
     id::{BranchId, RunId},
@@ -16,13 +12,14 @@ use handfast_core::{
     transaction::Known,
 };
 use handfast_participants::InDoubt;
-use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
-use super::orphans::{SOON, search};
+use super::{
+    Recovery,
+    orphans::{SOON, search},
+};
 use crate::{
-    coordinator::{Inner, resources::resource::Resource},
-    members::Members,
+    coordinator::resources::resource::Resource, members::Members, ownership::ClusterRole,
     problem::Problem,
 };
 
@@ -32,15 +29,6 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 const RECENT: usize = 16;
 /// Most time for ending sessions. The next claim must not wait longer.
 const END_WITHIN: Duration = Duration::from_secs(3);
-
-/// The epochs that are known to have ended.
-#[derive(Default)]
-pub(crate) struct Ended {
-    /// The newest confirmed map. An epoch never begins again, so what has ended there stays so.
-    confirmed: Mutex<Arc<Map>>,
-    /// The epochs that were last seen to leave the polled map.
-    recent: Mutex<VecDeque<u32>>,
-}
 
 /// The runs that one search answers for.
 pub(crate) struct SearchRange {
@@ -54,19 +42,19 @@ pub(crate) struct SearchRange {
 
 impl SearchRange {
     /// For branches that were listed before this call.
-    pub(crate) async fn of(inner: &Inner, found: &InDoubt) -> Result<Self, Problem> {
-        let Some(members) = inner.members() else {
-            return Ok(Self { last: inner.runs.last(), last_epoch: None, ended: None });
+    pub(crate) async fn of(recovery: &Recovery, found: &InDoubt) -> Result<Self, Problem> {
+        let Some(members) = recovery.role.ownership().members() else {
+            return Ok(Self { last: recovery.runs.table().last(), last_epoch: None, ended: None });
         };
-        let (polled, is_owner) = (members.spread.map(), !members.is_share());
+        let (polled, is_owner) = (members.spread.map(), recovery.is_owner());
         let epochs = found.own.iter().map(|(branch, _)| branch.run.epoch);
         let unclear = epochs.filter(|epoch| {
-            *epoch != inner.runs.epoch
+            *epoch != recovery.runs.table().epoch
                 && (*epoch > polled.last_epoch || is_owner && !lives(&polled, *epoch))
         });
-        let confirmed = inner.map_after(&unclear.collect()).await?;
+        let confirmed = recovery.role.map_after(&unclear.collect()).await?;
         Ok(Self {
-            last: inner.runs.last(),
+            last: recovery.runs.table().last(),
             last_epoch: Some(polled.last_epoch.max(confirmed.last_epoch)),
             ended: is_owner.then_some(confirmed),
         })
@@ -78,6 +66,11 @@ impl SearchRange {
             Some(last_epoch) => run.epoch > last_epoch,
             None => run > self.last,
         }
+    }
+
+    /// Whether an open transaction of the log may be another node's.
+    pub(super) fn has_other_holders(&self) -> bool {
+        self.last_epoch.is_some()
     }
 
     /// Whether this search judges the run, unless it is active.
@@ -98,37 +91,26 @@ fn has_ended(map: &Map, epoch: u32) -> bool {
     map.has_ended(RunId { epoch, number: 0 })
 }
 
-impl Inner {
-    /// A confirmed map. It is at least as new as this call, unless all these epochs have ended in
-    /// an older one.
-    pub(crate) async fn map_after(&self, epochs: &BTreeSet<u32>) -> Result<Arc<Map>, Problem> {
-        let known = Arc::clone(&self.ended.confirmed.lock());
-        if epochs.iter().all(|epoch| has_ended(&known, *epoch)) {
-            return Ok(known);
-        }
-        let map = self.ownership.confirmed_map().await?;
-        *self.ended.confirmed.lock() = Arc::clone(&map);
-        Ok(map)
-    }
-}
-
 /// Follows the map: divides the connections anew, and clears up after each share that has ended.
-pub(crate) async fn watch(inner: Arc<Inner>) {
-    let Some(members) = inner.members() else { return };
+pub(crate) async fn watch(recovery: Arc<Recovery>, members: Members) {
     let epochs = |map: &Map| BTreeSet::from_iter(map.shares.iter().map(|share| share.epoch));
     let mut before = BTreeSet::new();
-    while !inner.is_stopping() {
+    while !recovery.role.is_stopping() {
         let now = epochs(&members.spread.map());
         if now != before {
-            inner.resources.values().for_each(|resource| resource.take_part(&inner));
+            recovery.resources.values().for_each(|resource| recovery.execution.take_part(resource));
         }
         let gone: BTreeSet<_> = before.difference(&now).copied().collect();
         if !gone.is_empty() {
-            let mut recent = inner.ended.recent.lock();
+            let mut recent = recovery.ended_epochs.lock();
             gone.iter().for_each(|epoch| recent.push_front(*epoch));
             recent.truncate(RECENT);
-            for resource in inner.resources.values().filter(|one| !one.can.takes_calls) {
-                inner.tasks.spawn(clear_up(Arc::clone(&inner), Arc::clone(resource), gone.clone()));
+            for resource in recovery.resources.values().filter(|one| !one.can.takes_calls) {
+                recovery.role.tasks().spawn(clear_up(
+                    Arc::clone(&recovery),
+                    Arc::clone(resource),
+                    gone.clone(),
+                ));
             }
         }
         before = now;
@@ -137,37 +119,42 @@ pub(crate) async fn watch(inner: Arc<Inner>) {
 }
 
 /// It is repeated, because a prepare may still be on its way, and the blocks are not taken yet.
-async fn clear_up(inner: Arc<Inner>, resource: Arc<Resource>, gone: BTreeSet<u32>) {
-    let is_owner = inner.members().is_some_and(|members| !members.is_share());
+async fn clear_up(recovery: Arc<Recovery>, resource: Arc<Resource>, gone: BTreeSet<u32>) {
     for wait in [Duration::ZERO].into_iter().chain(SOON) {
         sleep(wait).await;
-        end_sessions(&inner, &resource, gone.clone()).await;
-        if is_owner && !inner.is_stopping() {
-            search(&inner, &resource).await;
+        end_sessions(&recovery, &resource, gone.clone()).await;
+        if recovery.is_owner() && !recovery.role.is_stopping() {
+            search(&recovery, &resource).await;
         }
     }
 }
 
 /// Ends the sessions that ended shares have left, so that their rows and branches are free. `gone`
 /// are epochs that have just left the map. If this fails, it is done again with the next claim.
-pub(crate) async fn end_sessions(inner: &Inner, resource: &Resource, mut gone: BTreeSet<u32>) {
-    let Some((members, sharing)) = inner.members().zip(resource.participant.sharing()) else {
+pub(crate) async fn end_sessions(
+    recovery: &Recovery,
+    resource: &Resource,
+    mut gone: BTreeSet<u32>,
+) {
+    let Some((members, sharing)) =
+        recovery.role.ownership().members().zip(resource.participant.sharing())
+    else {
         return;
     };
     if !resource.can.runs_sql || resource.down().is_some() {
         return;
     }
     let ended = timeout(END_WITHIN, async {
-        if !members.is_share() {
+        if recovery.is_owner() {
             let map = members.spread.map();
-            gone.extend(inner.ended.recent.lock().iter().copied());
+            gone.extend(recovery.ended_epochs.lock().iter().copied());
             gone.extend((1..=map.last_epoch).rev().filter(|it| !lives(&map, *it)).take(RECENT));
-            gone.remove(&inner.runs.epoch);
+            gone.remove(&recovery.runs.table().epoch);
         }
-        let map = inner.map_after(&gone).await.map_err(|why| why.line())?;
+        let map = recovery.role.map_after(&gone).await.map_err(|why| why.line())?;
         let epochs = gone.into_iter().filter(|epoch| has_ended(&map, *epoch)).collect();
         let working = sharing.at_work().await.map_err(|why| why.0)?;
-        let branches = abandoned(inner, members, working).await.map_err(|why| why.line())?;
+        let branches = abandoned(recovery, members, working).await.map_err(|why| why.line())?;
         sharing.end_sessions(epochs, branches).await.map_err(|why| why.0)
     });
     if let Ok(Err(why)) = ended.await {
@@ -178,26 +165,27 @@ pub(crate) async fn end_sessions(inner: &Inner, resource: &Resource, mut gone: B
 /// Those of the branches on which other processes work that no living share can be working on.
 /// The epoch of a run does not tell that, because a recorded run moves. Of those, its holder knows.
 async fn abandoned(
-    inner: &Inner,
+    recovery: &Recovery,
     members: &Members,
     mut working: Vec<BranchId>,
 ) -> Result<Vec<BranchId>, Problem> {
-    if members.is_share() {
-        working.retain(|branch| inner.runs.is_taken_over(branch.run));
+    if !recovery.is_owner() {
+        working.retain(|branch| recovery.runs.table().is_taken_over(branch.run));
         if !working.is_empty() {
             // Otherwise they may be those of our successor.
-            inner.ownership.confirm().await?;
-            working.retain(|branch| inner.runs.is_taken_over(branch.run));
+            recovery.role.ownership().confirm().await?;
+            working.retain(|branch| recovery.runs.table().is_taken_over(branch.run));
         }
         return Ok(working);
     }
     let polled = members.spread.map();
-    working.retain(|it| it.run.epoch != inner.runs.epoch && polled.has_ended(it.run));
+    working.retain(|it| it.run.epoch != recovery.runs.table().epoch && polled.has_ended(it.run));
     if working.is_empty() {
         return Ok(working);
     }
-    let map = inner.map_after(&working.iter().map(|branch| branch.run.epoch).collect()).await?;
-    let unrecorded = inner.read(move |reader| {
+    let map =
+        recovery.role.map_after(&working.iter().map(|branch| branch.run.epoch).collect()).await?;
+    let unrecorded = recovery.runs.read(move |reader| {
         let mut unrecorded = Vec::new();
         for branch in working.into_iter().filter(|branch| map.has_ended(branch.run)) {
             if reader.marked(&Known::mark(branch.run))?.is_none() {
@@ -207,6 +195,12 @@ async fn abandoned(
         Ok(unrecorded)
     });
     Ok(unrecorded.await?)
+}
+
+impl Recovery {
+    fn is_owner(&self) -> bool {
+        matches!(self.role.ownership().role(), ClusterRole::Owner(_))
+    }
 }
 
 #[cfg(test)]

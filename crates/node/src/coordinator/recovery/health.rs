@@ -12,14 +12,10 @@ use handfast_runtime::now_ms;
 use handfast_wire as wire;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::{lost, reconcile};
-use crate::{
-    coordinator::{
-        Coordinator, Inner,
-        model::{requests::Rejected, view},
-        resources::resource::Resource,
-    },
-    events::{EVENTS, EventStore},
+use super::{Recovery, lost};
+use crate::coordinator::{
+    model::{requests::Rejected, view},
+    resources::resource::Resource,
 };
 
 /// Most time for one check of a resource. A caller waits for it.
@@ -53,7 +49,7 @@ struct ResourceStatus {
 impl Health {
     /// Notes which branches are prepared now. Not every database reports since when; the time of
     /// the first search that found the branch is used then. Returns whether a check is due.
-    fn searched(&self, resource: &str, listed: &InDoubt) -> bool {
+    pub(crate) fn searched(&self, resource: &str, listed: &InDoubt) -> bool {
         let now_ms = now_ms();
         let mut all = self.lock();
         let found = all.entry(resource.into()).or_default();
@@ -75,7 +71,7 @@ impl Health {
     }
 
     /// True once for each time at which the marks of SQL steps are due to be pruned.
-    fn is_pruning_due(&self, resource: &str) -> bool {
+    pub(crate) fn is_pruning_due(&self, resource: &str) -> bool {
         let (now_ms, (first_ms, every_ms)) = (now_ms(), PRUNE_AFTER_MS);
         let mut all = self.lock();
         let Some(found) = all.get_mut(resource) else { return false };
@@ -96,35 +92,17 @@ impl Health {
     }
 }
 
-/// Handles the result of a search.
-pub(crate) fn searched(inner: &Arc<Inner>, resource: &Arc<Resource>, found: &InDoubt) {
-    // The event store can be replaced only between two starts.
-    let is_own = resource.participant.capabilities() == EventStore::CAPABILITIES;
-    let own = (is_own && resource.name == EVENTS).then_some("this start");
-    reconcile::after_change(inner, resource, found.server.as_deref().or(own));
-    let is_check_due = inner.health.searched(&resource.name, found);
-    if inner.members().is_some_and(|members| members.is_share()) {
-        // The owner does the rest once for all.
-        return;
-    }
-    if is_check_due {
-        let (tasks, inner, resource) = (&inner.tasks, Arc::clone(inner), Arc::clone(resource));
-        tasks.spawn(async move { drop(check(&inner, &resource).await) });
-    }
-    if resource.can.takes_sql_steps && inner.health.is_pruning_due(&resource.name) {
-        inner.tasks.spawn(steps::prune(Arc::clone(inner), Arc::clone(resource)));
-    }
-}
-
-async fn check(inner: &Inner, resource: &Resource) -> Vec<Finding> {
-    let Inner { protocols, cluster, resources, .. } = inner;
+pub(super) async fn check(recovery: &Recovery, resource: &Resource) -> Vec<Finding> {
+    let protocols = recovery.execution.protocols();
     let checked = async {
         let mut findings = resource.participant.check().await;
-        findings.extend(inner.strangers.finding(inner, resource).await);
-        findings.extend(inner.strays.finding(&resource.name));
-        findings.extend(shares::findings(inner, resource).await);
-        findings.extend(lost::finding(inner, resource).await);
-        findings.extend(protocols.check(&resource.name, cluster, resources).await);
+        findings.extend(recovery.other_clusters.finding(recovery, resource).await);
+        findings.extend(recovery.strays.finding(&resource.name));
+        findings.extend(shares::findings(recovery, resource).await);
+        findings.extend(lost::finding(recovery, resource).await);
+        findings.extend(
+            protocols.check(&resource.name, recovery.runs.cluster(), &recovery.resources).await,
+        );
         findings
     };
     let findings = tokio::time::timeout(CHECK_WITHIN, checked).await.unwrap_or_else(|_| {
@@ -135,7 +113,7 @@ async fn check(inner: &Inner, resource: &Resource) -> Vec<Finding> {
             cure: "check whether the server or the network connection to it hangs".into(),
         }]
     });
-    inner.health.checked(&resource.name, &findings);
+    recovery.health.checked(&resource.name, &findings);
     findings
 }
 
@@ -154,53 +132,59 @@ fn migrations() -> Finding {
 }
 
 /// Runs a trial branch in a database. Only a check that somebody asks for does this.
-async fn trial(inner: Arc<Inner>, resource: Arc<Resource>) -> Finding {
-    inner.ownership.why_inactive().await;
+async fn trial(recovery: Arc<Recovery>, resource: Arc<Resource>) -> Finding {
+    recovery.role.ownership().why_inactive().await;
     if resource.down().is_some() {
         // It has just answered the check, so this may be out of date.
         let _ = resource.scan().await;
     }
-    if let Some(why) = resource.refuses(&inner).await {
+    if let Some(why) = resource.refuses().await {
         return Finding::trial_failed(&why);
     }
-    let Some(run) = inner.runs.begin(&"".into(), None) else {
+    let Some(run) = recovery.runs.table().begin(&"".into(), None) else {
         return Finding::trial_failed("too many transactions are open");
     };
     // The run is neither open nor decided, so a search rolls back what a crash leaves of it.
-    inner.runs.remove(run);
-    try_branch(&*resource.participant, inner.branch_id(run, 0)).await
+    recovery.runs.table().remove(run);
+    try_branch(&*resource.participant, recovery.runs.branch_id(run, 0)).await
 }
 
-impl Inner {
+impl Recovery {
     /// How long the oldest branch at a resource has been in doubt, in ms. This is known even while
     /// the resource is down, and between two searches.
     fn oldest_in_doubt_ms(&self, resource: &str) -> Option<u64> {
         let now_ms = now_ms();
-        let told_ms = self.place_of(resource).and_then(|place| self.runs.oldest_told_ms(place));
+        let told_ms = self
+            .resources
+            .index_of(resource)
+            .and_then(|place| self.runs.table().oldest_told_ms(place));
         let all = self.health.lock();
         let found = all.get(resource);
         let listed = found.into_iter().flat_map(|found| {
             found.prepared.iter().map(|(branch, since_ms)| {
                 // A branch of a finished run was last in doubt when the search found it.
-                let is_open = self.runs.gid(branch.run).is_some();
+                let is_open = self.runs.table().gid(branch.run).is_some();
                 let until_ms = if is_open { now_ms } else { found.searched_at_ms };
                 until_ms.saturating_sub(*since_ms)
             })
         });
         listed.chain(told_ms).max()
     }
-}
 
-impl Coordinator {
     /// All resources.
-    pub async fn resources(&self) -> Vec<wire::Resource> {
+    pub(crate) async fn resource_views(&self) -> Vec<wire::Resource> {
         // The count below walks over all open transactions, of which millions may be waiting.
         // It would also include those of other nodes.
-        if self.inner.members().is_some() || self.inner.troubles.waiting.count() > 0 {
+        if self.runs.scans().has_many_writers() || self.telemetry.troubles().waiting.count() > 0 {
             return self.resources_now();
         }
-        let stuck = self.read(|reader| reader.count_open("!stuck@")).await.ok();
+        let stuck = self.runs.read_if_available(|reader| reader.count_open("!stuck@")).await.ok();
         self.resources_with(stuck.as_ref())
+    }
+
+    /// All resources, without a look at the log.
+    pub(crate) fn resources_now(&self) -> Vec<wire::Resource> {
+        self.resources_with(Some(&self.telemetry.troubles().stuck_by_resource()))
     }
 
     /// All resources. `stuck` counts the stuck transactions of each.
@@ -209,12 +193,12 @@ impl Coordinator {
         stuck: Option<&BTreeMap<String, u64>>,
     ) -> Vec<wire::Resource> {
         let stuck_at = |name: &str| Some(stuck?.get(name).copied().unwrap_or_default());
-        let unfit = |name: &str| self.inner.health.lock().get(name)?.unfit.clone();
-        let unread = |name: &str| self.inner.publisher(name)?.replies_fault.lock().clone();
-        let resources = self.inner.resources.iter();
+        let unfit = |name: &str| self.health.lock().get(name)?.unfit.clone();
+        let unread = |name: &str| self.resources.publisher(name)?.replies_fault.lock().clone();
+        let resources = self.resources.iter();
         let view = |(name, resource): (&String, &Arc<Resource>)| wire::Resource {
             stuck: stuck_at(name),
-            oldest_in_doubt_ms: self.inner.oldest_in_doubt_ms(name),
+            oldest_in_doubt_ms: self.oldest_in_doubt_ms(name),
             unfit: unfit(name).or_else(|| unread(name).filter(|_| !resource.is_down())),
             ..resource.view()
         };
@@ -222,22 +206,21 @@ impl Coordinator {
     }
 
     /// Checks one resource now.
-    ///
-    /// # Errors
-    /// There is no such resource.
-    pub async fn check(&self, resource: &str) -> Result<Vec<wire::Finding>, Rejected> {
-        let found = self.inner.resources.get(resource);
-        let found = found.ok_or_else(|| Rejected::NoSuchResource(resource.into()))?;
-        let mut findings = check(&self.inner, found).await;
+    pub(crate) async fn check_resource(
+        self: &Arc<Self>,
+        resource: &str,
+    ) -> Result<Vec<wire::Finding>, Rejected> {
+        let found = self.resources.find(resource)?;
+        let mut findings = check(self, found).await;
         // A database that is used for SQL steps alone need not prepare.
         let bars_trial = |finding: &Finding| {
             finding.level == Level::Error || finding.code == "prepared_transactions_off"
         };
         if found.can.runs_sql && !findings.iter().any(bars_trial) {
             // A task of its own, so that it is rolled back even if the caller goes away.
-            let tried = self.inner.in_task(trial(Arc::clone(&self.inner), Arc::clone(found))).await;
+            let tried = self.role.in_task(trial(Arc::clone(self), Arc::clone(found))).await;
             findings.push(tried.unwrap_or_else(|| Finding::trial_failed("the node is stopping")));
-            self.inner.health.checked(resource, &findings);
+            self.health.checked(resource, &findings);
         }
         findings.extend(found.can.runs_sql.then(migrations));
         Ok(findings.into_iter().map(view::finding).collect())

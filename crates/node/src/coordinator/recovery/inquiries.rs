@@ -10,9 +10,9 @@ use handfast_runtime::Addressed;
 use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 
-use super::{ended::lives, orphans::gid_of};
+use super::{Recovery, ended::lives};
 use crate::{
-    coordinator::{Coordinator, model::requests::Rejected, runs::callers::ResponseDetail},
+    coordinator::{model::requests::Rejected, runs::callers::ResponseDetail},
     members::{Call, To},
     problem::Problem,
 };
@@ -33,53 +33,54 @@ impl Call for Inquire {
     type Answer = wire::Inquiry;
 }
 
-impl Coordinator {
+impl Recovery {
     /// Answers the inquiry of a participant: what was decided for its branch. If only another node
     /// can tell, it is pending.
-    ///
-    /// # Errors
-    /// Not known now; ask again.
-    pub async fn inquire(&self, branch: BranchId) -> Result<wire::Inquiry, Rejected> {
-        let (inner, run) = (&self.inner, branch.run);
-        if branch.cluster != inner.cluster {
+    pub(crate) async fn inquire(&self, branch: BranchId) -> Result<wire::Inquiry, Rejected> {
+        let run = branch.run;
+        if branch.cluster != *self.runs.cluster() {
             return Err(Rejected::NoSuchTransaction);
         }
-        match gid_of(inner, run).await? {
-            Some(gid) if inner.holds(&gid) => self.inquire_here(gid, &branch).await,
+        match self.runs.gid_of(run).await? {
+            Some(gid) if self.role.holds(&gid) => self.inquire_here(gid, &branch).await,
             Some(_) => Ok(wire::Inquiry::Pending),
-            None if inner.members().is_some() && run.epoch != inner.runs.epoch => {
+            None if self.role.ownership().members().is_some()
+                && run.epoch != self.runs.table().epoch =>
+            {
                 Ok(wire::Inquiry::Pending)
             }
-            None if inner.loss.is_unclear(None, run) => Err(Rejected::DecisionLost),
+            None if self.runs.loss().is_unclear(None, run) => Err(Rejected::DecisionLost),
             None => {
                 // The run is not open, and nothing was decided: presumed abort. An inquiry about a
                 // later epoch than ours is for a successor, or else a mistake of the participant.
-                inner.ownership.confirm().await.map_err(|_| Rejected::Stopping)?;
-                let ours = run.epoch <= inner.runs.epoch;
+                self.role.ownership().confirm().await.map_err(|_| Rejected::Stopping)?;
+                let ours = run.epoch <= self.runs.table().epoch;
                 if ours { Ok(wire::Inquiry::Abort) } else { Err(Rejected::NoSuchTransaction) }
             }
         }
     }
 
-    /// As [`Coordinator::inquire`], but asks the node that can tell.
+    /// As [`Recovery::inquire`], but asks the node that can tell.
     pub(crate) async fn inquire_anywhere(
         &self,
         branch: BranchId,
     ) -> Result<wire::Inquiry, Problem> {
-        let (inner, run) = (&self.inner, branch.run);
-        let Some(members) = inner.members().filter(|_| branch.cluster == inner.cluster) else {
+        let run = branch.run;
+        let Some(members) =
+            self.role.ownership().members().filter(|_| branch.cluster == *self.runs.cluster())
+        else {
             return Ok(self.inquire(branch).await?);
         };
         // Before the log is read: until its end, a share can record a commit.
         let map = match lives(&members.spread.map(), run.epoch) {
             true => None,
-            false => Some(inner.map_after(&[run.epoch].into()).await?),
+            false => Some(self.role.map_after(&[run.epoch].into()).await?),
         };
-        let gid = gid_of(inner, run).await?.map(|gid| gid.to_string());
+        let gid = self.runs.gid_of(run).await?.map(|gid| gid.to_string());
         let to = match (&gid, map.filter(|map| !lives(map, run.epoch))) {
             (Some(gid), _) => To::holder_of(gid),
             (None, None) => To::Share(run.epoch),
-            (None, Some(_)) if inner.loss.is_unclear(None, run) => {
+            (None, Some(_)) if self.runs.loss().is_unclear(None, run) => {
                 return Err(Rejected::DecisionLost.into());
             }
             (None, Some(map)) if map.has_ended(run) => return Ok(wire::Inquiry::Abort),
@@ -95,9 +96,9 @@ impl Coordinator {
 
     /// Answers an inquiry that another node has passed on.
     pub(crate) async fn inquired(&self, asked: Inquire) -> Result<wire::Inquiry, Problem> {
-        self.inner.ownership.check_for_open_work().await?;
+        self.role.ownership().check_for_open_work().await?;
         Ok(match asked.gid {
-            Some(gid) if self.inner.holds(&gid) => {
+            Some(gid) if self.role.holds(&gid) => {
                 self.inquire_here(gid.into(), &asked.branch).await
             }
             Some(_) => Err(Rejected::Stopping),
@@ -106,16 +107,16 @@ impl Coordinator {
     }
 
     async fn inquire_here(&self, gid: Arc<str>, of: &BranchId) -> Result<wire::Inquiry, Rejected> {
-        let (inner, run) = (&self.inner, of.run);
-        if inner.loss.is_unclear(Some(&gid), run) {
+        let run = of.run;
+        if self.runs.loss().is_unclear(Some(&gid), run) {
             return Err(Rejected::DecisionLost);
         }
-        let waiting = inner.callers.wait(ResponseDetail::Outcome);
+        let waiting = self.runs.callers().wait(ResponseDetail::Outcome);
         let input = Input::Inquired { request: waiting.request, run };
-        inner.driver.try_send(Addressed { stream: gid, input, fresh: false })?;
-        let told = inner.ownership.unless_down(waiting).await.flatten();
+        self.runs.driver().try_send(Addressed { stream: gid, input, fresh: false })?;
+        let told = self.role.ownership().unless_down(waiting).await.flatten();
         match told.ok_or(Rejected::Stopping)??.answer {
-            Answer::InquiryCommit if !inner.is_commit_held((run, of.index)) => {
+            Answer::InquiryCommit if !self.isolation.is_commit_held((run, of.index)) => {
                 Ok(wire::Inquiry::Commit)
             }
             Answer::InquiryAbort => Ok(wire::Inquiry::Abort),

@@ -1,7 +1,8 @@
 //! What the resources show of the time that the log has lost, and of a log that is not here.
 
 mod ending;
-mod held;
+pub(crate) mod held;
+mod repeats;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,15 +23,13 @@ use handfast_wire as wire;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-pub(crate) use self::held::Handling;
-use super::orphans::{gid_of, known};
-use crate::{
-    coordinator::{Coordinator, Inner, model::requests::Rejected, resources::resource::Resource},
-    members::Members,
+use super::Recovery;
+use crate::coordinator::{
+    model::{records::known_from, requests::Rejected},
+    resources::resource::Resource,
+    runs::loss::LISTED_MAX,
 };
 
-/// Most entries of one list.
-pub(crate) const LISTED_MAX: usize = 1_000;
 /// Most marks that are read from one database.
 const MARKS_MAX: usize = 50_000;
 /// Marks are read from so long before the loss: a transaction is in the log only when it is
@@ -41,19 +40,18 @@ const ASKED_MAX: usize = 20;
 /// Most time for a resource to answer.
 const WITHIN: Duration = Duration::from_secs(5);
 
-impl Coordinator {
+impl Recovery {
     /// Adds the branches whose decision the log lacks.
     pub(crate) async fn add_lost(&self, loss: &mut wire::Loss) -> Result<(), Rejected> {
-        let inner = &self.inner;
-        let Some(position) = inner.loss.position() else { return Ok(()) };
+        let Some(position) = self.runs.loss().position() else { return Ok(()) };
         if loss.from_ms.is_none() && loss.until_ms.is_some() {
             let query = ListQuery { before: Some(position), limit: 1, ..ListQuery::default() };
-            let last = inner.read(move |reader| reader.list(&query)).await?;
+            let last = self.runs.read(move |reader| reader.list(&query)).await?;
             loss.from_ms = last.lines.first().map(|line| line.changed_at_ms);
         }
         let since_ms = loss.from_ms.unwrap_or_default().saturating_sub(EARLIER_MS);
         let (mut prepared, mut committed) = (Vec::new(), Vec::<wire::LostBranch>::new());
-        let asked = preparing(inner).map(async |resource| {
+        let asked = preparing(self).map(async |resource| {
             let asked = async {
                 let prepared = resource.scan().await?.own;
                 let marks = resource.participant.marks_since(since_ms, MARKS_MAX).await;
@@ -71,10 +69,10 @@ impl Coordinator {
                     continue;
                 }
             };
-            let is_cut = marks.last().is_some_and(|(last, _)| inner.loss.is_before(last.run));
+            let is_cut = marks.last().is_some_and(|(last, _)| self.runs.loss().is_before(last.run));
             let is_cut = is_cut && marks.len() == MARKS_MAX;
             marked.extend(marks.iter().map(|(id, gid)| (id.run, (gid.clone(), at(id, resource)))));
-            let (own, marks) = (unclear(inner, own).await?, unknown(inner, marks).await?);
+            let (own, marks) = (self.runs.unclear(own).await?, unknown(self, marks).await?);
             if is_cut || own.len().max(marks.len()) > LISTED_MAX {
                 loss.incomplete.push(format!("`{resource}` may have more than are listed"));
             }
@@ -84,14 +82,14 @@ impl Coordinator {
                 wire::LostBranch { committed: true, ..listed(resource, &id, Some(gid)) }
             }));
         }
-        for (run, branch) in held::committed(inner, &mut loss.incomplete).await? {
+        for (run, branch) in held::committed(self, &mut loss.incomplete).await? {
             let sibling = format!("{} at `{}`", branch.id, branch.resource);
             marked.entry(run).or_insert((branch.gid.clone().unwrap_or_default(), sibling));
             if committed.iter().all(|there| there.id != branch.id) {
                 committed.push(branch);
             }
         }
-        add_prepared(inner, loss, prepared, &marked).await;
+        add_prepared(self, loss, prepared, &marked).await;
         loss.branches.extend(committed);
         if loss.held.len() == LISTED_MAX {
             loss.incomplete.push("more may be held: see `handfast tx ls --state stuck`".into());
@@ -105,7 +103,7 @@ type Marked = BTreeMap<RunId, (String, String)>;
 
 /// Adds prepared branches, run by run, each with the evidence that its run has committed.
 async fn add_prepared(
-    inner: &Inner,
+    recovery: &Recovery,
     loss: &mut wire::Loss,
     mut prepared: Vec<(RunId, wire::LostBranch)>,
     marked: &Marked,
@@ -119,7 +117,7 @@ async fn add_prepared(
     }
     // The event store tells of committed branches only if it is asked for each.
     let runs: Vec<_> = runs.into_iter().take(ASKED_MAX).collect();
-    let (siblings, silent) = committed_of(inner, &runs).await;
+    let (siblings, silent) = committed_of(recovery, &runs).await;
     loss.incomplete.extend(silent);
     for (run, mut branch) in prepared {
         let (gid, sibling) = marked.get(&run).cloned().unzip();
@@ -130,20 +128,23 @@ async fn add_prepared(
 }
 
 /// A committed branch of each of these runs that has left a mark, and why resources did not tell.
-async fn committed_of(inner: &Inner, runs: &[RunId]) -> (BTreeMap<RunId, String>, Vec<String>) {
-    let (found, silent) = marked_at(inner, preparing(inner).collect(), runs).await;
+async fn committed_of(
+    recovery: &Recovery,
+    runs: &[RunId],
+) -> (BTreeMap<RunId, String>, Vec<String>) {
+    let (found, silent) = marked_at(recovery, preparing(recovery).collect(), runs).await;
     (found.iter().map(|(resource, id)| (id.run, at(id, &resource.name))).collect(), silent)
 }
 
 /// The branches of these runs that have left marks at these resources, and why some did not tell.
 async fn marked_at(
-    inner: &Inner,
+    recovery: &Recovery,
     resources: Vec<&Arc<Resource>>,
     runs: &[RunId],
 ) -> (Vec<(Arc<Resource>, BranchId)>, Vec<String>) {
     let of_run = |run: &RunId| {
         let run = *run;
-        (0..=u8::MAX).take(BRANCHES_MAX).map(move |index| inner.branch_id(run, index))
+        (0..=u8::MAX).take(BRANCHES_MAX).map(move |index| recovery.runs.branch_id(run, index))
     };
     let ids: Vec<_> = runs.iter().flat_map(of_run).collect();
     let asked = resources.into_iter().filter(|_| !ids.is_empty()).map(async |resource| {
@@ -169,9 +170,9 @@ async fn marked_at(
 }
 
 /// The warning about prepared branches that only an operator can end.
-pub(crate) async fn finding(inner: &Inner, resource: &Resource) -> Option<Finding> {
-    inner.loss.position().filter(|_| !resource.can.takes_calls)?;
-    let lost = unclear(inner, resource.participant.in_doubt().await.ok()?.own).await.ok()?;
+pub(crate) async fn finding(recovery: &Recovery, resource: &Resource) -> Option<Finding> {
+    recovery.runs.loss().position().filter(|_| !resource.can.takes_calls)?;
+    let lost = recovery.runs.unclear(resource.participant.in_doubt().await.ok()?.own).await.ok()?;
     let (count, (first, _)) = (lost.len(), lost.first()?);
     Some(Finding {
         level: Level::Warning,
@@ -184,26 +185,9 @@ pub(crate) async fn finding(inner: &Inner, resource: &Resource) -> Option<Findin
     })
 }
 
-/// Why a resource may lack a part of a transaction that the log has lost; `None` if it does not.
-pub(crate) async fn why_unclear(inner: &Inner, resource: &Resource) -> Option<String> {
-    inner.loss.position()?;
-    let name = &resource.name;
-    let first = async {
-        let prepared = resource.participant.in_doubt().await.map_err(|fault| fault.0)?.own;
-        let lost = unclear(inner, prepared).await.map_err(|why| why.to_string())?;
-        Ok::<_, String>(lost.into_iter().next())
-    };
-    match first.await {
-        Ok(first) => first.map(|(id, _)| {
-            format!("the log may have lost the decision about {id} at resource `{name}`")
-        }),
-        Err(why) => Some(format!("resource `{name}` did not list its prepared branches: {why}")),
-    }
-}
-
 /// The resources at which branches are prepared.
-fn preparing(inner: &Inner) -> impl Iterator<Item = &Arc<Resource>> {
-    inner.resources.values().filter(|resource| !resource.can.takes_calls)
+fn preparing(recovery: &Recovery) -> impl Iterator<Item = &Arc<Resource>> {
+    recovery.resources.values().filter(|resource| !resource.can.takes_calls)
 }
 
 fn at(branch: &BranchId, resource: &str) -> String {
@@ -214,37 +198,19 @@ fn listed(resource: &str, id: &BranchId, gid: Option<String>) -> wire::LostBranc
     wire::LostBranch { resource: resource.into(), id: id.to_string(), gid, ..Default::default() }
 }
 
-/// Those prepared branches whose decision may be lost, each with its gid if the log has it.
-async fn unclear(
-    inner: &Inner,
-    prepared: Vec<(BranchId, Option<u64>)>,
-) -> Result<Vec<(BranchId, Option<String>)>, Rejected> {
-    inner.read_held().await?;
-    let mut unclear = Vec::new();
-    for (id, _) in prepared {
-        if inner.loss.is_before(id.run) {
-            let gid = gid_of(inner, id.run).await?;
-            if inner.loss.is_unclear(gid.as_deref(), id.run) {
-                unclear.push((id, gid.map(|gid| gid.to_string())));
-            }
-        }
-    }
-    Ok(unclear)
-}
-
 /// Those branches that are from before the loss, and whose runs the log lacks or has not committed.
 async fn unknown(
-    inner: &Inner,
+    recovery: &Recovery,
     mut before: Vec<(BranchId, String)>,
 ) -> Result<Vec<(BranchId, String)>, Rejected> {
-    before.retain(|(id, _)| inner.loss.is_before(id.run));
-    let is_held = |(id, gid): &(BranchId, String)| inner.loss.holds(gid, id.run);
+    before.retain(|(id, _)| recovery.runs.loss().is_before(id.run));
+    let is_held = |(id, gid): &(BranchId, String)| recovery.runs.loss().holds(gid, id.run);
     let before: Vec<_> = before.into_iter().map(|branch| (is_held(&branch), branch)).collect();
-    let unknown = inner.read(move |reader| {
+    let unknown = recovery.runs.read(move |reader| {
         let mut unknown = Vec::new();
         for (is_held, branch) in before {
             let is_unknown = match reader.marked(&Known::mark(branch.0.run))? {
-                Some(gid) if is_held => known(&reader.stream(&gid)?)
+                Some(gid) if is_held => known_from(&reader.stream(&gid)?)
                     .is_none_or(|known| known.decision != Some(Decision::Commit)),
                 gid => gid.is_none(),
             };
@@ -270,23 +236,26 @@ struct PreparedAtStart {
 
 impl OtherClusters {
     /// Handles the result of a search. A branch of a living node has ended by the second one.
-    pub(crate) async fn searched(&self, inner: &Inner, resource: &Arc<Resource>, found: &InDoubt) {
-        if inner.members().is_some_and(Members::is_share) {
-            return;
-        }
+    pub(crate) async fn searched(
+        &self,
+        recovery: &Recovery,
+        resource: &Arc<Resource>,
+        found: &InDoubt,
+    ) {
         let name = &resource.name;
         let is_due = self.0.lock().get(name).map(|known| !known.is_logged);
         match is_due {
             None => {
                 let branches = match found.foreign {
                     0 => Some(BTreeSet::new()),
-                    _ => prepared(inner, resource).await,
+                    _ => prepared(recovery, resource).await,
                 };
                 let first = branches.map(|branches| PreparedAtStart { branches, is_logged: false });
                 self.0.lock().extend(first.map(|first| (name.clone(), first)));
             }
             Some(true) => {
-                if let Some(Finding { message, cure, .. }) = self.finding(inner, resource).await {
+                if let Some(Finding { message, cure, .. }) = self.finding(recovery, resource).await
+                {
                     tracing::warn!(resource = name, "{message}: {cure}");
                 }
                 self.0.lock().entry(name.clone()).or_default().is_logged = true;
@@ -296,12 +265,16 @@ impl OtherClusters {
     }
 
     /// The warning about those that are still prepared.
-    pub(crate) async fn finding(&self, inner: &Inner, resource: &Resource) -> Option<Finding> {
+    pub(crate) async fn finding(
+        &self,
+        recovery: &Recovery,
+        resource: &Resource,
+    ) -> Option<Finding> {
         let at_start = self.0.lock().get(&resource.name)?.branches.clone();
         if at_start.is_empty() {
             return None;
         }
-        let now = prepared(inner, resource).await?;
+        let now = prepared(recovery, resource).await?;
         let first = at_start.intersection(&now).next()?;
         let (count, other) = (at_start.intersection(&now).count(), &first.cluster);
         Some(Finding {
@@ -315,13 +288,13 @@ impl OtherClusters {
                 "if this node should be `{other}`, and not `{}`, its data directory is empty or \
                  the wrong one: stop it, and mount the right one. Otherwise start the node of \
                  `{other}`. If its data is gone, see \"A lost log\" in docs/how-to/recover.md",
-                inner.cluster
+                recovery.runs.cluster()
             ),
         })
     }
 }
 
-async fn prepared(inner: &Inner, resource: &Resource) -> Option<BTreeSet<BranchId>> {
+async fn prepared(recovery: &Recovery, resource: &Resource) -> Option<BTreeSet<BranchId>> {
     let all = timeout(WITHIN, resource.participant.all_prepared()).await.ok()?.ok()?;
-    Some(all.into_iter().filter(|branch| branch.cluster != inner.cluster).collect())
+    Some(all.into_iter().filter(|branch| branch.cluster != *recovery.runs.cluster()).collect())
 }

@@ -8,7 +8,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, atomic::Ordering},
+    sync::Arc,
     time::Duration,
 };
 
@@ -28,12 +28,13 @@ use handfast_participants::InDoubt;
 use handfast_runtime::TURN_MAX;
 
 use super::{
-    ended::{self, SearchRange, end_sessions},
-    health,
+    Recovery,
+    ended::{SearchRange, end_sessions},
+    roles,
 };
 use crate::coordinator::{
-    Inner, lifecycle::claims, model::requests::Rejected, resources::resource::Resource, runs::loss,
-    telemetry::metrics::CallKind,
+    model::{attempts::CallKind, records::known_from, requests::Rejected},
+    resources::resource::Resource,
 };
 
 /// Time between the searches right after the start. A prepare that the dead node sent may arrive at
@@ -46,86 +47,72 @@ const FINISHED_AT_ONCE: usize = 64;
 /// A decision, and of each branch its proof and whether it is a session.
 type LoggedDecision = (Decision, Vec<(Proof, bool)>);
 
-/// Claims the resources and lets effects leave. Then searches all resources, now and
-/// regularly, each on its own.
-pub(crate) async fn run(inner: Arc<Inner>) {
-    // None is added before this node may act.
-    let resources = Vec::from_iter(inner.resources.values().cloned());
-    claims::settle(&inner, &resources).await;
-    inner.allow_effects();
-    inner.tasks.spawn(ended::watch(Arc::clone(&inner)));
-    inner.tasks.spawn(loss::follow_held(Arc::clone(&inner)));
-    begin_searches(&inner, &resources).await;
-    inner.ready.store(true, Ordering::Release);
-}
-
 /// Returns after the first search of each resource.
-pub(crate) async fn begin_searches(inner: &Arc<Inner>, of: &[Arc<Resource>]) {
-    let interval = inner.adding.search_every;
+pub(crate) async fn begin_searches(recovery: &Arc<Recovery>, of: &[Arc<Resource>]) {
     let first_searches = of.iter().filter_map(|resource| {
         let is_awaited = !resource.is_at_owner();
-        let (for_task, resource) = (Arc::clone(inner), Arc::clone(resource));
-        let searched = inner.in_task(async move {
+        let (for_task, resource) = (Arc::clone(recovery), Arc::clone(resource));
+        let searched = recovery.role.in_task(async move {
             end_sessions(&for_task, &resource, BTreeSet::new()).await;
             search(&for_task, &resource).await;
-            for_task.tasks.spawn(keep_searching(Arc::clone(&for_task), resource, interval));
+            for_task.role.tasks().spawn(keep_searching(Arc::clone(&for_task), resource));
         });
         is_awaited.then_some(searched)
     });
     join_all(Vec::from_iter(first_searches)).await;
 }
 
-async fn keep_searching(inner: Arc<Inner>, resource: Arc<Resource>, interval: Duration) {
-    let mut waits = SOON.into_iter();
-    while !inner.is_stopping() {
+async fn keep_searching(recovery: Arc<Recovery>, resource: Arc<Resource>) {
+    let (mut waits, interval) = (SOON.into_iter(), recovery.search_every);
+    while !recovery.role.is_stopping() {
         let wait = waits.next().unwrap_or(interval);
-        tokio::time::sleep(wait.min(interval)).await;
-        search(&inner, &resource).await;
+        // A resource may come back with prepared branches that are orphans.
+        let _ = tokio::time::timeout(wait.min(interval), resource.until_back()).await;
+        search(&recovery, &resource).await;
     }
 }
 
 /// One search of one resource.
-pub(crate) async fn search(inner: &Arc<Inner>, resource: &Arc<Resource>) {
+pub(crate) async fn search(recovery: &Arc<Recovery>, resource: &Arc<Resource>) {
     // Before the scan: an older list says nothing about a branch that came back since.
-    let failed = inner.not_committed_again(resource);
+    let failed = recovery.isolation.not_committed_again(resource);
     let Ok(mut prepared) = resource.scan().await else {
-        return resource.suspect(inner);
+        return resource.suspect();
     };
-    if !may_judge(inner, resource) {
+    if !may_judge(recovery, resource) {
         return;
     }
-    forget_gone(inner, resource, failed, &prepared);
-    let Ok(reach) = SearchRange::of(inner, &prepared).await else { return };
-    inner.strays.take_out(inner, (resource, &reach), &mut prepared).await;
-    health::searched(inner, resource, &prepared);
-    inner.strangers.searched(inner, resource, &prepared).await;
+    forget_gone(recovery, resource, failed, &prepared);
+    let Ok(reach) = SearchRange::of(recovery, &prepared).await else { return };
+    recovery.strays.take_out(recovery, (resource, &reach), &mut prepared).await;
+    roles::after_scan(recovery, resource, &prepared).await;
     let listed = Listed::new(prepared.own.into_iter().map(|(branch, _)| {
         let run = branch.run;
         (branch, run)
     }));
-    let is_active = |run| inner.runs.gid(run).is_some();
+    let is_active = |run| recovery.runs.table().gid(run).is_some();
     let later = listed.iter().find(|(_, run)| reach.is_ahead(*run) && !is_active(*run));
     if let Some(branch) = later.map(|(branch, _)| branch.clone()) {
-        return fence(inner, resource, &branch).await;
+        return fence(recovery, resource, &branch).await;
     }
-    let brought_back = brought_back(inner, &listed).await;
+    let brought_back = brought_back(recovery, &listed).await;
     let suspects = listed.suspects_among(|run| reach.has(run) && !is_active(run));
     if suspects.is_empty() && brought_back.is_empty() {
         return;
     }
-    let Ok(mut decided) = decided(inner, suspects.runs()).await else { return };
-    leave_lost(inner, resource, suspects.runs(), &mut decided);
+    let Ok(mut decided) = decided(recovery, &reach, suspects.runs()).await else { return };
+    leave_lost(recovery, resource, suspects.runs(), &mut decided);
     let judged = suspects.judge(&decided);
     let judged = judged.iter().map(|(branch, told)| (branch.clone(), told.cloned()));
     let judged: Judged<_, _> = judged.chain(brought_back).collect();
     // What was read is the whole truth only if no other owner has written before.
-    let Ok(()) = inner.ownership.confirm().await else { return };
+    let Ok(()) = recovery.role.ownership().confirm().await else { return };
     let Ok(still) = resource.scan().await else { return };
     let orphans = judged.orphans(&still.own.into_iter().map(|(branch, _)| branch).collect());
     let found = orphans.len();
     let ends = stream::iter(orphans).map(|(branch, told)| {
-        let (for_task, resource) = (Arc::clone(inner), Arc::clone(resource));
-        inner.in_task(async move { finish(&for_task, &resource, branch, told).await })
+        let (for_task, resource) = (Arc::clone(recovery), Arc::clone(resource));
+        recovery.role.in_task(async move { finish(&for_task, &resource, branch, told).await })
     });
     let ends = ends.buffer_unordered(FINISHED_AT_ONCE);
     let finished = ends.filter(|end| ready(matches!(end, Some(true)))).count().await;
@@ -137,44 +124,51 @@ pub(crate) async fn search(inner: &Arc<Inner>, resource: &Arc<Resource>) {
 }
 
 /// Fences this node because a node has prepared a branch that no node of this log has begun.
-async fn fence(inner: &Inner, resource: &Resource, branch: &BranchId) {
-    if inner.ownership.confirm().await.is_err() {
+async fn fence(recovery: &Recovery, resource: &Resource, branch: &BranchId) {
+    if recovery.role.ownership().confirm().await.is_err() {
         // It may be the branch of a successor.
         return;
     }
-    inner.ownership.fence(&format!(
+    recovery.role.ownership().fence(&format!(
         "branch {branch} is prepared at resource `{}`, and this node, at its start {}, never began \
          it. If its data is an old backup, see \"A lost log\" in docs/how-to/recover.md",
-        resource.name, inner.runs.epoch
+        resource.name,
+        recovery.runs.table().epoch
     ));
 }
 
 /// Stops waiting for those of the `failed` commits whose branches are not prepared any more.
-fn forget_gone(inner: &Inner, resource: &Resource, mut failed: BTreeSet<BranchId>, now: &InDoubt) {
+fn forget_gone(
+    recovery: &Recovery,
+    resource: &Resource,
+    mut failed: BTreeSet<BranchId>,
+    now: &InDoubt,
+) {
     for (branch, _) in &now.own {
         failed.remove(branch);
     }
-    failed.iter().for_each(|branch| inner.committed_again(resource, branch));
+    failed.iter().for_each(|branch| recovery.isolation.committed_again(resource, branch));
 }
 
 /// False also while it is not known what became of an append.
-fn may_judge(inner: &Inner, resource: &Resource) -> bool {
-    let is_log_known = inner.tasks.failure().is_none() && inner.ownership.check_available().is_ok();
+fn may_judge(recovery: &Recovery, resource: &Resource) -> bool {
+    let is_log_known = recovery.role.tasks().failure().is_none()
+        && recovery.role.ownership().check_available().is_ok();
     is_log_known && resource.down().is_none()
 }
 
 /// Excludes runs from before a loss that are not in the log. The lost part may hold a decision
 /// about them, so their branches are left alone.
 fn leave_lost(
-    inner: &Inner,
+    recovery: &Recovery,
     resource: &Resource,
     runs: BTreeSet<RunId>,
     decided: &mut BTreeMap<RunId, Option<LoggedDecision>>,
 ) {
-    for run in runs.into_iter().filter(|run| inner.loss.is_before(*run)) {
+    for run in runs.into_iter().filter(|run| recovery.runs.loss().is_before(*run)) {
         let is_unknown = !decided.contains_key(&run);
         decided.entry(run).or_insert(None);
-        if is_unknown && inner.loss.is_first_left() {
+        if is_unknown && recovery.runs.loss().is_first_left() {
             let resource = &resource.name;
             tracing::error!(
                 resource,
@@ -190,18 +184,19 @@ fn leave_lost(
 /// still open because of others. A database that failed over or was restored has brought them back,
 /// and the machine would not call them again.
 async fn brought_back(
-    inner: &Inner,
+    recovery: &Recovery,
     listed: &Listed<BranchId>,
 ) -> Vec<(BranchId, Option<LoggedDecision>)> {
     let open = listed.iter().filter_map(|(branch, run)| {
-        let gid = inner.runs.gid(run).filter(|gid| !inner.loss.holds(gid, run))?;
+        let gid =
+            recovery.runs.table().gid(run).filter(|gid| !recovery.runs.loss().holds(gid, run))?;
         Some((gid, branch.clone()))
     });
     let open: Vec<_> = open.collect();
     let mut found = Vec::new();
     for some in open.chunks(TURN_MAX) {
         let some = some.to_vec();
-        let told = inner.ask(move |partition| {
+        let told = recovery.runs.ask(move |partition| {
             let told = some.into_iter().filter_map(|(gid, branch)| {
                 let told = match partition.machine(&gid) {
                     Some((saved, live)) => told_before(saved, live, &branch),
@@ -241,12 +236,12 @@ fn told(known: &Known) -> Option<LoggedDecision> {
 /// Finishes an orphan by its decision, or rolls it back if there is none. Returns whether that
 /// succeeded.
 async fn finish(
-    inner: &Inner,
+    recovery: &Recovery,
     resource: &Resource,
     branch: BranchId,
     told: Option<LoggedDecision>,
 ) -> bool {
-    if !may_judge(inner, resource) {
+    if !may_judge(recovery, resource) {
         return false;
     }
     // A decision is not about a branch that its run never had.
@@ -259,7 +254,7 @@ async fn finish(
             let _call = resource.calling(CallKind::Commit);
             tracing::warn!(%branch, "prepared again after its commit: was the server restored?");
             let commit = resource.participant.commit(branch.clone(), proof);
-            inner.commit_again(resource, &branch, commit).await
+            recovery.isolation.commit_again(resource, &branch, commit).await
         }
         Some((Decision::Abort(_), _)) | None => {
             let _call = resource.calling(CallKind::Abort);
@@ -268,11 +263,12 @@ async fn finish(
     };
     // What is to commit is ours, and is tried again until the node has the right.
     let commits = matches!(told, Some((Decision::Commit, _)));
-    if !commits && matches!(ack, Ack::Broken(_)) && inner.strays.give_up(resource, &branch).await {
+    if !commits && matches!(ack, Ack::Broken(_)) && recovery.strays.give_up(resource, &branch).await
+    {
         return false;
     }
     if told.is_none() {
-        inner.metrics.orphan();
+        recovery.telemetry.metrics().orphan();
     }
     if ack != Ack::Finished {
         tracing::warn!(%branch, answer = %ack, "an orphaned branch is not finished yet");
@@ -280,28 +276,16 @@ async fn finish(
     ack == Ack::Finished
 }
 
-/// The gid of a run that is open, or still in the log.
-pub(crate) async fn gid_of(inner: &Inner, run: RunId) -> Result<Option<Arc<str>>, Rejected> {
-    if let Some(gid) = inner.runs.gid(run) {
-        return Ok(Some(gid));
-    }
-    // Never begun: no need to search.
-    if run.epoch > inner.runs.epoch && inner.members().is_none() {
-        return Ok(None);
-    }
-    let found = inner.read(move |reader| reader.marked(&Known::mark(run))).await?;
-    Ok(found.map(Into::into))
-}
-
 /// The decisions about `runs` in the log. Those of finished transactions count for as long as they
 /// are kept, so that a branch from a restored backup is not rolled back against its decision.
 /// `None` if a run has records, but no decision that can be read: it was pruned meanwhile, is still
 /// open, or is damaged. The next search may find the decision.
 async fn decided(
-    inner: &Inner,
+    recovery: &Recovery,
+    reach: &SearchRange,
     runs: BTreeSet<RunId>,
 ) -> Result<BTreeMap<RunId, Option<LoggedDecision>>, Rejected> {
-    let recorded = inner.read(move |reader| {
+    let recorded = recovery.runs.read(move |reader| {
         let mut recorded = BTreeMap::new();
         for run in runs {
             if let Some(name) = reader.marked(&Known::mark(run))? {
@@ -312,8 +296,8 @@ async fn decided(
     });
     let told = |run, entries: Result<Vec<Entry>, LogError>| {
         // Its holder finishes it, and knows what a cut or a loss holds back.
-        let is_open = |entries| known(entries).is_none_or(|known| !known.finished);
-        if inner.members().is_some() && entries.as_deref().is_ok_and(is_open) {
+        let is_open = |entries| known_from(entries).is_none_or(|known| !known.finished);
+        if reach.has_other_holders() && entries.as_deref().is_ok_and(is_open) {
             return None;
         }
         let told = entries.ok().and_then(|entries| decision(run, &entries));
@@ -326,18 +310,9 @@ async fn decided(
     Ok(recorded.map(|(run, entries)| (run, told(run, entries))).collect())
 }
 
-/// What all records of a transaction say; `None` if there are none, or one cannot be read.
-pub(crate) fn known(entries: &[Entry]) -> Option<Known> {
-    let mut saved = Saved::default();
-    for entry in entries {
-        saved.apply(&serde_json::from_str(&entry.body).ok()?);
-    }
-    saved.known
-}
-
 /// The decision about a run, and the proofs of its branches.
 fn decision(run: RunId, entries: &[Entry]) -> Option<LoggedDecision> {
-    told(&known(entries).filter(|known| known.run == run)?)
+    told(&known_from(entries).filter(|known| known.run == run)?)
 }
 
 #[cfg(test)]

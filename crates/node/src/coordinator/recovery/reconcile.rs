@@ -24,8 +24,11 @@ use handfast_wire as wire;
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
+use self::shares::ServerChanged;
+use super::Recovery;
 use crate::coordinator::{
-    Coordinator, Inner, model::requests::Rejected, resources::resource::Resource,
+    model::{records::replay, requests::Rejected},
+    resources::resource::Resource,
 };
 
 /// Most transactions on a page.
@@ -65,7 +68,7 @@ impl Servers {
     /// Notes that a server answers. If it is another one than before, and its data is not being
     /// compared yet, returns when the previous one last answered, or else when this process
     /// started.
-    fn changed(&self, resource: &str, server: &str) -> Option<u64> {
+    pub(super) fn changed(&self, resource: &str, server: &str) -> Option<u64> {
         let mut all = self.lock();
         let last = all.entry(resource.into()).or_default();
         if last.name.as_deref() == Some(server) {
@@ -108,50 +111,38 @@ impl Servers {
     }
 }
 
-/// Compares a resource's data with the log if another server answers than before, or if the server
-/// was restarted.
-pub(crate) fn after_change(inner: &Arc<Inner>, resource: &Arc<Resource>, server: Option<&str>) {
-    let Some(server) = server else { return };
-    let Some(seen_at_ms) = inner.servers.changed(&resource.name, server) else { return };
-    let tasks = &inner.tasks;
-    let (inner, resource, server) = (Arc::clone(inner), Arc::clone(resource), server.to_owned());
-    if inner.members().is_some_and(|members| members.is_share()) {
-        tasks.spawn(shares::report(inner, resource.name.clone(), server, seen_at_ms));
-        return;
+/// Compares a resource's data with the log, because another server answers than before, or the
+/// server was restarted.
+pub(super) async fn after_change(recovery: Arc<Recovery>, changed: ServerChanged) {
+    let ServerChanged { resource: name, server, seen_at_ms } = changed;
+    let compared = newest(&recovery, &recovery.resources[&name], seen_at_ms).await;
+    recovery.servers.compared(&name, compared.is_ok().then_some(&*server));
+    match compared {
+        Ok((0, asked)) => tracing::debug!(resource = name, server, asked, "nothing is lost"),
+        Ok((found, asked)) => tracing::error!(
+            resource = name,
+            server,
+            asked,
+            found,
+            "the server has changed, and its data are not what was committed there: \
+             `handfast tx ls --state mixed` lists what is lost"
+        ),
+        Err(why) => tracing::warn!(resource = name, server, %why, "its data were not compared yet"),
     }
-    tasks.spawn(async move {
-        let name = &resource.name;
-        let compared = newest(&inner, &resource, seen_at_ms).await;
-        inner.servers.compared(name, compared.is_ok().then_some(&*server));
-        match compared {
-            Ok((0, asked)) => tracing::debug!(resource = name, server, asked, "nothing is lost"),
-            Ok((found, asked)) => tracing::error!(
-                resource = name,
-                server,
-                asked,
-                found,
-                "the server has changed, and its data are not what was committed there: \
-                 `handfast tx ls --state mixed` lists what is lost"
-            ),
-            Err(why) => {
-                tracing::warn!(resource = name, server, %why, "its data were not compared yet");
-            }
-        }
-    });
 }
 
 /// Compares from the newest transaction back. Ends with a page without differences that goes back
 /// to a time when the previous server was known to answer. Returns how many branches differ, and
 /// how many were compared.
 async fn newest(
-    inner: &Arc<Inner>,
+    recovery: &Arc<Recovery>,
     resource: &Arc<Resource>,
     seen_at_ms: u64,
 ) -> Result<(usize, u64), Rejected> {
     let (mut query, mut certain_ms) = (PageQuery::default(), None);
     let (mut found, mut asked, mut empty_pages) = (0, 0, 0);
     loop {
-        let page = compare(inner, resource, &query).await?;
+        let page = compare(recovery, resource, &query).await?;
         found += page.found.len();
         asked += page.asked;
         // The last change before that time proves that the node was running then, and would have
@@ -219,19 +210,15 @@ struct LoggedTransaction {
     saved: Option<Saved>,
 }
 
-impl Coordinator {
+impl Recovery {
     /// Compares one page of the transactions that ended at a resource with the resource's data,
     /// from the newest back. Transactions that differ become mixed, unless it is a dry run.
-    ///
-    /// # Errors
-    /// There is no such resource, or it did not answer; differences found before are recorded.
-    pub async fn reconcile(
-        &self,
+    pub(crate) async fn reconcile(
+        self: &Arc<Self>,
         resource: &str,
         wanted: &wire::Reconcile,
     ) -> Result<wire::Reconciled, Rejected> {
-        let found = self.inner.resources.get(resource);
-        let found = found.ok_or_else(|| Rejected::NoSuchResource(resource.into()))?;
+        let found = self.resources.find(resource)?;
         let before = wanted.after.as_ref().map(|after| {
             after.parse().map_err(|_| Rejected::WrongState(format!("`{after}` is no page")))
         });
@@ -240,8 +227,7 @@ impl Coordinator {
             since_ms: wanted.since_ms.unwrap_or_default(),
             is_dry: wanted.dry_run,
         };
-        let ComparedPage { found, asked, untold, next, .. } =
-            compare(&self.inner, found, &query).await?;
+        let ComparedPage { found, asked, untold, next, .. } = compare(self, found, &query).await?;
         let next = next.map(|position| position.to_string());
         Ok(wire::Reconciled { dry_run: query.is_dry, asked, untold, found, next })
     }
@@ -250,20 +236,21 @@ impl Coordinator {
 /// Compares a page. The finished branches are read first and their marks after that, so that no
 /// mark is missing only because its commit was under way.
 async fn compare(
-    inner: &Arc<Inner>,
+    recovery: &Arc<Recovery>,
     resource: &Arc<Resource>,
     query: &PageQuery,
 ) -> Result<ComparedPage, Rejected> {
-    let (node, name, wanted) = (Arc::clone(inner), resource.name.clone(), query.clone());
-    let read = inner.read(move |reader| page(reader, &name, &wanted, || node.is_stopping()));
+    let (node, name, wanted) = (Arc::clone(recovery), resource.name.clone(), query.clone());
+    let read =
+        recovery.runs.read(move |reader| page(reader, &name, &wanted, || node.role.is_stopping()));
     let (lines, next) = read.await?;
-    if inner.is_stopping() {
+    if recovery.role.is_stopping() {
         return Err(Rejected::Stopping);
     }
     let changed_ms = lines.iter().map(|line| line.at_ms).collect();
-    let ended = ended(inner, &resource.name, lines).await?;
+    let ended = ended(recovery, &resource.name, lines).await?;
     let asked = ended.iter().map(|one| {
-        let (cluster, run, index) = (inner.cluster.clone(), one.run, one.branch);
+        let (cluster, run, index) = (recovery.runs.cluster().clone(), one.run, one.branch);
         (BranchId { cluster, run, index }, one.proof.clone())
     });
     let asked: Vec<_> = asked.collect();
@@ -292,24 +279,23 @@ async fn compare(
         });
     }
     if !query.is_dry && !found.is_empty() {
-        match inner.members() {
-            Some(members) => shares::tell(members, differences).await?,
-            None => record(inner, &differences).await?,
-        }
+        shares::tell(recovery, differences).await?;
     }
     Ok(ComparedPage { asked: marks.len() as u64, untold, found, changed_ms, next })
 }
 
 /// Returns when the partition has taken them, so that a list of mixed transactions shows them.
-async fn record(inner: &Inner, differences: &[Difference]) -> Result<(), Rejected> {
+async fn record(recovery: &Recovery, differences: &[Difference]) -> Result<(), Rejected> {
     for Difference { gid, run, branch, committed } in differences.iter().cloned() {
         let detail = match committed {
             true => "its mark is in the database's data",
             false => "its mark is missing: the database's data are without it",
         };
-        inner.send(&gid.into(), Input::Seen { run, branch, committed, detail: detail.into() });
+        recovery
+            .runs
+            .send(&gid.into(), Input::Seen { run, branch, committed, detail: detail.into() });
     }
-    inner.ask(|_| ()).await
+    recovery.runs.ask(|_| ()).await
 }
 
 /// The transactions of a page, and where the next one begins. It is cut short when the node stops,
@@ -329,13 +315,7 @@ fn page(
     let lines = lines.filter(|line| line.state != "running-waiting");
     let line = |line: handfast_log::Line| {
         // A damaged transaction is left out; the others are compared all the same.
-        let read = || {
-            let mut saved = Saved::default();
-            for entry in reader.stream(&line.name).ok()? {
-                saved.apply(&serde_json::from_str(&entry.body).ok()?);
-            }
-            Some(saved)
-        };
+        let read = || replay(&reader.stream(&line.name).ok()?);
         let saved = if line.open { None } else { read() };
         LoggedTransaction { gid: line.name, at_ms: line.changed_at_ms, saved }
     };
@@ -345,7 +325,7 @@ fn page(
 
 /// The finished branches of these transactions at one resource.
 async fn ended(
-    inner: &Arc<Inner>,
+    recovery: &Arc<Recovery>,
     resource: &str,
     lines: Vec<LoggedTransaction>,
 ) -> Result<Vec<FinishedBranch>, Rejected> {
@@ -358,23 +338,20 @@ async fn ended(
         }));
     }
     let open: Vec<_> = open.into_iter().map(|line| (line.gid, line.at_ms)).collect();
-    all.extend(match inner.members() {
-        Some(members) => shares::ended(members, resource, open).await?,
-        None => ended_in_memory(inner, resource, &open).await?,
-    });
+    all.extend(shares::ended(recovery, resource, open).await?);
     Ok(all)
 }
 
 /// The same for open transactions, each with the time of its last change.
 async fn ended_in_memory(
-    inner: &Inner,
+    recovery: &Recovery,
     resource: &str,
     open: &[(String, u64)],
 ) -> Result<Vec<FinishedBranch>, Rejected> {
     let mut all = Vec::new();
     for some in open.chunks(TURN_MAX) {
         let (some, name) = (some.to_vec(), resource.to_owned());
-        let found = inner.ask(move |partition| {
+        let found = recovery.runs.ask(move |partition| {
             let mut found = Vec::new();
             for (gid, at_ms) in some {
                 let Ok(Some((saved, live))) = partition.look(&gid) else { continue };

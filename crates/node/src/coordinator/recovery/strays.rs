@@ -15,8 +15,8 @@ use handfast_participants::{Finding, InDoubt, Level, Preparer, Unreachable};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use super::ended::SearchRange;
-use crate::coordinator::{Inner, resources::resource::Resource};
+use super::{Recovery, ended::SearchRange};
+use crate::coordinator::resources::resource::Resource;
 
 /// Most time for a resource to tell who prepared a branch.
 const WITHIN: Duration = Duration::from_secs(5);
@@ -33,7 +33,7 @@ impl Strays {
     /// Takes the strays out of what was found prepared. The branches of a second node stay in.
     pub(crate) async fn take_out(
         &self,
-        inner: &Inner,
+        recovery: &Recovery,
         (resource, reach): (&Resource, &SearchRange),
         found: &mut InDoubt,
     ) {
@@ -41,7 +41,7 @@ impl Strays {
         let before = self.0.lock().get(name).cloned().unwrap_or_default();
         let mut strays = Vec::new();
         for (id, age_ms) in std::mem::take(&mut found.own) {
-            if inner.runs.gid(id.run).is_some() {
+            if recovery.runs.table().gid(id.run).is_some() {
                 found.own.push((id, age_ms));
             } else if before.contains(&id) {
                 strays.push(id);

@@ -5,39 +5,38 @@ use std::{sync::Arc, time::Duration};
 use handfast_core::id::Cluster;
 use handfast_participants::Participant;
 
-use super::resource::{MessageReceiver, Resource};
+use super::{
+    NewResource, Resources,
+    resource::{MessageReceiver, Resource},
+};
 use crate::{
-    coordinator::{Coordinator, lifecycle::adding::NewResource},
     events::{AskEvents, ChangeEvents, EVENTS, EventStore, Events, RemoteStore},
     members::Call,
-    ownership::Ownership,
     problem::{Problem, codes},
 };
 
 /// How many deliveries run at once, and how long each may take. They share the store's syncs.
 const CALLS: (usize, Duration) = (256, Duration::from_secs(10));
 
-/// The resource of this node's `events`. A share has none, and uses those of the owner.
-pub(crate) fn resource(
-    events: Option<Events>,
-    cluster: Cluster,
-    ownership: &Ownership,
-) -> Option<NewResource> {
-    let (participant, receiver): (Arc<dyn Participant>, _) = match events {
-        Some(events) => {
-            (Arc::new(EventStore::new(events.clone(), cluster)), MessageReceiver::Store(events))
-        }
-        None => {
-            let (members, epoch) = (ownership.members()?.clone(), ownership.epoch()?.number);
-            let store = RemoteStore { members, epoch };
-            (Arc::new(store.clone()), MessageReceiver::RemoteStore(store))
-        }
-    };
-    let (receiver, service) = (Some(receiver), Default::default());
-    Some(NewResource { name: EVENTS.into(), participant, calls: CALLS, receiver, service })
+impl NewResource {
+    /// The event store of this node.
+    pub(crate) fn event_store(events: Events, cluster: Cluster) -> Self {
+        let store = EventStore::new(events.clone(), cluster);
+        Self::of_store(Arc::new(store), MessageReceiver::Store(events))
+    }
+
+    /// The event store of the owner, for a share.
+    pub(crate) fn remote_event_store(store: RemoteStore) -> Self {
+        Self::of_store(Arc::new(store.clone()), MessageReceiver::RemoteStore(store))
+    }
+
+    fn of_store(participant: Arc<dyn Participant>, receiver: MessageReceiver) -> Self {
+        let (receiver, service) = (Some(receiver), Default::default());
+        Self { name: EVENTS.into(), participant, calls: CALLS, receiver, service }
+    }
 }
 
-impl Coordinator {
+impl Resources {
     /// Carries out a change for a share.
     pub(crate) async fn change_events(
         &self,
@@ -59,7 +58,7 @@ impl Coordinator {
     }
 
     fn own_store(&self) -> Result<(&Resource, &Events), Problem> {
-        match self.inner.resources.get(EVENTS).map(|it| (it, &it.receiver)) {
+        match self.get(EVENTS).map(|it| (it, &it.receiver)) {
             Some((resource, Some(MessageReceiver::Store(events)))) => Ok((resource, events)),
             _ => {
                 let detail = format!("at the owner, the resource `{EVENTS}` hides the event store");

@@ -6,7 +6,7 @@
 //! timeouts.
 
 mod claim;
-mod part;
+mod limits;
 
 use std::{
     sync::{
@@ -16,25 +16,29 @@ use std::{
     time::{Duration, Instant},
 };
 
-use handfast_core::{plan::Responses, transaction::Input, vote::Reply};
+use handfast_core::{
+    id::BranchId,
+    plan::Responses,
+    transaction::Input,
+    vote::{Ack, Proof, Reply},
+};
 use handfast_participants::{Capabilities, InDoubt, Participant, Pending, Unreachable};
 use handfast_runtime::{TURN_MAX, now_ms};
 use handfast_wire as wire;
 use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::metrics::histogram::Histogram;
+use tokio::sync::Notify;
 
-use super::pace::Pace;
+use super::{NewResource, Resources, pace::Pace};
 use crate::{
     brokers::Publisher,
     coordinator::{
-        Inner,
-        execution::{line::CallQueue, ordered::OrderedQueues},
-        isolation::gates::Gate,
-        recovery::orphans,
-        telemetry::metrics::{CallKind, Metrics, ResourceMetrics},
+        model::attempts::CallKind,
+        role::Role,
+        runs::{Runs, table::ResourceIndex},
+        telemetry::{metrics::ResourceMetrics, spans::attempt::CalledResource},
     },
     events::Events,
-    ownership::Ownership,
 };
 
 /// Most time for one probe or scan.
@@ -50,13 +54,10 @@ const STALE_AFTER: Duration = Duration::from_secs(12);
 /// A scan does not renew a claim that is younger than this.
 const CLAIM_FRESH: Duration = Duration::from_secs(1);
 
-/// The index of a resource among all of them. It takes less memory than the name.
-pub(crate) type ResourceIndex = u16;
-
 pub(crate) struct Resource {
     pub(crate) name: String,
     /// It stays when others are added. `None` if there are too many.
-    pub(crate) place: Option<ResourceIndex>,
+    pub(crate) index: Option<ResourceIndex>,
     pub(crate) participant: Arc<dyn Participant>,
     /// What its participant can do.
     pub(crate) can: Capabilities,
@@ -72,22 +73,20 @@ pub(crate) struct Resource {
     pub(crate) pace: Pace,
     /// When it was last counted whether it has a backlog, and the result.
     pub(crate) backlog: Mutex<Option<(Instant, bool)>>,
-    /// Limits how many calls or SQL steps run at once.
-    pub(crate) line: CallQueue,
-    /// Its ordered deliveries.
-    pub(crate) ordered: OrderedQueues,
-    /// Keeps its commits and snapshots apart.
-    pub(crate) gate: Arc<Gate>,
+    /// How many calls or SQL steps may run at once, unless the resource is shared with other nodes.
+    pub(crate) calls_max: usize,
     /// Where snapshots wait for its readers, if these are limited.
     pub(crate) readers: Option<Arc<tokio::sync::Semaphore>>,
     /// When transactions last collided here.
     collided: Mutex<Option<Instant>>,
     probing: AtomicBool,
-    ownership: Ownership,
+    came_back: Notify,
+    role: Arc<Role>,
+    runs: Arc<Runs>,
     /// Held during a claim, so that only one claim runs at a time.
     claiming: tokio::sync::Mutex<()>,
     seen: Mutex<ProbedState>,
-    whole: part::ClusterLimits,
+    whole: limits::ClusterLimits,
 }
 
 /// What is asked before the decision whether it would take a message.
@@ -166,26 +165,15 @@ impl Drop for TimedCall<'_> {
     }
 }
 
-impl Inner {
-    pub(crate) fn place_of(&self, resource: &str) -> Option<ResourceIndex> {
-        self.resources.get(resource)?.place
-    }
-}
-
 impl Resource {
-    /// The numbers limit the calls to a service: how many run at once, and how long each may take.
     /// SQL steps get half of a database's connections, so that branches that prepare never wait for
     /// steps that in turn wait for their locks.
-    pub(crate) fn new(
-        name: String,
-        participant: Arc<dyn Participant>,
-        (calls_max, call_within): (usize, Duration),
-        metrics: &Metrics,
-        ownership: Ownership,
-    ) -> Self {
+    pub(super) fn new(new: NewResource, index: Option<ResourceIndex>, of: &Resources) -> Self {
+        let NewResource { name, participant, calls: (calls_max, call_within), receiver, service } =
+            new;
         let can = participant.capabilities();
         let branches = participant.capacity().map_or(usize::MAX, |capacity| capacity.branches);
-        let whole = part::ClusterLimits::new(calls_max, branches);
+        let whole = limits::ClusterLimits::new(calls_max, branches);
         let (calls_max, call_within) = match participant.capacity() {
             // Its statements have timeouts of their own.
             Some(capacity) if can.takes_sql_steps => {
@@ -193,27 +181,27 @@ impl Resource {
             }
             _ => (calls_max, call_within),
         };
-        let times = metrics.times(&name, can.takes_calls);
+        let times = of.telemetry.metrics().times(&name, can.takes_calls);
         let readers = participant.readers_max().map(tokio::sync::Semaphore::new).map(Arc::new);
         Self {
             name,
-            place: None,
+            index,
             readers,
             participant,
             can,
-            receiver: None,
+            receiver,
             times,
             call_within,
-            responses: Responses::default(),
-            pace: Pace::new(None),
+            responses: service.responses,
+            pace: Pace::new(service.interval),
             backlog: Mutex::default(),
-            line: CallQueue::new(calls_max),
-            ordered: OrderedQueues::default(),
-            gate: Arc::default(),
+            calls_max,
             calls: AtomicU64::new(0),
             collided: Mutex::default(),
             probing: AtomicBool::new(false),
-            ownership,
+            came_back: Notify::new(),
+            role: Arc::clone(&of.role),
+            runs: Arc::clone(&of.runs),
             claiming: tokio::sync::Mutex::default(),
             seen: Mutex::default(),
             whole,
@@ -237,17 +225,17 @@ impl Resource {
         TimedCall { calls: &self.calls, times: None, since: Instant::now() }
     }
 
-    /// Whether a branch is being prepared or finished there. SQL steps do not count.
-    pub(crate) fn is_working(&self) -> bool {
-        !self.can.takes_calls && self.calls.load(Ordering::Relaxed) > self.line.running() as u64
+    /// Whether a branch is being prepared or finished there. Its `sql_steps` do not count.
+    pub(crate) fn is_working(&self, sql_steps: usize) -> bool {
+        !self.can.takes_calls && self.calls.load(Ordering::Relaxed) > sql_steps as u64
     }
 
     /// Counts an answer of a service. An error such as 500 does not prove that the service is down,
     /// so it only starts a probe.
-    pub(crate) fn replied(self: &Arc<Self>, inner: &Arc<Inner>, reply: &Reply) {
+    pub(crate) fn replied(self: &Arc<Self>, reply: &Reply) {
         self.times.replied(reply);
         if matches!(reply, Reply::Unsent(_) | Reply::Unknown(_)) {
-            self.suspect(inner);
+            self.suspect();
         }
     }
 
@@ -265,7 +253,7 @@ impl Resource {
     /// Why it must not be called now: it is down, or another node may have claimed it. `None` if it
     /// may.
     pub(crate) fn down(&self) -> Option<String> {
-        if let Some(why) = self.ownership.why_kept_off(&self.name) {
+        if let Some(why) = self.role.ownership().why_kept_off(&self.name) {
             return Some(why);
         }
         let (name, seen) = (&self.name, self.seen());
@@ -283,7 +271,7 @@ impl Resource {
     }
 
     /// As [`Resource::down`], but claims the resource first if that can help.
-    pub(crate) async fn refuses(self: &Arc<Self>, inner: &Arc<Inner>) -> Option<String> {
+    pub(crate) async fn refuses(self: &Arc<Self>) -> Option<String> {
         if self.lacks_claim() {
             let one = self.claiming.lock().await;
             // The call that held the lock before may have claimed it, or found it down.
@@ -291,7 +279,7 @@ impl Resource {
                 && let Err(fault) = self.claim_now(&one).await
             {
                 self.seen().fails(&self.name, &fault);
-                self.suspect(inner);
+                self.suspect();
             }
         }
         self.down()
@@ -301,7 +289,7 @@ impl Resource {
     /// otherwise each call would wait for a server that hangs.
     fn lacks_claim(&self) -> bool {
         let lacks = |seen: &ProbedState| !seen.is_down && !seen.is_claimed(STALE_AFTER);
-        lacks(&self.seen()) && self.ownership.why_kept_off(&self.name).is_none()
+        lacks(&self.seen()) && self.role.ownership().why_kept_off(&self.name).is_none()
     }
 
     /// Whether it can take part in a commit protocol. While a resource is down, its last known
@@ -323,12 +311,12 @@ impl Resource {
     }
 
     /// Starts a probe because the server may be unreachable, unless one runs already.
-    pub(crate) fn suspect(self: &Arc<Self>, inner: &Arc<Inner>) {
+    pub(crate) fn suspect(self: &Arc<Self>) {
         if self.probing.swap(true, Ordering::AcqRel) {
             return;
         }
-        let (tasks, resource, inner) = (&inner.tasks, Arc::clone(self), Arc::clone(inner));
-        tasks.spawn(async move {
+        let resource = Arc::clone(self);
+        self.role.tasks().spawn(async move {
             let mut was_down = false;
             if resource.was_seen_lately() {
                 // A server that answers with errors is not probed again for each of them.
@@ -341,11 +329,15 @@ impl Resource {
             resource.probing.store(false, Ordering::Release);
             if was_down {
                 tracing::info!(resource = resource.name, "the resource answers again");
-                resource.retry_waiting(&inner).await;
-                // It may have come back with prepared branches that are orphans.
-                orphans::search(&inner, &resource).await;
+                resource.retry_waiting().await;
+                resource.came_back.notify_one();
             }
         });
+    }
+
+    /// Waits until it answers again after it was down. For one listener.
+    pub(crate) async fn until_back(&self) {
+        self.came_back.notified().await;
     }
 
     fn was_seen_lately(&self) -> bool {
@@ -393,20 +385,20 @@ impl Resource {
     }
 
     /// Retries at once everything that waits for this resource.
-    async fn retry_waiting(&self, inner: &Inner) {
+    async fn retry_waiting(&self) {
         // Answers from the time when it was down may still be queued. The partition must take them
         // first, because only then their branches wait. There may be as many as open runs.
-        for _ in 0..=inner.runs.awake() / TURN_MAX {
-            let _ = inner.ask(|_| ()).await;
+        for _ in 0..=self.runs.table().awake() / TURN_MAX {
+            let _ = self.runs.ask(|_| ()).await;
         }
-        let Some(place) = inner.place_of(&self.name) else { return };
-        for some in inner.runs.waiting_for(place).chunks(TURN_MAX) {
+        let Some(place) = self.index else { return };
+        for some in self.runs.table().waiting_for(place).chunks(TURN_MAX) {
             for (gid, timer) in some {
-                inner.send(gid, Input::Fired(*timer));
+                self.runs.send(gid, Input::Fired(*timer));
             }
             // Waits until the partition has taken these, so that not all are queued at once: there
             // may be a hundred thousand.
-            let _ = inner.ask(|_| ()).await;
+            let _ = self.runs.ask(|_| ()).await;
         }
     }
 
@@ -420,7 +412,7 @@ impl Resource {
     /// The API's view, without what only the transactions tell: how many are stuck, and since when
     /// the oldest branch is in doubt.
     pub(crate) fn view(&self) -> wire::Resource {
-        let kept_off = self.ownership.why_kept_off(&self.name);
+        let kept_off = self.role.ownership().why_kept_off(&self.name);
         let seen = self.seen();
         let health = match (seen.is_down || kept_off.is_some(), seen.scanned_at_ms) {
             (true, _) => wire::Health::Down,
@@ -447,6 +439,23 @@ impl Resource {
 
     fn seen(&self) -> MutexGuard<'_, ProbedState> {
         self.seen.lock()
+    }
+
+    /// Rolls a branch back. A session is also barred, because its application may still be at work.
+    pub(crate) fn abort(&self, id: BranchId, proof: Proof, is_session: bool) -> Pending<'_, Ack> {
+        match is_session {
+            true => self.participant.abort_session(id, proof),
+            false => self.participant.abort(id, proof),
+        }
+    }
+
+    pub(crate) fn for_span(&self) -> CalledResource<'_> {
+        let is_broker = matches!(self.receiver, Some(MessageReceiver::Broker(_)));
+        CalledResource {
+            name: &self.name,
+            can: self.can,
+            broker_kind: is_broker.then(|| self.participant.kind()),
+        }
     }
 }
 

@@ -6,12 +6,11 @@ use futures_util::future::join_all;
 use handfast_core::share::block;
 
 use crate::{
-    coordinator::{Inner, model::requests::Rejected},
     members::{Call, Members, To},
     problem::Problem,
 };
 
-/// The answers of all holders. A receiver must [refuse](Inner::check_holds) a list unless it holds
+/// The answers of all holders. A receiver must [refuse](super::Role::check_holds) a list unless it holds
 /// all of it; each block's part is then sent to whoever holds that.
 pub(crate) async fn call_holders<T: Clone, C: Call>(
     members: &Members,
@@ -52,14 +51,4 @@ fn grouped<T, K: Ord>(items: Vec<T>, key: impl Fn(&T) -> K) -> BTreeMap<K, Vec<T
         groups.entry(key(&item)).or_default().push(item);
     }
     groups
-}
-
-impl Inner {
-    /// Refuses a call about gids of which another share holds one.
-    pub(crate) fn check_holds<'a>(
-        &self,
-        gids: impl IntoIterator<Item = &'a str>,
-    ) -> Result<(), Rejected> {
-        gids.into_iter().all(|gid| self.holds(gid)).then_some(()).ok_or(Rejected::Stopping)
-    }
 }

@@ -7,19 +7,16 @@ use std::{
 
 use handfast_core::{
     id::{RequestId, RunId},
-    transaction::{Answer, Index, Input, Transaction},
+    transaction::{Answer, Index, Transaction},
     work::Rows,
 };
 use handfast_log::Entry;
-use handfast_runtime::{Effects, Refused};
+use handfast_runtime::Effects;
 use handfast_wire as wire;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
-    coordinator::{
-        Inner,
-        model::{attempts::Attempt, requests::Rejected, view},
-    },
+    coordinator::model::{attempts::Attempt, records::first_run_id, requests::Rejected, view},
     host::Partition,
 };
 
@@ -156,42 +153,4 @@ impl Drop for CollectedRows {
     fn drop(&mut self) {
         self.results.lock().remove(&self.run);
     }
-}
-
-/// Answers requests about transactions with damaged records, or in blocks that are not here.
-pub(crate) fn refuse(inner: &Inner, refused: Vec<Refused<Transaction>>) {
-    for refused in refused {
-        let (is_elsewhere, Refused { input, why }) = (refused.is_elsewhere(), refused);
-        if !is_elsewhere {
-            tracing::error!(gid = &*input.stream, why, "a transaction's records are damaged");
-        }
-        let request = match input.input {
-            Input::Begin(begin) => {
-                inner.forget(begin.run);
-                begin.request
-            }
-            Input::Command { request, .. }
-            | Input::Add { request, .. }
-            | Input::AddWith { request, .. }
-            | Input::Inquired { request, .. } => request,
-            Input::Voted { .. }
-            | Input::Acked { .. }
-            | Input::Answered { .. }
-            | Input::AskedBack { .. }
-            | Input::Checked { .. }
-            | Input::Accepted { .. }
-            | Input::Returned { .. }
-            | Input::Responded { .. }
-            | Input::Seen { .. }
-            | Input::Fired(_)
-            | Input::Received { .. } => continue,
-        };
-        let rejected = if is_elsewhere { Rejected::Stopping } else { Rejected::Damaged };
-        inner.callers.answer(request, Err(rejected));
-    }
-}
-
-/// The first run id of the transaction that has this run.
-pub(crate) fn first_run_id(run: RunId) -> RunId {
-    RunId { number: run.number - run.number % RunId::RESERVED, ..run }
 }

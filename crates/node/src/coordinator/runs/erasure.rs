@@ -10,8 +10,8 @@ use handfast_log::{Entry, LogError, LogReader, Position, sqlite::ListQuery};
 use handfast_runtime::NotTaken;
 use tokio::{sync::mpsc, time::sleep};
 
+use super::Runs;
 use crate::{
-    coordinator::Coordinator,
     events::{BranchWork, EVENTS, Events},
     template::PUBLISH,
 };
@@ -42,11 +42,11 @@ struct Erasure {
     searched_to: Position,
 }
 
-impl Coordinator {
+impl Runs {
     /// From now on, erases the copies of the streams that are deleted or cut.
-    pub(crate) fn erase_deleted_events(&self, events: &Events) {
-        let (coordinator, deleted) = (self.clone(), events.report_deletions());
-        self.inner.tasks.spawn(async move { coordinator.keep_erasing(deleted).await });
+    pub(crate) fn erase_deleted_events(self: &Arc<Self>, events: &Events) {
+        let (runs, deleted) = (Arc::clone(self), events.report_deletions());
+        self.role.tasks().spawn(async move { runs.keep_erasing(deleted).await });
     }
 
     async fn keep_erasing(&self, mut deleted: mpsc::Receiver<String>) {
@@ -74,12 +74,12 @@ impl Coordinator {
 
     /// Searches the transactions that have changed since the last search, the newest first.
     async fn search_and_erase(&self, mut erasure: Erasure) -> Result<Erasure, ErasureError> {
-        let head = self.inner.driver.ask(|it| (it.log().can_overwrite(), it.log().last_position()));
+        let head = self.driver.ask(|it| (it.log().can_overwrite(), it.log().last_position()));
         let (true, last) = head.await? else { return Ok(Erasure::default()) };
         let mut before = Some(last + 1);
         while before.is_some() {
-            let reader = Arc::clone(&self.inner.reader);
-            let read = self.inner.tasks.blocking(move || {
+            let reader = Arc::clone(&self.reader);
+            let read = self.role.tasks().blocking(move || {
                 let page = erasure.search_page(&*reader, before);
                 (erasure, page)
             });
@@ -100,8 +100,7 @@ impl Coordinator {
     async fn overwrite(&self, records: Arc<[Entry]>) -> Result<(), ErasureError> {
         loop {
             let records = Arc::clone(&records);
-            match self.inner.driver.ask(move |partition| partition.log().overwrite(&records)).await
-            {
+            match self.driver.ask(move |partition| partition.log().overwrite(&records)).await {
                 Ok(Ok(true)) => return Ok(()),
                 Ok(Ok(false)) | Err(NotTaken::Full) => sleep(PAUSE).await,
                 Ok(Err(error)) => return Err(error.into()),

@@ -15,23 +15,17 @@ use std::{
     },
 };
 
-use futures_util::future::join_all;
 use handfast_core::{
     id::{BranchId, RunId},
-    transaction::{Branch, Decision, Known, Timer, Transaction, WaitsFor},
-    work::Work,
+    transaction::{Decision, Known, Timer, Transaction, WaitsFor},
 };
-use handfast_log::{LogError, Position, sqlite::AcceptedLoss};
+use handfast_log::{LogError, NodeLog, Position, sqlite::AcceptedLoss};
 use parking_lot::{Mutex, MutexGuard};
 
+use super::{Runs, RunsSettings};
 use crate::{
-    coordinator::{
-        Coordinator, Inner,
-        model::requests::{Begin, Rejected},
-        recovery::lost::LISTED_MAX,
-        resources::resource::Resource,
-    },
-    hold::{self, Hold},
+    coordinator::model::requests::Rejected,
+    hold::Hold,
     host::Partition,
     problem::{Problem, codes},
 };
@@ -54,24 +48,41 @@ pub(crate) struct Loss {
     held: Mutex<BTreeMap<Arc<str>, PutOff>>,
     /// Held while an operator's command ends branches, so that two cannot end a run in two ways.
     pub(crate) ending: tokio::sync::Mutex<()>,
-    /// Whether a request may still repeat one from before the loss.
     is_recent: AtomicBool,
     /// Whether the error about branches that stay prepared was logged.
     is_told: AtomicBool,
-    /// `None` if the coordinator runs without a node.
     hold: Option<Hold>,
+    /// Other nodes let held transactions continue, so `held` may be out of date.
+    is_released_by_shares: bool,
 }
 
 impl Loss {
-    pub(crate) fn new(
-        accepted: Option<AcceptedLoss>,
-        held: Vec<String>,
-        hold: Option<Hold>,
-    ) -> Self {
-        let held = held.into_iter().map(|gid| (Arc::from(gid), PutOff::new())).collect();
-        let is_recent = AtomicBool::new(accepted.is_some());
-        let (held, is_told) = (Mutex::new(held), AtomicBool::new(false));
-        Self { accepted, held, ending: tokio::sync::Mutex::default(), is_recent, is_told, hold }
+    pub(super) fn new(log: &dyn NodeLog, settings: RunsSettings) -> Result<Self, LogError> {
+        let (accepted, RunsSettings { hold, is_released_by_shares, .. }) =
+            (log.accepted_loss(), settings);
+        let held = log.held()?.into_iter().map(|gid| (Arc::from(gid), PutOff::new())).collect();
+        let (held, is_recent) = (Mutex::new(held), AtomicBool::new(accepted.is_some()));
+        let (ending, is_told) = Default::default();
+        Ok(Self { accepted, held, ending, is_recent, is_told, hold, is_released_by_shares })
+    }
+
+    /// The node's hold after a restore; `None` if the coordinator runs without a node.
+    pub(crate) fn hold(&self) -> Option<&Hold> {
+        self.hold.as_ref()
+    }
+
+    pub(crate) fn is_on_hold(&self) -> bool {
+        self.hold().is_some_and(Hold::is_on)
+    }
+
+    /// Whether a request may still repeat one from before the loss.
+    pub(crate) fn is_recent(&self) -> bool {
+        self.is_recent.load(Ordering::Relaxed)
+    }
+
+    /// The first of the transactions that wait for an operator because of the loss.
+    pub(crate) fn held(&self) -> Vec<String> {
+        self.lock().keys().take(LISTED_MAX).map(|gid| gid.to_string()).collect()
     }
 
     /// The position at which the log went on after the loss.
@@ -86,7 +97,7 @@ impl Loss {
 
     /// Whether the log may lack a run that an operator could still ask about.
     pub(crate) fn may_lack(&self, run: RunId) -> bool {
-        self.is_before(run) && self.is_recent.load(Ordering::Relaxed)
+        self.is_before(run) && self.is_recent()
     }
 
     /// Whether a run waits for an operator because of the loss. A transaction that had ended before
@@ -118,7 +129,7 @@ impl Loss {
     /// Corrects the advice for a gid that is not in the log: it may be in the lost part.
     pub(crate) fn explain(&self, problem: Problem) -> Problem {
         let is_missing = problem.wire().code == codes::NO_SUCH_TRANSACTION.name;
-        match is_missing && self.is_recent.load(Ordering::Relaxed) {
+        match is_missing && self.is_recent() {
             true => problem.cure(
                 "Check the gid. The node's log has lost its end, so a transaction from the lost \
                  time may have committed although it is not known: see `handfast loss status`.",
@@ -201,68 +212,21 @@ fn check_timeouts(known: &Known, at_ms: u64) -> Result<(), Rejected> {
 }
 
 /// Keeps the owner's list of held transactions up to date, until the shares have released all.
-pub(crate) async fn follow_held(inner: Arc<Inner>) {
-    let is_owner = inner.members().is_some_and(|members| !members.is_share());
-    while is_owner && !inner.is_stopping() && !inner.loss.lock().is_empty() {
+pub(crate) async fn follow_held(runs: Arc<Runs>) {
+    while !runs.role.is_stopping() && !runs.loss.lock().is_empty() {
         tokio::time::sleep(std::time::Duration::from_secs(2)).await;
-        drop(inner.read_held().await);
+        drop(runs.read_held().await);
     }
 }
 
-impl Coordinator {
-    /// See [`Inner::read_held`].
-    pub(crate) async fn read_held(&self) -> Result<(), Rejected> {
-        self.inner.read_held().await
-    }
-
-    pub(crate) fn hold(&self) -> Option<&Hold> {
-        self.inner.loss.hold.as_ref()
-    }
-
-    /// The first of the transactions that wait for an operator because of the loss.
-    pub(crate) fn held(&self) -> Vec<String> {
-        self.inner.loss.lock().keys().take(LISTED_MAX).map(|gid| gid.to_string()).collect()
-    }
-
-    /// Whether [`Coordinator::check_hold`] has anything to check.
-    pub(crate) fn is_on_hold(&self) -> bool {
-        self.hold().is_some_and(Hold::is_on)
-            || self.inner.locks.as_ref().is_some_and(|locks| locks.hold().is_on())
-    }
-
-    /// Refuses a new transaction that wants locks which are on hold, or that may have run in the
-    /// lost time without leaving a mark.
-    pub(crate) async fn check_hold(&self, begin: &Begin) -> Result<(), Problem> {
-        let inner = &self.inner;
-        if self.look(&begin.gid).await?.is_some() {
-            return Ok(());
-        }
-        let leaves_mark = |branch: &Branch| {
-            let resource = inner.resources.get(&branch.resource);
-            !matches!(branch.planned.work, Work::Calls(_))
-                && resource.is_none_or(|resource| resource.can.runs_sql)
-        };
-        let is_marked = !begin.branches.is_empty() && begin.branches.iter().all(leaves_mark);
-        if self.hold().is_some_and(Hold::is_on) && !begin.is_new && !is_marked {
-            // This answer says more.
-            inner.check_marks(&begin.gid.as_str().into(), &begin.branches).await?;
-            return Err(hold::refusal("a transaction with this gid may have run before"));
-        }
-        match &inner.locks {
-            _ if begin.locks.names.is_empty() => Ok(()),
-            Some(locks) => locks.check_hold(),
-            None => inner.check_hold_at_owner().await,
-        }
-    }
-}
-
-impl Inner {
+impl Runs {
     /// At the owner of shares, reads again which transactions are held: their holders release them.
     pub(crate) async fn read_held(&self) -> Result<(), Rejected> {
-        if self.members().is_none_or(|members| members.is_share()) || self.loss.lock().is_empty() {
+        if !self.loss.is_released_by_shares || self.loss.lock().is_empty() {
             return Ok(());
         }
-        let held = self.ownership.unless_down(self.ask(|partition| partition.log().held())).await;
+        let held =
+            self.role.ownership().unless_down(self.ask(|partition| partition.log().held())).await;
         self.loss.hold_only(handfast_core::share::Blocks::ALL, held.ok_or(Rejected::Busy)???);
         Ok(())
     }
@@ -295,7 +259,7 @@ impl Inner {
         for (timer, at_ms) in put_off.into_iter().flatten() {
             let at_ms = at_ms.max(self.now_ms().saturating_add(RESPITE_MS));
             let armed = self.driver.arm_at(at_ms, gid.into(), timer);
-            if let Some(useless) = self.runs.keep_timer(known.run, timer, armed, None) {
+            if let Some(useless) = self.table.keep_timer(known.run, timer, armed, None) {
                 self.driver.disarm(useless);
             }
         }
@@ -315,45 +279,24 @@ impl Inner {
         }
     }
 
-    /// Refuses a request that is not in the log, but in a database: it ran before the loss. A
-    /// repeated request has the same branches, so only their resources are asked. An open
-    /// transaction begins without branches, so all resources are asked.
-    pub(crate) async fn check_marks(
+    /// Those prepared branches whose decision may be lost, each with its gid if the log has it.
+    pub(crate) async fn unclear(
         &self,
-        gid: &Arc<str>,
-        branches: &[Branch],
-    ) -> Result<(), Rejected> {
-        if !self.loss.is_recent.load(Ordering::Relaxed) {
-            return Ok(());
-        }
-        let name = Arc::clone(gid);
-        let known = self.driver.ask_about(Arc::clone(gid), move |partition| {
-            partition.look(&name).is_ok_and(|seen| seen.is_some())
-        });
-        if known.await? {
-            return Ok(());
-        }
-        let is_asked = |resource: &&Arc<Resource>| {
-            branches.is_empty() || branches.iter().any(|branch| branch.resource == resource.name)
-        };
-        let asked = self.resources.values().filter(is_asked).map(async |resource| {
-            let marks = resource.participant.marks_of(Arc::clone(gid)).await;
-            (&resource.name, marks)
-        });
-        let (mut ended, mut silent) = (Vec::new(), None);
-        for (resource, marks) in join_all(asked).await {
-            match marks {
-                Ok(marks) => {
-                    let before = marks.into_iter().filter(|mark| self.loss.is_before(mark.run));
-                    ended.extend(before.map(|mark: BranchId| format!("{mark} at `{resource}`")));
+        prepared: Vec<(BranchId, Option<u64>)>,
+    ) -> Result<Vec<(BranchId, Option<String>)>, Rejected> {
+        self.read_held().await?;
+        let mut unclear = Vec::new();
+        for (id, _) in prepared {
+            if self.loss.is_before(id.run) {
+                let gid = self.gid_of(id.run).await?;
+                if self.loss.is_unclear(gid.as_deref(), id.run) {
+                    unclear.push((id, gid.map(|gid| gid.to_string())));
                 }
-                Err(fault) => silent = Some(format!("`{resource}`: {fault}")),
             }
         }
-        match (ended.is_empty(), silent) {
-            (false, _) => Err(Rejected::RanBeforeLoss(ended.join(", "))),
-            (true, Some(silent)) => Err(Rejected::MarksUnknown(silent)),
-            (true, None) => Ok(()),
-        }
+        Ok(unclear)
     }
 }
+
+/// Most entries of one list.
+pub(crate) const LISTED_MAX: usize = 1_000;

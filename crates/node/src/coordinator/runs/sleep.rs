@@ -16,11 +16,10 @@ use handfast_core::{
 use handfast_log::{Line, LogError};
 use handfast_runtime::{Armed, NotTaken};
 
-use super::{loss::Loss, table::RunTable};
+use super::{Runs, loss::Loss, table::RunTable};
 use crate::{
     coordinator::{
-        Coordinator, Inner,
-        model::requests::Rejected,
+        model::{records::marked_run, requests::Rejected},
         telemetry::{metrics::Metrics, troubles::Troubles},
     },
     host::Partition,
@@ -46,15 +45,15 @@ pub(crate) struct OpenAtLoad {
 }
 
 impl OpenAtLoad {
-    /// Reads the labels, and adds the runs that sleep to `runs`. [`load`] must follow.
+    /// Reads the labels, and adds the runs that sleep to `table`. [`load`] must follow.
     pub(crate) fn read(
         visit_open: impl FnOnce(&mut dyn FnMut(Line)) -> Result<(), LogError>,
-        runs: &RunTable,
+        table: &RunTable,
         loss: &Loss,
     ) -> Result<Self, LogError> {
-        runs.loading.fetch_add(1, Ordering::AcqRel);
+        table.loading.fetch_add(1, Ordering::AcqRel);
         let (mut first, mut asleep) = (Vec::new(), Vec::new());
-        visit_open(&mut |line| match (run_of(&line), asleep_until(&line)) {
+        visit_open(&mut |line| match (marked_run(&line.label), asleep_until(&line)) {
             (Some(run), Some(until_ms)) if !loss.holds(&line.name, run) => {
                 asleep.push((until_ms, run, Arc::<str>::from(line.name)));
             }
@@ -62,7 +61,7 @@ impl OpenAtLoad {
         })?;
         first.sort_unstable_by_key(|line| line.last_position);
         asleep.sort_unstable_by_key(|(until_ms, run, _)| std::cmp::Reverse((*until_ms, *run)));
-        runs.insert_asleep(asleep.iter().map(|(_, run, gid)| (*run, Arc::clone(gid))));
+        table.insert_asleep(asleep.iter().map(|(_, run, gid)| (*run, Arc::clone(gid))));
         Ok(Self { first, later: asleep.iter().map(|(.., gid)| Arc::clone(gid)).collect() })
     }
 
@@ -73,12 +72,12 @@ impl OpenAtLoad {
     }
 
     /// Restores since when transactions of an earlier process fail, and are in doubt.
-    pub(crate) fn date(&self, of: Blocks, runs: &RunTable, troubles: &Troubles) {
+    pub(crate) fn date(&self, of: Blocks, table: &RunTable, troubles: &Troubles) {
         for line in self.first.iter().filter(|line| of.holds(&line.name)) {
             troubles.date(&line.name, line.changed_at_ms);
             let is_decided = matches!(&*line.state, "deciding" | "committing" | "aborting");
-            if let Some(run) = run_of(line).filter(|_| is_decided) {
-                runs.began(run, line.changed_at_ms);
+            if let Some(run) = marked_run(&line.label).filter(|_| is_decided) {
+                table.began(run, line.changed_at_ms);
             }
         }
     }
@@ -92,22 +91,16 @@ pub(crate) fn report(damaged: &[LogError], metrics: &Metrics) {
     }
 }
 
-/// The run in a line's [`Known::mark`].
-pub(crate) fn run_of(line: &Line) -> Option<RunId> {
-    let (epoch, number) = line.label.split(' ').next()?.strip_prefix('!')?.split_once('.')?;
-    Some(RunId { epoch: epoch.parse().ok()?, number: number.parse().ok()? })
-}
-
 fn asleep_until(line: &Line) -> Option<u64> {
     line.label.split(' ').find_map(|word| word.strip_prefix(Known::ASLEEP))?.parse().ok()
 }
 
 /// Follows which runs of a partition wait, and lets them sleep.
-pub(crate) fn watch(inner: &Arc<Inner>, partition: &mut Partition<Transaction>) {
-    let [for_change, for_evict, for_wake] = [(); 3].map(|()| Arc::clone(inner));
+pub(crate) fn watch(runs: &Arc<Runs>, partition: &mut Partition<Transaction>) {
+    let [for_change, for_evict, for_wake] = [(); 3].map(|()| Arc::clone(runs));
     partition.on_change(Arc::new(move |_, saved, _, _| {
         if let Some(known) = saved.known.as_ref().filter(|known| known.only_waits()) {
-            for_change.runs.rests(known.run);
+            for_change.table.rests(known.run);
         }
     }));
     partition.on_evict(Arc::new(move |gid, saved, live| {
@@ -116,26 +109,26 @@ pub(crate) fn watch(inner: &Arc<Inner>, partition: &mut Partition<Transaction>) 
         useless.map(|all| all.into_iter().for_each(|it| for_evict.driver.disarm(it))).is_some()
     }));
     partition.on_wake(Arc::new(move |_, saved, _| {
-        if let Some(armed) = saved.known.as_ref().and_then(|known| for_wake.runs.wake(known.run)) {
+        if let Some(armed) = saved.known.as_ref().and_then(|known| for_wake.table.wake(known.run)) {
             for_wake.driver.disarm(armed);
         }
     }));
 }
 
 /// Wakes each run once, the earliest first: that arms its timer, and counts it.
-pub(crate) async fn load(inner: Arc<Inner>, mut gids: Vec<Arc<str>>) {
+pub(crate) async fn load(runs: Arc<Runs>, mut gids: Vec<Arc<str>>) {
     while !gids.is_empty() {
         for gid in gids.drain(gids.len().saturating_sub(LOADED_AT_ONCE)..).rev() {
-            inner.send(&gid, Input::Fired(NUDGE));
+            runs.send(&gid, Input::Fired(NUDGE));
         }
-        if inner.after_turn(|| ()).await.is_err() {
+        if runs.after_turn(|| ()).await.is_err() {
             return;
         }
     }
-    inner.runs.loading.fetch_sub(1, Ordering::AcqRel);
+    runs.table.loading.fetch_sub(1, Ordering::AcqRel);
 }
 
-impl Inner {
+impl Runs {
     /// Returns the timers to disarm; `None` if a restart would lose something, or comes too soon.
     fn fall_asleep(&self, gid: &str, known: &Known, live: &Live) -> Option<Vec<Armed>> {
         let until_ms = known.asleep_until()?;
@@ -145,7 +138,9 @@ impl Inner {
         let is_long = until_ms > self.now_ms().saturating_add(SLEEP_MS_MIN);
         let may_sleep = is_long && !has_caller;
         (may_sleep && !self.loss.holds(gid, known.run)).then_some(())?;
-        self.runs.fall_asleep(known.run, until_ms).inspect(|_| self.spans.forget(known.run))
+        self.table
+            .fall_asleep(known.run, until_ms)
+            .inspect(|_| self.telemetry.spans().forget(known.run))
     }
 
     /// Runs `job` on the partition's thread after the next turn. Waits for room in its queue.
@@ -161,21 +156,18 @@ impl Inner {
             }
         }
     }
-}
 
-impl Coordinator {
     /// Moves the clock forward, and returns its time when the timers that are due have fired.
-    pub(crate) async fn skip(&self, ms: u64) -> Result<u64, Rejected> {
-        let inner = &self.inner;
+    pub(crate) async fn skip(self: &Arc<Self>, ms: u64) -> Result<u64, Rejected> {
         // Inputs that came before must arm their timers by the old time.
-        self.ask(|_| ()).await?;
-        inner.driver.skip(ms);
-        let for_job = Arc::clone(inner);
+        self.ask_if_available(|_| ()).await?;
+        self.driver.skip(ms);
+        let for_job = Arc::clone(self);
         let is_done =
-            move || for_job.runs.loading.load(Ordering::Acquire) == 0 && !for_job.driver.has_due();
-        while !inner.after_turn(is_done.clone()).await? {
+            move || for_job.table.loading.load(Ordering::Acquire) == 0 && !for_job.driver.has_due();
+        while !self.after_turn(is_done.clone()).await? {
             tokio::time::sleep(AGAIN).await;
         }
-        Ok(inner.now_ms())
+        Ok(self.now_ms())
     }
 }

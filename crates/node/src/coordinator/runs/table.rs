@@ -18,22 +18,21 @@ use std::{
 use foldhash::fast::RandomState;
 use handfast_core::{
     id::RunId,
-    share::{Blocks, first_run},
+    share::Blocks,
     transaction::{Index, Timer},
 };
 use handfast_runtime::{Armed, Clock};
 use parking_lot::{Mutex, MutexGuard};
 
 use self::asleep::Sleeper;
+use super::RunsSettings;
 use crate::{
     coordinator::{
-        isolation::{admission::may_queue, serial::is_serializable},
         model::{
-            attempts::{Attempt, Attempts},
+            attempts::{Attempt, Attempts, CallKind},
             requests::Begin,
         },
-        resources::resource::ResourceIndex,
-        telemetry::metrics::{CallKind, Outcome},
+        telemetry::metrics::Outcome,
     },
     host,
     ownership::Ownership,
@@ -194,9 +193,9 @@ impl OpenRun {
 }
 
 impl RunTable {
-    pub(crate) fn new(epoch: u32, (open_max, waiting_max): (usize, usize), of: &Ownership) -> Self {
-        let share = of.members().and_then(|members| members.spread.share()).unwrap_or(0);
-        let last = AtomicU64::new(first_run(share) / RunId::RESERVED);
+    pub(super) fn new(epoch: u32, settings: &RunsSettings, of: &Ownership) -> Self {
+        let RunsSettings { open_max, waiting_max, first_number, .. } = *settings;
+        let last = AtomicU64::new(first_number / RunId::RESERVED);
         let (clock, (loading, table)) = (host::clock_of(of), Default::default());
         Self { epoch, last, open_max, waiting_max, clock, loading, table }
     }
@@ -204,7 +203,7 @@ impl RunTable {
     /// Creates a run, for a request or for the node itself; `None` if too many are open.
     pub(crate) fn begin(&self, gid: &Arc<str>, begin: Option<&Begin>) -> Option<RunId> {
         let [may_queue, is_serializable] =
-            [may_queue, is_serializable].map(|is| begin.is_some_and(is));
+            [Begin::may_queue, Begin::is_serializable].map(|is| begin.is_some_and(is));
         let count = self.last.fetch_add(1, Ordering::Relaxed) + 1;
         let run = RunId { epoch: self.epoch, number: count * RunId::RESERVED };
         let mut table = self.lock();
@@ -330,7 +329,7 @@ impl RunTable {
         let count = all.len();
         if let Some(open) = all.get_mut(&run) {
             open.works();
-            open.attempts.asked(branch, call, count);
+            open.attempts.asked(branch, call, count, handfast_runtime::now_ms());
         }
     }
 
@@ -438,6 +437,9 @@ impl RunTable {
         self.table.lock()
     }
 }
+
+/// The index of a resource among all of them. It takes less memory than the name.
+pub(crate) type ResourceIndex = u16;
 
 #[cfg(test)]
 mod tests {

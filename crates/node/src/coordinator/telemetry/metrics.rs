@@ -4,7 +4,7 @@ mod sagas;
 
 use std::{fmt::Write as _, sync::OnceLock, time::Duration};
 
-use handfast_core::{plan::Verb, transaction::Answer, vote::Reply};
+use handfast_core::{transaction::Answer, vote::Reply};
 use handfast_wire as wire;
 use prometheus_client::{
     encoding::{EncodeLabelSet, text::encode_registry},
@@ -15,6 +15,8 @@ use prometheus_client::{
     },
     registry::Registry,
 };
+
+use crate::coordinator::model::attempts::CallKind;
 
 /// Counters since the start of the node.
 pub(crate) struct Metrics {
@@ -60,66 +62,6 @@ struct CallLabels {
 struct ReplyLabels {
     resource: String,
     reply: &'static str,
-}
-
-/// A kind of call to a participant.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CallKind {
-    Prepare,
-    Hold,
-    Commit,
-    Abort,
-    Do,
-    Undo,
-    Deliver,
-    Try,
-    Confirm,
-    Cancel,
-    Ask,
-    /// Only in timelines. Metrics count it as a do.
-    Poll,
-}
-
-impl CallKind {
-    /// Calls to databases and shards.
-    const PREPARING: [Self; 4] = [Self::Prepare, Self::Hold, Self::Commit, Self::Abort];
-    /// Calls to databases that run SQL steps.
-    const SQL_STEPS: [Self; 3] = [Self::Do, Self::Undo, Self::Deliver];
-    /// Calls to services.
-    const CALLED: [Self; 7] =
-        [Self::Do, Self::Undo, Self::Deliver, Self::Try, Self::Confirm, Self::Cancel, Self::Ask];
-
-    /// Its name in metrics, in timelines and at stop points.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Prepare => "prepare",
-            Self::Hold => "hold",
-            Self::Commit => "commit",
-            Self::Abort => "abort",
-            Self::Do => "do",
-            Self::Undo => "undo",
-            Self::Deliver => "deliver",
-            Self::Try => "try",
-            Self::Confirm => "confirm",
-            Self::Cancel => "cancel",
-            Self::Ask => "ask",
-            Self::Poll => "poll",
-        }
-    }
-}
-
-impl From<Verb> for CallKind {
-    fn from(verb: Verb) -> Self {
-        match verb {
-            Verb::Do => Self::Do,
-            Verb::Undo => Self::Undo,
-            Verb::Deliver => Self::Deliver,
-            Verb::Try => Self::Try,
-            Verb::Confirm => Self::Confirm,
-            Verb::Cancel => Self::Cancel,
-            Verb::Ask => Self::Ask,
-        }
-    }
 }
 
 /// Durations of calls to one resource, and counts of a service's answers.
@@ -298,10 +240,6 @@ impl Metrics {
 
     pub(crate) fn orphan(&self) {
         self.orphans.inc();
-    }
-
-    pub(crate) fn damaged_count(&self) -> u64 {
-        self.damaged.get()
     }
 
     pub(crate) fn begun_count(&self) -> u64 {

@@ -14,10 +14,7 @@ use handfast_core::{
 };
 use parking_lot::Mutex;
 
-use crate::{
-    coordinator::{Coordinator, model::requests::Rejected},
-    host::Partition,
-};
+use crate::host::Partition;
 
 /// Most machines that are looked at between two turns.
 const SLICE: usize = 2_000;
@@ -93,32 +90,18 @@ impl Positions {
             None => {}
         }
     }
-}
 
-/// Runs by gid.
-type PositionsByGid = Vec<(Arc<str>, RunPosition)>;
-
-impl Coordinator {
-    /// The open runs of sagas that do more than wait, each once. Turns go on meanwhile, so this is
-    /// not one moment.
-    pub(crate) async fn positions(&self) -> Result<PositionsByGid, Rejected> {
-        let (mut all, mut next) = (PositionsByGid::new(), Some(Arc::<str>::from("")));
-        while let Some(first) = next {
-            let slice;
-            (slice, next) = self.ask(move |partition| in_memory(partition, &first)).await?;
-            all.extend(slice);
-        }
-        // Copied, so that the partition's thread does not wait for more than that.
-        let noted: PositionsByGid =
-            self.inner.troubles.positions.0.lock().runs.clone().into_iter().collect();
-        let seen: HashSet<_, RandomState> = all.iter().map(|(gid, _)| Arc::clone(gid)).collect();
-        all.extend(noted.into_iter().filter(|(gid, _)| !seen.contains(gid)));
-        Ok(all)
+    /// A copy, so that the partition's thread does not wait for more than that.
+    pub(crate) fn evicted(&self) -> PositionsByGid {
+        self.0.lock().runs.clone().into_iter().collect()
     }
 }
 
+/// Runs by gid.
+pub(crate) type PositionsByGid = Vec<(Arc<str>, RunPosition)>;
+
 /// The runs among the next machines, and where to go on.
-fn in_memory(
+pub(crate) fn in_memory(
     partition: &Partition<Transaction>,
     first: &str,
 ) -> (PositionsByGid, Option<Arc<str>>) {

@@ -7,7 +7,7 @@
 //! Only a plan records the caller's trace. Without one, the attempts are held back until the end,
 //! so that a crash leaves no spans without a parent.
 
-mod attempt;
+pub(crate) mod attempt;
 mod ended;
 mod export;
 
@@ -26,6 +26,7 @@ use handfast_core::{
 use handfast_log::NodeLog;
 use handfast_participants::http::host_name;
 use handfast_runtime::Effects;
+use handfast_wire as wire;
 use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 
@@ -37,11 +38,7 @@ use self::{
 use crate::{
     config::Config,
     context::Context,
-    coordinator::{
-        Coordinator, Inner,
-        lifecycle::start::StartError,
-        model::{checks::Trace, requests::Begin, trace_id, view},
-    },
+    coordinator::model::{checks::Trace, records::first_run_id, requests::Begin, trace_id, view},
     host::Partition,
     otlp::{Collector, Ids, Kind, Span},
 };
@@ -99,7 +96,7 @@ impl Spans {
         config: &Config,
         context: &Context,
         log: &dyn NodeLog,
-    ) -> Result<Self, StartError> {
+    ) -> Result<Self, String> {
         let Some(traces) = &config.traces else { return Ok(Self(None)) };
         let (cluster, host) = (log.cluster().clone(), host_name());
         let instance = format!("{cluster}-{}", log.epoch());
@@ -109,7 +106,7 @@ impl Spans {
             ("host.name", &host),
             ("handfast.cluster", cluster.as_str()),
         ];
-        let collector = Collector::new(traces, &attributes).map_err(StartError::Resource)?;
+        let collector = Collector::new(traces, &attributes)?;
         Ok(Self(Some(Tracer {
             cluster,
             epoch: log.epoch(),
@@ -141,7 +138,7 @@ impl Spans {
     /// Forgets a run that has ended, never began, or sleeps.
     pub(crate) fn forget(&self, run: RunId) {
         if let Some(tracer) = &self.0 {
-            tracer.runs.lock().remove(&first(run));
+            tracer.runs.lock().remove(&first_run_id(run));
         }
     }
 
@@ -168,7 +165,7 @@ impl Drop for Tracer {
 impl Tracer {
     /// `parent` is a checked `traceparent`, or empty.
     fn traced(&self, gid: Arc<str>, run: RunId, parent: &str, state: &str) -> RunTrace {
-        let (made, span) = trace_id::made(self.cluster.as_str(), first(run), &gid);
+        let (made, span) = trace_id::made(self.cluster.as_str(), first_run_id(run), &gid);
         let callers = parse(parent);
         let (trace, flags) = callers.map_or((made, 0), |(trace, _, flags)| (trace, flags));
         let is_sampled = match callers.is_some() && self.follows_caller {
@@ -197,7 +194,7 @@ impl Tracer {
             traced.seen.get_mut().held = Some(Vec::new());
             Arc::new(traced)
         };
-        Arc::clone(self.runs.lock().entry(first(run)).or_insert_with(again))
+        Arc::clone(self.runs.lock().entry(first_run_id(run)).or_insert_with(again))
     }
 }
 
@@ -237,14 +234,15 @@ impl RunTrace {
     }
 }
 
-impl Inner {
+impl Spans {
     /// Gives each run its entry before its calls leave, and ends the spans of those that close.
-    pub(crate) fn follow_spans(
+    pub(crate) fn follow(
         &self,
         partition: &Partition<Transaction>,
         effects: &Effects<Transaction>,
+        view_of: impl Fn(&str, &Saved, &Live) -> Option<wire::Transaction>,
     ) {
-        let Some(tracer) = &self.spans.0 else { return };
+        let Some(tracer) = &self.0 else { return };
         for (gid, effect) in effects {
             let (Effect::Prepare { run, .. }
             | Effect::Commit { run, .. }
@@ -258,7 +256,7 @@ impl Inner {
             };
             // The run of a repeated request is closed without being the machine's.
             let is_its = |(saved, live): &(&Saved, &Live)| {
-                view::run(saved, live).map(first) == Some(first(*run))
+                view::run(saved, live).map(first_run_id) == Some(first_run_id(*run))
             };
             let Some((saved, live)) = partition.machine(gid).filter(is_its) else { continue };
             let closes = matches!(effect, Effect::Close { .. });
@@ -272,25 +270,23 @@ impl Inner {
             }
             traced.name_branches(saved, live);
             if let (true, Some(known)) = (closes, &saved.known)
-                && let Some(view) = self.view(gid, saved, live)
+                && let Some(view) = view_of(gid, saved, live)
             {
                 traced.release(&tracer.queue);
                 tracer.queue.push(Item::Ended(Box::new(Ended::new(traced, known, view))));
             }
         }
     }
-}
 
-impl Coordinator {
-    pub(crate) fn register_spans(&self, registry: &mut Registry) {
-        if let Some(tracer) = &self.inner.spans.0 {
+    pub(crate) fn register(&self, registry: &mut Registry) {
+        if let Some(tracer) = &self.0 {
             tracer.queue.register(registry);
         }
     }
 
     /// After the tasks have ended: waits a short time for the last spans to leave.
-    pub(crate) async fn flush_spans(&self) {
-        if let Some(tracer) = &self.inner.spans.0 {
+    pub(crate) async fn flush(&self) {
+        if let Some(tracer) = &self.0 {
             tracer.queue.close();
             tracer.queue.flushed().await;
         }
@@ -300,11 +296,6 @@ impl Coordinator {
 fn plan<'a>(saved: &'a Saved, live: &'a Live) -> Option<&'a Plan> {
     let known = saved.known.as_ref().and_then(|known| known.plan.as_deref());
     known.or_else(|| live.voting.as_ref()?.plan.as_deref())
-}
-
-/// The first run of the transaction that has this one.
-fn first(run: RunId) -> RunId {
-    RunId { number: run.number - run.number % RunId::RESERVED, ..run }
 }
 
 /// The trace id, parent id and flags of a `traceparent`.

@@ -5,9 +5,9 @@
 //! with the same troubles share one [`TroubleProfile`]. One that goes well has no entry, and takes no lock
 //! while the table is empty. Neither has one that only waits: see [`WaitCounts`].
 
-mod list;
+pub(crate) mod list;
 mod pattern;
-mod summary;
+pub(crate) mod summary;
 mod waiting;
 
 use std::{
@@ -24,15 +24,13 @@ use handfast_core::{
     id::RunId,
     transaction::{Activity, Fate, Index, Known, Live, Saved, Transaction},
 };
-use handfast_runtime::now_ms;
-use handfast_storage::Spread;
+use handfast_runtime::Clock;
 use handfast_wire::{self as wire, ConcernKind};
 use parking_lot::{Mutex, MutexGuard};
 
 use self::{pattern::pattern, waiting::WaitCounts};
 use super::positions::Positions;
-use crate::{coordinator::model::view, host::Partition, members::Members};
-pub(crate) use list::is_selected_here;
+use crate::{coordinator::model::view, host::Partition};
 pub(crate) use waiting::WaitingRuns;
 
 /// A branch is retrying after this many failed calls. Fewer are the usual noise of a network.
@@ -44,8 +42,8 @@ const AT_ONCE: usize = 1_024;
 /// Bounded by the number of open transactions.
 #[derive(Default)]
 pub(crate) struct Troubles {
-    /// Tells the time, if there are other shares whose times are compared with these.
-    spread: Option<Arc<dyn Spread>>,
+    /// The cluster's time, since the times of shares are compared.
+    clock: Clock,
     has_entries: AtomicBool,
     table: Mutex<Table>,
     pub(crate) waiting: WaitCounts,
@@ -95,21 +93,19 @@ struct ProfileCount {
 type FailingCall<'a> = (ConcernKind, &'a str, &'a str);
 
 impl Troubles {
+    pub(crate) fn new(clock: Clock) -> Self {
+        Self { clock, ..Self::default() }
+    }
+
     /// Follows the machines of a partition from now on.
-    pub(crate) fn watch(
-        partition: &mut Partition<Transaction>,
-        members: Option<&Members>,
-    ) -> Arc<Self> {
-        let spread = members.map(|members| Arc::clone(&members.spread));
-        let troubles = Arc::new(Self { spread, ..Self::default() });
+    pub(crate) fn watch(self: &Arc<Self>, partition: &mut Partition<Transaction>) {
         for (gid, saved, live) in partition.machines() {
-            troubles.note(gid, saved, live, false);
+            self.note(gid, saved, live, false);
         }
-        let noted = Arc::clone(&troubles);
+        let troubles = Arc::clone(self);
         partition.on_change(Arc::new(move |gid, saved, live, is_evicted| {
-            noted.note(gid, saved, live, is_evicted);
+            troubles.note(gid, saved, live, is_evicted);
         }));
-        troubles
     }
 
     /// Notes a machine that may have changed.
@@ -132,8 +128,8 @@ impl Troubles {
         let (shape, answers) = shape(known, live);
         let mut table = self.table.lock();
         let shape = table.share(shape, answers);
-        let now_ms = || self.spread.as_ref().map_or_else(now_ms, |spread| spread.now_ms());
-        let since_ms = table.remove(gid).unwrap_or_else(now_ms);
+
+        let since_ms = table.remove(gid).unwrap_or_else(|| self.clock.now_ms());
         table.entries.insert(Arc::clone(gid), TroubledRun { run: known.run, since_ms, shape });
         self.has_entries.store(true, Ordering::Relaxed);
     }

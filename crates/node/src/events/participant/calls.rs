@@ -92,7 +92,7 @@ impl ChangeEvents {
             Self::Prepare { epoch, branch, gid, work, within } => {
                 let caller = RunId { epoch, number: 0 };
                 // Nobody would end this branch before the next search for orphans.
-                if ownership.members().is_some_and(|all| all.spread.map().has_ended(caller)) {
+                if ownership.has_share_ended(caller) {
                     return Ok(Changed::Unsent("the share that asks has ended".into()));
                 }
                 store.prepare(Branch { id: branch, gid: gid.into() }, work, within).await.into()

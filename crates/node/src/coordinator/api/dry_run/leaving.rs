@@ -11,10 +11,12 @@ use handfast_core::{
 use handfast_wire::{DryStep, DryWhen};
 
 use crate::coordinator::{
-    Inner,
-    execution::{branches, calls},
-    model::filling::Filling,
-    telemetry::metrics::CallKind,
+    api::Api,
+    model::{
+        attempts::CallKind,
+        filling::Filling,
+        replies::{refusal, reply_input, unfilled},
+    },
 };
 
 /// An effect that would be visible outside of the node.
@@ -29,17 +31,12 @@ pub(super) struct Leaving {
 
 impl Leaving {
     /// `None` for timers, answers and notes of the node itself.
-    pub(super) fn of(
-        inner: &Inner,
-        gid: &str,
-        known: Option<&Known>,
-        effect: Effect,
-    ) -> Option<Self> {
-        let down = |name: &str| inner.resources.get(name)?.down();
+    pub(super) fn of(api: &Api, gid: &str, known: Option<&Known>, effect: Effect) -> Option<Self> {
+        let down = |name: &str| api.resources.get(name)?.down();
         let to = |action: &str, branch: Index, resource: String| {
             let known = known.and_then(|known| known.branches.get(usize::from(branch)));
             let name = known.map_or("a branch", |known| known.name.as_str());
-            let step = DryStep { branch: Some(name.into()), ..step(inner, action, resource) };
+            let step = DryStep { branch: Some(name.into()), ..step(api, action, resource) };
             Self { branch: Some(branch), step, instead: None }
         };
         let of_no_branch = |step| Self { branch: None, step, instead: None };
@@ -51,13 +48,13 @@ impl Leaving {
                     Ok(call) => leaving.calls(format!("{} {}", call.method, call.path)),
                     Err(missing) => leaving.not_called(missing, |missing| {
                         let is_polled = known.is_some_and(|it| it.polling(branch).is_some());
-                        let reply = calls::unfilled(verb, is_polled, missing);
-                        calls::reply_input(verb, run, branch, reply, 0)
+                        let reply = unfilled(verb, is_polled, missing);
+                        reply_input(verb, run, branch, reply, 0)
                     }),
                 }
             }
             Effect::Prepare { run, branch, resource, work, context, .. } => {
-                let away = down(&resource).map(|fault| branches::refusal("resource_down", &fault));
+                let away = down(&resource).map(|fault| refusal("resource_down", &fault));
                 let mut leaving = to(CallKind::Prepare.name(), branch, resource);
                 // A branch that prepares does not wait for a resource that is down: it votes no.
                 leaving.step.when = DryWhen::Now;
@@ -74,9 +71,7 @@ impl Leaving {
             Effect::Rerun { branch, resource, sql, .. } => {
                 to("rerun", branch, resource).detail(counted(&sql))
             }
-            Effect::Ask { resource, .. } => {
-                of_no_branch(step(inner, CallKind::Ask.name(), resource))
-            }
+            Effect::Ask { resource, .. } => of_no_branch(step(api, CallKind::Ask.name(), resource)),
             Effect::Send { to, message } => {
                 let (action, detail) = ("inform".into(), sent(&to, &message));
                 of_no_branch(DryStep { action, detail, ..DryStep::default() })
@@ -120,8 +115,8 @@ fn counted(sql: &Sql) -> String {
 }
 
 /// A step at a resource. If the resource is down, the step waits until it answers again.
-pub(super) fn step(inner: &Inner, action: &str, resource: String) -> DryStep {
-    let is_down = inner.resources.get(&resource).is_some_and(|known| known.down().is_some());
+pub(super) fn step(api: &Api, action: &str, resource: String) -> DryStep {
+    let is_down = api.resources.get(&resource).is_some_and(|known| known.down().is_some());
     let when = if is_down { DryWhen::Reachable } else { DryWhen::Now };
     DryStep { action: action.into(), when, resource: Some(resource), ..DryStep::default() }
 }

@@ -10,7 +10,7 @@ use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use handfast_core::{
     id::RunId,
-    transaction::{Live, Transaction, Voting},
+    transaction::{Known, Live, Transaction, Voting},
 };
 use handfast_log::{ListQuery, LogError, LogReader, Page, Position};
 use handfast_runtime::now_ms;
@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     coordinator::{
         model::{
+            records::parse_run,
             requests::Rejected,
             view::{WAITING, rules, state, stuck, voting_state},
         },
@@ -83,12 +84,8 @@ enum After {
 
 impl After {
     fn parse(text: &str) -> Option<Self> {
-        let run = |text: &str| {
-            let (epoch, number) = text.split_once('.')?;
-            Some(RunId { epoch: epoch.parse().ok()?, number: number.parse().ok()? })
-        };
         match text.contains('.') {
-            true => text.split('-').map(run).collect::<Option<_>>().map(Self::Runs),
+            true => text.split('-').map(parse_run).collect::<Option<_>>().map(Self::Runs),
             false => text.parse().ok().map(Self::Position),
         }
     }
@@ -295,22 +292,25 @@ impl List {
             page.transactions.retain(|line| line.state == wire::State::Running);
         }
     }
-}
 
-/// Merges the lines of all shares, the last begun first. Each epoch keeps the order of its runs,
-/// whatever the times say, or a cursor would pass over some.
-pub(crate) fn merge(mut lines: VotingLines) -> VotingLines {
-    lines.sort_unstable_by_key(|(run, _)| Reverse(*run));
-    lines.dedup_by_key(|(run, _)| *run);
-    let mut earliest = BTreeMap::new();
-    let timed = |(run, line): (RunId, wire::TransactionLine)| {
-        let at_ms = earliest.entry(run.epoch).or_insert(u64::MAX);
-        *at_ms = line.changed_at_ms.min(*at_ms);
-        (*at_ms, (run, line))
-    };
-    let mut lines: Vec<_> = lines.into_iter().map(timed).collect();
-    lines.sort_by_key(|(at_ms, _)| Reverse(*at_ms));
-    lines.into_iter().map(|(_, line)| line).collect()
+    /// Merges the lines of all shares, the last begun first. Each epoch keeps the order of its runs,
+    /// whatever the times say, or a cursor would pass over some.
+    pub(crate) fn merge(&self, mut lines: VotingLines) -> VotingLines {
+        if !self.is_spread {
+            return lines;
+        }
+        lines.sort_unstable_by_key(|(run, _)| Reverse(*run));
+        lines.dedup_by_key(|(run, _)| *run);
+        let mut earliest = BTreeMap::new();
+        let timed = |(run, line): (RunId, wire::TransactionLine)| {
+            let at_ms = earliest.entry(run.epoch).or_insert(u64::MAX);
+            *at_ms = line.changed_at_ms.min(*at_ms);
+            (*at_ms, (run, line))
+        };
+        let mut lines: Vec<_> = lines.into_iter().map(timed).collect();
+        lines.sort_by_key(|(at_ms, _)| Reverse(*at_ms));
+        lines.into_iter().map(|(_, line)| line).collect()
+    }
 }
 
 /// The query to the log for a filter; `None` if only memory knows the wanted state.
@@ -393,7 +393,7 @@ fn recorded_line(reader: &dyn LogReader, line: handfast_log::Line) -> wire::Tran
     let resources = words.iter().filter(|word| !word.starts_with('!'));
     let is_stuck = words.contains(&"!stuck");
     let has_more = is_stuck || line.state.ends_with(WAITING);
-    let known = has_more.then(|| stuck::recorded(reader, &line.name)).flatten();
+    let known = has_more.then(|| recorded(reader, &line.name)).flatten();
     wire::TransactionLine {
         stuck: is_stuck,
         stuck_at: known.iter().flat_map(|it| stuck::stuck_at(it, &Live::default())).collect(),
@@ -404,4 +404,10 @@ fn recorded_line(reader: &dyn LogReader, line: handfast_log::Line) -> wire::Tran
         saga: words.iter().find_map(|word| word.strip_prefix(SAGA)).map(String::from),
         changed_at_ms: line.changed_at_ms,
     }
+}
+
+/// A transaction by the log. `None` if its records cannot be read: the list then still shows the
+/// other transactions.
+fn recorded(reader: &dyn LogReader, gid: &str) -> Option<Known> {
+    stuck::saved(&reader.stream(gid).ok()?).known
 }

@@ -6,43 +6,50 @@ use handfast_core::{id::RunId, retry, transaction::Timer};
 use handfast_runtime::Armed;
 
 use super::Turn;
-use crate::coordinator::resources::resource::ResourceIndex;
+use crate::coordinator::runs::table::ResourceIndex;
 
 impl Turn<'_> {
     pub(super) fn arm_after(&mut self, gid: Arc<str>, timer: Timer, after_ms: u64) {
         self.warn_if_stuck(&gid, timer);
         let awaited = self.awaited(&gid, timer);
-        if self.is_put_off(&gid, timer, || self.inner.now_ms().saturating_add(after_ms)) {
+        if self.is_put_off(&gid, timer, || self.execution.runs.now_ms().saturating_add(after_ms)) {
             return;
         }
         let after_ms = jittered(timer, after_ms, || self.cap_ms(&gid, timer, after_ms));
         let armed = match timer {
             // A test that skips a day must not time out the calls that run meanwhile.
-            Timer::Votes(_) | Timer::Lead(_) => self.inner.driver.arm(after_ms, gid, timer),
-            _ => self.inner.driver.arm_pause(after_ms, gid, timer),
+            Timer::Votes(_) | Timer::Lead(_) => {
+                self.execution.runs.driver().arm(after_ms, gid, timer)
+            }
+            _ => self.execution.runs.driver().arm_pause(after_ms, gid, timer),
         };
         self.keep(timer, armed, awaited);
     }
 
     pub(super) fn arm_at(&mut self, gid: Arc<str>, timer: Timer, at_ms: u64) {
         // After a restart, this is the first sign of an open transaction.
-        self.inner.watch_sessions(self.partition, &gid);
+        self.execution.isolation.watch_sessions(self.partition, &gid);
         if self.is_put_off(&gid, timer, || at_ms) {
             return;
         }
         let plan = self.partition.machine(&gid).and_then(|it| it.0.known.as_ref()?.plan.as_ref());
-        let (driver, is_plain) = (&self.inner.driver, plan.is_some_and(|plan| !plan.has_rules()));
+        let (driver, is_plain) =
+            (self.execution.runs.driver(), plan.is_some_and(|plan| !plan.has_rules()));
         let armed = match is_plain {
             // Its deadline must not queue behind the timers of waits, which may be slowed down.
-            true => driver.arm_pause(at_ms.saturating_sub(self.inner.now_ms()), gid, timer),
+            true => {
+                driver.arm_pause(at_ms.saturating_sub(self.execution.runs.now_ms()), gid, timer)
+            }
             false => driver.arm_at(at_ms, gid, timer),
         };
         self.keep(timer, armed, None);
     }
 
     fn keep(&self, timer: Timer, armed: Armed, awaited: Option<ResourceIndex>) {
-        if let Some(useless) = self.inner.runs.keep_timer(run_of(timer), timer, armed, awaited) {
-            self.inner.driver.disarm(useless);
+        if let Some(useless) =
+            self.execution.runs.table().keep_timer(run_of(timer), timer, armed, awaited)
+        {
+            self.execution.runs.driver().disarm(useless);
         }
     }
 
@@ -52,9 +59,9 @@ impl Turn<'_> {
             return false;
         };
         // With a question, the deadline only asks the caller.
-        self.inner.loss.is_before(run)
+        self.execution.runs.loss().is_before(run)
             && self.awaited(gid, timer).is_none()
-            && self.inner.loss.puts_off(gid, run, timer, at_ms())
+            && self.execution.runs.loss().puts_off(gid, run, timer, at_ms())
     }
 
     fn warn_if_stuck(&mut self, gid: &str, timer: Timer) {
@@ -80,7 +87,7 @@ impl Turn<'_> {
             Timer::Deadline(_) => &known.plan.as_ref()?.terms.ask.as_ref()?.resource,
             Timer::Votes(_) | Timer::Lead(_) | Timer::Due(..) => return None,
         };
-        self.inner.place_of(name)
+        self.execution.resources.index_of(name)
     }
 
     /// The longest wait before a retry of a branch. A tenth of a reservation's time is left for its

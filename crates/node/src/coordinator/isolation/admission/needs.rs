@@ -8,7 +8,7 @@ use handfast_core::{
 
 use super::rows::{self, Row};
 use crate::{
-    coordinator::{Inner, resources::resource::ResourceIndex},
+    coordinator::{resources::Resources, runs::table::ResourceIndex},
     template,
 };
 
@@ -47,13 +47,13 @@ impl Needs {
     /// # Errors
     /// They can never be met.
     pub(super) fn of<'a>(
-        inner: &Inner,
+        resources: &Resources,
         branches: impl Iterator<Item = (&'a str, &'a Work)> + Clone,
         values: Values,
         hold: bool,
     ) -> Result<Self, Refusal> {
         let mut needs =
-            Self { connections: connections(inner, branches.clone())?, ..Self::default() };
+            Self { connections: connections(resources, branches.clone())?, ..Self::default() };
         for (branch, (name, work)) in (0..).zip(branches) {
             if matches!(work, Work::Calls(_)) {
                 continue;
@@ -83,7 +83,7 @@ impl Needs {
 /// # Errors
 /// A resource has too few.
 pub(super) fn connections<'a>(
-    inner: &Inner,
+    resources: &Resources,
     branches: impl Iterator<Item = (&'a str, &'a Work)>,
 ) -> Result<Vec<Connection>, Refusal> {
     let mut all = Vec::new();
@@ -91,13 +91,13 @@ pub(super) fn connections<'a>(
         if matches!(work, Work::Calls(_)) {
             continue;
         }
-        let capacity = inner.resources.get(name).and_then(|at| at.participant.capacity());
-        let Some((capacity, resource)) = capacity.zip(inner.place_of(name)) else { continue };
+        let capacity = resources.get(name).and_then(|at| at.participant.capacity());
+        let Some((capacity, resource)) = capacity.zip(resources.index_of(name)) else { continue };
         let (capacity, is_kept) = (capacity.branches, capacity.keeps_connections);
         all.push(Connection { branch, resource, capacity, is_kept });
         let here = all.iter().filter(|one| one.resource == resource).count();
         if is_kept && here > 1 {
-            let room = inner.resources[name].make_room(here);
+            let room = resources[name].make_room(here);
             if here > room {
                 return Err(too_many(name, room));
             }

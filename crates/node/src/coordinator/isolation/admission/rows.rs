@@ -153,7 +153,7 @@ impl Key<'_> {
             return None;
         }
         split(condition, |token| token.is("and")).try_for_each(|part| match parenthesis(part) {
-            Some((inner, [])) => self.add_condition(inner, depth + 1),
+            Some((isolation, [])) => self.add_condition(isolation, depth + 1),
             _ => self.add_comparison(part),
         })
     }

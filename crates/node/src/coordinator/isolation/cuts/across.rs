@@ -27,8 +27,10 @@ use tokio::{
 use super::{CutResource, after_doubts, no_snapshot};
 use crate::{
     coordinator::{
-        Coordinator, Inner,
-        isolation::gates::{ClosedGate, HOLD_MAX},
+        isolation::{
+            Isolation,
+            gates::{ClosedGate, HOLD_MAX},
+        },
         model::requests::Rejected,
     },
     members::{Call, Members},
@@ -85,21 +87,19 @@ struct ClosedGates {
 
 /// The gates of all shares, as the owner has closed them. They open when this is dropped.
 pub(super) struct AllClosed {
-    inner: Arc<Inner>,
+    isolation: Arc<Isolation>,
     members: Members,
     map: Arc<Map>,
     id: Id,
     is_open: bool,
 }
 
-impl Inner {
+impl Isolation {
     /// Makes the cuts fail that are under way. Runs on the partition's thread.
     pub(crate) fn blocks_leave_cuts(&self) {
         self.cuts.across.moves.fetch_add(1, Ordering::SeqCst);
     }
-}
 
-impl Coordinator {
     /// Waits until every block is at a share that answers, and has no commit in doubt.
     pub(super) async fn check_shares(
         &self,
@@ -131,16 +131,16 @@ impl Coordinator {
     /// Closes the gates of all shares at one moment, and waits for their earlier commits. `None` if
     /// a share was too slow.
     pub(super) async fn close_shares(
-        &self,
+        self: &Arc<Self>,
         members: &Members,
         map: Arc<Map>,
         parts: &[CutResource],
     ) -> Option<AllClosed> {
-        let (inner, members) = (Arc::clone(&self.inner), members.clone());
-        let across = &self.inner.cuts.across;
-        let id = (inner.runs.epoch, across.tries.fetch_add(1, Ordering::Relaxed));
+        let (isolation, members) = (Arc::clone(self), members.clone());
+        let across = &self.cuts.across;
+        let id = (isolation.runs.table().epoch, across.tries.fetch_add(1, Ordering::Relaxed));
         let closing = across.closing.lock().await;
-        let all = AllClosed { inner, members, map, id, is_open: false };
+        let all = AllClosed { isolation, members, map, id, is_open: false };
         let until = Instant::now() + HOLD_MAX;
         all.take(CutStep::Close { id, resources: names(parts) }, Instant::now() + PAUSE_MAX)
             .await?;
@@ -150,14 +150,14 @@ impl Coordinator {
     }
 
     /// Takes one step of a cut, at a share.
-    pub(crate) async fn take_cut_step(&self, step: CutStep) -> Result<Blocks, Problem> {
-        let across = &self.inner.cuts.across;
+    pub(crate) async fn take_cut_step(self: &Arc<Self>, step: CutStep) -> Result<Blocks, Problem> {
+        let across = &self.cuts.across;
         match step {
             CutStep::Check { resources, wait_ms } => {
                 let parts = self.parts_at_share(&resources)?;
                 self.check_own_log()?;
                 after_doubts(&parts, Instant::now() + Duration::from_millis(wait_ms)).await?;
-                Ok(self.inner.held_blocks())
+                Ok(self.role.held_blocks())
             }
             CutStep::Close { id, resources } => {
                 self.close_here(id, self.parts_at_share(&resources)?).await
@@ -174,7 +174,7 @@ impl Coordinator {
                 let blocks = cut.vouched(across, Instant::now()).await;
                 drop(cut);
                 // The commits of a later holder of its blocks pass no gate here.
-                self.inner.ownership.confirm().await?;
+                self.role.ownership().confirm().await?;
                 Ok(blocks)
             }
         }
@@ -182,38 +182,43 @@ impl Coordinator {
 
     fn parts_at_share(&self, resources: &[String]) -> Result<Vec<CutResource>, Problem> {
         let part = |name: &String| {
-            let resource = self.inner.resources.get(name).cloned().ok_or_else(|| {
+            let resource = self.resources.get(name).ok_or_else(|| {
                 no_snapshot(format!("another node of the cluster lacks the resource `{name}`"))
                     .cure("Give all nodes the same resources.")
             })?;
-            Ok(CutResource { resource, works: Vec::new() })
+            Ok(self.without_work(resource))
         };
         resources.iter().map(part).collect()
     }
 
     /// Returns while the partition's thread still waits.
-    async fn close_here(&self, id: Id, parts: Vec<CutResource>) -> Result<Blocks, Problem> {
-        let (inner, (tell, told)) = (Arc::clone(&self.inner), oneshot::channel());
+    async fn close_here(
+        self: &Arc<Self>,
+        id: Id,
+        parts: Vec<CutResource>,
+    ) -> Result<Blocks, Problem> {
+        let (isolation, (tell, told)) = (Arc::clone(self), oneshot::channel());
         let job = move |_: &mut _| {
             if tell.is_closed() {
                 return;
             }
-            let (across, (resume, resumed)) = (&inner.cuts.across, mpsc::sync_channel(1));
-            let gates = parts.iter().map(|part| part.resource.gate.close()).collect();
-            let (blocks, moves) = (inner.held_blocks(), across.moves.load(Ordering::SeqCst));
+            let (across, (resume, resumed)) = (&isolation.cuts.across, mpsc::sync_channel(1));
+            let gates = parts.iter().map(|part| part.gate.close()).collect();
+            let (blocks, moves) =
+                (isolation.role.held_blocks(), across.moves.load(Ordering::SeqCst));
             if tell.send(ClosedGates { gates, blocks, moves, resume }).is_ok() {
                 let _ = resumed.recv_timeout(PAUSE_MAX);
             }
         };
-        let this = self.clone();
-        self.inner.tasks.spawn(async move { drop(this.ask(job).await) });
+        let runs = Arc::clone(&self.runs);
+        self.role.tasks().spawn(async move { drop(runs.ask_if_available(job).await) });
         let cut = told.await.map_err(|_| Rejected::Busy)?;
-        let (inner, blocks) = (Arc::clone(&self.inner), cut.blocks);
+        let (isolation, blocks) = (Arc::clone(self), cut.blocks);
         let until = cut.gates.iter().map(|gate| gate.until).min().unwrap_or_else(Instant::now);
-        inner.cuts.across.closed.lock().insert(id, Arc::new(cut));
-        self.inner.tasks.spawn(async move {
+        isolation.cuts.across.closed.lock().insert(id, Arc::new(cut));
+        self.role.tasks().spawn(async move {
             sleep_until(until).await;
-            inner.cuts.across.closed.lock().remove(&id);
+            isolation.cuts.across.closed.lock().remove(&id);
         });
         Ok(blocks)
     }
@@ -248,7 +253,7 @@ impl Drop for AllClosed {
     fn drop(&mut self) {
         if !self.is_open {
             let (members, map, id) = (self.members.clone(), Arc::clone(&self.map), self.id);
-            self.inner.tasks.spawn(async move {
+            self.isolation.role.tasks().spawn(async move {
                 drop(timeout(HOLD_MAX, members.call_all(&map, CutStep::Open { id })).await);
             });
         }

@@ -8,22 +8,17 @@ use handfast_core::{
     vote::Refusal,
 };
 use handfast_wire as wire;
-use serde::{Deserialize, Serialize};
 use tokio::time::{Duration, Instant};
 
 use super::{AdmittedReader, CutError, CutResource, by, left};
 use crate::{
-    context::Unlimited,
     coordinator::{
-        Coordinator,
+        isolation::Isolation,
         model::{
-            checks::Trace,
             requests::{Begin, Rejected},
             view,
         },
-        transactions::Transactions,
     },
-    members::{Call, Members, To},
     problem::{Problem, codes},
 };
 
@@ -33,61 +28,26 @@ type Results = Vec<(String, Vec<wire::ResultSet>)>;
 /// For each part, the names of its branches.
 type Names = Vec<Vec<String>>;
 
-/// A share has the owner read a snapshot, because that takes all cuts.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct ReadSnapshot(wire::BeginTransaction);
-
-impl Call for ReadSnapshot {
-    const NAME: &'static str = "read-snapshot";
-    const MAY_REPEAT: bool = true;
-    type Answer = wire::Transaction;
-}
-
-impl Transactions {
-    /// At the holder of its gid. `begin` is `wanted`, checked.
-    pub(crate) async fn read_at_owner(
-        &self,
-        members: &Members,
-        wanted: wire::BeginTransaction,
-        begin: Begin,
-    ) -> Result<wire::Transaction, Problem> {
-        self.coordinator().check_gid(&begin).await?;
-        let wanted = wire::BeginTransaction { gid: Some(begin.gid), ..wanted };
-        members.call(To::Owner, ReadSnapshot(wanted)).await
-    }
-
-    /// At the owner.
-    pub(crate) async fn read_for_share(
-        &self,
-        ReadSnapshot(wanted): ReadSnapshot,
-    ) -> Result<wire::Transaction, Problem> {
-        self.check_active().await?;
-        let begin = self.checked_begin(wanted, &Trace::default(), &Unlimited)?;
-        self.coordinator().read_unless_handing_over(begin).await
-    }
-}
-
-impl Coordinator {
+impl Isolation {
     /// Runs a transaction with the isolation `snapshot`. If the future is dropped, its statements
     /// are stopped.
-    pub(crate) async fn read_snapshot(&self, begin: Begin) -> Result<wire::Transaction, Problem> {
-        self.check_gid(&begin).await?;
-        self.read_unless_handing_over(begin).await
-    }
-
+    ///
     /// A hand-over closes the resources under a snapshot. It has changed nothing, so the next owner
     /// can read it again.
-    async fn read_unless_handing_over(&self, begin: Begin) -> Result<wire::Transaction, Problem> {
+    pub(crate) async fn read_snapshot(
+        self: &Arc<Self>,
+        begin: Begin,
+    ) -> Result<wire::Transaction, Problem> {
         let read = self.read_checked(begin).await;
         let is_read = read.as_ref().is_ok_and(|read| read.outcome == wire::Outcome::Committed);
-        match !is_read && self.inner.ownership.is_handing_over() {
+        match !is_read && self.role.ownership().is_handing_over() {
             true => Err(Rejected::Stopping.into()),
             false => read,
         }
     }
 
-    async fn check_gid(&self, begin: &Begin) -> Result<(), Rejected> {
-        if self.inner.is_stopping() || !self.inner.holds(&begin.gid) {
+    pub(crate) async fn check_snapshot_gid(&self, begin: &Begin) -> Result<(), Rejected> {
+        if self.role.is_stopping() || !self.role.holds(&begin.gid) {
             return Err(Rejected::Stopping);
         }
         match !begin.is_new && self.is_gid_used(&begin.gid).await? {
@@ -96,7 +56,7 @@ impl Coordinator {
         }
     }
 
-    async fn read_checked(&self, begin: Begin) -> Result<wire::Transaction, Problem> {
+    async fn read_checked(self: &Arc<Self>, begin: Begin) -> Result<wire::Transaction, Problem> {
         let deadline = Instant::now() + Duration::from_millis(begin.timeout_ms);
         let (parts, names) = self.parts(begin.branches)?;
         let read = match self.cut(&parts, deadline).await {
@@ -124,7 +84,7 @@ impl Coordinator {
 
     /// Whether another transaction has this gid.
     async fn is_gid_used(&self, gid: &str) -> Result<bool, Rejected> {
-        let found = self.look(gid).await?;
+        let found = self.runs.look(gid).await?;
         Ok(found.is_some_and(|(saved, live)| view::run(&saved, &live).is_some()))
     }
 

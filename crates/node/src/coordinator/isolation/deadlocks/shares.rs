@@ -20,7 +20,7 @@ use tokio::time::timeout;
 
 use super::{CROWD, Edge, LONG_PAUSE, Node, victims};
 use crate::{
-    coordinator::{Coordinator, Inner},
+    coordinator::isolation::Isolation,
     members::{Call, To},
     problem::Problem,
 };
@@ -87,13 +87,14 @@ pub(super) struct Reports {
     victims: BTreeMap<RunId, Instant>,
 }
 
-impl Inner {
+impl Isolation {
     /// At a share: reports waits to the owner, without waiting for it.
     pub(super) fn report_waits(self: &Arc<Self>, mut edges: Vec<Edge>) {
         let mut runs = BTreeMap::new();
         edges.retain(|edge| {
-            let Some(run) = edge.from.run_of(&self.cluster) else { return true };
-            let rank = self.runs.since_ms(run).map(|since_ms| (!self.sessions.has(run), since_ms));
+            let Some(run) = edge.from.run_of(self.runs.cluster()) else { return true };
+            let rank =
+                self.runs.table().since_ms(run).map(|since_ms| (!self.sessions.has(run), since_ms));
             rank.map(|rank| runs.insert(run, rank)).is_some()
         });
         let mut sending = self.deadlocks.outbox.0.lock();
@@ -101,17 +102,17 @@ impl Inner {
             return;
         }
         let runs = runs.into_iter().collect();
-        sending.next = Some(ReportWaits { epoch: self.runs.epoch, edges, runs });
+        sending.next = Some(ReportWaits { epoch: self.runs.table().epoch, edges, runs });
         if !std::mem::replace(&mut sending.is_under_way, true) {
-            self.tasks.spawn(send_reports(Arc::clone(self)));
+            self.role.tasks().spawn(send_reports(Arc::clone(self)));
         }
     }
 }
 
-async fn send_reports(inner: Arc<Inner>) {
-    let Some(members) = inner.members() else { return };
+async fn send_reports(isolation: Arc<Isolation>) {
+    let Some(members) = &isolation.deadlocks.other_nodes else { return };
     let next = || {
-        let mut sending = inner.deadlocks.outbox.0.lock();
+        let mut sending = isolation.deadlocks.outbox.0.lock();
         sending.is_under_way = sending.next.is_some();
         sending.next.take()
     };
@@ -122,14 +123,14 @@ async fn send_reports(inner: Arc<Inner>) {
 }
 
 impl ReportWaits {
-    pub(crate) async fn at(self, owner: &Coordinator) -> Result<(), Problem> {
-        let inner = &owner.inner;
-        inner.ownership.check().await?;
-        let orders = inner.deadlocks.reports.lock().add(self, &inner.cluster, Instant::now());
+    pub(crate) async fn at(self, isolation: &Arc<Isolation>) -> Result<(), Problem> {
+        isolation.role.ownership().check().await?;
+        let orders =
+            isolation.deadlocks.reports.lock().add(self, isolation.runs.cluster(), Instant::now());
         for (epoch, order) in orders {
-            let for_task = Arc::clone(inner);
-            inner.tasks.spawn(async move {
-                let Some(members) = for_task.members() else { return };
+            let for_task = Arc::clone(isolation);
+            isolation.role.tasks().spawn(async move {
+                let Some(members) = &for_task.deadlocks.other_nodes else { return };
                 // If it is lost, the victim is picked again.
                 let _ = timeout(CALL_WITHIN, members.call(To::Share(epoch), order)).await;
             });
@@ -139,8 +140,8 @@ impl ReportWaits {
 }
 
 impl GiveWay {
-    pub(crate) async fn at(self, share: &Coordinator) -> Result<(), Problem> {
-        share.inner.give_way(self.victims, self.crowd.into_iter().collect()).await;
+    pub(crate) async fn at(self, isolation: &Isolation) -> Result<(), Problem> {
+        isolation.give_way(self.victims, self.crowd.into_iter().collect()).await;
         Ok(())
     }
 }

@@ -15,8 +15,9 @@ use std::{
 use handfast_core::{id::RunId, machine::Machine as _, share::Blocks, transaction::Transaction};
 use tokio::time::{Instant, sleep};
 
+use super::LocksAtOwner;
 use crate::{
-    coordinator::{Inner, model::requests::Rejected},
+    coordinator::model::requests::Rejected,
     host::Partition,
     locks::{ByGid, ListLocks, ReleaseLocks},
     members::To,
@@ -39,14 +40,14 @@ struct Swept {
 }
 
 /// Sweeps regularly, and at once when blocks have come.
-pub(super) async fn keep_sweeping(inner: Arc<Inner>) {
-    let Some(members) = inner.members() else { return };
+pub(super) async fn keep_sweeping(locks: Arc<LocksAtOwner>) {
+    let members = &locks.members;
     let mut due = Instant::now();
-    while !inner.is_stopping() {
+    while !locks.role.is_stopping() {
         let (held, is_due) = (members.holding.blocks(), Instant::now() >= due);
-        let blocks = if is_due { held } else { held.without(inner.owners_locks.lock().known) };
+        let blocks = if is_due { held } else { held.without(locks.table.lock().known) };
         if !blocks.is_empty() {
-            match inner.try_sweep(blocks).await {
+            match locks.try_sweep(blocks).await {
                 Ok(swept) if is_due => {
                     due = Instant::now() + SWEEP_EVERY + PAUSE_EACH * swept.listed;
                 }
@@ -58,28 +59,28 @@ pub(super) async fn keep_sweeping(inner: Arc<Inner>) {
     }
 }
 
-impl Inner {
+impl LocksAtOwner {
     /// Returns of how many transactions it has released locks.
     pub(super) async fn sweep(self: &Arc<Self>, blocks: Blocks) -> usize {
         self.try_sweep(blocks).await.unwrap_or_default().released
     }
 
     async fn try_sweep(self: &Arc<Self>, mut blocks: Blocks) -> Result<Swept, Rejected> {
-        let (members, mut swept) = (self.members().ok_or(Rejected::Stopping)?, Swept::default());
+        let (members, mut swept) = (&self.members, Swept::default());
         while !blocks.is_empty() {
             let listed = members.call(To::Owner, ListLocks::In(blocks)).await;
             let listed = listed.map_err(|_| Rejected::Busy)?;
-            self.owners_locks.are_granted.store(!listed.is_on_hold, Ordering::Relaxed);
+            self.table.are_granted.store(!listed.is_on_hold, Ordering::Relaxed);
             swept.listed = swept.listed.saturating_add(listed.held.len() as u32);
             let held = self.unneeded(listed.held).await?;
             if !held.is_empty() {
                 // Another share may have held these blocks when their streams were read.
-                self.ownership.confirm().await.map_err(|_| Rejected::Stopping)?;
+                self.role.ownership().confirm().await.map_err(|_| Rejected::Stopping)?;
                 swept.released += held.len();
                 members.call(To::Owner, ReleaseLocks { held }).await.map_err(|_| Rejected::Busy)?;
             }
-            self.moves.swept(blocks.without(listed.rest));
-            let mut table = self.owners_locks.lock();
+            let mut table = self.table.lock();
+            table.swept(blocks.without(listed.rest));
             let gone = Blocks::ALL.without(members.holding.blocks());
             table.known = table.known.with(blocks.without(listed.rest)).without(gone);
             blocks = listed.rest;
@@ -89,15 +90,16 @@ impl Inner {
 
     /// Those of these locks that no transaction needs. It adopts the others.
     async fn unneeded(self: &Arc<Self>, mut listed: ByGid) -> Result<ByGid, Rejected> {
-        let is_open = |run| self.runs.gid(run).is_some();
+        let is_open = |run| self.runs.table().gid(run).is_some();
         listed.retain_mut(|(gid, held)| {
-            held.retain(|held| !self.owners_locks.needs(gid, held.asker, is_open));
+            held.retain(|held| !self.table.needs(gid, held.asker, is_open));
             !held.is_empty()
         });
         let mut unneeded = Vec::new();
         for some in listed.chunks(LOOKED_UP_MAX) {
-            let (inner, some) = (Arc::clone(self), some.to_vec());
-            unneeded.extend(self.ask(move |partition| inner.of_ended(partition, some)).await??);
+            let (locks, some) = (Arc::clone(self), some.to_vec());
+            unneeded
+                .extend(self.runs.ask(move |partition| locks.of_ended(partition, some)).await??);
         }
         Ok(unneeded)
     }
@@ -110,7 +112,7 @@ impl Inner {
         listed: ByGid,
     ) -> Result<ByGid, Rejected> {
         let mut ended = Vec::new();
-        for (gid, mut held) in listed.into_iter().filter(|(gid, _)| self.holds(gid)) {
+        for (gid, mut held) in listed.into_iter().filter(|(gid, _)| self.role.holds(gid)) {
             // Nobody knows whether one with damaged records is open.
             let Ok(seen) = partition.look(&gid) else { continue };
             let open = seen.and_then(|(saved, live)| match live.voting {
@@ -118,23 +120,23 @@ impl Inner {
                 None => Transaction::is_open(&saved).then_some(saved.known?.run),
             });
             if let Some(run) = open {
-                self.owners_locks.adopt(&gid, run, held);
+                self.table.adopt(&gid, run, held);
                 continue;
             }
-            let is_unclear = |epoch| self.loss.is_before(RunId { epoch, number: 0 });
+            let is_unclear = |epoch| self.runs.loss().is_before(RunId { epoch, number: 0 });
             let unclear = held.extract_if(.., |held| is_unclear(held.asker.epoch));
             let unclear: Vec<_> = unclear.map(|held| held.lock).collect();
-            if !unclear.is_empty() && !self.owners_locks.lock().known.holds(&gid) {
+            if !unclear.is_empty() && !self.table.lock().known.holds(&gid) {
                 super::report_lost(&gid, &unclear.join(", "));
             }
             for held in &held {
-                self.owners_locks.lock().remove(&gid, held.asker);
+                self.table.lock().remove(&gid, held.asker);
             }
             ended.extend((!held.is_empty()).then_some((gid, held)));
         }
         if !ended.is_empty() {
             // An end may not be written yet. The next holder would go on without the locks.
-            partition.flush(self.now_ms())?;
+            partition.flush(self.runs.now_ms())?;
         }
         Ok(ended)
     }

@@ -1,7 +1,7 @@
 //! What a share knows of the locks that its transactions have at the owner, or ask for.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -19,13 +19,11 @@ use tokio::{
     time::{Instant, timeout},
 };
 
+use super::LocksAtOwner;
 use crate::{
-    coordinator::{
-        Inner,
-        model::requests::{Rejected, WantedLocks},
-    },
+    coordinator::model::requests::{Rejected, WantedLocks},
     locks::{Asker, Held, ListLocks, Refused, ReleaseLocks, TakeLocks, Took},
-    members::{Members, To},
+    members::To,
     problem::{Problem, codes},
 };
 
@@ -35,7 +33,7 @@ pub(super) const BRIEFLY: Duration = Duration::from_secs(1);
 /// the locks of an earlier try.
 const TRIES: usize = 4;
 
-/// Empty unless this is a share.
+/// The locks that the transactions of a share have at the owner.
 #[derive(Default)]
 pub(crate) struct OwnersLocks {
     table: Mutex<Table>,
@@ -49,6 +47,8 @@ pub(super) struct Table {
     by_gid: HashMap<Arc<str>, Vec<Entry>>,
     /// The blocks of which it has all locks that open transactions hold.
     pub(super) known: Blocks,
+    /// The transactions that were loaded with their blocks, until a sweep has found their locks.
+    pub(super) unswept: HashSet<Arc<str>>,
 }
 
 /// The locks of one try.
@@ -70,7 +70,7 @@ enum State {
 
 /// Locks for a transaction that has not begun. Dropped, they are released, unless it has begun.
 pub(crate) struct PendingLocks {
-    inner: Arc<Inner>,
+    locks: Arc<LocksAtOwner>,
     gid: Arc<str>,
     asker: Asker,
 }
@@ -82,6 +82,7 @@ impl OwnersLocks {
         let mut table = self.lock();
         table.by_gid.retain(|gid, _| !blocks.holds(gid));
         table.known = table.known.without(blocks);
+        table.swept(blocks);
     }
 
     /// The names of the locks that a transaction holds.
@@ -123,6 +124,12 @@ impl OwnersLocks {
 }
 
 impl Table {
+    /// Notes that the locks in these blocks are known.
+    pub(super) fn swept(&mut self, blocks: Blocks) {
+        self.unswept.retain(|gid| !blocks.holds(gid));
+        self.unswept.shrink_to_fit();
+    }
+
     fn of(&self, gid: &str) -> impl Iterator<Item = &Entry> {
         self.by_gid.get(gid).into_iter().flatten()
     }
@@ -160,7 +167,7 @@ impl PendingLocks {
         submit: impl FnOnce() -> Result<(), Rejected>,
     ) -> Result<(), Rejected> {
         // Locked throughout: the block must not leave, nor the run end, before this is noted.
-        let mut table = self.inner.owners_locks.lock();
+        let mut table = self.locks.table.lock();
         let entry = table.find(&self.gid, self.asker).ok_or(Rejected::Stopping)?;
         submit().map(|()| entry.state = State::Kept(run))
     }
@@ -169,15 +176,14 @@ impl PendingLocks {
 impl Drop for PendingLocks {
     fn drop(&mut self) {
         let is_this = |entry: &Entry| entry.asker == self.asker && entry.state == State::Taking;
-        self.inner.release_where(&self.gid, is_this);
+        self.locks.release_where(&self.gid, is_this);
     }
 }
 
-impl Inner {
+impl LocksAtOwner {
     /// Takes the locks of a transaction at the owner.
-    pub(super) async fn take_at_owner(
+    pub(super) async fn take(
         self: &Arc<Self>,
-        members: &Members,
         gid: &str,
         WantedLocks { names, wait }: &WantedLocks,
     ) -> Result<PendingLocks, Rejected> {
@@ -189,12 +195,12 @@ impl Inner {
             let (asker, wait) = (taking.asker, until.saturating_duration_since(Instant::now()));
             let take = TakeLocks { gid: gid.into(), asker, names: names.clone(), wait };
             let took = tokio::select! {
-                took = self.ownership.unless_stopping(members.call(To::Owner, take)) => took,
+                took = self.role.ownership().unless_stopping(self.members.call(To::Owner, take)) => took,
                 _ = life.changed() => None,
             };
             let refused = match took.ok_or(Rejected::Stopping)? {
                 Ok(Took::All(held)) => {
-                    let noted = self.owners_locks.lock().find(gid, asker).map(|it| it.held = held);
+                    let noted = self.table.lock().find(gid, asker).map(|it| it.held = held);
                     return noted.map(|()| taking).ok_or(Rejected::Stopping);
                 }
                 Ok(Took::Held(held)) => {
@@ -210,7 +216,7 @@ impl Inner {
                 Ok(Took::Busy(lock)) => Refused::Busy(lock),
                 Err(why) if why.wire().code != codes::UNKNOWN.name => {
                     // So the next request asks whether a hold is the reason.
-                    self.owners_locks.are_granted.store(false, Ordering::Relaxed);
+                    self.table.are_granted.store(false, Ordering::Relaxed);
                     busy()
                 }
                 Ok(Took::Interrupted) | Err(_) => {
@@ -230,23 +236,24 @@ impl Inner {
         self: &Arc<Self>,
         gid: &str,
     ) -> Result<(PendingLocks, watch::Receiver<()>), Rejected> {
-        let number = self.owners_locks.last_try.fetch_add(1, Ordering::Relaxed) + 1;
-        let (asker, gid) = (Asker { epoch: self.runs.epoch, number }, Arc::<str>::from(gid));
-        let mut table = self.owners_locks.lock();
-        if !self.takes_new(&gid) {
+        let number = self.table.last_try.fetch_add(1, Ordering::Relaxed) + 1;
+        let (asker, gid) =
+            (Asker { epoch: self.runs.table().epoch, number }, Arc::<str>::from(gid));
+        let mut table = self.table.lock();
+        if !self.role.takes_new(&gid) {
             return Err(Rejected::Stopping);
         }
         let life = table.add(Arc::clone(&gid), asker, State::Taking, Vec::new());
-        Ok((PendingLocks { inner: Arc::clone(self), gid, asker }, life))
+        Ok((PendingLocks { locks: Arc::clone(self), gid, asker }, life))
     }
 
     /// Releases the locks of a transaction whose end is durable.
-    pub(super) fn release_at_owner(self: &Arc<Self>, gid: &str) {
+    pub(super) fn release(self: &Arc<Self>, gid: &str) {
         self.release_where(gid, |entry| matches!(entry.state, State::Kept(_)));
     }
 
     fn release_where(self: &Arc<Self>, gid: &str, is_meant: impl Fn(&Entry) -> bool) {
-        let mut table = self.owners_locks.lock();
+        let mut table = self.table.lock();
         let (mut askers, mut held) = (Vec::new(), Vec::new());
         for entry in table.by_gid.get_mut(gid).into_iter().flatten().filter(|it| is_meant(it)) {
             entry.state = State::Releasing;
@@ -257,13 +264,12 @@ impl Inner {
             return askers.into_iter().for_each(|asker| table.remove(gid, asker));
         }
         drop(table);
-        let (inner, gid) = (Arc::clone(self), Box::<str>::from(gid));
-        self.tasks.spawn(async move {
-            let Some(members) = inner.members() else { return };
+        let (locks, gid) = (Arc::clone(self), Box::<str>::from(gid));
+        self.role.tasks().spawn(async move {
             let release = ReleaseLocks { held: vec![(gid.clone(), held)] };
             // If this fails, the next sweep finds them.
-            let _ = timeout(BRIEFLY, members.call(To::Owner, release)).await;
-            let mut table = inner.owners_locks.lock();
+            let _ = timeout(BRIEFLY, locks.members.call(To::Owner, release)).await;
+            let mut table = locks.table.lock();
             askers.into_iter().for_each(|asker| table.remove(&gid, asker));
         });
     }
@@ -271,7 +277,7 @@ impl Inner {
     /// Waits a moment until the owner has released the locks of a transaction that has ended.
     pub(super) async fn until_released(&self, gid: &str) {
         let lives: Vec<_> = {
-            let table = self.owners_locks.lock();
+            let table = self.table.lock();
             let ended = table.of(gid).filter(|entry| entry.state != State::Taking);
             ended.map(|entry| entry.life.subscribe()).collect()
         };
@@ -281,19 +287,11 @@ impl Inner {
     }
 
     /// Refuses to take locks while the owner is on hold after a loss.
-    pub(crate) async fn check_hold_at_owner(&self) -> Result<(), Problem> {
-        let Some(members) = self.members().filter(|_| self.may_owner_be_on_hold()) else {
-            return Ok(());
-        };
-        let is_on_hold = members.call(To::Owner, ListLocks::In(Blocks::NONE)).await;
+    pub(crate) async fn check_hold(&self) -> Result<(), Problem> {
+        let is_on_hold = self.members.call(To::Owner, ListLocks::In(Blocks::NONE)).await;
         let is_on_hold = is_on_hold.map_err(|_| Rejected::Busy)?.is_on_hold;
-        self.owners_locks.are_granted.store(!is_on_hold, Ordering::Relaxed);
+        self.table.are_granted.store(!is_on_hold, Ordering::Relaxed);
         if is_on_hold { Err(crate::locks::on_hold()) } else { Ok(()) }
-    }
-
-    /// Whether this is a share that has not heard that the owner grants locks.
-    pub(crate) fn may_owner_be_on_hold(&self) -> bool {
-        self.locks.is_none() && !self.owners_locks.are_granted.load(Ordering::Relaxed)
     }
 }
 

@@ -4,7 +4,7 @@
 //! databases whose data do not show the decision yet, because the next holder would read them
 //! without it.
 
-mod across;
+pub(crate) mod across;
 mod commits;
 
 use std::{
@@ -28,14 +28,12 @@ use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::registry::Registry;
 use tokio::{sync::watch, time::timeout_at};
 
-pub(crate) use self::across::connect;
-pub(crate) use self::across::{AskLocks, KeepLocks, PollLocks};
 use self::across::{NO_RUN, SharedTableState, UnsentHolders, gid_in};
 use super::{LockRequest, metrics::LockMetrics};
 use crate::{
     coordinator::{
-        execution::branches::refusal, model::growing::Growing, resources::resource::Resource,
-        runs::callers::first_run_id,
+        model::{growing::Growing, records::first_run_id, replies::refusal},
+        resources::resource::Resource,
     },
     host::Partition,
     problem::codes,
@@ -193,17 +191,9 @@ fn name_locks(names: &mut BTreeMap<String, LockName>, resources: &BTreeMap<Strin
 }
 
 impl DatabaseLocks {
-    /// The locks of these resources, with the holders that the log knows.
-    pub(crate) fn new(
-        resources: &BTreeMap<String, Arc<Resource>>,
-        partition: &Partition<Transaction>,
-    ) -> Self {
-        let mut names = BTreeMap::new();
-        name_locks(&mut names, resources);
+    pub(crate) fn new() -> Self {
         let (table, is_used, metrics, across) = Default::default();
-        let serial = Self { names: Growing::new(names), table, is_used, metrics, across };
-        partition.machines().for_each(|(gid, ..)| serial.restore(partition, gid, None));
-        serial
+        Self { names: Growing::new(BTreeMap::new()), table, is_used, metrics, across }
     }
 
     /// Gives the new ones among these resources their locks.
@@ -393,8 +383,8 @@ impl DatabaseLocks {
     }
 
     /// Whether locks may be held, and none by this transaction.
-    pub(super) fn is_held_by_others_only(&self, gid: &str) -> bool {
-        (self.is_used.load(Ordering::Acquire) || self.across.is_share())
+    pub(crate) fn is_held_by_others_only(&self, gid: &str) -> bool {
+        (self.is_used.load(Ordering::Acquire) || self.owner().is_some())
             && self.lock().locks.held_by(&gid.into()).next().is_none()
     }
 
@@ -402,7 +392,7 @@ impl DatabaseLocks {
     pub(crate) fn register(&self, registry: &mut Registry) {
         let table = self.lock();
         // The owner counts for all shares.
-        let count = |name| if self.across.is_share() { (0, 0) } else { table.locks.counts(name) };
+        let count = |name| if self.owner().is_some() { (0, 0) } else { table.locks.counts(name) };
         let counts = self.names.iter().map(|(resource, name)| (resource, count(name)));
         self.metrics.register(counts, registry);
     }

@@ -20,9 +20,10 @@ use handfast_runtime::{NotTaken, Staged};
 
 use super::tables;
 use crate::{
-    coordinator::{Coordinator, Inner, execution::branches::refusal},
-    holding::Phase,
+    coordinator::{lifecycle::Lifecycle, model::replies::refusal},
+    holding::{Holding, Phase},
     host::Partition,
+    members::Members,
     problem::codes,
 };
 
@@ -31,30 +32,33 @@ const ABORTS_WITHIN: Duration = Duration::from_secs(1);
 /// How long a block waits for sagas that go from step to step. Its new requests wait meanwhile.
 const STEPS_WITHIN: Duration = Duration::from_secs(2);
 
-impl Coordinator {
+impl Lifecycle {
     /// Takes one look at the blocks that are draining. Returns those that it has dropped: their
     /// records are written, and nothing is left in memory. A run that a move would abort may take
     /// `grace` to finish.
-    pub(crate) async fn drain(&self, blocks: Blocks, grace: Duration) -> Result<Blocks, NotTaken> {
-        let inner = Arc::clone(&self.inner);
+    pub(crate) async fn drain(
+        self: &Arc<Self>,
+        members: &Members,
+        blocks: Blocks,
+        grace: Duration,
+    ) -> Result<Blocks, NotTaken> {
+        let (lifecycle, holding) = (Arc::clone(self), Arc::clone(&members.holding));
         let look = move |partition: &mut _| {
-            let needed = inner.needed(partition, blocks, grace);
+            let needed = lifecycle.needed(partition, blocks, grace);
             // In this order: a call sends its answer before it is over.
-            let idle = inner.make_quiet(blocks.without(needed));
-            let idle = idle.without(inner.driver.blocks_with_inputs());
+            let idle = lifecycle.execution.make_quiet(blocks.without(needed));
+            let idle = idle.without(lifecycle.runs.driver().blocks_with_inputs());
             if !idle.is_empty() {
-                inner.drop_blocks(partition, idle)?;
+                lifecycle.drop_blocks(partition, idle, &holding)?;
             }
             Ok((idle, Staged::default()))
         };
-        self.inner.driver.change(look).await
+        self.runs.driver().change(look).await
     }
-}
 
-impl Inner {
     /// The blocks with a transaction that needs this very node. Aborts those that take too long.
     fn needed(&self, partition: &Partition<Transaction>, among: Blocks, grace: Duration) -> Blocks {
-        let before = std::mem::take(&mut self.moves.0.lock().needed_since);
+        let before = std::mem::take(&mut self.moves.lock().needed_since);
         let patient = self.draining_for_less_than(among, STEPS_WITHIN.min(grace));
         let (mut since, mut needed) = (HashMap::new(), Vec::new());
         for (gid, saved, live) in partition.machines().filter(|(gid, ..)| among.holds(gid)) {
@@ -66,19 +70,19 @@ impl Inner {
             since.insert(Arc::clone(gid), first_seen);
             let waited = first_seen.elapsed();
             if let Some(voting) = live.voting.as_ref().filter(|_| waited >= grace) {
-                self.send(gid, abort(voting, live));
+                self.runs.send(gid, abort(voting, live));
             }
             if saved.known.is_none() || waited < grace + ABORTS_WITHIN {
                 needed.push(block(gid));
             }
         }
-        self.moves.0.lock().needed_since = since;
+        self.moves.lock().needed_since = since;
         needed.into_iter().collect()
     }
 
     /// Notes which blocks are draining, and returns those that began less than `time` ago.
     fn draining_for_less_than(&self, draining: Blocks, time: Duration) -> Blocks {
-        let since = &mut self.moves.0.lock().draining_since;
+        let since = &mut self.moves.lock().draining_since;
         since.retain(|block, _| draining.contains(*block));
         let is_recent = |it: &u8| since.entry(*it).or_insert_with(Instant::now).elapsed() < time;
         draining.iter().filter(is_recent).collect()
@@ -88,20 +92,22 @@ impl Inner {
         &self,
         partition: &mut Partition<Transaction>,
         blocks: Blocks,
+        holding: &Holding,
     ) -> Result<(), LogError> {
-        let given_up = partition.give_up(blocks, self.now_ms())?;
+        let given_up = partition.give_up(blocks, self.runs.now_ms())?;
         // Before a caller wakes, so that it can tell why its wait has ended.
-        self.members().iter().for_each(|members| members.holding.set(blocks, Phase::Away));
-        self.forget_calls(blocks);
-        self.driver.disarm_blocks(blocks);
-        let runs = self.runs.remove_blocks(blocks);
+        holding.set(blocks, Phase::Away);
+        self.execution.drop_calls(blocks);
+        self.moves.lock().draining_since.retain(|block, _| !blocks.contains(*block));
+        self.runs.driver().disarm_blocks(blocks);
+        let runs = self.runs.table().remove_blocks(blocks);
         tables::dropped(self, blocks, &runs);
         // The callers are all that is wanted of an evicted machine, and they need no records.
         let restore = |evicted| Transaction::restore(&Saved::default(), evicted);
         for live in given_up.live.into_iter().chain(given_up.evicted.into_iter().map(restore)) {
             let adders = live.adders.iter().map(|(request, _)| *request);
             for request in live.waiters.iter().map(|(request, _)| *request).chain(adders) {
-                self.callers.leave(request);
+                self.runs.callers().leave(request);
             }
         }
         Ok(())

@@ -10,20 +10,23 @@ use handfast_storage::LogName;
 use super::tables;
 use crate::{
     coordinator::{
-        Coordinator, Inner,
         execution::lanes,
+        lifecycle::Lifecycle,
         runs::sleep::{self, OpenAtLoad},
     },
     holding::Phase,
     members::Members,
 };
 
-impl Coordinator {
+impl Lifecycle {
     /// Loads blocks that are loading, and serves each when it is whole. The other blocks have their
     /// turns in between. If the log fails, the tasks get the failure.
-    pub(crate) async fn adopt(&self, members: &Members, blocks: Blocks) -> Result<(), NotTaken> {
-        let inner = &self.inner;
-        let (found, first) = inner.find_open(members, blocks).await?;
+    pub(crate) async fn adopt(
+        self: &Arc<Self>,
+        members: &Members,
+        blocks: Blocks,
+    ) -> Result<(), NotTaken> {
+        let (found, first) = self.find_open(members, blocks).await?;
         let (found, mut by_block) = (Arc::new(found), vec![Vec::new(); BLOCKS]);
         first.into_iter().for_each(|gid| by_block[usize::from(block(&gid))].push(gid));
         let (mut left, mut piece, mut gids) = (blocks.iter().peekable(), Vec::new(), Vec::new());
@@ -32,35 +35,37 @@ impl Coordinator {
             gids.append(&mut by_block[usize::from(block)]);
             if gids.len() >= TURN_MAX || left.peek().is_none() {
                 let piece = piece.drain(..).collect();
-                inner.load(piece, std::mem::take(&mut gids), &found).await?;
+                self.load(piece, std::mem::take(&mut gids), &found).await?;
                 members.holding.set(piece, Phase::Served);
             }
         }
         let later = Arc::into_inner(found).map(|found| found.later);
-        inner.tasks.spawn(sleep::load(Arc::clone(inner), later.expect("its jobs are over")));
+        self.role
+            .tasks()
+            .spawn(sleep::load(Arc::clone(&self.runs), later.expect("its jobs are over")));
         Ok(())
     }
-}
 
-impl Inner {
     /// Reads the labels, and adds the runs that sleep. Returns also the gids to load now.
     async fn find_open(
         self: &Arc<Self>,
         members: &Members,
         blocks: Blocks,
     ) -> Result<(OpenAtLoad, Vec<Arc<str>>), NotTaken> {
-        let held = self.driver.change(|partition| Ok((partition.log().held()?, Staged::default())));
-        self.loss.hold_only(blocks, held.await?);
-        let (inner, spread) = (Arc::clone(self), Arc::clone(&members.spread));
-        let found = self.tasks.blocking(move || {
+        let held =
+            self.runs.driver().change(|partition| Ok((partition.log().held()?, Staged::default())));
+        self.runs.loss().hold_only(blocks, held.await?);
+        let (lifecycle, spread) = (Arc::clone(self), Arc::clone(&members.spread));
+        let found = self.role.tasks().blocking(move || {
             let visit_open =
                 |visit: &mut dyn FnMut(_)| spread.visit_open(LogName::Transactions, blocks, visit);
-            let mut found = OpenAtLoad::read(visit_open, &inner.runs, &inner.loss)?;
+            let mut found =
+                OpenAtLoad::read(visit_open, lifecycle.runs.table(), lifecycle.runs.loss())?;
             let first = found.take_first();
             Ok::<_, LogError>((found, first))
         });
         found.await.ok_or(NotTaken::Stopped)?.map_err(|error| {
-            self.tasks.fail(error);
+            self.role.tasks().fail(error);
             NotTaken::Stopped
         })
     }
@@ -72,29 +77,31 @@ impl Inner {
         gids: Vec<Arc<str>>,
         found: &Arc<OpenAtLoad>,
     ) -> Result<(), NotTaken> {
-        let inner = Arc::clone(self);
-        let restarted = self.driver.change(move |partition| {
+        let lifecycle = Arc::clone(self);
+        let restarted = self.runs.driver().change(move |partition| {
             let (staged, damaged) = partition.adopt(blocks, &gids)?;
-            sleep::report(&damaged, &inner.metrics);
+            sleep::report(&damaged, lifecycle.telemetry.metrics());
             if !damaged.is_empty() {
                 // The errors name their gids only in their texts.
                 let unread = gids.iter().filter(|gid| partition.look(gid).is_err());
                 let unread = Vec::from_iter(unread.cloned());
-                inner.moves.0.lock().damaged.extend(unread);
+                lifecycle.runs.set_damaged(blocks, unread);
             }
             for gid in &gids {
                 let known = partition.machine(gid).and_then(|(saved, _)| saved.known.as_ref());
-                known.iter().for_each(|known| inner.runs.insert(known.run, Arc::clone(gid)));
+                known
+                    .iter()
+                    .for_each(|known| lifecycle.runs.table().insert(known.run, Arc::clone(gid)));
             }
             lanes::adopted(partition, blocks)?;
-            tables::adopted(&inner, partition, blocks, &gids);
+            tables::adopted(&lifecycle, partition, blocks, &gids);
             Ok(((), staged))
         });
         restarted.await?;
         // Troubles are noted after the turn.
-        let (inner, found) = (Arc::clone(self), Arc::clone(found));
-        let dated = self.driver.change(move |_| {
-            found.date(blocks, &inner.runs, &inner.troubles);
+        let (lifecycle, found) = (Arc::clone(self), Arc::clone(found));
+        let dated = self.runs.driver().change(move |_| {
+            found.date(blocks, lifecycle.runs.table(), lifecycle.telemetry.troubles());
             drop(found);
             Ok(((), Staged::default()))
         });

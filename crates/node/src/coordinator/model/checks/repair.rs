@@ -9,10 +9,7 @@ use handfast_wire as wire;
 
 use super::{plan, rules};
 use crate::{
-    coordinator::{
-        execution::verdicts::verdict,
-        model::{filling::Filling, requests::Present},
-    },
+    coordinator::model::{conditions::verdict, filling::Filling, requests::Present},
     problem::{Problem, codes},
 };
 

@@ -21,7 +21,7 @@ use handfast_saga::{
 use handfast_wire::template::Name;
 
 use super::Filling;
-use crate::{coordinator::execution::calls::missing_output, template};
+use crate::{coordinator::model::replies::missing_output, template};
 
 /// The part of a branch that cannot work, and why.
 type Unusable = (&'static str, String);

@@ -1,7 +1,7 @@
 //! The branches of a transaction that wait for an operator, as a list shows them.
 
 use handfast_core::transaction::{Index, Known, KnownBranch, Live, Saved};
-use handfast_log::{Entry, LogReader};
+use handfast_log::Entry;
 use handfast_wire::StuckAt;
 
 use super::shortened;
@@ -9,13 +9,7 @@ use super::shortened;
 /// Longest answer in a list, which may have hundreds of lines on a page.
 const ANSWER_BYTES_MAX: usize = 256;
 
-/// A transaction by the log. `None` if its records cannot be read: the list then still shows the
-/// other transactions.
-pub(crate) fn recorded(reader: &dyn LogReader, gid: &str) -> Option<Known> {
-    saved(&reader.stream(gid).ok()?).known
-}
-
-fn saved(entries: &[Entry]) -> Saved {
+pub(crate) fn saved(entries: &[Entry]) -> Saved {
     let mut saved = Saved::default();
     for record in entries.iter().filter_map(|entry| serde_json::from_str(&entry.body).ok()) {
         saved.apply(&record);

@@ -12,7 +12,7 @@ use handfast_log::Entry;
 use handfast_wire::{self as wire, BranchKind, BranchState};
 
 use super::message;
-use crate::coordinator::{model::attempts::Attempt, telemetry::metrics::CallKind};
+use crate::coordinator::model::attempts::{Attempt, CallKind};
 
 /// Most characters of an output that a timeline shows.
 const OUTPUT_CHARS_MAX: usize = 256;

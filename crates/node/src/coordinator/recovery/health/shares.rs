@@ -2,22 +2,23 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use handfast_participants::{Finding, Level};
 use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
 
 use crate::{
-    coordinator::{Coordinator, Inner, recovery::strays, resources::resource::Resource},
-    members::{Call, To},
+    coordinator::{
+        recovery::{Recovery, strays},
+        resources::resource::Resource,
+    },
+    members::Call,
 };
 
 /// Most time for a share to answer. What a silent one knows is left out.
 const WITHIN: Duration = Duration::from_secs(1);
 
 /// Asks a share how it sees the resources.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct ListResources {}
 
 #[derive(Serialize, Deserialize)]
@@ -33,28 +34,21 @@ impl Call for ListResources {
     type Answer = Vec<ResourceAtShare>;
 }
 
-/// Each resource as each share sees it, with the share's number. Empty but at their owner.
-async fn seen_by_shares(inner: &Inner) -> Vec<(u8, ResourceAtShare)> {
-    let Some(members) = inner.members().filter(|members| !members.is_share()) else {
-        return Vec::new();
-    };
-    let (map, mut calls, mut all) = (members.spread.map(), Vec::new(), Vec::new());
-    for share in &map.shares {
-        calls.push(timeout(WITHIN, members.call(To::Share(share.epoch), ListResources {})));
-    }
-    for (share, answer) in map.shares.iter().zip(join_all(calls).await) {
-        all.extend(answer.into_iter().flatten().flatten().map(|seen| (share.number, seen)));
-    }
-    all
+/// Each resource as each share sees it, with the share's number, and whether no share is missing.
+async fn seen_by_shares(recovery: &Recovery) -> (Vec<(u8, ResourceAtShare)>, bool) {
+    let (by_share, is_whole) = recovery.role.poll_shares(ListResources {}, WITHIN).await;
+    let each =
+        by_share.into_iter().flat_map(|(share, all)| all.into_iter().map(move |one| (share, one)));
+    (each.collect(), is_whole)
 }
 
 /// What keeps the nodes from working together at a resource that the owner reaches.
-pub(super) async fn findings(inner: &Inner, resource: &Resource) -> Vec<Finding> {
+pub(super) async fn findings(recovery: &Recovery, resource: &Resource) -> Vec<Finding> {
     let mut found = Vec::from_iter(resource.too_few_connections());
     found.extend(resource.old_shard().await);
-    let mut has_strays = inner.strays.finding(&resource.name).is_some();
-    let all = seen_by_shares(inner).await.into_iter();
-    for (share, seen) in all.filter(|(_, seen)| seen.resource.name == resource.name) {
+    let mut has_strays = recovery.strays.finding(&resource.name).is_some();
+    let (all, _) = seen_by_shares(recovery).await;
+    for (share, seen) in all.into_iter().filter(|(_, seen)| seen.resource.name == resource.name) {
         if let Some(message) = seen.strays.filter(|_| !has_strays) {
             found.push(strays::warning(message));
             has_strays = true;
@@ -74,14 +68,10 @@ pub(super) async fn findings(inner: &Inner, resource: &Resource) -> Vec<Finding>
     found
 }
 
-impl Coordinator {
-    /// All resources, with the calls and the branches in doubt of all shares.
-    pub(crate) async fn resources_of_all(&self) -> Vec<wire::Resource> {
-        let (mut all, others) = tokio::join!(self.resources(), seen_by_shares(&self.inner));
-        let has_answered = |number| others.iter().any(|(share, _)| *share == number);
-        let is_whole = self.shares().map(|shares| shares.spread.map()).is_none_or(|map| {
-            map.free().is_empty() && map.shares.iter().all(|share| has_answered(share.number))
-        });
+impl Recovery {
+    /// Adds the calls and the branches in doubt of all shares to the views of the resources.
+    pub(crate) async fn with_shares(&self, mut all: Vec<wire::Resource>) -> Vec<wire::Resource> {
+        let (others, is_whole) = seen_by_shares(self).await;
         all.iter_mut().for_each(|own| own.stuck = own.stuck.filter(|_| is_whole));
         for (share, ResourceAtShare { resource: seen, .. }) in others {
             let Some(own) = all.iter_mut().find(|own| own.name == seen.name) else { continue };
@@ -97,7 +87,7 @@ impl Coordinator {
     }
 
     pub(crate) fn seen_resources(&self) -> Vec<ResourceAtShare> {
-        let strays = |name: &str| self.inner.strays.finding(name).map(|finding| finding.message);
+        let strays = |name: &str| self.strays.finding(name).map(|finding| finding.message);
         let all = self.resources_now().into_iter();
         all.map(|resource| ResourceAtShare { strays: strays(&resource.name), resource }).collect()
     }

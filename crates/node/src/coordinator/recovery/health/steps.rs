@@ -9,8 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     coordinator::{
-        Coordinator, Inner, model::requests::Rejected, resources::resource::Resource,
-        runs::callers::first_run_id,
+        model::{records::first_run_id, requests::Rejected},
+        recovery::Recovery,
+        resources::resource::Resource,
     },
     members::{Call, Members, To},
     problem::Problem,
@@ -41,22 +42,26 @@ impl Call for ListOpenRuns {
     type Answer = OpenRunsPage;
 }
 
-pub(super) async fn prune(inner: Arc<Inner>, resource: Arc<Resource>) {
+pub(crate) async fn prune(
+    recovery: Arc<Recovery>,
+    resource: Arc<Resource>,
+    shares: Option<Members>,
+) {
     // A damaged transaction is not among the open runs, and its marks show what it has done.
-    if inner.damaged() > 0 || inner.ownership.confirm().await.is_err() {
+    if recovery.runs.damaged() > 0 || recovery.role.ownership().confirm().await.is_err() {
         return;
     }
-    let for_runs = Arc::clone(&inner);
-    let is_open = match inner.members() {
-        Some(members) => open_at_shares(&inner, members).await,
+    let for_runs = Arc::clone(&recovery);
+    let is_open = match &shares {
+        Some(members) => open_at_shares(&recovery, members).await,
         // The log cannot say that a successor's run has ended.
         None => Ok(Arc::new(move |run: RunId| {
-            run.epoch > for_runs.runs.epoch || for_runs.runs.gid(run).is_some()
+            run.epoch > for_runs.runs.table().epoch || for_runs.runs.table().gid(run).is_some()
         }) as IsOpen),
     };
     let pruned = async {
         let is_open = is_open.map_err(|problem| problem.line())?;
-        let is_open = Arc::new(move |run| inner.loss.may_lack(run) || is_open(run));
+        let is_open = Arc::new(move |run| recovery.runs.loss().may_lack(run) || is_open(run));
         resource.participant.prune_steps(is_open).await.map_err(|fault| fault.0)
     };
     if let Err(fault) = pruned.await {
@@ -65,8 +70,8 @@ pub(super) async fn prune(inner: Arc<Inner>, resource: Arc<Resource>) {
 }
 
 /// Fails unless each block stayed with one share all the time: a run that moves could be missed.
-async fn open_at_shares(inner: &Inner, members: &Members) -> Result<IsOpen, Problem> {
-    let map = inner.ownership.confirmed_map().await?;
+async fn open_at_shares(recovery: &Recovery, members: &Members) -> Result<IsOpen, Problem> {
+    let map = recovery.role.ownership().confirmed_map().await?;
     let (mut open, mut lasts, mut is_whole) = (Vec::new(), BTreeMap::new(), map.free().is_empty());
     for share in &map.shares {
         let mut after = None;
@@ -81,7 +86,7 @@ async fn open_at_shares(inner: &Inner, members: &Members) -> Result<IsOpen, Prob
             }
         }
     }
-    if !is_whole || inner.ownership.confirmed_map().await?.version != map.version {
+    if !is_whole || recovery.role.ownership().confirmed_map().await?.version != map.version {
         let why = "blocks are moving, or a share has damaged transactions";
         return Err(Rejected::WrongState(why.into()).into());
     }
@@ -92,13 +97,12 @@ async fn open_at_shares(inner: &Inner, members: &Members) -> Result<IsOpen, Prob
     }))
 }
 
-impl Coordinator {
+impl Recovery {
     pub(crate) fn open_runs(&self, asked: &ListOpenRuns) -> OpenRunsPage {
-        let inner = &self.inner;
-        let known = inner.members().filter(|_| inner.damaged() == 0);
-        let blocks = || known.map_or(Blocks::NONE, |members| members.holding.blocks());
-        let (last, before) = (inner.runs.last(), blocks());
-        let open = inner.runs.open_after(asked.after, PAGE);
+        let is_known = self.runs.damaged() == 0;
+        let blocks = || if is_known { self.role.held_blocks() } else { Blocks::NONE };
+        let (last, before) = (self.runs.table().last(), blocks());
+        let open = self.runs.table().open_after(asked.after, PAGE);
         OpenRunsPage { open, last, blocks: if blocks() == before { before } else { Blocks::NONE } }
     }
 }

@@ -16,33 +16,31 @@ use handfast_wire as wire;
 use super::{at, committed_of, preparing};
 use crate::{
     coordinator::{
-        Coordinator, Inner,
         execution::branches::within,
-        model::requests::Rejected,
-        recovery::orphans::{gid_of, known},
+        model::{attempts::CallKind, records::known_from, requests::Rejected},
+        recovery::Recovery,
         resources::resource::Resource,
-        telemetry::metrics::CallKind,
     },
     problem::{Problem, codes},
 };
 
-impl Coordinator {
+impl Recovery {
     /// Commits or rolls back all prepared branches of the run of `branch`.
     pub(crate) async fn end_lost(
-        &self,
+        self: &Arc<Self>,
         branch: BranchId,
         (commits, anyway): (bool, bool),
         reason: String,
     ) -> Result<wire::EndedBranches, Problem> {
-        let coordinator = self.clone();
+        let recovery = Arc::clone(self);
         // A task of its own, so that no run is ended in part because the caller goes away.
-        let ended = self.inner.in_task(async move {
-            let (inner, run) = (&coordinator.inner, branch.run);
-            let _one = inner.loss.ending.lock().await;
-            let logged = coordinator.logged_commit(&branch).await?;
-            let (prepared, mut left) = prepared_of(inner, run).await;
+        let ended = self.role.in_task(async move {
+            let (recovery, run) = (&recovery, branch.run);
+            let _one = recovery.runs.loss().ending.lock().await;
+            let logged = recovery.logged_commit(&branch).await?;
+            let (prepared, mut left) = prepared_of(recovery, run).await;
             if !anyway {
-                check_evidence(inner, run, commits, logged, &left).await?;
+                check_evidence(recovery, run, commits, logged, &left).await?;
             }
             if prepared.is_empty() && left.is_empty() {
                 let detail = format!("no branch of the run of {branch} is prepared");
@@ -50,7 +48,7 @@ impl Coordinator {
                     "They have ended already, or the id is wrong: see `handfast loss status`.";
                 return Err(Problem::new(&codes::NO_SUCH_BRANCH, detail).cure(cure));
             }
-            inner.ownership.confirm().await?;
+            recovery.role.ownership().confirm().await?;
             tracing::warn!(%branch, commits, anyway, reason, "an operator ends a lost run");
             let mut result = wire::EndedBranches::default();
             for (resource, id) in prepared {
@@ -68,18 +66,19 @@ impl Coordinator {
 
     /// Whether the log has a decision to commit the run. Refuses a run that the node ends itself.
     async fn logged_commit(&self, branch: &BranchId) -> Result<bool, Problem> {
-        let inner = &self.inner;
-        inner.read_held().await?;
-        let gid = gid_of(inner, branch.run).await?;
-        if branch.cluster != inner.cluster || !inner.loss.is_unclear(gid.as_deref(), branch.run) {
+        self.runs.read_held().await?;
+        let gid = self.runs.gid_of(branch.run).await?;
+        if branch.cluster != *self.runs.cluster()
+            || !self.runs.loss().is_unclear(gid.as_deref(), branch.run)
+        {
             let detail = format!("the log of this node has lost no decision about {branch}");
             let cure = "Use an id from `handfast loss status`. For others, see `handfast tx`.";
             return Err(Problem::new(&codes::WRONG_STATE, detail).cure(cure));
         }
         let Some(gid) = gid else { return Ok(false) };
-        let known = match inner.members() {
-            Some(_) => known(&self.read(move |reader| reader.stream(&gid)).await?),
-            None => self.look(&gid).await?.and_then(|(saved, _)| saved.known),
+        let known = match self.role.holds(&gid) {
+            true => self.runs.known(&gid).await?,
+            false => known_from(&self.runs.entries(&gid).await?),
         };
         Ok(known.is_some_and(|known| known.decision == Some(Decision::Commit)))
     }
@@ -87,10 +86,10 @@ impl Coordinator {
 
 /// The prepared branches of a run, and why resources did not tell.
 pub(super) async fn prepared_of(
-    inner: &Inner,
+    recovery: &Recovery,
     run: RunId,
 ) -> (Vec<(Arc<Resource>, BranchId)>, Vec<String>) {
-    let asked = preparing(inner).map(async |resource| (resource, resource.scan().await));
+    let asked = preparing(recovery).map(async |resource| (resource, resource.scan().await));
     let (mut prepared, mut silent) = (Vec::new(), Vec::new());
     for (resource, found) in join_all(asked).await {
         // Another node may have claimed it.
@@ -108,7 +107,7 @@ pub(super) async fn prepared_of(
 
 /// Refuses to end a run if that may leave its branches with different ends.
 async fn check_evidence(
-    inner: &Inner,
+    recovery: &Recovery,
     run: RunId,
     commits: bool,
     is_commit_logged: bool,
@@ -116,7 +115,7 @@ async fn check_evidence(
 ) -> Result<(), Problem> {
     let mut silent = silent.to_vec();
     if !commits {
-        let (mut siblings, untold) = committed_of(inner, &[run]).await;
+        let (mut siblings, untold) = committed_of(recovery, &[run]).await;
         let sibling = siblings.remove(&run).map(|sibling| format!("{sibling} has committed"));
         let logged = is_commit_logged.then(|| "the log has a decision to commit it".to_owned());
         if let Some(evidence) = sibling.or(logged) {

@@ -18,14 +18,16 @@ use handfast_runtime::Staged;
 use handfast_wire as wire;
 
 use super::{
-    LISTED_MAX, at,
+    at,
     ending::{end, prepared_of},
     listed, marked_at, preparing,
 };
 use crate::{
     coordinator::{
-        Coordinator, Inner, model::requests::Rejected, resources::resource::Resource,
-        runs::sleep::run_of,
+        model::{records::marked_run, requests::Rejected},
+        recovery::Recovery,
+        resources::resource::Resource,
+        runs::loss::LISTED_MAX,
     },
     host::Partition,
 };
@@ -83,7 +85,7 @@ impl LostCommit {
     }
 }
 
-impl Coordinator {
+impl Recovery {
     /// Asks the resources of a held transaction before a command decides it or lets it continue.
     ///
     /// # Errors
@@ -96,7 +98,7 @@ impl Coordinator {
         let Some(known) = self.held_undecided(gid, command).await? else {
             return Ok(Handling::AsUsual);
         };
-        let findings = Findings::of(&self.inner, &known).await;
+        let findings = Findings::of(self, &known).await;
         if *command == Command::Commit {
             let is_clear = findings.is_ok_and(|it| it.committed.is_empty() && it.added.is_empty());
             return Ok(if is_clear { Handling::AsUsual } else { Handling::Withhold });
@@ -142,11 +144,11 @@ impl Coordinator {
         command: &Command,
     ) -> Result<Option<Known>, Rejected> {
         use Command::{Abort, Commit, Edit, Retry};
-        let loss = &self.inner.loss;
+        let loss = self.runs.loss();
         if !matches!(command, Commit | Abort | Retry { .. } | Edit { .. }) || !loss.holds_gid(gid) {
             return Ok(None);
         }
-        let known = self.look(gid).await?.and_then(|(saved, _)| saved.known);
+        let known = self.runs.known(gid).await?;
         Ok(known.filter(|known| {
             let is_there = |name| known.branches.iter().any(|branch| branch.name == name);
             // Without a plan, the log has the decision, or the participants tell it.
@@ -161,8 +163,7 @@ impl Coordinator {
     /// Whether callers and participants may have been told the recorded decision. One from after
     /// the loss was held back.
     async fn was_decided_before_loss(&self, gid: &str) -> Result<bool, Rejected> {
-        let (name, loss) = (gid.to_owned(), self.inner.loss.position());
-        let entries = self.read(move |reader| reader.stream(&name)).await?;
+        let (entries, loss) = (self.runs.entries(gid).await?, self.runs.loss().position());
         let decides =
             |entry: &Entry| matches!(serde_json::from_str(&entry.body), Ok(Record::Decided { .. }));
         Ok(entries.iter().any(|entry| Some(entry.position) <= loss && decides(entry)))
@@ -173,12 +174,12 @@ impl Coordinator {
     /// # Errors
     /// It is still held, and the command can be repeated.
     pub(crate) async fn commit_lost(
-        &self,
+        self: &Arc<Self>,
         gid: &str,
         found: LostCommit,
         by: &str,
     ) -> Result<(), Rejected> {
-        let _one = self.inner.loss.ending.lock().await;
+        let _one = self.runs.loss().ending.lock().await;
         tracing::warn!(gid, evidence = found.evidence, by, "a lost commit is recorded again");
         // These come first: once the run is over, they would be rolled back as orphans.
         for (resource, id) in &found.added {
@@ -187,7 +188,7 @@ impl Coordinator {
                 return Err(Rejected::NoAnswer(format!("{}: {ack}", at(id, &resource.name))));
             }
         }
-        let (inner, gid, step) = (Arc::clone(&self.inner), Arc::<str>::from(gid), found.step(by));
+        let (recovery, gid, step) = (Arc::clone(self), Arc::<str>::from(gid), found.step(by));
         let commit = move |partition: &mut Partition<Transaction>| {
             let Some(staged) = partition.stage_step(&gid, step)? else {
                 return Ok((false, Staged::default()));
@@ -196,13 +197,13 @@ impl Coordinator {
             let commits = known.is_some_and(|known| known.decision == Some(Decision::Commit));
             if commits {
                 // In this order: after a crash, a run that is neither held nor decided could abort.
-                partition.flush(inner.now_ms())?;
-                inner.loss.recovered(partition, &gid)?;
-                inner.serial.restore(partition, &gid, None);
+                partition.flush(recovery.runs.now_ms())?;
+                recovery.runs.loss().recovered(partition, &gid)?;
+                recovery.isolation.database_locks().restore(partition, &gid, None);
             }
             Ok((commits, staged))
         };
-        match self.inner.driver.change(commit).await? {
+        match self.runs.driver().change(commit).await? {
             true => Ok(()),
             false => Err(Rejected::Overloaded("it has changed or moved meanwhile".into())),
         }
@@ -218,19 +219,19 @@ struct Findings {
 
 impl Findings {
     /// Asks the resources at which the run may have prepared: all, if it was open.
-    async fn of(inner: &Inner, known: &Known) -> Result<Self, Rejected> {
+    async fn of(recovery: &Recovery, known: &Known) -> Result<Self, Rejected> {
         let was_open = known.plan.as_ref().is_some_and(|plan| plan.terms.open);
         let prepares_at = |name: &str| {
             let mut branches = (0..).zip(&known.branches);
             branches.any(|(at, branch)| branch.resource == name && known.kind(at) == Kind::Prepare)
         };
         let (mut added, mut silent) = match was_open {
-            true => prepared_of(inner, known.run).await,
+            true => prepared_of(recovery, known.run).await,
             false => Default::default(),
         };
         added.retain(|(_, id)| fate(known, id).is_none());
-        let asked = preparing(inner).filter(|it| was_open || prepares_at(&it.name)).collect();
-        let (committed, untold) = marked_at(inner, asked, &[known.run]).await;
+        let asked = preparing(recovery).filter(|it| was_open || prepares_at(&it.name)).collect();
+        let (committed, untold) = marked_at(recovery, asked, &[known.run]).await;
         silent.extend(untold);
         match silent.first() {
             None => Ok(Self { committed, added }),
@@ -257,22 +258,25 @@ fn incomplete(branch: &str) -> Rejected {
 
 /// The committed branches of held transactions whose commit the log lacks.
 pub(super) async fn committed(
-    inner: &Inner,
+    recovery: &Recovery,
     incomplete: &mut Vec<String>,
 ) -> Result<Vec<(RunId, wire::LostBranch)>, Rejected> {
     let mut gids = BTreeMap::new();
     let mut query = ListQuery { open_only: true, limit: LISTED_MAX, ..ListQuery::default() };
-    let mut has_more = inner.loss.holds_any();
+    let mut has_more = recovery.runs.loss().holds_any();
     for _ in 0..PAGES_MAX {
         if !has_more || gids.len() > ASKED_MAX {
             break;
         }
         let asked = query.clone();
-        let page = inner.read(move |reader| reader.list(&asked)).await?;
+        let page = recovery.runs.read(move |reader| reader.list(&asked)).await?;
         for line in page.lines.into_iter().filter(|line| !line.state.starts_with("committing")) {
             let is_named = |it: &Arc<Resource>| line.label.split(' ').any(|word| word == it.name);
-            let run = run_of(&line).filter(|run| inner.loss.holds(&line.name, *run));
-            gids.extend(run.filter(|_| preparing(inner).any(is_named)).map(|run| (run, line.name)));
+            let run =
+                marked_run(&line.label).filter(|run| recovery.runs.loss().holds(&line.name, *run));
+            gids.extend(
+                run.filter(|_| preparing(recovery).any(is_named)).map(|run| (run, line.name)),
+            );
         }
         (query.before, has_more) = (page.next, page.next.is_some());
     }
@@ -280,7 +284,7 @@ pub(super) async fn committed(
         incomplete.push("more held transactions may have committed: `tx retry` checks each".into());
     }
     let runs: Vec<_> = gids.keys().take(ASKED_MAX).copied().collect();
-    let (found, silent) = marked_at(inner, preparing(inner).collect(), &runs).await;
+    let (found, silent) = marked_at(recovery, preparing(recovery).collect(), &runs).await;
     incomplete.extend(silent);
     let branch = |(resource, id): (Arc<Resource>, BranchId)| {
         let listed = listed(&resource.name, &id, gids.get(&id.run).cloned());

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Difference, FinishedBranch, ended_in_memory, record};
 use crate::{
-    coordinator::{Coordinator, Inner, model::requests::Rejected, role::holders::call_holders},
+    coordinator::{model::requests::Rejected, recovery::Recovery},
     members::{Call, Members, To},
     problem::Problem,
 };
@@ -30,10 +30,10 @@ pub(crate) struct Differences {
 /// whether its data were compared back to that time.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ServerChanged {
-    resource: String,
-    server: String,
+    pub(crate) resource: String,
+    pub(crate) server: String,
     /// When the previous server last answered.
-    seen_at_ms: u64,
+    pub(crate) seen_at_ms: u64,
 }
 
 impl Call for EndedBranches {
@@ -55,17 +55,20 @@ impl Call for ServerChanged {
 }
 
 pub(super) async fn ended(
-    members: &Members,
+    recovery: &Recovery,
     resource: &str,
     open: Vec<(String, u64)>,
 ) -> Result<Vec<FinishedBranch>, Rejected> {
     let call = |open| EndedBranches { resource: resource.into(), open };
-    let answers = call_holders(members, open, |(gid, _)| gid, call).await;
+    let here = |open: Vec<_>| async move { ended_in_memory(recovery, resource, &open).await };
+    let answers = recovery.role.call_holders((open, |(gid, _)| gid), call, here).await?;
     Ok(all(answers)?.into_iter().flatten().collect())
 }
 
-pub(super) async fn tell(members: &Members, found: Vec<Difference>) -> Result<(), Rejected> {
-    all(call_holders(members, found, |one| &one.gid, |found| Differences { found }).await).map(drop)
+pub(super) async fn tell(recovery: &Recovery, found: Vec<Difference>) -> Result<(), Rejected> {
+    let here = |found: Vec<_>| async move { record(recovery, &found).await };
+    let call = |found| Differences { found };
+    all(recovery.role.call_holders((found, |one| &one.gid), call, here).await?).map(drop)
 }
 
 fn all<T>(answers: Vec<Result<T, Problem>>) -> Result<Vec<T>, Rejected> {
@@ -76,35 +79,34 @@ fn all<T>(answers: Vec<Result<T, Problem>>) -> Result<Vec<T>, Rejected> {
 }
 
 /// A share reports a change with each search, until the owner has compared the data.
-pub(super) async fn report(inner: Arc<Inner>, resource: String, server: String, seen_at_ms: u64) {
-    let Some(members) = inner.members() else { return };
-    let changed = ServerChanged { resource: resource.clone(), server: server.clone(), seen_at_ms };
-    let is_done = !inner.servers.has_seen_one(&resource)
+pub(crate) async fn report(recovery: Arc<Recovery>, members: Members, changed: ServerChanged) {
+    let (resource, server) = (changed.resource.clone(), changed.server.clone());
+    let is_done = !recovery.servers.has_seen_one(&resource)
         || members.call(To::Owner, changed).await.unwrap_or(false);
-    inner.servers.compared(&resource, is_done.then_some(&*server));
+    recovery.servers.compared(&resource, is_done.then_some(&*server));
 }
 
-impl Coordinator {
+impl Recovery {
     pub(crate) async fn ended_branches(
         &self,
         asked: EndedBranches,
     ) -> Result<Vec<FinishedBranch>, Problem> {
         let gids = || asked.open.iter().map(|(gid, _)| &**gid);
-        self.inner.check_holds(gids())?;
-        let ended = ended_in_memory(&self.inner, &asked.resource, &asked.open).await?;
+        self.role.check_holds(gids())?;
+        let ended = ended_in_memory(self, &asked.resource, &asked.open).await?;
         // A transaction that has left meanwhile was skipped.
-        self.inner.check_holds(gids())?;
+        self.role.check_holds(gids())?;
         Ok(ended)
     }
 
     pub(crate) async fn differences(&self, told: Differences) -> Result<(), Problem> {
         let gids = || told.found.iter().map(|one| &*one.gid);
-        self.inner.check_holds(gids())?;
-        record(&self.inner, &told.found).await?;
-        Ok(self.inner.check_holds(gids())?)
+        self.role.check_holds(gids())?;
+        record(self, &told.found).await?;
+        Ok(self.role.check_holds(gids())?)
     }
 
     pub(crate) fn server_changed(&self, told: &ServerChanged) -> bool {
-        self.inner.servers.compare_back_to(&told.resource, &told.server, told.seen_at_ms)
+        self.servers.compare_back_to(&told.resource, &told.server, told.seen_at_ms)
     }
 }

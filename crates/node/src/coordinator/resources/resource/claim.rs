@@ -5,7 +5,7 @@ use std::time::Instant;
 use handfast_participants::{Claim, Epoch, EpochClaim, Finding, InDoubt, Level, Unreachable};
 
 use super::{Resource, within};
-use crate::members::Members;
+use crate::ownership::ClusterRole;
 
 /// Most attempts of one claim by epoch. Each but the last finds epochs that it may replace.
 const EPOCH_TRIES: usize = 4;
@@ -22,12 +22,12 @@ impl Resource {
     ) -> Result<(), Unreachable> {
         let since = Instant::now();
         let was_ours = self.seen().claimed.is_some();
-        let members = self.ownership.members();
+        let members = self.role.ownership().members();
         if let Some((members, sharing)) = members.zip(self.participant.sharing()) {
             sharing.know_epochs(members.spread.map().last_epoch);
         }
-        let is_share = members.is_some_and(Members::is_share);
-        let claim = match self.ownership.epoch() {
+        let is_share = matches!(self.role.ownership().role(), ClusterRole::Share(_));
+        let claim = match self.role.ownership().epoch() {
             Some(_) if is_share => self.read_claim(was_ours).await?,
             None => within(self.participant.claim()).await?,
             Some(epoch) => self.claim_epoch(epoch, was_ours).await?,
@@ -35,9 +35,9 @@ impl Resource {
         let is_ours = claim == Claim::Ours;
         // A service has nothing to report here, and need not answer before its first call.
         let is_first = is_ours && !was_ours && !self.can.takes_calls && !self.is_at_owner();
-        if is_first || self.ownership.is_news(&self.name, &claim) {
+        if is_first || self.role.ownership().is_news(&self.name, &claim) {
             let found = self.check_start().await?;
-            self.ownership.told(&self.name, claim, found.server, was_ours);
+            self.role.ownership().told(&self.name, claim, found.server, was_ours);
         }
         if is_ours {
             self.seen().claimed = Some(since);
@@ -50,10 +50,10 @@ impl Resource {
         let mut found = within(self.participant.in_doubt()).await?;
         let mut known = 0;
         // The start may be that of a share which has joined a moment ago.
-        while let Some(sharing) = self.ownership.members().and(self.participant.sharing())
+        while let Some(sharing) = self.role.ownership().members().and(self.participant.sharing())
             && let Some(later) = found.later.filter(|later| *later > known)
         {
-            let map = self.ownership.confirmed_map().await;
+            let map = self.role.ownership().confirmed_map().await;
             known = map.map_err(|problem| Unreachable(problem.line()))?.last_epoch;
             if later > known {
                 break;
@@ -63,8 +63,8 @@ impl Resource {
         }
         if let Some(later) = found.later {
             // It may be that of a successor.
-            self.ownership.confirm().await.map_err(|problem| Unreachable(problem.line()))?;
-            self.ownership.lacks_log(&self.name, later);
+            self.role.ownership().confirm().await.map_err(|problem| Unreachable(problem.line()))?;
+            self.role.ownership().lacks_log(&self.name, later);
         }
         Ok(found)
     }
@@ -77,7 +77,7 @@ impl Resource {
         }
         let mut replaces = Vec::new();
         for _ in 0..EPOCH_TRIES {
-            if self.ownership.is_fenced() {
+            if self.role.ownership().is_fenced() {
                 break;
             }
             match within(self.participant.claim_epoch(ours, replaces.clone())).await? {
@@ -85,7 +85,7 @@ impl Resource {
                 EpochClaim::Session(holder) => return Ok(Claim::Others(holder)),
                 EpochClaim::Others(others) => {
                     for other in others {
-                        self.ownership.check_earlier(&self.name, other).await?;
+                        self.role.ownership().check_earlier(&self.name, other).await?;
                         replaces.push(other);
                     }
                 }
@@ -107,7 +107,7 @@ impl Resource {
         };
         let known = self.seen().owners.clone();
         for owner in kept.iter().filter(|one| !known.contains(&(one.number, one.id))) {
-            self.ownership.check_earlier(&self.name, *owner).await?;
+            self.role.ownership().check_earlier(&self.name, *owner).await?;
         }
         self.seen().owners = kept.iter().map(|owner| (owner.number, owner.id)).collect();
         Ok(Claim::Ours)
@@ -122,7 +122,7 @@ impl Resource {
     pub(crate) async fn old_shard(&self) -> Option<Finding> {
         let is_shard = self.seen().peer.is_some();
         let sharing =
-            self.ownership.members().and(self.participant.sharing().filter(|_| is_shard))?;
+            self.role.ownership().members().and(self.participant.sharing().filter(|_| is_shard))?;
         self.claim().await.ok()?;
         (sharing.read_claim().await.ok()? == EpochClaim::Ours).then(|| Finding {
             level: Level::Warning,

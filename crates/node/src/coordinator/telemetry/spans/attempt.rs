@@ -10,27 +10,30 @@ use handfast_core::{
     transaction::Index,
     vote::{Ack, Reply, RetryAfter, Vote},
 };
-use handfast_participants::ServiceCall;
+use handfast_participants::{Capabilities, ServiceCall};
 use handfast_wire::fence::Dialect;
 
 use super::{
     RunTrace, Spans,
     export::{Item, Queue},
-    first, now_ns,
+    now_ns,
 };
 use crate::{
     config::Speaks,
-    coordinator::{
-        resources::resource::{MessageReceiver, Resource},
-        telemetry::metrics::CallKind,
-        transactions::speaks,
-    },
+    coordinator::model::{attempts::CallKind, checks::speaks, records::first_run_id},
     otlp::{Kind, Span},
     template::PUBLISH,
 };
 
 /// With more attempts, a transaction is in trouble, and should be seen before its end.
 const HELD_MAX: usize = 256;
+
+/// The resource of an attempt.
+pub(crate) struct CalledResource<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) can: Capabilities,
+    pub(crate) broker_kind: Option<&'a str>,
+}
 
 /// A call that runs. If it is dropped without a result, that is `unknown`.
 pub(crate) struct AttemptSpan(Option<Box<Running>>);
@@ -52,10 +55,10 @@ impl Spans {
         &self,
         (run, branch): (RunId, Index),
         call: CallKind,
-        resource: &Resource,
+        resource: CalledResource<'_>,
     ) -> AttemptSpan {
         AttemptSpan(self.0.as_ref().and_then(|tracer| {
-            let traced = Arc::clone(tracer.runs.lock().get(&first(run))?);
+            let traced = Arc::clone(tracer.runs.lock().get(&first_run_id(run))?);
             let branch = (call != CallKind::Ask).then_some(branch);
             // The last 62 bits of a UUID are random.
             let id = uuid::Uuid::now_v7().as_u64_pair().1;
@@ -71,21 +74,20 @@ fn describe(
     id: u64,
     branch: Option<Index>,
     call: CallKind,
-    at: &Resource,
+    at: CalledResource<'_>,
 ) -> Span {
     let parent = branch.map_or(traced.ids.span, |branch| traced.branch_id(branch));
-    let is_broker = matches!(at.receiver, Some(MessageReceiver::Broker(_)));
-    let kind = if is_broker { Kind::Producer } else { Kind::Client };
+    let kind = if at.broker_kind.is_some() { Kind::Producer } else { Kind::Client };
     let mut span = traced.span((id, Some(parent)), &format!("{} {}", call.name(), at.name), kind);
     let seen = traced.seen.lock();
     if let Some(branch) = branch.and_then(|at| seen.branches.get(usize::from(at))) {
         span.text("handfast.branch", &branch.name);
     }
     span.text("handfast.call", call.name());
-    span.text("handfast.resource", &at.name);
-    span.text("peer.service", &at.name);
-    if is_broker {
-        span.text("messaging.system", at.participant.kind());
+    span.text("handfast.resource", at.name);
+    span.text("peer.service", at.name);
+    if let Some(system) = at.broker_kind {
+        span.text("messaging.system", system);
         span.text("messaging.operation.name", "send");
         span.text("messaging.operation.type", "send");
     } else if let Speaks::Sql(dialect) = speaks(at.can) {

@@ -1,17 +1,16 @@
 //! How many transactions are in each state, and which of them have the same trouble.
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     sync::Arc,
 };
 
 use handfast_core::transaction::{Known, Transaction};
 use handfast_wire::{self as wire, ConcernKind};
 
-use super::{AT_ONCE, Trouble, TroubleProfile, TroubledRun, Troubles, WaitingRuns, state};
+use super::{AT_ONCE, Trouble, TroubleProfile, TroubledRun, Troubles, state};
 use crate::{
-    coordinator::{Coordinator, api::survey::Survey, model::requests::Rejected},
-    gather::{Gathered, gather},
+    gather::Gathered,
     host::Partition,
     scope::{Hide, Scope},
 };
@@ -20,7 +19,7 @@ use crate::{
 const EXAMPLES: usize = 3;
 
 /// Open transactions by their state, and grouped by their troubles.
-type Census = (wire::StateCounts, Vec<wire::Concern>);
+pub(crate) type Census = (wire::StateCounts, Vec<wire::Concern>);
 
 /// The oldest transactions, each with its time, the oldest first.
 #[derive(Default)]
@@ -39,7 +38,7 @@ impl<'a> Oldest<'a> {
 fn counts<'a>(shapes: impl Iterator<Item = (&'a TroubleProfile, u64)>) -> wire::StateCounts {
     let mut counts = wire::StateCounts::default();
     for (shape, count) in shapes {
-        add(&mut counts, shape.state, count);
+        count_state(&mut counts, shape.state, count);
         let retries = || shape.troubles.iter().map(|one| one.kind == ConcernKind::Retrying);
         counts.stuck += count * u64::from(retries().any(|retries| !retries));
         counts.retrying += count * u64::from(retries().any(|retries| retries));
@@ -97,7 +96,7 @@ impl Troubles {
     }
 
     /// Counts some of the machines that have no entry. Returns the first of the rest.
-    fn count_others(
+    pub(crate) fn count_others(
         &self,
         partition: &Partition<Transaction>,
         first: &str,
@@ -109,131 +108,57 @@ impl Troubles {
             let is_open = known.map_or(live.voting.is_some(), |known| !known.finished);
             if is_open && !known.is_some_and(Known::only_waits) && !table.entries.contains_key(gid)
             {
-                add(counts, state(known, live), 1);
+                count_state(counts, state(known, live), 1);
             }
         }
         machines.next().map(|(gid, ..)| Arc::clone(gid))
     }
-}
 
-impl Coordinator {
-    /// The open transactions by their state, and grouped by their troubles. Work goes on meanwhile,
-    /// so one that changes may be counted twice or not at all.
-    pub(crate) async fn census(&self) -> Result<Census, Rejected> {
-        let (inner, mut next) = (Arc::clone(&self.inner), Some(Arc::<str>::from("")));
-        // After a start, the partition evicts machines before it answers.
-        self.ask(|_| ()).await?;
-        let noted = self.inner.tasks.blocking(move || {
-            let entries = inner.troubles.entries();
-            let shapes = entries.iter().map(|(_, entry)| (&*entry.shape, 1));
-            (counts(shapes), inner.troubles.concerns(&entries))
+    /// The states and the troubles of the transactions that have an entry.
+    pub(crate) fn census(&self) -> Census {
+        let entries = self.entries();
+        (counts(entries.iter().map(|(_, entry)| (&*entry.shape, 1))), self.concerns(&entries))
+    }
+
+    /// The troubles in a scope. If the scope has resources, `gids` are its open transactions.
+    pub(crate) fn within(&self, scope: &Scope, gids: &[String]) -> Census {
+        let gids: HashSet<&str> = gids.iter().map(String::as_str).collect();
+        let mut entries = self.entries();
+        entries.retain(|(gid, _)| match scope.resources() {
+            Some(_) => gids.contains(&**gid),
+            None => scope.has_name(gid),
         });
-        let (mut counts, concerns) = noted.await.ok_or(Rejected::Stopping)?;
-        while let Some(first) = next {
-            let inner = Arc::clone(&self.inner);
-            let count = move |partition: &mut Partition<Transaction>| {
-                (inner.troubles.count_others(partition, &first, &mut counts), counts)
-            };
-            (next, counts) = self.ask(count).await?;
+        let all = counts(entries.iter().map(|(_, entry)| (&*entry.shape, 1)));
+        let wire::StateCounts { stuck, retrying, .. } = all;
+        let mut concerns = self.concerns(&entries);
+        for concern in &mut concerns {
+            // The recent answer may be that of another team's transaction; its pattern is not.
+            concern.error = concern.filter.iter().flat_map(|it| it.error.clone()).collect();
+            concern.error.hide(scope);
         }
-        counts.waiting = self.inner.troubles.waiting.count();
-        Ok((counts, concerns))
+        (wire::StateCounts { stuck, retrying, ..Default::default() }, concerns)
     }
 
-    /// As [`Coordinator::census`], for a scope and all shares, and what was not counted. Only a
-    /// list can tell what is in scope, so this counts a list.
-    pub(crate) async fn census_within(
-        &self,
-        scope: &Scope,
-    ) -> Result<(Census, Vec<String>), Rejected> {
-        if scope.is_all() {
-            return Ok(match self.shares() {
-                Some(shares) => sum(gather(shares, Survey::Census {}).await),
-                None => (self.census().await?, Vec::new()),
-            });
-        }
-        let open = |waiting| {
-            let (state, waiting) = (Some("open".into()), Some(waiting));
-            self.lines_within(wire::ListFilter { state, waiting, ..Default::default() }, scope)
-        };
-        let (busy, waiting) = tokio::try_join!(open(false), open(true))?;
-        let gids = busy.transactions.iter().filter(|_| scope.resources().is_some());
-        let (scope, gids) = (scope.clone(), gids.map(|line| line.gid.clone()).collect());
-        let ((mut counts, concerns), mut unchecked) = match self.shares() {
-            Some(shares) => sum(gather(shares, Survey::TroublesWithin { scope, gids }).await),
-            None => (self.troubles_within(scope, gids).await?, Vec::new()),
-        };
-        counts.waiting = waiting.transactions.len() as u64;
-        for line in &busy.transactions {
-            let state = serde_json::to_value(line.state).unwrap_or_default();
-            add(&mut counts, state.as_str().unwrap_or_default(), 1);
-        }
-        if unchecked.is_empty() {
-            let too_many = busy.next.map(|_| "transactions: too many are open to count".into());
-            unchecked.extend(busy.unchecked.into_iter().next().or(too_many));
-        }
-        Ok(((counts, concerns), unchecked))
+    /// How many transactions wait for an operator.
+    pub(crate) fn stuck(&self) -> u64 {
+        counts(self.table.lock().shapes.iter().map(|(shape, them)| (&**shape, them.count))).stuck
     }
 
-    /// The troubles in a scope that this coordinator has. If the scope has resources, `gids` are
-    /// its open transactions.
-    pub(crate) async fn troubles_within(
-        &self,
-        scope: Scope,
-        gids: Vec<String>,
-    ) -> Result<Census, Rejected> {
-        let inner = Arc::clone(&self.inner);
-        let counted = self.inner.tasks.blocking(move || {
-            let gids: HashSet<&str> = gids.iter().map(String::as_str).collect();
-            let mut entries = inner.troubles.entries();
-            entries.retain(|(gid, _)| match scope.resources() {
-                Some(_) => gids.contains(&**gid),
-                None => scope.has_name(gid),
-            });
-            let all = counts(entries.iter().map(|(_, entry)| (&*entry.shape, 1)));
-            let wire::StateCounts { stuck, retrying, .. } = all;
-            let mut concerns = inner.troubles.concerns(&entries);
-            for concern in &mut concerns {
-                // The recent answer may be that of another team's transaction; its pattern is not.
-                concern.error = concern.filter.iter().flat_map(|it| it.error.clone()).collect();
-                concern.error.hide(&scope);
-            }
-            (wire::StateCounts { stuck, retrying, ..Default::default() }, concerns)
-        });
-        counted.await.ok_or(Rejected::Stopping)
-    }
-
-    /// How many transactions are open and do more than wait, and how many wait for an operator.
-    pub(crate) fn open_and_stuck(&self) -> (u64, u64) {
-        let troubles = &self.inner.troubles;
-        let open = (self.inner.runs.len() as u64).saturating_sub(troubles.waiting.count());
-        let table = troubles.table.lock();
-        (open, counts(table.shapes.iter().map(|(shape, them)| (&**shape, them.count))).stuck)
-    }
-
-    /// The runs that only wait, by where they do.
-    pub(crate) fn waiting_runs(&self) -> Vec<WaitingRuns> {
-        self.inner.troubles.waiting.groups()
-    }
-
-    /// All resources. Unlike [`Coordinator::resources`], this does not read the log.
-    pub(crate) fn resources_now(&self) -> Vec<wire::Resource> {
+    /// The same for each resource.
+    pub(crate) fn stuck_by_resource(&self) -> BTreeMap<String, u64> {
         let mut stuck = BTreeMap::<String, u64>::new();
-        for (shape, sharers) in &self.inner.troubles.table.lock().shapes {
+        for (shape, sharers) in &self.table.lock().shapes {
             let waiting = shape.troubles.iter().filter(|one| one.kind != ConcernKind::Retrying);
-            let mut there: Vec<_> = waiting.map(|one| &one.resource).collect();
-            there.sort_unstable();
-            there.dedup();
-            for resource in there {
+            for resource in BTreeSet::from_iter(waiting.map(|one| &one.resource)) {
                 *stuck.entry(resource.clone()).or_default() += sharers.count;
             }
         }
-        self.resources_with(Some(&stuck))
+        stuck
     }
 }
 
 /// Adds up what the shares have counted. Also returns what is missing.
-fn sum(all: Gathered<Census>) -> (Census, Vec<String>) {
+pub(crate) fn sum(all: Gathered<Census>) -> (Census, Vec<String>) {
     let unchecked = Vec::from_iter(all.unchecked("open transactions"));
     let (mut counts, mut found) = (wire::StateCounts::default(), Vec::new());
     for (more, concerns) in all.found() {
@@ -266,7 +191,7 @@ fn sum(all: Gathered<Census>) -> (Census, Vec<String>) {
     ((counts, concerns.into_values().collect()), unchecked)
 }
 
-fn add(counts: &mut wire::StateCounts, state: &str, count: u64) {
+pub(crate) fn count_state(counts: &mut wire::StateCounts, state: &str, count: u64) {
     *match state {
         "held" => &mut counts.held,
         "running" => &mut counts.running,

@@ -8,10 +8,7 @@
 use std::{
     collections::{BTreeSet, HashMap},
     future::{Ready, ready},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, OnceLock, atomic::Ordering},
     time::{Duration, Instant},
 };
 
@@ -24,7 +21,7 @@ use tokio::{
 
 use super::{BRANCH, DatabaseLocks, Gid, LockName, NotHeld, Table};
 use crate::{
-    coordinator::{Coordinator, Inner, execution::branches::refusal},
+    coordinator::{isolation::Isolation, model::replies::refusal},
     members::{Call, Members, To},
     problem::{Problem, codes},
 };
@@ -95,7 +92,8 @@ impl Call for PollLocks {
 /// What wakes the task of a share, or that of the owner.
 pub(super) struct SharedTableState {
     has_work: Notify,
-    is_share: AtomicBool,
+    /// Set at a share.
+    owner: OnceLock<Members>,
     asking: Semaphore,
     /// At the owner: whether it has heard of every block, and is still polling.
     may_grant: watch::Sender<bool>,
@@ -113,14 +111,8 @@ struct Poll {
 impl Default for SharedTableState {
     fn default() -> Self {
         let (asking, may_grant) = (Semaphore::new(ASKING_MAX), watch::Sender::new(false));
-        let (has_work, is_share, last_poll) = Default::default();
-        Self { has_work, is_share, asking, may_grant, last_poll }
-    }
-}
-
-impl SharedTableState {
-    pub(super) fn is_share(&self) -> bool {
-        self.is_share.load(Ordering::Relaxed)
+        let (has_work, owner, last_poll) = Default::default();
+        Self { has_work, owner, asking, may_grant, last_poll }
     }
 }
 
@@ -173,6 +165,11 @@ impl Table {
 }
 
 impl DatabaseLocks {
+    /// The way to the table, if another node has it.
+    pub(crate) fn owner(&self) -> Option<&Members> {
+        self.across.owner.get()
+    }
+
     /// Makes the owner's table agree with what a share has said.
     fn apply(&self, table: &mut Table, holder: &Holder, epoch: u32) {
         let Holder { key, .. } = holder;
@@ -311,10 +308,10 @@ impl DatabaseLocks {
     }
 }
 
-impl Coordinator {
+impl Isolation {
     /// At the owner.
     pub(crate) async fn grant_locks(&self, ask: AskLocks) -> Result<Result<u32, Refusal>, Problem> {
-        let (serial, ownership) = (&self.inner.serial, &self.inner.ownership);
+        let (serial, ownership) = (&self.serial, self.role.ownership());
         let deadline = Instant::now() + Duration::from_millis(ask.wait_ms);
         serial.join(&ask.key, NO_RUN);
         serial.across.has_work.notify_one();
@@ -328,7 +325,7 @@ impl Coordinator {
             Ok::<_, Problem>(serial.hold(&ask.key, &wanted, deadline).await)
         };
         match ownership.unless_stopping(held).await.transpose()? {
-            Some(Ok(())) => Ok(Ok(self.inner.runs.epoch)),
+            Some(Ok(())) => Ok(Ok(self.runs.table().epoch)),
             Some(Err(NotHeld::Refused(why))) => Ok(Err(why)),
             Some(Err(NotHeld::Decided)) => Err(Problem::new(&codes::BUSY, "its holder has left")),
             None => Err(Problem::new(&codes::STOPPING, "the owner is stopping")),
@@ -337,10 +334,10 @@ impl Coordinator {
 
     /// At the owner.
     pub(crate) fn keep_locks(&self, KeepLocks(holders): KeepLocks) -> Ready<Result<(), Problem>> {
-        let Inner { serial, runs, .. } = &*self.inner;
+        let serial = &self.serial;
         let mut table = serial.lock();
         for holder in holders {
-            serial.apply(&mut table, &holder, runs.epoch);
+            serial.apply(&mut table, &holder, self.runs.table().epoch);
         }
         serial.across.has_work.notify_one();
         ready(Ok(()))
@@ -352,36 +349,32 @@ impl Coordinator {
         poll: PollLocks,
     ) -> Result<(Blocks, Vec<Holder>), Problem> {
         let listed = {
-            let mut table = self.inner.serial.lock();
+            let mut table = self.serial.lock();
             table.at_share.iter_mut().for_each(|share| share.owner = share.owner.max(poll.owner));
             let holders = table.members.keys().filter_map(|gid| table.holder(gid));
-            (self.inner.held_blocks(), holders.collect())
+            (self.role.held_blocks(), holders.collect())
         };
         // Another share may have its blocks.
-        self.inner.ownership.confirm().await?;
+        self.role.ownership().confirm().await?;
         Ok(listed)
     }
 }
 
-/// Starts the task of a share or of the owner, if the cluster is spread.
-pub(crate) fn connect(inner: &Arc<Inner>) {
-    let Some(members) = inner.ownership.members().cloned() else { return };
-    if members.is_share() {
-        let (epoch, across) = (inner.runs.epoch, Arc::clone(&inner.serial.across));
-        across.is_share.store(true, Ordering::Relaxed);
-        let share = UnsentHolders { epoch, owner: 0, unsent: HashMap::new(), across };
-        inner.serial.lock().at_share = Some(share);
-        inner.tasks.spawn(keep_reporting(Arc::clone(inner), members));
-    } else {
-        inner.tasks.spawn(keep_polling(Arc::clone(inner), members));
-    }
+/// Makes a share ask the owner for its locks.
+pub(crate) fn use_owners_table(isolation: &Arc<Isolation>, members: &Members) {
+    let (epoch, across) = (isolation.runs.table().epoch, Arc::clone(&isolation.serial.across));
+    across.owner.get_or_init(|| members.clone());
+    let share = UnsentHolders { epoch, owner: 0, unsent: HashMap::new(), across };
+    isolation.serial.lock().at_share = Some(share);
+    isolation.role.tasks().spawn(keep_reporting(Arc::clone(isolation), members.clone()));
 }
 
 /// A report that fails is not repeated: the next poll shows the same.
-async fn keep_reporting(inner: Arc<Inner>, members: Members) {
+async fn keep_reporting(isolation: Arc<Isolation>, members: Members) {
     loop {
-        inner.serial.across.has_work.notified().await;
-        let unsent = inner.serial.lock().at_share.as_mut().map(|it| std::mem::take(&mut it.unsent));
+        isolation.serial.across.has_work.notified().await;
+        let unsent =
+            isolation.serial.lock().at_share.as_mut().map(|it| std::mem::take(&mut it.unsent));
         let holders: Vec<_> = unsent.unwrap_or_default().into_values().collect();
         if !holders.is_empty() {
             drop(timeout(ANSWER_WITHIN, members.call(To::Owner, KeepLocks(holders))).await);
@@ -390,12 +383,12 @@ async fn keep_reporting(inner: Arc<Inner>, members: Members) {
 }
 
 /// Polls from the first request on, until the table is empty and nothing has happened for a while.
-async fn keep_polling(inner: Arc<Inner>, members: Members) {
-    let (serial, mut heard_of) = (&inner.serial, Blocks::NONE);
+pub(crate) async fn keep_polling(isolation: Arc<Isolation>, members: Members) {
+    let (serial, mut heard_of) = (&isolation.serial, Blocks::NONE);
     loop {
         serial.across.has_work.notified().await;
         loop {
-            heard_of = heard_of.with(poll(&inner, &members).await);
+            heard_of = heard_of.with(poll(&isolation, &members).await);
             serial.across.may_grant.send_replace(heard_of == Blocks::ALL);
             sleep(POLL_EVERY).await;
             let had_work = timeout(Duration::ZERO, serial.across.has_work.notified()).await.is_ok();
@@ -408,8 +401,8 @@ async fn keep_polling(inner: Arc<Inner>, members: Members) {
 }
 
 /// Returns the blocks that it has heard of.
-async fn poll(inner: &Inner, members: &Members) -> Blocks {
-    let (serial, owner, mut calls) = (&inner.serial, inner.runs.epoch, Vec::new());
+async fn poll(isolation: &Isolation, members: &Members) -> Blocks {
+    let (serial, owner, mut calls) = (&isolation.serial, isolation.runs.table().epoch, Vec::new());
     // A share has its member before it asks. So one of these that it does not list has ended.
     let before: Vec<_> =
         serial.lock().members.keys().filter(|it| it.contains('\0')).cloned().collect();

@@ -6,7 +6,7 @@ use handfast_core::vote::Refusal;
 use tokio::time::{sleep_until, timeout_at};
 
 use super::{DatabaseLocks, Gid, LockName};
-use crate::{coordinator::execution::branches::refusal, members::Members, problem::codes};
+use crate::{coordinator::model::replies::refusal, problem::codes};
 
 /// The pause between two looks doubles from the first to the second. Most commits take about 1 ms.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
@@ -16,14 +16,14 @@ impl DatabaseLocks {
     /// Waits until the holders that are decided now have released a lock.
     pub(in crate::coordinator::isolation::serial) async fn wait_for_commits(
         &self,
-        members: Option<&Members>,
+
         name: &LockName,
         deadline: Instant,
     ) -> Result<(), Refusal> {
         // `None` until all holders were seen once. Those that are decided later do not count.
         let (mut awaited, mut pause) = (None::<Vec<Gid>>, PAUSE_MIN);
         loop {
-            let committing = match members {
+            let committing = match self.owner() {
                 None => Some(self.committing(name)),
                 Some(members) => {
                     let asked = self.committing_at_shares(members, name);

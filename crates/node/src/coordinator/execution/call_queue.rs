@@ -7,8 +7,8 @@ use std::{collections::VecDeque, sync::Arc};
 use futures_util::FutureExt as _;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::calls::QueuedCall;
-use crate::coordinator::{Inner, resources::resource::Resource};
+use super::{Execution, calls::QueuedCall};
+use crate::coordinator::resources::resource::Resource;
 
 /// The queue of one resource. Bounded by the number of transactions that may be open.
 pub(crate) struct CallQueue {
@@ -28,32 +28,33 @@ impl CallQueue {
     }
 
     /// Makes a call now, or as soon as another one has ended.
-    pub(crate) fn call(inner: &Arc<Inner>, resource: &Arc<Resource>, request: QueuedCall) {
-        let Some(request) = resource.line.enter(request) else { return };
-        Self::run(inner, resource, request);
+    pub(crate) fn call(execution: &Arc<Execution>, resource: &Arc<Resource>, request: QueuedCall) {
+        let Some(request) = execution.queues(resource).calls.enter(request) else { return };
+        Self::run(execution, resource, request);
     }
 
     /// Changes how many calls may run. Those that run go on.
-    pub(crate) fn limit(inner: &Arc<Inner>, resource: &Arc<Resource>, running_max: usize) {
-        let mut line = resource.line.lock();
+    pub(crate) fn limit(execution: &Arc<Execution>, resource: &Arc<Resource>, running_max: usize) {
+        let mut line = execution.queues(resource).calls.lock();
         let room = running_max.saturating_sub(line.running).min(line.waiting.len());
         let starting = Vec::from_iter(line.waiting.drain(..room));
         (line.running, line.running_max) = (line.running + room, running_max);
         drop(line);
         for request in starting {
-            Self::run(inner, resource, request);
+            Self::run(execution, resource, request);
         }
     }
 
-    fn run(inner: &Arc<Inner>, resource: &Arc<Resource>, request: QueuedCall) {
-        let (tasks, inner, resource) = (&inner.tasks, Arc::clone(inner), Arc::clone(resource));
+    fn run(execution: &Arc<Execution>, resource: &Arc<Resource>, request: QueuedCall) {
+        let (tasks, execution, resource) =
+            (execution.role.tasks(), Arc::clone(execution), Arc::clone(resource));
         tasks.spawn(async move {
             let mut next = Some(request);
             while let Some(request) = next {
-                let call = request.run(&inner, &resource);
+                let call = request.run(&execution, &resource);
                 // A panic is a bug, but it must not also reduce the number of calls that may run.
                 let _ = std::panic::AssertUnwindSafe(call).catch_unwind().await;
-                next = resource.line.leave();
+                next = execution.queues(&resource).calls.leave();
             }
         });
     }

@@ -1,18 +1,12 @@
 //! A node's part of the connections and calls that a cluster may have at a resource.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use handfast_participants::{Finding, Level};
 use parking_lot::Mutex;
 
 use super::Resource;
-use crate::{
-    coordinator::{Inner, execution::line::CallQueue},
-    members::Members,
-};
+use crate::{members::Members, ownership::ClusterRole};
 
 /// The owner's connections, and the fewest of a share: with these, branches, SQL steps and the
 /// decisions never wait for each other's connections.
@@ -48,38 +42,41 @@ fn shares(members: &Members) -> usize {
 }
 
 impl Resource {
-    /// Limits this node to its part, and closes the idle connections beyond it.
-    pub(crate) fn take_part(self: &Arc<Self>, inner: &Arc<Inner>) {
-        let Some(members) = inner.members() else { return };
+    /// Limits this node to its part, and closes the idle connections beyond it. Returns how
+    /// many calls or SQL steps may run at once, if that depends on the number of shares.
+    pub(crate) fn take_part(&self) -> Option<usize> {
+        let members = self.role.ownership().members()?;
         let Some(sharing) = self.participant.sharing() else {
             self.pace.share_among(shares(members));
-            return CallQueue::limit(inner, self, (self.whole.most / shares(members)).max(1));
+            return Some((self.whole.most / shares(members)).max(1));
         };
         let mut wider = self.whole.wider.lock();
-        if !members.is_share() {
+        if matches!(self.role.ownership().role(), ClusterRole::Owner(_)) {
             // Only once, or the idle connections of snapshots would be closed each time.
             if wider.replace((FEWEST, Instant::now())).is_none() {
                 sharing.limit_connections(FEWEST);
             }
-            return;
+            return None;
         }
         let needed = wider.filter(|(_, when)| when.elapsed() < WIDER_FOR).map_or(0, |it| it.0);
         sharing.limit_connections(self.whole.part(shares(members)).max(needed));
         drop(wider);
-        if let Some(capacity) = self.participant.capacity().filter(|_| self.can.takes_sql_steps) {
-            CallQueue::limit(inner, self, (capacity.branches / 2).max(1));
-        }
+        let capacity = self.participant.capacity().filter(|_| self.can.takes_sql_steps)?;
+        Some((capacity.branches / 2).max(1))
     }
 
     /// How many branches can keep their connections here at once. A share goes beyond its part for
     /// a transaction that has more of them, so that all that runs on one node runs on several.
     pub(crate) fn make_room(&self, branches: usize) -> usize {
         let room = || self.participant.capacity().map_or(usize::MAX, |it| it.branches);
-        let Some((members, sharing)) = self.ownership.members().zip(self.participant.sharing())
+        let Some((members, sharing)) =
+            self.role.ownership().members().zip(self.participant.sharing())
         else {
             return room();
         };
-        if branches > self.whole.branches || !members.is_share() {
+        if branches > self.whole.branches
+            || matches!(self.role.ownership().role(), ClusterRole::Owner(_))
+        {
             return self.whole.branches;
         }
         let part = self.whole.part(shares(members));
@@ -96,7 +93,7 @@ impl Resource {
 
     /// The warning that the nodes together use more than `connections_max`.
     pub(crate) fn too_few_connections(&self) -> Option<Finding> {
-        let (shares, most) = (shares(self.ownership.members()?), self.whole.most);
+        let (shares, most) = (shares(self.role.ownership().members()?), self.whole.most);
         let each = match self.participant.sharing() {
             Some(_) => self.whole.part(shares),
             None => 1,

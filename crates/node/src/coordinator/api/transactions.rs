@@ -1,0 +1,306 @@
+//! The requests about transactions and resources, as the wire has them.
+
+use handfast_core::{rules::Rules, transaction::Command, work::Work};
+use handfast_wire as wire;
+
+use super::{
+    at_holder::{HolderCommand, ShowTransaction},
+    scoped::Scoped,
+    sessions::AddedSession,
+};
+use crate::{
+    context::Permit,
+    coordinator::model::{
+        checks::{self, trace::Trace},
+        messages::{is_keyless, is_wanted, publishes},
+        requests::{Begin, Rejected, bad_query},
+    },
+    members::To,
+    operator::{self, needed_reason},
+    problem::{Problem, codes},
+    scope::Hide,
+};
+
+/// A command to one transaction.
+#[derive(Clone, Debug)]
+pub enum OperatorCommand {
+    /// Commits a transaction that is held or open.
+    Commit(wire::Because),
+    /// Aborts a transaction that is not decided.
+    Abort(wire::Because),
+    /// Tries the waiting branches again now.
+    Retry {
+        /// Which, and why.
+        wanted: wire::RetryNow,
+        /// Sends the call of one branch under a new idempotency key.
+        fresh_key: bool,
+    },
+    /// Gives a branch other calls, and tries it again.
+    Edit(Box<wire::Edit>),
+    /// Declares how a branch ended.
+    Resolve {
+        /// Which, how, and why.
+        wanted: wire::Resolve,
+        /// Also if the branch can still end by itself.
+        anyway: bool,
+    },
+    /// Repeats the work of committed branches that their databases have lost.
+    Rerun(wire::Rerun),
+}
+
+impl Scoped<'_> {
+    /// Runs a transaction. A gid that the node makes begins with the first prefix.
+    pub async fn begin(
+        self,
+        mut wanted: wire::BeginTransaction,
+        trace: &Trace,
+        permit: &dyn Permit,
+    ) -> Result<wire::Transaction, Problem> {
+        let begun = async {
+            self.scope.check_begin(&wanted)?;
+            self.api.role.ownership().check().await?;
+            // Boxed, because every request holds this future.
+            let is_new =
+                !self.scope.is_all() && Box::pin(self.fill_gid(&mut wanted, permit)).await?;
+            if wanted.isolation == Some(wire::TransactionIsolation::Snapshot) {
+                return Box::pin(self.read_snapshot(wanted, trace, permit)).await;
+            }
+            let forwarded = |mut wanted: wire::BeginTransaction| {
+                let gid = wanted.gid.get_or_insert_with(|| self.scope.new_gid()).clone();
+                HolderCommand::Begin { wanted: wanted.into(), trace: trace.clone() }.to(&gid, "")
+            };
+            let here = |wanted| async move {
+                let mut begin = self.checked_begin(wanted, trace, permit)?;
+                begin.is_new |= is_new;
+                self.api.check_and_begin(begin, trace).await
+            };
+            self.api.role.at_holder(wanted, forwarded, here).await
+        };
+        self.scope.hidden(begun.await)
+    }
+
+    /// Checks a request to begin a transaction, and prepares it for its wait.
+    pub(crate) fn checked_begin(
+        self,
+        wanted: wire::BeginTransaction,
+        trace: &Trace,
+        permit: &dyn Permit,
+    ) -> Result<Begin, Problem> {
+        let made = wanted.gid.is_none().then(|| permit.made_gid()).flatten();
+        let is_new = made.as_ref().is_some_and(|made| made.is_new);
+        let wanted = wire::BeginTransaction { gid: wanted.gid.or(made.map(|it| it.gid)), ..wanted };
+        let mut begin = self.rules.begin(wanted, trace, self.api.runs.now_ms())?;
+        begin.is_new |= is_new;
+        if !begin.locks.names.is_empty()
+            || begin.wait_ms > 0 && self.api.isolation.needs_locks(&begin)
+        {
+            // Those who hold the locks need the place to release them.
+            permit.wait()?;
+        }
+        note_gid(&begin.gid);
+        Ok(begin)
+    }
+
+    /// A page of transactions, the newest first.
+    pub async fn list(self, filter: wire::ListFilter) -> Result<wire::TransactionPage, Problem> {
+        self.api.role.ownership().check().await?;
+        self.check_limit(filter.limit)?;
+        self.scope.hidden(self.api.list_within(filter, self.scope).await.map_err(bad_query))
+    }
+
+    /// The current state of a transaction; for an operator `with_values`.
+    pub async fn show(self, gid: &str, with_values: bool) -> Result<wire::Transaction, Problem> {
+        self.check_gid(gid).await?;
+        let forwarded = |()| {
+            let show = ShowTransaction { gid: gid.into(), scope: self.scope.clone(), with_values };
+            (To::holder_of(gid), show)
+        };
+        let here = |()| async move {
+            self.content_in_scope(gid).await?;
+            self.scope.hidden(self.api.show(gid, with_values).await.map_err(|it| self.explain(it)))
+        };
+        self.api.role.at_holder((), forwarded, here).await
+    }
+
+    /// Adds a branch to an open transaction.
+    pub async fn add(
+        self,
+        gid: &str,
+        mut branch: wire::Branch,
+    ) -> Result<(bool, wire::Transaction), Problem> {
+        self.scope.check_text(&[], std::slice::from_ref(&branch))?;
+        self.check_transaction(gid).await?;
+        let (api, execution) = (self.api, &self.api.execution);
+        let added = async {
+            let present = api.present(gid).await?;
+            present.resolve_durations(&mut branch)?;
+            let rules = checks::rules_of(&branch);
+            let branch = self.rules.add(&present, branch, api.runs.now_ms())?;
+            if present.branches.iter().all(|there| there.name != branch.name) {
+                rules.iter().try_for_each(|rules| api.check_room(rules))?;
+                execution.check_backlog(&branch, rules.as_ref(), &present.plan.terms.input)?;
+                if publishes(&branch.planned.work) {
+                    let values = (&*present.plan.terms.input, &*present.put_out());
+                    Box::pin(execution.check_messages_of(&branch, rules.as_ref(), values)).await?;
+                }
+            }
+            Ok(api.add(gid, branch, rules, self.rules.limits.wait_ms_max).await?)
+        };
+        self.scope.hidden(added.await)
+    }
+
+    /// Adds a branch that the application prepares in its own connection.
+    pub async fn add_session(
+        self,
+        gid: &str,
+        wanted: wire::SessionBranch,
+        permit: &dyn Permit,
+    ) -> Result<AddedSession, Problem> {
+        self.scope.check_resource("resource", &wanted.resource)?;
+        self.make_room(gid, permit).await?;
+        self.check_gid(gid).await?;
+        let (present, name) = (self.api.present(gid).await?, wanted.name.clone());
+        let resource = self.api.resources.get(&wanted.resource);
+        let takes_sessions = resource.is_some_and(|resource| resource.can.takes_sessions);
+        let added = async {
+            let branch = self.rules.add_session(&present, wanted, takes_sessions)?;
+            self.api.add_session(&present, branch, self.rules.limits.wait_ms_max).await
+        };
+        self.scope.hidden(added.await.map_err(|problem| problem.branch(&name)))
+    }
+
+    /// Lets a request about this transaction wait without taking the place of others.
+    pub async fn make_room(self, gid: &str, permit: &dyn Permit) -> Result<(), Problem> {
+        self.content_in_scope(gid).await?;
+        if !self.api.isolation.database_locks().is_held_by_others_only(gid) {
+            return Ok(());
+        }
+        match self.api.present(gid).await {
+            Ok(present) if present.plan.terms.serializable && !present.is_decided => permit.wait(),
+            // The request itself reports what is wrong.
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Gives a transaction a command.
+    pub async fn command(
+        self,
+        gid: &str,
+        command: OperatorCommand,
+        by: &str,
+    ) -> Result<wire::Transaction, Problem> {
+        self.check_command(gid, &command).await?;
+        let given = async {
+            let (command, reason) = self.checked_command(gid, command).await?;
+            let (is_abort, wait_ms) = (command == Command::Abort, self.rules.limits.wait_ms_max);
+            let known = self.api.command(gid, command, (&reason, by), wait_ms).await;
+            let known = known.map_err(|rejected| self.explain(rejected))?;
+            if is_abort && known.outcome == wire::Outcome::Committed {
+                return Err(Problem::new(&codes::WRONG_STATE, "it is committed").with(known));
+            }
+            Ok(known)
+        };
+        self.scope.hidden(given.await)
+    }
+
+    /// What a command would do.
+    pub async fn dry_run(
+        self,
+        gid: &str,
+        command: OperatorCommand,
+        by: &str,
+    ) -> Result<wire::DryRun, Problem> {
+        self.check_command(gid, &command).await?;
+        let foreseen = async {
+            let (command, reason) = self.checked_command(gid, command).await?;
+            Ok(self.api.dry_run(gid, command, (&reason, by)).await?)
+        };
+        self.scope.hidden(foreseen.await)
+    }
+
+    /// The token's resources.
+    pub async fn resources(self) -> Vec<wire::Resource> {
+        let recovery = &self.api.recovery;
+        let mut resources = recovery.with_shares(recovery.resource_views().await).await;
+        resources.retain(|resource| self.scope.has_resource(&resource.name));
+        resources.iter_mut().for_each(|resource| resource.hide(self.scope));
+        resources
+    }
+
+    /// Checks a resource.
+    pub async fn check_resource(self, name: &str) -> Result<Vec<wire::Finding>, Problem> {
+        self.scope.check_resource("name", name)?;
+        self.api.role.ownership().check().await?;
+        Ok(self.api.recovery.check_resource(name).await?)
+    }
+
+    /// The machine's command, and its reason.
+    async fn checked_command(
+        self,
+        gid: &str,
+        command: OperatorCommand,
+    ) -> Result<(Command, String), Problem> {
+        Ok(match command {
+            OperatorCommand::Commit(why) => (Command::Commit, operator::reason(why.reason)?),
+            OperatorCommand::Abort(why) => (Command::Abort, operator::reason(why.reason)?),
+            OperatorCommand::Retry { wanted: wire::RetryNow { branch, reason }, fresh_key } => {
+                if fresh_key && branch.is_none() {
+                    let detail = "`fresh_key` goes with one `branch`";
+                    return Err(Problem::new(&codes::WRONG_SHAPE, detail).cure("Name the branch."));
+                }
+                (Command::Retry { branch, fresh_key }, operator::reason(reason)?)
+            }
+            OperatorCommand::Edit(edit) => self.checked_edit(gid, *edit).await?,
+            OperatorCommand::Resolve { wanted, anyway } => checks::resolve(wanted, anyway)?,
+            OperatorCommand::Rerun(wire::Rerun { branch, reason }) => {
+                (Command::Rerun { branch }, needed_reason(reason)?)
+            }
+        })
+    }
+
+    /// The command for an edit, and its reason. New messages are checked as those of a request.
+    pub(crate) async fn checked_edit(
+        self,
+        gid: &str,
+        edit: wire::Edit,
+    ) -> Result<(Command, String), Problem> {
+        let (api, resource) = (self.api, edit.branch.resource.clone());
+        let present = api.present(gid).await?;
+        let (command, reason) = self.rules.edit(&present, edit, api.runs.now_ms())?;
+        if let Command::Edit { branch, work: Work::Calls(calls), .. } = &command {
+            let mut calls = calls.clone();
+            let values = (&*present.plan.terms.input, &*present.put_out());
+            if is_wanted(calls.take_rules(&Rules::default()).as_ref(), values) == Some(false) {
+                return Ok((command, reason));
+            }
+            let mut before = present.branches.iter().zip(&present.plan.branches);
+            let is_keyless = calls.order_key.is_none()
+                && before.any(|(known, planned)| known.name == *branch && is_keyless(planned));
+            let work = Work::Calls(calls);
+            let checked = api.execution.check_work(&resource, &work, is_keyless, values);
+            Box::pin(checked).await.map_err(|problem| problem.branch(branch))?;
+        }
+        Ok((command, reason))
+    }
+
+    pub(crate) fn check_limit(self, limit: Option<u32>) -> Result<(), Problem> {
+        let max = self.rules.limits.list_limit_max;
+        match limit {
+            Some(limit) if !(1..=max).contains(&limit) => {
+                let detail = format!("`limit` is {limit}; the range is 1 to {max}");
+                Err(Problem::new(&codes::BAD_QUERY, detail))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The problem for a refusal, which may be due to a loss.
+    pub(super) fn explain(self, rejected: Rejected) -> Problem {
+        self.api.runs.loss().explain(rejected.into())
+    }
+}
+
+/// From here on, every log line of this request contains the gid.
+pub(crate) fn note_gid(gid: &str) {
+    tracing::Span::current().record("gid", gid);
+}

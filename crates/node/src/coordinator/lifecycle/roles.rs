@@ -1,0 +1,112 @@
+//! Chooses the implementations and the background tasks of the node's role, once.
+
+use std::sync::Arc;
+
+use handfast_core::{id::Cluster, share::first_run, transaction::Transaction};
+
+use super::Lifecycle;
+use crate::{
+    coordinator::{
+        execution::{Execution, lanes, protocols::Protocols},
+        isolation::{
+            Isolation,
+            locking::{self, LocksAtOwner, NamedLocks},
+            serial::table::across::{keep_polling, use_owners_table},
+        },
+        recovery::ended,
+        resources::{NewResource, Resources},
+        runs::{LoadedPartition, RunsSettings, loss},
+    },
+    events::{Events, RemoteStore},
+    hold::Hold,
+    host::Partition,
+    locks::Locks,
+    ownership::{ClusterRole, Ownership},
+};
+
+/// The node's own `events`; a share uses those of the owner.
+pub(super) fn event_store(
+    ownership: &Ownership,
+    events: Option<Events>,
+    cluster: &Cluster,
+) -> Option<NewResource> {
+    match ownership.role() {
+        ClusterRole::Share(members) => {
+            let store = RemoteStore { members: members.clone(), epoch: ownership.epoch()?.number };
+            Some(NewResource::remote_event_store(store))
+        }
+        _ => Some(NewResource::event_store(events?, cluster.clone())),
+    }
+}
+
+pub(super) fn runs_settings(
+    ownership: &Ownership,
+    (open_max, waiting_max): (usize, usize),
+    hold: Option<Hold>,
+) -> RunsSettings {
+    let share = ownership.members().and_then(|members| members.spread.share());
+    RunsSettings {
+        open_max,
+        waiting_max,
+        hold,
+        first_number: first_run(share.unwrap_or(0)),
+        has_many_writers: ownership.members().is_some(),
+        is_released_by_shares: matches!(ownership.role(), ClusterRole::Owner(_)),
+    }
+}
+
+/// The owner reads them for its shares, and passes them on.
+pub(super) fn reads_replies(ownership: &Ownership) -> bool {
+    !matches!(ownership.role(), ClusterRole::Share(_))
+}
+
+/// `locks` are the node's own, which a share does not have.
+pub(super) fn isolation_and_execution(
+    resources: &Arc<Resources>,
+    (locks, loaded): (Option<Locks>, &LoadedPartition),
+    protocols: Protocols,
+) -> (Arc<Isolation>, Arc<Execution>) {
+    let runs = resources.runs();
+    let ownership = runs.role().ownership();
+    let own = || locks.expect("only a share has no locks");
+    let (locks, share) = match ownership.role() {
+        ClusterRole::Single => {
+            let (locks, open) = (own(), loaded.loaded_gids.iter().chain(&loaded.sleeping_gids));
+            locking::release_ended(&locks, open, runs.loss());
+            (NamedLocks::Here(locks), None)
+        }
+        // The transactions that hold its locks are open at the shares.
+        ClusterRole::Owner(_) => (NamedLocks::Here(own()), None),
+        ClusterRole::Share(members) => {
+            (NamedLocks::AtOwner(LocksAtOwner::start(runs, members.clone())), Some(members))
+        }
+    };
+    let isolation = Arc::new(Isolation::new(resources, locks, ownership.members()));
+    let execution = Execution::new(resources, &isolation, protocols, share);
+    (isolation, Arc::new(execution))
+}
+
+/// Starts the work with the other nodes that must not miss the first turn.
+pub(super) fn connect(parts: &Lifecycle, partition: &mut Partition<Transaction>) {
+    match parts.role.ownership().role() {
+        ClusterRole::Single => {}
+        ClusterRole::Owner(shares) => {
+            parts.role.tasks().spawn(keep_polling(Arc::clone(&parts.isolation), shares.clone()));
+        }
+        ClusterRole::Share(members) => {
+            use_owners_table(&parts.isolation, members);
+            lanes::watch(&parts.execution, partition, members);
+        }
+    }
+}
+
+/// Starts the work with the other nodes that needs the claims.
+pub(super) fn follow_others(parts: &Lifecycle) {
+    let (ownership, tasks) = (parts.role.ownership(), parts.role.tasks());
+    if let Some(members) = ownership.members() {
+        tasks.spawn(ended::watch(Arc::clone(&parts.recovery), members.clone()));
+    }
+    if let ClusterRole::Owner(_) = ownership.role() {
+        tasks.spawn(loss::follow_held(Arc::clone(&parts.runs)));
+    }
+}

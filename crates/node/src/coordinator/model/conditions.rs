@@ -1,0 +1,83 @@
+//! Evaluates the conditions and the time of a branch.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use handfast_core::{
+    limits::REASON_BYTES_MAX,
+    plan::CallContext,
+    rules::{Require, Rules, Time, Verdict},
+    transaction::{Index, Known},
+    vote::{Cause, Refusal},
+};
+use handfast_saga::{WAIT_MS_MAX, time_ms};
+
+use super::filling::Filling;
+use crate::problem::codes::{self, Code};
+
+/// What the rules of a branch say at this time.
+pub(crate) fn verdict(filling: &Filling, branch: Index, now_ms: u64) -> Verdict {
+    if filling.is_delivery_before_commit(branch) {
+        let go = |()| Verdict::Go { now_ms, until_ms: None };
+        return filling.check_ahead(branch).map_or_else(Verdict::Refuse, go);
+    }
+    let Some(Rules { only_if, require, time, .. }) = filling.rules(branch) else {
+        return Verdict::Go { now_ms, until_ms: None };
+    };
+    let checked = || {
+        if let Some(expression) = only_if
+            && !holds(filling, "if", expression)?
+        {
+            return Ok(Verdict::Skip);
+        }
+        if let Some(Require { that, reason }) = require
+            && !holds(filling, "require", that)?
+        {
+            let message = reason.clone().unwrap_or_else(|| format!("`{that}` is false"));
+            return Err(refusal(&codes::REQUIRE_FAILED, Cause::Business, message));
+        }
+        let until_ms = match time {
+            Some(Time::Until(time)) => Some(until_ms(filling, time, now_ms)?),
+            Some(Time::AfterMs(_)) | None => None,
+        };
+        Ok(Verdict::Go { now_ms, until_ms })
+    };
+    checked().unwrap_or_else(Verdict::Refuse)
+}
+
+/// Whether the `until` of a wait has passed before its turn. False if it needs an output that does
+/// not exist yet.
+pub(crate) fn is_over_before_turn(known: &Known, branch: Index, now_ms: u64) -> bool {
+    let Some(plan) = known.plan.clone() else { return false };
+    let Some(Time::Until(time)) = known.rules(branch).and_then(|it| it.time.as_ref()) else {
+        return false;
+    };
+    let uses = plan.branches.get(usize::from(branch)).into_iter().flat_map(|it| &it.uses);
+    let outputs = uses.filter_map(|used| Some((*used, known.output(*used)?.clone()))).collect();
+    let context = CallContext { plan, outputs, attempt: 1, is_early: false, is_repeated: false };
+    // No time depends on the gid.
+    let filling = Filling::of("", Some(known), context);
+    until_ms(&filling, time, now_ms).is_ok_and(|at_ms| at_ms <= now_ms)
+}
+
+fn holds(filling: &Filling, field: &str, expression: &str) -> Result<bool, Refusal> {
+    // Values of users reach a library here. Its panic would come again after every restart.
+    let value = catch_unwind(AssertUnwindSafe(|| filling.evaluate(expression)));
+    value.unwrap_or_else(|_| Err("the evaluator has failed".into())).map_err(|why| {
+        let message = format!("`{field}` cannot be evaluated: {why}; it is `{expression}`");
+        refusal(&codes::CONDITION_FAILED, Cause::Request, message)
+    })
+}
+
+fn until_ms(filling: &Filling, time: &str, now_ms: u64) -> Result<u64, Refusal> {
+    let bad = |why: String| refusal(&codes::BAD_TIME, Cause::Request, format!("`until`: {why}"));
+    let time = filling.text(time)?;
+    match time_ms(&time).map_err(bad)? {
+        at_ms if at_ms.saturating_sub(now_ms) <= WAIT_MS_MAX => Ok(at_ms),
+        _ => Err(bad(format!("{time:?} is more than 366 days away"))),
+    }
+}
+
+fn refusal(code: &Code, cause: Cause, mut message: String) -> Refusal {
+    message.truncate(message.floor_char_boundary(REASON_BYTES_MAX));
+    Refusal { code: code.name.into(), message, cause }
+}
