@@ -7,21 +7,18 @@ use std::{
 
 use futures_util::FutureExt as _;
 use handfast_log::LogError;
+use handfast_participants::TaskGroup;
 use parking_lot::Mutex;
-use tokio::{runtime::Handle, task::AbortHandle};
-use tokio_util::{future::FutureExt as _, sync::CancellationToken, task::TaskTracker};
+use tokio::task::AbortHandle;
 
 type OnFailure = Box<dyn FnOnce(LogError) + Send>;
 
-/// Owns tasks, so that all of them can be ended and joined. Clones share their tasks.
+/// The tasks of a node, and its first failure. Clones share both.
 #[derive(Clone)]
 pub struct Tasks(Arc<Shared>);
 
 struct Shared {
-    /// `None` if made outside tokio, as the released `Events::start` allows.
-    runtime: Option<Handle>,
-    tracker: TaskTracker,
-    closed: CancellationToken,
+    group: TaskGroup,
     on_failure: Mutex<Option<OnFailure>>,
     failure: OnceLock<String>,
 }
@@ -31,9 +28,7 @@ impl Tasks {
     /// not block.
     pub fn new(on_failure: impl FnOnce(LogError) + Send + 'static) -> Self {
         Self(Arc::new(Shared {
-            runtime: Handle::try_current().ok(),
-            tracker: TaskTracker::new(),
-            closed: CancellationToken::new(),
+            group: TaskGroup::on_current_runtime(),
             on_failure: Mutex::new(Some(Box::new(on_failure))),
             failure: OnceLock::new(),
         }))
@@ -43,18 +38,11 @@ impl Tasks {
     /// would. Its panic is a failure.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
         let tasks = self.clone();
-        // No `async` block here: it would hold the task's state several times, and each spawn
-        // would copy all of it.
-        let task = AssertUnwindSafe(task).catch_unwind();
-        let guarded = task.with_cancellation_token_owned(self.0.closed.clone()).map(move |ended| {
-            if let Some(Err(panic)) = ended {
+        self.0.group.spawn_abortable(AssertUnwindSafe(task).catch_unwind().map(move |ended| {
+            if let Err(panic) = ended {
                 tasks.fail(LogError::panicked("a task", &*panic));
             }
-        });
-        match &self.0.runtime {
-            Some(runtime) => self.0.tracker.spawn_on(guarded, runtime).abort_handle(),
-            None => self.0.tracker.spawn(guarded).abort_handle(),
-        }
+        }))
     }
 
     /// Runs work that blocks. [`Tasks::close`] waits for it, also if this future was dropped.
@@ -63,10 +51,7 @@ impl Tasks {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        if self.0.closed.is_cancelled() {
-            return None;
-        }
-        self.0.tracker.spawn_blocking(work).await.ok()
+        self.0.group.blocking(work).await
     }
 
     /// Reports that a log has failed or a thread has panicked. Only the first report counts.
@@ -85,8 +70,6 @@ impl Tasks {
 
     /// Ends all tasks, and returns when they are gone. Later ones end at once.
     pub async fn close(&self) {
-        self.0.closed.cancel();
-        self.0.tracker.close();
-        self.0.tracker.wait().await;
+        self.0.group.close().await;
     }
 }

@@ -1,62 +1,88 @@
-//! The tasks that an adapter runs beside its callers, and their end.
+//! The background tasks of an adapter or a node, and their end.
 
-use std::{future::poll_fn, time::Duration};
+use std::time::Duration;
 
-use parking_lot::Mutex;
-use tokio::{sync::watch, task::JoinSet, time::timeout};
+use futures_util::FutureExt as _;
+use tokio::{runtime::Handle, task::AbortHandle, time::timeout};
+use tokio_util::{future::FutureExt as _, sync::CancellationToken, task::TaskTracker};
 
 /// Most time of one step of closing that needs the other side. An adapter has at most two.
 pub(crate) const CLOSE_STEP: Duration = Duration::from_secs(1);
 /// Why nothing is sent any more.
 pub(crate) const CLOSED: &str = "the resource is closed";
 
-/// The tasks of one adapter. If it is dropped and not closed, they run to their own end.
+/// Owns tasks, so that all of them can be ended and joined. If it is dropped and not closed, they
+/// run to their own end.
 #[derive(Default)]
-pub(crate) struct Background {
-    tasks: Mutex<JoinSet<()>>,
-    closed: watch::Sender<bool>,
+pub struct TaskGroup {
+    /// `None`: each task runs on the runtime that starts it.
+    runtime: Option<Handle>,
+    tracker: TaskTracker,
+    closed: CancellationToken,
 }
 
-impl Background {
-    /// Starts a task, unless this is closed.
+impl TaskGroup {
+    /// A group that starts tasks from any thread, unless it is made outside tokio.
+    pub fn on_current_runtime() -> Self {
+        Self { runtime: Handle::try_current().ok(), ..Self::default() }
+    }
+
+    /// Starts a task, unless the group is closed. Then it needs no runtime.
     pub(crate) fn spawn(&self, task: impl Future + Send + 'static) {
-        let mut tasks = self.tasks.lock();
-        while tasks.try_join_next().is_some() {}
         if !self.is_closed() {
-            tasks.spawn(async { drop(task.await) });
+            self.spawn_abortable(task);
         }
     }
 
-    pub(crate) fn is_closed(&self) -> bool {
-        *self.closed.borrow()
+    /// Starts a task. [`TaskGroup::close`] drops it at its next wait.
+    pub fn spawn_abortable(&self, task: impl Future + Send + 'static) -> AbortHandle {
+        // No `async` block here: it would hold the task's state several times, and each spawn
+        // would copy all of it.
+        let task = task.with_cancellation_token_owned(self.closed.clone()).map(drop);
+        match &self.runtime {
+            Some(runtime) => self.tracker.spawn_on(task, runtime).abort_handle(),
+            None => self.tracker.spawn(task).abort_handle(),
+        }
     }
 
-    /// Runs a step, and drops it when this is closed.
+    /// Runs work that blocks. Returns `None` if the group is closed or the work panicked.
+    pub async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        if self.is_closed() {
+            return None;
+        }
+        self.tracker.spawn_blocking(work).await.ok()
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.closed.is_cancelled()
+    }
+
+    /// Runs a step, and drops it when the group is closed.
     pub(crate) async fn until_closed<T>(&self, step: impl Future<Output = T>) -> Option<T> {
-        let mut closed = self.closed.subscribe();
         tokio::select! {
             biased;
-            () = async { drop(closed.wait_for(|closed| *closed).await) } => None,
+            () = self.closed.cancelled() => None,
             done = step => Some(done),
         }
     }
 
     /// Gives the tasks a moment to end by themselves: they free locks at the other side.
     pub(crate) async fn finish(&self) {
-        let next = || poll_fn(|context| self.tasks.lock().poll_join_next(context));
-        let _ = timeout(CLOSE_STEP, async { while next().await.is_some() {} }).await;
+        let _ = timeout(CLOSE_STEP, self.join()).await;
     }
 
-    /// Ends all tasks, and starts none from now on.
-    pub(crate) async fn close(&self) {
-        self.closed.send_replace(true);
-        let mut tasks = std::mem::take(&mut *self.tasks.lock());
-        tasks.shutdown().await;
+    /// Ends all tasks, and returns when they are gone. Later ones end at once.
+    pub async fn close(&self) {
+        self.closed.cancel();
+        self.join().await;
     }
-}
 
-impl Drop for Background {
-    fn drop(&mut self) {
-        self.tasks.get_mut().detach_all();
+    async fn join(&self) {
+        // This only lets the wait end. A closed tracker still takes tasks.
+        self.tracker.close();
+        self.tracker.wait().await;
     }
 }

@@ -41,6 +41,8 @@ use handfast_core::{
 };
 use tokio::time::timeout;
 
+#[doc(hidden)]
+pub use background::TaskGroup;
 pub use capabilities::Capabilities;
 pub use epochs::{Epoch, EpochClaim};
 pub use finding::{Finding, Level};

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     Claim, EpochClaim, Unreachable,
-    background::{Background, CLOSE_STEP, CLOSED},
+    background::{CLOSE_STEP, CLOSED, TaskGroup},
     refusal::bounded,
 };
 
@@ -83,7 +83,7 @@ struct Shared {
     is_held: AtomicBool,
     /// Whether the service may have given the claim, so that it is to be given up.
     was_asked: AtomicBool,
-    background: Background,
+    background: TaskGroup,
 }
 
 impl Claimer {
@@ -94,7 +94,7 @@ impl Claimer {
             claimant: claimant.clone(),
             is_held: AtomicBool::new(false),
             was_asked: AtomicBool::new(false),
-            background: Background::default(),
+            background: TaskGroup::default(),
         }))
     }
 

@@ -23,7 +23,7 @@ use tower::ServiceExt as _;
 
 use super::{CallError, call::connector, early_answer::EarlyAnswer};
 use crate::{
-    background::{Background, CLOSED},
+    background::{CLOSED, TaskGroup},
     refusal::with_causes,
 };
 
@@ -36,7 +36,7 @@ pub struct Pool<B> {
     pub(super) address: Uri,
     idle: Arc<Mutex<Idle<B>>>,
     idle_timeout: Duration,
-    background: Background,
+    background: TaskGroup,
 }
 
 /// The idle connections.
@@ -61,7 +61,7 @@ where
         idle_timeout: Duration,
     ) -> Self {
         let idle = Arc::new(Mutex::new(Idle { connections: VecDeque::new(), is_watched: false }));
-        let (connector, background) = (connector(tls, connect_timeout), Background::default());
+        let (connector, background) = (connector(tls, connect_timeout), TaskGroup::default());
         Self { connector, address, idle, idle_timeout, background }
     }
 

@@ -25,7 +25,7 @@ use super::{
     errors::{self, FULL},
     xa,
 };
-use crate::{Capacity, Settings, background::Background, reader::readers_max, sharing::Permits};
+use crate::{Capacity, Settings, background::TaskGroup, reader::readers_max, sharing::Permits};
 
 /// An idle session older than this is not trusted any more: something between may have cut it.
 const IDLE_MAX: Duration = Duration::from_secs(300);
@@ -40,7 +40,7 @@ pub(super) const EVICT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The connections to one server.
 pub(super) struct Sessions {
     pub(super) address: Address,
-    pub(super) background: Background,
+    pub(super) background: TaskGroup,
     idle: Mutex<Vec<Idle>>,
     work: Permits,
     reserved: Permits,
@@ -116,7 +116,7 @@ impl Sessions {
         let reserved = reserve(connections_max);
         Ok(Arc::new(Self {
             address: Address::new(settings)?,
-            background: Background::default(),
+            background: TaskGroup::default(),
             idle: Mutex::default(),
             work: Permits::new(connections_max - reserved),
             reserved: Permits::new(reserved),

@@ -23,7 +23,7 @@ use super::{
     marker::Marks,
     session::{Cleaning, Session},
 };
-use crate::{Settings, background::Background, reader::readers_max, sharing::Permits};
+use crate::{Settings, background::TaskGroup, reader::readers_max, sharing::Permits};
 
 /// Fewest connections: one for work, one for finishing.
 const CONNECTIONS_MIN: usize = 2;
@@ -36,7 +36,7 @@ const RETRY: Duration = Duration::from_millis(100);
 pub(super) struct Pool {
     pub(super) connector: Connector,
     pub(super) shared: Arc<Shared>,
-    pub(super) background: Background,
+    pub(super) background: TaskGroup,
     /// In the order of their return.
     idle: Mutex<VecDeque<Idle>>,
     work: Permits,
@@ -118,7 +118,7 @@ impl Pool {
                 newest_server: Mutex::default(),
             }),
             connector: Connector::new(settings)?,
-            background: Background::default(),
+            background: TaskGroup::default(),
             idle: Mutex::default(),
             work: Permits::new(all - reserve(all)),
             finish: Permits::new(reserve(all)),
