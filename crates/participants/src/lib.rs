@@ -57,6 +57,8 @@ pub use service::{Absent, LaterReply, ServiceCall, ServiceSettings};
 pub use session::{Preparer, SessionSql};
 pub use settings::{Settings, TlsMode, open, open_as};
 pub use sharing::Sharing;
+#[doc(hidden)]
+pub use sql::token as sql_token;
 pub use step::{IsOpen, SqlStep};
 pub use trial::try_branch;
 

@@ -30,7 +30,6 @@ mod statements;
 mod step;
 pub(crate) mod table;
 mod timestamps;
-mod tokens;
 mod tunnel;
 mod values;
 mod waits;

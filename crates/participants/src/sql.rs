@@ -1,6 +1,6 @@
 //! Statements: what is the same for all databases.
 
-pub(crate) mod token;
+pub mod token;
 pub(crate) mod usage;
 
 use handfast_core::{vote::Vote, work::Isolation};

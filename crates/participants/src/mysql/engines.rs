@@ -13,10 +13,10 @@ use parking_lot::Mutex;
 use super::{
     catalog::cell,
     sessions::{Session, Stopped},
-    tokens::{
-        Token::{self, Sign},
-        tokens,
-    },
+};
+use crate::sql::token::{
+    Token::{self, Sign},
+    mysql_tokens,
 };
 
 /// The tables of the session's database that do not roll back. Others are not looked for: a server
@@ -154,7 +154,7 @@ fn add_indirect_writes(known: &mut HashMap<Name, Arc<str>>, programs: &[Program]
 /// The tables that a text writes to, their triggers, and the routines that it calls. Of statements
 /// with several tables, the changed ones are not found.
 fn written(text: &str, schema: &str, backslash: bool) -> Vec<Name> {
-    let tokens: Vec<_> = tokens(text, backslash).map(|(_, token)| token).collect();
+    let tokens: Vec<_> = mysql_tokens(text, backslash).map(|(_, token)| token).collect();
     let mut found = Vec::new();
     for (at, token) in tokens.iter().enumerate() {
         let before = at.checked_sub(1).map(|at| tokens[at]);
@@ -202,7 +202,7 @@ fn has_several_tables(behind: &[Token<'_>]) -> bool {
 
 /// The only table that a view reads; none if there are several.
 fn read(text: &str, schema: &str) -> Option<Name> {
-    let tokens: Vec<_> = tokens(text, true).map(|(_, token)| token).collect();
+    let tokens: Vec<_> = mysql_tokens(text, true).map(|(_, token)| token).collect();
     let from: Vec<_> =
         (0..tokens.len()).filter(|&at| tokens[at].is_any(&["FROM", "JOIN"])).collect();
     match from[..] {

@@ -7,13 +7,16 @@ use handfast_core::{
     work::{Param, Statement},
 };
 
-use super::tokens::{
-    Token::{self, Sign},
-    tokens,
-};
 use crate::{
     refusal::{self, refusal},
-    sql::{excerpt, usage::Usage},
+    sql::{
+        excerpt,
+        token::{
+            Token::{self, Sign},
+            mysql_tokens,
+        },
+        usage::Usage,
+    },
     template_value::{TemplateValue, as_list},
 };
 
@@ -41,8 +44,9 @@ pub(super) fn expand(
     let refused = |what: &str| {
         refusal(refusal::SQL_PARAMETER, Request, format!("{what}, in: {}", excerpt(text)))
     };
-    let (places, tokens): (Vec<_>, Vec<_>) = tokens(text, backslash).unzip();
-    let marks: Vec<_> = (0..tokens.len()).filter(|&at| tokens[at] == Token::Param).collect();
+    let (places, tokens): (Vec<_>, Vec<_>) = mysql_tokens(text, backslash).unzip();
+    let marks: Vec<_> =
+        (0..tokens.len()).filter(|&at| matches!(tokens[at], Token::Param(_))).collect();
     if marks.len() != params.len() {
         let (wanted, given) = (marks.len(), params.len());
         return Err(refused(&format!("{wanted} parameters are wanted, {given} given")));

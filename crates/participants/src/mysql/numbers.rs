@@ -15,13 +15,15 @@ use handfast_core::{
     work::{Param, Statement},
 };
 
-use super::tokens::{
-    Token::{self, Sign, Word},
-    tokens,
-};
 use crate::{
     refusal::{self, refusal},
-    sql::excerpt,
+    sql::{
+        excerpt,
+        token::{
+            Token::{self, Sign, Word},
+            mysql_tokens,
+        },
+    },
 };
 
 /// The most digits of a decimal, and the most behind its point, that both servers take.
@@ -47,8 +49,8 @@ pub(super) fn with_exact_decimals(
     if !params.iter().any(|param| matches!(param, Param::Text(_))) {
         return Ok(text.into());
     }
-    let (places, tokens): (Vec<_>, Vec<_>) = tokens(text, backslash).unzip();
-    let marks = (0..tokens.len()).filter(|&at| tokens[at] == Token::Param);
+    let (places, tokens): (Vec<_>, Vec<_>) = mysql_tokens(text, backslash).unzip();
+    let marks = (0..tokens.len()).filter(|&at| matches!(tokens[at], Token::Param(_)));
     // Otherwise the server refuses the statement.
     if marks.clone().count() != params.len() {
         return Ok(text.into());
@@ -74,7 +76,7 @@ pub(super) fn with_exact_decimals(
 /// from the dividend alone, so there `div_precision_increment` must give it more.
 pub(super) fn divides_text(statement: &Statement, backslash: bool) -> bool {
     statement.text.contains('/')
-        && tokens(&statement.text, backslash).any(|(_, token)| token == Sign('/'))
+        && mysql_tokens(&statement.text, backslash).any(|(_, token)| token == Sign('/'))
         && with_exact_decimals(statement, backslash).is_ok_and(|text| text != statement.text)
 }
 

@@ -15,16 +15,18 @@ use super::{
     catalog::{cell, literal},
     sessions::Session,
     statements::first_word,
-    tokens::{
-        Token::{self, Sign},
-        tokens,
-    },
     work::Fault,
 };
 use crate::{
     reader::only_reads,
     refusal::{self, refusal},
-    sql::excerpt,
+    sql::{
+        excerpt,
+        token::{
+            Token::{self, Sign},
+            mysql_tokens,
+        },
+    },
 };
 
 const READING: [&str; 4] = ["SELECT", "TABLE", "VALUES", "WITH"];
@@ -169,7 +171,7 @@ fn words(text: &str, backslash: bool) -> Vec<Token<'_>> {
         Some(rest) => Token::Quoted(rest.split('"').next().unwrap_or_default()),
         None => token,
     };
-    let mut words: Vec<_> = tokens(text, backslash).map(word).collect();
+    let mut words: Vec<_> = mysql_tokens(text, backslash).map(word).collect();
     let is_version = |word: &str| word.bytes().all(|digit| digit.is_ascii_digit());
     let mut at = 0;
     while at < words.len() {

@@ -5,10 +5,12 @@
 
 use handfast_core::{vote::Cause::Request, vote::Refusal, work::Statement};
 
-use super::tokens::{Token, tokens};
 use crate::{
     refusal::{self, refusal},
-    sql::excerpt,
+    sql::{
+        excerpt,
+        token::{Token, mysql_tokens},
+    },
 };
 
 /// Commands after which a session is as it was before, once the transaction is over.
@@ -61,19 +63,19 @@ pub(super) fn locks_shared(statement: &Statement) -> bool {
 }
 
 fn has_pair(text: &str, is: impl Fn(Token<'_>, Token<'_>) -> bool) -> bool {
-    let next = tokens(text, true).skip(1);
-    tokens(text, true).zip(next).any(|((_, one), (_, two))| is(one, two))
+    let next = mysql_tokens(text, true).skip(1);
+    mysql_tokens(text, true).zip(next).any(|((_, one), (_, two))| is(one, two))
 }
 
 /// Whether it takes a lock that belongs to its session, not to its transaction.
 pub(super) fn takes_named_lock(statement: &Statement) -> bool {
-    tokens(&statement.text, true).any(|(_, token)| token.is("GET_LOCK"))
+    mysql_tokens(&statement.text, true).any(|(_, token)| token.is("GET_LOCK"))
 }
 
 /// Whether it makes a table that goes with the session, or may: a procedure does so without a word
 /// of it here.
 pub(super) fn makes_temporary_table(statement: &Statement) -> bool {
-    tokens(&statement.text, true).any(|(_, token)| token.is_any(&["CALL", "TEMPORARY"]))
+    mysql_tokens(&statement.text, true).any(|(_, token)| token.is_any(&["CALL", "TEMPORARY"]))
 }
 
 /// The correction for parameters that are written as for PostgreSQL. Only used when the server has
@@ -83,7 +85,7 @@ pub(super) fn foreign_parameters(text: &str) -> Option<String> {
         let digits = word.strip_prefix('$').unwrap_or_default();
         !digits.is_empty() && digits.bytes().all(|digit| digit.is_ascii_digit())
     };
-    tokens(text, true).find_map(|(_, token)| match token {
+    mysql_tokens(text, true).find_map(|(_, token)| match token {
         Token::Word(word) if is_numbered(word) => {
             Some(format!("MariaDB and MySQL: write ? instead of {word}"))
         }
@@ -94,7 +96,7 @@ pub(super) fn foreign_parameters(text: &str) -> Option<String> {
 /// The first word in capitals, behind comments and brackets; empty if there is none. `None` if a
 /// comment that the server executes comes first.
 pub(super) fn first_word(text: &str) -> Option<String> {
-    let mut tokens = tokens(text, true).map(|(_, token)| token);
+    let mut tokens = mysql_tokens(text, true).map(|(_, token)| token);
     match tokens.find(|token| !matches!(token, Token::Sign('(' | ';'))) {
         Some(Token::Executable) => None,
         Some(Token::Word(word)) => Some(word.to_ascii_uppercase()),

@@ -11,13 +11,12 @@ use super::{
     errors, numbers,
     sessions::Session,
     statements, timestamps,
-    tokens::tokens,
     work::Fault,
     xa,
 };
 use crate::{
     refusal::{self, refusal},
-    sql::excerpt,
+    sql::{excerpt, token::mysql_tokens},
 };
 
 /// The warnings that a value was changed: null for a column that takes none; out of range;
@@ -34,7 +33,8 @@ const IS_STRICT: &str = "SELECT @@sql_mode LIKE '%STRICT%'";
 /// as a column without a default that is left out.
 pub(super) async fn check(session: &mut Session, statement: &Statement) -> Result<(), Fault> {
     let says = |keywords: &[&str]| {
-        tokens(&statement.text, session.server.backslash).any(|(_, token)| token.is_any(keywords))
+        mysql_tokens(&statement.text, session.server.backslash)
+            .any(|(_, token)| token.is_any(keywords))
     };
     // IGNORE asks for the nearest value, and a cast in a SELECT for what can be read.
     let reads = statements::is_select(statement);

@@ -2,8 +2,6 @@
 //!
 //! They travel as text and the server reads them as the types it inferred, so every type works.
 
-mod tokens;
-
 use std::fmt::{self, Write};
 
 use bytes::{BufMut, BytesMut};
@@ -17,14 +15,17 @@ use tokio_postgres::{
     types::{Format, IsNull, Kind, ToSql, Type, to_sql_checked},
 };
 
-use self::tokens::tokens;
 use super::{
     errors::Fault,
     values::{Failure, base, is_real, is_returned, is_text, is_whole},
 };
 use crate::{
     refusal,
-    sql::{excerpt, token::Token, usage::Usage},
+    sql::{
+        excerpt,
+        token::{Syntax, Token, tokens},
+        usage::Usage,
+    },
     template_value::{TemplateValue, as_bytes, as_list},
 };
 
@@ -94,8 +95,8 @@ fn check_template_value(
 
 /// The strictest use of the parameter with this number.
 fn usage(text: &str, number: usize) -> Usage {
-    let (texts, tokens): (Vec<_>, Vec<_>) = tokens(text).into_iter().unzip();
-    let is_it = |at: &usize| tokens[*at] == Token::Param && texts[*at][1..].parse() == Ok(number);
+    let tokens: Vec<_> = tokens(text, Syntax::Postgres).map(|(_, token)| token).collect();
+    let is_it = |at: &usize| tokens[*at] == Token::Param(number - 1);
     let uses = (0..tokens.len()).filter(is_it).map(|at| Usage::of(&tokens, at));
     uses.max().unwrap_or(Usage::Document)
 }

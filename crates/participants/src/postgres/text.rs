@@ -9,7 +9,7 @@ use handfast_core::{
 use super::errors::Fault;
 use crate::{
     reader, refusal,
-    sql::{excerpt, level},
+    sql::{excerpt, level, token::behind_comment},
 };
 
 /// Commands that change rows, and so have a transaction id once they changed any.
@@ -150,25 +150,6 @@ fn first_word(text: &str) -> &str {
     }
     let end = rest.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(rest.len());
     &rest[..end]
-}
-
-/// What follows a block comment; these nest.
-pub(super) fn behind_comment(text: &str) -> &str {
-    let mut depth = 0usize;
-    let mut rest = text;
-    loop {
-        let (skip, change) = match rest.as_bytes() {
-            [b'/', b'*', ..] => (2, 1),
-            [b'*', b'/', ..] => (2, -1),
-            [] => return "",
-            _ => (rest.chars().next().map_or(1, char::len_utf8), 0),
-        };
-        depth = depth.saturating_add_signed(change);
-        rest = &rest[skip..];
-        if depth == 0 {
-            return rest;
-        }
-    }
 }
 
 /// How a branch ends that wrote nothing, so that there is nothing to prepare.

@@ -9,11 +9,13 @@ use std::hash::{BuildHasher as _, Hash, Hasher as _};
 
 use foldhash::quality::FixedState;
 use handfast_core::work::{KeyOp, Param, Statement, Work};
-
-use super::tokens::{
+use handfast_participants::sql_token::{
+    Syntax,
     Token::{self, Literal, Sign, Word},
-    find, parenthesis, split, split_once, tokens,
+    tokens,
 };
+
+use super::tokens::{find, parenthesis, split, split_once};
 
 /// Most rows, and most features, of one branch.
 const ROWS_MAX: usize = 64;
@@ -39,7 +41,8 @@ pub(super) fn of(resource: &str, work: &Work) -> (Vec<Row>, Vec<u64>) {
             let mut all = Vec::with_capacity(32);
             for statement in &sql.statements {
                 all.clear();
-                all.extend(tokens(&statement.text));
+                let tokens = tokens(&statement.text, Syntax::Guessed).map(|(_, token)| token);
+                all.extend(tokens.filter(|token| *token != Sign(';')));
                 if changes_settings(&all) {
                     // With another search path or tenant, the same text means other rows.
                     scope = hash((scope, &statement.text, &statement.params));
@@ -169,7 +172,7 @@ impl Key<'_> {
             (_, []) => Some(()),
             (_, [is, ..]) if is.is("is") && part.iter().all(is_no_value) => Some(()),
             _ if is_negated => None,
-            (column, [Sign(b'='), value @ ..]) => self.add(column, value),
+            (column, [Sign('='), value @ ..]) => self.add(column, value),
             (column, [word, list @ ..]) if word.is("in") && self.list.is_empty() => {
                 let (values, []) = parenthesis(list)? else { return None };
                 let each = items(values).map(|value| Some(hash((column, self.value(value)?))));
@@ -183,7 +186,7 @@ impl Key<'_> {
     /// Adds the key of `INTO table (columns) VALUES (values) ON … UPDATE …`; returns the table.
     fn add_upsert<'t, 'a>(&mut self, insert: &'t [Token<'a>]) -> Option<&'t [Token<'a>]> {
         let (_, rest) = split_once(insert, |token| token.is("into"))?;
-        let (table, rest) = rest.split_at(find(rest, |token| token == Sign(b'('))?);
+        let (table, rest) = rest.split_at(find(rest, |token| token == Sign('('))?);
         let (columns, rest) = parenthesis(rest)?;
         let (values, rest) = parenthesis(rest.split_first().filter(|(w, _)| w.is("values"))?.1)?;
         rest.first()?.is_any(&["on", "as"]).then_some(())?;
@@ -203,7 +206,7 @@ impl Key<'_> {
     /// The hash of a literal or a parameter, with or without a cast. 7 and '7' are the same.
     fn value(&self, value: &[Token]) -> Option<u64> {
         let text = |text: &str| text.parse::<i64>().map_or_else(|_| hash(text), hash);
-        let ([value] | [value, Sign(b':'), Sign(b':'), Word(_)]) = value else { return None };
+        let ([value] | [value, Sign(':'), Sign(':'), Word(_)]) = value else { return None };
         match value {
             Literal(literal) => Some(text(literal)),
             Word(_) if value.is_any(&["true", "false"]) => Some(hash(value.is("true"))),
@@ -239,7 +242,7 @@ fn table_name(table: &[Token]) -> Option<u64> {
     loop {
         name = hash((name, hash_name(rest.first()?.name()?)));
         match &rest[1..] {
-            [Sign(b'.'), after @ ..] => rest = after,
+            [Sign('.'), after @ ..] => rest = after,
             alias => return (without_first(alias, "as").len() <= 1).then_some(name),
         }
     }
@@ -247,7 +250,7 @@ fn table_name(table: &[Token]) -> Option<u64> {
 
 /// The hash of the column that the tokens begin with, without its table, and the tokens after it.
 fn column<'t, 'a>(mut tokens: &'t [Token<'a>]) -> Option<(u64, &'t [Token<'a>])> {
-    while let [_, Sign(b'.'), rest @ ..] = tokens {
+    while let [_, Sign('.'), rest @ ..] = tokens {
         tokens = rest;
     }
     let (name, rest) = tokens.split_first()?;
@@ -260,7 +263,7 @@ fn assigned(list: &[Token]) -> Vec<u64> {
 }
 
 fn items<'t, 'a>(list: &'t [Token<'a>]) -> impl Iterator<Item = &'t [Token<'a>]> {
-    split(list, |token| token == Sign(b','))
+    split(list, |token| token == Sign(','))
 }
 
 fn before<'t, 'a>(tokens: &'t [Token<'a>], keyword: &str) -> &'t [Token<'a>] {
