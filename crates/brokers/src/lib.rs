@@ -217,12 +217,13 @@ impl Incoming {
 /// The text of an id, a key or a header. Different bytes must stay different, or two messages would
 /// be taken for one.
 fn text_of(bytes: &[u8]) -> String {
-    match str::from_utf8(bytes) {
-        Ok(text) => text.into(),
-        Err(_) => {
-            bytes.iter().fold("0x".into(), |text: String, byte| text + &format!("{byte:02x}"))
-        }
-    }
+    str::from_utf8(bytes).map_or_else(|_| hex_text(bytes), Into::into)
+}
+
+/// How an id, a key or a header is written if it is binary.
+#[doc(hidden)]
+pub fn hex_text(bytes: &[u8]) -> String {
+    bytes.iter().fold("0x".into(), |text: String, byte| text + &format!("{byte:02x}"))
 }
 
 /// What is done with a destination.

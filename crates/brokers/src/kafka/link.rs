@@ -204,26 +204,25 @@ impl Link {
         })
     }
 
-    /// An offset of each partition of a topic.
+    /// An offset of each of these partitions of one topic.
     pub async fn offsets(
         &self,
-        topic: &TopicDescription,
+        partitions: &[TopicPartition],
         which: OffsetSpec,
-        options: ListOffsetsOptions,
     ) -> Result<Offsets, Failure> {
-        let places: Vec<_> = partitions(topic).into_iter().map(|at| (at, which)).collect();
-        let listed = all(self.admin.list_offsets(places, options).await);
+        let places: Vec<_> = partitions.iter().map(|at| (at.clone(), which)).collect();
+        let listed = all(self.admin.list_offsets(places, ListOffsetsOptions::default()).await);
         let listed = listed.map_err(|error| failure(&error))?.into_iter();
         Ok(listed.map(|(at, listed)| (at.partition, listed.offset)).collect())
     }
 
-    /// The offsets that a group has committed.
+    /// The offsets that a group has committed in these partitions of one topic.
     pub async fn committed(
         &self,
-        topic: &TopicDescription,
+        partitions: &[TopicPartition],
         group: &str,
     ) -> Result<Offsets, Failure> {
-        let asked = ListConsumerGroupOffsetsOptions::default().partitions(partitions(topic));
+        let asked = ListConsumerGroupOffsetsOptions::default().partitions(partitions.to_vec());
         let listed = all(self.admin.list_consumer_group_offsets(group, asked).await);
         let listed = listed.map_err(|error| failure(&error))?.into_iter();
         Ok(listed.filter_map(|(at, listed)| Some((at.partition, listed.offset?))).collect())
@@ -306,7 +305,7 @@ impl Link {
     }
 }
 
-fn partitions(topic: &TopicDescription) -> Vec<TopicPartition> {
+pub(super) fn partitions(topic: &TopicDescription) -> Vec<TopicPartition> {
     topic.partitions.iter().map(|one| TopicPartition::new(&topic.name, one.partition)).collect()
 }
 

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use krafka::admin::{ListOffsetsOptions, OffsetSpec, TopicDescription};
+use krafka::admin::{OffsetSpec, TopicDescription};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{
     before,
-    link::{Link, Offsets},
+    link::{Link, Offsets, partitions},
 };
 use crate::{Failure, Meter, Pending, ReadProgress};
 
@@ -26,11 +26,12 @@ impl Meter for GroupMeter {
     fn progress(&self) -> Pending<'_, Result<ReadProgress, Failure>> {
         let Self { link, topic, group, passed } = self;
         Box::pin(before(Instant::now() + link.timeout, async move {
+            let partitions = partitions(topic);
             // The end includes what waits behind an open transaction.
             let (ends, starts, committed) = tokio::try_join!(
-                link.offsets(topic, OffsetSpec::Latest, ListOffsetsOptions::default()),
-                link.offsets(topic, OffsetSpec::Earliest, ListOffsetsOptions::default()),
-                link.committed(topic, group),
+                link.offsets(&partitions, OffsetSpec::Latest),
+                link.offsets(&partitions, OffsetSpec::Earliest),
+                link.committed(&partitions, group),
             )?;
             let passed = passed.lock();
             let part = |(at, end): (i32, i64)| {

@@ -2,13 +2,9 @@
 
 use std::collections::HashMap;
 
-use krafka::{
-    ConsumerRecord,
-    admin::{ListConsumerGroupOffsetsOptions, ListOffsetsOptions, OffsetSpec},
-    consumer::TopicPartition,
-};
+use krafka::{ConsumerRecord, admin::OffsetSpec, consumer::TopicPartition};
 
-use super::link::{Link, all, failure};
+use super::link::Link;
 use crate::Failure;
 
 /// How far a member has read the partitions of its topic.
@@ -39,19 +35,14 @@ impl Positions {
             return Ok(());
         }
         let gaps: Vec<_> = firsts.keys().map(|at| TopicPartition::new(&**topic, *at)).collect();
-        let starts = gaps.iter().map(|partition| (partition.clone(), OffsetSpec::Earliest));
-        let starts =
-            link.admin.list_offsets(starts.collect::<Vec<_>>(), ListOffsetsOptions::default());
-        let asked = ListConsumerGroupOffsetsOptions::default().partitions(gaps);
-        let committed = link.admin.list_consumer_group_offsets(&**group, asked);
-        let (starts, committed) = tokio::join!(starts, committed);
-        let committed: HashMap<_, _> =
-            all(committed).map_err(|error| failure(&error))?.into_iter().collect();
-        for (at, start) in all(starts).map_err(|error| failure(&error))? {
-            let (partition, (expected, found)) = (at.partition, firsts[&at.partition]);
-            let read = committed.get(&at).and_then(|it| it.offset).max(expected);
+        let (starts, committed) =
+            tokio::join!(link.offsets(&gaps, OffsetSpec::Earliest), link.committed(&gaps, group));
+        let committed = committed?;
+        for (partition, start) in starts? {
+            let (expected, found) = firsts[&partition];
+            let read = committed.get(&partition).copied().max(expected);
             // Retention may have gone on since the poll.
-            let Some(up_to) = read.map(|read| start.offset.min(found) - read) else { continue };
+            let Some(up_to) = read.map(|read| start.min(found) - read) else { continue };
             if up_to > 0 {
                 let text = "Kafka has removed messages before they were read";
                 tracing::warn!(%topic, %group, partition, up_to, "{text}");

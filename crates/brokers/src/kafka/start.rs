@@ -1,12 +1,12 @@
 //! Where a consumer group begins.
 
 use krafka::{
-    admin::{ListOffsetsOptions, OffsetSpec, TopicDescription},
+    admin::{OffsetSpec, TopicDescription},
     consumer::TopicPartition,
     error::ErrorCode,
 };
 
-use super::link::{Link, Offsets, all, code, failure};
+use super::link::{Link, Offsets, all, code, failure, partitions};
 use crate::{Failure, FirstMessage, Start};
 
 /// The id of a topic, and the end of each partition. A topic that is made again has another id.
@@ -14,7 +14,7 @@ type End = ([u8; 16], Offsets);
 
 pub(super) async fn end(link: &Link, topic: &str) -> Result<String, Failure> {
     let topic = link.describe(topic).await?;
-    let end: End = (topic.topic_id, offsets(link, &topic, OffsetSpec::Latest).await?);
+    let end: End = (topic.topic_id, link.offsets(&partitions(&topic), OffsetSpec::Latest).await?);
     Ok(serde_json::to_string(&end).expect("numbers can be written as JSON"))
 }
 
@@ -26,19 +26,22 @@ pub(super) async fn commit(
     group: &str,
     begin: FirstMessage<'_>,
 ) -> Result<(), Failure> {
-    if !link.committed(topic, group).await?.is_empty() {
+    let partitions = partitions(topic);
+    if !link.committed(&partitions, group).await?.is_empty() {
         return Ok(());
     }
     let skipped = match begin {
         FirstMessage::At(Start::Oldest) => None,
-        FirstMessage::At(Start::Newest) => Some(offsets(link, topic, OffsetSpec::Latest).await?),
+        FirstMessage::At(Start::Newest) => {
+            Some(link.offsets(&partitions, OffsetSpec::Latest).await?)
+        }
         FirstMessage::After(end) => {
             let end = serde_json::from_str::<End>(end).ok();
             end.filter(|(id, _)| *id == topic.topic_id).map(|(_, offsets)| offsets)
         }
     };
     let first =
-        offsets(link, topic, OffsetSpec::Earliest).await?.into_iter().map(|(at, oldest)| {
+        link.offsets(&partitions, OffsetSpec::Earliest).await?.into_iter().map(|(at, oldest)| {
             let after = skipped.as_ref().and_then(|skipped| skipped.get(&at));
             (TopicPartition::new(&topic.name, at), after.map_or(oldest, |after| oldest.max(*after)))
         });
@@ -55,12 +58,4 @@ pub(super) async fn commit(
         },
         Err(error) => Err(failure(&error)),
     }
-}
-
-async fn offsets(
-    link: &Link,
-    topic: &TopicDescription,
-    which: OffsetSpec,
-) -> Result<Offsets, Failure> {
-    link.offsets(topic, which, ListOffsetsOptions::default()).await
 }

@@ -1,5 +1,6 @@
 //! Takes values out of what the converters of Kafka Connect and schema registries put around them.
 
+use handfast_brokers::hex_text;
 use handfast_wire::RawJson;
 
 use super::message::{at_path, fields};
@@ -25,9 +26,7 @@ pub(super) fn unwrapped(text: &str, path: &[&str]) -> Option<String> {
     let json = payload.as_ref().map_or(text, RawJson::text);
     match path {
         // A small binary number is valid UTF-8, and is written like a larger one.
-        [] if text.starts_with('\0') => {
-            Some(text.bytes().fold("0x".into(), |hex: String, byte| hex + &format!("{byte:02x}")))
-        }
+        [] if text.starts_with('\0') => Some(hex_text(text.as_bytes())),
         // Null is no value: all messages that have it would share an id.
         [] => serde_json::from_str(json).unwrap_or_else(|_| Some(json.into())),
         path => at_path(json, path).or_else(|| at_path(text, path)),

@@ -20,13 +20,9 @@ impl Trace {
     pub fn of(headers: &HeaderMap) -> Self {
         let texts = |name| headers.get_all(name).iter().map(|text| text.to_str().unwrap_or("\n"));
         let mut parents = texts("traceparent");
-        match (parents.next().and_then(parent), parents.next()) {
-            (Some(parent), None) => {
-                // Several headers form one list.
-                Self { parent, state: state(&texts("tracestate").collect::<Vec<_>>().join(",")) }
-            }
-            _ => Self::default(),
-        }
+        let (Some(parent), None) = (parents.next(), parents.next()) else { return Self::default() };
+        // Several headers form one list.
+        Self::of_texts(Some(parent), Some(&texts("tracestate").collect::<Vec<_>>().join(",")))
     }
 
     /// Reads the context of a message.
