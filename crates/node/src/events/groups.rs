@@ -11,11 +11,13 @@ mod requests;
 mod scope;
 mod service;
 mod subscribed;
+mod subscription_store;
 mod troubles;
 mod view;
 
 pub use self::service::Groups;
 pub(crate) use self::{
     loops::Seen,
-    subscribed::{AtBroker, MOVING_SUFFIX, Side},
+    subscribed::{AtBroker, Side},
+    subscription_store::SubscriptionStore,
 };

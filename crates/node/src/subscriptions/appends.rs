@@ -14,6 +14,7 @@ use super::{
 };
 use crate::{
     context::Unlimited,
+    events::groups::SubscriptionStore,
     problem::{Problem, codes},
 };
 
@@ -23,10 +24,7 @@ impl Subscriber {
         stream: &str,
         message: &Message,
     ) -> Result<Handled, NotHandled> {
-        if stream.starts_with(held::PREFIX) {
-            let why = format!("streams that begin with `{}` are the node's own", held::PREFIX);
-            return Err(NotHandled::Failed(why));
-        }
+        SubscriptionStore::check_user_stream(stream).map_err(NotHandled::Failed)?;
         // In the event store, the message itself has its id.
         if self.settings.broker.is_some()
             && limits::name("id", &message.id).is_ok()

@@ -2,20 +2,17 @@
 
 use std::time::Duration;
 
-use handfast_wire::{self as wire, GroupRetry, GroupSettings, GroupStart};
+use handfast_wire::{self as wire, GroupSettings, GroupStart};
 
 use super::{
     held,
     subscriber::{Subscriber, is},
 };
 use crate::{
-    events::groups::MOVING_SUFFIX,
+    events::groups::SubscriptionStore,
     problem::{Problem, codes},
 };
 
-/// The first and the longest pause between attempts. They also tell the group of a subscription
-/// from one that a user made for other workers.
-const PAUSES_MS: (u64, u64) = (200, 51_200);
 /// Leases need no renewing: the node is the only worker, and ends them when it joins again.
 const LEASE_MS: u64 = 24 * 60 * 60 * 1_000;
 const WAIT: Duration = Duration::from_secs(60);
@@ -25,7 +22,7 @@ impl Subscriber {
     /// Makes the group, or gives it the present settings. Ends the leases of an earlier worker.
     pub(super) async fn join(&self) -> Result<(), Problem> {
         // A group's settings cannot be changed. This one keeps the position while it is replaced.
-        let (name, spare) = (self.name(), format!("{}{MOVING_SUFFIX}", self.name()));
+        let (name, spare) = (self.name(), self.store().spare_group());
         let (group, moving) = (self.group(name).await?, self.group(&spare).await?);
         match group {
             Some(group) if !is_ours(&group) => {
@@ -59,8 +56,7 @@ impl Subscriber {
 
     /// Creates the missing group, at the position that an interrupted change has left, if any.
     async fn create_group(&self, moving: Option<wire::ConsumerGroup>) -> Result<(), Problem> {
-        // Release 0.3.0 kept the position under a name that a user's group can have.
-        let old_name = format!("{}:moving", self.name());
+        let old_name = self.store().legacy_spare_group();
         let old = self.group(&old_name).await?.filter(is_ours);
         let from = moving.as_ref().or(old.as_ref()).map(|group| group.settings.from);
         self.groups.create_reserved(self.name(), self.wanted(from)).await?;
@@ -72,7 +68,7 @@ impl Subscriber {
 
     /// Where a group with other settings goes on.
     fn next_of(&self, group: &wire::ConsumerGroup) -> Result<GroupStart, Problem> {
-        let was_at_broker = group.settings.prefix == self.held_prefix();
+        let was_at_broker = group.settings.prefix == self.store().held_prefix();
         let why = if was_at_broker != self.settings.broker.is_some() {
             "the subscription was moved between a broker and the event store: give it a new name"
         } else if group.parked + group.resuming > 0 {
@@ -87,11 +83,10 @@ impl Subscriber {
     fn wanted(&self, from: Option<GroupStart>) -> GroupSettings {
         let settings = &self.settings;
         let (prefix, types, start) = match settings.broker {
-            Some(_) => (self.held_prefix(), vec![held::HELD.into()], GroupStart::Start),
+            Some(_) => (self.store().held_prefix(), vec![held::HELD.into()], GroupStart::Start),
             None => (settings.from.clone(), settings.types.clone(), settings.start),
         };
-        let ((first_ms, cap_ms), attempts) = (PAUSES_MS, settings.attempts);
-        let retry = GroupRetry { attempts, first_ms, cap_ms, ..GroupRetry::default() };
+        let retry = SubscriptionStore::group_retry(settings.attempts);
         let from = from.unwrap_or(start);
         GroupSettings { prefix, types, from, retry, ..GroupSettings::default() }
     }
@@ -170,5 +165,5 @@ impl Subscriber {
 }
 
 fn is_ours(group: &wire::ConsumerGroup) -> bool {
-    (group.settings.retry.first_ms, group.settings.retry.cap_ms) == PAUSES_MS
+    SubscriptionStore::is_subscription_retry(&group.settings.retry)
 }

@@ -14,7 +14,6 @@ use super::{
     message::{digest, field, given_id},
     subscriber::{Subscriber, is},
 };
-pub(super) use crate::config::HELD_PREFIX as PREFIX;
 use crate::problem::{Problem, codes};
 
 /// The type of the event that the group gets.
@@ -43,11 +42,6 @@ struct Held {
 }
 
 impl Subscriber {
-    /// How the streams of this subscription's held messages begin.
-    pub(super) fn held_prefix(&self) -> String {
-        format!("{PREFIX}{}:", self.name())
-    }
-
     /// Stores a message, unless it is there. Returns its stream, and whether it is new. With a
     /// reason to `park` it, it is not tried.
     pub(super) async fn hold(
@@ -57,7 +51,7 @@ impl Subscriber {
     ) -> Result<(String, bool), Problem> {
         let read = self.read(incoming);
         let id = read.map_or_else(|_| given_id(incoming), |message| message.digest());
-        let stream = self.held_prefix() + &digest(&[id.as_bytes(), &incoming.body]);
+        let stream = self.store().held_prefix() + &digest(&[id.as_bytes(), &incoming.body]);
         let Incoming { id, place, key, content_type, headers, properties, body, .. } =
             incoming.clone();
         let (base64, body) = match str::from_utf8(&body) {
@@ -80,7 +74,7 @@ impl Subscriber {
     }
 
     async fn hold_parts(&self, json: &str) -> Result<String, Problem> {
-        let stream = format!("{}{}:parts", self.held_prefix(), digest(&[json.as_bytes()]));
+        let stream = format!("{}{}:parts", self.store().held_prefix(), digest(&[json.as_bytes()]));
         let mut rest = json;
         while !rest.is_empty() {
             let (part, after) = rest.split_at(rest.floor_char_boundary(PART_BYTES_MAX));

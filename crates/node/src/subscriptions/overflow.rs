@@ -14,7 +14,7 @@ const OWN_KEYS_MAX: usize = PARKED_MAX - 2;
 
 impl Subscriber {
     fn overflow(&self) -> String {
-        self.held_prefix() + "more"
+        self.store().held_prefix() + "more"
     }
 
     /// Whether the event is a message that was parked for want of a key of its own.

@@ -15,13 +15,12 @@ use handfast_wire::{StoredEvent, TakenEvent};
 use serde::Serialize;
 
 use super::{
-    held,
     message::Message,
     pace::Paces,
     subscriber::{NotHandled, Pauses, Subscriber},
 };
 use crate::{
-    events::groups::Side,
+    events::groups::{Side, SubscriptionStore},
     message_form::{MessageForm, check_values, uri_reference},
 };
 
@@ -126,7 +125,7 @@ impl Relay<'_> {
         let mut batch = RelayedBatch::default();
         for TakenEvent { key, event, .. } in events {
             let position = event.position;
-            if event.stream.starts_with(held::PREFIX) {
+            if SubscriptionStore::is_held_stream(&event.stream) {
                 batch.done.push(position);
             } else if let Entry::Vacant(failure) = batch.failed.entry(key.clone()) {
                 match self.message(event).await {

@@ -14,7 +14,7 @@ use crate::{
     coordinator::Transactions,
     events::{
         Events,
-        groups::{Groups, Side},
+        groups::{Groups, Side, SubscriptionStore},
     },
     problem::{Problem, codes},
     sagas::Definitions,
@@ -104,6 +104,10 @@ impl Pauses {
 impl Subscriber {
     pub fn name(&self) -> &str {
         &self.settings.name
+    }
+
+    pub fn store(&self) -> SubscriptionStore<'_> {
+        SubscriptionStore(self.name())
     }
 
     /// The source of the node's own events.

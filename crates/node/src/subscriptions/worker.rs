@@ -6,12 +6,14 @@ use futures_util::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use handfast_wire::{StoredEvent, TakenEvent};
 
 use super::{
-    held,
     message::Message,
     relay,
     subscriber::{Handled, NotHandled, Pauses, Subscriber},
 };
-use crate::{config::Action, events::groups::Side};
+use crate::{
+    config::Action,
+    events::groups::{Side, SubscriptionStore},
+};
 
 const BATCH: usize = 256;
 /// No more events are taken while so many keys are being handled.
@@ -108,7 +110,7 @@ async fn handle(subscriber: &Subscriber, event: StoredEvent) -> Result<Handled, 
             subscriber.groups.loops_in(&[message.seen()]).await?;
             message
         }
-        None if event.stream.starts_with(held::PREFIX) => return Ok(Handled::Ignored),
+        None if SubscriptionStore::is_held_stream(&event.stream) => return Ok(Handled::Ignored),
         None => Message::of_event(event, &subscriber.own_source()),
     };
     subscriber.act(&message, None).await

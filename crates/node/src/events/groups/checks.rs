@@ -14,8 +14,7 @@ use handfast_events::{
 };
 use handfast_wire::{GroupGivesUp, GroupKey, GroupRetry, GroupSettings, GroupStart, TakeEvents};
 
-use super::keys::STREAM;
-use super::subscribed::MOVING_SUFFIX;
+use super::{SubscriptionStore, keys::STREAM};
 use crate::problem::{Problem, codes};
 
 /// Longest name of a worker or a request, and longest reason of a failure that is kept, in bytes.
@@ -42,7 +41,7 @@ pub(super) fn wrong<T>(why: impl Into<String>) -> Checked<T> {
 
 /// Checks the name of a group.
 pub(super) fn name(name: &str) -> Checked<Arc<str>> {
-    match check_name(name.strip_suffix(MOVING_SUFFIX).unwrap_or(name)) {
+    match check_name(SubscriptionStore::without_spare_suffix(name)) {
         // Most clients and proxies change such paths, so they would name another group.
         Ok(()) if matches!(name, "." | "..") => wrong(format!("a group cannot be called {name:?}")),
         Ok(()) => Ok(name.into()),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use handfast_core::group::{Answer, Ask};
 use handfast_wire as wire;
 
-use super::{Groups, checks, subscribed::MOVING_SUFFIX, view};
+use super::{Groups, SubscriptionStore, checks, view};
 use crate::{
     context::Permit,
     operator::needed_reason,
@@ -38,8 +38,7 @@ impl Groups {
         mut settings: wire::GroupSettings,
     ) -> Result<(wire::ConsumerGroup, bool), Problem> {
         let name = self.admit_name(name).await?;
-        if name.ends_with(MOVING_SUFFIX) {
-            let detail = format!("names that end with `{MOVING_SUFFIX}` are the node's own");
+        if let Err(detail) = SubscriptionStore::check_user_group(&name) {
             return Err(Problem::new(&codes::BAD_GROUP, detail).cure("Choose another name."));
         }
         self.narrow(&mut settings)?;

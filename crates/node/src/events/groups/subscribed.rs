@@ -8,10 +8,6 @@ use crate::{
     problem::{Problem, codes},
 };
 
-/// Ends the name of the group that keeps a subscription's position while its own group is replaced.
-/// Users cannot create a group with `~` in its name.
-pub(crate) const MOVING_SUFFIX: &str = "~moving";
-
 /// A part of a subscription. One may go on working while another fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Side {
