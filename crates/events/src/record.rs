@@ -389,3 +389,20 @@ fn change(from: &mut &[u8]) -> Option<Change> {
         before => Change::Cut { stream, before },
     })
 }
+
+impl Recorded<'_> {
+    /// The event as it was appended.
+    pub(crate) fn to_event(&self) -> Event {
+        Event {
+            stream: self.stream.into(),
+            id: self.id.map(Into::into),
+            event_type: self.event_type.into(),
+            tags: self.tags.iter().map(ToString::to_string).collect(),
+            data: self.data.into(),
+            metadata: self.metadata.into(),
+            schema: self.schema,
+            sealed: self.sealed.into(),
+            time: self.time.into(),
+        }
+    }
+}

@@ -176,7 +176,7 @@ impl Reader {
                 return self.item(erased, at, length);
             }
             Record::Event(event @ Recorded { position, version, at_ms, .. }) => {
-                Some(EventItem::Event { position, version, at_ms, event: owned(&event) })
+                Some(EventItem::Event { position, version, at_ms, event: event.to_event() })
             }
             Record::Deleted { position, version: 0, at_ms, .. } => {
                 Some(EventItem::Skipped { position, at_ms })
@@ -208,7 +208,7 @@ impl Reader {
     fn prepared_events(&mut self, at: Address, count: usize) -> Result<Vec<Event>, LogError> {
         let mut payload = Vec::new();
         let next = |_| match self.next_frame(&mut payload)?.and_then(|_| record::read(&payload)) {
-            Some(Record::Event(event)) if event.position == 0 => Ok(owned(&event)),
+            Some(Record::Event(event)) if event.position == 0 => Ok(event.to_event()),
             _ => Err(self.damaged(at)),
         };
         (0..count).map(next).collect()
@@ -234,19 +234,5 @@ impl Reader {
             self.position.unwrap_or(0)
         );
         LogError::Damaged { file: self.engine.shared.dir.clone(), what }
-    }
-}
-
-fn owned(event: &Recorded<'_>) -> Event {
-    Event {
-        stream: event.stream.into(),
-        id: event.id.map(Into::into),
-        event_type: event.event_type.into(),
-        tags: event.tags.iter().map(ToString::to_string).collect(),
-        data: event.data.into(),
-        metadata: event.metadata.into(),
-        schema: event.schema,
-        sealed: event.sealed.into(),
-        time: event.time.into(),
     }
 }

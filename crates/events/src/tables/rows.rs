@@ -137,26 +137,11 @@ impl BranchRow {
             (Record::Prepared { at_ms, events, mut append, .. }, true) => {
                 for _ in 0..events {
                     let Record::Event(event) = next()? else { return None };
-                    append.events.push(owned(&event));
+                    append.events.push(event.to_event());
                 }
                 Some(Branch::Prepared(at_ms, append))
             }
             _ => None,
         }
-    }
-}
-
-/// The event as it was appended.
-pub fn owned(event: &Recorded<'_>) -> Event {
-    Event {
-        stream: event.stream.into(),
-        id: event.id.map(Into::into),
-        event_type: event.event_type.into(),
-        tags: event.tags.iter().map(ToString::to_string).collect(),
-        data: event.data.into(),
-        metadata: event.metadata.into(),
-        schema: event.schema,
-        sealed: event.sealed.into(),
-        time: event.time.into(),
     }
 }
