@@ -25,7 +25,7 @@ mod situation;
 mod store;
 mod world;
 
-use std::{collections::BTreeSet, fmt, ops::ControlFlow};
+use std::{fmt, ops::ControlFlow};
 
 use self::world::World;
 pub use self::{invariants::INVARIANTS, mistake::Mistake, situation::Situation};
@@ -33,32 +33,16 @@ pub(crate) use self::{
     mistake::named,
     resources::{Order, branch_of},
 };
-use crate::explore::Violation;
+use crate::{explore::Violation, seeded};
 
 /// Worlds between two calls of the progress callback.
 const REPORT_WORLDS: u64 = 16;
 
-/// What to check.
-#[derive(Clone, Copy, Debug)]
-pub struct Options {
-    /// The seed of the first world. The next world has the next seed.
-    pub seed: u64,
-    /// The check ends after the world in which it reaches this number of steps.
-    pub steps: u64,
-    /// The rule that all nodes break.
-    pub mistake: Option<Mistake>,
-}
+/// What to check: the first `seed`, the number of `steps`, and a `mistake`.
+pub type Options = seeded::Options<Mistake>;
 
-/// How far a check has come.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Progress {
-    /// Finished worlds.
-    pub worlds: u64,
-    /// Steps taken in them.
-    pub steps: u64,
-    /// The situations that were reached.
-    pub reached: BTreeSet<Situation>,
-}
+/// How far a check has come: its `worlds`, their `steps`, and the situations `reached`.
+pub type Progress = seeded::Progress<Situation>;
 
 /// A world in which an invariant does not hold.
 #[derive(Clone, Debug)]
@@ -85,21 +69,12 @@ impl fmt::Display for Failure {
 /// end the check.
 pub fn run(
     options: Options,
-    mut watch: impl FnMut(&Progress) -> ControlFlow<()>,
+    watch: impl FnMut(&Progress) -> ControlFlow<()>,
 ) -> (Progress, Option<Failure>) {
-    let mut progress = Progress::default();
-    while progress.steps < options.steps {
-        let seed = options.seed.wrapping_add(progress.worlds);
+    seeded::run(&options, REPORT_WORLDS, watch, |seed, progress| {
         let (steps, facts) = World::new(seed, options.mistake).run();
-        progress.worlds += 1;
         progress.steps += steps;
         progress.reached.extend(facts.history.iter().map(|(.., situation)| *situation));
-        if let Some(violation) = facts.violation {
-            return (progress, Some(Failure { violation, seed, history: facts.history }));
-        }
-        if progress.worlds.is_multiple_of(REPORT_WORLDS) && watch(&progress).is_break() {
-            break;
-        }
-    }
-    (progress, None)
+        Some(Failure { violation: facts.violation?, seed, history: facts.history })
+    })
 }

@@ -19,39 +19,23 @@ mod mistake;
 mod node;
 mod world;
 
-use std::{collections::BTreeSet, fmt, ops::ControlFlow};
+use std::{fmt, ops::ControlFlow};
 
 use self::world::World;
 pub use self::{
     invariants::INVARIANTS,
     mistake::{Mistake, Situation},
 };
-use crate::explore::Violation;
+use crate::{explore::Violation, seeded};
 
 /// Worlds between two calls of the progress callback.
 const REPORT_WORLDS: u64 = 64;
 
-/// What to check.
-#[derive(Clone, Copy, Debug)]
-pub struct Options {
-    /// The seed of the first world. The next world has the next seed.
-    pub seed: u64,
-    /// The check ends after the world in which it reaches this number of steps.
-    pub steps: u64,
-    /// The rule that is broken.
-    pub mistake: Option<Mistake>,
-}
+/// What to check: the first `seed`, the number of `steps`, and a `mistake`.
+pub type Options = seeded::Options<Mistake>;
 
-/// How far a check has come.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Progress {
-    /// Finished worlds.
-    pub worlds: u64,
-    /// Steps taken in them.
-    pub steps: u64,
-    /// The situations that were reached.
-    pub reached: BTreeSet<Situation>,
-}
+/// How far a check has come: its `worlds`, their `steps`, and the situations `reached`.
+pub type Progress = seeded::Progress<Situation>;
 
 /// A world in which an invariant does not hold.
 #[derive(Clone, Debug)]
@@ -75,22 +59,13 @@ impl fmt::Display for Failure {
 /// end the check.
 pub fn run(
     options: Options,
-    mut watch: impl FnMut(&Progress) -> ControlFlow<()>,
+    watch: impl FnMut(&Progress) -> ControlFlow<()>,
 ) -> (Progress, Option<Failure>) {
-    let mut progress = Progress::default();
-    while progress.steps < options.steps {
-        let seed = options.seed.wrapping_add(progress.worlds);
+    seeded::run(&options, REPORT_WORLDS, watch, |seed, progress| {
         let mut world = World::new(seed, options.mistake);
         let verdict = world.run();
-        progress.worlds += 1;
         progress.steps += world.steps.len() as u64;
         progress.reached.append(&mut world.reached);
-        if let Err(violation) = verdict {
-            return (progress, Some(Failure { violation, seed, history: world.history() }));
-        }
-        if progress.worlds.is_multiple_of(REPORT_WORLDS) && watch(&progress).is_break() {
-            break;
-        }
-    }
-    (progress, None)
+        Some(Failure { violation: verdict.err()?, seed, history: world.history() })
+    })
 }

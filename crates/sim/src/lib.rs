@@ -22,6 +22,7 @@ pub mod published;
 mod random;
 mod refinement;
 pub mod scans;
+mod seeded;
 pub mod sessions;
 pub mod shares;
 pub mod single;
