@@ -3,6 +3,7 @@
 mod args;
 mod cmd;
 mod exit;
+mod legacy;
 mod output;
 
 use std::{panic::AssertUnwindSafe, process::ExitCode};

@@ -174,14 +174,6 @@ impl Fault {
     fn of_source(place: String, problem: String) -> Self {
         Self { key: place, value: None, origin: String::new(), problem, allowed: String::new() }
     }
-
-    fn unknown(key: &str, origin: String, near: Option<&str>) -> Self {
-        let problem = match near {
-            Some(near) => format!("no such setting; did you mean `{near}`?"),
-            None => "no such setting; docs/settings.md lists them all".into(),
-        };
-        Self { key: key.into(), value: None, origin, problem, allowed: String::new() }
-    }
 }
 
 impl fmt::Display for ConfigError {

@@ -7,6 +7,7 @@
 //!
 //! A module imports only those that are declared before it.
 
+mod legacy;
 mod message_form;
 pub mod nearest;
 mod tries;

@@ -278,6 +278,7 @@ fn concern(kind: ConcernKind, error: &str, count: u64) -> wire::Concern {
         flow: None,
         error: error.into(),
         count,
+        action_fails: false,
         at_least: false,
         oldest_at_ms: None,
         examples: Vec::new(),

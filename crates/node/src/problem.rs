@@ -38,6 +38,7 @@ impl Problem {
             differs: Vec::new(),
             failed_checks: Vec::new(),
             prefixes: Vec::new(),
+            field_errors: Vec::new(),
         }))
     }
 
@@ -77,7 +78,7 @@ impl Problem {
         if let Some(Kind::Number { max, .. }) = table::find(key).map(|setting| setting.kind)
             && bound.try_into().is_ok_and(|bound| bound >= max)
         {
-            self.0.cure = self.0.cure.replace(", or raise the setting", "");
+            self.0.cure = self.0.cure.replace(codes::clause!(or_raise), "");
         }
         self
     }
@@ -172,6 +173,7 @@ impl Problem {
             differs: Vec::new(),
             failed_checks: Vec::new(),
             prefixes: Vec::new(),
+            field_errors: Vec::new(),
         }))
     }
 }

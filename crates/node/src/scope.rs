@@ -5,6 +5,7 @@
 mod hide;
 mod text;
 
+pub(crate) use self::hide::HIDDEN;
 pub use self::hide::Hide;
 pub use crate::config::Scope;
 use crate::problem::{Problem, codes};

@@ -6,6 +6,7 @@
 //! hold.
 
 mod conditions;
+mod error;
 mod events;
 mod fields;
 mod put;
@@ -30,6 +31,7 @@ use serde_json::value::RawValue;
 
 pub(crate) use self::{
     conditions::evaluate,
+    error::TemplateError,
     events::{fill_events, unescape_events},
     shorten::shorten,
     used::{Used, may_use_responses},
@@ -66,7 +68,7 @@ pub(crate) fn render(
     call: &Call,
     input: &str,
     outputs: &[(String, Proof)],
-) -> Result<Call, String> {
+) -> Result<Call, TemplateError> {
     Values::of(input, outputs).call(call)
 }
 
@@ -90,7 +92,7 @@ pub(crate) fn foresee(
     outputs: &[(String, Proof)],
 ) -> Result<Call, String> {
     let something = serde_json::from_str("0").expect("a digit is JSON");
-    Values { unknown: Some(something), ..Values::of(input, outputs) }.call(call)
+    Ok(Values { unknown: Some(something), ..Values::of(input, outputs) }.call(call)?)
 }
 
 /// Replaces the parameters that name a value, to show them or to tell which rows they name. With
@@ -104,7 +106,7 @@ pub(crate) fn fill(
     input: &str,
     outputs: &[(String, Proof)],
     as_texts: bool,
-) -> Result<(), String> {
+) -> Result<(), TemplateError> {
     fill_from_rows(sql, (input, outputs), as_texts, |_| false)?;
     for param in sql.statements.iter_mut().flat_map(|statement| &mut statement.params) {
         if let Some(value) = TemplateValue::of(param) {
@@ -124,7 +126,7 @@ pub(crate) fn fill_from_rows(
     (input, outputs): (&str, &[(String, Proof)]),
     as_texts: bool,
     has_rows: impl Fn(&str) -> bool,
-) -> Result<(), String> {
+) -> Result<(), TemplateError> {
     let values = Values::of(input, outputs);
     for param in sql.statements.iter_mut().flat_map(|statement| &mut statement.params) {
         let Param::Output(text) = param else { continue };
@@ -159,10 +161,10 @@ pub(crate) fn fill_from_rows(
 /// # Errors
 /// Says what is missing.
 pub(crate) fn text(text: &str, input: &str, outputs: &[(String, Proof)]) -> Result<String, String> {
-    Values::of(input, outputs).line(text, |value, text| {
+    Ok(Values::of(input, outputs).line(text, |value, text| {
         text.push_str(&as_text(value));
         Ok(())
-    })
+    })?)
 }
 
 /// A path with a digit in place of each name, to check it before there are values. An invalid
@@ -182,12 +184,12 @@ fn has_template(text: &str) -> bool {
 }
 
 impl Values<'_> {
-    fn call(&self, call: &Call) -> Result<Call, String> {
+    fn call(&self, call: &Call) -> Result<Call, TemplateError> {
         let mut rendered = call.clone();
         if call.method == PUBLISH {
             rendered.path = self.line(&call.path, in_destination)?;
             if rendered.path.len() > DESTINATION_BYTES_MAX {
-                return Err(format!("`to` exceeds {DESTINATION_BYTES_MAX} bytes"));
+                return Err(format!("`to` exceeds {DESTINATION_BYTES_MAX} bytes").into());
             }
         } else if has_template(&call.path) {
             rendered.path = self.path(&call.path)?;
@@ -197,7 +199,9 @@ impl Values<'_> {
             for (name, text) in &call.headers {
                 let is_absent = |whole| matches!(self.value(whole), Ok(None));
                 if !Placeholder::whole(text).is_some_and(is_absent) {
-                    rendered.headers.push((name.clone(), self.line(text, in_header)?));
+                    let value =
+                        self.line(text, in_header).map_err(|error| error.in_header(name))?;
+                    rendered.headers.push((name.clone(), value));
                 }
             }
         }
@@ -220,7 +224,7 @@ impl Values<'_> {
     }
 
     /// Fills in a path. It may begin with the `location` of a response, which is a path itself.
-    fn path(&self, path: &str) -> Result<String, String> {
+    fn path(&self, path: &str) -> Result<String, TemplateError> {
         let first = path.split_inclusive("}}").next().unwrap_or_default();
         let Some(location) = Placeholder::whole(first).filter(|it| it.is_location()) else {
             return self.line(path, in_path);
@@ -230,7 +234,7 @@ impl Values<'_> {
             _ if self.unknown.is_some() => "/0".into(),
             _ => {
                 let why = "the response has no `Location` within the resource's address";
-                return Err(format!("`{location}` is missing: {why}"));
+                return Err(TemplateError::of(location, format!("`{location}` is missing: {why}")));
             }
         };
         Ok(start + &self.line(&path[first.len()..], in_path)?)
@@ -241,20 +245,22 @@ impl Values<'_> {
         &self,
         line: &str,
         put: fn(&RawValue, &mut String) -> Result<(), &'static str>,
-    ) -> Result<String, String> {
+    ) -> Result<String, TemplateError> {
         let mut filled = String::new();
         for segment in segments(line)? {
             match segment {
                 Segment::Text(text) => filled += text,
                 Segment::Value(placeholder) => {
                     let value = self.value_or_empty(placeholder)?;
-                    put(&value, &mut filled).map_err(|why| format!("`{placeholder}` is {why}"))?;
+                    put(&value, &mut filled).map_err(|why| {
+                        TemplateError::of(placeholder, format!("`{placeholder}` is {why}"))
+                    })?;
                 }
             }
             if filled.len() > LINE_BYTES_MAX {
-                return Err(format!(
+                return Err(TemplateError::TooLong(format!(
                     "`{line}` exceeds {LINE_BYTES_MAX} bytes once its values are filled in"
-                ));
+                )));
             }
         }
         Ok(filled)
@@ -262,7 +268,7 @@ impl Values<'_> {
 
     /// Fills in the strings of a JSON body. Everything else in it, keys too, stays as it is. A
     /// field or item whose optional value is missing is left out.
-    fn body(&self, body: &str) -> Result<String, String> {
+    fn body(&self, body: &str) -> Result<String, TemplateError> {
         let mut filled = String::with_capacity(2 * body.len());
         let (mut rest, mut last_key) = (0, 0);
         for place in strings_in(body) {
@@ -289,7 +295,7 @@ impl Values<'_> {
 
     /// Fills in a body that is plain text, and returns it without quotes. A value that is the whole
     /// body is inserted unchanged. Any other value is escaped, so that it stays one value.
-    fn plain(&self, body: &str, media: &str) -> Result<String, String> {
+    fn plain(&self, body: &str, media: &str) -> Result<String, TemplateError> {
         let text: String =
             serde_json::from_str(body).map_err(|why| format!("the body is not JSON: {why}"))?;
         let segments = segments(&text)?;
@@ -311,7 +317,7 @@ impl Values<'_> {
     }
 
     /// Fills in a CloudEvent, with texts where it must have texts.
-    fn event(&self, body: &str) -> Result<String, String> {
+    fn event(&self, body: &str) -> Result<String, TemplateError> {
         let attributes: BTreeMap<Cow<'_, str>, &RawValue> = match serde_json::from_str(body) {
             Ok(attributes) => attributes,
             Err(_) => return self.body(body),
@@ -342,7 +348,7 @@ impl Values<'_> {
         Ok(filled)
     }
 
-    fn attribute(&self, name: &str, value: &RawValue) -> Result<String, String> {
+    fn attribute(&self, name: &str, value: &RawValue) -> Result<String, TemplateError> {
         let put = |value: &RawValue, text: &mut String| match as_text(value) {
             _ if value.get() == "null" => Err("null, and is used in an event's attribute"),
             filled => {
@@ -352,14 +358,14 @@ impl Values<'_> {
         };
         let text = self.line(&as_text(value), put)?;
         if text.is_empty() {
-            return Err(format!("the event's `{name}` is empty"));
+            return Err(format!("the event's `{name}` is empty").into());
         }
         Ok(serde_json::to_string(&text).expect("a text can be written as JSON"))
     }
 
     /// Fills in a string of the body, given with its quotes. `None` if it is nothing but an
     /// optional value, which is missing.
-    fn string(&self, string: &str) -> Result<Option<Cow<'_, RawValue>>, String> {
+    fn string(&self, string: &str) -> Result<Option<Cow<'_, RawValue>>, TemplateError> {
         let string: String =
             serde_json::from_str(string).map_err(|why| format!("the body is not JSON: {why}"))?;
         let segments = segments(&string)?;
@@ -394,8 +400,8 @@ fn leave_out(filled: &mut String, last_key: usize, after: &str) -> usize {
     usize::from(after.starts_with(','))
 }
 
-fn too_long() -> String {
-    format!("the body exceeds {BODY_BYTES_MAX} bytes")
+fn too_long() -> TemplateError {
+    format!("the body exceeds {BODY_BYTES_MAX} bytes").into()
 }
 
 #[cfg(test)]

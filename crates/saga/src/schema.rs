@@ -1,6 +1,6 @@
 //! The JSON Schema for the input of a run.
 
-use handfast_wire::{FindingLevel, SagaDefinition, SagaFinding};
+use handfast_wire::{FieldError, FindingLevel, SagaDefinition, SagaFinding};
 use serde_json::Value;
 
 use crate::finding;
@@ -67,6 +67,21 @@ impl Schema {
     /// Whether the check of an input takes no longer than reading it.
     pub fn is_quick(&self, input: &Value) -> bool {
         self.compiled.as_ref().is_none_or(|schema| schema.is_quick(input))
+    }
+
+    /// The parts of an input that do not fit, once it has its defaults.
+    #[doc(hidden)]
+    pub fn field_errors(&self, mut input: Value) -> Vec<FieldError> {
+        let Some(schema) = self.compiled.as_ref().filter(|_| input.is_object()) else {
+            return Vec::new();
+        };
+        self.add_defaults(&mut input);
+        schema.field_errors(&input, |pointer, missing, message| {
+            let mut error = FieldError::default();
+            (error.pointer, error.missing) = (pointer.into(), missing.map(String::from));
+            error.message = message;
+            error
+        })
     }
 
     /// Checks whether an input fits.

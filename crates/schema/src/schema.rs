@@ -191,7 +191,10 @@ impl Schema {
     pub fn check(&self, value: &Value, name: &str) -> Result<(), Vec<String>> {
         let why = match self.fits(&value.to_string()) {
             Ok(true) => return Ok(()),
-            Ok(false) => return Err(self.errors(value, name)),
+            Ok(false) => match self.errors(value, |error| placed(error, name)) {
+                Ok(errors) => return Err(errors),
+                Err(why) => return Err(vec![format!("{name} {why}")]),
+            },
             Err(Overrun::Work) => "the references of its schema need too much work for it".into(),
             Err(Overrun::LongText) => {
                 format!("a pattern with look-around takes no text over {TEXT_BYTES_MAX} bytes")
@@ -200,19 +203,39 @@ impl Schema {
         Err(vec![format!("{name} cannot be checked: {why}")])
     }
 
-    fn errors(&self, value: &Value, name: &str) -> Vec<String> {
+    /// The errors of [`Schema::check`] that have a place in the value. `each` gets its JSON
+    /// pointer, the name of a required field that is missing there, and the message.
+    #[doc(hidden)]
+    pub fn field_errors<T>(
+        &self,
+        value: &Value,
+        each: fn(&str, Option<&str>, String) -> T,
+    ) -> Vec<T> {
+        let errors = self.errors(value, |error| {
+            let missing = match error.kind() {
+                ValidationErrorKind::Required { property } => property.as_str(),
+                _ => None,
+            };
+            each(&shortened(error.instance_path().to_string(), SHOWN_MAX), missing, told(error))
+        });
+        errors.unwrap_or_default()
+    }
+
+    fn errors<T>(
+        &self,
+        value: &Value,
+        each: impl Fn(&ValidationError<'_>) -> T,
+    ) -> Result<Vec<T>, String> {
         let Self { validator, parts, .. } = self;
         let mut errors = Vec::new();
         let mut tell = |error: &ValidationError<'_>| {
             if errors.len() < MESSAGES_MAX {
-                errors.push(placed(error, name));
+                errors.push(each(error));
             }
         };
         let text = value.to_string();
-        let json = match JsonText::parse(text.as_bytes()) {
-            Ok(json) => json,
-            Err(why) => return vec![format!("{name} cannot be read: {why}")],
-        };
+        let json =
+            JsonText::parse(text.as_bytes()).map_err(|why| format!("cannot be read: {why}"))?;
         let (value, bytes) = (json.root(), text.len());
         // If this is too much work, there are no errors.
         let _ = guard::within(REFERENCE_WORK_MIN, || {
@@ -225,10 +248,9 @@ impl Schema {
             }
         });
         if errors.is_empty() {
-            errors
-                .push(format!("{name} does not fit; it and its schema are too large to say where"));
+            return Err("does not fit; it and its schema are too large to say where".into());
         }
-        errors
+        Ok(errors)
     }
 }
 

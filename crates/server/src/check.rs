@@ -10,7 +10,7 @@ use rustix::fs::{Access, access};
 
 use crate::{
     cluster::{ClusterError, place, store_settings},
-    http::listen::{ListenError, acceptor},
+    http::listen::{CertificateError, read_pair},
 };
 
 /// Checks the settings and the files that they name. Opens no port, no connection and no data
@@ -33,13 +33,9 @@ pub fn check(
 }
 
 fn of_certificate(files: &TlsFiles) -> Option<Unusable> {
-    let why = match acceptor(files).err()? {
-        ListenError::Certificate(why) => why,
-        other => other.to_string(),
-    };
-    let key = if why.starts_with("key:") { "tls.key_file" } else { "tls.cert_file" };
-    let pair = "it has no certificate that fits the key";
-    Some((key.into(), why.replacen("both together", pair, 1)))
+    let error = read_pair(files).err()?;
+    let is_key = matches!(error, CertificateError::Key(_));
+    Some((if is_key { "tls.key_file" } else { "tls.cert_file" }.into(), error.to_string()))
 }
 
 fn of_cluster(config: &Config, cluster: &ClusterConfig) -> Vec<Unusable> {

@@ -75,6 +75,7 @@ pub fn problem(status: u16, code: &str, title: &str, detail: &str, cure: &str) -
         differs: Vec::new(),
         failed_checks: Vec::new(),
         prefixes: Vec::new(),
+        field_errors: Vec::new(),
     };
     let body = serde_json::to_vec(&problem).expect("a problem has string keys only");
     response(status, "application/problem+json", body)

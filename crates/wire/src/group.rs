@@ -196,6 +196,9 @@ pub struct FailingKey {
     pub tries: u32,
     /// What the last worker said.
     pub reason: String,
+    /// Whether the node has stopped the event because its chain of causes repeats.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub in_loop: bool,
     /// Since when the key is parked, in milliseconds since 1970; absent while the event is tried
     /// again.
     #[serde(default, skip_serializing_if = "Option::is_none")]

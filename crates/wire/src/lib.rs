@@ -310,6 +310,9 @@ pub struct Problem {
     /// that made the name itself makes another one that begins with the first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub prefixes: Vec<String>,
+    /// The parts of a run's input that do not fit the saga's schema, at most 20.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub field_errors: Vec<FieldError>,
 }
 
 /// The answer to a participant that asks for the decision about its branch.

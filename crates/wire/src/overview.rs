@@ -125,6 +125,9 @@ pub struct Concern {
     pub flow: Option<String>,
     /// The error. For transactions it is a recent answer that one of them got.
     pub error: String,
+    /// For `flow_blocked`: whether only the action of a run fails, and the flow reads on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub action_fails: bool,
     /// How many transactions, keys or runs it concerns; 1 for a resource, group or flow as a whole.
     pub count: u64,
     /// Whether there may be more than `count`.

@@ -138,6 +138,20 @@ pub struct RunSaga {
     pub ack: Option<AckWhen>,
 }
 
+/// A part of an input that does not fit its schema.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[non_exhaustive]
+pub struct FieldError {
+    /// The part, as a JSON pointer. Empty for the whole input.
+    pub pointer: String,
+    /// The name of a required field that this part lacks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing: Option<String>,
+    /// What is wrong.
+    pub message: String,
+}
+
 /// One result of a check of a definition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]

@@ -165,7 +165,13 @@ pub struct BranchView {
     /// The last answer of the participant that was not a success.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_answer: Option<String>,
-    /// The HTTP status of that answer, if this node has heard it.
+    /// Why the call could not be made, if it uses a missing value. A retry does not help then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_called: Option<String>,
+    /// `if`, `require` or `until`, if the branch is stuck because of that field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_rule: Option<String>,
+    /// The HTTP status of the last answer, if this node has heard it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_status: Option<u16>,
     /// What to do about that answer, such as the rule to add.
@@ -284,7 +290,7 @@ pub struct ResultSet {
 }
 
 /// One event of a transaction.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 pub struct TimelineEntry {
     /// When it happened, in milliseconds since 1970.
@@ -307,7 +313,37 @@ pub struct TimelineEntry {
     /// The duration of the last attempt in milliseconds, including the wait for a free connection.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub took_ms: Option<u64>,
+    /// The attempt, if `what` is `asked`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attempt: Option<CallAttempt>,
+    /// For an operator's declaration: whether the branch has happened.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub committed: Option<bool>,
+    /// For `responded`: whether the step is polled after this response.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub begins_polling: bool,
+    /// For a decision: the result of each branch by then, as a value of `what`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub results: BTreeMap<String, String>,
     /// Details, for people.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub detail: String,
+}
+
+/// An attempt of a call. It is not recorded, so it is lost when the node stops.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[non_exhaustive]
+pub struct CallAttempt {
+    /// The kind of call, such as `do`.
+    pub call: String,
+    /// The time until the answer in milliseconds; absent until there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub took_ms: Option<u64>,
+    /// The beginning of the answer, unless it was a success.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub answer: Option<String>,
+    /// Whether the participant has answered that it still works on the call.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub in_progress: bool,
 }

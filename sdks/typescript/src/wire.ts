@@ -444,6 +444,8 @@ export type BranchView = {
   calls?: Array<CallView>;
   /** What to do about that answer, such as the rule to add. */
   cure?: string;
+  /** `if`, `require` or `until`, if the branch is stuck because of that field. */
+  failed_rule?: string;
   /** The id of the branch at its participant. */
   id: string;
   /** The expression of its `if`. */
@@ -452,7 +454,7 @@ export type BranchView = {
   kind?: BranchKind;
   /** The last answer of the participant that was not a success. */
   last_answer?: string;
-  /** The HTTP status of that answer, if this node has heard it. */
+  /** The HTTP status of the last answer, if this node has heard it. */
   last_status?: number;
   /** The name of the branch. */
   name: string;
@@ -460,6 +462,8 @@ export type BranchView = {
   next_attempt_at_ms?: number;
   /** Whether the step is the point of no return. */
   no_return?: boolean;
+  /** Why the call could not be made, if it uses a missing value. A retry does not help then. */
+  not_called?: string;
   /**
    * The output of a step or reservation. Of a committed branch of the event store: the position
    * and versions of its events, as after an append.
@@ -565,6 +569,18 @@ export type BulkResolve = {
  * Path, headers and body may hold `{{branch.field}}`, from what a branch before it has put out, and `{{input.field}}`. In a path a value is percent-encoded; a string of the body that is nothing but one of these becomes the value itself. A template can also be an expression in CEL.
  */
 export type Call = string | CallObject;
+
+/** An attempt of a call. It is not recorded, so it is lost when the node stops. */
+export type CallAttempt = {
+  /** The beginning of the answer, unless it was a success. */
+  answer?: string;
+  /** The kind of call, such as `do`. */
+  call: string;
+  /** Whether the participant has answered that it still works on the call. */
+  in_progress?: boolean;
+  /** The time until the answer in milliseconds; absent until there is one. */
+  took_ms?: number;
+};
 
 /** A call that is written as an object. */
 export type CallObject = {
@@ -709,6 +725,8 @@ export type CompleteKey = {
 
 /** One thing that is not well: for transactions, all with the same error at the same resource. */
 export type Concern = {
+  /** For `flow_blocked`: whether only the action of a run fails, and the flow reads on. */
+  action_fails?: boolean;
   /** Whether there may be more than `count`. */
   at_least?: boolean;
   /** How many transactions, keys or runs it concerns; 1 for a resource, group or flow as a whole. */
@@ -1043,6 +1061,8 @@ export type FailedCheck = {
 
 /** A key with an event whose handler failed. */
 export type FailingKey = {
+  /** Whether the node has stopped the event because its chain of causes repeats. */
+  in_loop?: boolean;
   /** The key. */
   key: string;
   /**
@@ -1066,6 +1086,16 @@ export type Fence = {
   lock: string;
   /** The fencing token of the lease. */
   token: number;
+};
+
+/** A part of an input that does not fit its schema. */
+export type FieldError = {
+  /** What is wrong. */
+  message: string;
+  /** The name of a required field that this part lacks. */
+  missing?: string;
+  /** The part, as a JSON pointer. Empty for the whole input. */
+  pointer: string;
 };
 
 /** One result of a check of a resource. */
@@ -1909,6 +1939,8 @@ export type Problem = {
   differs?: Array<string>;
   /** The conditions of an append that were not met: all of them. */
   failed_checks?: Array<FailedCheck>;
+  /** The parts of a run's input that do not fit the saga's schema, at most 20. */
+  field_errors?: Array<FieldError>;
   /** Who holds the lock, if the problem is that it is held. */
   lock?: LockHeld;
   /**
@@ -2973,6 +3005,10 @@ export type TakenEvents = {
 export type TimelineEntry = {
   /** When it happened, in milliseconds since 1970. */
   at_ms: number;
+  /** The attempt, if `what` is `asked`. */
+  attempt?: CallAttempt;
+  /** For `responded`: whether the step is polled after this response. */
+  begins_polling?: boolean;
   /** The branch, if the event concerns one. */
   branch?: string;
   /**
@@ -2980,10 +3016,14 @@ export type TimelineEntry = {
    * or `cancel`. Only for transactions with steps, deliveries or reservations.
    */
   call?: string;
+  /** For an operator's declaration: whether the branch has happened. */
+  committed?: boolean;
   /** Details, for people. */
   detail?: string;
   /** The position of the record in the log; absent for an event that was not recorded. */
   position?: number;
+  /** For a decision: the result of each branch by then, as a value of `what`. */
+  results?: Record<string, string>;
   /** The duration of the last attempt in milliseconds, including the wait for a free connection. */
   took_ms?: number;
   /** The number of attempts of this call since the node started. */

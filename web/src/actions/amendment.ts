@@ -1,7 +1,7 @@
 /** Edits that keep the calls of a branch, and so their idempotency keys. */
 
 import { type BranchView, destinationOf, type Responses, type Transaction } from "../api";
-import { dueVerb, isPolled, whyNotCalled } from "../api/calls";
+import { dueVerb, isPolled } from "../api/calls";
 
 /** A rule for responses, another request for the polls, or `without_output: continue`. */
 export type AmendmentKind = "rule" | "poll" | "continue";
@@ -27,7 +27,7 @@ export function amendmentOf(tx: Transaction, branch: BranchView): Amendment | un
   const due = branch.calls?.find((call) => call.verb === dueVerb(tx, branch));
   if (!due || due.sql?.length || destinationOf(due) !== undefined) return undefined;
   const { name, resource, last_status: lastStatus } = branch;
-  const isCalled = whyNotCalled(branch) === undefined;
+  const isCalled = branch.not_called === undefined;
   const hasOutput =
     branch.output !== undefined || branch.output_json !== undefined || isPolled(tx, branch);
   const offers: [AmendmentKind, boolean][] = [

@@ -28,10 +28,8 @@ export function mayBeLost(transaction: Transaction, branch: BranchView): boolean
 export const sendsCalls = ({ calls = [] }: BranchView): boolean =>
   calls.some((call) => !call.sql?.length);
 
-/** Whether a branch is stuck because of its conditions or its time: the error's code says so. */
-export const isStuckAtRules = ({ state, last_answer }: BranchView): boolean =>
-  state === "stuck" &&
-  /^(condition_failed|require_failed|bad_time|missing_output): /.test(last_answer ?? "");
+/** Whether a branch is stuck because of its conditions or its time. */
+export const isStuckAtRules = (branch: BranchView): boolean => !!branch.failed_rule;
 
 /** The commands that apply to a branch. */
 export function verbsOfBranch(transaction: Transaction, branch: BranchView): Verb[] {
@@ -40,7 +38,7 @@ export function verbsOfBranch(transaction: Transaction, branch: BranchView): Ver
   const isFailing = state === "stuck" || (["in-doubt", "working"].includes(state) && !!last_answer);
   const isOpen = isFailing || (state === "in-doubt" && isDecided(transaction));
   const canChange = isDecided(transaction) || kind === "step";
-  const isCallable = !last_answer?.startsWith("it could not be called");
+  const isCallable = !branch.not_called;
   const applies: [Verb, boolean][] = [
     ["retry", isOpen && isCallable && transaction.state !== "preparing"],
     ["edit", isOpen && canChange && (sendsCalls(branch) || isStuckAtRules(branch))],

@@ -1,5 +1,5 @@
 /** Which call a branch makes next. The API says so only indirectly. */
-import type { BranchView, TimelineEntry, Transaction } from "./types";
+import type { BranchView, Transaction } from "./types";
 
 /** The decision, if the node knows it. */
 export function decisionOf(tx: Transaction): "commit" | "abort" | undefined {
@@ -18,13 +18,9 @@ export const isReservation = (branch: BranchView): boolean => hasCall(branch, "t
 export const was = (tx: Transaction, branch: BranchView, what: string): boolean =>
   tx.timeline?.some((entry) => entry.what === what && entry.branch === branch.name) ?? false;
 
-/** Whether this is the response after which its step is polled. */
-export const beginsPolling = ({ what, detail = "" }: TimelineEntry): boolean =>
-  what === "responded" && detail.endsWith("; its result is polled");
-
 /** Whether the service has taken the job of this step. Its `do` is never sent again then. */
 export const isPolled = (tx: Transaction, branch: BranchView): boolean =>
-  tx.timeline?.some((entry) => entry.branch === branch.name && beginsPolling(entry)) ?? false;
+  tx.timeline?.some((entry) => entry.branch === branch.name && entry.begins_polling) ?? false;
 
 /** Whether an abort leaves this step, which is or may be done, because it has no undo. */
 export const stays = (tx: Transaction, branch: BranchView): boolean =>
@@ -32,10 +28,6 @@ export const stays = (tx: Transaction, branch: BranchView): boolean =>
   branch.kind === "step" &&
   !branch.wait &&
   (branch.state === "done" || (branch.state === "in-doubt" && !hasCall(branch, "undo")));
-
-/** Why no call could be made, if it uses a value that no answer has supplied. */
-export const whyNotCalled = (branch: BranchView): string | undefined =>
-  /^it could not be called: (.*)$/s.exec(branch.last_answer ?? "")?.[1];
 
 /** The verb of the call that the branch makes now or next, if it has one to make. */
 export function dueVerb(tx: Transaction, branch: BranchView): string | undefined {

@@ -10,6 +10,7 @@ use super::client;
 use crate::{
     args::Node,
     exit::{Exit, Failure},
+    legacy,
     output::{Output, clean, span, table},
 };
 
@@ -86,7 +87,7 @@ fn title(concern: &Concern) -> String {
         ConcernKind::GroupBlocked => format!("BLOCKED: group {at}"),
         ConcernKind::Loop => format!("LOOPS stopped in group {at}: {count}"),
         // The flow reads on, and its other runs are not held up.
-        ConcernKind::FlowBlocked if concern.error.starts_with("the action for ") => {
+        ConcernKind::FlowBlocked if legacy::action_fails(concern) => {
             format!("ACTION FAILS for a run of flow {at}")
         }
         ConcernKind::FlowBlocked => format!("BLOCKED: flow {at}"),

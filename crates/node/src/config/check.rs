@@ -9,7 +9,7 @@ use toml::de::{DeTable, DeValue};
 
 use super::{
     ClusterConfig, Config, Fault,
-    layers::{Layers, read_text},
+    layers::{Layers, Origin, read_text, warning_line},
     table::SETTINGS,
 };
 
@@ -75,9 +75,10 @@ impl Config {
         }
         config.warn_as_at_start(&mut layers);
         let source = Source::read(file);
-        let mut errors: Vec<_> = layers.faults().iter().map(|one| source.error(one)).collect();
+        let error = |(index, fault)| source.error(fault, layers.explanation(index));
+        let mut errors: Vec<_> = layers.faults().iter().enumerate().map(error).collect();
         errors.sort_by_key(|error| (error.file.is_none(), error.line));
-        let warnings = layers.warnings().iter().map(|text| source.warning(&layers, text));
+        let warnings = layers.warnings().iter().map(|one| source.warning(&layers, one));
         Checked { errors, warnings: warnings.collect() }
     }
 
@@ -96,10 +97,10 @@ impl Config {
 
     fn warn_as_at_start(&self, layers: &mut Layers) {
         if self.test_clock {
-            layers.warn("`test_clock`: callers can skip time; never use it in production".into());
+            layers.warn_at("test_clock", "callers can skip time; never use it in production");
         }
         if self.resources.iter().any(|resource| resource.name == "events") {
-            layers.warn("`resources.events.url`: it hides the event store: rename it".into());
+            layers.warn_at("resources.events.url", "it hides the event store: rename it");
         }
     }
 }
@@ -145,43 +146,35 @@ impl Source {
 
     /// A remark that says only where a setting is.
     fn place(&self, key: &str, origin: &str) -> Remark {
-        let is_here = self.name.as_ref().is_some_and(|name| origin == format!("in {name}"));
+        let is_here =
+            self.name.clone().is_some_and(|name| origin == Origin::File(name).to_string());
         // A setting that is missing belongs into its table.
-        let table = || self.lines.get(section(key)).filter(|_| origin == "by default");
+        let table =
+            || self.lines.get(section(key)).filter(|_| origin == Origin::Default.to_string());
         let line = self.lines.get(key).filter(|_| is_here).or_else(table).copied();
         let file = self.name.clone().filter(|_| is_here || line.is_some());
         let origin = Some(origin.to_owned()).filter(|text| file.is_none() && !text.is_empty());
         Remark { file, line, origin, key: Some(key.into()), ..Remark::default() }
     }
 
-    fn error(&self, fault: &Fault) -> Remark {
+    fn error(&self, fault: &Fault, explanation: Option<(String, String)>) -> Remark {
         let Fault { key, value, origin, problem, .. } = fault;
-        if origin.is_empty() && self.name.as_ref() == Some(key) {
-            let line = self.lines.get(key).copied();
-            let (cause, cure) = match (line, problem.split_once(": ")) {
-                (Some(_), Some((_, why))) => {
-                    (format!("not TOML: {why}"), "correct it; text needs quotes")
-                }
-                _ => (problem.clone(), "name a file in UTF-8; `handfast init` writes one"),
-            };
-            let (file, cure) = (self.name.clone(), Some(cure.into()));
-            return Remark { file, line, cause, cure, ..Remark::default() };
-        }
-        let (cause, cure) = match problem.strip_prefix("no such setting; ") {
-            Some(cure) => ("no such setting".into(), cure.into()),
-            None => (problem.clone(), cure(fault)),
+        let (cause, cure) = explanation.unwrap_or_else(|| (problem.clone(), cure(fault)));
+        let place = if origin.is_empty() && self.name.as_ref() == Some(key) {
+            let (file, line) = (self.name.clone(), self.lines.get(key).copied());
+            Remark { file, line, ..Remark::default() }
+        } else {
+            self.place(key, origin)
         };
-        Remark { value: value.clone(), cause, cure: Some(cure), ..self.place(key, origin) }
+        Remark { value: value.clone(), cause, cure: Some(cure), ..place }
     }
 
-    /// Most warnings begin with their key.
-    fn warning(&self, layers: &Layers, text: &str) -> Remark {
-        let keyed = text.strip_prefix('`').and_then(|rest| rest.split_once("`: "));
-        match keyed.filter(|(key, _)| layers.is_given(key)) {
-            Some((key, cause)) => {
-                Remark { cause: cause.into(), ..self.place(key, &layers.origin(key)) }
+    fn warning(&self, layers: &Layers, warning: &(Option<String>, String)) -> Remark {
+        match warning {
+            (Some(key), cause) if layers.is_given(key) => {
+                Remark { cause: cause.clone(), ..self.place(key, &layers.origin(key)) }
             }
-            None => Remark { cause: text.into(), ..Remark::default() },
+            _ => Remark { cause: warning_line(warning), ..Remark::default() },
         }
     }
 }

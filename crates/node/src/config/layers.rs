@@ -38,7 +38,7 @@ struct Given {
 
 /// Where a value came from.
 #[derive(Clone)]
-enum Origin {
+pub(super) enum Origin {
     File(String),
     Variable(String),
     Flag,
@@ -61,7 +61,15 @@ pub(super) struct Layers {
     given: BTreeMap<String, Given>,
     variables: BTreeMap<String, String>,
     faults: Vec<Fault>,
-    warnings: Vec<String>,
+    /// The cause and the cure of the faults that have their own, by their index in `faults`.
+    explanations: BTreeMap<usize, (String, String)>,
+    /// Each with its key, if it concerns one.
+    warnings: Vec<(Option<String>, String)>,
+}
+
+/// A warning as one line.
+pub(super) fn warning_line((key, cause): &(Option<String>, String)) -> String {
+    key.as_ref().map_or_else(|| cause.clone(), |key| format!("`{key}`: {cause}"))
 }
 
 impl Layers {
@@ -72,7 +80,7 @@ impl Layers {
     ) -> Self {
         let variables: BTreeMap<String, String> = env.collect();
         let (given, faults, warnings) = (BTreeMap::new(), Vec::new(), Vec::new());
-        let mut layers = Self { given, variables, faults, warnings };
+        let mut layers = Self { given, variables, faults, explanations: BTreeMap::new(), warnings };
         if let Some(path) = file {
             layers.read_file(path);
         }
@@ -92,14 +100,19 @@ impl Layers {
 
     /// All errors; if there are none, the warnings.
     pub(super) fn finish(self) -> Result<Vec<String>, ConfigError> {
-        if self.faults.is_empty() { Ok(self.warnings) } else { Err(ConfigError(self.faults)) }
+        let warnings = self.warnings.iter().map(warning_line).collect();
+        if self.faults.is_empty() { Ok(warnings) } else { Err(ConfigError(self.faults)) }
     }
 
     pub(super) fn faults(&self) -> &[Fault] {
         &self.faults
     }
 
-    pub(super) fn warnings(&self) -> &[String] {
+    pub(super) fn explanation(&self, index: usize) -> Option<(String, String)> {
+        self.explanations.get(&index).cloned()
+    }
+
+    pub(super) fn warnings(&self) -> &[(Option<String>, String)] {
         &self.warnings
     }
 
@@ -110,7 +123,12 @@ impl Layers {
 
     /// Adds a warning about something that works, but may not be intended.
     pub(super) fn warn(&mut self, what: String) {
-        self.warnings.push(what);
+        self.warnings.push((None, what));
+    }
+
+    /// Adds a warning about one setting.
+    pub(super) fn warn_at(&mut self, key: &str, cause: impl Into<String>) {
+        self.warnings.push((Some(key.into()), cause.into()));
     }
 
     /// The names under a prefix, such as those of all resources.
@@ -220,19 +238,20 @@ impl Layers {
 
     fn read_file(&mut self, path: &Path) {
         let place = path.display().to_string();
-        let table = match read_text(path) {
-            Ok(text) => text.parse::<toml::Table>().map_err(|e| {
-                // The error's own text quotes the line, which may contain a secret, so it is not
-                // used.
-                let at = e.span().map_or(0, |s| text[..s.start.min(text.len())].lines().count());
-                format!("not TOML, near line {}: {}", at.max(1), e.message())
-            }),
-            Err(problem) => Err(problem),
+        let (problem, cause, cure) = match read_text(path) {
+            Ok(text) => match text.parse::<toml::Table>() {
+                Ok(table) => return self.read_table("", table, &place),
+                // The error's own text quotes the line, which may contain a secret.
+                Err(e) => {
+                    let end = e.span().map_or(0, |span| span.start.min(text.len()));
+                    let (line, why) = (text[..end].lines().count().max(1), e.message());
+                    let problem = format!("not TOML, near line {line}: {why}");
+                    (problem, format!("not TOML: {why}"), "correct it; text needs quotes")
+                }
+            },
+            Err(why) => (why.clone(), why, "name a file in UTF-8; `handfast init` writes one"),
         };
-        match table {
-            Ok(table) => self.read_table("", table, &place),
-            Err(problem) => self.faults.push(Fault::of_source(place, problem)),
-        }
+        self.explained_fault(Fault::of_source(place, problem), cause, cure.into());
     }
 
     /// A relative path in the file is looked for in the working directory first, so that data which
@@ -250,10 +269,9 @@ impl Layers {
             if here.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound) {
                 *text = beside.display().to_string();
             } else if here.canonicalize().is_ok_and(|used| used != found) {
-                self.warnings.push(format!(
-                    "`{key}`: {text} in the working directory is used, and not {}",
-                    beside.display()
-                ));
+                let unused = beside.display();
+                let cause = format!("{text} in the working directory is used, and not {unused}");
+                self.warnings.push((Some(key.clone()), cause));
             }
         }
     }
@@ -348,7 +366,7 @@ impl Layers {
         for variable in strangers.into_iter().filter(|v| !named.contains(v)) {
             let spelled: Vec<String> = SETTINGS.iter().map(|s| table::variable(s.key)).collect();
             let near = nearest(&variable, spelled.iter().map(String::as_str));
-            self.faults.push(Fault::unknown(&variable, "in the environment".into(), near));
+            self.no_such_setting(&variable, "in the environment".into(), near);
         }
     }
 
@@ -357,7 +375,22 @@ impl Layers {
         let spelled: Vec<String> =
             SETTINGS.iter().map(|s| s.key.replace("<name>", name.unwrap_or("<name>"))).collect();
         let near = nearest(key, spelled.iter().map(String::as_str));
-        self.faults.push(Fault::unknown(key, origin.to_string(), near));
+        self.no_such_setting(key, origin.to_string(), near);
+    }
+
+    fn no_such_setting(&mut self, key: &str, origin: String, near: Option<&str>) {
+        let cause = "no such setting";
+        let cure = match near {
+            Some(near) => format!("did you mean `{near}`?"),
+            None => "docs/settings.md lists them all".into(),
+        };
+        let fault = Fault { origin, ..Fault::of_source(key.into(), format!("{cause}; {cure}")) };
+        self.explained_fault(fault, cause.into(), cure);
+    }
+
+    fn explained_fault(&mut self, fault: Fault, cause: String, cure: String) {
+        self.explanations.insert(self.faults.len(), (cause, cure));
+        self.faults.push(fault);
     }
 }
 

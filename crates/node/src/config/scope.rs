@@ -155,11 +155,12 @@ pub(super) fn warn_of_overlaps(scopes: &BTreeMap<String, Scope>, layers: &mut La
             .iter()
             .find_map(|(other, theirs)| Some((other, theirs.prefixes()?.iter().find(is_foreign)?)));
         if let Some((other, prefix)) = reached {
-            layers.warn(format!(
-                "`auth.tokens.{token}.prefixes`: this token also reaches the locks, keys and \
-                 streams of `{other}`, which begin with {prefix:?}. If they belong to different \
-                 teams, give it prefixes that do not overlap"
-            ));
+            let cause = format!(
+                "this token also reaches the locks, keys and streams of `{other}`, which begin \
+                 with {prefix:?}. If they belong to different teams, give it prefixes that do not \
+                 overlap"
+            );
+            layers.warn_at(&format!("auth.tokens.{token}.prefixes"), cause);
         }
     }
 }

@@ -49,7 +49,7 @@ pub(super) fn read(from: &mut Layers, file_key: &str, variable_key: &str) -> Opt
     };
     if text.starts_with(char::is_whitespace) || text.ends_with(char::is_whitespace) {
         let what = "begins or ends with a space, which is treated as part of the secret";
-        from.warn(format!("`{key}`: it {what}"));
+        from.warn_at(key, format!("it {what}"));
     }
     Some(secret)
 }
@@ -57,7 +57,7 @@ pub(super) fn read(from: &mut Layers, file_key: &str, variable_key: &str) -> Opt
 /// Warns if other users can read the file with a secret that a setting names.
 pub(super) fn look_at(from: &mut Layers, key: &str) {
     if let Some(warning) = from.text(key).and_then(|file| open_to_others(Path::new(&file))) {
-        from.warn(format!("`{key}`: {warning}"));
+        from.warn_at(key, warning);
     }
 }
 

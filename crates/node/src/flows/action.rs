@@ -21,6 +21,7 @@ use crate::{
     coordinator::checks::Trace,
     hold,
     host::Partition,
+    legacy::FailureKind::ActionGivenUp,
     problem::{Problem, codes},
     sagas::Caused,
     subscriptions::{Fate, exact, fate},
@@ -30,8 +31,6 @@ use crate::{
 /// The first and the longest wait between two looks at a transaction.
 const LOOK_FIRST: Duration = Duration::from_millis(5);
 const LOOK_CAP: Duration = Duration::from_secs(1);
-/// How the error of an action begins that is not tried again. It is stored.
-const GIVEN_UP: &str = "given up: ";
 
 /// The branch that publishes the message; `None` if the action is a saga.
 pub(super) fn delivery(on_overdue: &OnOverdue) -> Option<wire::Branch> {
@@ -116,7 +115,7 @@ impl Flows {
                     false => tries += 1,
                 },
                 Some(Fate::Again(why) | Fate::Blocked(why)) => {
-                    return Err(format!("{GIVEN_UP}{why}"));
+                    return Err(ActionGivenUp.write(&why));
                 }
                 Some(Fate::Kept | Fate::Aborted) => return Ok(Tried::Done),
             }
@@ -132,7 +131,8 @@ impl Flows {
             let run = Arc::clone(run);
             if let Ok(Ok(found)) = self.runs().machines.visit(move |it| it.look(&run)).await {
                 let run = found?.0.run;
-                let why = run.view()?.action?.error.filter(|why| why.starts_with(GIVEN_UP))?;
+                let why =
+                    run.view()?.action?.error.filter(|why| ActionGivenUp.read(why).is_some())?;
                 return Some((why, run.standing().is_open()));
             }
             tokio::time::sleep(LOOK_CAP).await;

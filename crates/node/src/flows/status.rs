@@ -67,17 +67,21 @@ impl Flows {
         Ok(view)
     }
 
-    fn trouble(&self, state: &State) -> Option<String> {
+    /// Why the flow as a whole does not go on.
+    fn blocker(&self, state: &State) -> Option<String> {
         let held = self.is_on_hold().then(|| {
             "the node is on hold after a loss, so no run becomes overdue: see `handfast loss \
              status`"
                 .into()
         });
-        let failing = state
-            .failing
-            .first_key_value()
-            .map(|(run, why)| format!("the action for {:?} fails: {why}", correlationid(run)));
-        state.trouble.clone().or(held).or_else(|| self.unread_input(state)).or(failing)
+        state.trouble.clone().or(held).or_else(|| self.unread_input(state))
+    }
+
+    fn trouble(&self, state: &State) -> Option<String> {
+        self.blocker(state).or_else(|| {
+            let (run, why) = state.failing.first_key_value()?;
+            Some(format!("the action for {:?} fails: {why}", correlationid(run)))
+        })
     }
 
     /// Whether open runs are still being loaded, so that the concerns may lack some.
@@ -97,6 +101,7 @@ impl Flows {
                 flow: Some(flow.name.clone()),
                 error: error.into(),
                 count: count as u64,
+                action_fails: false,
                 at_least: false,
                 oldest_at_ms: None,
                 examples,
@@ -104,7 +109,11 @@ impl Flows {
             };
             if let Some(why) = self.trouble(&state) {
                 let failing = examples(state.failing.keys());
-                concerns.push(concern(ConcernKind::FlowBlocked, &why, 1, failing));
+                let blocked = concern(ConcernKind::FlowBlocked, &why, 1, failing);
+                concerns.push(wire::Concern {
+                    action_fails: self.blocker(&state).is_none(),
+                    ..blocked
+                });
             }
             for (kind, error, runs) in [
                 (ConcernKind::OverdueRuns, "an event has not come in time", &state.overdue),

@@ -39,9 +39,9 @@ fn wrong<T>(why: impl Into<String>) -> Checked<T> {
 /// The name of the key's machine: the key, a space, and the scope, which has none. So the log's
 /// index of names finds a key whose scope is not known.
 pub(super) fn name(scope: &str, key: &str) -> Checked<Arc<str>> {
-    segment("the scope", scope, SCOPE_BYTES_MAX, "visible ASCII")?;
+    segment("the scope", scope, SCOPE_BYTES_MAX, false)?;
     // It may come from a header, where spaces are allowed.
-    segment("the key", key, KEY_BYTES_MAX, "visible ASCII and spaces")?;
+    segment("the key", key, KEY_BYTES_MAX, true)?;
     Ok([key, " ", scope].concat().into())
 }
 
@@ -50,12 +50,12 @@ pub(super) fn name(scope: &str, key: &str) -> Checked<Arc<str>> {
 /// # Errors
 /// What is wrong with it.
 pub fn check_scope(scope: &str) -> Result<(), KeyError> {
-    segment("the scope", scope, SCOPE_BYTES_MAX - CALLER_BYTES, "visible ASCII")
+    segment("the scope", scope, SCOPE_BYTES_MAX - CALLER_BYTES, false)
 }
 
 /// Checks a segment of a path.
-fn segment(what: &str, text: &str, bytes_max: usize, allowed: &str) -> Checked<()> {
-    let has_spaces = allowed.ends_with("spaces");
+fn segment(what: &str, text: &str, bytes_max: usize, has_spaces: bool) -> Checked<()> {
+    let allowed = if has_spaces { "visible ASCII and spaces" } else { "visible ASCII" };
     let is_fine = is_printable_ascii(text) && (has_spaces || !text.contains(' '));
     let mut others = text.chars().filter(|c| !(c.is_ascii_graphic() || has_spaces && *c == ' '));
     match if is_fine { None } else { others.next() } {

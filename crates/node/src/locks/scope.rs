@@ -2,14 +2,11 @@
 
 use handfast_wire as wire;
 
-use crate::scope::Scope;
-
-/// Stands for the gid of a transaction that is outside the scope.
-const FOREIGN: &str = "(hidden)";
+use crate::scope::{HIDDEN, Scope};
 
 fn hide(owner: &mut String, is_transaction: bool, scope: &Scope) {
     if is_transaction && !scope.shows_gid(owner) {
-        *owner = FOREIGN.into();
+        *owner = HIDDEN.into();
     }
 }
 

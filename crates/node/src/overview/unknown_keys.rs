@@ -126,6 +126,7 @@ async fn count(keys: &Keys) -> Counted {
     let name = |key: &wire::IdempotencyKey| format!("{}/{}", key.scope, key.key);
     let error = "it is not known whether their requests were done";
     Ok(found.last().map(|oldest| wire::Concern {
+        action_fails: false,
         at_least: after.is_some(),
         oldest_at_ms: Some(oldest.changed_at_ms),
         examples: found.iter().rev().map(name).collect(),

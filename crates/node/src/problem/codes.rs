@@ -19,6 +19,7 @@ mod store;
 mod waits;
 
 pub use code::Code;
+pub(crate) use code::clause;
 pub use events::*;
 pub use flows::*;
 pub use forwarding::*;
@@ -35,11 +36,12 @@ pub use waits::*;
 /// Defines codes, and a list of them.
 macro_rules! codes {
     ($list:ident: $($name:ident $text:literal $status:literal $title:literal $cause:literal
-        $cure:literal;)*) => {
+        $cure:literal $([$clause:ident] $rest:literal)?;)*) => {
         $(
             #[doc = $title]
             pub const $name: Code = Code {
-                name: $text, status: $status, title: $title, cause: $cause, cure: $cure,
+                name: $text, status: $status, title: $title, cause: $cause,
+                cure: concat!($cure $(, $crate::problem::codes::clause!($clause), $rest)?),
             };
         )*
         /// These codes, in the order of the page.
@@ -133,7 +135,7 @@ codes! {
         "Stop the work, and acquire the lock again under a new `request`.";
     BODY_TOO_LARGE "body_too_large" 413 "The body is too large"
         "The body is longer than `limits.body_bytes_max`."
-        "Send less, or raise the setting.";
+        "Send less" [or_raise] ".";
     WRONG_CONTENT_TYPE "wrong_content_type" 415 "The body is not declared as JSON"
         "The request has a body, and its `Content-Type` is not `application/json` or it has a \
          `Content-Encoding` other than `gzip`."
@@ -156,7 +158,7 @@ codes! {
     TOO_MANY_BRANCHES "too_many_branches" 422 "Too many branches"
         "The transaction has more branches than `limits.branches_max`, or more at one MariaDB or \
          MySQL server than its connection limit: each branch holds a connection until the decision."
-        "Split the transaction or put statements into fewer branches, or raise the setting.";
+        "Split the transaction or put statements into fewer branches" [or_raise] ".";
     DUPLICATE_BRANCH "duplicate_branch" 422 "Two branches have the same name"
         "Names identify branches in responses and commands, so they must be unique."
         "Give every branch a unique name.";
@@ -239,10 +241,10 @@ codes! {
         "Add an operation to the branch, or remove the branch.";
     TOO_MANY_STATEMENTS "too_many_statements" 422 "Too many statements"
         "The branch has more statements or key operations than `limits.statements_max`."
-        "Combine statements, or raise the setting.";
+        "Combine statements" [or_raise] ".";
     TOO_MANY_PARAMS "too_many_params" 422 "Too many parameters"
         "A statement has more parameters than `limits.params_max`."
-        "Use several statements, or raise the setting.";
+        "Use several statements" [or_raise] ".";
     BAD_TEXT "bad_text" 422 "A statement's text is invalid"
         "The text is empty, is longer than `limits.text_bytes_max`, or contains a NUL."
         "Move data into parameters.";
@@ -258,7 +260,7 @@ codes! {
         "Use another key or value.";
     TIMEOUT_OUT_OF_RANGE "timeout_out_of_range" 422 "A timeout is out of range"
         "A timeout is 0 or above `transaction.timeout_ms_max`, or `deadline_ms` is above 366 days."
-        "Use one within the range, or raise the setting.";
+        "Use one within the range" [or_raise] ".";
     BAD_REASON "bad_reason" 422 "The reason is missing or invalid"
         "`:resolve`, `:edit` and `:rerun` need a reason; reasons have at most 1,024 bytes."
         "Give the reason in one sentence.";
@@ -337,10 +339,10 @@ codes! {
     STEP_TIMEOUT "step_timeout" 409 "A step timed out"
         "Its service did not report success within the limits of `retry`. Steps that may have \
          taken effect are undone."
-        "Send it again under a new gid when the service is healthy, or raise the step's `retry`.";
+        "Send it again" [new_gid] " when the service is healthy, or raise the step's `retry`.";
     DEADLINE "deadline" 409 "The deadline passed before the decision"
         "`deadline_ms` expired before the decision, or before the `:commit` of an open transaction."
-        "Send it again under a new gid, perhaps with a longer deadline.";
+        "Send it again" [new_gid] ", perhaps with a longer deadline.";
     NOT_SUBMITTED "not_submitted" 409 "The caller's local transaction did not commit"
         "The caller sent no `:commit`, and the service in `ask` reports that it never will."
         "No action is needed.";
@@ -349,11 +351,11 @@ codes! {
         "See the reason that the operator gave.";
     NODE_RESTARTED "node_restarted" 409 "The node restarted while branches were preparing"
         "Votes are not recorded and no branch is prepared twice, so the transaction was aborted."
-        "Send it again under a new gid.";
+        "Send it again" [new_gid] ".";
     TAKEN_OVER "taken_over" 409 "Decided by the shards"
         "The transaction's shards finished it without this node, or after the node's restart, \
          before all of them had voted."
-        "Send it again under a new gid.";
+        "Send it again" [new_gid] ".";
     RESOLVED "resolved" 409 "An operator declared a branch rolled back"
         "The outcome of the only branch could not be proved, and an operator declared it."
         "See the reason that the operator gave.";
@@ -391,7 +393,7 @@ codes! {
     DEADLOCK "deadlock" 409 "A deadlock was detected"
         "This branch was rolled back to break a deadlock. If all branches of the transaction \
          prepare, the transaction was retried until `timeout_ms` expired."
-        "Send it again under a new gid; access rows in the same order in all transactions.";
+        "Send it again" [new_gid] "; access rows in the same order in all transactions.";
     OWN_DEADLOCK "own_deadlock" 422 "Two branches of the transaction need the same lock"
         "One branch waits for a row or table that another branch of the same transaction has \
          locked. That branch holds the lock until both have voted."
@@ -399,50 +401,50 @@ codes! {
     SERIALIZATION "serialization" 409 "Serialization conflict with another transaction"
         "The database cannot serialize this branch with concurrent transactions. If all branches \
          of the transaction prepare, the transaction was retried until `timeout_ms` expired."
-        "Send it again under a new gid.";
+        "Send it again" [new_gid] ".";
     LOCK_TIMEOUT "lock_timeout" 409 "A lock wait timed out"
         "Another transaction locked a row or an event stream for longer than the lock timeout. If \
          all branches of this transaction prepare, it was retried until `timeout_ms` expired."
-        "Send it again under a new gid; if this persists, find the holder of the lock.";
+        "Send it again" [new_gid] "; if this persists, find the holder of the lock.";
     STATEMENT_TIMEOUT "statement_timeout" 409 "A statement took too long"
         "It ran longer than the statement timeout and was cancelled."
-        "Send it again under a new gid, with a longer timeout or a faster statement.";
+        "Send it again" [new_gid] ", with a longer timeout or a faster statement.";
     VOTE_TIMEOUT "vote_timeout" 409 "Not all branches voted in time"
         "`timeout_ms` expired before every branch had prepared; the message names the late ones."
-        "Send it again under a new gid, perhaps with a longer timeout.";
+        "Send it again" [new_gid] ", perhaps with a longer timeout.";
     HOLD_TIMEOUT "hold_timeout" 409 "A held transaction timed out"
         "A held transaction was neither committed nor aborted before `timeout_ms` expired."
-        "Send it again under a new gid, and commit or abort it sooner.";
+        "Send it again" [new_gid] ", and commit or abort it sooner.";
     TIMEOUT "timeout" 409 "The branch did not vote in time"
         "The participant worked on the branch for longer than the transaction's timeout."
-        "Send it again under a new gid, perhaps with a longer timeout.";
+        "Send it again" [new_gid] ", perhaps with a longer timeout.";
     ABORTED "aborted" 409 "The branch was aborted while it was running"
         "The transaction ended first for another reason, such as another branch's refusal."
         "See the other branches.";
     NO_ANSWER "no_answer" 409 "The participant did not answer"
         "The call was sent, but no response arrived. The branch is rolled back, now or when the \
          participant is available again."
-        "Send it again under a new gid.";
+        "Send it again" [new_gid] ".";
     BAD_ANSWER "bad_answer" 409 "The participant's response is invalid"
         "The response does not follow the participant protocol."
         "See the message, and the participant's log.";
     CALL_STOPPED "call_stopped" 409 "The call to the participant was stopped"
         "The node cancelled the call before a response arrived. The branch is rolled back."
-        "Send it again under a new gid.";
+        "Send it again" [new_gid] ".";
     UNREACHABLE "unreachable" 409 "The participant is unreachable"
         "No connection could be made, or it broke before the branch had prepared."
-        "Send it again under a new gid when the participant is back.";
+        "Send it again" [new_gid] " when the participant is back.";
     LOGIN_REFUSED "login_refused" 409 "Authentication at the participant failed"
         "The participant refuses the configured user, password or token."
         "Correct the resource's settings; see `handfast resource check`.";
     RESOURCE_DOWN "resource_down" 409 "The participant is down"
         "The participant has not responded recently, so statements and operations for it are \
          refused immediately until it responds."
-        "Send it again under a new gid when /v1/resources shows it up.";
+        "Send it again" [new_gid] " when /v1/resources shows it up.";
     PARTICIPANT_LOST "participant_lost" 409 "The connection was lost while the branch was preparing"
         "The connection broke between the work and the vote. The branch is rolled back, now or \
          when the participant is available again."
-        "Send it again under a new gid.";
+        "Send it again" [new_gid] ".";
     PREPARED_SLOTS "prepared_slots" 409 "The database has no free slot for a prepared transaction"
         "PostgreSQL's `max_prepared_transactions` is reached, or is 0."
         "Raise it; /v1/resources shows the prepared transactions. Or use SQL steps, which need \

@@ -81,19 +81,24 @@ impl RunRequest<'_> {
         let for_check = Arc::clone(&saga);
         let check = move || {
             let sent = has_schema.then(|| input.clone().unwrap_or_else(|| serde_json::json!({})));
-            let wanted = for_check.begin(gid, input)?;
+            let wanted = for_check.begin(gid, input).map_err(|findings| {
+                let mut problem = found(&codes::BAD_INPUT, &findings);
+                let errors = sent.clone().and_then(|sent| for_check.field_errors(sent));
+                problem.wire_mut().field_errors = errors.unwrap_or_default();
+                problem
+            })?;
             let sent = sent.filter(|sent| Some(sent) != wanted.input.as_ref());
             let as_sent = sent.and_then(|sent| for_check.begin_as_sent(wanted.gid.clone(), sent));
             Ok((wanted, as_sent))
         };
-        let checked: Result<_, Vec<_>> = match is_quick {
+        let checked: Result<_, Problem> = match is_quick {
             true => check(),
             false => {
                 let if_panicked = "the input could not be checked; nothing has begun";
                 definitions.aside(check, if_panicked).await?
             }
         };
-        let (wanted, as_sent) = checked.map_err(|findings| found(&codes::BAD_INPUT, &findings))?;
+        let (wanted, as_sent) = checked?;
         definitions.check_names(&saga.saga.definition, &wanted)?;
         let wanted = wire::BeginTransaction { wait, ack, ..wanted };
         let mut begin = definitions.transactions.unscoped().checked_begin(wanted, trace, permit)?;

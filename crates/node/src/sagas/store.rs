@@ -79,6 +79,11 @@ impl Kept {
         }
     }
 
+    /// After [`Kept::begin`] has failed: the parts of the input that do not fit.
+    pub(super) fn field_errors(&self, input: Json) -> Option<Vec<handfast_wire::FieldError>> {
+        Some(self.schema.get()?.as_ref().ok()?.field_errors(input))
+    }
+
     /// After [`Kept::begin`]: the transaction for an input that does not get its defaults; `None`
     /// if there are none, or if it needs them.
     pub(super) fn begin_as_sent(

@@ -1,17 +1,19 @@
 //! Takes the names of others out of an answer.
 //!
 //! Teams that share a resource wait for each other, and the node says for whom. These sentences are
-//! stored with a transaction, and who will read them is not known then. So the gids are found again
-//! by the words around them.
+//! stored with a transaction, and who will read them is not known then. So each is a [`GidPhrase`],
+//! in which the gid can be found again.
 
-use handfast_core::id::check_name;
 use handfast_wire as wire;
 
 use super::Scope;
-use crate::problem::{Problem, codes};
+use crate::{
+    legacy::GidPhrase,
+    problem::{Problem, codes},
+};
 
 /// What stands in the place of a gid. No gid has parentheses.
-const HIDDEN: &str = "(hidden)";
+pub(crate) const HIDDEN: &str = "(hidden)";
 
 /// An answer that may name what is outside a scope.
 pub trait Hide {
@@ -37,25 +39,17 @@ impl Scope {
 /// A sentence of the node.
 impl Hide for String {
     fn hide(&mut self, scope: &Scope) {
-        const SHOW: &str = "handfast tx show ";
-        let parts: Vec<&str> = self.split('`').collect();
-        let is_foreign = |gid: &str| check_name(gid).is_ok() && !scope.shows_gid(gid);
-        let mut shown = parts.clone();
-        for (at, around) in parts.windows(3).enumerate() {
-            let [before, quoted, after] = *around else { continue };
-            let is_gid = before.ends_with(", which ")
-                || before.ends_with("transaction ")
-                || after.starts_with(", whose lock")
-                || after.starts_with(" and ") && after.contains(" queued transactions");
-            if is_gid && is_foreign(quoted) {
-                shown[at + 1] = HIDDEN;
-            } else if quoted.strip_prefix(SHOW).is_some_and(is_foreign) {
-                shown[at + 1] = "handfast status";
+        for phrase in GidPhrase::ALL {
+            for gid in phrase.find(self) {
+                if scope.shows_gid(&self[gid.clone()]) {
+                    continue;
+                }
+                if phrase == GidPhrase::InDoubtCure {
+                    *self = "See `handfast status`, and read again when it has ended.".into();
+                    return;
+                }
+                self.replace_range(gid, HIDDEN);
             }
-        }
-        *self = shown.join("`");
-        if let Some((gid, _)) = self.split_once(" (order key ").filter(|(gid, _)| is_foreign(gid)) {
-            self.replace_range(..gid.len(), HIDDEN);
         }
     }
 }
@@ -73,7 +67,10 @@ impl Hide for wire::Transaction {
             branch.waits_for.hide(scope);
             branch.last_answer.hide(scope);
         }
-        self.timeline.iter_mut().for_each(|entry| entry.detail.hide(scope));
+        for entry in &mut self.timeline {
+            entry.detail.hide(scope);
+            entry.attempt.iter_mut().for_each(|attempt| attempt.answer.hide(scope));
+        }
     }
 }
 
@@ -145,10 +142,64 @@ impl Hide for Problem {
 mod tests {
     use super::*;
 
+    fn shop() -> Scope {
+        let prefixes = Some(vec!["shop-".into()]);
+        Scope::from(wire::Scope { prefixes, ..wire::Scope::default() })
+    }
+
+    fn hidden(text: &str) -> String {
+        let mut text = text.to_owned();
+        text.hide(&shop());
+        text
+    }
+
+    #[test]
+    fn a_text_without_a_gid_stays_as_it_is() {
+        let others = ["`to` is \"x\", which `kafka` does not take", "`a` and `b` wait"];
+        for text in codes::all().flat_map(|code| [code.cause, code.cure]).chain(others) {
+            assert_eq!(hidden(text), text);
+        }
+    }
+
+    #[test]
+    fn no_phrase_reveals_a_foreign_gid_in_any_text_of_a_problem() {
+        let mut seed = 54_u64;
+        let mut next = |below: usize| {
+            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            (seed >> 33) as usize % below
+        };
+        for _ in 0..500 {
+            let end: String = (0..next(50)).map(|_| b"aZ09._-:"[next(8)] as char).collect();
+            let phrase = GidPhrase::ALL[next(GidPhrase::ALL.len())];
+            let start = ["", "é: ", "it waits `for` "][next(3)];
+            let start = if phrase == GidPhrase::EarlierDelivery { "" } else { start };
+            let argument = ["db", "17", "bank.eu-1"][next(3)];
+            let text = |team| format!("{start}{}", phrase.write(&format!("{team}{end}"), argument));
+            let (own, foreign) = (text("shop-"), text("QQ-"));
+            assert_eq!(hidden(&own), own);
+            let transaction = serde_json::json!({
+                "gid": "shop-1", "outcome": "aborted", "state": "aborted",
+                "reason": { "code": "timeout", "message": foreign, "retryable": true },
+                "branches": [{ "name": "a", "resource": "r", "id": "1", "state": "working",
+                    "waits_for": foreign, "last_answer": foreign }],
+                "timeline": [{ "at_ms": 1, "what": "asked", "detail": foreign,
+                    "attempt": { "call": "do", "answer": foreign } }],
+            });
+            let problem = Problem::aborted(serde_json::from_value(transaction).unwrap());
+            let mut problem = problem.cure(&foreign);
+            problem.hide(&shop());
+            assert!(!problem.json().contains('Q'), "{}", problem.json());
+            // Answers are shortened. A phrase that begins with its gid comes early enough.
+            if phrase.write("Q", "").find('Q') > Some(1) {
+                let cut = &foreign[..foreign.floor_char_boundary(next(foreign.len()))];
+                assert!(!hidden(&format!("{cut}{}", ["", "…"][next(2)])).contains('Q'), "{cut}");
+            }
+        }
+    }
+
     #[test]
     fn a_sentence_keeps_only_the_gids_of_the_scope() {
-        let prefixes = Some(vec!["shop-".into()]);
-        let scope = Scope::from(wire::Scope { prefixes, ..wire::Scope::default() });
+        let scope = shop();
         for sentence in [
             "`branches[0]` has to wait for `GID` and 3 queued transactions that use the same row",
             "`GID`, whose lock it waits for",

@@ -16,6 +16,7 @@ use crate::{
     config::Action,
     context::Unlimited,
     events::EVENTS,
+    legacy::timeline_kind::{ACCEPTED_FOR_LATER, SIGNAL, WAITS},
     problem::{Problem, codes},
     sagas::Caused,
     tries::{TRIES_MAX, gid_of},
@@ -193,7 +194,7 @@ fn may_remain(branch: &wire::BranchView) -> bool {
 pub(crate) fn fate(run: &wire::Transaction) -> Fate {
     let has = |what: &str| run.timeline.iter().any(|entry| entry.what == what);
     // The message is acknowledged then. A duplicate must not get further than the original.
-    let has_waited = has("waits") || has("accepted for later");
+    let has_waited = has(WAITS) || has(ACCEPTED_FOR_LATER);
     match run.outcome {
         Outcome::Committed => return Fate::Kept,
         Outcome::Unknown if has_waited || run.past_no_return => return Fate::Kept,
@@ -205,7 +206,7 @@ pub(crate) fn fate(run: &wire::Transaction) -> Fate {
     let Some(reason) = reason.filter(|_| !has_waited) else { return Fate::Aborted };
     let (gid, why) = (&run.gid, format!("{}: {}", reason.code, reason.message));
     match run.state {
-        _ if has("signal") => Fate::Blocked(format!("{gid} took a signal, and aborted: {why}")),
+        _ if has(SIGNAL) => Fate::Blocked(format!("{gid} took a signal, and aborted: {why}")),
         State::Aborted if run.branches.iter().any(may_remain) => {
             Fate::Blocked(format!("{gid} has a step without `undo`, and aborted: {why}"))
         }

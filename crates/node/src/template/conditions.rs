@@ -4,7 +4,7 @@ use handfast_core::vote::Proof;
 use handfast_saga::Expression;
 use handfast_wire::template::Name;
 
-use super::{Values, shorten};
+use super::Values;
 
 /// The value of an expression.
 ///
@@ -23,8 +23,7 @@ pub(crate) fn evaluate(
         let mut reads = expression.reads().iter().filter(|read| !read.is_test);
         let not_kept = reads.find_map(|read| {
             let path = read.path.iter().map(String::as_str).collect();
-            let name = Name { root: &read.root, path };
-            values.find(&name).err().filter(|error| *error == shorten::not_kept(&name))
+            values.not_kept(&Name { root: &read.root, path })
         });
         not_kept.map_or(why.clone(), |not_kept| format!("{why} ({not_kept})"))
     })

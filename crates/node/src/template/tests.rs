@@ -4,6 +4,10 @@ use handfast_core::work::Statement;
 
 use super::*;
 
+fn render(call: &Call, input: &str, outputs: &[(String, Proof)]) -> Result<Call, String> {
+    Ok(super::render(call, input, outputs)?)
+}
+
 const INPUT: &str = r#"{"who": "Ann & Bob", "n": 7}"#;
 
 fn outputs() -> Vec<(String, Proof)> {
@@ -33,7 +37,8 @@ fn params(names: &[&str]) -> Result<Vec<Param>, String> {
     let params = names.iter().map(|name| Param::Output((*name).into())).collect();
     let statements = vec![Statement { params, ..Statement::default() }];
     let mut sql = Sql { statements, ..Sql::default() };
-    fill(&mut sql, INPUT, &outputs(), false).map(|()| sql.statements.remove(0).params)
+    fill(&mut sql, INPUT, &outputs(), false)?;
+    Ok(sql.statements.remove(0).params)
 }
 
 #[test]
@@ -135,6 +140,44 @@ fn what_is_no_template_is_an_error_and_no_panic() {
         assert!(header(text).is_err() || !text.contains("{{"), "{text}");
         let _ = body(text);
     }
+}
+
+#[test]
+fn no_error_reveals_the_text_of_a_header() {
+    let parts = [
+        "SECRET",
+        " ",
+        "{{",
+        "}}",
+        "{{input.n}}",
+        "{{input.absent}}",
+        "{{book.text}}",
+        "{{long}}",
+        "{{'SECRET'+input.absent}}",
+        "{{'SECRET' + late.id}}",
+        "{{'SECRET' + book.text}}",
+        "{{\"SECRET\" +}}",
+    ];
+    let mut outputs = outputs();
+    outputs.push(("long".into(), Proof(format!("\"{}\"", "x".repeat(LINE_BYTES_MAX)))));
+    let mut seed = 54_u64;
+    let mut next = |below: usize| {
+        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (seed >> 33) as usize % below
+    };
+    let mut errors = 0;
+    for _ in 0..200 {
+        let text: String = (0..next(4)).map(|_| parts[next(parts.len())]).collect();
+        // Between braces, the word is a name, and names are shown.
+        let text = format!("Bearer SECRET{}", text.replace("{{SECRET", "{{ 'SECRET'"));
+        let call = Call { headers: vec![("x".into(), text.clone())], ..Call::default() };
+        for why in [render(&call, INPUT, &outputs), foresee(&call, INPUT, &outputs)] {
+            let Err(why) = why else { continue };
+            assert!(!why.contains("SECRET"), "{text}: {why}");
+            errors += 1;
+        }
+    }
+    assert!(errors > 100, "{errors}");
 }
 
 #[test]

@@ -11,7 +11,7 @@ use handfast_saga::{ABSENT_FIELDS, Expression, template::Placeholder};
 use handfast_wire::template::Name;
 use serde_json::value::RawValue;
 
-use super::{Fields, shorten};
+use super::{Fields, TemplateError, shorten};
 
 /// The values that templates can use.
 pub(super) struct Values<'a> {
@@ -33,7 +33,11 @@ impl<'a> Values<'a> {
     pub(super) fn value(
         &self,
         placeholder: Placeholder<'_>,
-    ) -> Result<Option<Cow<'a, RawValue>>, String> {
+    ) -> Result<Option<Cow<'a, RawValue>>, TemplateError> {
+        self.resolve(placeholder).map_err(|message| TemplateError::of(placeholder, message))
+    }
+
+    fn resolve(&self, placeholder: Placeholder<'_>) -> Result<Option<Cow<'a, RawValue>>, String> {
         let by_name = placeholder.name().map(|name| self.find(&name));
         if let Some(Ok(value)) = by_name {
             return Ok(Some(Cow::Borrowed(value)));
@@ -48,7 +52,10 @@ impl<'a> Values<'a> {
     }
 
     /// As [`Self::value`], within a text.
-    pub(super) fn value_or_empty(&self, it: Placeholder<'_>) -> Result<Cow<'a, RawValue>, String> {
+    pub(super) fn value_or_empty(
+        &self,
+        it: Placeholder<'_>,
+    ) -> Result<Cow<'a, RawValue>, TemplateError> {
         let empty = || Cow::Borrowed(serde_json::from_str("\"\"").expect("this is JSON"));
         Ok(self.value(it)?.unwrap_or_else(empty))
     }
@@ -72,6 +79,11 @@ impl<'a> Values<'a> {
 
     pub(super) fn find(&self, name: &Name<'_>) -> Result<&'a RawValue, String> {
         self.look_up(name)?.ok_or_else(|| format!("`{{{{{name}}}}}` is missing"))
+    }
+
+    /// The error for a value that was left out of an output.
+    pub(super) fn not_kept(&self, name: &Name<'_>) -> Option<String> {
+        self.look_up(name).err()
     }
 
     /// `None` if the value is known not to exist.

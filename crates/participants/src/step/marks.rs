@@ -98,6 +98,7 @@ impl Marks<'_> {
         for row in rows {
             let [Some(op), Some(gid), value] = &row[..] else { return Err(odd()) };
             if *gid != self.gid() {
+                // The node hides the gid from other teams by this wording: see its `GidPhrase`.
                 return Err(format!(
                     "{} has a mark of {id} for the transaction `{gid}`: another log has used this \
                      cluster's name here",

@@ -36,7 +36,7 @@ use self::{
     stream::{Body, Sent, Stream},
 };
 pub(crate) use self::{
-    certificate::{Certificate, acceptor, next_change},
+    certificate::{Certificate, CertificateError, acceptor, next_change, read_pair},
     interim::Interim,
 };
 use super::{Problem, codes, door::App, room::Room};

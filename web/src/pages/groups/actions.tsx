@@ -14,8 +14,6 @@ import { count, KeyValues, plural } from "../../ui";
 
 /** A group has at most so many, so one page holds them all. */
 const FAILING_MAX = 1000;
-/** How the reason begins if an event is parked because its chain of causes repeats. */
-const LOOP = "a loop: ";
 const GONE = "This key no longer fails.";
 
 async function failingNow(group: string): Promise<FailingKey[]> {
@@ -58,7 +56,7 @@ export function Retry({ group, of }: { group: string; of?: string }) {
         {keys.length === 1 && <Failure failing={first} />}
       </div>
     );
-    const loops = keys.some(({ reason }) => reason.startsWith(LOOP));
+    const loops = keys.some((key) => key.in_loop);
     return { body, warning: loops ? "An event of a loop is passed on, once." : undefined };
   };
   const run = async (reason: string) => {

@@ -92,7 +92,7 @@ function Form({ input, starter }: { input: Input; starter: Starter }) {
     input.show(input.own);
     const refusal = input.own.size === 0 ? await starter.send(input.value) : undefined;
     if (refusal?.problem?.code === "bad_input")
-      input.show(faultsOf(refusal.message, input.shape, input.draft));
+      input.show(faultsOf(refusal.problem, input.shape, input.draft));
     requestAnimationFrame(() =>
       form.current?.querySelector<HTMLElement>('[aria-invalid="true"]')?.focus(),
     );

@@ -1,5 +1,6 @@
 /** What is typed into a form, and the input that it stands for. */
 import { Decimal, parseExact, parseJson, stringifyJson } from "../../api/json";
+import type { FieldError, Problem } from "../../api/types";
 import { isObject, type Shape } from "./shape";
 
 /**
@@ -130,14 +131,12 @@ export function textAt(shape: Shape, draft: Draft, pointer: string): string {
   return JSON.stringify(shownAt(shape, draft, pointer)[1]);
 }
 
-/** Puts each sentence of the node's `bad_input` at its field. */
-export function faultsOf(detail: string, shape: Shape, draft: Draft): Faults {
+/** Puts each error of the node's `bad_input` at its field. */
+export function faultsOf(problem: Problem, shape: Shape, draft: Draft): Faults {
   const faults: Faults = new Map();
-  for (const sentence of detail.split(/ \(bad_input\)(?:; |$)/).filter(Boolean)) {
-    const [, parent = "", message = sentence] =
-      /^(?:`(.*?)` of )?the input: (.*)$/s.exec(sentence) ?? [];
-    const missing = /^"(.*)" is a required property$/.exec(message)?.[1];
-    const [place] = shownAt(shape, draft, missing === undefined ? parent : below(parent, missing));
+  const whole: FieldError = { pointer: "", message: problem.detail };
+  for (const { pointer: parent, missing, message } of problem.field_errors ?? [whole]) {
+    const [place] = shownAt(shape, draft, missing ? below(parent, missing) : parent);
     const text = place.length >= parent.length ? message : `${parent}: ${message}`;
     faults.set(place, [faults.get(place), text].filter(Boolean).join("; "));
   }

@@ -5,7 +5,7 @@ import { href } from "../../router";
 import { Icon, lookOf } from "../../ui";
 import { runsOf } from "./attempts";
 import { Countdown } from "./Countdown";
-import { bareAnswer, branchesOf, dueVerb, named, nameList, stays, whyNotCalled } from "./facts";
+import { bareAnswer, branchesOf, dueVerb, named, nameList, stays } from "./facts";
 import { LongText } from "./LongText";
 import { nextOf } from "./next";
 import { Sentence } from "./Sentence";
@@ -45,7 +45,7 @@ function Trouble({ tx, branches }: { tx: Transaction; branches: [BranchView, ...
   const how = { stuck: "stuck", heuristic: "against the decision" }[first.state as string];
   const repeated = dueVerb(tx, first) === "poll" ? "being polled" : "being retried";
   const stands = `${verb} ${how ?? repeated}`;
-  const notCalled = whyNotCalled(first);
+  const notCalled = first.not_called;
   const lead = first.state === "heuristic" ? "Found" : "Last answer";
   return (
     <>

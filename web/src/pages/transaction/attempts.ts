@@ -1,7 +1,6 @@
 // Turns the entries of a timeline into calls with a start, a duration and a result.
 
 import type { BranchView, TimelineEntry, Transaction } from "../../api";
-import { beginsPolling } from "./facts";
 import type { Mark } from "./Mark";
 import { standingOf } from "./standing";
 
@@ -46,9 +45,10 @@ export function isSameAnswer(one?: string, other?: string): boolean {
 export function timelineOf({ timeline = [] }: Transaction): TimelineEntry[] {
   const polled = new Set<TimelineEntry["branch"]>();
   return timeline.map((entry) => {
-    if (beginsPolling(entry)) polled.add(entry.branch);
+    if (entry.begins_polling) polled.add(entry.branch);
     if (!polled.has(entry.branch)) return entry;
-    if (entry.what === "asked") return { ...entry, detail: entry.detail?.replace(/^do,/, "poll,") };
+    if (entry.attempt?.call === "do")
+      return { ...entry, attempt: { ...entry.attempt, call: "poll" } };
     return entry.call === "do" ? { ...entry, call: "poll" } : entry;
   });
 }
@@ -57,21 +57,18 @@ export function timelineOf({ timeline = [] }: Transaction): TimelineEntry[] {
 export const markOf = (what: string): Mark =>
   WORDS.find(([, words]) => words.includes(what))?.[0] ?? "idle";
 
-/** An attempt that only the node's memory has: `undo, took 9 ms: the answer`. */
+/** An attempt that only the node's memory has. */
 export function askedIn(entry: TimelineEntry): Attempt | undefined {
-  const form = /^(\w+), (?:took (\d+) ms|not answered yet)(?:: (.*))?$/s;
-  const found = entry.what === "asked" ? form.exec(entry.detail ?? "") : null;
-  if (!found) return undefined;
-  const [, verb, took, kept = ""] = found;
+  if (!entry.attempt) return undefined;
+  const { call: verb, took_ms: took } = entry.attempt;
+  const kept = entry.attempt.answer ?? "";
   const answer = kept + (new TextEncoder().encode(kept).length > ANSWER_BYTES - 4 ? "…" : "");
   const at = entry.at_ms;
-  if (took === undefined) return { at, verb, result: "no answer yet", mark: "working" };
-  if (answer === "in progress")
-    return { at, verb, took: Number(took), result: answer, mark: "working" };
+  if (typeof took !== "number") return { at, verb, result: "no answer yet", mark: "working" };
+  if (entry.attempt.in_progress) return { at, verb, took, result: "in progress", mark: "working" };
   // An error or a timeout does not say that the call had no effect.
-  if (answer)
-    return { at, verb, took: Number(took), result: "no success", mark: "unknown", answer };
-  return { at, verb, took: Number(took), result: "answered", mark: "idle" };
+  if (answer) return { at, verb, took, result: "no success", mark: "unknown", answer };
+  return { at, verb, took, result: "answered", mark: "idle" };
 }
 
 /** The last calls before the decision have no record of their own, and so no time. */
@@ -101,7 +98,7 @@ function loggedAttempts(timeline: readonly TimelineEntry[], branch: string): Att
     if (asked) all.push(asked);
   }
   const asked = [...all];
-  const decision = timeline.find((entry) => entry.what.startsWith("decided"));
+  const decision = timeline.find((entry) => markOf(entry.what) === "decided");
   for (const entry of entries.filter((one) => !askedIn(one))) {
     const record = recorded(entry, decision);
     const same = asked.filter((one) => one.verb === record.verb && one.at <= entry.at_ms).pop();
@@ -121,15 +118,12 @@ function loggedAttempts(timeline: readonly TimelineEntry[], branch: string): Att
 
 /** A transaction that only prepares has no record for each branch; its own records say enough. */
 function impliedEvents(tx: Transaction, branch: BranchView): Attempt[] {
-  return (tx.timeline ?? []).flatMap(({ at_ms: at, what, detail = "" }) => {
+  return (tx.timeline ?? []).flatMap(({ at_ms: at, what, results }) => {
     if (what === "finished" && branch.state === "finished") {
       const [label, mark] = standingOf(tx, branch);
       return [{ at, result: label.toLowerCase(), mark, isEarlier: true }];
     }
-    if (!what.startsWith("decided")) return [];
-    const fates = detail.split("; ").pop()?.split(", ") ?? [];
-    const fate = fates.find((one) => one.startsWith(`${branch.name} `));
-    const result = fate?.slice(branch.name.length + 1) ?? "";
+    const result = results?.[branch.name] ?? "";
     return markOf(result) === "idle" ? [] : [{ at, result, mark: markOf(result), isEarlier: true }];
   });
 }

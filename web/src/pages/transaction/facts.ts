@@ -36,10 +36,8 @@ export const isRerun = (tx: Transaction, branch: BranchView): boolean =>
 /** Whether a branch has happened, as an operator last declared it. */
 export function declaredDone(tx: Transaction, branch: BranchView): boolean | undefined {
   for (const entry of [...(tx.timeline ?? [])].reverse()) {
-    if (entry.branch !== branch.name) continue;
-    if (entry.what === "declared done") return true;
-    if (entry.what === "declared undone") return false;
-    if (entry.what === "resolved") return entry.detail?.startsWith("as committed");
+    if (entry.branch === branch.name && typeof entry.committed === "boolean")
+      return entry.committed;
   }
   return undefined;
 }

@@ -12,7 +12,6 @@ import {
   named,
   nameList,
   was,
-  whyNotCalled,
 } from "./facts";
 import { awaited, ofWaits } from "./waits";
 
@@ -34,6 +33,8 @@ const ACTS: Readonly<Record<string, string>> = {
   abort: "roll back",
 };
 
+const APPLICATION = "its application";
+
 /** The later step whose undo comes before the undo of this one. */
 function undoneFirst(tx: Transaction, branch: BranchView): BranchView | undefined {
   const later = branchesOf(tx).filter((other) => other.after?.includes(branch.name));
@@ -49,7 +50,7 @@ export function waitsFor(tx: Transaction, branch: BranchView): string | undefine
   const first = dueVerb(tx, branch) === "undo" ? undoneFirst(tx, branch) : undefined;
   if (first) return `the undo of ${named(first.name)}`;
   if (branch.waits_for) return branch.waits_for;
-  if (branch.session && branch.state === "working" && tx.state === "held") return "its application";
+  if (branch.session && branch.state === "working" && tx.state === "held") return APPLICATION;
   if (branch.state !== "waiting") return undefined;
   if (branch.kind === "deliver" && !decisionOf(tx)) return "a decision to commit";
   const open = branchesOf(tx).filter(
@@ -67,8 +68,8 @@ function byItself(tx: Transaction, branch: BranchView): ((names: string) => stri
   if (!verb || tx.state === "deciding") return undefined;
   const act = isRerun(tx, branch) ? "rerun" : (ACTS[verb] ?? verb);
   const first = waitsFor(tx, branch);
-  if (whyNotCalled(branch)) return (names) => `Handfast cannot ${act} ${names} without an operator`;
-  if (first === "its application") return (names) => `The application prepares ${names}`;
+  if (branch.not_called) return (names) => `Handfast cannot ${act} ${names} without an operator`;
+  if (first === APPLICATION) return (names) => `The application prepares ${names}`;
   if (first) return (names) => `To ${act} ${names}, Handfast waits for ${first}`;
   if (branch.next_attempt_at_ms) return (names) => `Handfast tries again to ${act} ${names}`;
   return (names) => `Handfast is trying to ${act} ${names}`;
@@ -81,7 +82,7 @@ function ofBranches(tx: Transaction): Next[] {
     if (say) alike.set(say(""), { say, all: [...(alike.get(say(""))?.all ?? []), branch] });
   }
   const lines = [...alike.values()].map(({ say, all }) => {
-    const isTimed = all.every((one) => !waitsFor(tx, one) && !whyNotCalled(one));
+    const isTimed = all.every((one) => !waitsFor(tx, one) && !one.not_called);
     const times = isTimed ? all.flatMap((one) => one.next_attempt_at_ms ?? []) : [];
     return { text: say(nameList(all)), at: times.length > 0 ? Math.min(...times) : undefined };
   });

@@ -4,7 +4,7 @@ use std::{
     ffi::OsString,
     fmt::Write as _,
     fs::Permissions,
-    net::{Ipv4Addr, SocketAddr},
+    net::{Ipv4Addr, SocketAddr, TcpListener},
     os::unix::fs::PermissionsExt as _,
     path::Path,
     sync::Arc,
@@ -73,8 +73,10 @@ impl World {
         for _ in 0..STARTS {
             // Another process may take a port after it was chosen and before it is used. Then
             // choose others.
-            match Self::start_once(nodes, resources, screen).await {
-                Err(e) if e.contains("in use") => why = e,
+            let ports = free_ports()?;
+            let is_taken = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_err();
+            match Self::start_once(nodes, ports, resources, screen).await {
+                Err(e) if ports.into_iter().any(is_taken) => why = e,
                 started => return started,
             }
         }
@@ -83,6 +85,7 @@ impl World {
 
     async fn start_once(
         nodes: Nodes<'_>,
+        [port_a, port_b, of_nodes @ ..]: [u16; 5],
         resources: &[(String, String)],
         screen: &Screen,
     ) -> Result<Self, String> {
@@ -92,7 +95,6 @@ impl World {
             tempfile::Builder::new().prefix("handfast-demo-").permissions(private).tempdir();
         let directory = directory.map_err(|e| format!("failed to make a directory: {e}"))?;
         let path = directory.path();
-        let [port_a, port_b, of_nodes @ ..] = free_ports::<5>()?;
         let cluster = fresh_name();
         let of_nodes = of_nodes.map(|port| nodes.address(port));
         let (names, store): (&[_], _) = match nodes {

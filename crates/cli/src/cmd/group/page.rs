@@ -90,7 +90,7 @@ pub fn retried(RetriedKeys { keys }: &RetriedKeys) -> String {
 }
 
 fn failing_key(failing: &FailingKey, now: u64) -> Vec<String> {
-    let FailingKey { key, position, tries, reason, parked_at_ms, retry_in_ms } = failing;
+    let FailingKey { key, position, tries, reason, parked_at_ms, retry_in_ms, .. } = failing;
     let state = match (parked_at_ms, retry_in_ms) {
         (Some(at), _) => format!("parked {}", ago(*at, now)),
         (None, Some(0) | None) => "tried again".into(),

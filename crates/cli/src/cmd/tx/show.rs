@@ -13,7 +13,10 @@ use handfast_client::wire::{
 };
 use handfast_saga::kind_word;
 
-use crate::output::{clean, relative, span, table, utc};
+use crate::{
+    legacy,
+    output::{clean, relative, span, table, utc},
+};
 
 pub use waits::awaited;
 
@@ -193,7 +196,7 @@ fn resolved_as(t: &Transaction, b: &BranchView) -> Option<bool> {
     lines.into_iter().find_map(|line| match line.what.as_str() {
         "declared done" => Some(true),
         "declared undone" => Some(false),
-        "resolved" => Some(line.detail.starts_with("as committed")),
+        "resolved" => Some(legacy::is_resolved_as_committed(line)),
         _ => None,
     })
 }
@@ -393,12 +396,7 @@ pub fn call_lines(calls: &[CallView]) -> impl Iterator<Item = String> + '_ {
 
 /// Whether both entries are tries of the same branch with the same answer.
 fn is_same(one: &TimelineEntry, other: &TimelineEntry) -> bool {
-    // A detail is written as `do, took 9 ms: answer`.
-    let said = |entry: &TimelineEntry| {
-        let (asked, answered) = entry.detail.split_once(", ")?;
-        let (_, answer) = answered.split_once(": ")?;
-        Some((asked.to_owned(), answer.to_owned()))
-    };
+    let said = legacy::failed_attempt;
     let is_seen = one.position.is_none() && other.position.is_none();
     is_seen && one.branch == other.branch && said(one).is_some() && said(one) == said(other)
 }

@@ -83,7 +83,7 @@ fn responses(from: &mut Layers, name: &str) -> Responses {
     let rules = [&responses.in_progress, &responses.retry, &responses.refused, &responses.done];
     if let Some(why) = handfast_saga::responses::hidden_unknown(&rules_in(rules.map(Vec::as_slice)))
     {
-        from.warn(format!("`resources.{name}.responses`: {why}"));
+        from.warn_at(&format!("resources.{name}.responses"), why);
     }
     responses
 }

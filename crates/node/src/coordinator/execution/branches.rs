@@ -30,6 +30,7 @@ use crate::coordinator::{
     resources::resource::{Resource, TimedCall},
     telemetry::spans::AttemptSpan,
 };
+use crate::legacy::IN_PROGRESS;
 
 /// Most time for one call that tells a branch the decision.
 pub(crate) const TELL_WITHIN: Duration = Duration::from_secs(10);
@@ -327,7 +328,7 @@ impl RunningCall<'_> {
         self.span.acked(ack);
         match ack {
             Ack::Finished => self.answered(None),
-            Ack::InProgress(_) => self.answered(Some("in progress")),
+            Ack::InProgress(_) => self.answered(Some(IN_PROGRESS)),
             Ack::Heuristic(why) | Ack::Unknown(why) | Ack::Unsent(why) | Ack::Broken(why) => {
                 self.answered(Some(why));
             }

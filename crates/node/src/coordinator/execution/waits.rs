@@ -8,7 +8,7 @@ use handfast_core::{
 use handfast_wire::{self as wire, BranchKind, BranchState};
 
 use super::{Execution, ordered};
-use crate::coordinator::model::view;
+use crate::{coordinator::model::view, legacy::GidPhrase};
 
 impl Execution {
     /// Adds when the next attempt or deadline is due, and what the branches wait for.
@@ -34,7 +34,6 @@ impl Execution {
                 BranchKind::Prepare if branch.state == Working => self
                     .isolation
                     .lock_holder(&branch.resource, &self.runs.branch_id(run, at))
-                    .map(|holder| format!("{holder}, whose lock it waits for"))
                     .or_else(|| {
                         self.isolation.database_locks().waits_for(&view.gid, &branch.resource)
                     }),
@@ -66,6 +65,6 @@ impl Execution {
         let key = ordered::key(calls).filter(|_| planned.kind == Kind::Deliver)?;
         let resource = self.resources.get(&branch.resource)?;
         let first = self.delivered_before(resource, key, gid, (known.run, at))?;
-        Some(format!("{first} (order key {key:?})"))
+        Some(format!("{}{key:?})", GidPhrase::EarlierDelivery.write(&first, "")))
     }
 }

@@ -35,6 +35,7 @@ use crate::{
         resources::resource::Resource,
         telemetry::metrics,
     },
+    legacy::GidPhrase,
     members::Members,
     problem::{Problem, codes},
 };
@@ -366,9 +367,8 @@ fn in_doubt(CutResource { resource, gate, .. }: &CutResource) -> Option<Problem>
         true => (gate.oldest()?, ", which is down"),
         false => (gate.in_doubt()?, ""),
     };
-    let detail = format!("transaction `{gid}` is in doubt or mixed at resource `{name}`{down}");
-    let cure = format!("See `handfast tx show {gid}`, and read again when it has ended.");
-    Some(no_snapshot(detail).cure(cure))
+    let detail = GidPhrase::InDoubt.write(&gid, name) + down;
+    Some(no_snapshot(detail).cure(GidPhrase::InDoubtCure.write(&gid, "")))
 }
 
 fn no_snapshot(detail: String) -> Problem {

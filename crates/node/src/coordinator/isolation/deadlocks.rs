@@ -33,6 +33,7 @@ use serde::{Deserialize, Serialize};
 use super::Isolation;
 use crate::{
     coordinator::{model::replies::refusal, resources::resource::Resource},
+    legacy::GidPhrase,
     members::Members,
 };
 
@@ -130,21 +131,21 @@ impl Isolation {
         at.for_each(|resource| resource.collided());
     }
 
-    /// Who holds the lock that a branch waits for, as far as its resource has told.
+    /// The `waits_for` of a branch that waits for a lock, as far as its resource has told.
     pub(crate) fn lock_holder(&self, resource: &str, branch: &BranchId) -> Option<String> {
         let is_its = |wait: &&Wait| matches!(&wait.waiter, Party::Branch(it) if it == branch);
         let holder = self.deadlocks.lock().get(resource)?.waits[0].iter().find(is_its)?.clone();
-        Some(match holder.holder {
+        let holder = match holder.holder {
             Party::Branch(other) => {
-                let gid = self
-                    .runs
-                    .table()
-                    .gid(other.run)
-                    .filter(|_| other.cluster == *self.runs.cluster());
-                gid.map_or_else(|| format!("branch `{other}`"), |gid| format!("`{gid}`"))
+                let is_ours = other.cluster == *self.runs.cluster();
+                match self.runs.table().gid(other.run).filter(|_| is_ours) {
+                    Some(gid) => return Some(GidPhrase::DatabaseLockHolder.write(&gid, "")),
+                    None => format!("branch `{other}`"),
+                }
             }
             Party::Session(number) => format!("session {number} of the database"),
-        })
+        };
+        Some(holder + ", whose lock it waits for")
     }
 
     /// Makes one transaction of each cycle give way.

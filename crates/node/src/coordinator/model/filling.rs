@@ -195,7 +195,7 @@ impl Filling {
             return Ok(plan::Call { sql, ..plan::Call::default() });
         }
         template::render(call, &self.plan.terms.input, &self.outputs_for(branch))
-            .map_err(missing_output)
+            .map_err(|error| missing_output(error.into()))
     }
 
     /// The output to record for the answer of a branch.
@@ -250,7 +250,8 @@ impl Filling {
             })
         };
         let values = (&*self.plan.terms.input, &*self.outputs);
-        template::fill_from_rows(&mut sql, values, as_texts, has_rows).map_err(missing_output)?;
+        template::fill_from_rows(&mut sql, values, as_texts, has_rows)
+            .map_err(|error| missing_output(error.into()))?;
         Ok(sql)
     }
 

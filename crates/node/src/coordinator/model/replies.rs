@@ -9,6 +9,8 @@ use handfast_core::{
     work::Work,
 };
 
+use crate::legacy::{FailureKind, IN_PROGRESS};
+
 /// The machine's input for an answer.
 pub(crate) fn reply_input(
     verb: Verb,
@@ -26,15 +28,12 @@ pub(crate) fn reply_input(
     }
 }
 
-/// Begins a reason that comes from this node and not from the service.
-const NOT_CALLED: &str = "it could not be called: ";
-
 /// The answer to a call that uses a missing value. The call is not made. A step that
 /// `is_polled` has begun, so that is no refusal.
 pub(crate) fn unfilled(verb: Verb, is_polled: bool, missing: Refusal) -> Reply {
     match verb {
         Verb::Do | Verb::Try if !is_polled => Reply::Refused(missing),
-        _ => Reply::Broken(format!("{NOT_CALLED}{}", missing.message)),
+        _ => Reply::Broken(FailureKind::NotCalled.write(&missing.message)),
     }
 }
 
@@ -60,7 +59,7 @@ pub(crate) fn fault(reply: &Reply) -> Option<std::borrow::Cow<'_, str>> {
             let end = message.floor_char_boundary(REASON_BYTES_MAX);
             Some(format!("refused: {}", &message[..end]).into())
         }
-        Reply::InProgress(_) => Some("in progress".into()),
+        Reply::InProgress(_) => Some(IN_PROGRESS.into()),
         Reply::Unsent(detail) => Some(format!("not sent: {detail}").into()),
         Reply::RetryAfter(later) => Some((&*later.detail).into()),
         Reply::Unknown(detail) | Reply::Broken(detail) => Some(detail.into()),

@@ -103,11 +103,12 @@ pub(crate) fn answered(
         Answer::Busy => Err(Rejected::Busy),
         Answer::NoSuchTransaction => Err(Rejected::NoSuchTransaction),
         Answer::NoSuchBranch => Err(Rejected::NoSuchBranch),
-        // A state's name is one word; anything else is a reason.
-        Answer::WrongState(why) => Err(Rejected::WrongState(match why.contains(' ') {
-            true => format!("not possible: {why}"),
-            false => format!("not possible in state `{why}`"),
-        })),
+        Answer::WrongState(why) => {
+            Err(Rejected::WrongState(match serde_json::from_value::<State>(why.into()) {
+                Ok(_) => format!("not possible in state `{why}`"),
+                Err(_) => format!("not possible: {why}"),
+            }))
+        }
         Answer::EndsByItself => Err(Rejected::EndsByItself),
         Answer::CallUnderWay => Err(Rejected::CallUnderWay),
         Answer::Stuck => Ok(wire::Transaction { stuck: true, ..unknown(gid) }),

@@ -26,11 +26,10 @@ use self::{
 use super::Groups;
 use crate::{
     host::{NotAsked, Partition},
+    legacy::FailureKind,
     problem::Problem,
 };
 
-/// How the reason of a key begins that is parked for a loop.
-const REASON: &str = "a loop: ";
 /// How many keys a concern names.
 const EXAMPLES: usize = 3;
 
@@ -67,7 +66,7 @@ impl Loops {
         let (most, mut chains) = (self.repeats_max.load(Relaxed), self.chains.lock());
         chains.note(seen);
         let round = chains.cycle(seen, most)?.join(" → ");
-        Some(format!("{REASON}{round}, more than {most} times"))
+        Some(FailureKind::Loop.write(&format!("{round}, more than {most} times")))
     }
 }
 
@@ -185,7 +184,7 @@ impl Groups {
 
 fn concern(group: &str, saved: &Saved) -> Option<wire::Concern> {
     let parked = saved.behind.iter().filter_map(|(key, it)| Some((key, it.parked.as_ref()?)));
-    let loops = parked.filter(|(_, parked)| parked.reason.starts_with(REASON));
+    let loops = parked.filter(|(_, parked)| FailureKind::Loop.read(&parked.reason).is_some());
     let by_age: BTreeMap<_, _> = loops.map(|(key, it)| ((it.at, key), &it.reason)).collect();
     let ((at, _), reason) = by_age.first_key_value()?;
     Some(wire::Concern {
@@ -195,6 +194,7 @@ fn concern(group: &str, saved: &Saved) -> Option<wire::Concern> {
         flow: None,
         error: reason.to_string(),
         count: by_age.len() as u64,
+        action_fails: false,
         at_least: false,
         oldest_at_ms: Some(at / 1_000),
         examples: by_age.keys().take(EXAMPLES).map(|(_, key)| key.to_string()).collect(),

@@ -11,6 +11,7 @@ use handfast_wire as wire;
 
 use crate::{
     host::Partition,
+    legacy::FailureKind,
     problem::{Problem, codes},
     scope::Scope,
 };
@@ -89,6 +90,7 @@ pub(super) fn add_details(
                 position: Some(parked.position),
                 tries: parked.tries,
                 reason: (*parked.reason).into(),
+                in_loop: FailureKind::Loop.read(&parked.reason).is_some(),
                 parked_at_ms: Some(parked.at / 1_000),
                 retry_in_ms: None,
             },
@@ -103,6 +105,7 @@ pub(super) fn add_details(
                 position: first.map(|(position, _)| *position),
                 tries: tried.tries,
                 reason: (*tried.reason).into(),
+                in_loop: FailureKind::Loop.read(&tried.reason).is_some(),
                 parked_at_ms: None,
                 retry_in_ms: Some(tried.until.saturating_sub(now.ms)),
             },

@@ -2,6 +2,17 @@
 
 use super::passing;
 
+/// A clause of cures that does not always apply. The table names it in brackets.
+macro_rules! clause {
+    (new_gid) => {
+        " under a new gid"
+    };
+    (or_raise) => {
+        ", or raise the setting"
+    };
+}
+pub(crate) use clause;
+
 /// A stable code and what it means.
 #[derive(Clone, Copy, Debug)]
 pub struct Code {

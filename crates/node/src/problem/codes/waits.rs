@@ -40,7 +40,7 @@ codes! {
     REPLY_TIMEOUT "reply_timeout" 409 "A service did not reply in time"
         "The service accepted a step with 202, and sent no reply within `reply_within_ms`. The \
          step's outcome is unknown, so it is undone."
-        "See the service's log. Send it again under a new gid, perhaps with a longer timeout.";
+        "See the service's log. Send it again" [new_gid] ", perhaps with a longer timeout.";
     REQUIRE_FAILED "require_failed" 409 "A requirement is not met"
         "A branch's `require` was false when the branch was due to start. The message is its \
          `reason` if it has one, and otherwise the expression."
@@ -52,5 +52,5 @@ codes! {
     STEP_BARRED "step_barred" 409 "The step can no longer run"
         "The undo of a SQL step arrived before the step, or has already run. The step's statements \
          were not run."
-        "Send it again under a new gid.";
+        "Send it again" [new_gid] ".";
 }

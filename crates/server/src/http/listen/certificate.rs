@@ -7,7 +7,10 @@ use handfast_node::config::{Stamp, TlsFiles};
 use rustls::{
     ServerConfig,
     crypto::ring,
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+    pki_types::{
+        CertificateDer, PrivateKeyDer,
+        pem::{self, PemObject},
+    },
 };
 use tokio::{task::spawn_blocking, time::sleep};
 use tokio_rustls::TlsAcceptor;
@@ -78,20 +81,40 @@ fn stamp(files: &TlsFiles) -> Stamp {
     Stamp::of([&files.cert, &files.key])
 }
 
+/// Why a certificate cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CertificateError {
+    #[error("certificate: {0}")]
+    Chain(pem::Error),
+    #[error("key: {0}")]
+    Key(pem::Error),
+    #[error("it has no certificate that fits the key: {0}")]
+    Mismatch(rustls::Error),
+}
+
 /// Reads a certificate and its key.
 pub(crate) fn acceptor(files: &TlsFiles) -> Result<TlsAcceptor, ListenError> {
-    let wrong = |what: &str, why: String| ListenError::Certificate(format!("{what}: {why}"));
+    read_pair(files).map_err(|error| {
+        ListenError::Certificate(match error {
+            CertificateError::Mismatch(why) => format!("both together: {why}"),
+            error => error.to_string(),
+        })
+    })
+}
+
+/// As [`acceptor`], with an error that says which file is wrong.
+pub(crate) fn read_pair(files: &TlsFiles) -> Result<TlsAcceptor, CertificateError> {
     let chain = CertificateDer::pem_file_iter(&files.cert)
         .and_then(Iterator::collect::<Result<Vec<_>, _>>)
-        .map_err(|e| wrong("certificate", e.to_string()))?;
-    let key = PrivateKeyDer::from_pem_file(&files.key).map_err(|e| wrong("key", e.to_string()))?;
+        .map_err(CertificateError::Chain)?;
+    let key = PrivateKeyDer::from_pem_file(&files.key).map_err(CertificateError::Key)?;
     // The provider is given here, so that it does not matter which one the process has installed.
     let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .expect("ring supports the default versions")
         .with_no_client_auth()
         .with_single_cert(chain, key)
-        .map_err(|e| wrong("both together", e.to_string()))?;
+        .map_err(CertificateError::Mismatch)?;
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(TlsAcceptor::from(Arc::new(config)))
 }

@@ -7,7 +7,10 @@ use handfast_client::wire::{
 };
 
 use super::{against, call_lines, clean, is_rerun, soon, waiting, waits, was};
-use crate::output::relative;
+use crate::{
+    legacy::{failed_rule, not_called},
+    output::relative,
+};
 
 pub fn lines(t: &Transaction, now_ms: u64) -> String {
     let warning =
@@ -151,22 +154,6 @@ fn later(t: &Transaction) -> Option<String> {
     }
 }
 
-/// Why a call could not be made, if so: it uses a value that no answer has supplied.
-fn not_called(b: &BranchView) -> Option<&str> {
-    b.last_answer.as_ref()?.strip_prefix("it could not be called: ")
-}
-
-/// The purpose and the flag of an edit, if the branch is stuck because of its conditions or its
-/// time. Its last answer then begins with the code of the error.
-fn new_rules(b: &BranchView) -> Option<(&'static str, &'static str)> {
-    match b.last_answer.as_ref()?.split_once(": ")?.0 {
-        "condition_failed" if b.only_if.is_some() => Some(("give another condition", "--if")),
-        "condition_failed" | "require_failed" => Some(("give another condition", "--require")),
-        "bad_time" | "missing_output" => Some(("give another time", "--until")),
-        _ => None,
-    }
-}
-
 /// Whether the step is known to be done, and not only possibly done.
 fn is_known_done(t: &Transaction, b: &BranchView) -> bool {
     was(t, b, "done") || was(t, b, "declared done")
@@ -235,8 +222,9 @@ fn stuck_branch(t: &Transaction, b: &BranchView, now_ms: u64) -> String {
     let whole = format!("edit {gid} --branch-file FILE --reason '…'");
     let mut words = Vec::new();
     let mut word = |when: &str, what: String| words.push((when.to_owned(), what));
-    if let Some((when, flag)) = new_rules(b) {
-        word(when, format!("edit {gid} {name} {flag} '…' --reason '…'"));
+    if let Some(rule) = failed_rule(b) {
+        let when = if rule == "until" { "give another time" } else { "give another condition" };
+        word(when, format!("edit {gid} {name} --{rule} '…' --reason '…'"));
     } else if may_retry_help(t, b) {
         word(&format!("{resource} works again"), format!("retry {gid} {name}"));
     }

@@ -26,7 +26,7 @@ use super::{
     needs::Needs,
     scheduler::{Blocker, Event, Position, Scheduler},
 };
-use crate::coordinator::model::replies::refusal;
+use crate::{coordinator::model::replies::refusal, legacy::GidPhrase};
 
 /// A line of callers may be this many times as long as the number of places that are still free.
 /// One line then takes at most eight ninths of them, and short lines always find room (Choudhury
@@ -321,9 +321,11 @@ impl Tickets {
         Some(match position.blocker {
             Blocker::Row(id, holder) => {
                 let (_, branch) = needs.rows.iter().find(|(row, _)| row.id == id)?;
-                let holder = self.all.get(&holder).map(|holder| format!("`{}` and ", holder.gid));
-                let holder = holder.unwrap_or_default();
-                (*branch, format!("{holder}{ahead} queued transactions that use the same row"))
+                let others = match self.all.get(&holder) {
+                    Some(holder) => GidPhrase::RowHolder.write(&holder.gid, ahead),
+                    None => format!("{ahead} queued transactions"),
+                };
+                (*branch, others + " that use the same row")
             }
             Blocker::Connection(resource) => {
                 let busy = needs.connections.iter().find(|one| one.resource == resource)?;

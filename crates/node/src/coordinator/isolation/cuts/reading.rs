@@ -137,7 +137,7 @@ fn explain(reason: &mut wire::AbortReason, timeout_ms: u64, is_over: bool) {
             "The data does not match `expect` or `rows`. Remove that check to see the data.".into(),
         )
     } else {
-        codes::find(&reason.code).map(|code| code.cure.replace(" under a new gid", ""))
+        codes::find(&reason.code).map(|code| code.cure.replace(codes::clause!(new_gid), ""))
     };
 }
 

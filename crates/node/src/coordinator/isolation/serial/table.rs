@@ -36,6 +36,7 @@ use crate::{
         resources::resource::Resource,
     },
     host::Partition,
+    legacy::GidPhrase,
     problem::codes,
 };
 
@@ -175,7 +176,7 @@ impl Table {
             Some(_) => "holds",
             None => "has asked for before",
         };
-        Some(format!("the lock of `{name}`, which `{}` {why}", gid_in(other)))
+        Some(format!("{} {why}", GidPhrase::ResourceLockHolder.write(gid_in(other), name)))
     }
 }
 

@@ -8,7 +8,10 @@ use handfast_core::{
 };
 use handfast_wire::{self as wire, BranchKind, BranchView, CallView, Transaction};
 
-use crate::coordinator::model::checks::described_responses;
+use crate::{
+    coordinator::model::checks::described_responses,
+    legacy::{self, FailureKind},
+};
 
 /// A branch of a run without records.
 pub(super) fn voting(voter: &Voter, id: String) -> BranchView {
@@ -20,7 +23,9 @@ pub(super) fn known(known: &Known, live: &Live, at: Index, id: String) -> Branch
     let branch = &known.branches[usize::from(at)];
     let mut view = bare(&branch.name, &branch.resource, id, known.branch_state(live, at));
     view.attempts = live.progress.get(usize::from(at)).map_or(0, Progress::calls);
-    view.last_answer = known.last_answer(live, at).map(String::from);
+    let answer = known.last_answer(live, at);
+    view.last_answer = answer.map(String::from);
+    view.not_called = answer.and_then(|it| FailureKind::NotCalled.read(it)).map(String::from);
     if let Some(plan) = &known.plan {
         let voted = match live.voting.as_ref().and_then(|voting| voting.vote(at)) {
             Some(Vote::Yes(proof)) => Some(proof),
@@ -29,6 +34,9 @@ pub(super) fn known(known: &Known, live: &Live, at: Index, id: String) -> Branch
         place(&mut view, known, plan, at);
         if let Some(rules) = plan.rules(at) {
             super::rules::add(&mut view, known, at, rules);
+            let answer = answer.filter(|_| view.state == wire::BranchState::Stuck);
+            let rule = answer.and_then(|it| legacy::failed_rule(it, view.only_if.is_some()));
+            view.failed_rule = rule.map(String::from);
         }
         let proof = voted.unwrap_or(&branch.proof);
         if let Some(text) = output(known, at, proof).filter(|_| view.skipped.is_none()) {
@@ -95,6 +103,8 @@ pub(super) fn bare(name: &str, resource: &str, id: String, state: BranchState) -
         output: None,
         output_json: None,
         last_answer: None,
+        not_called: None,
+        failed_rule: None,
         last_status: None,
         cure: None,
         warning: None,

@@ -12,7 +12,10 @@ use handfast_log::Entry;
 use handfast_wire::{self as wire, BranchKind, BranchState};
 
 use super::message;
-use crate::coordinator::model::attempts::{Attempt, CallKind};
+use crate::{
+    coordinator::model::attempts::{Attempt, CallKind},
+    legacy::{IN_PROGRESS, timeline_kind::SIGNAL},
+};
 
 /// Most characters of an output that a timeline shows.
 const OUTPUT_CHARS_MAX: usize = 256;
@@ -21,14 +24,24 @@ const OUTPUT_CHARS_MAX: usize = 256;
 pub(crate) fn add_timeline(view: &mut wire::Transaction, entries: &[Entry]) {
     for entry in entries {
         let Ok(record) = serde_json::from_str::<Record>(&entry.body) else { continue };
-        let mut lines = Vec::new();
-        if let Record::Decided { decision, case } = &record {
-            view.decided_at_ms = Some(entry.at_ms);
-            lines.extend(case.iter().flat_map(|case| ended(view, case, because(decision))));
-            lines.extend(because(decision).and_then(declared));
+        let mut facts = wire::TimelineEntry::default();
+        match &record {
+            Record::Decided { decision, case } => {
+                let reason = because(decision);
+                let results = case.iter().flat_map(|case| results(view, case, reason));
+                facts.results = results.map(|(name, fate)| (name.into(), fate.into())).collect();
+                let lines = case.as_ref().map(|case| ended(view, case, reason));
+                view.timeline.extend(lines.into_iter().flatten().map(|line| line.at(entry)));
+                let undone = wire::TimelineEntry { committed: Some(false), ..Default::default() };
+                view.timeline.extend(reason.and_then(declared).map(|it| it.with(undone, entry)));
+                view.decided_at_ms = Some(entry.at_ms);
+            }
+            Record::Done { declared: Some(_), .. } => facts.committed = Some(true),
+            Record::Resolved { committed, .. } => facts.committed = Some(*committed),
+            Record::Responded { response, .. } => facts.begins_polling = response.begins_polling,
+            _ => {}
         }
-        lines.push(told(view, record));
-        view.timeline.extend(lines.into_iter().map(|line| line.at(entry)));
+        view.timeline.push(told(view, record).with(facts, entry));
     }
     for branch in view.branches.iter_mut().filter(|branch| is_settled(branch.state)) {
         let of_branch = |line: &&wire::TimelineEntry| line.branch.as_ref() == Some(&branch.name);
@@ -84,6 +97,11 @@ impl Line {
     }
 
     fn at(self, entry: &Entry) -> wire::TimelineEntry {
+        self.with(wire::TimelineEntry::default(), entry)
+    }
+
+    /// `facts` has the fields that only some kinds of records fill.
+    fn with(self, facts: wire::TimelineEntry, entry: &Entry) -> wire::TimelineEntry {
         wire::TimelineEntry {
             at_ms: entry.at_ms,
             position: Some(entry.position),
@@ -93,6 +111,7 @@ impl Line {
             tries: self.call.map(|(_, tried)| tried.times),
             took_ms: self.call.map(|(_, tried)| tried.last_ms.into()),
             detail: self.detail,
+            ..facts
         }
     }
 }
@@ -163,7 +182,7 @@ fn told(view: &wire::Transaction, record: Record) -> Line {
             about(view, branch, |it| waits::waiting(it, undo, until_ms))
         }
         Record::TimedOut { branch } => Line::of("timed out", name(branch), ""),
-        Record::Signalled { branch, data } => Line::of("signal", name(branch), bounded(data.0)),
+        Record::Signalled { branch, data } => Line::of(SIGNAL, name(branch), bounded(data.0)),
         Record::Replied { branch, undo, refused, late } => {
             about(view, branch, |_| waits::replied(undo, refused.map(bounded), late))
         }
@@ -239,11 +258,17 @@ fn asked(branch: &wire::BranchView) -> CallKind {
 
 /// The state of all branches at the decision, as text.
 fn fates(view: &wire::Transaction, case: &Case, reason: Option<&Reason>) -> String {
-    let branches = view.branches.iter().zip(&case.branches);
-    let each = branches.filter_map(|(branch, told)| {
-        Some(format!("{} {}", branch.name, fate(branch, told, reason)?))
-    });
+    let each = results(view, case, reason).map(|(name, fate)| format!("{name} {fate}"));
     each.collect::<Vec<_>>().join(", ")
+}
+
+fn results<'a>(
+    view: &'a wire::Transaction,
+    case: &'a Case,
+    reason: Option<&'a Reason>,
+) -> impl Iterator<Item = (&'a str, &'static str)> {
+    let branches = view.branches.iter().zip(&case.branches);
+    branches.filter_map(move |(branch, told)| Some((&*branch.name, fate(branch, told, reason)?)))
 }
 
 /// The state of a branch at the decision. A delivery has none, and a step has other words, because
@@ -347,15 +372,17 @@ fn asked_then(view: &wire::Transaction, attempt: &Attempt) -> wire::TimelineEntr
     if let Some(fault) = &attempt.answer {
         detail += &format!(": {fault}");
     }
+    let mut fields = wire::CallAttempt::default();
+    (fields.call, fields.took_ms) = (attempt.call.name().into(), attempt.took_ms());
+    fields.answer = attempt.answer.as_deref().map(String::from);
+    fields.in_progress = attempt.answer.as_deref() == Some(IN_PROGRESS);
     wire::TimelineEntry {
         at_ms: attempt.at_ms,
-        position: None,
         what: "asked".into(),
         branch: branch.map(|branch| branch.name.clone()),
-        call: None,
-        tries: None,
-        took_ms: None,
+        attempt: Some(fields),
         detail,
+        ..wire::TimelineEntry::default()
     }
 }
 

@@ -10,7 +10,10 @@ use handfast_participants::service::idempotency_key;
 use handfast_wire::{BranchState, BranchView, SentCall, Transaction};
 
 use super::branch::{each_call, line, output, verb_word};
-use crate::{coordinator::model::filling, template};
+use crate::{
+    coordinator::model::filling,
+    template::{self, TemplateError},
+};
 
 /// No more calls are filled in once their bodies have this many bytes together.
 const BODIES_BYTES_MAX: usize = 4 << 20;
@@ -30,10 +33,9 @@ pub(crate) fn add_values(view: &mut Transaction, known: &Known, live: &Live) {
         filling::with_first_response(&mut outputs, known, at as Index);
         for (verb, call) in each_call(planned.kind, calls) {
             let sent = match bytes < BODIES_BYTES_MAX {
-                true => filled(plan, call, &outputs),
+                true => filled(plan, call, &outputs).map_err(|it| explained(it, &view.branches)),
                 false => Err("the earlier calls have reached the display limit of 4 MiB".into()),
             };
-            let sent = sent.map_err(|why| explained(why, &view.branches));
             bytes += sent.as_ref().map_or(0, |call| call.body.len() + params_bytes(call));
             let Some(BranchView { id, calls, .. }) = view.branches.get_mut(at) else { return };
             if let Some(shown) = calls.iter_mut().find(|shown| shown.verb == verb_word(verb)) {
@@ -60,27 +62,18 @@ fn outputs(known: &Known, live: &Live, uses: &[Index]) -> Vec<(String, Proof)> {
     uses.iter().filter_map(of).collect()
 }
 
-fn filled(plan: &Plan, call: &Call, outputs: &[(String, Proof)]) -> Result<Call, String> {
+fn filled(plan: &Plan, call: &Call, outputs: &[(String, Proof)]) -> Result<Call, TemplateError> {
     if let Some(mut sql) = call.sql.clone() {
         template::fill(&mut sql, &plan.terms.input, outputs, false)?;
         return Ok(Call { sql: Some(sql), ..Call::default() });
     }
-    template::render(call, &plan.terms.input, outputs).map_err(|why| {
-        // An error may quote a header, which may be a secret.
-        let is_quoted = |(_, text): &(String, String)| why.contains(&format!("of `{text}`"));
-        match call.headers.iter().find(|header| is_quoted(header)) {
-            Some((name, _)) => format!("the header `{name}` becomes too long"),
-            None => why,
-        }
-    })
+    template::render(call, &plan.terms.input, outputs)
 }
 
 /// Adds to an error about a missing value that its branch has not answered.
-fn explained(why: String, branches: &[BranchView]) -> String {
-    let is_named = |branch: &&BranchView| {
-        let rest = why.strip_prefix("`{{").and_then(|name| name.strip_prefix(&*branch.name));
-        rest.is_some_and(|rest| rest.starts_with(['.', '}']))
-    };
+fn explained(error: TemplateError, branches: &[BranchView]) -> String {
+    let TemplateError::Value { root, message: why } = error else { return error.into() };
+    let is_named = |branch: &&BranchView| branch.name == root;
     let is_silent = |branch: &&BranchView| branch.output.is_none() && branch.output_json.is_none();
     match branches.iter().filter(is_silent).find(is_named) {
         Some(BranchView { name, state: BranchState::Waiting | BranchState::Working, .. }) => {

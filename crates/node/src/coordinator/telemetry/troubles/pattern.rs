@@ -1,5 +1,7 @@
 //! What errors have in common that differ only in ids and numbers.
 
+use crate::legacy::precedes_status;
+
 /// Longest pattern. It is a part of addresses and command lines.
 const BYTES_MAX: usize = 160;
 /// A word of at least this many hexadecimal letters is an id, even without a digit.
@@ -14,7 +16,7 @@ pub(super) fn pattern(error: &str) -> String {
         let end = rest.find(|c| !is_word(c)).unwrap_or(rest.len()).max(first.len_utf8());
         let part = match &rest[..end] {
             _ if first.is_whitespace() || first.is_control() => " ",
-            word if is_status(word) && pattern.ends_with("answered ") => word,
+            word if is_status(word) && precedes_status(&pattern) => word,
             word if is_id(word) => "#",
             other => other,
         };

@@ -74,6 +74,7 @@ impl Troubles {
                 flow: None,
                 error: self.answer(source).unwrap_or_else(|| trouble.error.clone()),
                 count,
+                action_fails: false,
                 at_least: false,
                 oldest_at_ms: oldest.0.first().map(|(since_ms, _)| *since_ms),
                 examples: oldest.0.iter().map(|(_, gid)| gid.to_string()).collect(),

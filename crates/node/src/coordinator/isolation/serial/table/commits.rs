@@ -6,7 +6,7 @@ use handfast_core::vote::Refusal;
 use tokio::time::{sleep_until, timeout_at};
 
 use super::{DatabaseLocks, Gid, LockName};
-use crate::{coordinator::model::replies::refusal, problem::codes};
+use crate::{coordinator::model::replies::refusal, legacy::GidPhrase, problem::codes};
 
 /// The pause between two looks doubles from the first to the second. Most commits take about 1 ms.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
@@ -57,7 +57,7 @@ impl DatabaseLocks {
 
 fn too_late(name: &LockName, holder: Option<&Gid>) -> Refusal {
     let awaited = match holder {
-        Some(gid) => format!("the commit of `{gid}` to be applied at `{name}`"),
+        Some(gid) => GidPhrase::PendingCommit.write(gid, name),
         None => format!("all nodes to list their commits at `{name}`"),
     };
     let why = format!(

@@ -4,6 +4,8 @@ use chrono::{DateTime, SecondsFormat};
 use handfast_core::transaction::Response;
 use handfast_wire::{BranchKind, BranchView};
 
+use crate::legacy::timeline_kind::{ACCEPTED_FOR_LATER, WAITS};
+
 /// What happened, and its detail.
 pub(super) type Said = (&'static str, String);
 
@@ -36,9 +38,9 @@ pub(super) fn waiting(branch: &BranchView, undo: bool, until_ms: Option<u64>) ->
     let until = until.map(|at| format!("until {}", at.to_rfc3339_opts(SecondsFormat::Secs, true)));
     let until = until.unwrap_or_else(|| "without a timeout".into());
     match &branch.signal {
-        Some(signal) => ("waits", format!("for the signal {signal}, {until}")),
-        None if branch.wait || branch.kind == BranchKind::Deliver => ("waits", until),
-        None => ("accepted for later", format!("its {} gets a reply, {until}", call(undo))),
+        Some(signal) => (WAITS, format!("for the signal {signal}, {until}")),
+        None if branch.wait || branch.kind == BranchKind::Deliver => (WAITS, until),
+        None => (ACCEPTED_FOR_LATER, format!("its {} gets a reply, {until}", call(undo))),
     }
 }
 
