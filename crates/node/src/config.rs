@@ -29,7 +29,7 @@ use handfast_core::id::Cluster;
 use handfast_participants::{Settings, Start};
 
 use self::layers::Layers;
-pub(crate) use self::subscriptions::HELD_PREFIX;
+
 pub use self::{
     check::{Checked, Remark, Unusable},
     cluster::{ClusterConfig, StoreConfig},

@@ -12,6 +12,8 @@ mod message_form;
 pub mod nearest;
 mod tries;
 
+mod subscription_store;
+
 pub mod config;
 
 pub mod problem;
@@ -28,6 +30,7 @@ mod gather;
 mod hold;
 pub mod host;
 mod otlp;
+mod pauses;
 pub mod peers;
 mod scans;
 mod standalone;
@@ -43,6 +46,8 @@ mod brokers;
 pub mod coordinator;
 
 pub mod sagas;
+
+mod retried_runs;
 
 mod subscriptions;
 

@@ -25,7 +25,6 @@ use self::{
     unknown_keys::UnknownKeys,
 };
 use crate::{
-    config::HELD_PREFIX,
     context::Context,
     coordinator::Coordinator,
     events::{groups::Groups, projections::Projections},
@@ -34,6 +33,7 @@ use crate::{
     loss::Losses,
     problem::Problem,
     scope::{Hide, Scope},
+    subscription_store::SubscriptionStore,
 };
 
 /// How long an overview is given to all who ask.
@@ -254,7 +254,7 @@ impl Shared {
 
 fn lag_of(group: &wire::ConsumerGroup) -> wire::SubscriptionLag {
     let mut shown = wire::SubscriptionLag::default();
-    let is_at_broker = group.settings.prefix.starts_with(HELD_PREFIX);
+    let is_at_broker = SubscriptionStore::is_held_stream(&group.settings.prefix);
     shown.lag = if is_at_broker { group.broker_lag } else { Some(group.lag) };
     shown.name.clone_from(&group.name);
     shown

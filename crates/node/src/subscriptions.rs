@@ -34,11 +34,8 @@ use prometheus_client::{
 };
 use tokio::task::AbortHandle;
 
+pub(crate) use self::numbers::exact;
 use self::subscriber::{Counts, Subscriber};
-pub(crate) use self::{
-    numbers::exact,
-    runs::{Fate, fate},
-};
 use crate::{
     config::{Action, Config},
     context::Context,

@@ -55,20 +55,27 @@ impl World {
         for _ in 0..STARTS {
             // Another process may take a port after it was chosen and before it is used. Then
             // choose others.
-            match Self::start_once(setup, words, options).await {
-                Err(e) if e.contains("in use") => why = e,
+            let ports = free_ports()?;
+            let is_taken = |port| std::net::TcpListener::bind(("127.0.0.1", port)).is_err();
+            match Self::start_once(setup, ports, words, options).await {
+                Err(e) if ports.into_iter().any(is_taken) => why = e,
                 started => return started,
             }
         }
         Err(why)
     }
 
-    async fn start_once(setup: &Setup, words: &Words, options: &Options) -> Result<Self, String> {
+    async fn start_once(
+        setup: &Setup,
+        [port, ports @ ..]: [u16; ROLES_MAX + 1],
+        words: &Words,
+        options: &Options,
+    ) -> Result<Self, String> {
         let prefix = format!("handfast-{}-", setup.what);
         let directory = tempfile::Builder::new().prefix(&prefix).tempdir();
         let directory = directory.map_err(|e| format!("failed to make a directory: {e}"))?;
         let path = directory.path();
-        let [port, ports @ ..] = free_ports::<{ ROLES_MAX + 1 }>()?;
+
         let config = path.join("node.toml");
         std::fs::write(&config, settings(setup, path, port, ports))
             .map_err(|e| format!("failed to write settings: {e}"))?;

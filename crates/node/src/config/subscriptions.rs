@@ -12,12 +12,10 @@ use handfast_wire::{
 
 use self::formats::{Attributes, Relayed};
 use super::{Resource, layers::Layers};
-use crate::nearest::nearest;
+use crate::{nearest::nearest, subscription_store::SubscriptionStore};
 
 /// The resource that is the event store.
 pub(super) const EVENTS: &str = "events";
-/// How the streams of all held messages begin. No subscription to the event store sees them.
-pub(crate) const HELD_PREFIX: &str = "handfast-held:";
 /// Leaves room in a gid for a hash and the number of a try.
 const NAME_BYTES_MAX: usize = 32;
 const SUBSCRIPTIONS_MAX: usize = 100;
@@ -219,11 +217,10 @@ impl Reader<'_> {
         if field == "gid" && constant(text).is_some() {
             self.fault(field, "all messages would get this gid: use a value of the message");
         }
-        if field == "append" && fixed_prefix(text).0.starts_with(HELD_PREFIX) {
-            self.fault(
-                field,
-                format!("streams that begin with `{HELD_PREFIX}` are the node's own"),
-            );
+        if field == "append"
+            && let Err(why) = SubscriptionStore::check_user_stream(&fixed_prefix(text).0)
+        {
+            self.fault(field, why);
         }
         for piece in pieces {
             match piece {

@@ -11,7 +11,7 @@ mod requests;
 mod scope;
 mod service;
 mod subscribed;
-mod subscription_store;
+
 mod troubles;
 mod view;
 
@@ -19,5 +19,4 @@ pub use self::service::Groups;
 pub(crate) use self::{
     loops::Seen,
     subscribed::{AtBroker, Side},
-    subscription_store::SubscriptionStore,
 };

@@ -1,10 +1,9 @@
 //! What the node does when a run becomes overdue: it runs a saga, or publishes a message.
 //!
 //! Either is a transaction whose gid comes from the flow and the correlation id. So it can be asked
-//! for again after any crash. As for subscriptions, one that was undone for a reason that may pass
-//! is followed by another under the next gid, and at most one of them commits.
+//! for again after any crash: see [`crate::retried_runs`].
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use handfast_flow::Action;
 use handfast_wire::{self as wire, BranchKind, OnOverdue, Wait};
@@ -22,15 +21,13 @@ use crate::{
     hold,
     host::Partition,
     legacy::FailureKind::ActionGivenUp,
-    problem::{Problem, codes},
+    pauses::Pauses,
+    problem::Problem,
+    retried_runs::{Fate, NextStep, RetriedRuns},
     sagas::Caused,
-    subscriptions::{Fate, exact, fate},
-    tries::{TRIES_MAX, gid_of},
+    subscriptions::exact,
+    tries::TRIES_MAX,
 };
-
-/// The first and the longest wait between two looks at a transaction.
-const LOOK_FIRST: Duration = Duration::from_millis(5);
-const LOOK_CAP: Duration = Duration::from_secs(1);
 
 /// The branch that publishes the message; `None` if the action is a saga.
 pub(super) fn delivery(on_overdue: &OnOverdue) -> Option<wire::Branch> {
@@ -94,39 +91,28 @@ impl Flows {
             return Err(line(hold::refusal("the missing event may have come")));
         }
         let first = flow.state.lock().stored.gid(&action.gid);
-        let last = self.last_try(&first).await.map_err(line)?;
-        let (mut tries, mut is_new) = (last.map_or(1, |(tries, _)| tries), false);
-        let mut pause = LOOK_FIRST;
+        let mut runs = self.at_last_try(&first).await.map_err(line)?;
         loop {
-            let gid = gid_of(&first, tries);
-            match self.transaction(&gid).await.map_err(line)?.as_ref().map(fate) {
-                None => {
-                    if let Some(tried) =
-                        self.unless_overdue(flow, run, action).await.map_err(line)?
-                    {
-                        return Ok(tried);
+            match runs.next(|_, _| Ok(())).await.map_err(line)? {
+                NextStep::Begin(gid) => {
+                    match self.unless_overdue(flow, run, action).await.map_err(line)? {
+                        Some(tried) => return Ok(tried),
+                        None => self.begin(action, gid).await?,
                     }
-                    self.begin(action, gid).await?;
-                    is_new = true;
                 }
-                Some(Fate::Open) => {}
-                Some(Fate::Again(why)) if tries < TRIES_MAX => match is_new {
-                    true => return Err(why),
-                    false => tries += 1,
-                },
-                Some(Fate::Again(why) | Fate::Blocked(why)) => {
+                NextStep::GiveUp(why) | NextStep::Settled(Fate::Blocked(why)) => {
                     return Err(ActionGivenUp.write(&why));
                 }
-                Some(Fate::Kept | Fate::Aborted) => return Ok(Tried::Done),
+                NextStep::Settled(Fate::Again(why)) => return Err(why),
+                NextStep::Settled(_) => return Ok(Tried::Done),
             }
-            tokio::time::sleep(pause).await;
-            pause = LOOK_CAP.min(pause * 2);
         }
     }
 
     /// Why the action of a run was given up, if it was, and whether the run is open. It does not
     /// fail, because that error would replace the reason.
     async fn given_up(&self, run: &Arc<str>) -> Option<(String, bool)> {
+        let mut pauses = Pauses::new();
         loop {
             let run = Arc::clone(run);
             if let Ok(Ok(found)) = self.runs().machines.visit(move |it| it.look(&run)).await {
@@ -135,7 +121,7 @@ impl Flows {
                     run.view()?.action?.error.filter(|why| ActionGivenUp.read(why).is_some())?;
                 return Some((why, run.standing().is_open()));
             }
-            tokio::time::sleep(LOOK_CAP).await;
+            pauses.wait().await;
         }
     }
 
@@ -146,10 +132,9 @@ impl Flows {
         run: &Arc<str>,
         action: &Action,
     ) -> Result<Option<Tried>, Problem> {
-        let (last, mut pause) = (self.0.events.last_position()?, LOOK_FIRST);
+        let (last, mut pauses) = (self.0.events.last_position()?, Pauses::new());
         while flow.state.lock().read_to < last {
-            tokio::time::sleep(pause).await;
-            pause = LOOK_CAP.min(pause * 2);
+            pauses.wait().await;
         }
         let (flow, run, action) = (Arc::clone(flow), Arc::clone(run), Box::new(action.clone()));
         // On the runs' thread, so that no change of the run comes between the look and the note.
@@ -193,8 +178,8 @@ impl Flows {
 
     /// Shows the transaction of the last try, and why it has aborted.
     pub(super) async fn add_last_try(&self, action: &mut wire::FlowAction) {
-        let last = match self.last_try(&action.gid).await {
-            Ok(Some((_, last))) => last,
+        let last = match async { self.at_last_try(&action.gid).await?.find().await }.await {
+            Ok(Some(last)) => last,
             Ok(None) if action.state == "done" => {
                 let why = "no transaction has this gid: the run ended before the action could \
                            begin, or the transaction is forgotten";
@@ -209,18 +194,9 @@ impl Flows {
         action.gid = last.gid;
     }
 
-    /// The last try that is known, and its number. Earlier ones may be forgotten.
-    async fn last_try(&self, first: &str) -> Result<Option<(usize, wire::Transaction)>, Problem> {
-        let gids = (1..=TRIES_MAX).rev().map(|tries| gid_of(first, tries)).collect();
-        let found = self.0.transactions.coordinator().parts().api().first_known(gids).await?;
-        let Some(tries) = found.map(|index| TRIES_MAX - index) else { return Ok(None) };
-        Ok(self.transaction(&gid_of(first, tries)).await?.map(|last| (tries, last)))
-    }
-
-    async fn transaction(&self, gid: &str) -> Result<Option<wire::Transaction>, Problem> {
-        match self.0.transactions.show(gid).await {
-            Err(problem) if problem.wire().code == codes::NO_SUCH_TRANSACTION.name => Ok(None),
-            found => found.map(Some),
-        }
+    /// The runs of an action, at the last try that is known. Earlier ones may be forgotten.
+    async fn at_last_try<'a>(&'a self, first: &'a str) -> Result<RetriedRuns<'a>, Problem> {
+        let mut runs = RetriedRuns::new(&self.0.transactions, first);
+        runs.go_to_known((1..=TRIES_MAX).rev().collect()).await.map(|()| runs)
     }
 }

@@ -6,9 +6,9 @@ use tokio::time::timeout;
 
 use super::{
     message::Message,
-    subscriber::{Handled, NotHandled, Pauses, Subscriber},
+    subscriber::{Handled, NotHandled, Subscriber},
 };
-use crate::{config::Action, events::groups::Side};
+use crate::{config::Action, events::groups::Side, pauses::Pauses};
 
 impl Subscriber {
     /// Acts on a message, and waits while the node is overloaded or on hold. It gives up with

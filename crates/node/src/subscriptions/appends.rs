@@ -14,8 +14,8 @@ use super::{
 };
 use crate::{
     context::Unlimited,
-    events::groups::SubscriptionStore,
     problem::{Problem, codes},
+    subscription_store::SubscriptionStore,
 };
 
 impl Subscriber {

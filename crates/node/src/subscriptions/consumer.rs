@@ -10,9 +10,9 @@ use super::{
     lag,
     message::{Message, is_tombstone},
     notes::StartNote,
-    subscriber::{Handled, NotHandled, Pauses, Subscriber},
+    subscriber::{Handled, NotHandled, Subscriber},
 };
-use crate::events::groups::Side;
+use crate::{events::groups::Side, pauses::Pauses};
 
 const BATCH: usize = 256;
 /// A run that is still open after this time is held, so that the next batch need not wait for it.

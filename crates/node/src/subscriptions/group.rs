@@ -9,8 +9,8 @@ use super::{
     subscriber::{Subscriber, is},
 };
 use crate::{
-    events::groups::SubscriptionStore,
     problem::{Problem, codes},
+    subscription_store::SubscriptionStore,
 };
 
 /// Leases need no renewing: the node is the only worker, and ends them when it joins again.

@@ -17,11 +17,13 @@ use serde::Serialize;
 use super::{
     message::Message,
     pace::Paces,
-    subscriber::{NotHandled, Pauses, Subscriber},
+    subscriber::{NotHandled, Subscriber},
 };
 use crate::{
-    events::groups::{Side, SubscriptionStore},
+    events::groups::Side,
     message_form::{MessageForm, check_values, uri_reference},
+    pauses::Pauses,
+    subscription_store::SubscriptionStore,
 };
 
 const BATCH: usize = 1_000;

@@ -14,14 +14,14 @@ use crate::{
     coordinator::Transactions,
     events::{
         Events,
-        groups::{Groups, Side, SubscriptionStore},
+        groups::{Groups, Side},
     },
+    pauses::Pauses,
     problem::{Problem, codes},
     sagas::Definitions,
+    subscription_store::SubscriptionStore,
 };
 
-const PAUSE_FIRST: Duration = Duration::from_millis(20);
-const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// A failure of the node is shown as trouble once the pauses are this long. Most pass before.
 const PAUSE_OF_TROUBLE: Duration = Duration::from_millis(100);
 
@@ -87,20 +87,6 @@ pub(super) fn is(problem: &Problem, code: &codes::Code) -> bool {
     problem.wire().code == code.name
 }
 
-/// Pauses that double.
-pub(super) struct Pauses(Duration);
-
-impl Pauses {
-    pub fn new() -> Self {
-        Self(PAUSE_FIRST)
-    }
-
-    pub async fn wait(&mut self) {
-        tokio::time::sleep(self.0).await;
-        self.0 = PAUSE_MAX.min(2 * self.0);
-    }
-}
-
 impl Subscriber {
     pub fn name(&self) -> &str {
         &self.settings.name
@@ -157,7 +143,7 @@ impl Subscriber {
 
     /// Pauses after a failure, and shows it if it is a broker's or lasts.
     pub async fn stumble(&self, side: Side, why: String, pauses: &mut Pauses) {
-        if side == Side::Broker || pauses.0 >= PAUSE_OF_TROUBLE {
+        if side == Side::Broker || pauses.next() >= PAUSE_OF_TROUBLE {
             self.groups.set_trouble(self.name(), side, Some(why));
         }
         pauses.wait().await;

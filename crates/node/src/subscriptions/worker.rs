@@ -8,11 +8,10 @@ use handfast_wire::{StoredEvent, TakenEvent};
 use super::{
     message::Message,
     relay,
-    subscriber::{Handled, NotHandled, Pauses, Subscriber},
+    subscriber::{Handled, NotHandled, Subscriber},
 };
 use crate::{
-    config::Action,
-    events::groups::{Side, SubscriptionStore},
+    config::Action, events::groups::Side, pauses::Pauses, subscription_store::SubscriptionStore,
 };
 
 const BATCH: usize = 256;

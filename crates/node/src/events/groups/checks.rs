@@ -14,8 +14,11 @@ use handfast_events::{
 };
 use handfast_wire::{GroupGivesUp, GroupKey, GroupRetry, GroupSettings, GroupStart, TakeEvents};
 
-use super::{SubscriptionStore, keys::STREAM};
-use crate::problem::{Problem, codes};
+use super::keys::STREAM;
+use crate::{
+    problem::{Problem, codes},
+    subscription_store::SubscriptionStore,
+};
 
 /// Longest name of a worker or a request, and longest reason of a failure that is kept, in bytes.
 const TEXT_BYTES_MAX: usize = 200;

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use handfast_core::group::{Answer, Ask};
 use handfast_wire as wire;
 
-use super::{Groups, SubscriptionStore, checks, view};
+use super::{Groups, checks, view};
 use crate::{
     context::Permit,
     operator::needed_reason,
     problem::{Problem, codes},
+    subscription_store::SubscriptionStore,
 };
 
 impl Groups {

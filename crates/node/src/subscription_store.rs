@@ -4,8 +4,8 @@
 
 use handfast_wire::GroupRetry;
 
-use crate::config::HELD_PREFIX;
-
+/// How the streams of all held messages begin. No subscription to the event store sees them.
+const HELD_PREFIX: &str = "handfast-held:";
 /// Users cannot create a group with `~` in its name.
 const SPARE_SUFFIX: &str = "~moving";
 /// The first and the longest pause between attempts.
