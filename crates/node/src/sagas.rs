@@ -181,7 +181,7 @@ impl Definitions {
             self.refresh().await?;
             RunRequest { definitions: self, name, caused, trace, permit }.run(wanted).await
         };
-        self.transactions.coordinator().parts().role().at_holder(wanted, forwarded, here).await
+        self.transactions.coordinator().parts().role().run_or_forward(wanted, forwarded, here).await
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {

@@ -1,10 +1,10 @@
 //! The requests about transactions and resources. Each is implemented once, here.
 
-pub(super) mod at_holder;
+mod at_holder;
 mod begin;
 pub(super) mod bulk;
 mod commands;
-pub(super) mod cuts;
+mod cuts;
 mod dry_run;
 mod known;
 mod lists;
@@ -13,7 +13,7 @@ pub(super) mod scoped;
 mod search;
 pub(super) mod sessions;
 mod signals;
-pub(super) mod survey;
+mod survey;
 pub(super) mod transactions;
 mod troubles;
 
@@ -23,10 +23,19 @@ use handfast_core::transaction::{Live, Saved};
 use handfast_wire as wire;
 use prometheus_client::registry::Registry;
 
+pub(crate) use self::{
+    at_holder::{ChangeTransaction, ShowTransaction},
+    bulk::BulkCommand,
+    cuts::ReadSnapshot,
+    scoped::Scoped,
+    sessions::AddedSession,
+    survey::Survey,
+    transactions::OperatorCommand,
+};
 use super::{
     execution::Execution,
     isolation::Isolation,
-    model::{requests::Rejected, trace_id, view},
+    model::{Rejected, trace_id, view},
     recovery::Recovery,
     resources::Resources,
     role::Role,

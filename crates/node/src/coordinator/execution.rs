@@ -1,7 +1,7 @@
 //! Carries out the effects of the machines: calls, timers and responses.
 
 mod backlog;
-pub(super) mod branches;
+mod branches;
 mod call_queue;
 pub(super) mod calls;
 mod cures;
@@ -10,7 +10,7 @@ pub(super) mod lanes;
 mod moving;
 mod order;
 pub(super) mod ordered;
-pub(super) mod protocols;
+mod protocols;
 mod publishing;
 mod rerun;
 mod verdicts;
@@ -28,16 +28,18 @@ use handfast_core::{
 };
 use handfast_runtime::Refused;
 
-use self::{
-    call_queue::CallQueue, lanes::Lanes, moving::MovingBlocks, ordered::OrderedQueues,
-    protocols::Protocols,
+pub(crate) use self::{
+    branches::within,
+    lanes::WakeLanes,
+    protocols::{PeerMessages, Protocols, Shard},
 };
+use self::{call_queue::CallQueue, lanes::Lanes, moving::MovingBlocks, ordered::OrderedQueues};
 use super::{
     isolation::Isolation,
-    model::{growing::Growing, requests::Rejected},
-    resources::{ResourceTable, Resources, resource::Resource},
+    model::{Growing, Rejected},
+    resources::{Resource, ResourceTable, Resources},
     role::Role,
-    runs::{Runs, table::OpenRun},
+    runs::{OpenRun, Runs},
     telemetry::Telemetry,
 };
 use crate::members::Members;
@@ -109,8 +111,11 @@ impl Execution {
     }
 
     /// Limits this node to its part of a resource.
-    pub(crate) fn take_part(self: &Arc<Self>, resource: &Arc<Resource>) {
-        resource.take_part().into_iter().for_each(|most| CallQueue::limit(self, resource, most));
+    pub(crate) fn apply_node_quota(self: &Arc<Self>, resource: &Arc<Resource>) {
+        resource
+            .apply_node_quota()
+            .into_iter()
+            .for_each(|most| CallQueue::limit(self, resource, most));
     }
 
     /// Whether a branch is being prepared or finished anywhere.

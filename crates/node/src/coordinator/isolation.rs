@@ -1,11 +1,11 @@
 //! Keeps transactions apart: the queue, deadlocks, locks and snapshots.
 
 mod admission;
-pub(super) mod cuts;
-pub(super) mod deadlocks;
+mod cuts;
+mod deadlocks;
 pub(super) mod gates;
 pub(super) mod locking;
-pub(super) mod serial;
+mod serial;
 mod sessions;
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -17,13 +17,22 @@ use self::{
     cuts::Cuts,
     deadlocks::Deadlocks,
     gates::{Gate, UnappliedCommits},
-    locking::NamedLocks,
     serial::table::DatabaseLocks,
     sessions::SessionWatches,
 };
+pub(crate) use self::{
+    cuts::across::CutStep,
+    deadlocks::shares::{GiveWay, ReportWaits},
+    gates::WriteWaitingForCut,
+    locking::{LocksAtOwner, NamedLocks},
+    serial::{
+        PrepareWait, SharedLock,
+        table::across::{AskLocks, KeepLocks, PollLocks, keep_polling, use_owners_table},
+    },
+};
 use super::{
-    model::growing::Growing,
-    resources::{ResourceTable, Resources, resource::Resource},
+    model::Growing,
+    resources::{Resource, ResourceTable, Resources},
     role::Role,
     runs::Runs,
     telemetry::Telemetry,

@@ -19,12 +19,13 @@ use std::{
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 
-use self::{adding::Adding, moves::Moves};
+pub(crate) use self::adding::ResourceChange;
+use self::{adding::ResourceAdditions, moves::Moves};
 use super::{
     api::{Api, replies},
     execution::Execution,
     isolation::Isolation,
-    model::{checks::Rules, growing::Growing},
+    model::{Growing, checks::Rules},
     recovery::Recovery,
     resources::Resources,
     role::Role,
@@ -42,7 +43,7 @@ pub(crate) struct Lifecycle {
     execution: Arc<Execution>,
     recovery: Arc<Recovery>,
     api: Arc<Api>,
-    adding: Adding,
+    adding: ResourceAdditions,
     moves: Mutex<Moves>,
     reads_replies: bool,
     /// No node closes the tasks, so [`Lifecycle::stop`] does.

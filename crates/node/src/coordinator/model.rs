@@ -1,15 +1,28 @@
 //! The types of requests, their checks, and the views of transactions. Nothing here does I/O.
 
-pub(super) mod attempts;
+mod attempts;
 pub mod checks;
-pub(super) mod conditions;
+mod conditions;
 mod convert;
-pub(super) mod filling;
-pub(super) mod growing;
-pub(super) mod messages;
-pub(super) mod records;
-pub(super) mod replies;
+mod filling;
+mod growing;
+mod messages;
+mod records;
+mod replies;
 pub(super) mod requests;
-pub(super) mod responses;
+mod responses;
 pub(super) mod trace_id;
 pub(super) mod view;
+
+pub(crate) use self::{
+    attempts::{Attempt, Attempts, CallKind},
+    conditions::{is_over_before_turn, verdict},
+    filling::Filling,
+    growing::{GROWTHS_MAX, Growing},
+    messages::{Values, is_keyless, is_published, is_wanted, messages_of, publishes, users},
+    records::{first_run_id, known_from, marked_run, parse_run, replay},
+    replies::{fault, refusal, reply_input, unasked, unfilled},
+    requests::{Begin, Present, Rejected, WantedLocks, bad_query, check_outcome, command_input},
+    responses::Received,
+    trace_id::is_made_for,
+};

@@ -3,22 +3,10 @@
 use std::future::ready;
 
 use super::{
-    api::{
-        at_holder::{ChangeTransaction, ShowTransaction},
-        cuts::ReadSnapshot,
-        survey::Survey,
-    },
-    execution::{lanes::WakeLanes, protocols::PeerMessages},
-    isolation::{
-        cuts::across::CutStep,
-        deadlocks::shares::{GiveWay, ReportWaits},
-        serial::table::across::{AskLocks, KeepLocks, PollLocks},
-    },
-    recovery::{
-        health::{shares::ListResources, steps::ListOpenRuns},
-        inquiries::Inquire,
-        reconcile::shares::{Differences, EndedBranches, ServerChanged},
-    },
+    api::{ChangeTransaction, ReadSnapshot, ShowTransaction, Survey},
+    execution::{PeerMessages, WakeLanes},
+    isolation::{AskLocks, CutStep, GiveWay, KeepLocks, PollLocks, ReportWaits},
+    recovery::{Differences, EndedBranches, Inquire, ListOpenRuns, ListResources, ServerChanged},
     transactions::Transactions,
 };
 use crate::{

@@ -1,11 +1,11 @@
 //! Compares the resources with the log, and finishes what a crash has left there.
 
 pub(super) mod ended;
-pub(super) mod health;
-pub(super) mod inquiries;
-pub(super) mod lost;
+mod health;
+mod inquiries;
+mod lost;
 pub(super) mod orphans;
-pub(super) mod reconcile;
+mod reconcile;
 mod roles;
 mod strays;
 
@@ -13,7 +13,13 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 
-use self::{health::Health, lost::OtherClusters, reconcile::Servers, strays::Strays};
+use self::{health::Health, lost::ForeignClusterBranches, reconcile::Servers, strays::Strays};
+pub(crate) use self::{
+    health::{shares::ListResources, steps::ListOpenRuns},
+    inquiries::Inquire,
+    lost::held::HeldCommandVerdict,
+    reconcile::shares::{Differences, EndedBranches, ServerChanged},
+};
 use super::{
     execution::Execution, isolation::Isolation, resources::Resources, role::Role, runs::Runs,
     telemetry::Telemetry,
@@ -30,7 +36,7 @@ pub(crate) struct Recovery {
     search_every: Duration,
     servers: Servers,
     health: Health,
-    other_clusters: OtherClusters,
+    other_clusters: ForeignClusterBranches,
     strays: Strays,
     /// The epochs that were last seen to leave the polled map.
     ended_epochs: Mutex<VecDeque<u32>>,

@@ -2,7 +2,7 @@
 
 mod event_store;
 mod pace;
-pub(super) mod resource;
+mod resource;
 
 use std::{collections::BTreeMap, ops::Deref, sync::Arc, time::Duration};
 
@@ -10,11 +10,11 @@ use handfast_brokers::Broker;
 use handfast_core::{transaction::Branch, work::Work};
 use handfast_participants::{Claimant, Participant, ServiceSettings, Settings};
 
-use self::resource::{MessageReceiver, Resource};
+pub(crate) use self::resource::{MessageReceiver, ProtocolSupport, Resource, TimedCall};
 use super::{
-    model::{growing::Growing, requests::Rejected},
+    model::{Growing, Rejected},
     role::Role,
-    runs::{Runs, table::ResourceIndex},
+    runs::{ResourceIndex, Runs},
     telemetry::Telemetry,
 };
 use crate::brokers::{MESSAGES_PER_CONNECTION, Publisher};
@@ -83,8 +83,8 @@ impl Resources {
         Self { role, telemetry, runs, table: Growing::new(ResourceTable::new()) }
     }
 
-    /// Adds resources; a later one replaces an earlier one of its name. `prepare` gets the new table
-    /// before anybody else can see it.
+    /// Adds resources; a later one replaces an earlier one of its name. `prepare` gets the new
+    /// table before anybody else can see it.
     pub(crate) fn add(&self, new: Vec<NewResource>, prepare: impl FnOnce(&ResourceTable)) {
         self.table.grow(|table| {
             for one in new {

@@ -22,11 +22,9 @@ use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio::{sync::oneshot, time::timeout};
 
-use self::{
-    holder_response::{HolderResponse, ask_holder},
-    holders::call_holders,
-};
-use super::model::requests::Rejected;
+pub(crate) use self::holder_response::{HolderResponse, encode_response};
+use self::{holder_response::ask_holder, holders::call_holders};
+use super::model::Rejected;
 use crate::{
     gather::{Gathered, PATIENCE, Part, gather_of},
     members::{Call, To},
@@ -142,7 +140,7 @@ impl Role {
 /// The routing of requests. A node that is alone runs `here`, and sends nothing.
 impl Role {
     /// Runs a request about one transaction. The owner sends it to the holder, as `forwarded`.
-    pub(crate) fn at_holder<R, C, T, F>(
+    pub(crate) fn run_or_forward<R, C, T, F>(
         &self,
         request: R,
         forwarded: impl FnOnce(R) -> (To, C),
@@ -161,7 +159,7 @@ impl Role {
     }
 
     /// Runs a request that only the owner can answer. A share sends it there.
-    pub(crate) async fn at_owner<C: Call>(
+    pub(crate) async fn run_at_owner<C: Call>(
         &self,
         call: C,
         here: impl Future<Output = Result<C::Answer, Problem>>,

@@ -1,10 +1,10 @@
 //! The open transactions: the partition of their machines, their log, and their callers.
 
-pub(super) mod callers;
+mod callers;
 mod erasure;
 pub(super) mod loss;
 pub(super) mod sleep;
-pub(super) mod table;
+mod table;
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -18,14 +18,15 @@ use handfast_runtime::{Addressed, Callers, Waiting};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use self::{
-    callers::{CallerResult, MachineResponse, RecordedRequests, ResponseDetail, ReturnedRows},
-    loss::Loss,
-    sleep::OpenAtLoad,
-    table::RunTable,
+use self::callers::{RecordedRequests, ReturnedRows};
+pub(crate) use self::{
+    callers::{CallerResult, ResponseDetail, TrackedRequest, TransactionAnswer, ViewWithAttempts},
+    loss::{LISTED_MAX, Loss},
+    sleep::UnfinishedTransactions,
+    table::{OpenRun, ResourceIndex, RunTable},
 };
 use super::{
-    model::requests::{Begin, Rejected},
+    model::{Begin, Rejected},
     role::Role,
     telemetry::Telemetry,
 };
@@ -67,7 +68,7 @@ pub(crate) struct RunsSettings {
 }
 
 /// A partition whose thread has not started.
-pub(crate) struct LoadedPartition {
+pub(crate) struct LoadedTransactionLog {
     pub(crate) recovered: Recovered<Transaction>,
     pub(crate) loaded_gids: Vec<Arc<str>>,
     /// The open transactions that sleep, and have no timers yet.
@@ -84,12 +85,12 @@ impl Runs {
         (role, telemetry): (&Arc<Role>, &Arc<Telemetry>),
         mut log: Box<dyn NodeLog>,
         settings: RunsSettings,
-    ) -> Result<(Arc<Self>, LoadedPartition), LogError> {
+    ) -> Result<(Arc<Self>, LoadedTransactionLog), LogError> {
         let (cluster, reader) = (log.cluster().clone(), log.reader());
         let table = RunTable::new(log.epoch(), &settings, role.ownership());
         let scans = Scans::new(settings.has_many_writers);
         let loss = Loss::new(&*log, settings)?;
-        let mut open = OpenAtLoad::read(|visit| log.visit_open(visit), &table, &loss)?;
+        let mut open = UnfinishedTransactions::read(|visit| log.visit_open(visit), &table, &loss)?;
         let loaded_gids = open.take_first();
         let mut recovered = Recovered::<Transaction>::open_only(
             log,
@@ -121,7 +122,7 @@ impl Runs {
             damaged_gids: Mutex::default(),
         });
         sleep::watch(&runs, &mut recovered.partition);
-        Ok((runs, LoadedPartition { recovered, loaded_gids, sleeping_gids: open.later }))
+        Ok((runs, LoadedTransactionLog { recovered, loaded_gids, sleeping_gids: open.later }))
     }
 
     /// Syncs and closes the log.
@@ -224,7 +225,7 @@ impl Runs {
     }
 
     /// As [`Runs::ask`], but it does not wait for a store that is down.
-    pub(crate) async fn ask_if_available<T: Send + 'static>(
+    pub(crate) async fn ask_unless_store_is_down<T: Send + 'static>(
         &self,
         question: impl FnOnce(&mut Partition<Transaction>) -> T + Send + 'static,
     ) -> Result<T, Rejected> {
@@ -232,7 +233,7 @@ impl Runs {
     }
 
     /// As [`Runs::read`], but it does not wait for a store that is down.
-    pub(crate) async fn read_if_available<T: Send + 'static>(
+    pub(crate) async fn read_unless_store_is_down<T: Send + 'static>(
         &self,
         question: impl FnOnce(&dyn LogReader) -> Result<T, LogError> + Send + 'static,
     ) -> Result<T, Rejected> {
@@ -259,7 +260,7 @@ impl Runs {
     /// The records of a transaction.
     pub(crate) async fn entries(&self, gid: &str) -> Result<Vec<Entry>, Rejected> {
         let gid = gid.to_owned();
-        self.read_if_available(move |reader| reader.stream(&gid)).await
+        self.read_unless_store_is_down(move |reader| reader.stream(&gid)).await
     }
 
     /// Whether a request repeats one whose transaction exists. It then gets the response of that
@@ -289,7 +290,7 @@ impl Runs {
         input: Input,
         waiting: Waiting<ResponseDetail, CallerResult>,
         wait_ms: u64,
-    ) -> Result<Option<MachineResponse>, Rejected> {
+    ) -> Result<Option<TransactionAnswer>, Rejected> {
         let sent = Addressed { stream: Arc::from(gid), input, fresh: false };
         self.driver.try_send(sent)?;
         match tokio::time::timeout(Duration::from_millis(wait_ms), waiting).await {

@@ -2,15 +2,25 @@
 
 pub(super) mod metrics;
 pub(super) mod positions;
-pub(super) mod spans;
-pub(super) mod stuck_log;
+mod spans;
+mod stuck_log;
 pub(super) mod troubles;
 
 use std::sync::Arc;
 
 use handfast_runtime::Clock;
 
-use self::{metrics::Metrics, spans::Spans, troubles::Troubles};
+pub(crate) use self::{
+    metrics::{Metrics, Outcome, ResourceMetrics, seconds},
+    positions::{PositionsByGid, in_memory},
+    spans::{AttemptSpan, Spans, attempt::CalledResource},
+    stuck_log::StuckLog,
+    troubles::{
+        Troubles,
+        list::{SelectedRuns, TroubleFilter, has_error, is_selected_here},
+        summary::{Census, count_state, sum},
+    },
+};
 
 /// What the coordinator reports about its work.
 pub(crate) struct Telemetry {

@@ -7,14 +7,11 @@ use handfast_wire as wire;
 
 use super::{
     Coordinator,
-    api::{
-        bulk::BulkCommand, scoped::Scoped, sessions::AddedSession, transactions::OperatorCommand,
-    },
-    lifecycle::adding::ResourceChange,
+    api::{AddedSession, BulkCommand, OperatorCommand, Scoped},
+    lifecycle::ResourceChange,
     model::{
+        Growing, Rejected, bad_query,
         checks::{Rules, Trace, speaks},
-        growing::Growing,
-        requests::{Rejected, bad_query},
     },
 };
 use crate::{
@@ -141,7 +138,8 @@ impl Transactions {
         self.unscoped().bulk(command, by).await
     }
 
-    /// Sends a signal to the wait that has its name. After `not_written` it may count: send it again.
+    /// Sends a signal to the wait that has its name. After `not_written` it may count: send it
+    /// again.
     pub async fn signal(
         &self,
         gid: &str,

@@ -116,7 +116,7 @@ impl Counts {
         let window = shared.get(|before| {
             let (name, is_spread) =
                 (name.to_owned(), coordinator.parts().runs().scans().has_many_writers());
-            coordinator.parts().runs().read_if_available(move |reader| {
+            coordinator.parts().runs().read_unless_store_is_down(move |reader| {
                 let mut window = Window::clone(&before);
                 window.look(reader, &name, is_spread).map(|()| window)
             })

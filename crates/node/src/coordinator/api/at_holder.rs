@@ -4,12 +4,12 @@ use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 
 use super::{bulk::BulkCommand, scoped::Scoped};
+use crate::coordinator::{
+    model::checks::Trace,
+    role::{HolderResponse, encode_response},
+};
 use crate::{
     context::Unlimited,
-    coordinator::{
-        model::checks::Trace,
-        role::holder_response::{HolderResponse, encode_response},
-    },
     members::{Call, To},
     problem::Problem,
     scope::Scope,
@@ -29,13 +29,13 @@ pub(crate) struct ShowTransaction {
 pub(crate) struct ChangeTransaction {
     gid: String,
     by: String,
-    word: HolderCommand,
+    word: ForwardedCommand,
 }
 
 /// What a transaction is told.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum HolderCommand {
+pub(crate) enum ForwardedCommand {
     Begin { wanted: Box<wire::BeginTransaction>, trace: Trace },
     Signal(wire::SendSignal),
     Reply(wire::SendReply),
@@ -54,7 +54,7 @@ impl Call for ChangeTransaction {
     type Answer = HolderResponse;
 }
 
-impl HolderCommand {
+impl ForwardedCommand {
     /// The call that brings it to the holder. Its response is that of the method of the same name.
     pub(super) fn to(self, gid: &str, by: &str) -> (To, ChangeTransaction) {
         (To::holder_of(gid), ChangeTransaction { gid: gid.into(), by: by.into(), word: self })
@@ -78,12 +78,14 @@ impl ChangeTransaction {
         let Self { gid, by, word } = self;
         all.api.role.check_holds([&*gid])?;
         match word {
-            HolderCommand::Begin { wanted, trace } => {
+            ForwardedCommand::Begin { wanted, trace } => {
                 encode_response(all.begin(*wanted, &trace, &Unlimited).await)
             }
-            HolderCommand::Signal(signal) => encode_response(all.signal(&gid, signal, &by).await),
-            HolderCommand::Reply(reply) => encode_response(all.reply(&gid, reply, &by).await),
-            HolderCommand::Bulk { command, scope } => {
+            ForwardedCommand::Signal(signal) => {
+                encode_response(all.signal(&gid, signal, &by).await)
+            }
+            ForwardedCommand::Reply(reply) => encode_response(all.reply(&gid, reply, &by).await),
+            ForwardedCommand::Bulk { command, scope } => {
                 encode_response(command.give_one(Scoped { scope: &scope, ..all }, &gid, &by).await)
             }
         }

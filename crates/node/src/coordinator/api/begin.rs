@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::FutureExt as _;
 use handfast_core::{
+    id::RunId,
     machine::{Machine as _, Output},
     transaction::{AckWhen, Answer, Branch, Input, Live, Transaction},
     work::Work,
@@ -12,22 +13,16 @@ use handfast_runtime::{Addressed, Waiting, stop_point};
 use handfast_wire as wire;
 
 use super::Api;
-use crate::{
-    coordinator::{
-        model::{
-            checks::{self, Trace},
-            messages::publishes,
-            records::replay,
-            requests::{Begin, Rejected},
-            view,
-        },
-        runs::{
-            Runs,
-            callers::{CallerResult, MachineResponse, ResponseDetail, TrackedRequest},
-        },
+use crate::coordinator::{
+    isolation::locking::TakenLocks,
+    model::{
+        Begin, Rejected,
+        checks::{self, Trace},
+        publishes, replay, view,
     },
-    problem::{Problem, codes},
+    runs::{CallerResult, ResponseDetail, Runs, TrackedRequest, TransactionAnswer},
 };
+use crate::problem::{Problem, codes};
 
 /// For how many turns a request without an answer is looked for. A look can overtake requests in a
 /// long queue.
@@ -41,7 +36,7 @@ struct SentRequest<'a> {
 
 impl<'a> SentRequest<'a> {
     fn new(runs: &'a Runs) -> Self {
-        let waiting = runs.callers().wait(ResponseDetail::Outcome);
+        let waiting = runs.callers().wait(ResponseDetail::WithBranches);
         Self { tracked: runs.recorded().track(waiting.request), waiting }
     }
 }
@@ -53,25 +48,20 @@ impl Api {
         mut begin: Begin,
         trace: &Trace,
     ) -> Result<wire::Transaction, Rejected> {
-        let began = self.telemetry.spans().now();
+        let (execution, began) = (&self.execution, self.telemetry.spans().now());
         self.check_takes(&begin)?;
         let gid: Arc<str> = begin.gid.as_str().into();
         self.resources.check_known(&begin.branches)?;
-        let terms = match self.execution.protocols().agree(
-            begin.decide,
-            &begin.branches,
-            &self.resources,
-        ) {
+        let agreed = execution.protocols().agree(begin.decide, &begin.branches, &self.resources);
+        let terms = match agreed {
             Ok(terms) => terms,
             // A transaction that began when this was possible still has its answer.
-            Err(why) => {
-                return self.execution.repeated_view(&gid, &begin.fingerprint).await?.ok_or(why);
-            }
+            Err(why) => return execution.repeated_view(&gid, &begin.fingerprint).await?.ok_or(why),
         };
         self.recovery.check_marks(&gid, &begin.branches).await?;
         let taken = self.isolation.take_locks(&begin).await?;
-        let entry =
-            self.role.unless_handing_over(self.isolation.wait_for_turn(&gid, &mut begin).await)?;
+        let waited = self.isolation.wait_for_turn(&gid, &mut begin).await;
+        let entry = self.role.unless_handing_over(waited)?;
         let under_way = self.execution.begins_here(&gid)?;
         let run = self.runs.table().begin(&gid, Some(&begin)).ok_or(Rejected::Busy)?;
         entry.begun(run);
@@ -81,8 +71,7 @@ impl Api {
         let request = SentRequest::new(&self.runs);
         let rows = has_rows.then(|| self.runs.results().collect(run));
         let names: Vec<String> = branches.iter().map(|branch| branch.name.clone()).collect();
-        let ack = ack_when(begin.ack);
-        let has_outputs = begin.terms.is_some() || appends(&branches);
+        let (ack, has_outputs) = (ack_when(begin.ack), begin.terms.is_some() || appends(&branches));
         let protocol = terms.map(|terms| terms.protocol(self.runs.cluster(), run, &gid, &branches));
         let input = Input::Begin(handfast_core::transaction::Begin {
             request: request.waiting.request,
@@ -100,25 +89,34 @@ impl Api {
         self.telemetry.metrics().begun();
         stop_point::reach("request_taken");
         let sent = Addressed { stream: Arc::clone(&gid), input, fresh: begin.is_new };
-        let submit = || Ok(self.runs.driver().try_send(sent)?);
-        let submitted = match taken {
-            Some(taken) => taken.begin(run, submit),
-            None => submit(),
-        };
-        submitted.inspect_err(|_| drop(self.execution.forget(run)))?;
+        self.submit(sent, run, taken)?;
         drop(under_way);
-        let mut transaction =
-            self.outcome(&gid, request, begin.wait_ms, ack, &begin.fingerprint).await?;
-        if has_outputs && transaction.branches.is_empty() && transaction != view::unknown(&gid) {
-            transaction.branches = self.with_outputs(&gid).await.unwrap_or_default();
+        let mut view = self.outcome(&gid, request, begin.wait_ms, ack, &begin.fingerprint).await?;
+        if has_outputs && view.branches.is_empty() && view != view::unknown(&gid) {
+            view.branches = self.with_outputs(&gid).await.unwrap_or_default();
         }
-        self.execution.add_outputs(&mut transaction).await;
-        transaction.results = rows.map(|rows| rows.take(&names)).unwrap_or_default();
-        transaction.decide = begin.decide;
-        if transaction.outcome == wire::Outcome::Aborted && !begin.is_new {
-            self.date_abort(&mut transaction, run).await;
+        self.execution.add_outputs(&mut view).await;
+        view.results = rows.map(|rows| rows.take(&names)).unwrap_or_default();
+        view.decide = begin.decide;
+        if view.outcome == wire::Outcome::Aborted && !begin.is_new {
+            self.date_abort(&mut view, run).await;
         }
-        Ok(transaction)
+        Ok(view)
+    }
+
+    /// Hands a new run to its machine.
+    fn submit(
+        &self,
+        begin: Addressed<Transaction>,
+        run: RunId,
+        locks: Option<TakenLocks>,
+    ) -> Result<(), Rejected> {
+        let send = || Ok(self.runs.driver().try_send(begin)?);
+        let sent = match locks {
+            Some(locks) => locks.begin(run, send),
+            None => send(),
+        };
+        sent.inspect_err(|_| drop(self.execution.forget(run)))
     }
 
     /// Waits for the answer, or returns the current state when the wait is over. The request is
@@ -146,7 +144,7 @@ impl Api {
                 // The partition ended without an answer: whether it was decided is not known.
                 Some(None) => break,
                 // The current state says more than this answer.
-                Some(Some(Ok(MachineResponse { answer: Answer::Stuck, .. }))) => true,
+                Some(Some(Ok(TransactionAnswer { answer: Answer::Stuck, .. }))) => true,
                 Some(Some(told)) => return answer_view(gid, told?, ack),
                 None => false,
             };
@@ -204,8 +202,8 @@ impl Api {
         Ok(())
     }
 
-    /// As [`Api::begin`], unless the transaction's times have passed, its messages cannot be published,
-    /// or the node is on hold.
+    /// As [`Api::begin`], unless the transaction's times have passed, its messages cannot be
+    /// published, or the node is on hold.
     pub(crate) async fn check_and_begin(
         &self,
         begin: Begin,
@@ -255,7 +253,7 @@ impl Api {
 
 fn answer_view(
     gid: &str,
-    MachineResponse { answer, known }: MachineResponse,
+    TransactionAnswer { answer, known }: TransactionAnswer,
     ack: AckWhen,
 ) -> Result<wire::Transaction, Rejected> {
     // A refusal holds whatever the transaction does.

@@ -5,9 +5,9 @@ use handfast_core::transaction::Command;
 use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 
-use super::{at_holder::HolderCommand, scoped::Scoped};
+use super::{at_holder::ForwardedCommand, scoped::Scoped};
 use crate::{
-    coordinator::model::{checks, requests::check_outcome, view},
+    coordinator::model::{check_outcome, checks, view},
     operator::{self, needed_reason},
     problem::{Problem, codes},
 };
@@ -178,10 +178,10 @@ async fn run(to: Scoped<'_>, by: &str, command: &BulkCommand) -> Result<wire::Bu
     let results = lines.into_iter().map(|line| async move {
         let forwarded = |()| {
             let (command, scope) = (command.clone().into(), to.scope.clone());
-            HolderCommand::Bulk { command, scope }.to(&line.gid, by)
+            ForwardedCommand::Bulk { command, scope }.to(&line.gid, by)
         };
         let here = |()| run_one(to, why, &line.gid, bulk, dry_run);
-        let result = to.api.role.at_holder((), forwarded, here).await;
+        let result = to.api.role.run_or_forward((), forwarded, here).await;
         (line.gid, result)
     });
     let mut results = stream::iter(results).buffered(AT_ONCE);

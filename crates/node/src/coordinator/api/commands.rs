@@ -12,13 +12,9 @@ use handfast_wire as wire;
 
 use super::Api;
 use crate::coordinator::{
-    model::{
-        records::first_run_id,
-        requests::{Present, Rejected, command_input},
-        view,
-    },
-    recovery::lost::held::Handling,
-    runs::callers::{MachineResponse, ResponseDetail},
+    model::{Present, Rejected, command_input, first_run_id, view},
+    recovery::HeldCommandVerdict,
+    runs::{ResponseDetail, TransactionAnswer},
 };
 
 impl Api {
@@ -34,9 +30,9 @@ impl Api {
         self.check_begun(gid).await?;
         // Boxed, because every command holds this future, and few come far.
         match Box::pin(self.recovery.check_lost_period(gid, &command)).await? {
-            Handling::AsUsual => {}
-            Handling::Withhold => return self.show(gid, false).await,
-            Handling::Commit(found) => {
+            HeldCommandVerdict::AsUsual => {}
+            HeldCommandVerdict::Withhold => return self.show(gid, false).await,
+            HeldCommandVerdict::Commit(found) => {
                 tracing::info!(gid, by, command = command.name(), reason, "a command");
                 self.recovery.commit_lost(gid, found, by).await?;
                 return Ok(self.show(gid, false).await.unwrap_or_else(|_| view::unknown(gid)));
@@ -48,9 +44,9 @@ impl Api {
         let (name, branch) = (command.name(), command.branch());
         tracing::info!(gid, by, command = name, branch, reason, "a command");
         let resolves = matches!(command, Command::Resolve { .. });
-        let waiting = self.runs.callers().wait(ResponseDetail::Everything);
+        let waiting = self.runs.callers().wait(ResponseDetail::WithTimeline);
         let input = command_input(waiting.request, command, reason, by);
-        let Some(MachineResponse { answer, known }) =
+        let Some(TransactionAnswer { answer, known }) =
             self.runs.ask_machine(gid, input, waiting, wait_ms).await?
         else {
             return Ok(self.show(gid, false).await.unwrap_or_else(|_| view::unknown(gid)));
@@ -70,7 +66,7 @@ impl Api {
 
     /// Refuses a command to a transaction that waits for its turn. "No such transaction" would be
     /// wrong: it may still commit.
-    pub(crate) async fn check_begun(&self, gid: &str) -> Result<(), Rejected> {
+    pub(super) async fn check_begun(&self, gid: &str) -> Result<(), Rejected> {
         if self.isolation.admission().is_before_begin(gid) && self.runs.look(gid).await?.is_none() {
             let why = "the transaction waits for its turn, and takes commands once it has begun";
             return Err(Rejected::Overloaded(why.into()));
@@ -161,7 +157,7 @@ impl Api {
     ) -> Result<(bool, wire::Transaction), Rejected> {
         let name = branch.name.clone();
         self.resources.check_known(std::slice::from_ref(&branch))?;
-        let waiting = self.runs.callers().wait(ResponseDetail::Outcome);
+        let waiting = self.runs.callers().wait(ResponseDetail::WithBranches);
         let request = waiting.request;
         let input = match rules {
             None => Input::Add { request, branch },
@@ -172,7 +168,7 @@ impl Api {
                 let known = self.execution.known_view(gid).await;
                 Ok((false, known.unwrap_or_else(|| view::unknown(gid))))
             }
-            Some(MachineResponse { answer: Answer::OtherContent, .. }) => {
+            Some(TransactionAnswer { answer: Answer::OtherContent, .. }) => {
                 Err(Rejected::OtherBranch(name))
             }
             Some(told) => {
@@ -185,7 +181,7 @@ impl Api {
 
     /// If an earlier run decided this abort, adds when that was, and that the gid keeps this
     /// answer.
-    pub(crate) async fn date_abort(&self, aborted: &mut wire::Transaction, run: RunId) {
+    pub(super) async fn date_abort(&self, aborted: &mut wire::Transaction, run: RunId) {
         let known =
             self.runs.look(&aborted.gid).await.ok().flatten().and_then(|(saved, _)| saved.known);
         // After a collision a transaction has a later run id, but it is still the same request.

@@ -95,7 +95,7 @@ impl Scoped<'_> {
         let begin = self.checked_begin(wanted.clone(), trace, permit)?;
         self.api.isolation.check_snapshot_gid(&begin).await?;
         let call = ReadSnapshot(wire::BeginTransaction { gid: Some(begin.gid.clone()), ..wanted });
-        self.api.role.at_owner(call, self.api.isolation.read_snapshot(begin)).await
+        self.api.role.run_at_owner(call, self.api.isolation.read_snapshot(begin)).await
     }
 
     /// At the owner.

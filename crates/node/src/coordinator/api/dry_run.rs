@@ -1,6 +1,6 @@
 //! Dry runs: the machine carries out a command on copies of its state.
 
-mod leaving;
+mod effects;
 
 use std::collections::VecDeque;
 
@@ -17,17 +17,12 @@ use handfast_core::{
 };
 use handfast_wire::{DryRun, DryStep};
 
-use self::leaving::Leaving;
+use self::effects::PredictedEffect;
 use super::Api;
 use crate::coordinator::{
     execution::ordered,
-    model::{
-        conditions::verdict,
-        filling::Filling,
-        requests::{Rejected, check_outcome, command_input},
-        view,
-    },
-    recovery::lost::held::Handling,
+    model::{Filling, Rejected, check_outcome, command_input, verdict, view},
+    recovery::HeldCommandVerdict,
 };
 
 /// A request id that no caller has.
@@ -53,17 +48,17 @@ impl Api {
             self.runs.look(gid).await?.ok_or(Rejected::NoSuchTransaction)?;
         let before = saved.known.clone();
         let warning = handling.warning().or_else(|| already(&command, before.as_ref()));
-        let mut foreseen = Foreseen { warning, ..Foreseen::default() };
+        let mut result = DryRunResult { warning, ..DryRunResult::default() };
         let mut inputs = VecDeque::new();
         // These are copies: no record is written, and no effect leaves.
         let mut out = Output::new();
         match handling {
-            Handling::AsUsual => {
+            HeldCommandVerdict::AsUsual => {
                 let first = command_input(NOBODY, command.clone(), reason, by);
                 Transaction::step(&saved, &mut live, first, &mut out);
             }
-            Handling::Withhold => {}
-            Handling::Commit(found) => found.step(by)(&saved, &mut live, &mut out),
+            HeldCommandVerdict::Withhold => {}
+            HeldCommandVerdict::Commit(found) => found.step(by)(&saved, &mut live, &mut out),
         }
         for at in 0..TURNS_MAX {
             let (records, effects, _) = std::mem::replace(&mut out, Output::new()).into_parts();
@@ -72,7 +67,7 @@ impl Api {
             }
             for record in records {
                 Transaction::apply(&mut saved, &record);
-                foreseen.records.push(record);
+                result.records.push(record);
             }
             for effect in effects {
                 if let Effect::Check { run, branch, context } = effect {
@@ -86,25 +81,25 @@ impl Api {
                     inputs.push_back(Input::Checked { run, branch, verdict });
                     continue;
                 }
-                let leaving = Leaving::of(self, gid, saved.known.as_ref(), effect);
-                inputs.extend(leaving.and_then(|leaving| foreseen.add(leaving)));
+                let leaving = PredictedEffect::of(self, gid, saved.known.as_ref(), effect);
+                inputs.extend(leaving.and_then(|leaving| result.add(leaving)));
             }
             let Some(input) = inputs.pop_front() else { break };
             Transaction::step(&saved, &mut live, input, &mut out);
         }
         if let (Some(before), Some(after)) = (&before, &saved.known) {
             for leaving in set_free(self, gid, before, after) {
-                foreseen.add(leaving);
+                result.add(leaving);
             }
-            foreseen.warning = foreseen.warning.or_else(|| mixed(before, after));
+            result.warning = result.warning.or_else(|| mixed(before, after));
         }
-        Ok(foreseen.into_answer(self, gid, (&saved, &live)))
+        Ok(result.into_answer(self, gid, (&saved, &live)))
     }
 }
 
 /// What the machine would record and do.
 #[derive(Default)]
-struct Foreseen {
+struct DryRunResult {
     warning: Option<String>,
     records: Vec<Record>,
     steps: Vec<DryStep>,
@@ -112,10 +107,10 @@ struct Foreseen {
     branches: Vec<Index>,
 }
 
-impl Foreseen {
+impl DryRunResult {
     /// Adds a step. If its call cannot be made, returns the input that the machine would get.
-    fn add(&mut self, leaving: Leaving) -> Option<Input> {
-        let Leaving { branch, step, instead } = leaving;
+    fn add(&mut self, leaving: PredictedEffect) -> Option<Input> {
+        let PredictedEffect { branch, step, instead } = leaving;
         self.branches.extend(branch);
         self.steps.push(step);
         instead
@@ -165,7 +160,7 @@ fn mixed(before: &Known, after: &Known) -> Option<String> {
 }
 
 /// Ordered deliveries of other transactions that wait for this one, and would then be called.
-fn set_free(api: &Api, gid: &str, before: &Known, after: &Known) -> Vec<Leaving> {
+fn set_free(api: &Api, gid: &str, before: &Known, after: &Known) -> Vec<PredictedEffect> {
     let branches = before.plan.iter().flat_map(|plan| (0..).zip(&plan.branches));
     let line = |(at, planned): (Index, &Planned)| {
         let Work::Calls(calls) = &planned.work else { return None };
@@ -177,9 +172,13 @@ fn set_free(api: &Api, gid: &str, before: &Known, after: &Known) -> Vec<Leaving>
             branch: Some(branch.name.clone()),
             gid: Some(next.to_string()),
             detail: format!("order key {key:?}"),
-            ..leaving::step(api, "release", branch.resource.clone())
+            ..effects::step(api, "release", branch.resource.clone())
         };
-        (!ordered::waits(after, at, key)).then_some(Leaving { branch: None, step, instead: None })
+        (!ordered::waits(after, at, key)).then_some(PredictedEffect {
+            branch: None,
+            step,
+            instead: None,
+        })
     };
     branches.filter_map(line).collect()
 }

@@ -3,17 +3,20 @@
 use handfast_core::share::Blocks;
 
 use super::Api;
-use crate::coordinator::model::requests::Rejected;
+use crate::coordinator::model::Rejected;
 
 impl Api {
     /// The index of the first of these gids that a transaction has.
     pub(crate) async fn first_known(&self, gids: Vec<String>) -> Result<Option<usize>, Rejected> {
         if self.role.held_blocks() != Blocks::ALL {
             // The gids are spread over all shares, and one that is away must not stop all messages.
-            return self.runs.read_if_available(move |reader| reader.first_stored(&gids)).await;
+            return self
+                .runs
+                .read_unless_store_is_down(move |reader| reader.first_stored(&gids))
+                .await;
         }
         self.runs
-            .ask_if_available(move |partition| {
+            .ask_unless_store_is_down(move |partition| {
                 for (index, gid) in gids.iter().enumerate() {
                     if partition.look(gid)?.is_some_and(|(saved, _)| saved.known.is_some()) {
                         return Ok(Some(index));

@@ -7,13 +7,10 @@ use std::{collections::BTreeMap, sync::Arc};
 use handfast_core::share::{Blocks, block};
 use handfast_wire as wire;
 
-use self::page::{Latest, List, VotingLines};
+use self::page::{List, LiveLineDetails, VotingLines};
 use super::{Api, survey::Survey};
-use crate::{
-    coordinator::{model::requests::Rejected, telemetry::troubles::list::is_selected_here},
-    gather::PATIENCE,
-    scope::Scope,
-};
+use crate::coordinator::{model::Rejected, telemetry::is_selected_here};
+use crate::{gather::PATIENCE, scope::Scope};
 
 /// Most transactions that are read to count those of a scope.
 const COUNTED_MAX: usize = 2_000;
@@ -40,14 +37,14 @@ impl Api {
         let (api, asked) = (Arc::clone(self), list.clone());
         let mut page = self
             .runs
-            .read_if_available(move |reader| asked.page(reader, api.runs.scans(), voting))
+            .read_unless_store_is_down(move |reader| asked.page(reader, api.runs.scans(), voting))
             .await?;
         page.unchecked.extend(unchecked);
         self.tell_live(&list, &mut page, away).await?;
         Ok(page)
     }
 
-    pub(crate) fn list_of(
+    pub(super) fn list_of(
         &self,
         filter: wire::ListFilter,
         scope: &Scope,
@@ -58,24 +55,27 @@ impl Api {
     /// The lines of a list that only the memory of this coordinator has.
     pub(crate) async fn voting(self: &Arc<Self>, list: List) -> Result<VotingLines, Rejected> {
         let api = Arc::clone(self);
-        self.runs.ask_if_available(move |partition| list.voting(partition, api.runs.table())).await
+        self.runs
+            .ask_unless_store_is_down(move |partition| list.voting(partition, api.runs.table()))
+            .await
     }
 
     /// What the memory of this coordinator knows of these transactions.
     pub(crate) async fn latest(
         &self,
         gids: Vec<String>,
-    ) -> Result<BTreeMap<String, Latest>, Rejected> {
+    ) -> Result<BTreeMap<String, LiveLineDetails>, Rejected> {
         self.runs
-            .ask_if_available(move |partition| {
-                let of = |gid: String| Latest::of(partition, &gid).map(|latest| (gid, latest));
+            .ask_unless_store_is_down(move |partition| {
+                let of =
+                    |gid: String| LiveLineDetails::of(partition, &gid).map(|latest| (gid, latest));
                 gids.into_iter().filter_map(of).collect()
             })
             .await
     }
 
     /// Adds to a page what memory knows. The page says already that the blocks `away` are.
-    pub(crate) async fn tell_live(
+    pub(super) async fn tell_live(
         &self,
         list: &List,
         page: &mut wire::TransactionPage,

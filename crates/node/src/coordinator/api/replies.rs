@@ -11,7 +11,7 @@ use handfast_brokers::{Consumer, Failure, Incoming, Start};
 use super::{Api, scoped::Scoped};
 use crate::{
     brokers::{Publisher, read_reply},
-    coordinator::model::{checks::Rules, growing::Growing},
+    coordinator::model::{Growing, checks::Rules},
     problem::codes,
     scope::Scope,
 };

@@ -19,13 +19,13 @@ use super::{
 };
 use crate::{
     context::Permit,
-    coordinator::model::{checks::Rules, requests::Rejected},
+    coordinator::model::{Rejected, checks::Rules},
     problem::{Problem, codes},
     scope::{Hide, Scope},
 };
 
-/// [`Transactions`](crate::coordinator::Transactions) within a scope. Each method is the one of the same name there. It also fails
-/// with `out_of_scope`, and then nothing has happened.
+/// [`Transactions`](crate::coordinator::Transactions) within a scope. Each method is the one of the
+/// same name there. It also fails with `out_of_scope`, and then nothing has happened.
 #[derive(Clone, Copy)]
 pub struct Scoped<'a> {
     pub(super) api: &'a Arc<Api>,
@@ -34,14 +34,14 @@ pub struct Scoped<'a> {
 }
 
 /// What decides whether a transaction is in a scope, besides its gid.
-pub(super) struct Content {
+pub(super) struct SagaAndResources {
     saga: Option<String>,
     /// The name and the resource of each branch.
     pub(super) branches: Vec<(String, String)>,
     asked: Option<String>,
 }
 
-impl Content {
+impl SagaAndResources {
     fn of((saved, live): (Saved, Live)) -> Option<Self> {
         let (plan, branches) = match (saved.known, live.voting) {
             (Some(known), _) => {
@@ -115,7 +115,10 @@ impl<'a> Scoped<'a> {
     }
 
     /// All checks of a request about one transaction.
-    pub(super) async fn check_transaction(self, gid: &str) -> Result<Option<Content>, Problem> {
+    pub(super) async fn check_transaction(
+        self,
+        gid: &str,
+    ) -> Result<Option<SagaAndResources>, Problem> {
         self.check_gid(gid).await?;
         self.content_in_scope(gid).await
     }
@@ -133,7 +136,7 @@ impl<'a> Scoped<'a> {
     }
 
     /// A rerun sends statements again, so it needs their resources.
-    pub(super) fn check_rerun(self, content: Option<Content>) -> Result<(), Problem> {
+    pub(super) fn check_rerun(self, content: Option<SagaAndResources>) -> Result<(), Problem> {
         if content.is_some_and(|it| !self.scope.has_resources(it.resources())) {
             let detail = "`:rerun` sends statements, and needs all resources of the transaction";
             return Err(self.scope.no_resource(detail.into()));
@@ -142,7 +145,10 @@ impl<'a> Scoped<'a> {
     }
 
     /// Checks that a transaction is in scope. Returns its content, if that had to be looked at.
-    pub(super) async fn content_in_scope(self, gid: &str) -> Result<Option<Content>, Problem> {
+    pub(super) async fn content_in_scope(
+        self,
+        gid: &str,
+    ) -> Result<Option<SagaAndResources>, Problem> {
         self.scope.check_name("gid", gid)?;
         if self.scope.resources().is_none() {
             return Ok(None);
@@ -165,15 +171,17 @@ impl<'a> Scoped<'a> {
         }
     }
 
-    async fn content(self, gid: &str) -> Result<Option<Content>, Rejected> {
+    async fn content(self, gid: &str) -> Result<Option<SagaAndResources>, Rejected> {
         let api = self.api;
-        let look = async || Ok::<_, Rejected>(api.runs.look(gid).await?.and_then(Content::of));
+        let look =
+            async || Ok::<_, Rejected>(api.runs.look(gid).await?.and_then(SagaAndResources::of));
         if let Some(content) = look().await? {
             return Ok(Some(content));
         }
         // It may have moved from the queue to its machine meanwhile.
         let Some(queued) = api.isolation.admission().queued(gid) else { return look().await };
-        let content = Content { saga: None, branches: queued.branches.to_vec(), asked: None };
+        let content =
+            SagaAndResources { saga: None, branches: queued.branches.to_vec(), asked: None };
         if self.scope.sagas().is_some() && !content.is_in(self.scope, gid) {
             // The queue does not know whether it is the run of a listed saga.
             return Err(Rejected::Overloaded("the transaction waits for its turn".into()));

@@ -11,7 +11,7 @@ use handfast_log::ListQuery;
 
 use super::{Api, scoped::Scoped, survey::Survey};
 use crate::{
-    coordinator::model::{records::marked_run, requests::Rejected, trace_id::is_made_for},
+    coordinator::model::{Rejected, is_made_for, marked_run},
     gather::PATIENCE,
     problem::{Problem, codes},
 };
@@ -57,7 +57,7 @@ impl Api {
             return Ok(open);
         }
         let runs = iter::successors(Some(id.run), |run| run.again());
-        let recorded = self.runs.read_if_available(move |reader| {
+        let recorded = self.runs.read_unless_store_is_down(move |reader| {
             let found = runs.map(|run| reader.marked(&Known::mark(run)));
             found.filter_map(Result::transpose).next().transpose()
         });
@@ -77,9 +77,11 @@ impl Api {
         let label = Some(format!("{}{id:032x}", Summary::ALIAS));
         let query = ListQuery { label, limit, ..ListQuery::default() };
         let api = Arc::clone(self);
-        let sent = self.runs.read_if_available(move |reader| api.runs.scans().page(reader, &query));
+        let sent = self
+            .runs
+            .read_unless_store_is_down(move |reader| api.runs.scans().page(reader, &query));
         let cluster = self.runs.cluster().as_str().to_owned();
-        let made = self.runs.read_if_available(move |reader| {
+        let made = self.runs.read_unless_store_is_down(move |reader| {
             let mut found = None;
             let is_whole = reader.visit_marks(&mut |gid, mark| {
                 if !marked_run(mark).is_some_and(|run| is_made_for(id, &cluster, run, gid)) {
@@ -115,7 +117,7 @@ impl Scoped<'_> {
 }
 
 /// A search does not wait until the blocks of a lost node are taken over.
-pub(crate) async fn promptly<T>(
+pub(super) async fn promptly<T>(
     look: impl Future<Output = Result<T, Problem>>,
 ) -> Result<T, Problem> {
     let away = |_| Problem::new(&codes::NO_OWNER, "the node that holds the gid is unavailable");

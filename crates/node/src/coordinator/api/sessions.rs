@@ -14,10 +14,7 @@ use tokio::time::timeout;
 
 use super::Api;
 use crate::{
-    coordinator::model::{
-        replies::refusal,
-        requests::{Present, Rejected},
-    },
+    coordinator::model::{Present, Rejected, refusal},
     problem::{Problem, codes},
 };
 
@@ -76,7 +73,7 @@ impl Api {
         match made {
             Ok(sql) => Ok(AddedSession::Ready(answer(&id, sql))),
             Err(why) => {
-                resource.suspect();
+                resource.start_probe();
                 Err(not_made(&why))
             }
         }

@@ -16,21 +16,15 @@ use tokio::time::{Instant, sleep};
 
 use self::same_json::is_same_json;
 use super::{
-    at_holder::HolderCommand,
-    scoped::{Content, Scoped},
+    at_holder::ForwardedCommand,
+    scoped::{SagaAndResources, Scoped},
+};
+use crate::coordinator::{
+    execution::calls,
+    model::{Rejected, command_input, first_run_id, is_over_before_turn, is_published, view},
+    runs::ResponseDetail,
 };
 use crate::{
-    coordinator::{
-        execution::calls,
-        model::{
-            conditions::is_over_before_turn,
-            messages::is_published,
-            records::first_run_id,
-            requests::{Rejected, command_input},
-            view,
-        },
-        runs::callers::ResponseDetail,
-    },
     nearest::nearest,
     problem::{Problem, codes},
     template,
@@ -53,8 +47,11 @@ impl Scoped<'_> {
         by: &str,
     ) -> Result<wire::Receipt, Problem> {
         self.check_transaction(gid).await?;
-        let forwarded = |signal| HolderCommand::Signal(signal).to(gid, by);
-        self.api.role.at_holder(signal, forwarded, |signal| self.signal_here(gid, signal, by)).await
+        let forwarded = |signal| ForwardedCommand::Signal(signal).to(gid, by);
+        self.api
+            .role
+            .run_or_forward(signal, forwarded, |signal| self.signal_here(gid, signal, by))
+            .await
     }
 
     async fn signal_here(
@@ -103,14 +100,14 @@ impl Scoped<'_> {
         by: &str,
     ) -> Result<wire::Receipt, Problem> {
         let content = self.check_transaction(gid).await?;
-        let forwarded = |reply| HolderCommand::Reply(reply).to(gid, by);
+        let forwarded = |reply| ForwardedCommand::Reply(reply).to(gid, by);
         let here = |reply| self.reply_here((gid, content), reply, by);
-        self.api.role.at_holder(reply, forwarded, here).await
+        self.api.role.run_or_forward(reply, forwarded, here).await
     }
 
     async fn reply_here(
         self,
-        (gid, content): (&str, Option<Content>),
+        (gid, content): (&str, Option<SagaAndResources>),
         reply: wire::SendReply,
         by: &str,
     ) -> Result<wire::Receipt, Problem> {
@@ -224,7 +221,7 @@ impl Scoped<'_> {
         api.check_begun(gid).await?;
         let (name, branch) = (command.name(), command.branch());
         tracing::debug!(gid, by, command = name, branch, "a transaction is told");
-        let waiting = api.runs.callers().wait(ResponseDetail::Answer);
+        let waiting = api.runs.callers().wait(ResponseDetail::AnswerOnly);
         let input = command_input(waiting.request, command, reason, by);
         let told = api.runs.ask_machine(gid, input, waiting, self.rules.limits.wait_ms_max);
         Ok(told.await?.map(|told| told.answer))

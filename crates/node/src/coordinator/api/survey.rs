@@ -62,7 +62,7 @@ impl Survey {
 
 impl Api {
     /// The gid of an open run, also if it was run again since, after a conflict.
-    pub(crate) fn open_gid(&self, run: RunId) -> Option<String> {
+    pub(super) fn open_gid(&self, run: RunId) -> Option<String> {
         let mut runs = std::iter::successors(Some(run), |run| run.again());
         runs.find_map(|run| self.runs.table().gid(run)).map(|gid: Arc<str>| (*gid).into())
     }

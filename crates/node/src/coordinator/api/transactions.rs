@@ -4,16 +4,16 @@ use handfast_core::{rules::Rules, transaction::Command, work::Work};
 use handfast_wire as wire;
 
 use super::{
-    at_holder::{HolderCommand, ShowTransaction},
+    at_holder::{ForwardedCommand, ShowTransaction},
     scoped::Scoped,
     sessions::AddedSession,
 };
 use crate::{
     context::Permit,
     coordinator::model::{
+        Begin, Rejected, bad_query,
         checks::{self, trace::Trace},
-        messages::{is_keyless, is_wanted, publishes},
-        requests::{Begin, Rejected, bad_query},
+        is_keyless, is_wanted, publishes,
     },
     members::To,
     operator::{self, needed_reason},
@@ -67,14 +67,14 @@ impl Scoped<'_> {
             }
             let forwarded = |mut wanted: wire::BeginTransaction| {
                 let gid = wanted.gid.get_or_insert_with(|| self.scope.new_gid()).clone();
-                HolderCommand::Begin { wanted: wanted.into(), trace: trace.clone() }.to(&gid, "")
+                ForwardedCommand::Begin { wanted: wanted.into(), trace: trace.clone() }.to(&gid, "")
             };
             let here = |wanted| async move {
                 let mut begin = self.checked_begin(wanted, trace, permit)?;
                 begin.is_new |= is_new;
                 self.api.check_and_begin(begin, trace).await
             };
-            self.api.role.at_holder(wanted, forwarded, here).await
+            self.api.role.run_or_forward(wanted, forwarded, here).await
         };
         self.scope.hidden(begun.await)
     }
@@ -119,7 +119,7 @@ impl Scoped<'_> {
             self.content_in_scope(gid).await?;
             self.scope.hidden(self.api.show(gid, with_values).await.map_err(|it| self.explain(it)))
         };
-        self.api.role.at_holder((), forwarded, here).await
+        self.api.role.run_or_forward((), forwarded, here).await
     }
 
     /// Adds a branch to an open transaction.
@@ -259,7 +259,7 @@ impl Scoped<'_> {
     }
 
     /// The command for an edit, and its reason. New messages are checked as those of a request.
-    pub(crate) async fn checked_edit(
+    pub(super) async fn checked_edit(
         self,
         gid: &str,
         edit: wire::Edit,
@@ -283,7 +283,7 @@ impl Scoped<'_> {
         Ok((command, reason))
     }
 
-    pub(crate) fn check_limit(self, limit: Option<u32>) -> Result<(), Problem> {
+    pub(super) fn check_limit(self, limit: Option<u32>) -> Result<(), Problem> {
         let max = self.rules.limits.list_limit_max;
         match limit {
             Some(limit) if !(1..=max).contains(&limit) => {
@@ -301,6 +301,6 @@ impl Scoped<'_> {
 }
 
 /// From here on, every log line of this request contains the gid.
-pub(crate) fn note_gid(gid: &str) {
+pub(super) fn note_gid(gid: &str) {
     tracing::Span::current().record("gid", gid);
 }

@@ -8,20 +8,13 @@ use handfast_log::{LogError, LogReader};
 use handfast_wire as wire;
 
 use super::{Api, lists::page::List, survey::Survey};
-use crate::{
-    coordinator::{
-        model::{requests::Rejected, view},
-        telemetry::{
-            positions::{PositionsByGid, in_memory},
-            troubles::{
-                list::{SelectedRuns, TroubleFilter, has_error},
-                summary::{Census, count_state, sum},
-            },
-        },
+use crate::coordinator::{
+    model::{Rejected, view},
+    telemetry::{
+        Census, PositionsByGid, SelectedRuns, TroubleFilter, count_state, has_error, in_memory, sum,
     },
-    host::Partition,
-    scope::Scope,
 };
+use crate::{host::Partition, scope::Scope};
 
 impl Api {
     /// The open transactions by their state, and grouped by their troubles. Work goes on meanwhile,
@@ -29,7 +22,7 @@ impl Api {
     pub(crate) async fn census(self: &Arc<Self>) -> Result<Census, Rejected> {
         let (api, mut next) = (Arc::clone(self), Some(Arc::<str>::from("")));
         // After a start, the partition evicts machines before it answers.
-        self.runs.ask_if_available(|_| ()).await?;
+        self.runs.ask_unless_store_is_down(|_| ()).await?;
         let noted = self.role.tasks().blocking(move || api.telemetry.troubles().census());
         let (mut counts, concerns) = noted.await.ok_or(Rejected::Stopping)?;
         while let Some(first) = next {
@@ -37,7 +30,7 @@ impl Api {
             let count = move |partition: &mut Partition<Transaction>| {
                 (api.telemetry.troubles().count_others(partition, &first, &mut counts), counts)
             };
-            (next, counts) = self.runs.ask_if_available(count).await?;
+            (next, counts) = self.runs.ask_unless_store_is_down(count).await?;
         }
         counts.waiting = self.telemetry.troubles().waiting.count();
         Ok((counts, concerns))
@@ -76,7 +69,7 @@ impl Api {
 
     /// The troubles in a scope that this coordinator has. If the scope has resources, `gids` are
     /// its open transactions.
-    pub(crate) async fn troubles_within(
+    pub(super) async fn troubles_within(
         self: &Arc<Self>,
         scope: Scope,
         gids: Vec<String>,
@@ -93,8 +86,10 @@ impl Api {
         let (mut all, mut next) = (PositionsByGid::new(), Some(Arc::<str>::from("")));
         while let Some(first) = next {
             let slice;
-            (slice, next) =
-                self.runs.ask_if_available(move |partition| in_memory(partition, &first)).await?;
+            (slice, next) = self
+                .runs
+                .ask_unless_store_is_down(move |partition| in_memory(partition, &first))
+                .await?;
             all.extend(slice);
         }
         let noted = self.telemetry.troubles().positions.evicted();
@@ -104,7 +99,7 @@ impl Api {
     }
 
     /// A page for a filter that [`is_selected_here`].
-    pub(crate) async fn list_troubled(
+    pub(super) async fn list_troubled(
         self: &Arc<Self>,
         filter: wire::ListFilter,
         scope: Scope,
@@ -117,7 +112,7 @@ impl Api {
         let all = self.role.gather(survey, self.troubled(filter, scope.clone())).await?;
         let (unchecked, away) = (all.unchecked("failing transactions"), all.missing);
         let mut found: SelectedRuns = all.found().flatten().collect();
-        let page = self.runs.read_if_available(move |reader| {
+        let page = self.runs.read_unless_store_is_down(move |reader| {
             found.sort_unstable_by_key(|(run, _)| Reverse(*run));
             found.dedup();
             let has_more = found.len() > wanted.limit;
@@ -141,21 +136,23 @@ impl Api {
     }
 
     /// Those of a page that this coordinator holds, and one more if there is one.
-    pub(crate) async fn troubled(
+    pub(super) async fn troubled(
         self: &Arc<Self>,
         filter: wire::ListFilter,
         scope: Scope,
     ) -> Result<SelectedRuns, Rejected> {
         let (wanted, api) = (TroubleFilter::new(filter)?, Arc::clone(self));
         // A node that was replaced must not answer from its memory.
-        self.runs.ask_if_available(|_| ()).await?;
+        self.runs.ask_unless_store_is_down(|_| ()).await?;
         self.runs
-            .read_if_available(move |_| Ok(api.telemetry.troubles().select(&wanted, &scope)))
+            .read_unless_store_is_down(move |_| {
+                Ok(api.telemetry.troubles().select(&wanted, &scope))
+            })
             .await
     }
 
     /// Those of these branches of a transaction that have this error now.
-    pub(crate) async fn with_error(
+    pub(super) async fn with_error(
         &self,
         gid: &str,
         mut branches: Vec<String>,

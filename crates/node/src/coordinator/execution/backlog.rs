@@ -6,13 +6,11 @@ use std::time::{Duration, Instant};
 use handfast_core::{rules::Rules, transaction::Branch, work::Work};
 
 use super::Execution;
-use crate::{
-    coordinator::{
-        model::{messages::is_wanted, requests::Begin},
-        resources::resource::Resource,
-    },
-    problem::{Problem, codes},
+use crate::coordinator::{
+    model::{Begin, is_wanted},
+    resources::Resource,
 };
+use crate::problem::{Problem, codes};
 
 /// Counting a backlog walks all open runs, so the result is used for this long.
 const COUNT_EVERY: Duration = Duration::from_millis(100);

@@ -19,21 +19,17 @@ use handfast_participants::{Branch, Prepared};
 use handfast_runtime::stop_point;
 use tokio::{sync::oneshot, task::AbortHandle};
 
-use super::{Execution, moving::BlockGuard, rerun};
+use super::{Execution, moving::BlockPin, rerun};
 use crate::coordinator::{
-    isolation::serial::{PrepareWait, SharedLock},
-    model::{
-        attempts::CallKind,
-        filling::Filling,
-        replies::{refusal, unasked},
-    },
-    resources::resource::{Resource, TimedCall},
-    telemetry::spans::AttemptSpan,
+    isolation::{PrepareWait, SharedLock},
+    model::{CallKind, Filling, refusal, unasked},
+    resources::{Resource, TimedCall},
+    telemetry::AttemptSpan,
 };
 use crate::legacy::IN_PROGRESS;
 
 /// Most time for one call that tells a branch the decision.
-pub(crate) const TELL_WITHIN: Duration = Duration::from_secs(10);
+pub(super) const TELL_WITHIN: Duration = Duration::from_secs(10);
 
 /// One call to one participant about one branch.
 pub(crate) struct BranchCall {
@@ -44,7 +40,7 @@ pub(crate) struct BranchCall {
     pub(crate) resource: String,
     /// The values that its work may use, if there is a plan.
     pub(crate) filling: Option<Filling>,
-    pub(crate) _under_way: Option<BlockGuard>,
+    pub(super) _under_way: Option<BlockPin>,
 }
 
 /// The task of a prepare.
@@ -101,15 +97,16 @@ impl BranchCall {
                 "a branch did not prepare"
             );
             if refusal.cause == Cause::Passing {
-                resource.suspect();
+                resource.start_probe();
             }
         }
         self.execution.runs.results().keep(self.run, self.branch, prepared.rows);
         vote.send(prepared.vote);
     }
 
-    /// As [`BranchCall::work`], beside other holders of the database's lock. A refusal because of the
-    /// data counts only if their commits cannot have caused it. The run's timeout ends the loop.
+    /// As [`BranchCall::work`], beside other holders of the database's lock. A refusal because of
+    /// the data counts only if their commits cannot have caused it. The run's timeout ends the
+    /// loop.
     async fn keyed_work(
         &self,
         resource: &Arc<Resource>,
@@ -392,7 +389,7 @@ impl<'a> AckOnce<'a> {
             tracing::warn!(gid, resource, answer, "a branch is not finished; it is tried again");
         }
         if matches!(ack, Ack::Unknown(_) | Ack::Unsent(_)) {
-            resource.suspect();
+            resource.start_probe();
         }
         self.give(ack);
     }

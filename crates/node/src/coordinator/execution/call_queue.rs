@@ -8,7 +8,7 @@ use futures_util::FutureExt as _;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::{Execution, calls::QueuedCall};
-use crate::coordinator::resources::resource::Resource;
+use crate::coordinator::resources::Resource;
 
 /// The queue of one resource. Bounded by the number of transactions that may be open.
 pub(crate) struct CallQueue {

@@ -21,20 +21,12 @@ use handfast_participants::{
 use handfast_runtime::stop_point;
 
 use super::{Execution, call_queue::CallQueue, ordered};
-use crate::{
-    brokers::ORDER_KEY,
-    coordinator::{
-        model::{
-            attempts::CallKind,
-            filling::Filling,
-            replies::{fault, reply_input, unfilled},
-            responses::Received,
-        },
-        resources::resource::Resource,
-        telemetry::spans::AttemptSpan,
-    },
-    template::PUBLISH,
+use crate::coordinator::{
+    model::{CallKind, Filling, Received, fault, reply_input, unfilled},
+    resources::Resource,
+    telemetry::AttemptSpan,
 };
+use crate::{brokers::ORDER_KEY, template::PUBLISH};
 
 /// A call to make.
 pub(crate) struct CallRequest {
@@ -65,7 +57,7 @@ pub(crate) fn leave(execution: &Arc<Execution>, resource: &Arc<Resource>, reques
         None => CallQueue::call(execution, resource, QueuedCall { request, since: Instant::now() }),
         Some(fault) => {
             let since = Instant::now();
-            UnansweredCall { execution, resource: Some(resource), request, since, answered: false }
+            ReplyOnce { execution, resource: Some(resource), request, since, answered: false }
                 .answer(Reply::Unsent(fault));
         }
     }
@@ -76,7 +68,7 @@ pub(crate) fn withdraw(execution: &Arc<Execution>, gid: &str, known: &Known, bra
     let name = known.branches.get(usize::from(branch)).map(|branch| &branch.resource);
     let resource = name.and_then(|name| execution.resources.get(name));
     if let Some(request) = resource.and_then(|it| execution.withdraw_from_order(it, gid, branch)) {
-        let mut asked = UnansweredCall {
+        let mut asked = ReplyOnce {
             execution,
             resource: None,
             request,
@@ -90,7 +82,7 @@ pub(crate) fn withdraw(execution: &Arc<Execution>, gid: &str, known: &Known, bra
 /// Answers a call as broken without making it. The branch then waits for an operator.
 pub(crate) fn broken(execution: &Arc<Execution>, why: String, request: CallRequest) {
     let since = Instant::now();
-    let mut asked = UnansweredCall { execution, resource: None, request, since, answered: false };
+    let mut asked = ReplyOnce { execution, resource: None, request, since, answered: false };
     asked.answer(Reply::Broken(why));
 }
 
@@ -132,7 +124,7 @@ impl QueuedCall {
             return;
         };
         let mut asked =
-            UnansweredCall { execution, resource: Some(resource), request, since, answered: false };
+            ReplyOnce { execution, resource: Some(resource), request, since, answered: false };
         // A call that began with its last milliseconds would have an unknown result.
         let waited = if has_waited { Duration::ZERO } else { since.elapsed() };
         match asked.call(resource, waited).await {
@@ -143,7 +135,7 @@ impl QueuedCall {
 }
 
 /// A request that must be answered. If it is dropped first, its result is not known.
-struct UnansweredCall<'a> {
+struct ReplyOnce<'a> {
     execution: &'a Arc<Execution>,
     resource: Option<&'a Arc<Resource>>,
     request: CallRequest,
@@ -151,7 +143,7 @@ struct UnansweredCall<'a> {
     answered: bool,
 }
 
-impl UnansweredCall<'_> {
+impl ReplyOnce<'_> {
     /// `None` if the service has accepted the call, and replies later. It has `waited` so much of
     /// its time.
     async fn call(&self, resource: &Arc<Resource>, mut waited: Duration) -> Option<Reply> {
@@ -321,7 +313,7 @@ impl UnansweredCall<'_> {
     }
 }
 
-impl Drop for UnansweredCall<'_> {
+impl Drop for ReplyOnce<'_> {
     fn drop(&mut self) {
         if !self.answered {
             self.answer(Reply::Unknown("the call was stopped before it answered".into()));

@@ -9,11 +9,11 @@ use handfast_wire::{self as wire, BranchState};
 use serde_json::Value;
 
 use super::Execution;
-use crate::coordinator::model::attempts::CallKind;
+use crate::coordinator::model::CallKind;
 
 impl Execution {
     /// Adds the last status, the cure and the warning of each branch.
-    pub(crate) fn add_cures(&self, view: &mut wire::Transaction, known: &Known) {
+    pub(super) fn add_cures(&self, view: &mut wire::Transaction, known: &Known) {
         let planned = known.plan.iter().flat_map(|plan| &plan.branches);
         for ((at, branch), planned) in (0..).zip(&mut view.branches).zip(planned) {
             let call_ms = planned.patience.call_ms.max(planned.persistence.call_ms);

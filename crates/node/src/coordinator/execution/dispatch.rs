@@ -29,21 +29,13 @@ use super::{
     ordered,
     verdicts::{Check, Checks},
 };
-use crate::{
-    coordinator::{
-        isolation::gates::HeldWrite,
-        model::{
-            filling::Filling,
-            replies::{refusal, unasked},
-        },
-        runs::{
-            callers::{ResponseDetail, ViewWithAttempts},
-            loss,
-        },
-        telemetry::{metrics::Outcome, stuck_log::StuckLog},
-    },
-    host::Partition,
+use crate::coordinator::{
+    isolation::WriteWaitingForCut,
+    model::{Filling, refusal, unasked},
+    runs::{ResponseDetail, ViewWithAttempts, loss},
+    telemetry::{Outcome, StuckLog},
 };
+use crate::host::Partition;
 
 /// The running prepares, so that an abort can stop them first.
 type Prepares = Arc<Mutex<HashMap<(RunId, Index), PrepareTask>>>;
@@ -105,7 +97,7 @@ struct Turn<'a> {
     /// effects have left, so that they show the calls that run now.
     commands: Vec<(Arc<str>, RequestId, Answer)>,
     /// The branches whose calls wait for a cut.
-    held: BTreeMap<(RunId, Index), HeldWrite>,
+    held: BTreeMap<(RunId, Index), WriteWaitingForCut>,
 }
 
 impl Turn<'_> {
@@ -170,9 +162,11 @@ impl Turn<'_> {
             return self.execution.runs.callers().leave(request);
         }
         let known = match self.execution.runs.callers().wants(request) {
-            Some(ResponseDetail::Everything) => return self.commands.push((gid, request, answer)),
-            Some(ResponseDetail::Outcome) => self.with_plan(&gid),
-            Some(ResponseDetail::Answer) | None => None,
+            Some(ResponseDetail::WithTimeline) => {
+                return self.commands.push((gid, request, answer));
+            }
+            Some(ResponseDetail::WithBranches) => self.with_plan(&gid),
+            Some(ResponseDetail::AnswerOnly) | None => None,
         };
         self.execution.reply(request, answer, known);
     }
@@ -253,15 +247,7 @@ impl Turn<'_> {
                 self.execution.runs.send(&gid, Input::Acked { run, branch, ack, took_ms: 0 });
             }
             Effect::Abort { run, branch, resource, proof } => {
-                // Without a record this is no decision: the branch is rolled back to run again.
-                let known = self.partition.machine(&gid).and_then(|it| it.0.known.as_ref());
-                let is_session = known.is_some_and(|known| known.is_session(branch));
-                if known.is_some() {
-                    self.decided(run, Outcome::Aborted);
-                }
-                let call = self.branch(gid, run, branch, resource, None);
-                let prepare = self.prepares.lock().remove(&(run, branch));
-                self.execution.role.tasks().spawn(call.abort(prepare, proof, is_session));
+                self.abort(self.branch(gid, run, branch, resource, None), proof);
             }
             Effect::Rerun { run, branch, resource, proof, sql, context } => {
                 let call = self.branch(gid, run, branch, resource, context);
@@ -271,14 +257,22 @@ impl Turn<'_> {
         }
     }
 
+    fn abort(&self, call: BranchCall, proof: Proof) {
+        // Without a record this is no decision: the branch is rolled back to run again.
+        let known = self.partition.machine(&call.gid).and_then(|it| it.0.known.as_ref());
+        let is_session = known.is_some_and(|known| known.is_session(call.branch));
+        if known.is_some() {
+            self.decided(call.run, Outcome::Aborted);
+        }
+        let prepare = self.prepares.lock().remove(&(call.run, call.branch));
+        self.execution.role.tasks().spawn(call.abort(prepare, proof, is_session));
+    }
+
     fn commit(&mut self, call: BranchCall, proof: Proof, one_phase: bool) {
+        let tasks = self.execution.role.tasks();
         match self.held.remove(&(call.run, call.branch)) {
-            None => self.execution.role.tasks().spawn(call.commit(proof, one_phase)),
-            Some(held) => self
-                .execution
-                .role
-                .tasks()
-                .spawn(held.then(Box::pin(call.commit(proof, one_phase)))),
+            None => tasks.spawn(call.commit(proof, one_phase)),
+            Some(held) => tasks.spawn(held.then(Box::pin(call.commit(proof, one_phase)))),
         };
     }
 

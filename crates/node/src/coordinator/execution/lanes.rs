@@ -34,7 +34,7 @@ use super::{
     ordered,
 };
 use crate::{
-    coordinator::resources::resource::Resource,
+    coordinator::resources::Resource,
     host::Partition,
     members::{Call, Members, To},
     problem::Problem,
@@ -139,13 +139,13 @@ impl Lanes {
     }
 
     /// The gid of the first in a delivery's queue, if that was another one at the last look.
-    pub(crate) fn first_before(&self, gid: &str, branch: Index) -> Option<Arc<str>> {
+    pub(super) fn first_before(&self, gid: &str, branch: Index) -> Option<Arc<str>> {
         let front = self.state.lock().front(gid, branch).filter(|it| !is_first(it, gid, branch))?;
         front.first.map(|(whose, _)| whose)
     }
 
     /// The gid of the second in a delivery's queue, if that one was the first at the last look.
-    pub(crate) fn second_after(&self, gid: &str, branch: Index) -> Option<Arc<str>> {
+    pub(super) fn second_after(&self, gid: &str, branch: Index) -> Option<Arc<str>> {
         self.state.lock().front(gid, branch).filter(|it| is_first(it, gid, branch))?.second
     }
 

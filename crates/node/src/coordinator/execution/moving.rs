@@ -7,10 +7,8 @@ use handfast_core::share::{Blocks, block};
 use parking_lot::Mutex;
 
 use super::{Execution, branches::TELL_WITHIN, call_queue::CallQueue, calls::QueuedCall};
-use crate::{
-    coordinator::{model::requests::Rejected, resources::resource::Resource},
-    holding::{Holding, Phase},
-};
+use crate::coordinator::{model::Rejected, resources::Resource};
+use crate::holding::{Holding, Phase};
 
 pub(super) struct MovingBlocks {
     holding: Arc<Holding>,
@@ -19,7 +17,7 @@ pub(super) struct MovingBlocks {
 
 #[derive(Default)]
 struct BlockCalls {
-    /// How many [`BlockGuard`]s each block has.
+    /// How many [`BlockPin`]s each block has.
     under_way: BTreeMap<u8, usize>,
     /// The blocks that leave as soon as nothing is under way, and so begin no calls of services.
     quiet: Blocks,
@@ -32,12 +30,12 @@ struct BlockCalls {
 }
 
 /// Keeps a block from leaving until it is dropped.
-pub(crate) struct BlockGuard {
+pub(crate) struct BlockPin {
     state: Arc<Mutex<BlockCalls>>,
     block: u8,
 }
 
-impl Drop for BlockGuard {
+impl Drop for BlockPin {
     fn drop(&mut self) {
         self.state.lock().under_way.entry(self.block).and_modify(|count| *count -= 1);
     }
@@ -48,33 +46,33 @@ impl MovingBlocks {
         Self { holding, state: Arc::default() }
     }
 
-    fn enter(&self, state: &mut BlockCalls, block: u8) -> BlockGuard {
+    fn enter(&self, state: &mut BlockCalls, block: u8) -> BlockPin {
         *state.under_way.entry(block).or_default() += 1;
-        BlockGuard { state: Arc::clone(&self.state), block }
+        BlockPin { state: Arc::clone(&self.state), block }
     }
 }
 
 impl Execution {
     /// Keeps the block of a gid here, unless it has begun to leave already. So check that
     /// afterwards, or call this on the partition's thread.
-    pub(crate) fn under_way(&self, gid: &str) -> Option<BlockGuard> {
+    pub(crate) fn under_way(&self, gid: &str) -> Option<BlockPin> {
         let moving = self.moving.as_ref()?;
         Some(moving.enter(&mut moving.state.lock(), block(gid)))
     }
 
     /// Keeps the block of a new transaction here. It may have begun to leave while that waited.
-    pub(crate) fn begins_here(&self, gid: &str) -> Result<Option<BlockGuard>, Rejected> {
+    pub(crate) fn begins_here(&self, gid: &str) -> Result<Option<BlockPin>, Rejected> {
         let under_way = self.under_way(gid);
         if self.role.takes_new(gid) { Ok(under_way) } else { Err(Rejected::Stopping) }
     }
 
     /// Returns a call whose turn has come, unless its block is about to leave, or has left since
     /// the call was queued. The machine's restart then makes it again.
-    pub(crate) fn unless_moving(
+    pub(super) fn unless_moving(
         &self,
         resource: &Arc<Resource>,
         call: QueuedCall,
-    ) -> Option<(QueuedCall, Option<BlockGuard>)> {
+    ) -> Option<(QueuedCall, Option<BlockPin>)> {
         let Some(moving) = &self.moving else { return Some((call, None)) };
         let (block, mut state) = (block(call.gid()), moving.state.lock());
         let has_left = state.left_at.get(&block).is_some_and(|at| call.since <= *at);
@@ -90,7 +88,7 @@ impl Execution {
 
     /// Whether a block has waited so long for its calls that its next holder must tell the
     /// branches. Otherwise the retries of calls that hang could overlap for ever.
-    pub(crate) fn is_overdue(&self, gid: &str) -> bool {
+    pub(super) fn is_overdue(&self, gid: &str) -> bool {
         let since =
             |moving: &MovingBlocks| moving.state.lock().quiet_since.get(&block(gid)).copied();
         self.moving.as_ref().and_then(since).is_some_and(|at| at.elapsed() > TELL_WITHIN)

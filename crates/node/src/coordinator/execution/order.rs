@@ -8,7 +8,7 @@ use super::{
     Execution,
     calls::{self, CallRequest},
 };
-use crate::coordinator::resources::resource::Resource;
+use crate::coordinator::resources::Resource;
 
 impl Execution {
     /// Returns a delivery if it may be called now, and else keeps it until then.

@@ -82,7 +82,7 @@ impl OrderedQueues {
 
     /// The gid that a delivery waits for: that of the first in its queue. `None` if it is the
     /// first.
-    pub(crate) fn first_before(
+    pub(super) fn first_before(
         &self,
         gid: &str,
         delivery: (RunId, Index),
@@ -96,7 +96,7 @@ impl OrderedQueues {
 
     /// The gid of the delivery that is called after this one: the second in the queue. `None` if
     /// this one is not the first.
-    pub(crate) fn second_after(
+    pub(super) fn second_after(
         &self,
         gid: &str,
         delivery: (RunId, Index),
@@ -216,7 +216,6 @@ pub(crate) fn waits(known: &Known, branch: Index, under: &str) -> bool {
 /// The log positions at which the ordered deliveries that are left entered their queues: that of
 /// the decision, or for a delayed one that at which it became due. They are needed because at a
 /// start the machines are loaded in the order in which they began.
-
 pub(crate) fn entered_in(
     partition: &mut Partition<Transaction>,
     blocks: Blocks,
@@ -279,7 +278,7 @@ mod tests {
     use handfast_core::plan::Verb;
 
     use super::*;
-    use crate::coordinator::filling::Filling;
+    use crate::coordinator::model::Filling;
 
     fn delivery(number: u64, branch: Index) -> CallRequest {
         CallRequest {

@@ -23,11 +23,11 @@ use handfast_wire::Decide;
 use serde::{Deserialize, Serialize};
 
 use super::Execution;
+use crate::coordinator::{
+    model::{Growing, Rejected},
+    resources::{ProtocolSupport, Resource},
+};
 use crate::{
-    coordinator::{
-        model::{growing::Growing, requests::Rejected},
-        resources::resource::{ProtocolSupport, Resource},
-    },
     members::Call,
     peers::{Incoming, Outbox, Strangers},
     problem::Problem,

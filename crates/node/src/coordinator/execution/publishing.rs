@@ -16,17 +16,16 @@ use handfast_core::{
 };
 
 use super::Execution;
+use crate::coordinator::{
+    model::{
+        Begin, Values, command_input, first_run_id, is_keyless, is_wanted, messages_of, publishes,
+        users,
+    },
+    resources::MessageReceiver,
+    runs::ResponseDetail,
+};
 use crate::{
     brokers::{self, Destination},
-    coordinator::{
-        model::{
-            messages::{Values, is_keyless, is_wanted, messages_of, publishes, users},
-            records::first_run_id,
-            requests::{Begin, command_input},
-        },
-        resources::resource::MessageReceiver,
-        runs::callers::ResponseDetail,
-    },
     problem::{Problem, codes},
     template,
 };
@@ -86,7 +85,7 @@ impl Execution {
         if let Err(problem) = self.check_users(&known, branch, output).await
             && !self.runs.loss().holds(gid, run)
         {
-            let waiting = self.runs.callers().wait(ResponseDetail::Answer);
+            let waiting = self.runs.callers().wait(ResponseDetail::AnswerOnly);
             let input = command_input(waiting.request, Command::Abort, &problem.line(), "the node");
             // Past the point of no return, the machine refuses this, and the delivery gets stuck.
             self.runs.send(gid, input);
@@ -153,7 +152,7 @@ impl Execution {
                 Some(MessageReceiver::Broker(publisher)) => {
                     let Ok(to) = template::text(&call.path, input, outputs) else { continue };
                     match publisher.destination(&to, resource.is_down()).await {
-                        Destination::Unknown => resource.suspect(),
+                        Destination::Unknown => resource.start_probe(),
                         found => check_fits(&resource.name, &least, is_keyless, found)?,
                     }
                 }

@@ -16,7 +16,7 @@ const WITHIN: Duration = Duration::from_secs(30);
 ///
 /// Nothing is done twice, however often this is called: a mark can be written only once, so of two
 /// concurrent calls one is rolled back. Returns `Ack::Heuristic` if the work cannot succeed now.
-pub(crate) async fn run_again(
+pub(super) async fn run_again(
     participant: &dyn Participant,
     branch: Branch,
     proof: Proof,

@@ -11,8 +11,8 @@ use tokio::sync::Semaphore;
 
 use super::Execution;
 use crate::coordinator::{
-    model::{conditions::verdict, filling::Filling},
-    resources::resource::Resource,
+    model::{Filling, verdict},
+    resources::Resource,
 };
 
 /// The pause before the log is read again after a failure.
@@ -28,7 +28,7 @@ pub(crate) struct Check {
     pub(crate) branch: Index,
     pub(crate) filling: Filling,
     /// The resource in whose ordered queue it keeps a place meanwhile.
-    pub(crate) queued_at: Option<Arc<Resource>>,
+    pub(super) queued_at: Option<Arc<Resource>>,
 }
 
 impl Checks {

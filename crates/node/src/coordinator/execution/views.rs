@@ -11,8 +11,8 @@ use handfast_wire as wire;
 
 use super::Execution;
 use crate::coordinator::{
-    model::{requests::Rejected, view},
-    runs::callers::{MachineResponse, ViewWithAttempts},
+    model::{Rejected, view},
+    runs::{TransactionAnswer, ViewWithAttempts},
 };
 
 impl Execution {
@@ -80,7 +80,7 @@ impl Execution {
         self.telemetry.metrics().answered(&answer);
         self.runs
             .callers()
-            .answer(request, Ok(MachineResponse { answer, known: known.map(Box::new) }));
+            .answer(request, Ok(TransactionAnswer { answer, known: known.map(Box::new) }));
     }
 
     /// The transaction as it is now, if it ever began.

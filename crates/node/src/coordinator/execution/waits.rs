@@ -12,7 +12,7 @@ use crate::{coordinator::model::view, legacy::GidPhrase};
 
 impl Execution {
     /// Adds when the next attempt or deadline is due, and what the branches wait for.
-    pub(crate) fn add_waits(&self, view: &mut wire::Transaction, saved: &Saved, live: &Live) {
+    pub(super) fn add_waits(&self, view: &mut wire::Transaction, saved: &Saved, live: &Live) {
         use BranchState::{InDoubt, Stuck, Working};
         let known = saved.known.as_ref();
         let Some(run) = view::run(saved, live) else { return };

@@ -51,12 +51,8 @@ use self::{
 };
 use super::Isolation;
 use crate::coordinator::{
-    model::{
-        records::first_run_id,
-        requests::{Begin, Rejected},
-        view::QueuedTransaction,
-    },
-    resources::resource::Resource,
+    model::{Begin, Rejected, first_run_id, view::QueuedTransaction},
+    resources::Resource,
 };
 
 /// The queue of a node.
@@ -64,7 +60,7 @@ use crate::coordinator::{
 pub(crate) struct Admission(Mutex<Tickets>);
 
 /// The ticket of a transaction that has no run yet. It is given back when this is dropped.
-pub(crate) struct TicketGuard<'a> {
+pub(crate) struct AdmissionTicketGuard<'a> {
     admission: &'a Admission,
     number: Option<Number>,
 }
@@ -107,9 +103,9 @@ impl Isolation {
         &self,
         gid: &Arc<str>,
         begin: &mut Begin,
-    ) -> Result<TicketGuard<'_>, Rejected> {
+    ) -> Result<AdmissionTicketGuard<'_>, Rejected> {
         let admission = &self.admission;
-        let no_entry = TicketGuard { admission, number: None };
+        let no_entry = AdmissionTicketGuard { admission, number: None };
         let Some(needs) = self.needs_now(begin)? else { return Ok(no_entry) };
         let since = Instant::now();
         let deadline_ms = begin.terms.as_ref().and_then(|terms| terms.deadline_ms);
@@ -216,7 +212,7 @@ impl Isolation {
     }
 
     /// Looks for hot rows if half of the connections of a resource wait for locks.
-    pub(crate) fn learn_hot_rows(&self, resource: &Resource, waits: &[Wait]) {
+    pub(super) fn learn_hot_rows(&self, resource: &Resource, waits: &[Wait]) {
         let ours = |party: &Party| match party {
             Party::Branch(id) if id.cluster == *self.runs.cluster() => {
                 Some((first_run_id(id.run), id.index))
@@ -306,7 +302,7 @@ impl QueueTurn {
     }
 }
 
-impl TicketGuard<'_> {
+impl AdmissionTicketGuard<'_> {
     /// Frees the rows of a transaction that runs its steps first. It keeps its place in the queue.
     fn step_aside_if(self, has_steps: bool) -> Self {
         if let Some(number) = self.number.filter(|_| has_steps) {
@@ -323,7 +319,7 @@ impl TicketGuard<'_> {
     }
 }
 
-impl Drop for TicketGuard<'_> {
+impl Drop for AdmissionTicketGuard<'_> {
     fn drop(&mut self) {
         if let Some(number) = self.number {
             self.admission.lock().remove(number);
@@ -340,21 +336,27 @@ impl Admission {
         needs: Needs,
         deadline: Instant,
         begin: &Begin,
-    ) -> (TicketGuard<'_>, Option<QueueTurn>) {
+    ) -> (AdmissionTicketGuard<'_>, Option<QueueTurn>) {
         let mut tickets = self.lock();
         if let Some(other) = tickets.of_gid(gid) {
-            return (TicketGuard { admission: self, number: None }, QueueTurn::of(&tickets, other));
+            return (
+                AdmissionTicketGuard { admission: self, number: None },
+                QueueTurn::of(&tickets, other),
+            );
         }
         let number = tickets.add(gid, Ok(needs), deadline, Instant::now());
         if tickets.get(number).is_some_and(|ticket| ticket.status == Status::Waiting) {
             let names = begin.branches.iter().map(|one| (one.name.clone(), one.resource.clone()));
             tickets.add_caller(number, names.collect());
         }
-        (TicketGuard { admission: self, number: Some(number) }, QueueTurn::of(&tickets, number))
+        (
+            AdmissionTicketGuard { admission: self, number: Some(number) },
+            QueueTurn::of(&tickets, number),
+        )
     }
 
     /// The turn of a run that has begun without a ticket. Its first branch to ask makes one.
-    pub(crate) fn enter_run(
+    pub(super) fn enter_run(
         &self,
         (gid, run): (&Arc<str>, RunId),
         RunNeeds(needs): &RunNeeds,

@@ -3,7 +3,7 @@
 //! A [snapshot transaction](reading) reads them at once. A [kept](kept) cut is read by an
 //! application.
 
-pub(crate) mod across;
+pub(super) mod across;
 mod kept;
 mod reading;
 
@@ -27,14 +27,14 @@ use tokio::{
 
 use super::{
     Isolation,
-    gates::{ClosedGate, Gate, HOLD_MAX},
+    gates::{CutAtResource, Gate, HOLD_MAX},
+};
+use crate::coordinator::{
+    model::{Rejected, refusal},
+    resources::Resource,
+    telemetry::metrics,
 };
 use crate::{
-    coordinator::{
-        model::{replies::refusal, requests::Rejected},
-        resources::resource::Resource,
-        telemetry::metrics,
-    },
     legacy::GidPhrase,
     members::Members,
     problem::{Problem, codes},
@@ -254,10 +254,10 @@ impl Isolation {
             None => None,
         };
         let close = move |_: &mut _| all.iter().map(|part| part.gate.close()).collect();
-        let closed = timeout_at(deadline, self.runs.ask_if_available(close))
+        let closed = timeout_at(deadline, self.runs.ask_unless_store_is_down(close))
             .await
             .unwrap_or(Err(Rejected::Busy));
-        let closed: Vec<ClosedGate> = closed.map_err(|why| AttemptError::Failed(why.into()))?;
+        let closed: Vec<CutAtResource> = closed.map_err(|why| AttemptError::Failed(why.into()))?;
         let since = if shares.is_some() { since } else { Instant::now() };
         let mut opening = Vec::new();
         for (at, (AdmittedReader { reader, .. }, closed)) in
@@ -282,7 +282,7 @@ impl Isolation {
         &self,
         (at, part): (usize, &CutResource),
         reader: &mut dyn Reader,
-        closed: ClosedGate,
+        closed: CutAtResource,
         deadline: Instant,
     ) -> Result<(), AttemptError> {
         let open = async {
@@ -297,7 +297,8 @@ impl Isolation {
         timeout_at(closed.until.min(deadline), open).await.unwrap_or(Err(AttemptError::Late(at)))
     }
 
-    /// Why a resource may lack a part of a transaction that the log has lost; `None` if it does not.
+    /// Why a resource may lack a part of a transaction that the log has lost; `None` if it does
+    /// not.
     async fn why_unclear(&self, resource: &Resource) -> Option<String> {
         self.runs.loss().position()?;
         let name = &resource.name;
@@ -392,6 +393,6 @@ fn failed_at(at: usize, part: &CutResource, refusal: Refusal) -> CutError {
     if refusal.cause != Cause::Passing {
         return CutError::At(at, refusal);
     }
-    part.resource.suspect();
+    part.resource.start_probe();
     in_doubt(part).map_or(CutError::At(at, refusal), CutError::Refused)
 }

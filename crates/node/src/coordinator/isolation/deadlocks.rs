@@ -13,7 +13,7 @@
 //! The answers need not be from the same moment: a wait for a transaction lasts until that
 //! transaction ends, and a transaction that waits itself has not ended.
 
-pub(crate) mod shares;
+pub(super) mod shares;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,11 +31,8 @@ use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use super::Isolation;
-use crate::{
-    coordinator::{model::replies::refusal, resources::resource::Resource},
-    legacy::GidPhrase,
-    members::Members,
-};
+use crate::coordinator::{model::refusal, resources::Resource};
+use crate::{legacy::GidPhrase, members::Members};
 
 /// A prepare that takes longer than this may wait for a lock.
 const SLOW: Duration = Duration::from_millis(20);
@@ -100,7 +97,7 @@ impl Isolation {
     }
 
     /// Searches for deadlocks at the resource of a session branch, until this is dropped.
-    pub(crate) async fn watch_session(self: Arc<Self>, resource: Arc<Resource>) {
+    pub(super) async fn watch_session(self: Arc<Self>, resource: Arc<Resource>) {
         tokio::time::sleep(SLOW).await;
         let _slow = self.slow(&resource, |watched| &mut watched.sessions);
         std::future::pending().await

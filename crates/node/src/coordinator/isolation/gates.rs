@@ -28,12 +28,12 @@ use tokio::{
 
 use super::Isolation;
 use crate::{
-    coordinator::resources::{ResourceTable, resource::Resource},
+    coordinator::resources::{Resource, ResourceTable},
     host::Partition,
 };
 
 /// Most time for which a cut holds writers.
-pub(crate) const HOLD_MAX: Duration = Duration::from_secs(1);
+pub(super) const HOLD_MAX: Duration = Duration::from_secs(1);
 
 /// A gate, and those who wait at it. Resources that are one database share it.
 #[derive(Default)]
@@ -47,10 +47,10 @@ pub(crate) struct Gate {
 }
 
 /// A write that must wait for cuts.
-pub(crate) struct HeldWrite(Arc<Gate>, Ticket);
+pub(crate) struct WriteWaitingForCut(Arc<Gate>, Ticket);
 
 /// A cut at one gate. The gate opens when this is dropped.
-pub(crate) struct ClosedGate {
+pub(crate) struct CutAtResource {
     gate: Arc<Gate>,
     cut: Ticket,
     pub(crate) until: Instant,
@@ -65,22 +65,22 @@ impl Drop for Listening<'_> {
 }
 
 impl Gate {
-    fn enter(self: &Arc<Self>, key: Key, gid: &Arc<str>) -> Option<HeldWrite> {
+    fn enter(self: &Arc<Self>, key: Key, gid: &Arc<str>) -> Option<WriteWaitingForCut> {
         let mut state = self.state.lock();
         let ticket = state.enter(key, gid);
-        (!state.may_pass(ticket)).then(|| HeldWrite(Arc::clone(self), ticket))
+        (!state.may_pass(ticket)).then(|| WriteWaitingForCut(Arc::clone(self), ticket))
     }
 
     /// What a step or a delivery waits for. It may follow a commit that is not in a cut.
-    pub(crate) fn holds_calls(self: &Arc<Self>) -> Option<HeldWrite> {
+    pub(crate) fn holds_calls(self: &Arc<Self>) -> Option<WriteWaitingForCut> {
         let state = self.state.lock();
-        (!state.may_pass(state.now())).then(|| HeldWrite(Arc::clone(self), state.now()))
+        (!state.may_pass(state.now())).then(|| WriteWaitingForCut(Arc::clone(self), state.now()))
     }
 
     /// Takes a cut. This must run on the partition's thread, for all gates of the cut in one job.
-    pub(crate) fn close(self: &Arc<Self>) -> ClosedGate {
+    pub(crate) fn close(self: &Arc<Self>) -> CutAtResource {
         let cut = self.state.lock().close();
-        ClosedGate { gate: Arc::clone(self), cut, until: Instant::now() + HOLD_MAX }
+        CutAtResource { gate: Arc::clone(self), cut, until: Instant::now() + HOLD_MAX }
     }
 
     /// The gid of a commit that keeps cuts out.
@@ -94,7 +94,7 @@ impl Gate {
     }
 
     /// Waits until no commit is in doubt.
-    pub(crate) async fn after_doubts(&self) {
+    pub(super) async fn after_doubts(&self) {
         self.until(|state| state.in_doubt().is_none().then_some(())).await;
     }
 
@@ -122,7 +122,7 @@ impl Gate {
     }
 }
 
-impl HeldWrite {
+impl WriteWaitingForCut {
     /// Runs `write` when the cuts before it have ended here.
     pub(crate) async fn then<T>(self, write: impl Future<Output = T>) -> T {
         let Self(gate, ticket) = self;
@@ -137,7 +137,7 @@ impl HeldWrite {
     }
 }
 
-impl ClosedGate {
+impl CutAtResource {
     /// Waits for the earlier commits. Returns whether the snapshot may open.
     pub(crate) async fn is_clear(&self) -> bool {
         let known = |state: &gate::Gate| Some(state.turn(self.cut)).filter(|it| *it != Turn::Wait);
@@ -145,7 +145,7 @@ impl ClosedGate {
     }
 }
 
-impl Drop for ClosedGate {
+impl Drop for CutAtResource {
     fn drop(&mut self) {
         self.gate.change(|state| {
             if Instant::now() >= self.until {
@@ -220,7 +220,7 @@ impl Isolation {
         &self,
         partition: &Partition<Transaction>,
         effects: &Effects<Transaction>,
-    ) -> BTreeMap<Key, HeldWrite> {
+    ) -> BTreeMap<Key, WriteWaitingForCut> {
         let mut held = BTreeMap::new();
         let mut enter = |gid: &Arc<str>, key: Key, resource: &str| {
             let resource = self.resources.get(resource)?;
@@ -299,7 +299,7 @@ impl Isolation {
     }
 
     /// What a step or a delivery at a resource must wait for.
-    pub(crate) fn holds_calls(&self, resource: &Resource) -> Option<HeldWrite> {
+    pub(crate) fn holds_calls(&self, resource: &Resource) -> Option<WriteWaitingForCut> {
         self.gate(resource).holds_calls()
     }
 
@@ -312,7 +312,7 @@ impl Isolation {
     }
 
     /// Takes out the commits of a transaction that has moved. Its next holder enters them.
-    pub(crate) fn leave_gates(&self, gid: &str) {
+    pub(super) fn leave_gates(&self, gid: &str) {
         for (key, resource) in self.unapplied.take(gid, |_| true) {
             self.gate(&resource).leave(key);
         }

@@ -18,12 +18,12 @@ use tokio::time::timeout;
 
 use self::table::{OwnersLocks, PendingLocks};
 use super::Isolation;
+use crate::coordinator::{
+    model::{Begin, Rejected},
+    role::Role,
+    runs::{Loss, Runs},
+};
 use crate::{
-    coordinator::{
-        model::requests::{Begin, Rejected},
-        role::Role,
-        runs::{Runs, loss::Loss},
-    },
     locks::{self, Asker, ListLocks, Locks},
     members::{Members, To},
     problem::Problem,
@@ -42,7 +42,8 @@ pub(crate) enum TakenLocks {
 }
 
 impl TakenLocks {
-    /// Runs `submit`, which gives the run to its machine. It then holds the locks until it has ended.
+    /// Runs `submit`, which gives the run to its machine. It then holds the locks until it has
+    /// ended.
     pub(crate) fn begin(
         self,
         run: RunId,

@@ -9,7 +9,7 @@
 //! shared holder counts only if it is repeated when all earlier commits are visible.
 
 mod metrics;
-pub(crate) mod table;
+pub(super) mod table;
 
 use std::{sync::Arc, time::Instant};
 
@@ -29,16 +29,11 @@ use super::{
     Isolation,
     admission::{QueueTurn, RunNeeds, patience},
 };
-use crate::{
-    coordinator::{
-        model::{
-            replies::refusal,
-            requests::{Begin, Present, Rejected},
-        },
-        resources::resource::Resource,
-    },
-    problem::codes,
+use crate::coordinator::{
+    model::{Begin, Present, Rejected, refusal},
+    resources::Resource,
 };
+use crate::problem::codes;
 
 /// What a branch waits for before it prepares.
 pub(crate) enum PrepareWait {
@@ -217,7 +212,7 @@ impl Isolation {
         let (isolation, gid) = (Arc::clone(self), Arc::<str>::from(gid.as_str()));
         let joining = Arc::clone(&gid);
         // On the partition's thread, so that no decision comes between the look and the entry.
-        let joined = self.runs.ask_if_available(move |partition| {
+        let joined = self.runs.ask_unless_store_is_down(move |partition| {
             let known = partition.look(&joining)?.and_then(|(saved, _)| saved.known);
             let open = known.filter(|known| known.decision.is_none() && !known.sealed);
             open.iter().for_each(|known| isolation.serial.join(&joining, known.run));

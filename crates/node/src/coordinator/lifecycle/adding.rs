@@ -9,21 +9,16 @@ use handfast_participants::{Claimant, Participant, Settings, Start};
 use parking_lot::Mutex;
 
 use super::{Lifecycle, claims};
-use crate::{
-    config::{self, Config},
-    coordinator::{
-        execution::protocols::Shard,
-        model::{
-            checks::Rules,
-            growing::{GROWTHS_MAX, Growing},
-        },
-        recovery::orphans,
-        resources::{NewResource, resource::Resource},
-    },
+use crate::config::{self, Config};
+use crate::coordinator::{
+    execution::Shard,
+    model::{GROWTHS_MAX, Growing, checks::Rules},
+    recovery::orphans,
+    resources::{NewResource, Resource},
 };
 
 /// What later resources have in common with those of the start.
-pub(crate) struct Adding {
+pub(crate) struct ResourceAdditions {
     pub(crate) claimant: Claimant,
     start: Start,
     /// The participants of the resources that were added, also of those that are not in the table
@@ -40,7 +35,7 @@ pub struct ResourceChange {
     headers: Vec<(Arc<dyn Participant>, Settings)>,
 }
 
-impl Adding {
+impl ResourceAdditions {
     pub(crate) fn new(start: Start) -> Self {
         Self { claimant: Claimant::new(), start, added: Mutex::default() }
     }
@@ -53,7 +48,7 @@ impl Lifecycle {
         rules: &Arc<Growing<Rules>>,
         config: &Config,
     ) -> Result<ResourceChange, String> {
-        let Adding { claimant, start, added, .. } = &self.adding;
+        let ResourceAdditions { claimant, start, added, .. } = &self.adding;
         let added = added.lock().clone();
         let (mut new, mut headers) = (Vec::new(), Vec::new());
         for (one, settings) in
@@ -74,7 +69,8 @@ impl Lifecycle {
         Ok(ResourceChange { lifecycle: Arc::clone(self), rules: Arc::clone(rules), new, headers })
     }
 
-    /// The parts above the resources come first, so that none of them meets a resource that it lacks.
+    /// The parts above the resources come first, so that none of them meets a resource that it
+    /// lacks.
     pub(super) fn add_to_tables(&self, new: Vec<NewResource>) {
         self.resources.add(new, |all| {
             self.isolation.add_resources(all);

@@ -5,13 +5,13 @@ use std::{collections::BTreeSet, sync::Arc};
 use futures_util::future::join_all;
 
 use super::Lifecycle;
-use crate::coordinator::{recovery::ended, resources::resource::Resource};
+use crate::coordinator::{recovery::ended, resources::Resource};
 
 /// Claims resources, and goes on renewing the claims. Returns when this node may act: at once
 /// if no other session has a claim; never if another node is at work.
 pub(crate) async fn settle(lifecycle: &Arc<Lifecycle>, resources: &[Arc<Resource>]) {
     for resource in resources {
-        lifecycle.execution.take_part(resource);
+        lifecycle.execution.apply_node_quota(resource);
     }
     join_all(resources.iter().map(|resource| resource.claim())).await;
     let keepers = resources.iter().filter(|resource| resource.can.keeps_claims);
@@ -27,9 +27,9 @@ async fn keep(lifecycle: Arc<Lifecycle>, resource: Arc<Resource>) {
         tokio::time::sleep(lifecycle.role.ownership().pause(&resource.name)).await;
         if resource.claim().await.is_err() {
             // So the node knows that a resource is down before a call needs it.
-            resource.suspect();
+            resource.start_probe();
         }
-        lifecycle.execution.take_part(&resource);
+        lifecycle.execution.apply_node_quota(&resource);
         ended::end_sessions(&lifecycle.recovery, &resource, BTreeSet::new()).await;
     }
 }

@@ -11,7 +11,7 @@ use handfast_core::{
 use tokio::time::{sleep, timeout};
 
 use super::Lifecycle;
-use crate::coordinator::model::requests::Rejected;
+use crate::coordinator::model::Rejected;
 
 /// Time between two looks at the open work.
 const LOOK_EVERY: Duration = Duration::from_millis(5);

@@ -5,18 +5,14 @@ use std::sync::Arc;
 use handfast_core::{id::Cluster, share::first_run, transaction::Transaction};
 
 use super::Lifecycle;
+use crate::coordinator::{
+    execution::{Execution, Protocols, lanes},
+    isolation::{Isolation, LocksAtOwner, NamedLocks, keep_polling, locking, use_owners_table},
+    recovery::ended,
+    resources::{NewResource, Resources},
+    runs::{LoadedTransactionLog, RunsSettings, loss},
+};
 use crate::{
-    coordinator::{
-        execution::{Execution, lanes, protocols::Protocols},
-        isolation::{
-            Isolation,
-            locking::{self, LocksAtOwner, NamedLocks},
-            serial::table::across::{keep_polling, use_owners_table},
-        },
-        recovery::ended,
-        resources::{NewResource, Resources},
-        runs::{LoadedPartition, RunsSettings, loss},
-    },
     events::{Events, RemoteStore},
     hold::Hold,
     host::Partition,
@@ -63,7 +59,7 @@ pub(super) fn reads_replies(ownership: &Ownership) -> bool {
 /// `locks` are the node's own, which a share does not have.
 pub(super) fn isolation_and_execution(
     resources: &Arc<Resources>,
-    (locks, loaded): (Option<Locks>, &LoadedPartition),
+    (locks, loaded): (Option<Locks>, &LoadedTransactionLog),
     protocols: Protocols,
 ) -> (Arc<Isolation>, Arc<Execution>) {
     let runs = resources.runs();

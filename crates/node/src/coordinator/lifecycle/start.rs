@@ -18,20 +18,20 @@ use handfast_participants::{Claimant, Participant, Settings, Start};
 use handfast_storage::{LogName, Restored};
 use parking_lot::Mutex;
 
-use super::{Lifecycle, adding::Adding, claims, roles, start_error::StartError};
+use super::{Lifecycle, adding::ResourceAdditions, claims, roles, start_error::StartError};
+use crate::coordinator::{
+    api::Api,
+    execution::{self, Protocols, dispatch, ordered},
+    isolation::gates,
+    recovery::{Recovery, orphans},
+    resources::{NewResource, Resources},
+    role::Role,
+    runs::{LoadedTransactionLog, Runs, sleep},
+    telemetry::{Spans, Telemetry},
+};
 use crate::{
     config::Config,
     context::Context,
-    coordinator::{
-        api::Api,
-        execution::{self, dispatch, ordered, protocols::Protocols},
-        isolation::gates,
-        recovery::{Recovery, orphans},
-        resources::{NewResource, Resources},
-        role::Role,
-        runs::{LoadedPartition, Runs, sleep},
-        telemetry::{Telemetry, spans::Spans},
-    },
     events::{EVENTS, Events},
     hold::Hold,
     host,
@@ -167,7 +167,7 @@ impl Lifecycle {
         let protocols = Protocols::new(settings.paxos_acceptors, &configured, &tasks);
         let protocols = protocols.map_err(StartError::Resource)?;
         let (adding, (locks, events)) =
-            (Adding::new(start_of(&*log)), settings.locks_and_events.unzip());
+            (ResourceAdditions::new(start_of(&*log)), settings.locks_and_events.unzip());
         let store = roles::event_store(&ownership, events, log.cluster());
         let new = open_resources(
             store,
@@ -207,8 +207,12 @@ impl Lifecycle {
     }
 
     /// Starts the partition's thread, and the tasks.
-    fn run(self: &Arc<Self>, loaded: LoadedPartition, retention: Duration) -> Result<(), LogError> {
-        let LoadedPartition { mut recovered, sleeping_gids, .. } = loaded;
+    fn run(
+        self: &Arc<Self>,
+        loaded: LoadedTransactionLog,
+        retention: Duration,
+    ) -> Result<(), LogError> {
+        let LoadedTransactionLog { mut recovered, sleeping_gids, .. } = loaded;
         let (partition, tasks) = (&mut recovered.partition, self.role.tasks());
         let decided_at = ordered::entered_in(partition, Blocks::ALL)?;
         for (gid, ..) in partition.machines() {

@@ -92,7 +92,7 @@ impl Filling {
     }
 
     /// The values for evaluating the rules of a branch whose turn has come.
-    pub(crate) fn for_rules(plan: Plan, outputs: Vec<(String, Proof)>) -> Self {
+    pub(super) fn for_rules(plan: Plan, outputs: Vec<(String, Proof)>) -> Self {
         Self { plan: Arc::new(plan), outputs, ..Self::default() }
     }
 

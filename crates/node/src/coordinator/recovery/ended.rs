@@ -19,8 +19,7 @@ use super::{
     orphans::{SOON, search},
 };
 use crate::{
-    coordinator::resources::resource::Resource, members::Members, ownership::ClusterRole,
-    problem::Problem,
+    coordinator::resources::Resource, members::Members, ownership::ClusterRole, problem::Problem,
 };
 
 /// Time between two looks at the map that this node has polled.
@@ -31,7 +30,7 @@ const RECENT: usize = 16;
 const END_WITHIN: Duration = Duration::from_secs(3);
 
 /// The runs that one search answers for.
-pub(crate) struct SearchRange {
+pub(crate) struct OrphanSearchRuns {
     /// The newest run of this node.
     last: RunId,
     /// Where shares work: the newest epoch that the store has given out.
@@ -40,7 +39,7 @@ pub(crate) struct SearchRange {
     ended: Option<Arc<Map>>,
 }
 
-impl SearchRange {
+impl OrphanSearchRuns {
     /// For branches that were listed before this call.
     pub(crate) async fn of(recovery: &Recovery, found: &InDoubt) -> Result<Self, Problem> {
         let Some(members) = recovery.role.ownership().members() else {
@@ -98,7 +97,10 @@ pub(crate) async fn watch(recovery: Arc<Recovery>, members: Members) {
     while !recovery.role.is_stopping() {
         let now = epochs(&members.spread.map());
         if now != before {
-            recovery.resources.values().for_each(|resource| recovery.execution.take_part(resource));
+            recovery
+                .resources
+                .values()
+                .for_each(|resource| recovery.execution.apply_node_quota(resource));
         }
         let gone: BTreeSet<_> = before.difference(&now).copied().collect();
         if !gone.is_empty() {
@@ -213,13 +215,13 @@ mod tests {
     fn each_run_has_at_most_one_judge_and_none_while_another_share_lives() {
         let share = |epoch| Share { number: 1, epoch, blocks: Blocks::NONE, is_leaving: false };
         let map = Arc::new(Map { version: 1, last_epoch: 7, shares: vec![share(3), share(7)] });
-        let reach = |epoch, ended| SearchRange {
+        let reach = |epoch, ended| OrphanSearchRuns {
             last: RunId { epoch, number: 100 },
             last_epoch: Some(map.last_epoch),
             ended,
         };
         let all = [reach(3, None), reach(7, None), reach(5, Some(Arc::clone(&map)))];
-        let those = |run, is: fn(&SearchRange, RunId) -> bool| {
+        let those = |run, is: fn(&OrphanSearchRuns, RunId) -> bool| {
             Vec::from_iter(all.iter().filter(|one| is(one, run)).map(|one| one.last.epoch))
         };
         for (epoch, number, judges, alarmed) in [
@@ -232,7 +234,7 @@ mod tests {
         ] {
             let run = RunId { epoch, number };
             assert_eq!(
-                (those(run, SearchRange::has), those(run, SearchRange::is_ahead)),
+                (those(run, OrphanSearchRuns::has), those(run, OrphanSearchRuns::is_ahead)),
                 (judges, alarmed)
             );
         }

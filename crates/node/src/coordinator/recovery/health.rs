@@ -1,8 +1,8 @@
 //! The health of the resources: which branches are in doubt there and since when, and what keeps a
 //! resource from taking part.
 
-pub(crate) mod shares;
-pub(crate) mod steps;
+pub(super) mod shares;
+pub(super) mod steps;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -14,8 +14,8 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::{Recovery, lost};
 use crate::coordinator::{
-    model::{requests::Rejected, view},
-    resources::resource::Resource,
+    model::{Rejected, view},
+    resources::Resource,
 };
 
 /// Most time for one check of a resource. A caller waits for it.
@@ -71,7 +71,7 @@ impl Health {
     }
 
     /// True once for each time at which the marks of SQL steps are due to be pruned.
-    pub(crate) fn is_pruning_due(&self, resource: &str) -> bool {
+    pub(super) fn is_pruning_due(&self, resource: &str) -> bool {
         let (now_ms, (first_ms, every_ms)) = (now_ms(), PRUNE_AFTER_MS);
         let mut all = self.lock();
         let Some(found) = all.get_mut(resource) else { return false };
@@ -178,7 +178,8 @@ impl Recovery {
         if self.runs.scans().has_many_writers() || self.telemetry.troubles().waiting.count() > 0 {
             return self.resources_now();
         }
-        let stuck = self.runs.read_if_available(|reader| reader.count_open("!stuck@")).await.ok();
+        let stuck =
+            self.runs.read_unless_store_is_down(|reader| reader.count_open("!stuck@")).await.ok();
         self.resources_with(stuck.as_ref())
     }
 
@@ -188,7 +189,7 @@ impl Recovery {
     }
 
     /// All resources. `stuck` counts the stuck transactions of each.
-    pub(crate) fn resources_with(
+    pub(super) fn resources_with(
         &self,
         stuck: Option<&BTreeMap<String, u64>>,
     ) -> Vec<wire::Resource> {

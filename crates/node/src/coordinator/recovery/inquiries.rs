@@ -11,8 +11,8 @@ use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 
 use super::{Recovery, ended::lives};
+use crate::coordinator::{model::Rejected, runs::ResponseDetail};
 use crate::{
-    coordinator::{model::requests::Rejected, runs::callers::ResponseDetail},
     members::{Call, To},
     problem::Problem,
 };
@@ -111,7 +111,7 @@ impl Recovery {
         if self.runs.loss().is_unclear(Some(&gid), run) {
             return Err(Rejected::DecisionLost);
         }
-        let waiting = self.runs.callers().wait(ResponseDetail::Outcome);
+        let waiting = self.runs.callers().wait(ResponseDetail::WithBranches);
         let input = Input::Inquired { request: waiting.request, run };
         self.runs.driver().try_send(Addressed { stream: gid, input, fresh: false })?;
         let told = self.role.ownership().unless_down(waiting).await.flatten();

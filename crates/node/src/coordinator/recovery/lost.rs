@@ -1,7 +1,7 @@
 //! What the resources show of the time that the log has lost, and of a log that is not here.
 
 mod ending;
-pub(crate) mod held;
+pub(super) mod held;
 mod repeats;
 
 use std::{
@@ -25,9 +25,9 @@ use tokio::time::timeout;
 
 use super::Recovery;
 use crate::coordinator::{
-    model::{records::known_from, requests::Rejected},
-    resources::resource::Resource,
-    runs::loss::LISTED_MAX,
+    model::{Rejected, known_from},
+    resources::Resource,
+    runs::LISTED_MAX,
 };
 
 /// Most marks that are read from one database.
@@ -226,7 +226,7 @@ async fn unknown(
 /// The branches of other clusters that were prepared at this start, by resource. If they stay so,
 /// they may be this node's own: a node on an empty directory begins a new cluster.
 #[derive(Default)]
-pub(crate) struct OtherClusters(Mutex<BTreeMap<String, PreparedAtStart>>);
+pub(crate) struct ForeignClusterBranches(Mutex<BTreeMap<String, PreparedAtStart>>);
 
 #[derive(Default)]
 struct PreparedAtStart {
@@ -234,7 +234,7 @@ struct PreparedAtStart {
     is_logged: bool,
 }
 
-impl OtherClusters {
+impl ForeignClusterBranches {
     /// Handles the result of a search. A branch of a living node has ended by the second one.
     pub(crate) async fn searched(
         &self,

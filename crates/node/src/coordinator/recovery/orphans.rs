@@ -29,12 +29,12 @@ use handfast_runtime::TURN_MAX;
 
 use super::{
     Recovery,
-    ended::{SearchRange, end_sessions},
+    ended::{OrphanSearchRuns, end_sessions},
     roles,
 };
 use crate::coordinator::{
-    model::{attempts::CallKind, records::known_from, requests::Rejected},
-    resources::resource::Resource,
+    model::{CallKind, Rejected, known_from},
+    resources::Resource,
 };
 
 /// Time between the searches right after the start. A prepare that the dead node sent may arrive at
@@ -77,13 +77,13 @@ pub(crate) async fn search(recovery: &Arc<Recovery>, resource: &Arc<Resource>) {
     // Before the scan: an older list says nothing about a branch that came back since.
     let failed = recovery.isolation.not_committed_again(resource);
     let Ok(mut prepared) = resource.scan().await else {
-        return resource.suspect();
+        return resource.start_probe();
     };
     if !may_judge(recovery, resource) {
         return;
     }
     forget_gone(recovery, resource, failed, &prepared);
-    let Ok(reach) = SearchRange::of(recovery, &prepared).await else { return };
+    let Ok(reach) = OrphanSearchRuns::of(recovery, &prepared).await else { return };
     recovery.strays.take_out(recovery, (resource, &reach), &mut prepared).await;
     roles::after_scan(recovery, resource, &prepared).await;
     let listed = Listed::new(prepared.own.into_iter().map(|(branch, _)| {
@@ -282,7 +282,7 @@ async fn finish(
 /// open, or is damaged. The next search may find the decision.
 async fn decided(
     recovery: &Recovery,
-    reach: &SearchRange,
+    reach: &OrphanSearchRuns,
     runs: BTreeSet<RunId>,
 ) -> Result<BTreeMap<RunId, Option<LoggedDecision>>, Rejected> {
     let recorded = recovery.runs.read(move |reader| {

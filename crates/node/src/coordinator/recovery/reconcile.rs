@@ -6,7 +6,7 @@
 //! It starts with the newest transaction and goes back until nothing is missing on a page, because
 //! a loss always affects the newest ones.
 
-pub(crate) mod shares;
+pub(super) mod shares;
 #[cfg(test)]
 mod tests;
 
@@ -27,8 +27,8 @@ use serde::{Deserialize, Serialize};
 use self::shares::ServerChanged;
 use super::Recovery;
 use crate::coordinator::{
-    model::{records::replay, requests::Rejected},
-    resources::resource::Resource,
+    model::{Rejected, replay},
+    resources::Resource,
 };
 
 /// Most transactions on a page.

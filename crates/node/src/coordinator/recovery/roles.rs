@@ -14,7 +14,7 @@ use super::{
     },
 };
 use crate::{
-    coordinator::resources::resource::Resource,
+    coordinator::resources::Resource,
     events::{EVENTS, EventStore},
     ownership::ClusterRole,
 };

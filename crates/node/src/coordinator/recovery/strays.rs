@@ -15,8 +15,8 @@ use handfast_participants::{Finding, InDoubt, Level, Preparer, Unreachable};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use super::{Recovery, ended::SearchRange};
-use crate::coordinator::resources::resource::Resource;
+use super::{Recovery, ended::OrphanSearchRuns};
+use crate::coordinator::resources::Resource;
 
 /// Most time for a resource to tell who prepared a branch.
 const WITHIN: Duration = Duration::from_secs(5);
@@ -34,7 +34,7 @@ impl Strays {
     pub(crate) async fn take_out(
         &self,
         recovery: &Recovery,
-        (resource, reach): (&Resource, &SearchRange),
+        (resource, reach): (&Resource, &OrphanSearchRuns),
         found: &mut InDoubt,
     ) {
         let name = &resource.name;

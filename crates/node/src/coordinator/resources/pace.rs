@@ -66,7 +66,7 @@ impl Pace {
         Self { interval, nodes: AtomicU32::new(1), is_slowed, turn, state }
     }
 
-    pub(crate) fn share_among(&self, nodes: usize) {
+    pub(super) fn share_among(&self, nodes: usize) {
         self.nodes.store(nodes.try_into().unwrap_or(u32::MAX), Ordering::Relaxed);
     }
 

@@ -30,16 +30,13 @@ use prometheus_client::metrics::histogram::Histogram;
 use tokio::sync::Notify;
 
 use super::{NewResource, Resources, pace::Pace};
-use crate::{
-    brokers::Publisher,
-    coordinator::{
-        model::attempts::CallKind,
-        role::Role,
-        runs::{Runs, table::ResourceIndex},
-        telemetry::{metrics::ResourceMetrics, spans::attempt::CalledResource},
-    },
-    events::Events,
+use crate::coordinator::{
+    model::CallKind,
+    role::Role,
+    runs::{ResourceIndex, Runs},
+    telemetry::{CalledResource, ResourceMetrics},
 };
+use crate::{brokers::Publisher, events::Events};
 
 /// Most time for one probe or scan.
 const PROBE_WITHIN: Duration = Duration::from_secs(5);
@@ -235,7 +232,7 @@ impl Resource {
     pub(crate) fn replied(self: &Arc<Self>, reply: &Reply) {
         self.times.replied(reply);
         if matches!(reply, Reply::Unsent(_) | Reply::Unknown(_)) {
-            self.suspect();
+            self.start_probe();
         }
     }
 
@@ -279,7 +276,7 @@ impl Resource {
                 && let Err(fault) = self.claim_now(&one).await
             {
                 self.seen().fails(&self.name, &fault);
-                self.suspect();
+                self.start_probe();
             }
         }
         self.down()
@@ -311,7 +308,7 @@ impl Resource {
     }
 
     /// Starts a probe because the server may be unreachable, unless one runs already.
-    pub(crate) fn suspect(self: &Arc<Self>) {
+    pub(crate) fn start_probe(self: &Arc<Self>) {
         if self.probing.swap(true, Ordering::AcqRel) {
             return;
         }

@@ -15,7 +15,7 @@ pub(crate) type HolderResponse = Result<Box<RawValue>, wire::Problem>;
 
 /// The holder's answer or refusal. A fault on the way is `unknown` if something may have happened,
 /// and else has the status 503: nobody gives up a message for it.
-pub(crate) async fn ask_holder<C: Call<Answer = HolderResponse>, T: DeserializeOwned>(
+pub(super) async fn ask_holder<C: Call<Answer = HolderResponse>, T: DeserializeOwned>(
     shares: &Members,
     holder: To,
     call: C,

@@ -10,8 +10,8 @@ use crate::{
     problem::Problem,
 };
 
-/// The answers of all holders. A receiver must [refuse](super::Role::check_holds) a list unless it holds
-/// all of it; each block's part is then sent to whoever holds that.
+/// The answers of all holders. A receiver must [refuse](super::Role::check_holds) a list unless it
+/// holds all of it; each block's part is then sent to whoever holds that.
 pub(crate) async fn call_holders<T: Clone, C: Call>(
     members: &Members,
     items: Vec<T>,

@@ -16,26 +16,25 @@ use handfast_wire as wire;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
-    coordinator::model::{attempts::Attempt, records::first_run_id, requests::Rejected, view},
+    coordinator::model::{Attempt, Rejected, first_run_id, view},
     host::Partition,
 };
 
 /// What a caller needs besides the machine's answer.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ResponseDetail {
-    /// Nothing.
-    Answer,
+    AnswerOnly,
     /// The state of the branches, if the transaction has a plan. The answer implies all else.
-    Outcome,
+    WithBranches,
     /// The current state of the transaction, with its timeline.
-    Everything,
+    WithTimeline,
 }
 
 /// The answer to a caller, or why the machine was not asked.
-pub(crate) type CallerResult = Result<MachineResponse, Rejected>;
+pub(crate) type CallerResult = Result<TransactionAnswer, Rejected>;
 
 /// The machine's answer, and the state of the transaction at that time, if the caller needs it.
-pub(crate) struct MachineResponse {
+pub(crate) struct TransactionAnswer {
     pub(crate) answer: Answer,
     pub(crate) known: Option<Box<ViewWithAttempts>>,
 }

@@ -24,7 +24,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::{Runs, RunsSettings};
 use crate::{
-    coordinator::model::requests::Rejected,
+    coordinator::model::Rejected,
     hold::Hold,
     host::Partition,
     problem::{Problem, codes},

@@ -17,13 +17,11 @@ use handfast_log::{Line, LogError};
 use handfast_runtime::{Armed, NotTaken};
 
 use super::{Runs, loss::Loss, table::RunTable};
-use crate::{
-    coordinator::{
-        model::{records::marked_run, requests::Rejected},
-        telemetry::{metrics::Metrics, troubles::Troubles},
-    },
-    host::Partition,
+use crate::coordinator::{
+    model::{Rejected, marked_run},
+    telemetry::{Metrics, Troubles},
 };
+use crate::host::Partition;
 
 /// A shorter wait is not worth a restart of the machine.
 const SLEEP_MS_MIN: u64 = 5_000;
@@ -37,14 +35,14 @@ const AGAIN: Duration = Duration::from_millis(5);
 const NUDGE: Timer = Timer::Deadline(RunId { epoch: 0, number: 0 });
 
 /// The open transactions of a log.
-pub(crate) struct OpenAtLoad {
+pub(crate) struct UnfinishedTransactions {
     /// Those to load now.
     pub(crate) first: Vec<Line>,
     /// The gids of those that sleep, the latest to wake first.
     pub(crate) later: Vec<Arc<str>>,
 }
 
-impl OpenAtLoad {
+impl UnfinishedTransactions {
     /// Reads the labels, and adds the runs that sleep to `table`. [`load`] must follow.
     pub(crate) fn read(
         visit_open: impl FnOnce(&mut dyn FnMut(Line)) -> Result<(), LogError>,
@@ -160,7 +158,7 @@ impl Runs {
     /// Moves the clock forward, and returns its time when the timers that are due have fired.
     pub(crate) async fn skip(self: &Arc<Self>, ms: u64) -> Result<u64, Rejected> {
         // Inputs that came before must arm their timers by the old time.
-        self.ask_if_available(|_| ()).await?;
+        self.ask_unless_store_is_down(|_| ()).await?;
         self.driver.skip(ms);
         let for_job = Arc::clone(self);
         let is_done =

@@ -26,17 +26,11 @@ use parking_lot::{Mutex, MutexGuard};
 
 use self::asleep::Sleeper;
 use super::RunsSettings;
-use crate::{
-    coordinator::{
-        model::{
-            attempts::{Attempt, Attempts, CallKind},
-            requests::Begin,
-        },
-        telemetry::metrics::Outcome,
-    },
-    host,
-    ownership::Ownership,
+use crate::coordinator::{
+    model::{Attempt, Attempts, Begin, CallKind},
+    telemetry::Outcome,
 };
+use crate::{host, ownership::Ownership};
 
 /// Open runs. Bounded: with `open_max` of them that never waited, a new one is refused.
 pub(crate) struct RunTable {

@@ -16,7 +16,7 @@ use prometheus_client::{
     registry::Registry,
 };
 
-use crate::coordinator::model::attempts::CallKind;
+use crate::coordinator::model::CallKind;
 
 /// Counters since the start of the node.
 pub(crate) struct Metrics {

@@ -7,7 +7,7 @@
 //! Only a plan records the caller's trace. Without one, the attempts are held back until the end,
 //! so that a crash leaves no spans without a parent.
 
-pub(crate) mod attempt;
+pub(super) mod attempt;
 mod ended;
 mod export;
 
@@ -38,7 +38,7 @@ use self::{
 use crate::{
     config::Config,
     context::Context,
-    coordinator::model::{checks::Trace, records::first_run_id, requests::Begin, trace_id, view},
+    coordinator::model::{Begin, checks::Trace, first_run_id, trace_id, view},
     host::Partition,
     otlp::{Collector, Ids, Kind, Span},
 };

@@ -2,12 +2,12 @@
 //!
 //! The last answers of branches are only in memory, and an evicted machine cannot be looked at
 //! without reading the log. So the partition's thread notes both here after each turn. Transactions
-//! with the same troubles share one [`TroubleProfile`]. One that goes well has no entry, and takes no lock
-//! while the table is empty. Neither has one that only waits: see [`WaitCounts`].
+//! with equal troubles share one [`FailureSignature`]. One that goes well has no entry, and takes
+//! no lock while the table is empty. Neither has one that only waits: see [`WaitCounts`].
 
-pub(crate) mod list;
+pub(super) mod list;
 mod pattern;
-pub(crate) mod summary;
+pub(super) mod summary;
 mod waiting;
 
 use std::{
@@ -53,7 +53,7 @@ pub(crate) struct Troubles {
 #[derive(Default)]
 struct Table {
     entries: BTreeMap<Arc<str>, TroubledRun>,
-    shapes: HashMap<Arc<TroubleProfile>, ProfileCount, RandomState>,
+    shapes: HashMap<Arc<FailureSignature>, TransactionsOfSignature, RandomState>,
 }
 
 #[derive(Clone)]
@@ -61,12 +61,12 @@ struct TroubledRun {
     run: RunId,
     /// When it got this entry; for one from before this process, when it last changed.
     since_ms: u64,
-    shape: Arc<TroubleProfile>,
+    shape: Arc<FailureSignature>,
 }
 
 /// All that counts and filters need to know of a transaction.
 #[derive(PartialEq, Eq, Hash)]
-struct TroubleProfile {
+struct FailureSignature {
     state: &'static str,
     /// Without its version.
     saga: Option<String>,
@@ -83,7 +83,7 @@ struct Trouble {
 }
 
 /// The transactions of a shape.
-struct ProfileCount {
+struct TransactionsOfSignature {
     count: u64,
     /// For each trouble, a recent answer.
     answers: Vec<String>,
@@ -167,10 +167,11 @@ impl Troubles {
 }
 
 impl Table {
-    fn share(&mut self, shape: TroubleProfile, answers: Vec<String>) -> Arc<TroubleProfile> {
+    fn share(&mut self, shape: FailureSignature, answers: Vec<String>) -> Arc<FailureSignature> {
         let before = self.shapes.remove_entry(&shape).map(|(shape, them)| (shape, them.count));
         let (shape, count) = before.unwrap_or_else(|| (Arc::new(shape), 0));
-        self.shapes.insert(Arc::clone(&shape), ProfileCount { count: count + 1, answers });
+        self.shapes
+            .insert(Arc::clone(&shape), TransactionsOfSignature { count: count + 1, answers });
         shape
     }
 
@@ -190,7 +191,7 @@ impl Table {
     }
 }
 
-fn shape(known: &Known, live: &Live) -> (TroubleProfile, Vec<String>) {
+fn shape(known: &Known, live: &Live) -> (FailureSignature, Vec<String>) {
     let trouble = |(kind, resource, answer): FailingCall| {
         let trouble = Trouble { kind, resource: resource.into(), error: pattern(answer) };
         (trouble, view::stuck::short_answer(answer))
@@ -200,7 +201,7 @@ fn shape(known: &Known, live: &Live) -> (TroubleProfile, Vec<String>) {
     all.dedup_by(|one, other| one.0 == other.0);
     let (troubles, answers) = all.into_iter().unzip();
     let saga = known.saga().and_then(|saga| saga.rsplit_once('@')).map(|(name, _)| name.into());
-    (TroubleProfile { state: state(Some(known), live), saga, troubles }, answers)
+    (FailureSignature { state: state(Some(known), live), saga, troubles }, answers)
 }
 
 /// The name of the state of an open transaction.

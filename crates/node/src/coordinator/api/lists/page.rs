@@ -17,19 +17,14 @@ use handfast_runtime::now_ms;
 use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    coordinator::{
-        model::{
-            records::parse_run,
-            requests::Rejected,
-            view::{WAITING, rules, state, stuck, voting_state},
-        },
-        runs::table::RunTable,
+use crate::coordinator::{
+    model::{
+        Rejected, parse_run,
+        view::{WAITING, rules, state, stuck, voting_state},
     },
-    host::Partition,
-    scans::Scans,
-    scope::Scope,
+    runs::RunTable,
 };
+use crate::{host::Partition, scans::Scans, scope::Scope};
 
 /// Most lines on a page, and the default.
 const LINES_MAX: usize = 500;
@@ -54,13 +49,13 @@ pub(crate) type VotingLines = Vec<(RunId, wire::TransactionLine)>;
 
 /// What memory knows of a transaction beyond its line in the log.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Latest {
+pub(crate) struct LiveLineDetails {
     is_held: bool,
     waiting: Vec<wire::Waiting>,
     stuck_at: Vec<wire::StuckAt>,
 }
 
-impl Latest {
+impl LiveLineDetails {
     /// Evicted machines are left out: they are never held, and the rest is not worth loading them.
     pub(crate) fn of(partition: &Partition<Transaction>, gid: &str) -> Option<Self> {
         let (saved, live) = partition.machine(gid)?;
@@ -163,7 +158,7 @@ impl List {
     }
 
     /// Whether the page may contain lines that only memory knows.
-    pub(crate) fn begins_in_memory(&self) -> bool {
+    pub(super) fn begins_in_memory(&self) -> bool {
         matches!(self.filter.state.as_deref(), None | Some("preparing" | "held" | "open"))
             && self.filter.waiting != Some(true)
             && !matches!(self.after, Some(After::Position(_)))
@@ -265,7 +260,7 @@ impl List {
     }
 
     /// Whether memory may know more about a line than the log.
-    pub(crate) fn is_more_in_memory(line: &wire::TransactionLine) -> bool {
+    pub(super) fn is_more_in_memory(line: &wire::TransactionLine) -> bool {
         use wire::State::{Aborting, Committing, Running};
         line.stuck || matches!(line.state, Running | Committing | Aborting)
     }
@@ -275,7 +270,7 @@ impl List {
     /// waits of a transaction that is busy with other branches.
     pub(crate) fn tell_live(
         &self,
-        mut latest: BTreeMap<String, Latest>,
+        mut latest: BTreeMap<String, LiveLineDetails>,
         page: &mut wire::TransactionPage,
     ) {
         for line in page.transactions.iter_mut().filter(|line| Self::is_more_in_memory(line)) {
@@ -293,9 +288,9 @@ impl List {
         }
     }
 
-    /// Merges the lines of all shares, the last begun first. Each epoch keeps the order of its runs,
-    /// whatever the times say, or a cursor would pass over some.
-    pub(crate) fn merge(&self, mut lines: VotingLines) -> VotingLines {
+    /// Merges the lines of all shares, the last begun first. Each epoch keeps the order of its
+    /// runs, whatever the times say, or a cursor would pass over some.
+    pub(super) fn merge(&self, mut lines: VotingLines) -> VotingLines {
         if !self.is_spread {
             return lines;
         }

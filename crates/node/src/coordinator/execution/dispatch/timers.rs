@@ -6,7 +6,7 @@ use handfast_core::{id::RunId, retry, transaction::Timer};
 use handfast_runtime::Armed;
 
 use super::Turn;
-use crate::coordinator::runs::table::ResourceIndex;
+use crate::coordinator::runs::ResourceIndex;
 
 impl Turn<'_> {
     pub(super) fn arm_after(&mut self, gid: Arc<str>, timer: Timer, after_ms: u64) {

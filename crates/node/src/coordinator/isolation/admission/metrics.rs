@@ -8,7 +8,7 @@ use prometheus_client::{
 };
 
 use super::scheduler::Blocker;
-use crate::coordinator::telemetry::metrics::seconds;
+use crate::coordinator::telemetry::seconds;
 
 type WaitsFor = [(&'static str, &'static str); 1];
 

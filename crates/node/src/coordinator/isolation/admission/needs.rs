@@ -7,10 +7,8 @@ use handfast_core::{
 };
 
 use super::rows::{self, Row};
-use crate::{
-    coordinator::{resources::Resources, runs::table::ResourceIndex},
-    template,
-};
+use crate::coordinator::{resources::Resources, runs::ResourceIndex};
+use crate::template;
 
 /// The rows and connections of one transaction.
 #[derive(Clone, Default)]

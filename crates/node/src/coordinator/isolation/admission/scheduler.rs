@@ -18,7 +18,7 @@ use super::{
     line::{Line, Number},
     rows::Row,
 };
-use crate::coordinator::runs::table::ResourceIndex;
+use crate::coordinator::runs::ResourceIndex;
 
 /// Most refusals for one change of a line. Thousands at once would hold up the work of the others.
 const REFUSALS_PER_CHANGE: usize = 4;

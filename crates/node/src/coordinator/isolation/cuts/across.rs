@@ -25,14 +25,14 @@ use tokio::{
 };
 
 use super::{CutResource, after_doubts, no_snapshot};
-use crate::{
-    coordinator::{
-        isolation::{
-            Isolation,
-            gates::{ClosedGate, HOLD_MAX},
-        },
-        model::requests::Rejected,
+use crate::coordinator::{
+    isolation::{
+        Isolation,
+        gates::{CutAtResource, HOLD_MAX},
     },
+    model::Rejected,
+};
+use crate::{
     members::{Call, Members},
     problem::{Problem, codes},
 };
@@ -78,7 +78,7 @@ pub(super) struct CutsAtShares {
 
 /// One cut at a share.
 struct ClosedGates {
-    gates: Vec<ClosedGate>,
+    gates: Vec<CutAtResource>,
     blocks: Blocks,
     moves: u64,
     /// Ends the pause of the partition. Sending fails if that has ended by itself.
@@ -211,7 +211,7 @@ impl Isolation {
             }
         };
         let runs = Arc::clone(&self.runs);
-        self.role.tasks().spawn(async move { drop(runs.ask_if_available(job).await) });
+        self.role.tasks().spawn(async move { drop(runs.ask_unless_store_is_down(job).await) });
         let cut = told.await.map_err(|_| Rejected::Busy)?;
         let (isolation, blocks) = (Arc::clone(self), cut.blocks);
         let until = cut.gates.iter().map(|gate| gate.until).min().unwrap_or_else(Instant::now);
@@ -228,7 +228,8 @@ impl ClosedGates {
     /// Its blocks, if their earlier commits are applied by this time, and none has left.
     async fn vouched(&self, across: &CutsAtShares, by: Instant) -> Blocks {
         let until = self.gates.iter().map(|gate| gate.until).fold(by, Instant::min);
-        let clear = timeout_at(until, join_all(self.gates.iter().map(ClosedGate::is_clear))).await;
+        let clear =
+            timeout_at(until, join_all(self.gates.iter().map(CutAtResource::is_clear))).await;
         let is_clear = clear.is_ok_and(|all| !all.contains(&false));
         let has_moved = across.moves.load(Ordering::SeqCst) != self.moves;
         if is_clear && !has_moved { self.blocks } else { Blocks::NONE }

@@ -93,7 +93,8 @@ impl Isolation {
         Ok(cut)
     }
 
-    /// A resource of a kept cut. Refuses one that cannot share a snapshot, before any writer is held.
+    /// A resource of a kept cut. Refuses one that cannot share a snapshot, before any writer is
+    /// held.
     pub(crate) fn shared_part(&self, name: &str) -> Result<CutResource, Problem> {
         let part = self.part(name)?;
         if part.resource.can.shares_snapshots {

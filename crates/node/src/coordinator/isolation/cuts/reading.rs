@@ -11,16 +11,11 @@ use handfast_wire as wire;
 use tokio::time::{Duration, Instant};
 
 use super::{AdmittedReader, CutError, CutResource, by, left};
-use crate::{
-    coordinator::{
-        isolation::Isolation,
-        model::{
-            requests::{Begin, Rejected},
-            view,
-        },
-    },
-    problem::{Problem, codes},
+use crate::coordinator::{
+    isolation::Isolation,
+    model::{Begin, Rejected, view},
 };
+use crate::problem::{Problem, codes};
 
 /// The rows of branches, by their names.
 type Results = Vec<(String, Vec<wire::ResultSet>)>;

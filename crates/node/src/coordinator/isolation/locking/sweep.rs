@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use super::LocksAtOwner;
 use crate::{
-    coordinator::model::requests::Rejected,
+    coordinator::model::Rejected,
     host::Partition,
     locks::{ByGid, ListLocks, ReleaseLocks},
     members::To,

@@ -21,7 +21,7 @@ use tokio::{
 
 use super::LocksAtOwner;
 use crate::{
-    coordinator::model::requests::{Rejected, WantedLocks},
+    coordinator::model::{Rejected, WantedLocks},
     locks::{Asker, Held, ListLocks, Refused, ReleaseLocks, TakeLocks, Took},
     members::To,
     problem::{Problem, codes},
@@ -194,8 +194,9 @@ impl LocksAtOwner {
             let (taking, mut life) = self.begin_try(gid)?;
             let (asker, wait) = (taking.asker, until.saturating_duration_since(Instant::now()));
             let take = TakeLocks { gid: gid.into(), asker, names: names.clone(), wait };
+            let asked = self.members.call(To::Owner, take);
             let took = tokio::select! {
-                took = self.role.ownership().unless_stopping(self.members.call(To::Owner, take)) => took,
+                took = self.role.ownership().unless_stopping(asked) => took,
                 _ = life.changed() => None,
             };
             let refused = match took.ok_or(Rejected::Stopping)? {

@@ -7,7 +7,7 @@ use prometheus_client::{
     registry::Registry,
 };
 
-use crate::{coordinator::telemetry::metrics::seconds, problem::codes};
+use crate::{coordinator::telemetry::seconds, problem::codes};
 
 type Label = [(&'static str, String); 1];
 

@@ -28,17 +28,13 @@ use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::registry::Registry;
 use tokio::{sync::watch, time::timeout_at};
 
-use self::across::{NO_RUN, SharedTableState, UnsentHolders, gid_in};
+use self::across::{CrossNodeLockState, LockChangesToReport, NO_RUN, gid_in};
 use super::{LockRequest, metrics::LockMetrics};
-use crate::{
-    coordinator::{
-        model::{growing::Growing, records::first_run_id, replies::refusal},
-        resources::resource::Resource,
-    },
-    host::Partition,
-    legacy::GidPhrase,
-    problem::codes,
+use crate::coordinator::{
+    model::{Growing, first_run_id, refusal},
+    resources::Resource,
 };
+use crate::{host::Partition, legacy::GidPhrase, problem::codes};
 
 /// The name of a lock: that of the first resource that leads to its database.
 pub(super) type LockName = Arc<str>;
@@ -53,7 +49,7 @@ pub(crate) struct DatabaseLocks {
     /// the partition's thread, before any effect that the new member must see.
     is_used: AtomicBool,
     metrics: LockMetrics,
-    across: Arc<SharedTableState>,
+    across: Arc<CrossNodeLockState>,
 }
 
 #[derive(Default)]
@@ -63,7 +59,7 @@ struct Table {
     /// How many members there were.
     joined: u64,
     /// At a share, `locks` only notes what the owner has granted.
-    at_share: Option<UnsentHolders>,
+    at_share: Option<LockChangesToReport>,
 }
 
 /// A transaction that holds or wants locks.

@@ -19,8 +19,8 @@ use handfast_log::LogError;
 use handfast_runtime::{NotTaken, Staged};
 
 use super::tables;
+use crate::coordinator::{lifecycle::Lifecycle, model::refusal};
 use crate::{
-    coordinator::{lifecycle::Lifecycle, model::replies::refusal},
     holding::{Holding, Phase},
     host::Partition,
     members::Members,

@@ -8,15 +8,12 @@ use handfast_runtime::{NotTaken, Staged, TURN_MAX};
 use handfast_storage::LogName;
 
 use super::tables;
-use crate::{
-    coordinator::{
-        execution::lanes,
-        lifecycle::Lifecycle,
-        runs::sleep::{self, OpenAtLoad},
-    },
-    holding::Phase,
-    members::Members,
+use crate::coordinator::{
+    execution::lanes,
+    lifecycle::Lifecycle,
+    runs::{UnfinishedTransactions, sleep},
 };
+use crate::{holding::Phase, members::Members};
 
 impl Lifecycle {
     /// Loads blocks that are loading, and serves each when it is whole. The other blocks have their
@@ -51,7 +48,7 @@ impl Lifecycle {
         self: &Arc<Self>,
         members: &Members,
         blocks: Blocks,
-    ) -> Result<(OpenAtLoad, Vec<Arc<str>>), NotTaken> {
+    ) -> Result<(UnfinishedTransactions, Vec<Arc<str>>), NotTaken> {
         let held =
             self.runs.driver().change(|partition| Ok((partition.log().held()?, Staged::default())));
         self.runs.loss().hold_only(blocks, held.await?);
@@ -59,8 +56,11 @@ impl Lifecycle {
         let found = self.role.tasks().blocking(move || {
             let visit_open =
                 |visit: &mut dyn FnMut(_)| spread.visit_open(LogName::Transactions, blocks, visit);
-            let mut found =
-                OpenAtLoad::read(visit_open, lifecycle.runs.table(), lifecycle.runs.loss())?;
+            let mut found = UnfinishedTransactions::read(
+                visit_open,
+                lifecycle.runs.table(),
+                lifecycle.runs.loss(),
+            )?;
             let first = found.take_first();
             Ok::<_, LogError>((found, first))
         });
@@ -75,7 +75,7 @@ impl Lifecycle {
         self: &Arc<Self>,
         blocks: Blocks,
         gids: Vec<Arc<str>>,
-        found: &Arc<OpenAtLoad>,
+        found: &Arc<UnfinishedTransactions>,
     ) -> Result<(), NotTaken> {
         let lifecycle = Arc::clone(self);
         let restarted = self.runs.driver().change(move |partition| {

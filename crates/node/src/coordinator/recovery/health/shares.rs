@@ -6,13 +6,11 @@ use handfast_participants::{Finding, Level};
 use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    coordinator::{
-        recovery::{Recovery, strays},
-        resources::resource::Resource,
-    },
-    members::Call,
+use crate::coordinator::{
+    recovery::{Recovery, strays},
+    resources::Resource,
 };
+use crate::members::Call;
 
 /// Most time for a share to answer. What a silent one knows is left out.
 const WITHIN: Duration = Duration::from_secs(1);

@@ -7,12 +7,12 @@ use handfast_core::{id::RunId, share::Blocks};
 use handfast_participants::IsOpen;
 use serde::{Deserialize, Serialize};
 
+use crate::coordinator::{
+    model::{Rejected, first_run_id},
+    recovery::Recovery,
+    resources::Resource,
+};
 use crate::{
-    coordinator::{
-        model::{records::first_run_id, requests::Rejected},
-        recovery::Recovery,
-        resources::resource::Resource,
-    },
     members::{Call, Members, To},
     problem::Problem,
 };

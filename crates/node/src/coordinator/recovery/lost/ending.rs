@@ -14,15 +14,13 @@ use handfast_core::{
 use handfast_wire as wire;
 
 use super::{at, committed_of, preparing};
-use crate::{
-    coordinator::{
-        execution::branches::within,
-        model::{attempts::CallKind, records::known_from, requests::Rejected},
-        recovery::Recovery,
-        resources::resource::Resource,
-    },
-    problem::{Problem, codes},
+use crate::coordinator::{
+    execution::within,
+    model::{CallKind, Rejected, known_from},
+    recovery::Recovery,
+    resources::Resource,
 };
+use crate::problem::{Problem, codes};
 
 impl Recovery {
     /// Commits or rolls back all prepared branches of the run of `branch`.

@@ -22,15 +22,13 @@ use super::{
     ending::{end, prepared_of},
     listed, marked_at, preparing,
 };
-use crate::{
-    coordinator::{
-        model::{records::marked_run, requests::Rejected},
-        recovery::Recovery,
-        resources::resource::Resource,
-        runs::loss::LISTED_MAX,
-    },
-    host::Partition,
+use crate::coordinator::{
+    model::{Rejected, marked_run},
+    recovery::Recovery,
+    resources::Resource,
+    runs::LISTED_MAX,
 };
+use crate::host::Partition;
 
 /// Most held transactions whose marks one status looks up.
 const ASKED_MAX: usize = 100;
@@ -38,7 +36,7 @@ const ASKED_MAX: usize = 100;
 const PAGES_MAX: usize = 20;
 
 /// What becomes of a command.
-pub(crate) enum Handling {
+pub(crate) enum HeldCommandVerdict {
     AsUsual,
     /// It is not carried out, and its caller is told that the outcome is unknown.
     Withhold,
@@ -56,7 +54,7 @@ pub(crate) struct LostCommit {
     added: Vec<(Arc<Resource>, BranchId)>,
 }
 
-impl Handling {
+impl HeldCommandVerdict {
     /// What a dry run says of it.
     pub(crate) fn warning(&self) -> Option<String> {
         match self {
@@ -94,14 +92,18 @@ impl Recovery {
         &self,
         gid: &str,
         command: &Command,
-    ) -> Result<Handling, Rejected> {
+    ) -> Result<HeldCommandVerdict, Rejected> {
         let Some(known) = self.held_undecided(gid, command).await? else {
-            return Ok(Handling::AsUsual);
+            return Ok(HeldCommandVerdict::AsUsual);
         };
         let findings = Findings::of(self, &known).await;
         if *command == Command::Commit {
             let is_clear = findings.is_ok_and(|it| it.committed.is_empty() && it.added.is_empty());
-            return Ok(if is_clear { Handling::AsUsual } else { Handling::Withhold });
+            return Ok(if is_clear {
+                HeldCommandVerdict::AsUsual
+            } else {
+                HeldCommandVerdict::Withhold
+            });
         }
         let Findings { mut committed, added } = findings?;
         let was_aborted = known.decision.is_some() && self.was_decided_before_loss(gid).await?;
@@ -114,7 +116,7 @@ impl Recovery {
             let added = added.first().filter(|_| known.decision.is_none());
             return match added.filter(|_| *command != Command::Abort) {
                 Some((resource, id)) => Err(incomplete(&at(id, &resource.name))),
-                None => Ok(Handling::AsUsual),
+                None => Ok(HeldCommandVerdict::AsUsual),
             };
         };
         let evidence = at(first, &resource.name);
@@ -133,7 +135,7 @@ impl Recovery {
         }
         committed.retain(|(_, id)| fate(&known, id).is_some());
         let committed = committed.iter().map(|(_, id)| id.index).collect();
-        Ok(Handling::Commit(LostCommit { run: known.run, evidence, committed, added }))
+        Ok(HeldCommandVerdict::Commit(LostCommit { run: known.run, evidence, committed, added }))
     }
 
     /// The transaction, if it is held, may have committed without the log's knowledge, and the

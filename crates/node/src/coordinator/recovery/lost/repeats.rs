@@ -5,15 +5,12 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use handfast_core::{id::BranchId, transaction::Branch, work::Work};
 
-use crate::{
-    coordinator::{
-        model::requests::{Begin, Rejected},
-        recovery::Recovery,
-        resources::resource::Resource,
-    },
-    hold,
-    problem::Problem,
+use crate::coordinator::{
+    model::{Begin, Rejected},
+    recovery::Recovery,
+    resources::Resource,
 };
+use crate::{hold, problem::Problem};
 
 impl Recovery {
     /// Refuses a new transaction that wants locks which are on hold, or that may have run in the

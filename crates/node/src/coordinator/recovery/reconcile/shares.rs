@@ -6,8 +6,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{Difference, FinishedBranch, ended_in_memory, record};
+use crate::coordinator::{model::Rejected, recovery::Recovery};
 use crate::{
-    coordinator::{model::requests::Rejected, recovery::Recovery},
     members::{Call, Members, To},
     problem::Problem,
 };

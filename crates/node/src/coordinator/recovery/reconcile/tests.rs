@@ -48,7 +48,7 @@ impl LogReader for Finished {
 fn a_node_that_stops_does_not_read_the_rest_of_a_page() {
     for (stops_after, read) in [(3, 3), (usize::MAX, PAGE)] {
         let log = Finished::default();
-        page(&log, "bank", &Query::default(), || log.0.load(Relaxed) >= stops_after).unwrap();
+        page(&log, "bank", &PageQuery::default(), || log.0.load(Relaxed) >= stops_after).unwrap();
         assert_eq!(log.0.load(Relaxed), read);
     }
 }

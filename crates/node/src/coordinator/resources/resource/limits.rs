@@ -44,7 +44,7 @@ fn shares(members: &Members) -> usize {
 impl Resource {
     /// Limits this node to its part, and closes the idle connections beyond it. Returns how
     /// many calls or SQL steps may run at once, if that depends on the number of shares.
-    pub(crate) fn take_part(&self) -> Option<usize> {
+    pub(crate) fn apply_node_quota(&self) -> Option<usize> {
         let members = self.role.ownership().members()?;
         let Some(sharing) = self.participant.sharing() else {
             self.pace.share_among(shares(members));

@@ -6,7 +6,7 @@ use handfast_core::id::RunId;
 use handfast_runtime::Armed;
 
 use super::{OpenRun, RunTable};
-use crate::coordinator::telemetry::metrics::Outcome;
+use crate::coordinator::telemetry::Outcome;
 
 /// A run whose machine is not in memory at all.
 pub(super) struct Sleeper {

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     config::Speaks,
-    coordinator::model::{attempts::CallKind, checks::speaks, records::first_run_id},
+    coordinator::model::{CallKind, checks::speaks, first_run_id},
     otlp::{Kind, Span},
     template::PUBLISH,
 };

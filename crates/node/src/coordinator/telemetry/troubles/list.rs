@@ -9,9 +9,9 @@ use handfast_core::{
 };
 use handfast_wire::{self as wire, ConcernKind};
 
-use super::{Trouble, TroubleProfile, Troubles, of_branch, pattern};
+use super::{FailureSignature, Trouble, Troubles, of_branch, pattern};
 use crate::{
-    coordinator::model::{records::parse_run, requests::Rejected},
+    coordinator::model::{Rejected, parse_run},
     scope::Scope,
 };
 
@@ -49,7 +49,7 @@ impl TroubleFilter {
         Ok(Self { after: after.transpose()?, limit, filter })
     }
 
-    fn fits(&self, shape: &TroubleProfile) -> bool {
+    fn fits(&self, shape: &FailureSignature) -> bool {
         let wire::ListFilter { state, resource, saga, error, .. } = &self.filter;
         let fits = |trouble: &Trouble| {
             let state_fits = match state.as_deref() {

@@ -1,6 +1,6 @@
 //! What errors have in common that differ only in ids and numbers.
 
-use crate::legacy::precedes_status;
+use crate::legacy::{GidPhrase, precedes_status};
 
 /// Longest pattern. It is a part of addresses and command lines.
 const BYTES_MAX: usize = 160;
@@ -11,6 +11,11 @@ const HEX_MIN: usize = 8;
 /// and 500 need different cures. The pattern of a pattern is the same, and none is empty.
 pub(super) fn pattern(error: &str) -> String {
     let is_word = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '#');
+    // Tokens of all scopes see patterns, and a gid need not have a digit.
+    let mut error = error.to_owned();
+    for phrase in GidPhrase::ALL {
+        phrase.find(&error).into_iter().for_each(|gid| error.replace_range(gid, "#"));
+    }
     let (mut pattern, mut rest) = (String::new(), error.trim());
     while let Some(first) = rest.chars().next() {
         let end = rest.find(|c| !is_word(c)).unwrap_or(rest.len()).max(first.len_utf8());
@@ -55,6 +60,10 @@ mod tests {
             ("row 0b9e6f1c-abcd-4c1e-9f00-aaaaaaaaaaaa,\n deadbeef", "row #, #"),
             ("10.0.0.7:5432 is silent for 1.5 s.", "# is silent for # s."),
             ("größer als -3", "größer als #"),
+            (
+                "the commit of `beta-refund` to be applied at `a`",
+                "the commit of `#` to be applied at `a`",
+            ),
             (" \n", "#"),
         ] {
             assert_eq!(pattern(error), wanted);

@@ -8,7 +8,7 @@ use std::{
 use handfast_core::transaction::{Known, Transaction};
 use handfast_wire::{self as wire, ConcernKind};
 
-use super::{AT_ONCE, Trouble, TroubleProfile, TroubledRun, Troubles, state};
+use super::{AT_ONCE, FailureSignature, Trouble, TroubledRun, Troubles, state};
 use crate::{
     gather::Gathered,
     host::Partition,
@@ -35,7 +35,7 @@ impl<'a> Oldest<'a> {
 }
 
 /// Counts shapes, each with the number of its transactions.
-fn counts<'a>(shapes: impl Iterator<Item = (&'a TroubleProfile, u64)>) -> wire::StateCounts {
+fn counts<'a>(shapes: impl Iterator<Item = (&'a FailureSignature, u64)>) -> wire::StateCounts {
     let mut counts = wire::StateCounts::default();
     for (shape, count) in shapes {
         count_state(&mut counts, shape.state, count);
@@ -51,7 +51,7 @@ struct Group<'a> {
     count: u64,
     oldest: Oldest<'a>,
     /// A shape that has the trouble, and where.
-    source: (&'a TroubleProfile, usize),
+    source: (&'a FailureSignature, usize),
 }
 
 impl Troubles {
@@ -85,14 +85,15 @@ impl Troubles {
 
     /// How many transactions have a branch against the decision that nobody has resolved.
     pub(crate) fn mixed(&self) -> u64 {
-        let is_mixed =
-            |shape: &TroubleProfile| shape.troubles.iter().any(|it| it.kind == ConcernKind::Mixed);
+        let is_mixed = |shape: &FailureSignature| {
+            shape.troubles.iter().any(|it| it.kind == ConcernKind::Mixed)
+        };
         let table = self.table.lock();
         table.shapes.iter().filter(|(shape, _)| is_mixed(shape)).map(|(_, them)| them.count).sum()
     }
 
     /// A recent answer for a trouble of a shape, if a transaction still has that shape.
-    fn answer(&self, (shape, at): (&TroubleProfile, usize)) -> Option<String> {
+    fn answer(&self, (shape, at): (&FailureSignature, usize)) -> Option<String> {
         self.table.lock().shapes.get(shape)?.answers.get(at).cloned()
     }
 

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 /// Most gids that are kept as examples of a place.
 const EXAMPLES: usize = 5;
-/// What can be waited for, in the order of [`WaitPoint::kinds`].
+/// What can be waited for, in the order of [`WaitingSagaBranches::kinds`].
 const KINDS: [WaitsFor; 3] = [WaitsFor::Signal, WaitsFor::Time, WaitsFor::Reply];
 
 /// Bounded by the number of open runs.
@@ -25,7 +25,7 @@ pub(crate) struct WaitCounts(Mutex<Table>);
 struct Table {
     /// The number of each run's group.
     runs: HashMap<Key, u32, RandomState>,
-    numbers: HashMap<WaitPoint, u32, RandomState>,
+    numbers: HashMap<WaitingSagaBranches, u32, RandomState>,
     groups: HashMap<u32, WaitingRuns, RandomState>,
     last_number: u32,
 }
@@ -35,7 +35,7 @@ type Key = [u32; 3];
 
 /// Where runs wait.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct WaitPoint {
+pub(crate) struct WaitingSagaBranches {
     /// The saga, with its version.
     pub saga: Option<String>,
     /// A bit for each branch that waits.
@@ -46,13 +46,13 @@ pub(crate) struct WaitPoint {
 /// The runs that wait at one place.
 #[derive(Clone, Debug)]
 pub(crate) struct WaitingRuns {
-    pub place: WaitPoint,
+    pub place: WaitingSagaBranches,
     pub count: u64,
     /// Some of the runs. One that leaves is replaced by the next that comes.
     pub gids: Vec<Arc<str>>,
 }
 
-impl WaitPoint {
+impl WaitingSagaBranches {
     fn of(known: &Known) -> Self {
         let (mut branches, mut kinds) = (0, [false; 3]);
         for (at, wait) in known.waiting() {
@@ -69,7 +69,7 @@ impl WaitCounts {
         if !known.has_rules() {
             return false;
         }
-        let place = known.only_waits().then(|| WaitPoint::of(known));
+        let place = known.only_waits().then(|| WaitingSagaBranches::of(known));
         let waits = place.is_some();
         self.0.lock().set(gid, known.run, place);
         waits
@@ -98,7 +98,7 @@ impl WaitCounts {
 }
 
 impl Table {
-    fn set(&mut self, gid: &Arc<str>, run: RunId, place: Option<WaitPoint>) {
+    fn set(&mut self, gid: &Arc<str>, run: RunId, place: Option<WaitingSagaBranches>) {
         let key = [run.epoch, (run.number >> 32) as u32, run.number as u32];
         let before = match place {
             Some(place) => {
@@ -115,7 +115,7 @@ impl Table {
         }
     }
 
-    fn join(&mut self, gid: &Arc<str>, place: WaitPoint) -> u32 {
+    fn join(&mut self, gid: &Arc<str>, place: WaitingSagaBranches) -> u32 {
         let number = self.numbers.get(&place).copied().unwrap_or_else(|| {
             while self.groups.contains_key(&self.last_number) {
                 self.last_number = self.last_number.wrapping_add(1);
@@ -153,7 +153,8 @@ mod tests {
         let waiting = WaitCounts::default();
         let set = |number: u64, kind: Option<usize>| {
             let kinds = std::array::from_fn(|one| Some(one) == kind);
-            let place = kind.map(|kind| WaitPoint { saga: None, branches: 1 << kind, kinds });
+            let place =
+                kind.map(|kind| WaitingSagaBranches { saga: None, branches: 1 << kind, kinds });
             waiting.0.lock().set(&number.to_string().into(), RunId { epoch: 1, number }, place);
             waiting.by_kind().map(|(_, count)| count)
         };

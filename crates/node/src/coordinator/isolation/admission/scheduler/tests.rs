@@ -19,7 +19,7 @@ impl Bed {
     }
 
     /// Negative rows are shared.
-    fn add(&mut self, number: Number, rows: &[i64], connections: &[Place]) -> Vec<Number> {
+    fn add(&mut self, number: Number, rows: &[i64], connections: &[ResourceIndex]) -> Vec<Number> {
         let row = |id: &i64| Row { id: id.unsigned_abs(), is_shared: *id < 0 };
         let needs = (rows.iter().map(row).collect(), connections.to_vec());
         self.scheduler.add(number, needs, Some(self.now + 5_000 * MS), self.now);

@@ -20,8 +20,8 @@ use tokio::{
 };
 
 use super::{BRANCH, DatabaseLocks, Gid, LockName, NotHeld, Table};
+use crate::coordinator::{isolation::Isolation, model::refusal};
 use crate::{
-    coordinator::{isolation::Isolation, model::replies::refusal},
     members::{Call, Members, To},
     problem::{Problem, codes},
 };
@@ -90,7 +90,7 @@ impl Call for PollLocks {
 }
 
 /// What wakes the task of a share, or that of the owner.
-pub(super) struct SharedTableState {
+pub(super) struct CrossNodeLockState {
     has_work: Notify,
     /// Set at a share.
     owner: OnceLock<Members>,
@@ -108,7 +108,7 @@ struct Poll {
     decided: Option<Vec<Holder>>,
 }
 
-impl Default for SharedTableState {
+impl Default for CrossNodeLockState {
     fn default() -> Self {
         let (asking, may_grant) = (Semaphore::new(ASKING_MAX), watch::Sender::new(false));
         let (has_work, owner, last_poll) = Default::default();
@@ -117,12 +117,12 @@ impl Default for SharedTableState {
 }
 
 /// The part of the table that only a share has.
-pub(super) struct UnsentHolders {
+pub(super) struct LockChangesToReport {
     epoch: u32,
     /// The newest owner that has polled. What an older one grants later is not in its table.
     owner: u32,
     unsent: HashMap<Gid, Holder>,
-    across: Arc<SharedTableState>,
+    across: Arc<CrossNodeLockState>,
 }
 
 /// A gid may have holders at several shares, and one after the other at one. No gid has a NUL.
@@ -364,7 +364,7 @@ impl Isolation {
 pub(crate) fn use_owners_table(isolation: &Arc<Isolation>, members: &Members) {
     let (epoch, across) = (isolation.runs.table().epoch, Arc::clone(&isolation.serial.across));
     across.owner.get_or_init(|| members.clone());
-    let share = UnsentHolders { epoch, owner: 0, unsent: HashMap::new(), across };
+    let share = LockChangesToReport { epoch, owner: 0, unsent: HashMap::new(), across };
     isolation.serial.lock().at_share = Some(share);
     isolation.role.tasks().spawn(keep_reporting(Arc::clone(isolation), members.clone()));
 }

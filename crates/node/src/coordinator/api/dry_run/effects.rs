@@ -12,15 +12,11 @@ use handfast_wire::{DryStep, DryWhen};
 
 use crate::coordinator::{
     api::Api,
-    model::{
-        attempts::CallKind,
-        filling::Filling,
-        replies::{refusal, reply_input, unfilled},
-    },
+    model::{CallKind, Filling, refusal, reply_input, unfilled},
 };
 
 /// An effect that would be visible outside of the node.
-pub(super) struct Leaving {
+pub(super) struct PredictedEffect {
     /// The branch of the effect.
     pub(super) branch: Option<Index>,
     pub(super) step: DryStep,
@@ -29,7 +25,7 @@ pub(super) struct Leaving {
     pub(super) instead: Option<Input>,
 }
 
-impl Leaving {
+impl PredictedEffect {
     /// `None` for timers, answers and notes of the node itself.
     pub(super) fn of(api: &Api, gid: &str, known: Option<&Known>, effect: Effect) -> Option<Self> {
         let down = |name: &str| api.resources.get(name)?.down();
