@@ -5,6 +5,7 @@
 mod crates;
 mod docs;
 mod modules;
+mod parts;
 mod paths;
 mod source;
 
@@ -19,6 +20,7 @@ pub fn run() -> Result<()> {
         docs::check(file, &files, &mut findings);
     }
     modules::check(&files, &mut findings);
+    parts::check(&files, &mut findings);
     crates::check_walls(&mut findings)?;
     crates::check_lints(&files, &mut findings);
     crates::check_unit_tests(&files, &mut findings);
