@@ -27,3 +27,10 @@ pub const OUTPUT_BYTES_MAX: usize = 64 * 1024;
 
 // `hf1_` + cluster + `_` + epoch (7 digits of base 36) + `_` + number (13) + `_` + index (2).
 const _: () = assert!(4 + CLUSTER_BYTES_MAX + 1 + 7 + 1 + 13 + 1 + 2 <= BRANCH_ID_BYTES_MAX);
+
+/// Most items of a branch with `for_each`.
+pub const ITEMS_MAX: usize = 2_000;
+/// Most items of one branch that are called at once.
+pub const ITEMS_AT_ONCE_MAX: u16 = 64;
+/// Longest list of items, and longest list of their outputs, in bytes of JSON.
+pub const ITEM_LIST_BYTES_MAX: usize = 1024 * 1024;

@@ -3,13 +3,13 @@
 //! The machine has neither a clock nor an evaluator. When the turn of a branch with a condition or
 //! a time comes, it asks its driver for a [`Verdict`], and records what follows from it.
 
-use alloc::{boxed::Box, string::String};
+use alloc::{boxed::Box, string::String, sync::Arc, vec::Vec};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     plan::{Kind, Plan, Planned},
     transaction::Index,
-    vote::Refusal,
+    vote::{Proof, Refusal},
     work::Work,
 };
 
@@ -26,7 +26,7 @@ pub struct Rules {
     /// Whether the branch is a [wait](Planned::wait): a step that calls nothing.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub wait: bool,
-    /// The signal that ends a wait. No other wait of the plan has it.
+    /// The signal that ends a wait. Waits with the same signal must come one after the other.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signal: Option<String>,
     /// When a wait ends or, if it has a signal, times out. When a delivery is due.
@@ -43,6 +43,39 @@ pub struct Rules {
     /// step and those after it are retried with [`Planned::persistence`].
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub no_return: bool,
+    /// The signals of a wait that ends with the first of them; `signal` is then the first name. Its
+    /// output is `{"signal": NAME, "data": DATA}`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub signals: Vec<String>,
+    /// The driver ignores signals for which this expression is false. No state machine reads it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub accepts: Option<String>,
+    /// For a step or reservation: whether a certain refusal skips it, instead of aborting the run.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub continues_on_refusal: bool,
+    /// For a delivery: whether it is made after an abort and its undos, and not after a commit.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub on_abort: bool,
+    /// The calls of the branch are made once for each item of a list.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub for_each: Option<ForEach>,
+}
+
+/// The list of a branch with items. The branch has no poll, no order key and no later reply.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ForEach {
+    /// The expression that gives the list. The driver evaluates it.
+    pub list: String,
+    /// How many items may be called at once; at least 1.
+    pub at_once: u16,
+}
+
+impl ForEach {
+    /// The items of `list`, so many at once.
+    pub fn new(list: String, at_once: u16) -> Self {
+        Self { list, at_once: at_once.max(1) }
+    }
 }
 
 /// A condition without which the transaction aborts.
@@ -81,12 +114,33 @@ pub enum Verdict {
     /// Its `require` is false, or an expression or its time cannot be evaluated. The run aborts;
     /// if it no longer can, the branch is stuck.
     Refuse(Refusal),
+    /// As `Go`, for a branch with [`Rules::for_each`].
+    GoWithItems {
+        /// The time now, in ms since 1970.
+        now_ms: u64,
+        /// As for `Go`.
+        until_ms: Option<u64>,
+        /// Each item as JSON; at most [`ITEMS_MAX`](crate::limits::ITEMS_MAX).
+        items: Arc<[Proof]>,
+    },
 }
 
 impl Rules {
     /// Whether the driver is asked for a [`Verdict`] when the branch's turn comes.
     pub fn is_checked(&self) -> bool {
-        self.wait || self.only_if.is_some() || self.require.is_some() || self.time.is_some()
+        let has_condition = self.only_if.is_some() || self.require.is_some();
+        self.wait || has_condition || self.time.is_some() || self.for_each.is_some()
+    }
+
+    /// The names of the signals that end a wait.
+    pub fn signal_names(&self) -> &[String] {
+        if self.signals.is_empty() { self.signal.as_slice() } else { &self.signals }
+    }
+
+    /// Whether programs that know only log format 10 would misread these rules.
+    fn need_format_11(&self) -> bool {
+        let has_new_wait = !self.signals.is_empty() || self.accepts.is_some();
+        has_new_wait || self.continues_on_refusal || self.on_abort || self.for_each.is_some()
     }
 }
 
@@ -123,8 +177,16 @@ impl Plan {
         self.terms.rules.iter().find(|(_, rules)| rules.no_return).map(|(at, _)| *at)
     }
 
-    /// The signals, each with the wait that it ends.
+    /// The signals, each with a wait that it ends.
     pub fn signals(&self) -> impl Iterator<Item = (Index, &str)> {
-        self.terms.rules.iter().filter_map(|(at, rules)| Some((*at, rules.signal.as_deref()?)))
+        let all = self.terms.rules.iter();
+        all.flat_map(|(at, rules)| rules.signal_names().iter().map(|name| (*at, name.as_str())))
+    }
+
+    /// Whether programs that know only log format 10 would misread this plan.
+    pub(crate) fn needs_format_11(&self) -> bool {
+        let is_repeated = |(at, name)| self.signals().any(|other| other.0 != at && other.1 == name);
+        self.terms.rules.iter().any(|(_, rules)| rules.need_format_11())
+            || self.signals().any(is_repeated)
     }
 }

@@ -29,7 +29,8 @@
 //! ```
 //!
 //! A branch with [rules](crate::rules) may be skipped or wait (`turns`, `signals`), get its result
-//! later (`replies`), or bar the way back (`no_return`).
+//! later (`replies`), be called for each of its items (`item_calls`), have a fallback (`refusals`),
+//! or bar the way back (`no_return`).
 //!
 //! Rules, with their sources (Mohan, Lindsay, Obermarck 1986, "R*"; Gray and Lamport 2006):
 //!
@@ -65,6 +66,8 @@ mod deadline;
 mod decide;
 mod effects;
 mod evicted;
+mod item_calls;
+mod items;
 mod live;
 mod lost;
 mod lost_commit;
@@ -75,8 +78,10 @@ mod paxos;
 mod peers;
 mod queued;
 mod records;
+mod refusals;
 mod repair;
 mod replies;
+mod reschedule;
 mod responses;
 mod session;
 mod signals;
@@ -94,6 +99,8 @@ pub use command::Command;
 pub use course::{Course, Skip, Wait, WaitsFor};
 pub use effects::{Answer, Effect};
 pub use evicted::Evicted;
+pub use item_calls::{Item, ItemCalls};
+pub use items::{ItemEnd, ItemIndex, ItemState, Items};
 pub use live::{Activity, Lead, Live, Progress, Voter, Voting};
 pub use messages::{
     AckWhen, Begin, Branch, Case, CaseBranch, Decision, Index, Input, Reason, Timer, Tried, Voted,
@@ -157,6 +164,9 @@ impl Machine for Transaction {
             }
             Input::Returned { run, branch, output } => step.returned(run, branch, output),
             Input::Responded { run, branch, response } => step.responded(run, branch, *response),
+            Input::ItemAnswered { run, branch, item, reply, took_ms } => {
+                step.item_answered(run, (branch, item), reply, took_ms);
+            }
             Input::Fired(Timer::Due(run, branch, round)) => step.due(run, branch, round),
             Input::Seen { run, branch, committed, detail } => {
                 step.seen(run, branch, committed, detail);
@@ -178,6 +188,7 @@ impl Machine for Transaction {
         step.lead_again();
         step.resume();
         step.tell_all();
+        step.finish_after_items();
     }
 
     fn is_open(saved: &Saved) -> bool {
@@ -405,47 +416,6 @@ impl Step<'_> {
             self.lead_to_abort(reason);
         } else {
             self.decide(Decision::Abort(reason));
-        }
-    }
-
-    fn commit_asked(&mut self, request: RequestId) {
-        match &mut self.live.voting {
-            Some(voting) if !voting.hold && !voting.open && !voting.was_open() => {
-                self.reply(request, Answer::WrongState("it prepares, and is not held"));
-            }
-            Some(_) if self.live.waiters.len() >= WAITERS_MAX => {
-                self.reply(request, Answer::Busy);
-            }
-            Some(voting) => {
-                // The caller's `:commit` may come before the last vote. Then the transaction is no
-                // longer held.
-                voting.hold = false;
-                self.attend(request, AckWhen::Decided);
-                self.seal();
-            }
-            None if self.known.is_some() => self.attend(request, AckWhen::Decided),
-            None => self.reply(request, Answer::NoSuchTransaction),
-        }
-    }
-
-    fn abort_asked(&mut self, request: RequestId, reason: String) {
-        if self.past_no_return().is_some() {
-            return self.reply(request, Answer::WrongState(no_return::PAST));
-        }
-        if self.live.voting.is_some() {
-            let reason = Reason::own(None, "caller_abort", reason, Cause::Business);
-            self.give_up(reason.clone());
-            return match self.live.voting {
-                Some(_) => self.attend(request, AckWhen::Decided),
-                None => self.reply(request, Answer::Aborted(reason)),
-            };
-        }
-        match self.known {
-            None => self.reply(request, Answer::NoSuchTransaction),
-            Some(Known { decision: None, .. }) => {
-                self.reply(request, Answer::WrongState("deciding"));
-            }
-            Some(_) => self.attend(request, AckWhen::Decided),
         }
     }
 

@@ -109,3 +109,18 @@ pub struct RetryAfter {
     /// so the call has arrived.
     pub is_worked_on: bool,
 }
+
+/// The meaning of a service's answer after the decision. A refusal is not possible then.
+impl From<Reply> for Ack {
+    fn from(reply: Reply) -> Self {
+        match reply {
+            Reply::Done(_) => Self::Finished,
+            Reply::InProgress(after_ms) => Self::InProgress(after_ms),
+            Reply::Unsent(detail) => Self::Unsent(detail),
+            Reply::RetryAfter(later) => Self::RetryAfter(later),
+            Reply::Unknown(detail) => Self::Unknown(detail),
+            Reply::Refused(refusal) => Self::Broken(["it refused: ", &refusal.message].concat()),
+            Reply::Broken(detail) => Self::Broken(detail),
+        }
+    }
+}

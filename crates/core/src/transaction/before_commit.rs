@@ -1,4 +1,4 @@
-//! The last check before a commit: deliveries that use an output which is null.
+//! The last check before a commit: deliveries that have a list, or use a null output.
 //!
 //! After the commit, a delivery that needs a field of a skipped branch could only be stuck. So the
 //! driver checks these deliveries first, one after the other, and a refusal aborts the run. Nothing
@@ -17,9 +17,12 @@ impl Known {
     fn needs_check_before_commit(&self, branch: Index) -> bool {
         // With `ask`, the caller has committed its own transaction, so this one must commit too.
         let has_ask = self.plan.as_ref().is_some_and(|plan| plan.terms.ask.is_some());
+        let has_list = self.rules(branch).is_some_and(|rules| rules.for_each.is_some());
+        let uses_null = self.uses(branch).into_iter().flatten().any(|it| self.has_null_output(*it));
         self.kind(branch) == Kind::Deliver
+            && !self.is_on_abort(branch)
             && self.skipped(branch).is_none()
-            && self.uses(branch).into_iter().flatten().any(|used| self.has_null_output(*used))
+            && (has_list || uses_null)
             && !has_ask
             && !self.is_past_no_return()
     }
@@ -41,7 +44,9 @@ impl Step<'_> {
     /// The driver has checked a delivery before the decision.
     pub(super) fn checked_before_commit(&mut self, known: &Known, branch: Index, verdict: Verdict) {
         match verdict {
-            Verdict::Go { .. } | Verdict::Skip => self.check_next_delivery(known, branch + 1),
+            Verdict::Go { .. } | Verdict::GoWithItems { .. } | Verdict::Skip => {
+                self.check_next_delivery(known, branch + 1)
+            }
             Verdict::Refuse(refusal) => {
                 let branch = Some(known.branches[usize::from(branch)].name.clone());
                 self.decide(Decision::Abort(Reason { branch, refusal }));

@@ -1,7 +1,8 @@
 //! The state of one branch as lists and operators see it. It combines the log and the live state.
 
 use super::{
-    Activity, Decision, Fate, Index, Known, KnownBranch, Live, Progress, Reason, Voted, Voting,
+    Activity, Decision, Fate, Index, Known, KnownBranch, Live, Progress, Reason, Skip, Voted,
+    Voting,
 };
 use crate::{
     plan::Kind,
@@ -103,6 +104,7 @@ impl Known {
         match (fate, &live.voting) {
             (Fate::Heuristic(_), _) => BranchState::Heuristic,
             (Fate::Resolved { .. }, _) => BranchState::Resolved,
+            _ if self.skipped(at) == Some(Skip::Refused) => BranchState::NotDone(NotDone::Refused),
             _ if self.skipped(at).is_some() => BranchState::NotDone(NotDone::NotBegun),
             _ if self.waits(at).is_some() => BranchState::Waiting,
             (Fate::Stuck(_), _) if self.period(at).is_some() => BranchState::Stuck,
@@ -132,17 +134,19 @@ impl Known {
     fn decided_state(&self, live: &Live, at: Index, is_stuck: bool) -> BranchState {
         let KnownBranch { vote, fate, .. } = &self.branches[usize::from(at)];
         let kind = self.kind(at);
-        let is_over =
-            self.finished || *fate == Fate::Applied || live.activity(at) == Activity::Finished;
+        let is_over = self.finished
+            || *fate == Fate::Applied
+            || live.activity(at) == Activity::Finished
+            || self.items(at).is_some_and(|items| !items.has_unfinished());
         match (kind, vote) {
-            (Kind::Deliver, _) if matches!(self.decision, Some(Decision::Abort(_))) => {
+            (Kind::Deliver, _) if self.is_aborted() != self.is_on_abort(at) => {
                 BranchState::NotDone(NotDone::NotBegun)
             }
             (Kind::Prepare | Kind::Step, Voted::ReadOnly) => BranchState::ReadOnly,
             (Kind::Prepare | Kind::Step, Voted::No) => BranchState::NotDone(self.not_done(at)),
-            (Kind::Step, Voted::Yes) if !self.concerns(at) => BranchState::Done,
+            (Kind::Step, Voted::Yes) if !self.is_affected(at) => BranchState::Done,
             // It may be done, and has no undo.
-            (Kind::Step, Voted::Unknown) if !self.concerns(at) => BranchState::InDoubt,
+            (Kind::Step, Voted::Unknown) if !self.is_affected(at) => BranchState::InDoubt,
             (Kind::Step, _) if is_over => BranchState::Undone,
             _ if is_over => BranchState::Finished,
             _ if is_stuck => BranchState::Stuck,

@@ -2,8 +2,14 @@
 
 use alloc::{string::String, vec::Vec};
 
-use super::{Answer, Index, Step, operate::Declared};
-use crate::{id::RequestId, vote::Proof, work::Work};
+use super::{
+    AckWhen, Answer, Index, Known, Reason, Step, WAITERS_MAX, no_return, operate::Declared,
+};
+use crate::{
+    id::RequestId,
+    vote::{Cause, Proof},
+    work::Work,
+};
 
 /// A command to a transaction. It names the branch, so that one visit to the machine is enough.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -67,6 +73,15 @@ pub enum Command {
         /// The delivery.
         branch: String,
     },
+    /// Move the time at which a wait ends or times out, or at which a delivery is due.
+    Reschedule {
+        /// The branch that waits.
+        branch: String,
+        /// The new time, in ms since 1970.
+        until_ms: u64,
+        /// The time now, in ms since 1970. A timeout that is over by then comes first.
+        now_ms: u64,
+    },
 }
 
 impl Command {
@@ -82,6 +97,7 @@ impl Command {
             Self::Signal { .. } => "signal",
             Self::Reply { .. } => "reply",
             Self::Cancel { .. } => "cancel",
+            Self::Reschedule { .. } => "reschedule",
         }
     }
 
@@ -93,6 +109,7 @@ impl Command {
             Self::Edit { branch, .. }
             | Self::Resolve { branch, .. }
             | Self::Reply { branch, .. }
+            | Self::Reschedule { branch, .. }
             | Self::Cancel { branch } => Some(branch),
         }
     }
@@ -123,6 +140,9 @@ impl Step<'_> {
                 self.replied(request, (named, undo), result, now_ms);
             }
             Command::Cancel { .. } => self.cancel(request, named, reason),
+            Command::Reschedule { until_ms, now_ms, .. } => {
+                self.reschedule(request, named, (until_ms, now_ms), reason);
+            }
         }
     }
 
@@ -138,5 +158,46 @@ impl Step<'_> {
         };
         let at = known.branches.iter().position(|branch| branch.name == name);
         at.map(super::index).ok_or(Answer::NoSuchBranch)
+    }
+
+    fn commit_asked(&mut self, request: RequestId) {
+        match &mut self.live.voting {
+            Some(voting) if !voting.hold && !voting.open && !voting.was_open() => {
+                self.reply(request, Answer::WrongState("it prepares, and is not held"));
+            }
+            Some(_) if self.live.waiters.len() >= WAITERS_MAX => {
+                self.reply(request, Answer::Busy);
+            }
+            Some(voting) => {
+                // The caller's `:commit` may come before the last vote. Then the transaction is no
+                // longer held.
+                voting.hold = false;
+                self.attend(request, AckWhen::Decided);
+                self.seal();
+            }
+            None if self.known.is_some() => self.attend(request, AckWhen::Decided),
+            None => self.reply(request, Answer::NoSuchTransaction),
+        }
+    }
+
+    fn abort_asked(&mut self, request: RequestId, reason: String) {
+        if self.past_no_return().is_some() {
+            return self.reply(request, Answer::WrongState(no_return::PAST));
+        }
+        if self.live.voting.is_some() {
+            let reason = Reason::own(None, "caller_abort", reason, Cause::Business);
+            self.give_up(reason.clone());
+            return match self.live.voting {
+                Some(_) => self.attend(request, AckWhen::Decided),
+                None => self.reply(request, Answer::Aborted(reason)),
+            };
+        }
+        match self.known {
+            None => self.reply(request, Answer::NoSuchTransaction),
+            Some(Known { decision: None, .. }) => {
+                self.reply(request, Answer::WrongState("deciding"));
+            }
+            Some(_) => self.attend(request, AckWhen::Decided),
+        }
     }
 }

@@ -3,7 +3,7 @@
 
 use alloc::{boxed::Box, string::String};
 
-use super::{Decision, Fate, Index, Known, Record, Voted, indices};
+use super::{Decision, Fate, Index, Items, Known, Record, Voted, indices};
 use crate::{
     plan::{Kind, Plan},
     rules::Rules,
@@ -31,6 +31,9 @@ pub struct Course {
     pub(super) response: Option<Proof>,
     /// Whether its service has begun the work, so that its result is polled.
     pub(super) is_polled: bool,
+    pub(super) items: Option<Items>,
+    /// The code and the message of the refusal after which the run went on.
+    pub(super) refusal: Option<(String, String)>,
 }
 
 /// The time in which a branch waits.
@@ -57,6 +60,8 @@ pub enum Skip {
     If,
     /// It is a delivery that was cancelled before any call of it arrived.
     Cancelled,
+    /// Its service has refused it, and the run went on.
+    Refused,
 }
 
 /// What a branch waits for, and how long.
@@ -172,7 +177,7 @@ impl Known {
             (Some(_), _) if !self.is_pending(branch) => true,
             (Some(_), Kind::Prepare) => false,
             (Some(_), Kind::Step) => plan.followers(branch).any(waits),
-            (Some(_), Kind::Deliver) => is_behind,
+            (Some(_), Kind::Deliver) => is_behind || self.is_aborted() && self.has_pending_undo(),
         }
     }
 
@@ -186,6 +191,17 @@ impl Known {
         }
         let times = self.waiting().filter_map(|(_, wait)| wait.until_ms);
         Some(times.chain(self.deadline_ms()).min().unwrap_or(u64::MAX))
+    }
+
+    /// Whether a branch is a delivery that is made after an abort.
+    pub fn is_on_abort(&self, branch: Index) -> bool {
+        self.rules(branch).is_some_and(|rules| rules.on_abort)
+    }
+
+    /// Whether a step or a branch that prepares must still apply the decision.
+    pub(super) fn has_pending_undo(&self) -> bool {
+        let is_pending = |at| self.is_pending(at) && !self.is_passed_over(at);
+        indices(self).any(|at| self.kind(at) != Kind::Deliver && is_pending(at))
     }
 
     /// Whether the point of no return may have been called, and is not certainly refused.
@@ -241,7 +257,17 @@ impl Known {
             Record::Reached { branch } => self.change(*branch, |course, fate| {
                 (course.is_reached, course.period, *fate) = (true, None, Fate::Open);
             }),
-            Record::Skipped { branch, cancelled } => self.skip(*branch, cancelled.is_some()),
+            Record::Skipped { branch, cancelled: None } => self.skip(*branch, Skip::If),
+            Record::Skipped { branch, cancelled: Some(_) } => self.skip(*branch, Skip::Cancelled),
+            Record::Refused { branch, code, message } => {
+                self.skip(*branch, Skip::Refused);
+                self.change(*branch, |course, _| {
+                    course.refusal = Some((code.clone(), message.clone()))
+                });
+            }
+            Record::Rescheduled { branch, until_ms, .. } => {
+                self.change(*branch, |course, fate| course.reschedule(*until_ms, fate))
+            }
             Record::Waiting { branch, undo, since_ms, until_ms } => {
                 let period = Period { undo: *undo, since_ms: *since_ms, until_ms: *until_ms };
                 self.change(*branch, |course, fate| course.begin(period, fate));
@@ -316,9 +342,9 @@ impl Known {
         }
     }
 
-    fn skip(&mut self, branch: Index, is_cancelled: bool) {
+    fn skip(&mut self, branch: Index, why: Skip) {
         self.change(branch, |course, fate| {
-            course.skipped = Some(if is_cancelled { Skip::Cancelled } else { Skip::If });
+            course.skipped = Some(why);
             (course.period, course.output, *fate) = (None, Some(null()), Fate::Open);
         });
         if let Some(told) = self.branches.get_mut(usize::from(branch)) {
@@ -326,7 +352,7 @@ impl Known {
         }
     }
 
-    fn change(&mut self, branch: Index, change: impl FnOnce(&mut Course, &mut Fate)) {
+    pub(super) fn change(&mut self, branch: Index, change: impl FnOnce(&mut Course, &mut Fate)) {
         if let Some(told) = self.branches.get_mut(usize::from(branch)) {
             change(told.course.get_or_insert_with(Box::default), &mut told.fate);
         }
@@ -341,6 +367,15 @@ impl super::KnownBranch {
 }
 
 impl Course {
+    fn reschedule(&mut self, until_ms: u64, fate: &mut Fate) {
+        let Some(period) = &mut self.period else { return };
+        (period.until_ms, self.round) = (Some(until_ms), self.round.wrapping_add(1));
+        // A wait that was stuck after its timeout waits again.
+        if self.signal.is_none() && self.replies.iter().all(|it| it.refused.is_none()) {
+            (self.timeouts, *fate) = (0, Fate::Open);
+        }
+    }
+
     fn begin(&mut self, period: Period, fate: &mut Fate) {
         let refused = self.replies[usize::from(period.undo)].refused.take();
         // A service that has accepted a call before, and then failed, stays stuck until it

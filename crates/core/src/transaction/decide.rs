@@ -24,7 +24,8 @@ impl Step<'_> {
     pub(super) fn announce_record(&mut self, record: &Record) {
         let mut after = Saved { known: self.known.cloned() };
         after.apply(record);
-        let decided = after.known.expect("only a run that is voted on or begun is decided");
+        let mut decided = after.known.expect("only a run that is voted on or begun is decided");
+        self.end_items_not_done(&mut decided);
         self.end_steps(&decided);
         self.announce(&decided);
     }

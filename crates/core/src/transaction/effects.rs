@@ -2,7 +2,7 @@
 
 use alloc::{string::String, sync::Arc, vec::Vec};
 
-use super::{Index, Late, Reason, Receipt, Timer};
+use super::{Index, Item, Late, Reason, Receipt, Timer};
 use crate::{
     id::{RequestId, RunId},
     plan::{CallContext, Verb},
@@ -170,6 +170,24 @@ pub enum Effect {
         /// The branch.
         branch: Index,
         /// The data that its rules may use.
+        context: CallContext,
+    },
+    /// As `Call`, for one item of a branch, which has an idempotency key of its own. It is answered
+    /// with `ItemAnswered`.
+    CallItem {
+        /// The run.
+        run: RunId,
+        /// The branch.
+        branch: Index,
+        /// The item.
+        item: Item,
+        /// The service.
+        resource: String,
+        /// The purpose of the call.
+        verb: Verb,
+        /// It must answer within this time, in ms.
+        within_ms: u64,
+        /// The data that the call may use, besides the item.
         context: CallContext,
     },
 }

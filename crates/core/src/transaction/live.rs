@@ -3,6 +3,7 @@
 use alloc::{boxed::Box, collections::BTreeSet, format, string::String, sync::Arc, vec::Vec};
 
 use super::{
+    ItemCalls,
     again::Again,
     messages::{AckWhen, Begin, Branch, Case, CaseBranch, Decision, Index, Reason, Tried, Voted},
     state::Known,
@@ -387,6 +388,8 @@ pub struct Progress {
     pub last_answer: Option<Box<str>>,
     /// Tries that were answered, and how long the last one took; not reset with `tries`.
     pub tried: Option<Tried>,
+    /// The calls of its items. Its own tries and time are those of the item that fails worst.
+    pub items: Option<Box<ItemCalls>>,
 }
 
 /// The current activity of a branch. A prepare is not one: the vote shows when it is over.

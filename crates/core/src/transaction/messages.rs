@@ -3,7 +3,7 @@
 use alloc::{boxed::Box, string::String, sync::Arc, vec::Vec};
 use serde::{Deserialize, Serialize};
 
-use super::{Command, Response};
+use super::{Command, ItemIndex, Response};
 use crate::{
     id::{RequestId, RunId},
     plan::{Planned, Terms},
@@ -152,6 +152,19 @@ pub enum Input {
         branch: Index,
         /// The response.
         response: Box<Response>,
+    },
+    /// A service answered the call for one item, whatever its verb.
+    ItemAnswered {
+        /// The run.
+        run: RunId,
+        /// The branch.
+        branch: Index,
+        /// The item.
+        item: ItemIndex,
+        /// The answer.
+        reply: Reply,
+        /// How long the call took, in ms.
+        took_ms: u64,
     },
 }
 

@@ -56,8 +56,9 @@ impl Step<'_> {
             let why = "an added branch is no point of no return, and a session has no conditions";
             return self.reply(request, Answer::WrongState(why));
         }
-        let signal = rules.as_ref().and_then(|rules| rules.signal.as_deref());
-        let has_it = |plan: &Plan| plan.signals().any(|(_, taken)| Some(taken) == signal);
+        let signals = rules.as_ref().map_or(&[][..], Rules::signal_names);
+        let has_it =
+            |plan: &Plan| plan.signals().any(|(_, taken)| signals.iter().any(|it| it == taken));
         if at.is_none() && voting.plan.as_deref().is_some_and(has_it) {
             return self.reply(request, Answer::WrongState("another wait has that signal"));
         }
@@ -141,7 +142,7 @@ impl Step<'_> {
         self.reply(request, Answer::Taken);
     }
 
-    fn try_anew(&mut self, known: &Known, branch: Index) {
+    pub(super) fn try_anew(&mut self, known: &Known, branch: Index) {
         let progress = self.progress(known, branch);
         if !progress.activity.is_called() {
             progress.reset_tries();
@@ -270,6 +271,9 @@ impl Step<'_> {
         if matches!(told.fate, Fate::Resolved { open: false, .. }) {
             return self.reply(request, Answer::WrongState("the branch is resolved already"));
         }
+        if known.items(branch).is_some() && !declared.anyway {
+            return self.declare_items(known, request, branch, declared);
+        }
         let Declared { committed, anyway, reason } = declared;
         // A declaration ends a service's branch: it is not called any more.
         let open =
@@ -319,10 +323,17 @@ impl Step<'_> {
         if !progress.is_begun && known.period(branch).is_none() {
             return self.reply(request, Answer::WrongState("the step's turn has not come"));
         }
-        let Declared { committed: is_done, reason, .. } = declared;
-        if !is_done && !known.can_abort_for(branch) {
+        // Past the point of no return, items that are done cannot be taken back.
+        let has_done_items = known.items(branch).is_some_and(|items| items.done() > 0);
+        let can_abort =
+            known.can_abort_for(branch) && !(has_done_items && known.is_past_no_return());
+        if !declared.committed && !can_abort {
             return self.reply(request, Answer::WrongState(PAST));
         }
+        if known.items(branch).is_some() && !(declared.committed && declared.anyway) {
+            return self.declare_items(known, request, branch, declared);
+        }
+        let Declared { committed: is_done, reason, .. } = declared;
         self.reply(request, Answer::Taken);
         if is_done {
             let output = if known.is_wait(branch) { null() } else { Proof::default() };

@@ -28,6 +28,7 @@ impl Known {
         let key = calls.order_key.as_deref().filter(|_| planned.kind == Kind::Deliver)?;
         let is_delayed = self.rules(branch).is_some_and(|rules| rules.time.is_some());
         let is_early = is_delayed && self.is_held_back(branch)
+            || self.is_aborted() && self.has_pending_undo()
             || planned.after.iter().any(|other| self.is_pending(*other));
         let resource = &self.branches[usize::from(branch)].resource;
         (!self.finished && self.is_pending(branch) && !is_early)

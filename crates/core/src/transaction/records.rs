@@ -3,7 +3,7 @@
 use alloc::{boxed::Box, string::String, sync::Arc, vec::Vec};
 
 use super::{
-    Response,
+    ItemEnd, ItemIndex, Response,
     messages::{Branch, Case, Decision, Index, Tried, is_empty},
 };
 use crate::{
@@ -237,6 +237,46 @@ records! {
             branch: Index,
             /// The response.
             response: Response,
+        },
+        /// The list of a branch with items. It counts once the branch is `Reached`.
+        Listed {
+            /// The branch.
+            branch: Index,
+            /// Each item as JSON.
+            items: Arc<[Proof]>,
+        },
+        /// An item of a branch has come to a result.
+        ItemEnded {
+            /// The branch.
+            branch: Index,
+            /// The item.
+            item: ItemIndex,
+            /// The result.
+            end: ItemEnd,
+            /// The output, if it is done.
+            #[serde(default, skip_serializing_if = "is_empty")]
+            output: Proof,
+            /// The reason, and who gave the command, if an operator declared this.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            declared: Option<String>,
+        },
+        /// A service has certainly refused a branch, and the run goes on without it.
+        Refused {
+            /// The branch.
+            branch: Index,
+            /// The refusal's code.
+            code: String,
+            /// What the service answered.
+            message: String,
+        },
+        /// An operator has moved the time until which a branch waits.
+        Rescheduled {
+            /// The branch.
+            branch: Index,
+            /// The new time, in ms since 1970.
+            until_ms: u64,
+            /// The reason, and who gave the command.
+            reason: String,
         },
     }
 }

@@ -138,8 +138,10 @@ impl Step<'_> {
             return Answer::WrongState("the step's turn has not come");
         }
         let is_certain = known.calls(branch).is_some_and(|calls| calls.act.key == 0);
+        let falls_back =
+            is_certain && known.rules(branch).is_some_and(|it| it.continues_on_refusal);
         let aborts = match is_certain {
-            true => known.can_abort_for(branch),
+            true => falls_back || known.can_abort_for(branch),
             false => !known.is_past_no_return(),
         };
         if let (Err(reason), Some(first), false) = (&outcome, refused, aborts) {
@@ -157,6 +159,9 @@ impl Step<'_> {
             let Some(known) = step.known else { return };
             match outcome {
                 Ok(output) => step.done(known.run, branch, output, None),
+                Err(message) if falls_back => {
+                    step.go_on_without(branch, "service_refused".into(), message)
+                }
                 Err(message) if aborts => {
                     let (code, cause) = ("service_refused".into(), Cause::Business);
                     let vote = if is_certain { Vote::No } else { Vote::Lost };

@@ -2,7 +2,7 @@
 //!
 //! Each is answered from records that are forced, so its answer holds after a crash.
 
-use alloc::string::String;
+use alloc::{format, string::String, vec::Vec};
 
 use super::{Answer, Decision, Fate, Index, Known, Progress, Record, Skip, Step, course::null};
 use crate::{id::RequestId, plan::Kind, vote::Proof};
@@ -41,10 +41,28 @@ pub(super) fn signal_output(data: &Proof) -> Proof {
     if *data == null() { Proof("{}".into()) } else { data.clone() }
 }
 
+/// How the output of a wait with several signals begins. Their names need no escapes.
+fn named(signal: &str) -> String {
+    format!(r#"{{"signal":"{signal}","data":"#)
+}
+
 impl Known {
     /// The data of the signal that a wait has taken or kept; `null` if it had none.
     pub fn signal_data(&self, branch: Index) -> Option<&Proof> {
         self.course(branch)?.signal.as_ref()
+    }
+
+    /// What a wait records of a signal: its data, and its name if the wait has several.
+    pub fn signal_value(&self, branch: Index, name: &str, data: &Proof) -> Proof {
+        match self.rules(branch).is_some_and(|rules| !rules.signals.is_empty()) {
+            true => Proof(format!("{}{}}}", named(name), data.0)),
+            false => data.clone(),
+        }
+    }
+
+    fn is_signal(&self, branch: Index, name: &str, value: &Proof) -> bool {
+        self.rules(branch).is_none_or(|it| it.signals.is_empty())
+            || value.0.starts_with(&named(name))
     }
 
     /// Why a branch that waits no more is over.
@@ -75,14 +93,52 @@ impl Step<'_> {
             return self.reply(request, Answer::NoSuchTransaction);
         }
         let signals = || self.known.and_then(|known| known.plan.as_ref()).map(|it| it.signals());
-        let found = signals().into_iter().flatten().find(|(_, signal)| *signal == name);
-        let Some((branch, _)) = found else {
-            let names = signals().into_iter().flatten().map(|(_, name)| name.into()).collect();
+        let mut waits: Vec<_> =
+            signals().into_iter().flatten().filter(|it| it.1 == name).map(|it| it.0).collect();
+        let Some(plan) = self.known.and_then(|it| it.plan.as_ref()).filter(|_| !waits.is_empty())
+        else {
+            let mut names = Vec::<String>::new();
+            for (_, name) in signals().into_iter().flatten() {
+                names.extend((!names.iter().any(|it| it == name)).then(|| name.into()));
+            }
             return self.reply(request, Answer::UnknownSignal(names));
         };
+        waits.sort_by_key(|at| plan.branches[usize::from(*at)].after.len());
         let data = if data.0.is_empty() { null() } else { data };
-        self.after_timeout(branch, now_ms, |step, known| {
-            step.signalled(known, request, branch, data);
+        self.signal_first_of(&waits, request, (name, &data), now_ms);
+    }
+
+    /// Gives a signal to the first of its waits that has not ended otherwise. The later ones keep it,
+    /// too: a repeated signal cannot be told from a new one, so each name counts once in a run.
+    fn signal_first_of(
+        &mut self,
+        waits: &[Index],
+        request: RequestId,
+        (name, data): (&str, &Proof),
+        now_ms: u64,
+    ) {
+        let [branch, later @ ..] = waits else { return };
+        self.after_timeout(*branch, now_ms, |step, known| {
+            let (told, first) = (&known.branches[usize::from(*branch)], known.signal_data(*branch));
+            let has_other = first.is_some_and(|first| !known.is_signal(*branch, name, first));
+            let has_counted = first.is_some_and(|first| signal_output(first) == told.proof);
+            if !later.is_empty() && (has_other || !told.is_to_vote() && !has_counted) {
+                return step.signal_first_of(later, request, (name, data), now_ms);
+            }
+            if has_other {
+                return step.reply(request, Answer::TooLate(known.why_late(*branch)));
+            }
+            let is_new = first.is_none() && known.decision.is_none() && told.is_to_vote();
+            let keeps = |at: &&Index| is_new && known.signal_data(**at).is_none();
+            let keep = |at: &Index| Record::Signalled {
+                branch: *at,
+                data: known.signal_value(*at, name, data),
+            };
+            let kept: Vec<_> = later.iter().filter(keeps).map(keep).collect();
+            kept.iter().for_each(|record| step.out.force(record.clone()));
+            let (after, data) = (known.after(&kept), known.signal_value(*branch, name, data));
+            Step { known: Some(&after), live: step.live, out: step.out }
+                .signalled(&after, request, *branch, data);
         });
     }
 
@@ -155,8 +211,13 @@ impl Step<'_> {
             _ if known.kind(branch) != Kind::Deliver || !(is_delayed || is_stuck) => {
                 Answer::WrongState("only a delivery with `delay_ms` or `until` can be cancelled")
             }
-            Some(Skip::If) => Answer::TooLate(Late::Skipped),
-            None if known.is_aborted() => Answer::TooLate(Late::Aborted),
+            Some(Skip::If | Skip::Refused) => Answer::TooLate(Late::Skipped),
+            None if known.is_aborted() && !known.is_on_abort(branch) => {
+                Answer::TooLate(Late::Aborted)
+            }
+            None if known.decision.is_some() && !known.is_affected(branch) => {
+                Answer::TooLate(Late::Skipped)
+            }
             None if may_have_arrived => Answer::TooLate(Late::Left),
             None if matches!(fate, Fate::Resolved { .. }) => Answer::TooLate(Late::Over),
             None if self.live.activity(branch).is_called() => Answer::CallUnderWay,

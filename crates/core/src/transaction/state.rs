@@ -2,7 +2,7 @@
 
 use alloc::{boxed::Box, format, string::String, sync::Arc, vec::Vec};
 
-use super::{Branch, Case, CaseBranch, Course, Decision, Index, Record, Voted};
+use super::{Branch, Case, CaseBranch, Course, Decision, Index, Items, Record, Voted};
 use crate::{
     id::RunId,
     plan::{Calls, Kind, Plan},
@@ -171,6 +171,11 @@ impl Known {
 
     /// Whether a branch has to do anything after the decision.
     pub fn concerns(&self, branch: Index) -> bool {
+        self.is_affected(branch) && self.items(branch).is_none_or(Items::has_unfinished)
+    }
+
+    /// As [`Known::concerns`], also if none of its items has anything left to do.
+    pub(super) fn is_affected(&self, branch: Index) -> bool {
         let aborts = matches!(self.decision, Some(Decision::Abort(_)));
         let Some(told) = self.branches.get(usize::from(branch)) else { return false };
         match self.kind(branch) {
@@ -180,7 +185,9 @@ impl Known {
                 aborts && has_undo && told.vote.is_in_doubt()
             }
             Kind::Deliver => {
-                self.decision == Some(Decision::Commit) && self.skipped(branch).is_none()
+                self.decision.is_some()
+                    && aborts == self.is_on_abort(branch)
+                    && self.skipped(branch).is_none()
             }
         }
     }
@@ -258,7 +265,9 @@ impl Known {
         let commit = self.decision == Some(Decision::Commit);
         let is_declared =
             |fate: &Fate| matches!(fate, Fate::Resolved { committed, .. } if *committed != commit);
-        self.branches.iter().any(|branch| branch.is_against || is_declared(&branch.fate))
+        // Whether an abort was announced says nothing about what has happened.
+        let mut branches = (0..).zip(&self.branches);
+        branches.any(|(at, it)| it.is_against || is_declared(&it.fate) && !self.is_on_abort(at))
     }
 
     /// Whether it waits for an operator.
@@ -330,6 +339,7 @@ impl Known {
     pub(super) fn apply(&mut self, record: &Record) {
         if self.has_rules() {
             self.end_periods(record);
+            self.apply_to_items(record);
         }
         match record {
             Record::Decided { decision, case } if self.takes_decision(decision) => {
@@ -376,10 +386,14 @@ impl Known {
             | Record::Signalled { .. }
             | Record::Replied { .. }
             | Record::Returned { .. }
+            | Record::Refused { .. }
+            | Record::Rescheduled { .. }
             | Record::Responded { .. } => self.apply_to_course(record),
             Record::Begun { .. }
             | Record::PreCommitted { .. }
             | Record::Decided { .. }
+            | Record::Listed { .. }
+            | Record::ItemEnded { .. }
             | Record::AskedBack
             | Record::Delegated(_) => {}
         }

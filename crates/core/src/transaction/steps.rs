@@ -116,6 +116,10 @@ impl Step<'_> {
             if self.ruled().is_some_and(|known| self.holds_back(known, branch)) {
                 continue;
             }
+            if let Some(outputs) = self.known.and_then(|known| known.items(branch)?.outputs()) {
+                // The list is empty, or a crash came after its last item. This starts the others, too.
+                return self.all_items_done(run, branch, outputs);
+            }
             let kind = planned.kind;
             let is_first = kind == Kind::Prepare && !self.has_begun_to_prepare(&plan);
             match kind {
@@ -142,6 +146,9 @@ impl Step<'_> {
         let (insists, patience) = (self.past_no_return().is_some(), self.patience(&plan, branch));
         let progress = &mut self.live.progress[usize::from(branch)];
         (progress.is_begun, progress.activity) = (true, Activity::Doing);
+        if let Some(known) = self.known.filter(|known| known.items(branch).is_some()) {
+            return self.begin_round(known, branch);
+        }
         // A service that answered "in progress" explicitly will do so again, so this call does not
         // count as repeated.
         let is_repeated = progress.may_be_late && !progress.is_worked_on;
@@ -212,7 +219,9 @@ impl Step<'_> {
         }
         progress.activity = Activity::Idle;
         progress.heard(&reply);
-        let is_certain = |known: &Known| known.is_refusal_certain(branch, progress);
+        let is_certain = |known: &Known| {
+            known.items(branch).is_none() && known.is_refusal_certain(branch, progress)
+        };
         if matches!(reply, Reply::Refused(_)) && self.known.is_some_and(is_certain) {
             progress.may_be_done = false;
         }
@@ -229,6 +238,11 @@ impl Step<'_> {
     }
 
     fn do_answered(&mut self, run: RunId, branch: Index, reply: Reply) {
+        if let Reply::Refused(refusal) = &reply
+            && self.falls_back(branch, refusal)
+        {
+            return;
+        }
         if let Some(known) = self.past_no_return() {
             return self.answered_past(known, branch, reply);
         }
@@ -259,7 +273,7 @@ impl Step<'_> {
 
     /// The service refused this call. But an earlier call without an answer may have succeeded: a
     /// service that refuses a known key may have done what first came with it.
-    fn refused(&mut self, run: RunId, branch: Index, refusal: Refusal) {
+    pub(super) fn refused(&mut self, run: RunId, branch: Index, refusal: Refusal) {
         match self.live.progress[usize::from(branch)].may_be_done {
             true => self.voted(run, branch, Vote::Lost(refusal)),
             false => self.voted(run, branch, Vote::No(refusal)),

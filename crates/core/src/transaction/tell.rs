@@ -40,6 +40,9 @@ impl<'a> Step<'a> {
         }
         let progress = self.progress(known, branch);
         progress.activity = Activity::Applying;
+        if known.items(branch).is_some() {
+            return self.begin_round(known, branch);
+        }
         let attempt = progress.calls().saturating_add(1);
         let told = &known.branches[usize::from(branch)];
         let (run, resource, proof) = (known.run, told.resource.clone(), told.proof.clone());
@@ -66,7 +69,8 @@ impl<'a> Step<'a> {
     }
 
     /// A step is undone after all steps that came after it, and not before their dos have been
-    /// answered. A delivery leaves after the deliveries before it.
+    /// answered. A delivery leaves after the deliveries before it, and after an abort after all
+    /// undos.
     pub(super) fn is_turn_to_tell(&self, known: &Known, branch: Index) -> bool {
         let Some(plan) = &known.plan else { return true };
         let activity = |other| self.live.activity(other);
@@ -79,7 +83,13 @@ impl<'a> Step<'a> {
                 plan.kind(other) != Kind::Step || is_undone
             }),
             Kind::Deliver => {
+                let is_undone = |other| {
+                    plan.kind(other) == Kind::Deliver
+                        || (is_over(other) || known.is_passed_over(other))
+                            && activity(other) != Activity::Doing
+                };
                 plan.branches[usize::from(branch)].after.iter().all(|other| is_over(*other))
+                    && (!known.is_aborted() || indices(known).all(is_undone))
             }
         }
     }
@@ -336,7 +346,7 @@ impl Progress {
 }
 
 /// The purpose of a call after the decision; `None` if the branch does not belong to a service.
-fn verb(known: &Known, branch: Index) -> Option<Verb> {
+pub(super) fn verb(known: &Known, branch: Index) -> Option<Verb> {
     let reserves = known.plan.as_ref().is_some_and(|plan| plan.reserves(branch));
     match (known.kind(branch), &known.decision) {
         (Kind::Prepare, _) if !reserves => None,

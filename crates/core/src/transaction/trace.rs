@@ -125,6 +125,9 @@ impl Display for Input {
             Self::Responded { run, branch, response } => {
                 write!(f, "responded {run} #{branch} {}", response.status)
             }
+            Self::ItemAnswered { run, branch, item, reply, .. } => {
+                write!(f, "answered {run} #{branch}.{item} {reply}")
+            }
             Self::Returned { run, branch, output } => {
                 write!(f, "returned {run} #{branch} {}", output.0)
             }
@@ -178,6 +181,9 @@ impl Display for Verdict {
         match self {
             Self::Go { now_ms, until_ms: None } => write!(f, "go at {now_ms}"),
             Self::Go { now_ms, until_ms: Some(until) } => write!(f, "go at {now_ms} until {until}"),
+            Self::GoWithItems { now_ms, items, .. } => {
+                write!(f, "go at {now_ms} with {} items", items.len())
+            }
             Self::Skip => f.write_str("skip"),
             Self::Refuse(refusal) => write!(f, "refuse {}", refusal.code),
         }
@@ -373,6 +379,20 @@ fn write_course(record: &Record, f: &mut Formatter<'_>) -> fmt::Result {
             let polled = if response.begins_polling { ", polled" } else { "" };
             write!(f, "Responded #{branch} {}{polled}", response.status)
         }
+        Record::Listed { branch, items } => write!(f, "Listed #{branch} {} items", items.len()),
+        Record::ItemEnded { branch, item, end, output, declared } => {
+            write!(
+                f,
+                "Item #{branch}.{item} {end:?}{}{}",
+                word(!output.0.is_empty(), " "),
+                output.0
+            )?;
+            declared.iter().try_for_each(|reason| write!(f, " declared: {reason}"))
+        }
+        Record::Refused { branch, message, .. } => write!(f, "Refused #{branch} {message}"),
+        Record::Rescheduled { branch, until_ms, .. } => {
+            write!(f, "Rescheduled #{branch} until {until_ms}")
+        }
         other => write!(f, "{other:?}"),
     }
 }
@@ -404,6 +424,10 @@ impl Display for Effect {
                     verb => verb.name(),
                 };
                 write!(f, "{verb} {run} #{branch} at {resource} {context}")
+            }
+            Self::CallItem { run, branch, item, resource, verb, context, .. } => {
+                let verb = if *verb == Verb::Deliver { "deliver" } else { verb.name() };
+                write!(f, "{verb} {run} #{branch}.{} at {resource} {context}", item.index)
             }
             Self::Ask { run, resource, context, .. } => {
                 write!(f, "ask {run} at {resource} {context}")

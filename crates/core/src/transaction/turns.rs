@@ -98,8 +98,19 @@ impl<'a> Step<'a> {
         }
         match verdict {
             // The timer `Deadline` is late, and will abort the run.
-            Verdict::Go { now_ms, .. } if known.is_overdue(now_ms) => {}
+            Verdict::Go { now_ms, .. } | Verdict::GoWithItems { now_ms, .. }
+                if known.is_overdue(now_ms) => {}
             Verdict::Go { now_ms, until_ms } => self.go(known, branch, now_ms, until_ms),
+            Verdict::GoWithItems { now_ms, until_ms, items } => {
+                self.promise(Record::Listed { branch, items }, |step| match step.known {
+                    // A delivery without items.
+                    Some(known) if known.decision.is_some() && !known.concerns(branch) => {
+                        step.announce(known)
+                    }
+                    Some(known) => step.go(known, branch, now_ms, until_ms),
+                    None => {}
+                });
+            }
             Verdict::Skip => self.skip(branch, None),
             Verdict::Refuse(refusal) if known.decision.is_some() => {
                 self.try_later(known, branch, Failed::broken(unmet(&refusal)));
@@ -158,7 +169,7 @@ impl<'a> Step<'a> {
         self.promise(record, |step| step.arm_period(branch));
     }
 
-    fn arm_period(&mut self, branch: Index) {
+    pub(super) fn arm_period(&mut self, branch: Index) {
         let Some(known) = self.known else { return };
         let Some(course) = known.course(branch) else { return };
         if let Some(at_ms) = course.period.and_then(|period| period.until_ms) {
@@ -197,7 +208,7 @@ impl<'a> Step<'a> {
         if let Some(data) = known.signal_data(branch) {
             return self.done(known.run, branch, signal_output(data), None);
         }
-        let signal = rules.signal.as_deref().unwrap_or_default();
+        let signal = rules.signal_names().join("` or `");
         let message = format!("the signal `{signal}` did not come in time");
         self.promise(Record::TimedOut { branch }, |step| {
             if rules.continues {
