@@ -188,7 +188,10 @@ impl Machine for Transaction {
         step.lead_again();
         step.resume();
         step.tell_all();
-        step.finish_after_items();
+        // The log may end between the record of the last branch or item, and `Finished`.
+        if let Some(known) = step.ruled().filter(|known| known.decision.is_some()) {
+            step.finish_if_all_told(known);
+        }
     }
 
     fn is_open(saved: &Saved) -> bool {

@@ -207,7 +207,8 @@ impl Known {
     /// Whether the point of no return may have been called, and is not certainly refused.
     pub fn is_past_no_return(&self) -> bool {
         let step = self.plan.as_ref().and_then(|plan| plan.no_return());
-        step.is_some_and(|step| self.is_reached(step)) && !self.is_aborted()
+        step.is_some_and(|step| self.is_reached(step) && self.skipped(step).is_none())
+            && !self.is_aborted()
     }
 
     /// The output of a branch, if it has one.

@@ -7,6 +7,8 @@
 //!
 //! An undo, cancel or confirm that needs an operator does not keep the other items from theirs.
 
+mod declare;
+
 use alloc::{
     boxed::Box,
     collections::{BTreeMap, BTreeSet},
@@ -16,15 +18,14 @@ use alloc::{
 };
 
 use super::{
-    Activity, Answer, Effect, Index, ItemEnd, ItemIndex, Items, Known, Progress, Record, Step,
-    indices,
-    operate::Declared,
+    Activity, Effect, Index, ItemEnd, ItemIndex, Items, Known, Progress, Record, Step, indices,
+    no_return,
     tell::{self, Failed, How},
 };
 use crate::{
-    id::{RequestId, RunId},
-    plan::{CallContext, Kind, Verb},
-    vote::{Ack, Cause, Proof, Refusal, Reply, Vote},
+    id::RunId,
+    plan::{CallContext, Kind, Patience, Verb},
+    vote::{Ack, Proof, Reply, Vote},
 };
 
 /// The item of a call.
@@ -54,8 +55,10 @@ pub struct ItemCalls {
     worst: Option<Failure>,
     /// The time of the branch when the last round ended, so that its wait counts for the items.
     spent_ms: u64,
-    /// The item that has ended the last round with a refusal.
-    refused: Option<ItemIndex>,
+    /// The items that were refused in the last round.
+    refused: BTreeSet<ItemIndex>,
+    /// The open items that have needed an operator.
+    stuck: BTreeSet<ItemIndex>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -64,7 +67,6 @@ struct Failure {
     rank: (u8, u32),
     /// Whether no further item is called in this round.
     halts: bool,
-    item: ItemIndex,
     reply: Reply,
     /// The item's tries and unsent calls before this answer, and its time with it.
     counts: (u32, u32, u64),
@@ -109,38 +111,71 @@ impl ItemCalls {
         None
     }
 
-    fn fail(&mut self, item: ItemIndex, mut reply: Reply, is_delivery: bool) {
+    /// Counts a failed call. `persistence` is given if the call must succeed.
+    fn fail(
+        &mut self,
+        item: ItemIndex,
+        mut reply: Reply,
+        persistence: Option<&Patience>,
+        is_delivery: bool,
+    ) {
         let Some(progress) = self.open.get_mut(&item) else { return };
         let counts = (progress.tries, progress.unsent, progress.spent_ms);
-        let (how, detail) = match &mut reply {
-            Reply::Done(_) | Reply::InProgress(_) => (None, None),
-            // A refusal is the service's own text, which callers read.
-            Reply::Refused(_) => (Some(How::Broken), None),
-            Reply::Broken(detail) => (Some(How::Broken), Some(detail)),
-            Reply::Unknown(detail) => (Some(How::Unknown), Some(detail)),
-            Reply::Unsent(detail) => (Some(How::Unsent), Some(detail)),
-            Reply::RetryAfter(later) if self.applies_decision => {
-                (Some(How::Unknown), Some(&mut later.detail))
-            }
-            Reply::RetryAfter(later) => {
-                (Some(Failed::from(later.clone()).how), Some(&mut later.detail))
-            }
-        };
+        let (how, answer) = how_it_failed(&reply, persistence.is_some());
         how.into_iter().for_each(|how| progress.count(how));
-        progress.activity = Activity::Waiting;
-        progress.last_answer = detail.as_ref().map(|detail| detail.as_str().into());
-        detail.into_iter().for_each(|detail| *detail += &format!(" (item {item})"));
-        let halts = how != Some(How::Broken) || is_delivery || !self.applies_decision;
+        (progress.activity, progress.last_answer) = (Activity::Waiting, Some(answer.into()));
+        match &mut reply {
+            Reply::Broken(detail) | Reply::Unknown(detail) | Reply::Unsent(detail) => {
+                *detail += &format!(" (item {item})");
+            }
+            Reply::RetryAfter(later) => later.detail += &format!(" (item {item})"),
+            // A refusal is the service's own text, which callers read.
+            Reply::Refused(_) => _ = self.refused.insert(item),
+            Reply::Done(_) | Reply::InProgress(_) => {}
+        }
+        // The last try still halts the round, so that the branch is recorded as stuck at once.
+        let is_stuck = how == Some(How::Broken) || self.stuck.contains(&item);
+        if is_stuck || persistence.is_some_and(|it| it.is_over(progress.tries, progress.spent_ms)) {
+            self.stuck.insert(item);
+        }
+        let halts = !is_stuck || is_delivery || !self.applies_decision;
         let level = match &reply {
             _ if !halts => 0,
             Reply::Refused(_) => 3,
             Reply::Broken(_) => 2,
             _ => 1,
         };
-        let failure = Failure { rank: (level, progress.tries), halts, item, reply, counts };
+        let failure = Failure { rank: (level, progress.tries), halts, reply, counts };
         if self.worst.as_ref().is_none_or(|worst| failure.rank > worst.rank) {
             self.worst = Some(failure);
         }
+    }
+
+    fn close(&mut self, item: ItemIndex) {
+        self.open.remove(&item);
+        self.stuck.remove(&item);
+    }
+}
+
+/// How a failed call counts, as for a branch without items, and the text of its answer.
+fn how_it_failed(reply: &Reply, must_succeed: bool) -> (Option<How>, String) {
+    let failed = match reply.clone() {
+        Reply::Done(_) | Reply::InProgress(_) => return (None, "in progress".into()),
+        Reply::Refused(refusal) => no_return::refused(&refusal.message),
+        Reply::Broken(detail) => Failed::broken(detail),
+        Reply::Unknown(detail) => Failed::unknown(detail),
+        Reply::Unsent(detail) => Failed::unsent(detail),
+        Reply::RetryAfter(later) if must_succeed => Failed::unknown(later.detail),
+        Reply::RetryAfter(later) => later.into(),
+    };
+    (Some(failed.how), failed.detail)
+}
+
+impl Known {
+    /// The retries of a branch's calls, if they must succeed now.
+    fn persistence(&self, branch: Index) -> Option<&Patience> {
+        let planned = self.plan.as_ref()?.branches.get(usize::from(branch))?;
+        (self.decision.is_some() || self.is_past_no_return()).then_some(&planned.persistence)
     }
 }
 
@@ -171,7 +206,7 @@ impl Step<'_> {
                 item.reset_tries();
             }
         }
-        calls.refused = None;
+        calls.refused.clear();
         self.call_next_items(known, branch);
     }
 
@@ -204,19 +239,13 @@ impl Step<'_> {
         let progress = calls.open.entry(index).or_default();
         progress.activity = Activity::Doing;
         let attempt = progress.calls().saturating_add(1);
-        let (is_repeated, within_ms) = match (known.decision.is_some(), known.is_past_no_return()) {
-            (false, false) => (
-                progress.may_be_late && !progress.is_worked_on,
-                plan.patience(branch).call_within_ms(progress.spent_ms),
-            ),
-            (is_decided, _) => (
-                if is_decided {
-                    attempt > 1
-                } else {
-                    progress.may_be_late && !progress.is_worked_on
-                },
-                plan.branches[usize::from(branch)].persistence.call_ms,
-            ),
+        let is_repeated = match known.decision {
+            Some(_) => attempt > 1,
+            None => progress.may_be_late && !progress.is_worked_on,
+        };
+        let within_ms = match known.persistence(branch) {
+            Some(persistence) => persistence.call_ms,
+            None => plan.patience(branch).call_within_ms(progress.spent_ms),
         };
         let mut context = match &self.live.voting {
             Some(voting) => voting.context(Some(known), plan, branch, attempt),
@@ -251,6 +280,10 @@ impl Step<'_> {
         let Some(calls) = whole.items.as_deref_mut().filter(|_| whole.activity.is_called()) else {
             return;
         };
+        // An operator has resolved the whole branch during this call.
+        if calls.applies_decision && !known.is_pending(branch) {
+            return;
+        }
         let Some(progress) = calls.open.get_mut(&item).filter(|it| it.activity == Activity::Doing)
         else {
             return;
@@ -268,13 +301,14 @@ impl Step<'_> {
             _ if is_over && is_refused => Some((ItemEnd::Refused, Proof::default())),
             _ if is_over => Some((ItemEnd::NotDone, Proof::default())),
             failure => {
-                calls.fail(item, failure, known.kind(branch) == Kind::Deliver);
+                let is_delivery = known.kind(branch) == Kind::Deliver;
+                calls.fail(item, failure, known.persistence(branch), is_delivery);
                 None
             }
         };
         whole.may_be_done |= calls.applies_decision && has_arrived;
         let Some((end, output)) = end else { return self.after_item(known, branch) };
-        calls.open.remove(&item);
+        calls.close(item);
         self.promise(Record::ItemEnded { branch, item, end, output, declared: None }, |step| {
             step.known.into_iter().for_each(|known| step.after_item(known, branch));
         });
@@ -298,16 +332,17 @@ impl Step<'_> {
     fn end_round(&mut self, known: &Known, branch: Index, items: &Items) {
         let (run, calls) = (known.run, self.item_calls(known, branch));
         let applies_decision = calls.applies_decision;
-        let Some(Failure { item, reply, counts, .. }) = calls.worst.take() else {
-            return match items.outputs().filter(|_| !applies_decision) {
-                _ if applies_decision => self.applied(known, branch, None),
+        let Some(Failure { reply, counts, .. }) = calls.worst.take() else {
+            if applies_decision {
+                return self.applied(known, branch, None);
+            }
+            return match items.outputs() {
                 Some(outputs) => self.answered(run, branch, Reply::Done(outputs), 0),
                 // The run was aborted. This answer changes nothing but that the round is over.
                 None => self.answered(run, branch, Reply::Unsent(String::new()), 0),
             };
         };
-        (calls.spent_ms, calls.refused) =
-            (counts.2, matches!(reply, Reply::Refused(_)).then_some(item));
+        calls.spent_ms = counts.2;
         // After an abort, the tries of the undo are counted from the beginning.
         if applies_decision || known.decision.is_none() {
             let progress = self.progress(known, branch);
@@ -342,9 +377,9 @@ impl Step<'_> {
             let not_done: Vec<_> =
                 open.filter(|item| !calls.open.get(item).is_some_and(may_be_done)).collect();
             for item in not_done {
-                calls.open.remove(&item);
+                calls.close(item);
                 let end =
-                    if calls.refused == Some(item) { ItemEnd::Refused } else { ItemEnd::NotDone };
+                    if calls.refused.contains(&item) { ItemEnd::Refused } else { ItemEnd::NotDone };
                 let record = Record::ItemEnded {
                     branch,
                     item,
@@ -355,67 +390,6 @@ impl Step<'_> {
                 decided.apply(&record);
                 self.out.force(record);
             }
-        }
-    }
-
-    /// After a restart: the crash may have come between the record of a last item and the end.
-    pub(super) fn finish_after_items(&mut self) {
-        let has_items = |known: &&Known| indices(known).any(|at| known.items(at).is_some());
-        if let Some(known) = self.ruled().filter(|known| known.decision.is_some()).filter(has_items)
-        {
-            self.finish_if_all_told(known);
-        }
-    }
-
-    /// An operator declares how the items ended whose calls have failed. The others go on.
-    pub(super) fn declare_items(
-        &mut self,
-        known: &Known,
-        request: RequestId,
-        branch: Index,
-        declared: Declared,
-    ) {
-        if self.live.activity(branch).is_called() {
-            return self.reply(request, Answer::CallUnderWay);
-        }
-        let calls = self.item_calls(known, branch);
-        let is_current = calls.applies_decision == known.decision.is_some();
-        let failed: Vec<_> = calls.with(Activity::Waiting).filter(|_| is_current).collect();
-        let is_wanted = declared.committed == (!known.is_aborted() || known.is_on_abort(branch));
-        if failed.is_empty() {
-            return self.reply(request, Answer::EndsByItself);
-        }
-        if !is_wanted && known.decision.is_some() {
-            let why = "this would give up all its remaining items; add `anyway` for that";
-            return self.reply(request, Answer::WrongState(why));
-        }
-        failed.iter().for_each(|item| drop(calls.open.remove(item)));
-        self.reply(request, Answer::Taken);
-        if !is_wanted {
-            self.note_if_any_may_be_done(known, branch);
-            let (code, cause) = ("declared_undone".into(), Cause::Business);
-            return self.refused(
-                known.run,
-                branch,
-                Refusal { code, message: declared.reason, cause },
-            );
-        }
-        let end = if known.decision.is_some() { ItemEnd::Applied } else { ItemEnd::Done };
-        let record = |item| Record::ItemEnded {
-            branch,
-            item,
-            end,
-            output: Proof::default(),
-            declared: Some(declared.reason.clone()),
-        };
-        let records: Vec<_> = failed.into_iter().map(record).collect();
-        records.iter().for_each(|record| self.out.force(record.clone()));
-        let after = known.after(&records);
-        let mut step = Step { known: Some(&after), live: self.live, out: self.out };
-        step.note_if_any_may_be_done(&after, branch);
-        match after.decision.is_some() && !after.concerns(branch) {
-            true => step.applied(&after, branch, None),
-            false => step.try_anew(&after, branch),
         }
     }
 }

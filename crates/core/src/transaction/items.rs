@@ -9,7 +9,7 @@ use alloc::{string::String, sync::Arc, vec, vec::Vec};
 use serde::{Deserialize, Serialize};
 
 use super::{Decision, Fate, Index, Known, Record, course::null, indices};
-use crate::{limits::ITEM_LIST_BYTES_MAX, vote::Proof};
+use crate::{limits::ITEM_LIST_BYTES_MAX, plan::Kind, vote::Proof};
 
 /// An item's place in its list, from 0.
 pub type ItemIndex = u16;
@@ -115,6 +115,26 @@ impl Items {
         state.end = Some(end);
     }
 
+    /// The whole branch is done, by an operator's declaration or by a commit that is recovered. So
+    /// every item needs its undo or confirm, also without a record of its own.
+    fn end_all_as_done(&mut self) {
+        if self.done == self.values.len() {
+            return;
+        }
+        for state in self.pieces.iter_mut().flat_map(|piece| Arc::make_mut(piece).iter_mut()) {
+            if state.output.is_none() && state.end != Some(ItemEnd::Applied) {
+                self.unfinished += usize::from(!state.is_unfinished());
+                self.done += 1;
+                *state = ItemState { end: Some(ItemEnd::Done), output: Some(null().0.into()) };
+            }
+        }
+    }
+
+    /// Whether the last result of any item is this one.
+    pub(super) fn has(&self, end: ItemEnd) -> bool {
+        self.states().any(|(_, state)| state.end == Some(end))
+    }
+
     /// After an abort: those that cannot have begun need no undo.
     fn end_unbegun(&mut self, at_once: u16) {
         let open = self.states().filter(|(_, state)| state.end.is_none());
@@ -137,29 +157,41 @@ impl Known {
 
     pub(super) fn apply_to_items(&mut self, record: &Record) {
         match record {
-            Record::Listed { branch, items } => self.change(*branch, |course, _| {
+            Record::Listed { branch, items } => self.change(*branch, |course, fate| {
                 course.items = Some(Items::new(Arc::clone(items)));
+                end_stuck(fate);
             }),
             Record::ItemEnded { branch, item, end, output, .. } => {
                 self.change(*branch, |course, fate| {
                     course.items.iter_mut().for_each(|items| items.end(*item, *end, output));
                     // If another item needs an operator too, its next answer says so.
-                    if matches!(fate, Fate::Stuck(_)) {
-                        *fate = Fate::Open;
-                    }
-                })
+                    end_stuck(fate);
+                });
             }
-            Record::Decided { decision: Decision::Abort(_), .. } if self.decision.is_none() => {
-                for branch in
-                    indices(self).filter(|at| self.items(*at).is_some()).collect::<Vec<_>>()
-                {
+            Record::Done { branch, .. } => self.change_items(*branch, Items::end_all_as_done),
+            Record::Decided { decision, .. } if self.takes_decision(decision) => {
+                for branch in indices(self) {
                     let at_once = self.items_at_once(branch);
-                    self.change(branch, |course, _| {
-                        course.items.iter_mut().for_each(|items| items.end_unbegun(at_once))
-                    });
+                    if *decision != Decision::Commit {
+                        self.change_items(branch, |items| items.end_unbegun(at_once));
+                    } else if self.kind(branch) != Kind::Deliver && self.skipped(branch).is_none() {
+                        self.change_items(branch, Items::end_all_as_done);
+                    }
                 }
             }
             _ => {}
         }
+    }
+
+    fn change_items(&mut self, branch: Index, change: impl FnOnce(&mut Items)) {
+        if self.items(branch).is_some() {
+            self.change(branch, |course, _| course.items.as_mut().map_or((), change));
+        }
+    }
+}
+
+fn end_stuck(fate: &mut Fate) {
+    if matches!(fate, Fate::Stuck(_)) {
+        *fate = Fate::Open;
     }
 }

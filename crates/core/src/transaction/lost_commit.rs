@@ -6,8 +6,8 @@
 use alloc::string::String;
 
 use super::{
-    Answer, Case, CaseBranch, Decision, Fate, Index, Known, KnownBranch, Live, Record, Saved, Step,
-    Transaction, Voted, indices,
+    Answer, Case, CaseBranch, Decision, Fate, Index, ItemEnd, Known, KnownBranch, Live, Record,
+    Saved, Step, Transaction, Voted, indices,
 };
 use crate::{machine::Output, plan::Kind, vote::Proof};
 
@@ -25,8 +25,13 @@ impl Known {
                     Fate::Open | Fate::Stuck(_) | Fate::Resolved { committed: true, .. }
                 )
         };
-        if !self.branches.iter().all(may_commit) {
+        let has_undone_item = |at| self.items(at).is_some_and(|it| it.has(ItemEnd::Applied));
+        if !self.branches.iter().all(may_commit) || indices(self).any(has_undone_item) {
             return Some("another branch is recorded as undone, or has ended against the abort");
+        }
+        let may_be_refused = |at| self.rules(at).is_some_and(|it| it.continues_on_refusal);
+        if indices(self).any(|at| plan.reserves(at) && may_be_refused(at) && self.may_vote(at)) {
+            return Some("a reservation has a fallback, so it may have been refused");
         }
         let may_be_skipped = |at| plan.reserves(at) && self.is_held_back(at) && self.may_vote(at);
         indices(self)

@@ -68,7 +68,7 @@ impl<'a> Step<'a> {
     }
 }
 
-fn refused(message: &str) -> Failed {
+pub(super) fn refused(message: &str) -> Failed {
     // A service's refusal may be as long as an output.
     let end = message.floor_char_boundary(REASON_BYTES_MAX);
     Failed::broken(format!("it refused: {}", &message[..end]))

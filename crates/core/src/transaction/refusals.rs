@@ -38,6 +38,10 @@ impl Step<'_> {
         self.live.progress[usize::from(branch)] = Progress::default();
         self.promise(Record::Refused { branch, code, message }, |step| {
             let Some(known) = step.known else { return };
+            if known.rules(branch).is_some_and(|rules| rules.no_return) {
+                // The run can abort again, and its deadline may have been ignored meanwhile.
+                step.arm_deadline();
+            }
             step.answer_adders(branch, &null());
             step.voted(known.run, branch, Vote::ReadOnly);
         });

@@ -9,7 +9,7 @@
 use alloc::string::String;
 use serde::{Deserialize, Serialize};
 
-use super::{Fate, Index, Known, Progress, Record, Step, messages::is_empty};
+use super::{Fate, Index, ItemEnd, Known, Progress, Record, Step, messages::is_empty};
 use crate::{id::RunId, plan::Poll, vote::Proof};
 
 /// A call that must succeed is stuck after it was in progress for this long, in ms, unless its
@@ -58,6 +58,8 @@ impl Known {
             && self.uses(branch).is_some_and(|uses| uses.contains(&branch))
             && self.output(branch).is_none()
             && self.polling(branch).is_none()
+            // The undo of an item that is done has its output, and is stuck for another reason.
+            && self.items(branch).is_none_or(|items| !items.has(ItemEnd::Done))
     }
 
     /// Whether a refusal of a do or try also holds for all earlier calls of it.

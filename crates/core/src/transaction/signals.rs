@@ -5,7 +5,7 @@
 use alloc::{format, string::String, vec::Vec};
 
 use super::{Answer, Decision, Fate, Index, Known, Progress, Record, Skip, Step, course::null};
-use crate::{id::RequestId, plan::Kind, vote::Proof};
+use crate::{id::RequestId, plan::Kind, rules::Rules, vote::Proof};
 
 /// What became of a signal, a reply or a cancel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -65,6 +65,15 @@ impl Known {
             || value.0.starts_with(&named(name))
     }
 
+    /// Whether a wait keeps a signal that the `earlier` wait does not take. A signal of both that
+    /// only the later one has is left from an incomplete write, and its sender got no answer.
+    fn keeps_signal_apart_from(&self, branch: Index, earlier: Index) -> bool {
+        let names = |at| self.rules(at).map_or(&[][..], Rules::signal_names);
+        let mut shared = names(branch).iter().filter(|name| names(earlier).contains(name));
+        self.signal_data(branch)
+            .is_some_and(|kept| !shared.any(|name| self.is_signal(branch, name, kept)))
+    }
+
     /// Why a branch that waits no more is over.
     pub(super) fn why_late(&self, branch: Index) -> Late {
         let name = &self.branches[usize::from(branch)].name;
@@ -104,12 +113,13 @@ impl Step<'_> {
             return self.reply(request, Answer::UnknownSignal(names));
         };
         waits.sort_by_key(|at| plan.branches[usize::from(*at)].after.len());
+        waits.dedup();
         let data = if data.0.is_empty() { null() } else { data };
         self.signal_first_of(&waits, request, (name, &data), now_ms);
     }
 
-    /// Gives a signal to the first of its waits that has not ended otherwise. The later ones keep it,
-    /// too: a repeated signal cannot be told from a new one, so each name counts once in a run.
+    /// Gives a signal to the first of its waits that has not ended otherwise. The later ones keep
+    /// it, too: a repeated signal cannot be told from a new one, so each name counts once in a run.
     fn signal_first_of(
         &mut self,
         waits: &[Index],
@@ -129,7 +139,7 @@ impl Step<'_> {
                 return step.reply(request, Answer::TooLate(known.why_late(*branch)));
             }
             let is_new = first.is_none() && known.decision.is_none() && told.is_to_vote();
-            let keeps = |at: &&Index| is_new && known.signal_data(**at).is_none();
+            let keeps = |at: &&Index| is_new && !known.keeps_signal_apart_from(**at, *branch);
             let keep = |at: &Index| Record::Signalled {
                 branch: *at,
                 data: known.signal_value(*at, name, data),
@@ -220,6 +230,10 @@ impl Step<'_> {
             }
             None if may_have_arrived => Answer::TooLate(Late::Left),
             None if matches!(fate, Fate::Resolved { .. }) => Answer::TooLate(Late::Over),
+            // Its list is empty, or an operator has declared all its items.
+            None if known.decision.is_some() && !known.concerns(branch) => {
+                Answer::TooLate(Late::Over)
+            }
             None if self.live.activity(branch).is_called() => Answer::CallUnderWay,
             None => {
                 self.reply(request, known.receipt(branch, Receipt::Taken));

@@ -341,6 +341,10 @@ impl Known {
             self.end_periods(record);
             self.apply_to_items(record);
         }
+        self.apply_to_run(record);
+    }
+
+    fn apply_to_run(&mut self, record: &Record) {
         match record {
             Record::Decided { decision, case } if self.takes_decision(decision) => {
                 self.decision = Some(decision.clone());

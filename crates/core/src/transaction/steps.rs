@@ -80,7 +80,7 @@ impl Step<'_> {
         self.go_on();
     }
 
-    fn arm_deadline(&mut self) {
+    pub(super) fn arm_deadline(&mut self) {
         let Some((run, plan)) = self.plan() else { return };
         if let Some(at_ms) = plan.terms.deadline_ms.filter(|_| self.past_no_return().is_none()) {
             self.out.effect(Effect::ArmAt { timer: Timer::Deadline(run), at_ms });
@@ -117,7 +117,8 @@ impl Step<'_> {
                 continue;
             }
             if let Some(outputs) = self.known.and_then(|known| known.items(branch)?.outputs()) {
-                // The list is empty, or a crash came after its last item. This starts the others, too.
+                // The list is empty, or a crash came after its last item. The vote starts the
+                // other branches.
                 return self.all_items_done(run, branch, outputs);
             }
             let kind = planned.kind;

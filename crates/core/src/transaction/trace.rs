@@ -166,7 +166,10 @@ impl Display for Rules {
         f.write_str(word(self.wait, " wait"))?;
         self.only_if.iter().try_for_each(|that| write!(f, " if {that}"))?;
         self.require.iter().try_for_each(|require| write!(f, " require {}", require.that))?;
-        self.signal.iter().try_for_each(|signal| write!(f, " signal {signal}"))?;
+        self.signal_names().iter().try_for_each(|signal| write!(f, " signal {signal}"))?;
+        self.for_each.iter().try_for_each(|each| write!(f, " each of {}", each.list))?;
+        f.write_str(word(self.continues_on_refusal, " continues-on-refusal"))?;
+        f.write_str(word(self.on_abort, " on-abort"))?;
         self.time.iter().try_for_each(|time| match time {
             Time::AfterMs(after_ms) => write!(f, " in {after_ms}"),
             Time::Until(until) => write!(f, " until {until}"),
