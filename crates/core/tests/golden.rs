@@ -75,8 +75,16 @@ where
 {
     /// One step, its records applied as a partition does.
     pub fn step(&mut self, input: M::Input) -> Vec<String> {
+        self.turn(|saved, live, out| M::step(saved, live, input, out))
+    }
+
+    /// The same for a step that is no input.
+    pub fn turn(
+        &mut self,
+        step: impl FnOnce(&M::Saved, &mut M::Live, &mut Output<M>),
+    ) -> Vec<String> {
         let mut out = Output::new();
-        M::step(&self.saved, &mut self.live, input, &mut out);
+        step(&self.saved, &mut self.live, &mut out);
         self.told(out)
     }
 

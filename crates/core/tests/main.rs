@@ -6,6 +6,7 @@ mod golden;
 mod group;
 mod key;
 mod lock;
+mod orders;
 mod orphans;
 mod peers;
 mod protocol;

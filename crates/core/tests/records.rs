@@ -11,7 +11,7 @@ use handfast_core::{
     plan::Kind,
     protocol::{Algorithm, paxos},
     shard::{self, End, Shard},
-    transaction::{Decision, Record, Transaction, Voted},
+    transaction::{Decision, ItemEnd, Record, Transaction, Voted},
     vote::Cause,
     work::{Isolation, KeyOp, Param, Value, Work},
 };
@@ -69,6 +69,7 @@ fn all_that_is_written_is_among_them() {
     let word = r#""?""#;
     let words = [
         ("\"vote\":", variants::<Voted>(word)),
+        ("\"end\":", variants::<ItemEnd>(word)),
         ("\"cause\":", variants::<Cause>(word)),
         ("\"way\":", variants::<Algorithm>(word)),
         ("\"isolation\":", variants::<Isolation>(word)),

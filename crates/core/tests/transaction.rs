@@ -265,7 +265,7 @@ fn calls(can_be_undone: bool) -> Work {
     Work::Calls(Box::new(Calls { undo, ..Calls::default() }))
 }
 
-fn reply(words: &[&str]) -> Reply {
+pub fn reply(words: &[&str]) -> Reply {
     match words {
         ["done"] => Reply::Done(Proof::default()),
         ["done", output] => Reply::Done(Proof((*output).into())),

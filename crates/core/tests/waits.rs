@@ -4,7 +4,7 @@
 use handfast_core::{
     machine::{Machine, Output},
     plan::Planned,
-    rules::{Require, Rules, Time, Verdict},
+    rules::{ForEach, Require, Rules, Time, Verdict},
     transaction::{Branch, Command, Effect, Evicted, Input, Live, Timer, Transaction},
     vote::{Cause, Proof, Refusal},
 };
@@ -16,11 +16,18 @@ use crate::{
 
 #[test]
 fn traces_are_as_written() {
-    golden::check("waits", 20, |trace| {
+    check_traces("waits", 20);
+}
+
+pub fn check_traces(dir: &str, at_least: usize) {
+    golden::check(dir, at_least, |trace| {
         let mut world = World::<Transaction>::default();
         golden::run(trace, |line| {
             let answers = match line {
                 "crash" => world.crash(),
+                "recover" => world.turn(|saved, live, out| {
+                    Transaction::recover_commit(saved, live, (&[], "found committed"), out);
+                }),
                 "show" => show(&world),
                 _ => world.step(input(line)),
             };
@@ -91,7 +98,7 @@ fn show(world: &World<Transaction>) -> Vec<String> {
 }
 
 /// Reads the inputs of [`transaction::input`] and those about rules. `at 500` is the time.
-fn input(line: &str) -> Input {
+pub fn input(line: &str) -> Input {
     let (line, now_ms) = line.split_once(" at ").unwrap_or((line, "0"));
     let now_ms = now_ms.parse().unwrap();
     let words: Vec<_> = line.split(' ').collect();
@@ -103,6 +110,18 @@ fn input(line: &str) -> Input {
         [branch, "goes", now, until @ ..] => {
             let until_ms = until.last().map(|until| until.parse().unwrap());
             checked(branch, Verdict::Go { now_ms: now.parse().unwrap(), until_ms })
+        }
+        [branch, "lists", count] => {
+            let items = (0..count.parse().unwrap()).map(|at: u16| Proof(at.to_string())).collect();
+            checked(branch, Verdict::GoWithItems { now_ms, until_ms: None, items })
+        }
+        [branch, "item", item, reply @ ..] => {
+            let (item, reply) = (item.parse().unwrap(), transaction::reply(reply));
+            Input::ItemAnswered { run, branch: index(branch), item, reply, took_ms: 10 }
+        }
+        ["reschedule", who, branch, until] => {
+            let (branch, until_ms) = ((*branch).into(), until.parse().unwrap());
+            command(who, Command::Reschedule { branch, until_ms, now_ms }, "more time")
         }
         [branch, "skips"] => checked(branch, Verdict::Skip),
         [branch, "fails", code] => {
@@ -174,6 +193,15 @@ fn rules(words: &str) -> Rules {
             ("until", _) => rules.time = Some(Time::Until("{{input.day}}".into())),
             ("continues", _) => rules.continues = true,
             ("replies", ms) => rules.reply_within_ms = Some(ms.parse().unwrap()),
+            ("signals", names) => {
+                rules.signals = names.split('|').map(Into::into).collect();
+                rules.signal = rules.signals.first().cloned();
+            }
+            ("each", at_once) => {
+                rules.for_each = Some(ForEach::new("lines".into(), at_once.parse().unwrap()));
+            }
+            ("on-refusal", _) => rules.continues_on_refusal = true,
+            ("on-abort", _) => rules.on_abort = true,
             ("no-return", _) => rules.no_return = true,
             _ => panic!("no such rule: {word}"),
         }
