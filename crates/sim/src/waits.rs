@@ -3,22 +3,28 @@
 //! The production machine runs over a log that loses what was not synced. Signals, replies,
 //! cancellations and aborts come at any moment and any number of times. The invariants judge by
 //! what the machine calls and answers, and by what the services have done.
+//!
+//! Each item of a branch has a service of its own. Their numbers follow those of the branches.
 
+mod choices;
 mod driver;
 mod invariants;
+mod items;
 mod node;
+mod operator;
 mod part;
 mod service;
 mod walk;
 
 use std::{cell::RefCell, collections::BTreeSet};
 
-use handfast_core::transaction::{Fate, Index, Timer, Transaction};
+use handfast_core::transaction::{Index, ItemIndex, Timer, Transaction};
 
 pub use self::{
+    choices::ORDER_NAMES,
     invariants::NAMES,
-    part::{Does, Part, Timeout},
-    walk::walk,
+    part::{Does, List, Part, Timeout},
+    walk::{walk, walk_order},
 };
 use self::{
     invariants::Seen,
@@ -41,8 +47,9 @@ pub struct Case {
     pub branches: Vec<Part>,
     /// Whether it has a deadline, one step of the clock after its beginning.
     pub deadline: bool,
-    /// `crashes` of the node, `drops` of calls or their answers, and retries that an operator asks
-    /// for (`meddles`).
+    /// `crashes` of the node, crashes between two records of a turn (`cuts`), `drops` of calls or
+    /// their answers, answers for items that make no sense (`breaks`), timers that an operator
+    /// moves (`delays`), and an operator's retries and commands with `anyway` (`meddles`).
     pub budget: Budget,
     /// The functions of the machine.
     pub machine: &'static Functions<Transaction>,
@@ -51,6 +58,8 @@ pub struct Case {
 /// A case, as a model.
 pub struct Check {
     case: Case,
+    /// The branch and the item of each service that follows those of the branches.
+    items: Vec<(Index, ItemIndex)>,
     nodes: RefCell<Nodes>,
     reached: RefCell<BTreeSet<&'static str>>,
 }
@@ -68,6 +77,8 @@ pub struct State {
     seen: Vec<Seen>,
     now_ms: u64,
     left: Budget,
+    /// The node dies in the next turn that has more records, after writing so many.
+    tear: Option<u8>,
     /// What was wrong about the last action.
     broken: Option<Violation>,
 }
@@ -94,6 +105,8 @@ pub enum Action {
     Flush,
     /// The node dies and starts again.
     Crash,
+    /// The node will die in a turn, after writing so many of its records.
+    Tear(u8),
     /// The driver gives its verdict on a branch.
     Judge(Index, Truth),
     /// A call arrives. If it is the first, the service agrees or refuses.
@@ -104,6 +117,8 @@ pub enum Action {
     Hear(Index, Op, Said),
     /// The driver stops waiting for a call, which has this answer so far.
     GiveUp(Index, Op, Option<Said>),
+    /// The answer for an item makes no sense.
+    Garble(Index, Op, Said),
     /// A call cannot leave.
     Unsent(Index, Op),
     /// A signal with this data.
@@ -120,13 +135,20 @@ pub enum Action {
     Resolve(Index),
     /// An operator declares, truly, that a stuck step is not done.
     Deny(Index),
+    /// An operator does by hand what all items of a stuck branch were to do, and declares that.
+    ResolveAll(Index),
+    /// An operator moves the end of a wait to so many steps of the clock from now.
+    Reschedule(Index, u8),
 }
 
 impl Check {
     /// The model of a case.
     pub fn new(case: Case) -> Self {
         let nodes = RefCell::new(Nodes::new(case.machine));
-        Self { case, nodes, reached: RefCell::default() }
+        let lists = (0..).zip(&case.branches).filter_map(|(at, part)| Some((at, part.list?)));
+        let items = lists.flat_map(|(at, list)| (0..list.count).map(move |it| (at, it.into())));
+        let items = items.collect();
+        Self { case, items, nodes, reached: RefCell::default() }
     }
 
     /// The situations that were reached.
@@ -138,25 +160,13 @@ impl Check {
         self.reached.borrow_mut().insert(situation);
     }
 
-    fn part(&self, branch: Index) -> &Part {
-        &self.case.branches[usize::from(branch)]
+    /// The branch of a service.
+    fn part(&self, service: Index) -> &Part {
+        &self.case.branches[usize::from(self.branch_of(service))]
     }
 
-    /// The operator looks at a step without an output only when those before it are undone. So a
-    /// run in which they wait for it never ends.
-    fn may_resolve(&self, state: &State, at: Index) -> bool {
-        let lacks_output = |at: Index| state.seen[usize::from(at)].lacks_output;
-        let is_undone = |at: Index| !state.services[usize::from(at)].may_be_done();
-        let may =
-            !lacks_output(at) || self.case.before(at).all(|it| is_undone(it) || lacks_output(it));
-        if may && lacks_output(at) {
-            self.reach("the others are undone without it");
-        }
-        may
-    }
-
-    /// What can happen to a branch from outside: to its calls, and by people.
-    fn actions_of(&self, state: &State, at: Index, actions: &mut Vec<Action>) {
+    /// What can happen to the calls of a service.
+    fn actions_of_calls(&self, state: &State, at: Index, actions: &mut Vec<Action>) {
         let (part, service) = (self.part(at), &state.services[usize::from(at)]);
         for (op, said) in &service.calls {
             match said {
@@ -170,17 +180,31 @@ impl Check {
                 actions.push(Action::GiveUp(at, *op, *said));
                 actions.extend(said.is_none().then_some(Action::Unsent(at, *op)));
             }
+            if state.left.breaks > 0 && part.list.is_some() {
+                actions.extend(said.map(|said| Action::Garble(at, *op, said)));
+            }
         }
         actions.extend(service.strays.iter().map(|op| Action::Stray(at, *op)));
+    }
+
+    /// What can happen to a branch from outside: to its calls, and by people.
+    fn actions_of(&self, state: &State, at: Index, actions: &mut Vec<Action>) {
+        let (part, service) = (self.part(at), &state.services[usize::from(at)]);
+        self.services_of(at).for_each(|it| self.actions_of_calls(state, it, actions));
         match part.does {
             Does::Later => actions.extend(service.accepted.keys().map(|op| Action::Reply(at, *op))),
-            Does::Signal(_) => actions.extend([1, 2].map(|data| Action::Signal(at, data))),
+            Does::Signal(_) if !part.shares_signals => {
+                actions.extend([1, 2].map(|data| Action::Signal(at, data)));
+            }
             Does::Delayed => actions.push(Action::Cancel(at)),
             _ => {}
         }
         if state.checks.contains(&at) {
             let truths = match state.seen[usize::from(at)].truth {
                 Some(truth) => vec![truth],
+                None if part.is_fallback && !self.is_told_refused(state, at - 1) => {
+                    vec![Truth::Skips]
+                }
                 None if part.has_condition => vec![Truth::Holds, Truth::Skips, Truth::Fails],
                 None => vec![Truth::Holds],
             };
@@ -194,7 +218,7 @@ impl Model for Check {
     type Action = Action;
 
     fn init(&self) -> Vec<State> {
-        let count = self.case.branches.len();
+        let count = self.case.branches.len() + self.items.len();
         let mut state = State {
             node: 0,
             timers: BTreeSet::new(),
@@ -203,6 +227,7 @@ impl Model for Check {
             seen: vec![Seen::default(); count],
             now_ms: 0,
             left: self.case.budget,
+            tear: None,
             broken: None,
         };
         self.begin(&mut state);
@@ -217,16 +242,13 @@ impl Model for Check {
         actions.extend((actions.len() < state.timers.len()).then_some(Action::Tick));
         actions.extend((node.saved != node.durable).then_some(Action::Flush));
         actions.extend((state.left.crashes > 0).then_some(Action::Crash));
+        if state.left.cuts > 0 && state.tear.is_none() {
+            actions.extend([1, 2].map(Action::Tear));
+        }
         actions.push(Action::Abort);
-        for (at, branch) in (0..).zip(node.saved.known.iter().flat_map(|known| &known.branches)) {
+        for (at, _) in (0..).zip(&self.case.branches) {
             self.actions_of(state, at, &mut actions);
-            let is_called = !state.services[usize::from(at)].calls.is_empty();
-            if matches!(branch.fate, Fate::Stuck(_)) && !is_called {
-                actions.extend(self.may_resolve(state, at).then_some(Action::Resolve(at)));
-                let is_done = state.services[usize::from(at)].may_be_done();
-                actions.extend((node.decision().is_none() && !is_done).then_some(Action::Deny(at)));
-                actions.extend((state.left.meddles > 0).then_some(Action::Retry(at)));
-            }
+            self.operator_actions(state, at, &mut actions);
         }
         actions
     }
@@ -249,7 +271,10 @@ impl Model for Check {
     /// has no timeout, or for an operator.
     fn is_fault(&self, action: &Action) -> bool {
         match action {
-            Action::Signal(at, _) => self.part(*at).does != Does::Signal(Timeout::Never),
+            Action::Signal(at, _) => {
+                let is_endless = |at| self.part(at).does == Does::Signal(Timeout::Never);
+                !self.case.waits_with(*at).into_iter().any(is_endless)
+            }
             Action::Tick
             | Action::Fire(..)
             | Action::Flush

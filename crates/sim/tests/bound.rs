@@ -18,7 +18,7 @@ pub struct Bound {
     reached: Option<Progress>,
 }
 
-fn is_long() -> bool {
+pub fn is_long() -> bool {
     std::env::var_os("HANDFAST_TEST_LONG").is_some()
 }
 

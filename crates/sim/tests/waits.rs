@@ -2,11 +2,13 @@
 //! numbers are tables in docs/internals/proof.md.
 
 mod mistakes;
+mod orders;
 
 use std::{collections::BTreeSet, fmt::Write as _, ops::ControlFlow};
 
+use handfast_core::transaction::Transaction;
 use handfast_sim::{
-    explore::{self, Explored, Options, Verdict},
+    explore::{self, Counterexample, Explored, Options, Verdict},
     mutants::Functions,
     waits::{Action, Case, Check, Does, NAMES, Part, Timeout, walk},
     world::Budget,
@@ -45,6 +47,11 @@ const fn beside(part: Part) -> Part {
 /// A name, the branches, the faults, and the situations that the check must reach. It has a
 /// deadline if it must reach that.
 type Row = (&'static str, &'static [Part], Budget, &'static [&'static str]);
+
+/// A name, the row that must find it, and the machine.
+type Mistake = (&'static str, &'static str, Functions<Transaction>);
+type Walk =
+    fn(&'static Functions<Transaction>, u64) -> Result<Check, (Vec<Part>, Counterexample<Action>)>;
 
 const DEADLINE: &str = "aborted: deadline";
 
@@ -107,9 +114,24 @@ fn explored(check: &Check) -> Explored<Action> {
 
 #[test]
 fn waits_are_right_in_every_schedule() {
+    page::table("wait configurations", &all_hold(CASES));
+}
+
+#[test]
+fn waits_are_right_in_random_schedules() {
+    all_walks_hold(CASES, walk, SEEDS);
+}
+
+#[test]
+fn every_known_mistake_is_found_both_ways() {
+    page::table("wait mutants", &all_are_found(CASES, mistakes::ALL, walk, &NAMES));
+}
+
+/// Returns the table of the configurations.
+fn all_hold(cases: &[Row]) -> String {
     let mut table = String::from("\n| configuration | states | depth |\n|---|---:|---:|\n");
     let mut failed = Vec::new();
-    for row @ (name, .., situations) in CASES {
+    for row @ (name, .., situations) in cases {
         let check = Check::new(case(row));
         let Explored { progress, verdict } = explored(&check);
         let wanted = situations.iter().copied().chain(["committed", "aborted"]);
@@ -122,13 +144,12 @@ fn waits_are_right_in_every_schedule() {
         let _ = writeln!(table, "| {name} | {} | {} |", progress.distinct, progress.depth);
     }
     assert!(failed.is_empty(), "{}\n{table}", failed.join("\n"));
-    page::table("wait configurations", &table);
+    table
 }
 
-#[test]
-fn waits_are_right_in_random_schedules() {
-    let mut missed: BTreeSet<_> = CASES.iter().flat_map(|row| row.3).collect();
-    for seed in 0..SEEDS {
+fn all_walks_hold(cases: &[Row], walk: Walk, seeds: u64) {
+    let mut missed: BTreeSet<_> = cases.iter().flat_map(|row| row.3).collect();
+    for seed in 0..seeds {
         let walked = walk(&Functions::RIGHT, seed);
         let reached = walked.unwrap_or_else(|found| panic!("seed {seed}: {found:?}")).reached();
         missed.retain(|situation| !reached.contains(**situation));
@@ -136,14 +157,19 @@ fn waits_are_right_in_random_schedules() {
     assert!(missed.is_empty(), "never reached {missed:?}");
 }
 
-#[test]
-fn every_known_mistake_is_found_both_ways() {
+/// Returns the table of the mutants. Each of the invariants must find one.
+fn all_are_found(
+    cases: &[Row],
+    mistakes: &'static [Mistake],
+    walk: Walk,
+    invariants: &[&str],
+) -> String {
     let mut table = String::from(
         "\n| mutant | caught by | states | steps | seeds |\n|---|---|---:|---:|---:|\n",
     );
-    let (mut idle, mut survivors) = (BTreeSet::from(NAMES), Vec::new());
-    for (name, row, machine) in mistakes::ALL {
-        let row = CASES.iter().find(|known| known.0 == *row).unwrap();
+    let (mut idle, mut survivors) = (BTreeSet::from_iter(invariants.iter().copied()), Vec::new());
+    for (name, row, machine) in mistakes {
+        let row = cases.iter().find(|known| known.0 == *row).unwrap();
         let Explored { progress, verdict } = explored(&Check::new(Case { machine, ..case(row) }));
         let seed = (0..SEEDS).find(|seed| walk(machine, *seed).is_err());
         let (Verdict::Violated(found), Some(seed)) = (verdict, seed) else {
@@ -157,5 +183,5 @@ fn every_known_mistake_is_found_both_ways() {
     }
     assert!(survivors.is_empty(), "nothing found {survivors:?}\n{table}");
     assert!(idle.is_empty(), "these found nothing: {idle:?}\n{table}");
-    page::table("wait mutants", &table);
+    table
 }

@@ -32,6 +32,19 @@ enum End {
     Said(Said),
     Unknown,
     Unsent,
+    Broken,
+}
+
+impl End {
+    fn reply(self) -> Reply {
+        match self {
+            Self::Said(Said::Done) => Reply::Done(data(OUTPUT)),
+            Self::Said(_) => Reply::Refused(refusal("refused")),
+            Self::Unknown => Reply::Unknown(String::new()),
+            Self::Unsent => Reply::Unsent(String::new()),
+            Self::Broken => Reply::Broken(String::new()),
+        }
+    }
 }
 
 impl Check {
@@ -48,6 +61,7 @@ impl Check {
             }
             Action::Flush => self.turn(state, Event::Flush),
             Action::Crash => self.crash(state),
+            Action::Tear(written) => state.tear = Some(written),
             Action::Judge(branch, truth) => self.judge(state, branch, truth),
             Action::Arrive(at, op, agrees) => {
                 let service = &mut state.services[usize::from(at)];
@@ -69,6 +83,11 @@ impl Check {
                 state.services[usize::from(at)].give_up(op, said);
                 self.end(state, at, op, End::Unknown);
             }
+            Action::Garble(at, op, said) => {
+                state.left.breaks -= 1;
+                state.services[usize::from(at)].take(op, Some(said));
+                self.end(state, at, op, End::Broken);
+            }
             Action::Unsent(at, op) => {
                 state.left.drops -= 1;
                 state.services[usize::from(at)].take(op, None);
@@ -84,9 +103,11 @@ impl Check {
         let was_aborted = self.nodes.borrow().get(state.node).aborted().is_some();
         let now_ms = state.now_ms;
         let command = match action {
-            Action::Signal(at, number) => {
-                Command::Signal { name: at.to_string(), data: data(number), now_ms }
-            }
+            Action::Signal(at, number) => Command::Signal {
+                name: self.case.signal_name(at, number),
+                data: data(number),
+                now_ms,
+            },
             Action::Reply(at, op) => {
                 let is_done = op == Op::Undo || state.services[usize::from(at)].did == Some(true);
                 let result = if is_done { Ok(data(OUTPUT)) } else { Err(String::new()) };
@@ -98,42 +119,65 @@ impl Check {
                 state.seen[usize::from(at)].accepted.values_mut().for_each(|due_ms| *due_ms = 0);
                 Command::Retry { branch: Some(at.to_string()), fresh_key: false }
             }
-            Action::Resolve(at) => {
-                let service = &mut state.services[usize::from(at)];
-                match (was_aborted, self.part(at).kind()) {
-                    (true, _) => service.is_undone = true,
-                    (false, Kind::Prepare) => service.is_committed = true,
-                    (false, _) => service.did = Some(true),
-                }
-                state.seen[usize::from(at)].is_by_hand |= !was_aborted;
-                Command::Resolve { branch: at.to_string(), committed: !was_aborted, anyway: false }
+            Action::Resolve(at) => self.resolve(state, at, false),
+            Action::ResolveAll(at) => {
+                state.left.meddles -= 1;
+                self.resolve(state, at, true)
             }
+            Action::Reschedule(at, ticks) => self.reschedule(state, at, ticks),
             Action::Deny(at) => {
                 Command::Resolve { branch: at.to_string(), committed: false, anyway: false }
             }
             _ => Command::Abort,
         };
         let input = Input::Command { request: COMMAND, command, reason: String::new() };
+        // The observer could not tell how much of another command has counted.
+        let spared = state.tear.take_if(|_| !matches!(action, Action::Signal(..) | Action::Abort));
+        let cuts = state.left.cuts;
         let effects = self.step(state, Event::Input(input.into()));
+        state.tear = state.tear.or(spared);
         let answer = effects.iter().find_map(|effect| match effect {
             Effect::Reply { request: COMMAND, answer } => Some(answer),
             _ => None,
         });
         // What a request sets off is judged by what its sender is told.
-        self.received(state, action, answer, was_aborted);
+        match action {
+            Action::Signal(at, number) if state.left.cuts < cuts => {
+                self.signal_torn(state, at, number)
+            }
+            Action::Signal(at, number)
+                if self.part(at).has_two_signals || self.case.waits_with(at).len() > 1 =>
+            {
+                self.signal_received(state, (at, number), answer, was_aborted);
+            }
+            _ => self.received(state, action, answer, was_aborted),
+        }
         self.release(state, &effects);
     }
 
     fn crash(&self, state: &mut State) {
         state.left.crashes -= 1;
-        state.timers.clear();
-        state.checks.clear();
-        for service in &mut state.services {
-            service.calls.clone().into_iter().for_each(|(op, said)| service.give_up(op, said));
+        if self.nodes.borrow().get(state.node).decision().is_none() {
+            self.doubt_next_items(state);
         }
+        self.forget(state);
         self.turn(state, Event::Crash);
         if state.timers.iter().any(|(timer, _)| matches!(timer, Timer::Due(..))) {
             self.reach("a timer outlives a crash");
+        }
+    }
+
+    /// The driver's timers, checks and calls end with the node.
+    fn forget(&self, state: &mut State) {
+        state.timers.clear();
+        state.checks.clear();
+        for at in (0..).take(state.services.len()) {
+            for (op, said) in state.services[usize::from(at)].calls.clone() {
+                state.services[usize::from(at)].give_up(op, said);
+                if op == Op::Do {
+                    self.doubt(state, at);
+                }
+            }
         }
     }
 
@@ -147,7 +191,11 @@ impl Check {
         let verdict = match truth {
             Truth::Holds => {
                 let until_ms = until_ms.filter(|_| !seen.has_signal());
-                Verdict::Go { now_ms: state.now_ms, until_ms }
+                let now_ms = state.now_ms;
+                self.part(branch).list.map_or(Verdict::Go { now_ms, until_ms }, |list| {
+                    let items = (0..list.count).map(data).collect();
+                    Verdict::GoWithItems { now_ms, until_ms, items }
+                })
             }
             Truth::Skips => Verdict::Skip,
             Truth::Fails => Verdict::Refuse(refusal("condition_failed")),
@@ -161,8 +209,23 @@ impl Check {
 
     /// Tells the machine how a call has ended.
     fn end(&self, state: &mut State, branch: Index, op: Op, end: End) {
-        let (run, took_ms, kind) = (RUN, 0, self.part(branch).kind());
-        let input = match (end, op, kind) {
+        if op == Op::Do && !matches!(end, End::Said(Said::Refused) | End::Unsent) {
+            self.doubt(state, branch);
+        }
+        let input = match self.item_of(branch) {
+            Some((at, item)) => {
+                let is_done = op == Op::Do && matches!(end, End::Said(Said::Done));
+                state.seen[usize::from(branch)].is_ended |= is_done;
+                Input::ItemAnswered { run: RUN, branch: at, item, reply: end.reply(), took_ms: 0 }
+            }
+            None => self.answer(state, branch, op, end),
+        };
+        self.input(state, input);
+    }
+
+    fn answer(&self, state: &mut State, branch: Index, op: Op, end: End) -> Input {
+        let (run, took_ms, part) = (RUN, 0, self.part(branch));
+        match (end, op, part.kind()) {
             (End::Said(Said::Accepted), ..) if self.part(branch).does == Does::Polled => {
                 if op == Op::Do {
                     let mut response = Box::<Response>::default();
@@ -177,35 +240,23 @@ impl Check {
                 state.seen[usize::from(branch)].accepted.insert(op, now_ms + TICK_MS);
                 Input::Accepted { run, branch, undo, now_ms }
             }
-            (_, Op::Do, Kind::Prepare) => {
+            (_, Op::Do, _) if part.does == Does::Prepare => {
                 let vote = match end {
                     End::Said(Said::Done) => {
                         self.input(state, Input::Returned { run, branch, output: data(OUTPUT) });
                         Vote::Yes(Proof::default())
                     }
-                    End::Unknown => Vote::Lost(refusal("lost")),
+                    End::Unknown | End::Broken => Vote::Lost(refusal("lost")),
                     End::Said(_) | End::Unsent => Vote::No(refusal("refused")),
                 };
                 Input::Voted { run, branch, vote, tried: None }
             }
-            (_, Op::Do | Op::Poll, Kind::Step) => {
-                let reply = match end {
-                    End::Said(Said::Done) => Reply::Done(data(OUTPUT)),
-                    End::Said(_) => Reply::Refused(refusal("refused")),
-                    End::Unknown => Reply::Unknown(String::new()),
-                    End::Unsent => Reply::Unsent(String::new()),
-                };
-                Input::Answered { run, branch, reply, took_ms }
+            (_, Op::Do | Op::Poll, Kind::Step | Kind::Prepare) => {
+                Input::Answered { run, branch, reply: end.reply(), took_ms }
             }
             (End::Said(_), ..) => Input::Acked { run, branch, ack: Ack::Finished, took_ms },
-            (End::Unknown, ..) => {
-                Input::Acked { run, branch, ack: Ack::Unknown(String::new()), took_ms }
-            }
-            (End::Unsent, ..) => {
-                Input::Acked { run, branch, ack: Ack::Unsent(String::new()), took_ms }
-            }
-        };
-        self.input(state, input);
+            _ => Input::Acked { run, branch, ack: end.reply().into(), took_ms },
+        }
     }
 
     fn input(&self, state: &mut State, input: Input) {
@@ -219,8 +270,20 @@ impl Check {
 
     fn step(&self, state: &mut State, event: Event) -> std::rc::Rc<[Effect]> {
         let before = self.nodes.borrow().get(state.node);
-        let effects;
-        (state.node, effects) = self.nodes.borrow_mut().turn(state.node, event);
+        let torn = match (&event, state.tear) {
+            (Event::Input(input), Some(written)) => Some((input.clone(), usize::from(written))),
+            _ => None,
+        };
+        let (mut node, mut effects, records) = self.nodes.borrow_mut().turn(state.node, event);
+        if let Some((input, written)) = torn.filter(|(_, written)| *written < records) {
+            (state.tear, state.left.cuts) = (None, state.left.cuts - 1);
+            self.doubt_next_items(state);
+            self.forget(state);
+            self.reach("a turn is torn");
+            let event = Event::Torn(input, written);
+            (node, effects, _) = self.nodes.borrow_mut().turn(state.node, event);
+        }
+        state.node = node;
         let after = self.nodes.borrow().get(state.node);
         if let (None, Some(reason)) = (before.aborted(), after.aborted()) {
             self.aborts(state, reason);
@@ -240,9 +303,17 @@ impl Check {
                     unmade.push(*branch);
                     continue;
                 }
-                Effect::Call { branch, verb: Verb::Undo, .. } | Effect::Abort { branch, .. } => {
-                    (*branch, Op::Undo, None)
+                Effect::CallItem { branch, item, verb, context, .. } => {
+                    let op = Op::of(*verb);
+                    self.item_called(state, (*branch, item), op, context);
+                    self.called(state, *branch, op, Some(context).filter(|_| op == Op::Do));
+                    state.services[usize::from(self.service_of(*branch, item.index))].put(op, None);
+                    continue;
                 }
+                Effect::Call { branch, verb, .. } if Op::of(*verb) != Op::Do => {
+                    (*branch, Op::of(*verb), None)
+                }
+                Effect::Abort { branch, .. } => (*branch, Op::Undo, None),
                 Effect::Call { branch, .. } if is_polled(*branch) => (*branch, Op::Poll, None),
                 Effect::Call { branch, context, .. } => (*branch, Op::Do, Some(context)),
                 Effect::Prepare { branch, context, .. } => (*branch, Op::Do, context.as_ref()),

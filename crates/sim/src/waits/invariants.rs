@@ -8,13 +8,13 @@ use handfast_core::{
 };
 
 use super::{
-    Action, Check, Does, Op, Said, State, TICK_MS, Timeout, Truth,
-    driver::{OUTPUT, data},
+    Action, Check, Does, Op, Said, State, TICK_MS, Timeout, Truth, choices::ONE_SIGNAL,
+    driver::OUTPUT,
 };
 use crate::explore::Violation;
 
-const COUNTS: &str = "what was taken or kept counts, and only once";
-const LATE: &str = "what is too late is told so, and has no effect";
+pub(super) const COUNTS: &str = "what was taken or kept counts, and only once";
+pub(super) const LATE: &str = "what is too late is told so, and has no effect";
 const EARLY: &str = "no time is over early";
 const FIXED: &str = "the end of a wait never moves";
 const CANCELLED: &str = "a cancelled delivery never leaves";
@@ -45,7 +45,7 @@ pub const NAMES: [&str; 14] = [
     Violation::SETTLES,
 ];
 
-/// What was seen of a branch.
+/// What was seen of a branch, or of an item.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct Seen {
     pub truth: Option<Truth>,
@@ -63,14 +63,21 @@ pub(super) struct Seen {
     pub lacks_output: bool,
     /// Whether an operator has done its work.
     pub is_by_hand: bool,
+    /// Whether the node has to assume that its do has taken effect.
+    pub is_in_doubt: bool,
+    /// Of an item: whether it was among the next of its list at a crash.
+    pub was_next: bool,
+    /// Of an item: whether the node has heard that it is done. Of a branch with items: whether an
+    /// operator has resolved all of them.
+    pub is_ended: bool,
     /// The data of the signal, the reply to its do, or the cancellation that counted.
-    counted: Option<u8>,
+    pub counted: Option<u8>,
     /// Whether one was told that it is too late, or the run went on without one.
     is_closed: bool,
     /// Whether the signal came before its wait, and the run has not gone on with it yet.
-    is_kept: bool,
+    pub is_kept: bool,
     /// Whether the kept signal came after its wait's fixed time, which was not known then.
-    is_kept_late: bool,
+    pub is_kept_late: bool,
 }
 
 impl Seen {
@@ -89,13 +96,19 @@ impl Seen {
 }
 
 impl State {
-    fn require(&mut self, holds: bool, invariant: &'static str, at: Index, otherwise: &str) {
+    pub(super) fn require(
+        &mut self,
+        holds: bool,
+        invariant: &'static str,
+        at: Index,
+        otherwise: &str,
+    ) {
         if !holds && self.broken.is_none() {
             self.broken = Some(Violation::new(invariant, format!("#{at}: {otherwise}")));
         }
     }
 
-    fn is_due(&self, at: Index) -> bool {
+    pub(super) fn is_due(&self, at: Index) -> bool {
         self.seen[usize::from(at)].due_ms.is_some_and(|due_ms| due_ms <= self.now_ms)
     }
 
@@ -120,6 +133,9 @@ impl Check {
             Action::Abort if matches!(answer, Some(Answer::WrongState(_))) => {
                 return self.reach("an abort is refused");
             }
+            Action::Reschedule(at, _) => {
+                return state.require(answer == Some(&Answer::Taken), FIXED, at, "it is not moved");
+            }
             _ => return,
         };
         // Past the point of no return, a step that was refused or silent is called again.
@@ -139,7 +155,7 @@ impl Check {
                 state.require(counted.is_none(), COUNTS, at, "a second one is taken");
                 let is_signal = matches!(action, Action::Signal(..));
                 let is_overdue = is_signal && state.is_due(at) && !self.is_retried(at);
-                let is_late = is_closed || was_aborted || is_overdue;
+                let is_late = is_closed || was_aborted && !self.part(at).on_abort || is_overdue;
                 state.require(!is_late, LATE, at, "it is taken, though it is too late");
                 let seen = &mut state.seen[usize::from(at)];
                 (seen.counted, seen.is_kept) = (Some(number), *status == Receipt::Kept);
@@ -158,7 +174,7 @@ impl Check {
                 self.reach("too late");
             }
             Some(Answer::CallUnderWay) => {
-                let is_called = !state.services[usize::from(at)].calls.is_empty();
+                let is_called = self.any_service(state, at, |it| !it.calls.is_empty());
                 state.require(is_called, COUNTS, at, "no call is under way");
             }
             other => state.require(!is_final, COUNTS, at, &format!("the answer is {other:?}")),
@@ -168,7 +184,7 @@ impl Check {
     fn counts(&self, state: &mut State, action: Action, is_kept: bool) {
         match action {
             Action::Cancel(at) => {
-                let has_left = state.services[usize::from(at)].may_be_done();
+                let has_left = self.may_be_done(state, at);
                 let is_by_hand = state.seen[usize::from(at)].is_by_hand;
                 state.require(!has_left || is_by_hand, CANCELLED, at, "it has left");
                 self.reach("cancelled");
@@ -190,14 +206,22 @@ impl Check {
         match why {
             Late::TimedOut => state.is_due(at) || state.is_reply_overdue(at, Op::Do),
             Late::Aborted => node.aborted().is_some(),
-            Late::Skipped => seen.truth == Some(Truth::Skips),
+            Late::Skipped => {
+                seen.truth == Some(Truth::Skips)
+                    || self.part(at).on_abort && node.decision() == Some(&Decision::Commit)
+            }
             Late::Left => {
                 // A restart forgets which calls were made.
-                let is_unknown = state.left.crashes < self.case.budget.crashes;
-                let may_have_left = is_unknown || state.services[usize::from(at)].may_be_done();
+                let is_unknown = state.left.crashes < self.case.budget.crashes
+                    || state.left.cuts < self.case.budget.cuts;
+                let may_have_left = is_unknown || self.may_be_done(state, at);
                 state.is_due(at) && may_have_left || seen.is_by_hand
             }
-            Late::Over => seen.is_by_hand || state.services[usize::from(at)].did.is_some(),
+            Late::Over => {
+                seen.is_by_hand
+                    || self.services_of(at).next().is_none()
+                    || state.services[usize::from(at)].did.is_some()
+            }
         }
     }
 
@@ -242,8 +266,10 @@ impl Check {
         if !self.part(at).is_timed() {
             return;
         }
+        let has_signal = self.part(at).shares_signals && !seen.is_armed && seen.has_signal();
         // The first timer is judged by what it does.
         let has_moved = std::mem::replace(&mut seen.is_armed, true) && Some(at_ms) > seen.due_ms;
+        state.require(!has_signal, ONE_SIGNAL, at, "it waits, though its signal has come");
         state.require(!has_moved, FIXED, at, "its timer is armed for a later time");
     }
 
@@ -256,6 +282,7 @@ impl Check {
             Op::Undo => node.aborted().is_some(),
             Op::Poll => true,
             Op::Do if part.kind() != Kind::Deliver => true,
+            Op::Do if part.on_abort => node.aborted().is_some(),
             Op::Do | Op::Commit => commits,
         };
         state.require(is_decided, DURABLE, at, "it is called");
@@ -284,6 +311,9 @@ impl Check {
 
     /// The turn of a branch has come: it is checked or called.
     pub(super) fn begins(&self, state: &mut State, at: Index, context: &CallContext) {
+        if self.part(at).on_abort {
+            return self.announces_abort(state, at);
+        }
         // All deliveries are checked once before the commit, when none of them may have left.
         let is_decided = self.nodes.borrow().get(state.node).decision().is_some();
         let has_had_turn = |at: &Index| is_decided || self.part(*at).kind() != Kind::Deliver;
@@ -300,7 +330,7 @@ impl Check {
                 Does::Signal(_) => LATE,
                 _ => ORDER,
             };
-            let is_same = found == wanted.map(data).as_ref();
+            let is_same = found == wanted.map(|number| self.output(before, number)).as_ref();
             state.require(is_same, invariant, before, &format!("its output is {found:?}"));
         }
     }
@@ -308,11 +338,15 @@ impl Check {
     /// The run goes on after a branch, which must be over. Returns its output.
     fn is_over(&self, state: &mut State, at: Index) -> Option<u8> {
         let (part, is_due) = (self.part(at), state.is_due(at));
-        let is_done = state.services[usize::from(at)].did == Some(true);
+        let is_aborted = self.nodes.borrow().get(state.node).aborted().is_some();
+        if part.on_abort && !is_aborted || self.goes_on_without(state, at) {
+            return None;
+        }
+        let is_done = self.is_done(state, at);
         let seen = &mut state.seen[usize::from(at)];
         let Seen { truth, counted, is_by_hand, .. } = *seen;
         let is_cancelled = part.does == Does::Delayed && counted.is_some();
-        if truth == Some(Truth::Skips) || is_by_hand || is_cancelled {
+        if truth == Some(Truth::Skips) || is_by_hand && part.list.is_none() || is_cancelled {
             self.reach("a branch is left out");
             return None;
         }
@@ -344,19 +378,29 @@ impl Check {
         }
         let mut judged = state.clone();
         for ((at, part), service) in (0..).zip(&self.case.branches).zip(&state.services) {
+            self.has_one_of_both(&mut judged, at);
             match node.decision() {
+                Some(Decision::Abort(_)) if part.on_abort && node.is_finished() => {
+                    self.is_over(&mut judged, at);
+                }
                 Some(Decision::Abort(_)) if part.no_return => {
-                    judged.require(!service.may_be_done(), NO_RETURN, at, "it is aborted");
+                    judged.require(!self.may_be_done(state, at), NO_RETURN, at, "it is aborted");
                     if service.did.is_some() {
                         self.reach("the point of no return is refused");
                     }
                 }
                 Some(Decision::Abort(_)) if node.is_finished() => {
-                    judged.require(!service.may_be_done(), ALL_OR_NONE, at, "it is not undone");
+                    judged.require(
+                        !self.may_be_done(state, at),
+                        ALL_OR_NONE,
+                        at,
+                        "it is not undone",
+                    );
                 }
                 Some(Decision::Commit) if node.is_finished() => {
                     let is_done = self.is_over(&mut judged, at).is_some();
                     let is_open = part.does == Does::Prepare && is_done && !service.is_committed;
+                    let is_open = is_open || self.stays_reserved(state, at);
                     judged.require(!is_open, ALL_OR_NONE, at, "it stays prepared");
                     self.reach("committed");
                 }

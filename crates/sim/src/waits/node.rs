@@ -27,10 +27,12 @@ pub(super) enum Event {
     /// It dies and starts again. To die within a turn is to die before it, or after it while its
     /// calls have not arrived.
     Crash,
+    /// It dies when only so many records of its turn are written, and starts again.
+    Torn(Box<Input>, usize),
 }
 
-/// The number of the state after a turn, and what has left.
-type Turned = (usize, Rc<[Effect]>);
+/// The number of the state after a turn, what has left, and how many records the turn has made.
+type Turned = (usize, Rc<[Effect]>, usize);
 
 /// Which promises to the runtime a state keeps.
 #[derive(Clone, Copy)]
@@ -68,14 +70,14 @@ impl Nodes {
             return turned.clone();
         }
         let mut node = Node::clone(&self.get(number));
-        let effects = node.turn(self.machine, key.1.clone());
+        let (effects, records) = node.turn(self.machine, key.1.clone());
         let evicted = Transaction::evict(&node.saved, &node.live);
         let is_same = node.saved != node.durable
             || evicted.is_none_or(|it| (self.machine.restore)(&node.saved, it) == node.live);
         node.simplify();
         let sleep = node.may_sleep(self.machine);
         let entry = self.all.entry(Rc::new(node));
-        let turned = (entry.index(), effects.into());
+        let turned = (entry.index(), effects.into(), records);
         entry.or_insert(Kept { eviction: true, sleep }).eviction &= is_same;
         self.turns.entry(key).or_insert(turned).clone()
     }
@@ -112,11 +114,18 @@ impl Node {
         records.is_empty() && effects.iter().all(is_later)
     }
 
-    fn turn(&mut self, machine: &Functions<Transaction>, event: Event) -> Vec<Effect> {
+    fn turn(&mut self, machine: &Functions<Transaction>, event: Event) -> (Vec<Effect>, usize) {
         let mut out = Output::new();
         match event {
             Event::Input(input) => (machine.step)(&self.saved, &mut self.live, *input, &mut out),
             Event::Flush => self.durable = self.saved.clone(),
+            Event::Torn(input, written) => {
+                (machine.step)(&self.saved, &mut self.live, *input, &mut out);
+                let records = out.into_parts().0;
+                records[..written].iter().for_each(|it| (machine.apply)(&mut self.saved, it));
+                self.durable = self.saved.clone();
+                return self.turn(machine, Event::Crash);
+            }
             Event::Crash => {
                 (self.saved, self.live) = (self.durable.clone(), Live::default());
                 (machine.restart)(&self.saved, &mut self.live, &mut out);
@@ -127,7 +136,7 @@ impl Node {
         if is_forced {
             self.durable = self.saved.clone();
         }
-        effects
+        (effects, records.len())
     }
 
     /// Drops what decides nothing, so that fewer states differ.

@@ -3,7 +3,7 @@
 use handfast_core::{
     id::{RequestId, RunId},
     plan::{Call, Calls, Kind, Patience, Planned, Poll, Terms},
-    rules::{Rules, Time},
+    rules::{ForEach, Rules, Time},
     transaction::{AckWhen, Begin, Branch, Index},
     work::{Sql, Statement, Work},
 };
@@ -26,6 +26,27 @@ pub struct Part {
     pub no_return: bool,
     /// Whether it runs beside the branch before it, and not after it.
     pub is_beside: bool,
+    /// Its list, if it is called for each item.
+    pub list: Option<List>,
+    /// Whether the run goes on if its service refuses it.
+    pub continues_on_refusal: bool,
+    /// Whether it runs only if the branch before it is refused.
+    pub is_fallback: bool,
+    /// Whether it is a delivery that is made after an abort.
+    pub on_abort: bool,
+    /// Whether the two senders of its signal use different names.
+    pub has_two_signals: bool,
+    /// Whether it waits for the same signals as the last wait before it.
+    pub shares_signals: bool,
+}
+
+/// The items of a branch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct List {
+    /// How many there are.
+    pub count: u8,
+    /// How many may be called at once.
+    pub at_once: u8,
 }
 
 /// What a branch does.
@@ -41,6 +62,8 @@ pub enum Does {
     NeedsOutput,
     /// SQL that prepares, and has an output.
     Prepare,
+    /// A reservation at a service.
+    Reserve,
     /// Waits for a step of the clock.
     Sleep,
     /// Waits until a fixed time, which may have passed when its turn comes.
@@ -67,12 +90,23 @@ pub enum Timeout {
 impl Part {
     /// A branch without a condition, after all before it.
     pub const fn of(does: Does) -> Self {
-        Self { does, has_condition: false, no_return: false, is_beside: false }
+        Self {
+            does,
+            has_condition: false,
+            no_return: false,
+            is_beside: false,
+            list: None,
+            continues_on_refusal: false,
+            is_fallback: false,
+            on_abort: false,
+            has_two_signals: false,
+            shares_signals: false,
+        }
     }
 
     pub(super) fn kind(&self) -> Kind {
         match self.does {
-            Does::Prepare => Kind::Prepare,
+            Does::Prepare | Does::Reserve => Kind::Prepare,
             Does::Deliver | Does::Delayed => Kind::Deliver,
             _ => Kind::Step,
         }
@@ -93,19 +127,24 @@ impl Part {
         self.does == Does::Delayed || self.is_wait() && self.does != Does::Signal(Timeout::Never)
     }
 
-    fn rules(&self, at: Index) -> Rules {
+    /// `names` are those of the two senders' signals.
+    fn rules(&self, names: [String; 2]) -> Rules {
         let time = match self.has_until() {
             true => Some(Time::Until(String::new())),
             false => self.is_timed().then_some(Time::AfterMs(TICK_MS)),
         };
         Rules {
-            only_if: self.has_condition.then(String::new),
+            only_if: (self.has_condition || self.is_fallback).then(String::new),
             wait: self.is_wait(),
-            signal: matches!(self.does, Does::Signal(_)).then(|| at.to_string()),
+            signal: matches!(self.does, Does::Signal(_)).then(|| names[0].clone()),
+            signals: if self.has_two_signals { names.into() } else { Vec::new() },
             time,
             continues: self.does == Does::Signal(Timeout::Continues),
             reply_within_ms: (self.does == Does::Later).then_some(TICK_MS),
             no_return: self.no_return,
+            continues_on_refusal: self.continues_on_refusal,
+            on_abort: self.on_abort,
+            for_each: self.list.map(|list| ForEach::new(String::new(), list.at_once.into())),
             ..Rules::default()
         }
     }
@@ -114,7 +153,7 @@ impl Part {
         if self.does == Does::Prepare {
             return Work::Sql(Sql { statements: vec![Statement::default()], ..Sql::default() });
         }
-        let has_undo = self.kind() == Kind::Step && !self.is_wait() && !self.no_return;
+        let has_undo = self.kind() != Kind::Deliver && !self.is_wait() && !self.no_return;
         let calls = Calls {
             undo: has_undo.then(Call::default),
             poll: (self.does == Does::Polled)
@@ -127,6 +166,23 @@ impl Part {
 }
 
 impl Case {
+    /// The waits that have the same signals as this one, in their order.
+    pub(super) fn waits_with(&self, at: Index) -> Vec<Index> {
+        let waits = (0..).zip(&self.branches).filter(|(_, it)| matches!(it.does, Does::Signal(_)));
+        let waits: Vec<(Index, _)> = waits.collect();
+        let mut groups = waits.chunk_by(|_, (_, next)| next.shares_signals);
+        let group = groups.find(|group| group.iter().any(|(other, _)| *other == at));
+        group.map_or(vec![at], |group| group.iter().map(|(at, _)| *at).collect())
+    }
+
+    /// The name of the signal that the sender with this number sends to a wait.
+    pub(super) fn signal_name(&self, at: Index, number: u8) -> String {
+        match (self.waits_with(at)[0], self.branches[usize::from(at)].has_two_signals) {
+            (first, true) => format!("{first}-{number}"),
+            (first, false) => first.to_string(),
+        }
+    }
+
     /// The branches that must be over before one begins. Deliveries come last in a case.
     pub(super) fn before(&self, at: Index) -> impl Iterator<Item = Index> {
         let first = (0..=at).rev().find(|at| !self.branches[usize::from(*at)].is_beside);
@@ -154,7 +210,8 @@ impl Case {
 
     pub(super) fn request(&self) -> Begin {
         let parts = || (0..).zip(&self.branches);
-        let rules = parts().map(|(at, part)| (at, part.rules(at)));
+        let rules =
+            parts().map(|(at, part)| (at, part.rules([1, 2].map(|it| self.signal_name(at, it)))));
         let terms = Terms {
             timeout_ms: 1,
             deadline_ms: self.deadline.then_some(TICK_MS),

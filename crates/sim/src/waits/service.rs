@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use handfast_core::plan::Kind;
+use handfast_core::plan::{Kind, Verb};
 
 use super::{Does, Part};
 
@@ -21,6 +21,16 @@ pub enum Op {
     Commit,
     /// Say how the work of the do is going.
     Poll,
+}
+
+impl Op {
+    pub(super) fn of(verb: Verb) -> Self {
+        match verb {
+            Verb::Undo | Verb::Cancel => Self::Undo,
+            Verb::Confirm => Self::Commit,
+            Verb::Do | Verb::Try | Verb::Deliver | Verb::Ask => Self::Do,
+        }
+    }
 }
 
 /// The answer to a call.

@@ -271,7 +271,9 @@ impl Node {
             }
             // Calls have left already, and these databases lose nothing.
             Effect::Alarm { .. } | Effect::Recall { .. } | Effect::Rerun { .. } => return,
-            Effect::Check { .. } => unreachable!("branches with rules have their own model"),
+            Effect::Check { .. } | Effect::CallItem { .. } => {
+                unreachable!("branches with rules have their own model")
+            }
         };
         out.push(Out::Send(Arc::new(message)));
     }

@@ -2,9 +2,11 @@
 
 use handfast_core::{
     machine::{Machine, Output},
+    plan::Verb,
     rules::Verdict,
     transaction::{
-        Answer, Command, Effect, Input, Late, Live, Receipt, Record, Saved, Timer, Transaction,
+        Answer, Command, Effect, Input, ItemEnd, Late, Live, Receipt, Record, Saved, Timer,
+        Transaction,
     },
     vote::{Ack, Cause, Refusal, Reply},
     work::Work,
@@ -13,6 +15,8 @@ use handfast_sim::{
     mutants::{Functions, Step},
     waits::TICK_MS,
 };
+
+use super::Mistake;
 
 /// What came of a turn of the production machine, to be changed.
 struct Own {
@@ -83,6 +87,17 @@ macro_rules! misheard {
     };
 }
 
+/// A step that changes the rules of the request's branches.
+macro_rules! with_rules {
+    (|$rules:ident| $change:expr) => {
+        misheard!(Input::Begin(mut begin) => {
+            let rules = begin.terms.iter_mut().flat_map(|terms| &mut terms.rules);
+            rules.for_each(|(_, $rules)| $change);
+            Input::Begin(begin)
+        })
+    };
+}
+
 /// A restart whose timers are changed.
 fn restart(
     saved: &Saved,
@@ -117,7 +132,7 @@ const CONDITIONS: &str = "conditions on a step, a signal and a delivery";
 const DELAYED: &str = "a delayed delivery";
 const POINT: &str = "a point of no return between two steps";
 
-pub static ALL: &[(&str, &str, Functions<Transaction>)] = &[
+pub static ALL: &[Mistake] = &[
     ("A signal is answered before its sync.", SIGNAL, unsynced!(Record::Signalled { .. })),
     (
         "An early signal is answered, and not kept.",
@@ -279,10 +294,109 @@ pub static ALL: &[(&str, &str, Functions<Transaction>)] = &[
     (
         "The point of no return is a step like any other.",
         POINT,
-        misheard!(Input::Begin(mut begin) => {
-            let rules = begin.terms.iter_mut().flat_map(|terms| &mut terms.rules);
-            rules.for_each(|(_, rules)| rules.no_return = false);
-            Input::Begin(begin)
+        with_rules!(|rules| rules.no_return = false),
+    ),
+];
+
+const ITEMS: &str = "three items, two at once";
+const LOST_ITEMS: &str = "two items, one after the other";
+const FALLBACK: &str = "a step and its fallback";
+const ON_ABORT: &str = "two steps, and a delivery for each outcome";
+
+pub static OF_ORDERS: &[Mistake] = &[
+    (
+        "The next item is called before the last one is synced.",
+        ITEMS,
+        unsynced!(Record::ItemEnded { .. }),
+    ),
+    (
+        "One more item is called at once.",
+        ITEMS,
+        with_rules!(|rules| rules.for_each.iter_mut().for_each(|each| each.at_once += 1)),
+    ),
+    (
+        "An item without an answer counts as not sent.",
+        LOST_ITEMS,
+        misheard!(Input::ItemAnswered {
+            run, branch, item, reply: Reply::Unknown(why), took_ms
+        } => {
+            Input::ItemAnswered { run, branch, item, reply: Reply::Unsent(why), took_ms }
         }),
+    ),
+    (
+        "The refusal of an item is not recorded.",
+        ITEMS,
+        changed!(|own| own.records.retain(|record| {
+            !matches!(record, Record::ItemEnded { end: ItemEnd::Refused, .. })
+        })),
+    ),
+    (
+        "An item's undo is never early.",
+        LOST_ITEMS,
+        effects!(Effect::CallItem { context, .. } => context.is_early = false),
+    ),
+    (
+        "A refusal after a call without an answer leads to the fallback.",
+        FALLBACK,
+        step(|saved, live, input, out| {
+            if let Input::Answered { branch, reply: Reply::Refused(_), .. } = &input {
+                live.progress[usize::from(*branch)].may_be_done = false;
+            }
+            Transaction::step(saved, live, input, out);
+        }),
+    ),
+    (
+        "A delivery for an abort is made after a commit.",
+        ON_ABORT,
+        with_rules!(|rules| rules.on_abort = false),
+    ),
+    (
+        "An abort is announced beside its undos.",
+        ON_ABORT,
+        step(|saved, live, input, out| {
+            let mut own = Own::of(|out| Transaction::step(saved, live, input, out));
+            let plan = saved.known.as_ref().and_then(|known| known.plan.as_ref());
+            let ruled = plan.iter().flat_map(|plan| &plan.terms.rules);
+            let on_abort = ruled.filter(|(_, rules)| rules.on_abort).map(|(at, _)| *at).next();
+            if let Some(Effect::Call { run, verb: Verb::Undo, context, .. }) = own.effects.last()
+                && let Some(branch) = on_abort
+            {
+                let (run, context, resource) = (*run, context.clone(), String::new());
+                let (verb, within_ms) = (Verb::Deliver, 1);
+                own.effects.push(Effect::Call { run, branch, resource, verb, within_ms, context });
+            }
+            own.put(out);
+        }),
+    ),
+    (
+        "The second of two signals is told that it is taken.",
+        "the first of two signals",
+        effects!(Effect::Reply {
+            answer: answer @ Answer::TooLate(Late::Over), ..
+        } => *answer = taken()),
+    ),
+    (
+        "A signal ends only the first of its waits.",
+        "two waits for one signal",
+        changed!(|own| if let [Record::Signalled { .. }, Record::Signalled { .. }, ..] =
+            own.records[..]
+        {
+            own.records.remove(0);
+        }),
+    ),
+    (
+        "A timer that was moved also fires at its old time.",
+        "timers that are moved",
+        step(|saved, live, input, out| {
+            if let Input::Fired(Timer::Due(run, branch, round)) = input {
+                Transaction::step(saved, live, Timer::Due(run, branch, round + 1).into(), out);
+            }
+            Transaction::step(saved, live, input, out);
+        }),
+    ),
+    (
+        "A new time is confirmed before its sync.",
+        "timers that are moved",
+        unsynced!(Record::Rescheduled { .. }),
     ),
 ];
