@@ -37,7 +37,11 @@ pub enum Kind {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 pub struct Plan {
     /// The settings of the whole transaction.
-    #[serde(alias = "terms_with_rules", alias = "terms_with_isolation", alias = "terms_11")]
+    #[serde(
+        alias = "terms_with_rules",
+        alias = "terms_with_isolation",
+        alias = "terms_with_choices"
+    )]
     pub terms: Terms,
     /// The plan of each branch.
     pub branches: Vec<Planned>,
@@ -51,12 +55,12 @@ pub struct Plan {
 /// A plan with rules lacks the field `terms`, which older programs require. They must not read it
 /// from any storage: they would ignore the rules, and call what is to be skipped or to wait. The
 /// same holds for a serializable plan, which they would continue without its locks, and for
-/// the rules of log format 11.
+/// lists, fallbacks and several signals.
 impl Serialize for Plan {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         let mut plan = to.serialize_struct("Plan", 2 + usize::from(self.calls_after_sync))?;
         let terms = match self.terms.serializable {
-            _ if self.needs_format_11() => "terms_11",
+            _ if self.has_choices() => "terms_with_choices",
             true => "terms_with_isolation",
             false if self.has_rules() => "terms_with_rules",
             false => "terms",

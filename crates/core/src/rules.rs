@@ -137,8 +137,8 @@ impl Rules {
         if self.signals.is_empty() { self.signal.as_slice() } else { &self.signals }
     }
 
-    /// Whether programs that know only log format 10 would misread these rules.
-    fn need_format_11(&self) -> bool {
+    /// Whether they have a list, a fallback or several signals, which older programs would ignore.
+    fn have_choices(&self) -> bool {
         let has_new_wait = !self.signals.is_empty() || self.accepts.is_some();
         has_new_wait || self.continues_on_refusal || self.on_abort || self.for_each.is_some()
     }
@@ -183,10 +183,10 @@ impl Plan {
         all.flat_map(|(at, rules)| rules.signal_names().iter().map(|name| (*at, name.as_str())))
     }
 
-    /// Whether programs that know only log format 10 would misread this plan.
-    pub(crate) fn needs_format_11(&self) -> bool {
+    /// The same for a plan, whose waits may also share a signal.
+    pub(crate) fn has_choices(&self) -> bool {
         let is_repeated = |(at, name)| self.signals().any(|other| other.0 != at && other.1 == name);
-        self.terms.rules.iter().any(|(_, rules)| rules.need_format_11())
+        self.terms.rules.iter().any(|(_, rules)| rules.have_choices())
             || self.signals().any(is_repeated)
     }
 }
