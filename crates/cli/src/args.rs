@@ -58,7 +58,7 @@ pub use self::{
     service::{CheckCommand, CheckKey, CheckService, Checks},
     stream::{Append, Change, Retain, Stream, StreamCommand, Which},
     subject::{Subject, SubjectCommand},
-    tx::{Edit, Level, NewRules, Reply, Told, Tx, TxCommand, Whom},
+    tx::{Edit, Level, NewRules, Reply, Reschedule, Told, Tx, TxCommand, Whom},
 };
 #[cfg(feature = "demos")]
 pub use self::{

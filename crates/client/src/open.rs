@@ -327,7 +327,7 @@ fn output(transaction: &wire::Transaction, branch: &Branch) -> Option<Value> {
     let view = named(&branch.name)?;
     let prepares = |name: &String| named(name).is_some_and(|v| v.kind == BranchKind::Prepare);
     let is_now = branch.kind == Some(BranchKind::Step) && !view.after.iter().any(prepares);
-    let done =
-        matches!(view.state, BranchState::Done | BranchState::Resolved) || view.skipped.is_some();
+    let is_left_out = view.skipped.is_some() || view.refusal.is_some();
+    let done = matches!(view.state, BranchState::Done | BranchState::Resolved) || is_left_out;
     (done || !is_now).then(|| put_out(view))
 }

@@ -152,6 +152,31 @@ impl Handfast {
         self.asked(format!("{}?dry_run=true", word(gid, "rerun")), json(rerun)).await
     }
 
+    /// Moves the time at which a wait ends or times out, or at which a delayed delivery leaves.
+    ///
+    /// # Errors
+    /// The branch does not wait, or the node did not confirm the command. It is safe to send it
+    /// again.
+    pub async fn reschedule(
+        &self,
+        gid: &str,
+        reschedule: &wire::Reschedule,
+    ) -> Result<wire::Transaction, Error> {
+        self.told(gid, "reschedule", reschedule).await
+    }
+
+    /// Returns what [`reschedule`](Self::reschedule) would do. Nothing happens.
+    ///
+    /// # Errors
+    /// The command would be refused, or the node did not answer.
+    pub async fn dry_reschedule(
+        &self,
+        gid: &str,
+        reschedule: &wire::Reschedule,
+    ) -> Result<DryRun, Error> {
+        self.asked(format!("{}?dry_run=true", word(gid, "reschedule")), json(reschedule)).await
+    }
+
     /// Returns what [`resolve_anyway`](Self::resolve_anyway) would do. Nothing happens.
     ///
     /// # Errors

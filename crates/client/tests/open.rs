@@ -95,6 +95,15 @@ async fn outputs_are_typed() {
 }
 
 #[tokio::test]
+async fn a_step_that_goes_on_after_its_refusal_gives_null() {
+    let mut refused = book("refused", Value::Null);
+    refused["refusal"] = json!({ "code": "service_refused", "message": "no", "retryable": false });
+    let (_node, open) = open(vec![answer(200, running(json!([refused])))]).await;
+    let step = open.step("book", "courier", "POST /bookings").continue_on_refusal();
+    assert_eq!(step.await.unwrap(), Value::Null);
+}
+
+#[tokio::test]
 async fn a_step_of_an_open_transaction_gives_its_output() {
     let done = running(json!([book("done", json!({ "id": "b-1" }))]));
     let committed = answer(200, transaction("committed", "committing"));

@@ -44,7 +44,10 @@ pub use self::{
 };
 use self::{lifecycle::Lifecycle, model::checks::trace::Trace};
 pub(crate) use self::{
-    model::view::reason_in_brief,
+    model::{
+        CallKind, Filling, SERVICE_REFUSED, reply_input, unfilled, verdict,
+        view::{abort_reason, reason_in_brief, value as param_value},
+    },
     role::holder_response::{HolderResponse, encode_response},
     telemetry::{positions::RunPosition, troubles::WaitingRuns},
 };

@@ -30,7 +30,7 @@ use handfast_saga::template::{Placeholder, Segment, is_key, segments, strings_in
 use serde_json::value::RawValue;
 
 pub(crate) use self::{
-    conditions::evaluate,
+    conditions::{evaluate, value_of},
     error::TemplateError,
     events::{fill_events, unescape_events},
     shorten::shorten,
@@ -91,8 +91,24 @@ pub(crate) fn foresee(
     input: &str,
     outputs: &[(String, Proof)],
 ) -> Result<Call, String> {
-    let something = serde_json::from_str("0").expect("a digit is JSON");
-    Ok(Values { unknown: Some(something), ..Values::of(input, outputs) }.call(call)?)
+    Ok(Values::foreseen(input, outputs).call(call)?)
+}
+
+/// As [`check`], for statements.
+///
+/// # Errors
+/// Says what is missing.
+pub(crate) fn check_parameters(
+    sql: &Sql,
+    input: &str,
+    outputs: &[(String, Proof)],
+) -> Result<(), String> {
+    let values = Values::foreseen(input, outputs);
+    let mut params = sql.statements.iter().flat_map(|statement| &statement.params);
+    Ok(params.try_for_each(|param| match param {
+        Param::Output(text) => values.value(Placeholder(text)).map(drop),
+        _ => Ok(()),
+    })?)
 }
 
 /// Replaces the parameters that name a value, to show them or to tell which rows they name. With

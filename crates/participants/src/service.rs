@@ -12,6 +12,8 @@ mod signature;
 pub(crate) mod valid_json;
 
 pub use oauth2::OAuth2Settings;
+#[doc(hidden)]
+pub use request::item_id;
 pub use request::{check_call, check_rendered_call, idempotency_key};
 #[doc(hidden)]
 pub use response::ServiceResponse;

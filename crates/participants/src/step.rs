@@ -54,12 +54,23 @@ pub struct SqlStep {
     pub refusal_is_final: bool,
     /// For an undo: its do is known to be done. A missing mark is then a case for an operator.
     pub is_known_done: bool,
+    /// The item's place in its list, if the branch has one. Each item has marks of its own, and
+    /// only one of them may run at a time.
+    pub item: Option<u16>,
 }
 
 impl SqlStep {
     /// A try of whose earlier ones nothing is said.
     pub fn new(branch: Branch, verb: Verb, sql: Sql, within: Duration) -> Self {
-        Self { branch, verb, sql, within, refusal_is_final: false, is_known_done: false }
+        Self {
+            branch,
+            verb,
+            sql,
+            within,
+            refusal_is_final: false,
+            is_known_done: false,
+            item: None,
+        }
     }
 }
 
@@ -247,7 +258,7 @@ pub(crate) async fn run<D: Database>(db: &D, mut step: SqlStep) -> Reply {
         Ok(None) => return Reply::Broken("there is no table for the marks of steps".into()),
         Err(why) => return not_now(db, &step, why).await,
     };
-    let marks = Marks { table: &table, dialect: D::DIALECT, branch: &step.branch };
+    let marks = Marks { table: &table, dialect: D::DIALECT, branch: &step.branch, item: step.item };
     let (mark, output) = (marks.insert(op, None), (step.verb == Verb::Do).then(Output::default));
     let attempt = Attempt { step: &step, marks, mark, output };
     attempt.run(db).await.unwrap_or_else(|early| early)

@@ -7,9 +7,10 @@ use handfast_wire::{
 };
 
 use crate::{
-    conditions,
+    REASON, conditions,
     fields::{check_among, check_branch},
     finding,
+    items::{INDEX, ITEM},
     order::{Misplaced, Order, kind},
     schema::Schema,
     template::{self, GID, Use, placeholders, uses_at_begin},
@@ -246,12 +247,24 @@ pub fn known(
 ) -> Result<(), (&'static str, String)> {
     let root = used.name.root;
     let Some(at) = branches.iter().position(|branch| branch.name == root) else {
-        let unknown = || ("unknown_name", format!("no branch is called {root:?}"));
-        return (root == GID && used.name.path.is_empty()).then_some(()).ok_or_else(unknown);
+        return own_value(&branches[index], used).map_err(|why| ("unknown_name", why));
     };
-    let named = &branches[at];
-    if let Some(why) = without_output(named) {
+    let (branch, named) = (&branches[index], &branches[at]);
+    let may_ask_for_refusal = named.continues_on_refusal() && used.name.path.is_empty();
+    if let Some(why) = without_output(named).filter(|_| !may_ask_for_refusal) {
         return Err(("no_output", format!("{root} puts nothing out: {why}")));
+    }
+    if branch.is_on_abort() && !used.is_optional && branch.only_if.is_none() {
+        let why = format!(
+            "a run may abort before {root} has an output: write `{{{{{}?}}}}`, or ask in `if`",
+            used.name
+        );
+        return Err(("no_output", why));
+    }
+    let field = used.name.path.first().filter(|part| part.parse::<usize>().is_err());
+    if let Some(field) = field.filter(|_| at != index && named.for_each.is_some()) {
+        let why = format!("the output of {root} is a list: write `{root}.map(it, it.{field})`");
+        return Err(("no_output", why));
     }
     // Programs know this code for a use of statements that prepare later.
     let code = if named.sql.is_some() { "no_output" } else { "used_too_early" };
@@ -265,12 +278,27 @@ pub fn known(
     }
 }
 
+/// Checks a name that is no branch.
+fn own_value(branch: &Branch, used: &Use<'_>) -> Result<(), String> {
+    let Name { root, path } = &used.name;
+    let is_own = template::has_own_value(branch, root);
+    match (*root, path.first().copied()) {
+        (ITEM | INDEX, _) if is_own && (used.is_condition() || used.field == "until") => {
+            Err(format!("`{root}` exists only in calls; choose items with `filter` in `for_each`"))
+        }
+        (ITEM, _) | (GID | INDEX, None) if is_own => Ok(()),
+        (REASON, None | Some("branch" | "code" | "message" | "body")) if is_own => Ok(()),
+        (REASON, _) if is_own => Err("a reason has `branch`, `code`, `message` and `body`".into()),
+        _ => Err(format!("no branch is called {root:?}")),
+    }
+}
+
 /// Why a branch never has an output; `None` if it may have one.
 fn without_output(branch: &Branch) -> Option<&'static str> {
     let statements = branch.act.as_ref().and_then(|call| call.sql.as_ref()).or(branch.sql.as_ref());
     match statements {
         _ if kind(branch) == BranchKind::Deliver => Some("no step, no reservation"),
-        _ if branch.wait => branch.signal.is_none().then_some("it waits for no signal"),
+        _ if branch.wait => branch.signal_names().is_empty().then_some("it waits for no signal"),
         Some(statements) if !statements.iter().any(may_return_rows) => {
             Some("none of its statements returns rows; add `RETURNING`, or a `SELECT`")
         }

@@ -1,4 +1,4 @@
-//! Checks the `if` and `require` of branches against the other branches and the input.
+//! Checks the `if`, `require` and `for_each` of branches against the other branches and the input.
 
 use std::sync::Arc;
 
@@ -14,9 +14,10 @@ use crate::{
     template::Use,
 };
 
+const LIST: &str = "for_each";
 const JSON_TYPES: [&str; 6] = ["null", "boolean", "number", "string", "array", "object"];
 
-/// The `if` or `require` of a branch.
+/// The `if`, `require` or `for_each` of a branch.
 pub(crate) struct Condition<'a> {
     pub(crate) field: &'static str,
     pub(crate) text: &'a str,
@@ -32,11 +33,16 @@ impl Condition<'_> {
 /// The conditions of a branch, in the order in which they are evaluated.
 pub(crate) fn of(branch: &Branch) -> impl Iterator<Item = Result<Condition<'_>, Fault>> {
     let require = branch.require.as_ref().map(|require| &require.that);
-    let texts = [("if", branch.only_if.as_ref()), ("require", require)].into_iter();
+    let list = branch.for_each.as_ref();
+    let texts = [("if", branch.only_if.as_ref()), ("require", require), (LIST, list)].into_iter();
     texts.filter_map(|(field, text)| Some((field, text?))).map(|(field, text)| {
-        let expression = Expression::compile(text).map_err(|why| {
+        let (compiled, example) = match field {
+            LIST => (Expression::compile_value(text), "input.lines"),
+            _ => (Expression::compile(text), "input.amount > 1000"),
+        };
+        let expression = compiled.map_err(|why| {
             let detail = format!("`{field}`, {:?}, {why}", quoted(text));
-            let cure = "Write an expression in CEL, such as `input.amount > 1000`.";
+            let cure = format!("Write an expression in CEL, such as `{example}`.");
             Fault::new("bad_expression", branch, detail, cure)
         })?;
         Ok(Condition { field, text, expression })
@@ -50,7 +56,7 @@ pub(crate) fn check_names(branches: &[Branch], order: &Order, index: usize) -> R
         let condition = condition?;
         for read in condition.expression.reads().iter().filter(|read| read.root != Name::INPUT) {
             let name = Name { root: &read.root, path: Vec::new() };
-            let used = Use::new(condition.field, name);
+            let used = Use { is_optional: true, ..Use::new(condition.field, name) };
             known(branches, order, index, &used).map_err(|(code, why)| {
                 let cure = match code {
                     "unknown_name" => meant(branches, condition.text, &read.root),
@@ -133,6 +139,9 @@ fn properties<'s>(schema: &'s Value, path: &[Value]) -> impl Iterator<Item = &'s
 pub fn foresee(branch: &Branch, input: &str) -> Result<bool, Fault> {
     for condition in of(branch) {
         let Condition { field, text, expression } = condition?;
+        if field == LIST {
+            break;
+        }
         let (code, why, cure) = match expression.foresee(input) {
             Ok(false) if field == "if" => return Ok(false),
             Ok(_) => continue,

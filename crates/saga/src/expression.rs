@@ -23,6 +23,7 @@ use parking_lot::Mutex;
 
 pub use self::value::ABSENT_FIELDS;
 use self::{evaluate::Run, tree::Node, value::Value};
+use crate::long_texts::LongTexts;
 
 /// The maximum length of an expression, in bytes.
 pub const EXPRESSION_BYTES_MAX: usize = 2048;
@@ -38,6 +39,8 @@ const KEPT_BYTES_MAX: usize = 16 << 20;
 /// Parsing takes far longer than evaluating, and every run of a saga has the same expressions.
 static KEPT: LazyLock<Mutex<Kept>> = LazyLock::new(Mutex::default);
 
+static PARSED: LazyLock<LongTexts<Value>> = LazyLock::new(LongTexts::default);
+
 #[derive(Default)]
 struct Kept {
     by_text: HashMap<String, Arc<Expression>>,
@@ -51,6 +54,7 @@ pub struct Expression {
     reads: Vec<Read>,
     key_tests: Vec<Read>,
     response_reads: Vec<Read>,
+    refusal_reads: Vec<Read>,
     /// An estimate of its memory.
     bytes: usize,
 }
@@ -92,7 +96,8 @@ impl Expression {
     }
 
     /// As [`Self::compile`], for an expression of any type.
-    pub(crate) fn compile_value(text: &str) -> Result<Arc<Self>, String> {
+    #[doc(hidden)]
+    pub fn compile_value(text: &str) -> Result<Arc<Self>, String> {
         if let Some(known) = KEPT.lock().by_text.get(text) {
             return Ok(Arc::clone(known));
         }
@@ -123,6 +128,17 @@ impl Expression {
         &self.response_reads
     }
 
+    /// The same for `refusal(step)` and `refused(step)`.
+    #[doc(hidden)]
+    pub fn refusal_reads(&self) -> &[Read] {
+        &self.refusal_reads
+    }
+
+    /// Whether it reads the response or the refusal of a step.
+    pub(crate) fn is_about_steps(&self) -> bool {
+        !self.response_reads.is_empty() || !self.refusal_reads.is_empty()
+    }
+
     /// Evaluates it. `input` and the `outputs`, by name of their branch, are JSON. An empty text
     /// stands for null, and for an input without fields.
     ///
@@ -138,11 +154,33 @@ impl Expression {
     /// As for [`Self::evaluate`].
     #[doc(hidden)]
     pub fn json(&self, input: &str, outputs: &[(&str, &str)]) -> Result<Option<String>, String> {
-        let (mut run, mut json) = (self.start(input, outputs, TEMPLATE_STEPS_MAX), String::new());
+        self.json_within(input, outputs, TEMPLATE_STEPS_MAX)
+    }
+
+    /// As [`Self::json`], with as many steps as a condition has.
+    ///
+    /// # Errors
+    /// As for [`Self::evaluate`].
+    #[doc(hidden)]
+    pub fn long_json(
+        &self,
+        input: &str,
+        outputs: &[(&str, &str)],
+    ) -> Result<Option<String>, String> {
+        self.json_within(input, outputs, STEPS_MAX)
+    }
+
+    fn json_within(
+        &self,
+        input: &str,
+        outputs: &[(&str, &str)],
+        steps: usize,
+    ) -> Result<Option<String>, String> {
+        let (mut run, mut json) = (self.start(input, outputs, steps), String::new());
         match run.value(&self.root).and_then(|value| value.write_json(&mut json, &mut run)) {
             Ok(()) => Ok(Some(json)),
             Err(Stop::NotGiven(_)) => Ok(None),
-            Err(stop) => Err(stop.explained(TEMPLATE_STEPS_MAX)),
+            Err(stop) => Err(stop.explained(steps)),
         }
     }
 
@@ -160,13 +198,20 @@ impl Expression {
 
     fn start<'a>(&self, input: &str, outputs: &[(&'a str, &str)], steps: usize) -> Run<'a> {
         let input = (Name::INPUT, if input.is_empty() { "{}" } else { input });
-        let is_read = |name: &str| match step_of_response(name) {
-            Some(step) => self.response_reads.iter().any(|read| read.root == step),
-            None => self.reads.iter().any(|read| read.root == name),
+        let is_read = |name: &str| {
+            let (reads, root) = match (step_of_response(name), step_of_refusal(name)) {
+                (Some(step), _) => (&self.response_reads, step),
+                (_, Some(step)) => (&self.refusal_reads, step),
+                (None, None) => (&self.reads, name),
+            };
+            reads.iter().any(|read| read.root == root)
         };
         let given = [input].into_iter().chain(outputs.iter().copied());
         let given = given.filter(|(name, _)| is_read(name));
-        Run::new(given.map(|(name, json)| (name, Value::of_json(json))).collect(), steps)
+        Run::new(
+            given.map(|(name, json)| (name, PARSED.get(json, Value::of_json))).collect(),
+            steps,
+        )
     }
 }
 
@@ -188,6 +233,16 @@ pub fn response_name(step: &str) -> String {
 
 fn step_of_response(name: &str) -> Option<&str> {
     name.strip_prefix("response(")?.strip_suffix(')')
+}
+
+/// The same for the refusal after which a run went on.
+#[doc(hidden)]
+pub fn refusal_name(step: &str) -> String {
+    format!("refusal({step})")
+}
+
+fn step_of_refusal(name: &str) -> Option<&str> {
+    name.strip_prefix("refusal(")?.strip_suffix(')')
 }
 
 /// The candidate that was probably meant by a mistyped word.

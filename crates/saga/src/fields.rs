@@ -4,9 +4,9 @@
 use handfast_wire::{Branch, BranchKind, Call, FindingLevel, SagaFinding, template::constant};
 
 use crate::{
-    conditions, finding,
+    conditions, fallbacks, finding, items,
     order::{Order, kind},
-    responses,
+    responses, signals,
     template::segments,
     time::{TIME_CURE, WAIT_MS_MAX, time_ms},
 };
@@ -45,8 +45,8 @@ impl From<Fault> for SagaFinding {
     }
 }
 
-/// Whether a branch has no wait, delay, condition, late reply, command, rule for responses or
-/// statements in a call, and is not the point of no return.
+/// Whether a branch has no wait, delay, condition, list, fallback, late reply, command, rule for
+/// responses or statements in a call, and is not the point of no return.
 pub fn is_plain(branch: &Branch) -> bool {
     !branch.wait
         && !branch.no_return
@@ -55,6 +55,12 @@ pub fn is_plain(branch: &Branch) -> bool {
         && branch.delay_ms.is_none()
         && branch.until.is_none()
         && branch.signal.is_none()
+        && branch.signals.is_none()
+        && branch.accept.is_none()
+        && branch.for_each.is_none()
+        && branch.at_once.is_none()
+        && branch.on_refusal.is_none()
+        && branch.when.is_none()
         && branch.within_ms.is_none()
         && branch.on_timeout.is_none()
         && branch.reply_within_ms.is_none()
@@ -94,6 +100,8 @@ pub fn check_branch(branch: &Branch) -> Result<(), Fault> {
         statements(branch)?;
     }
     step(branch)?;
+    items::check(branch)?;
+    fallbacks::check(branch)?;
     responses::check(branch)?;
     times(branch)?;
     require(branch)?;
@@ -130,8 +138,9 @@ fn no_work(branch: &Branch) -> Result<(), Fault> {
 
 fn wait(branch: &Branch) -> Result<(), Fault> {
     let wrong = |detail: &str, cure: &str| Err(Fault::new("bad_wait", branch, detail, cure));
-    let Some(signal) = &branch.signal else {
+    if branch.signal.is_none() && branch.signals.is_none() {
         let of_signal = [
+            ("accept", branch.accept.is_some()),
             ("within_ms", branch.within_ms.is_some()),
             ("on_timeout", branch.on_timeout.is_some()),
         ];
@@ -143,11 +152,8 @@ fn wait(branch: &Branch) -> Result<(), Fault> {
             return wrong("it waits for nothing", "Give it `delay_ms`, `until` or `signal`.");
         }
         return Ok(());
-    };
-    if !crate::check::is_name(signal, "._-:") {
-        let detail = format!("a signal cannot be called {:?}", crate::quoted(signal));
-        return wrong(&detail, "Use 1 to 64 letters, digits and `. _ - :`.");
     }
+    signals::check(branch)?;
     match (branch.delay_ms, branch.within_ms, &branch.until) {
         (Some(_), ..) => {
             wrong("`delay_ms` does not go with `signal`", "The timeout of a signal is `within_ms`.")
@@ -167,6 +173,8 @@ fn no_wait(branch: &Branch) -> Result<(), Fault> {
     let cure = "Put a branch with `kind: wait` before this one, and give the field to that.";
     let detail = match first_of(&[
         ("signal", branch.signal.is_some()),
+        ("signals", branch.signals.is_some()),
+        ("accept", branch.accept.is_some()),
         ("within_ms", branch.within_ms.is_some()),
         ("on_timeout", branch.on_timeout.is_some()),
         ("delay_ms", is_early && branch.delay_ms.is_some()),
@@ -284,13 +292,9 @@ pub fn check_together(branches: &[Branch], order: &Order) -> Result<(), Fault> {
 /// Checks one branch against the others.
 pub(crate) fn check_among(branches: &[Branch], order: &Order, index: usize) -> Result<(), Fault> {
     let (branch, earlier) = (&branches[index], &branches[..index]);
-    if let Some(signal) = &branch.signal
-        && let Some(other) = earlier.iter().find(|other| other.signal == branch.signal)
-    {
-        let detail = format!("{} waits for the signal {signal:?}, too", other.name);
-        let cure = "Give each wait a signal of its own: a repeated signal counts once.";
-        return Err(Fault::new("bad_wait", branch, detail, cure));
-    }
+    signals::check_among(branches, order, index)?;
+    items::check_among(branches, branch)?;
+    fallbacks::check_among(branches, order, index)?;
     if branch.no_return {
         if let Some(other) = earlier.iter().find(|other| other.no_return) {
             let detail = format!("{} is the point of no return already", other.name);

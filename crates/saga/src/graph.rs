@@ -6,7 +6,7 @@ mod svg;
 
 use handfast_wire::{
     Branch, BranchKind, BranchState, BranchView, Call, Outcome, SagaDefinition, SagaFinding,
-    Skipped, State, TimelineEntry, Transaction, WaitingFor,
+    Skipped, State, TimelineEntry, Transaction, WaitingFor, When,
 };
 
 use self::{layout::Link, svg::Look};
@@ -117,7 +117,9 @@ fn node_of_view(view: &BranchView, aborts: bool, timeline: &[TimelineEntry]) -> 
     };
     let notes = [
         view.no_return.then(|| "point of no return".into()),
+        (view.when == Some(When::Aborted)).then(|| "when aborted".into()),
         view.only_if.as_ref().map(|test| format!("if {}", one_line(test))),
+        view.items.as_ref().map(|items| format!("{} items", items.count)),
         view.require.as_ref().map(|test| format!("require {}", one_line(test))),
     ];
     let notes: Vec<String> = notes.into_iter().flatten().collect();
@@ -138,12 +140,11 @@ fn node_of_view(view: &BranchView, aborts: bool, timeline: &[TimelineEntry]) -> 
         view.state,
         BranchState::Undone | BranchState::Done | BranchState::InDoubt | BranchState::Stuck
     );
+    let signals = Some(view.signals.join(" or ")).filter(|names| !names.is_empty());
+    let at = signals.as_ref().or(view.signal.as_ref()).unwrap_or(&view.resource);
     Node {
         title: view.name.clone(),
-        lines: [
-            kind_at(kind, view.signal.as_ref().unwrap_or(&view.resource)),
-            format!("{word}{tries}"),
-        ],
+        lines: [kind_at(kind, at), format!("{word}{tries}")],
         note: notes.join(" · "),
         is_wait: view.wait,
         more: format!("{}\n{}{ended}{answer}{noted}", view.resource, view.id),

@@ -10,16 +10,23 @@ mod defaults;
 #[doc(hidden)]
 pub mod durations;
 mod expression;
+mod fallbacks;
 mod fields;
 mod graph;
 mod headers;
+#[doc(hidden)]
+pub mod items;
 mod lint;
+#[doc(hidden)]
+pub mod long_texts;
 mod messages;
 mod order;
 mod parse;
 #[doc(hidden)]
 pub mod responses;
 mod schema;
+#[doc(hidden)]
+pub mod signals;
 pub mod template;
 mod time;
 pub mod words;
@@ -30,14 +37,16 @@ pub use conditions::foresee;
 #[doc(hidden)]
 pub use defaults::expanded;
 #[doc(hidden)]
-pub use expression::{ABSENT_FIELDS, response_name};
+pub use expression::{ABSENT_FIELDS, refusal_name, response_name};
 pub use expression::{EXPRESSION_BYTES_MAX, Expression, Read};
+#[doc(hidden)]
+pub use fallbacks::REASON;
 pub use fields::{Fault, check_branch, check_together, is_plain};
 pub use graph::{graph, graph_of};
 pub use headers::check_header_names;
-#[doc(hidden)]
-pub use lint::call_limits;
 pub use lint::lint;
+#[doc(hidden)]
+pub use lint::{call_limits, only_reads};
 pub use messages::{messages_of, reply_within_ms};
 pub use order::{BRANCHES_MAX, Misplaced, Order, kind_word};
 pub use parse::{

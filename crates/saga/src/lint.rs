@@ -33,6 +33,8 @@ pub fn lint(definition: &SagaDefinition) -> Vec<SagaFinding> {
     warnings.extend(risks(&definition.branches, &order));
     warnings.extend(definition.branches.iter().filter_map(needs_output));
     warnings.extend(definition.branches.iter().filter_map(services::unknown_results));
+    warnings.extend(definition.branches.iter().filter_map(items_without_undo));
+    warnings.extend(unhandled_refusals(&definition.branches));
     warnings.extend(held(&definition.branches, &order));
     warnings.extend(deliveries(&definition.branches));
     warnings.extend(input(definition));
@@ -89,7 +91,8 @@ fn burden(branch: &Branch) -> u8 {
     }
 }
 
-fn only_reads(branch: &Branch) -> bool {
+/// Whether all statements of a step's `do` are queries.
+pub fn only_reads(branch: &Branch) -> bool {
     let reads = |text: &str| text.trim_start().to_ascii_lowercase().starts_with("select");
     let statements = branch.act.as_ref().and_then(|call| call.sql.as_ref());
     statements.is_some_and(|statements| statements.iter().all(|statement| reads(&statement.0)))
@@ -152,7 +155,7 @@ fn risks(branches: &[Branch], order: &Order) -> Vec<SagaFinding> {
 /// Whether a branch can cause an abort. A wait for a time cannot.
 fn may_refuse(branch: &Branch) -> bool {
     let goes_on = waits::times_out(branch) == Some(OnTimeout::Continue);
-    !branch.wait || branch.require.is_some() || branch.signal.is_some() && !goes_on
+    !branch.wait || branch.require.is_some() || !branch.signal_names().is_empty() && !goes_on
 }
 
 fn otherwise(branch: &Branch, branches: &[Branch], point: Option<&Branch>) -> String {
@@ -254,6 +257,32 @@ fn needs_output(branch: &Branch) -> Option<SagaFinding> {
          service find what `{asked}` did by the header Handfast-Branch{or_continue}"
     );
     Some(warning("undo_needs_output", Some(branch), message, better))
+}
+
+/// Warns of items that stay done if a later item is refused.
+fn items_without_undo(branch: &Branch) -> Option<SagaFinding> {
+    let message = "it cannot be taken back, and when one item is done the next can still fail";
+    (branch.for_each.is_some() && burden(branch) == 2)
+        .then(|| warning("no_undo", Some(branch), message, NO_UNDO))
+}
+
+/// Warns of a refusal after which the run commits as if nothing had happened.
+fn unhandled_refusals(branches: &[Branch]) -> Vec<SagaFinding> {
+    let is_asked_for = |step: &&Branch| {
+        let mut others = branches.iter().filter(|other| other.name != step.name);
+        others.any(|other| {
+            let all = template::expressions(other);
+            all.iter().flat_map(|(_, it)| it.reads()).any(|read| read.root == step.name)
+        })
+    };
+    let unhandled = branches.iter().filter(|it| it.continues_on_refusal() && !is_asked_for(it));
+    let warn = |step: &Branch| {
+        let message = "nothing asks whether it was refused, so such a run commits without it";
+        let better =
+            format!("give its fallback `if: refused({})`", conditions::variable(&step.name));
+        warning("refusal_unhandled", Some(step), message, better)
+    };
+    unhandled.map(warn).collect()
 }
 
 /// Steps that run while rows are locked.

@@ -203,7 +203,7 @@ pub fn check_rules(rules: &[Rule<'_>]) -> Result<(), String> {
             Form::Condition => {
                 let expression = Expression::compile(rule.text).map_err(|why| wrong(&why))?;
                 let is_unknown = expression.reads().iter().any(|it| !ROOTS.contains(&&*it.root));
-                if is_unknown || !expression.response_reads().is_empty() {
+                if is_unknown || expression.is_about_steps() {
                     return Err(wrong("it can read `status`, `headers`, `body` and `input`"));
                 }
             }

@@ -2,7 +2,7 @@
 
 mod segments;
 
-use std::ops::Range;
+use std::{ops::Range, sync::Arc};
 
 use handfast_wire::{
     Branch, Call, EventCheck, KeyOp, Message, NewEvent, ReadEvents,
@@ -12,7 +12,11 @@ use serde_json::Value;
 
 #[doc(hidden)]
 pub use self::segments::{GID, Placeholder, Segment, placeholders, segments};
-use crate::{Expression, conditions, messages::messages_of};
+use crate::{
+    Expression, REASON, conditions,
+    items::{INDEX, ITEM},
+    messages::messages_of,
+};
 
 /// The most templates of a branch that are more than a name. Each is parsed on a thread of its own.
 const EXPRESSIONS_MAX: usize = 128;
@@ -43,7 +47,7 @@ impl<'a> Use<'a> {
     /// Whether a condition uses it. The value may be absent then, since a condition can ask whether
     /// it is there.
     pub fn is_condition(&self) -> bool {
-        matches!(self.field, "if" | "require")
+        matches!(self.field, "if" | "require" | "for_each")
     }
 }
 
@@ -69,13 +73,37 @@ pub fn uses(branch: &Branch) -> Result<Vec<Use<'_>>, (&'static str, String)> {
     let mut uses = uses_of(&all)?;
     let names = data_of_events(branch).flat_map(names_in);
     uses.extend(names.map(|(_, name)| Use::new("events", name)));
-    if branch.only_if.is_some() || branch.require.is_some() {
+    if branch.only_if.is_some() || branch.require.is_some() || branch.for_each.is_some() {
         for it in conditions::of(branch).flatten() {
             let reads = read_by(it.field, it.text, &it.expression);
             uses.extend(reads.filter(|used| used.name.root != Name::INPUT));
         }
     }
     Ok(uses)
+}
+
+/// The expressions in the conditions and templates of a branch, with their fields.
+#[doc(hidden)]
+pub fn expressions(branch: &Branch) -> Vec<(&'static str, Arc<Expression>)> {
+    let texts = texts(branch).into_iter().filter(|(_, text)| text.contains("{{"));
+    let in_texts = texts.flat_map(|(field, text)| placeholders(text).map(move |it| (field, it)));
+    let in_params = parameters(branch).filter_map(|(field, param)| {
+        let named = || param.get("output")?.as_str().map(Placeholder);
+        Some((field, named().or_else(|| Placeholder::whole(param.as_str()?))?))
+    });
+    let all = in_texts.chain(in_params).filter(|(_, it)| it.may_be_expression());
+    let all = all.take(EXPRESSIONS_MAX);
+    let all = all.filter_map(|(field, it)| Some((field, it.expression().ok()??)));
+    conditions::of(branch).flatten().map(|it| (it.field, it.expression)).chain(all).collect()
+}
+
+/// Whether a branch has a value of this name that is neither the input nor an output.
+pub(crate) fn has_own_value(branch: &Branch, root: &str) -> bool {
+    match root {
+        ITEM | INDEX => branch.for_each.is_some(),
+        REASON => branch.is_on_abort(),
+        _ => root == GID,
+    }
 }
 
 fn uses_of<'a>(
@@ -252,7 +280,9 @@ pub(crate) fn of_input_mut(branch: &mut Branch) -> Vec<(&'static str, &mut Strin
 /// inserted. It would be stored unchanged. Returns the field and a description.
 pub fn stray(branch: &Branch, branches: &[Branch]) -> Option<(&'static str, String)> {
     let is_known = |root: &String| {
-        [Name::INPUT, GID].contains(&&**root) || branches.iter().any(|branch| branch.name == *root)
+        root == Name::INPUT
+            || has_own_value(branch, root)
+            || branches.iter().any(|branch| branch.name == *root)
     };
     let names = |text: &&str| placeholders(text).any(|it| it.roots().iter().any(is_known));
     let mut texts = Vec::new();

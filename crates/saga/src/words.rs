@@ -32,7 +32,8 @@ pub fn line_of(call: &Call) -> String {
 pub fn wait_of(branch: &Branch) -> Option<String> {
     let time = written(&branch.delay, branch.delay_ms).map(|delay| format!("for {delay}"));
     let time = time.or_else(|| branch.until.as_ref().map(|until| format!("until {until}")));
-    branch.wait.then(|| match (&branch.signal, written(&branch.within, branch.within_ms), time) {
+    let signals = Some(branch.signal_names().join(" or ")).filter(|names| !names.is_empty());
+    branch.wait.then(|| match (signals, written(&branch.within, branch.within_ms), time) {
         (Some(signal), Some(within), _) => format!("{signal} within {within}"),
         (Some(signal), None, Some(until)) => format!("{signal} {until}"),
         (Some(signal), None, None) => format!("signal {signal}"),
@@ -46,7 +47,12 @@ pub fn notes_of(branch: &Branch) -> Vec<String> {
     let goes_on = branch.on_timeout == Some(handfast_wire::OnTimeout::Continue);
     let notes = [
         branch.no_return.then(|| "point of no return".into()),
+        branch.is_on_abort().then(|| "when aborted".into()),
         branch.only_if.as_ref().map(|test| format!("if {}", one_line(test))),
+        branch.for_each.as_ref().map(|list| format!("for each of {}", one_line(list))),
+        branch.at_once.filter(|items| *items > 1).map(|items| format!("{items} at once")),
+        branch.accept.as_ref().map(|test| format!("accepts {}", one_line(test))),
+        branch.continues_on_refusal().then(|| "goes on if refused".into()),
         branch.require.as_ref().map(|require| format!("require {}", one_line(&require.that))),
         written(&branch.delay, branch.delay_ms)
             .filter(|_| is_delayed)

@@ -8,6 +8,7 @@ mod expression;
 mod fields;
 mod graph;
 mod lint;
+mod lists;
 mod lost;
 mod messages;
 mod order;

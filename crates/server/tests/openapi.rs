@@ -64,6 +64,8 @@ fn values(kind: &str, example: &str) -> Vec<Json> {
     match kind {
         // More entries of a list.
         "yaml" if example.starts_with("  - ") => handfast_saga::parse(example).unwrap(),
+        // A file of cases for `saga test` is no request.
+        "yaml" if example.contains("\ncases:") => Vec::new(),
         "yaml" => vec![handfast_saga::parse(example).unwrap()],
         // Some branches of a list, or several answers.
         "json" => serde_json::from_str(&format!("[{example}]")).unwrap_or_else(|_| {

@@ -1,11 +1,15 @@
 //! Sagas that wait, choose a path, and run on plain databases.
 
 mod conditions;
+mod fallbacks;
+mod items;
 mod no_return;
 mod null_outputs;
 mod refusals;
 mod repairs;
 mod replies;
+mod reschedule;
+mod several_signals;
 mod signals;
 mod sql;
 mod times;

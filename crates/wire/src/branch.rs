@@ -75,6 +75,21 @@ impl Branch {
             .flat_map(|(field, sql)| sql.into_iter().flatten().map(move |one| (field, one)))
     }
 
+    /// The names of the signals that end a wait, from `signal` or `signals`.
+    pub fn signal_names(&self) -> &[String] {
+        self.signals.as_deref().unwrap_or(self.signal.as_slice())
+    }
+
+    /// Whether the branch is a delivery that is made after an abort.
+    pub fn is_on_abort(&self) -> bool {
+        self.when == Some(crate::When::Aborted)
+    }
+
+    /// Whether the transaction goes on if the branch is refused.
+    pub fn continues_on_refusal(&self) -> bool {
+        self.on_refusal == Some(crate::OnRefusal::Continue)
+    }
+
     /// The last statement that the branch prepares or does.
     #[doc(hidden)]
     pub fn last_statement(&mut self) -> Option<&mut Statement> {
@@ -270,6 +285,57 @@ macro_rules! branch_methods {
             pub fn signal(mut self, name: &str) -> Self {
                 if let Some(branch) = self.last_branch() {
                     branch.signal = Some(name.into());
+                }
+                self
+            }
+
+            /// The signals of which the first ends the wait. The output of the branch is
+            /// `{"signal": NAME, "data": DATA}`.
+            pub fn signals<'n>(mut self, names: impl IntoIterator<Item = &'n str>) -> Self {
+                if let Some(branch) = self.last_branch() {
+                    branch.signals = Some(names.into_iter().map(Into::into).collect());
+                }
+                self
+            }
+
+            /// Ignores signals for which this expression in CEL is false. It can read `signal`,
+            /// `data` and `input`.
+            pub fn accept(mut self, expression: &str) -> Self {
+                if let Some(branch) = self.last_branch() {
+                    branch.accept = Some(expression.into());
+                }
+                self
+            }
+
+            /// Makes the calls once for each item of the list that this expression in CEL gives.
+            pub fn for_each(mut self, list: &str) -> Self {
+                if let Some(branch) = self.last_branch() {
+                    branch.for_each = Some(list.into());
+                }
+                self
+            }
+
+            /// How many items are called at once.
+            pub fn at_once(mut self, items: u32) -> Self {
+                if let Some(branch) = self.last_branch() {
+                    branch.at_once = Some(items);
+                }
+                self
+            }
+
+            /// Goes on without the step if its service refuses it. Conditions ask for that with
+            /// `refused(name)`.
+            pub fn continue_on_refusal(mut self) -> Self {
+                if let Some(branch) = self.last_branch() {
+                    branch.on_refusal = Some($crate::OnRefusal::Continue);
+                }
+                self
+            }
+
+            /// Makes the delivery after an abort and its undos, and not after a commit.
+            pub fn when_aborted(mut self) -> Self {
+                if let Some(branch) = self.last_branch() {
+                    branch.when = Some($crate::When::Aborted);
                 }
                 self
             }

@@ -9,8 +9,12 @@ use utoipa::{
 };
 
 use super::{
-    Branch, Call, Expect, KeyOp, LockMode, Permits, RawJson, Require, ResponseRule, Retry, Scan,
-    ShardOp, Statement, StatementOptions, branch::fields::Read, retry::WithUnits, service::Whole,
+    Branch, Call, Expect, KeyOp, LockMode, Permits, RawJson, Receipt, ReceiptStatus, Require,
+    ResponseRule, Retry, Scan, ShardOp, Statement, StatementOptions,
+    branch::fields::Read,
+    receipt::{WrittenReceipt, WrittenStatus},
+    retry::WithUnits,
+    service::Whole,
     wait::WithReason,
 };
 
@@ -82,6 +86,26 @@ impl ToSchema for Branch {
         Read::schemas(schemas);
     }
 }
+
+impl PartialSchema for Receipt {
+    fn schema() -> RefOr<Schema> {
+        WrittenReceipt::schema()
+    }
+}
+
+impl ToSchema for Receipt {
+    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
+        WrittenReceipt::schemas(schemas);
+    }
+}
+
+impl PartialSchema for ReceiptStatus {
+    fn schema() -> RefOr<Schema> {
+        WrittenStatus::schema()
+    }
+}
+
+impl ToSchema for ReceiptStatus {}
 
 impl PartialSchema for Retry {
     fn schema() -> RefOr<Schema> {

@@ -77,7 +77,7 @@ pub struct ListFilter {
     /// stuck there.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub resource: Option<String>,
-    /// Only runs of this saga, in any version.
+    /// Only runs of this saga: `order` for all versions, or `order@3` for one.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub saga: Option<String>,
     /// Only transactions whose gid starts with this text.
@@ -156,6 +156,31 @@ pub struct Rerun {
     pub branch: Option<String>,
     /// Why; kept with the transaction.
     pub reason: String,
+}
+
+/// Moves the time at which a wait ends or times out, or at which a delayed delivery leaves.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Reschedule {
+    /// The name of the branch that waits.
+    pub branch: String,
+    /// The new time, in RFC 3339 with its zone; or `now`.
+    pub until: String,
+    /// Why; kept with the transaction.
+    #[serde(default)]
+    pub reason: String,
+}
+
+impl Reschedule {
+    /// The value of `until` that ends the wait at once.
+    pub const NOW: &str = "now";
+
+    /// Lets a branch wait until this time.
+    pub fn new(branch: &str, until: &str, reason: &str) -> Self {
+        Self { branch: branch.into(), until: until.into(), reason: reason.into() }
+    }
 }
 
 /// Selects a page of the transactions that ended at a resource, to compare them with its data.

@@ -131,6 +131,27 @@ pub struct BranchView {
     /// The name of the signal that ends the wait, also before its turn.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signal: Option<String>,
+    /// The names of the signals, if the first of several ends the wait. `signal` is the first name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub signals: Vec<String>,
+    /// The expression of its `accept`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub accept: Option<String>,
+    /// The expression of its `for_each`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub for_each: Option<String>,
+    /// The items of `for_each`, once its turn has come.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub items: Option<crate::ItemsView>,
+    /// `continue` if the transaction goes on after a refusal of this branch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_refusal: Option<crate::OnRefusal>,
+    /// The refusal after which the transaction went on. `state` is `refused` then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<AbortReason>,
+    /// `aborted` for a delivery that is made after an abort.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub when: Option<crate::When>,
     /// The expression of its `if`.
     #[serde(default, rename = "if", skip_serializing_if = "Option::is_none")]
     pub only_if: Option<String>,

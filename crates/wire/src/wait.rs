@@ -172,34 +172,6 @@ pub struct CancelDelivery {
     pub branch: String,
 }
 
-/// The answer to a signal, a reply or a cancellation. What it reports is on disk.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema))]
-pub struct Receipt {
-    /// The gid of the transaction.
-    pub gid: String,
-    /// The branch that it concerns.
-    pub branch: String,
-    /// What became of it.
-    pub status: ReceiptStatus,
-    /// Whether a repeat has other data than the first. The first counts.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub differs: bool,
-}
-
-/// What became of a signal, a reply or a cancellation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(ToSchema))]
-#[serde(rename_all = "snake_case")]
-pub enum ReceiptStatus {
-    /// It has taken effect.
-    Taken,
-    /// It came early, and is kept until the branch's turn.
-    Kept,
-    /// It had come before, and counts once.
-    Repeated,
-}
-
 /// What a branch waits for now.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
@@ -213,6 +185,9 @@ pub struct Waiting {
     /// The name of the signal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signal: Option<String>,
+    /// The names of the signals, if the first of several ends the wait. `signal` is the first name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub signals: Vec<String>,
     /// When it began to wait, in milliseconds since 1970.
     pub since_ms: u64,
     /// When it stops waiting at the latest, in milliseconds since 1970; absent without a timeout.

@@ -1,11 +1,11 @@
 //! `handfast tx`.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 use clap::{Arg, ArgGroup, Args, Subcommand, ValueEnum};
 use handfast_client::wire::{ListFilter, Outcome, Responses, TransactionIsolation};
 
-use super::{Limit, Node, Reason, Wait};
+use super::{Limit, Node, Reason, Wait, time};
 
 #[derive(Args)]
 pub struct Tx {
@@ -80,6 +80,8 @@ pub enum TxCommand {
         #[command(flatten)]
         reason: Reason,
     },
+    /// Move the time at which a wait ends or times out, or at which a delayed delivery is sent.
+    Reschedule(Reschedule),
     /// Commit a transaction that is held or open; or all that match a filter.
     Commit(Told),
     /// Abort a transaction that is not decided; or all that match a filter.
@@ -168,8 +170,8 @@ pub struct Filter {
     /// Only transactions with a branch at this resource; with --state stuck, only if stuck there.
     #[arg(long, value_name = "NAME")]
     pub resource: Option<String>,
-    /// Only runs of this saga.
-    #[arg(long, value_name = "NAME")]
+    /// Only runs of this saga, or of one version of it: `order@3`.
+    #[arg(long, value_name = "NAME[@VERSION]")]
     pub saga: Option<String>,
     /// Only transactions with this prefix of the gid.
     #[arg(long)]
@@ -380,4 +382,27 @@ impl From<Level> for TransactionIsolation {
             Level::Serializable => Self::Serializable,
         }
     }
+}
+
+#[derive(Args)]
+#[command(group = ArgGroup::new("time").required(true))]
+pub struct Reschedule {
+    /// The transaction's name.
+    pub gid: String,
+    /// The name of the wait or the delivery.
+    pub branch: String,
+    /// End the wait, or send the delivery, at once. A wait for a signal times out.
+    #[arg(long, group = "time")]
+    pub now: bool,
+    /// The new time, with its zone: 2027-03-01T09:00:00+01:00.
+    #[arg(long, group = "time", value_name = "TIME")]
+    pub until: Option<String>,
+    /// Extend it by this long.
+    #[arg(long, group = "time", value_name = "DURATION", value_parser = time::positive_duration)]
+    pub by: Option<Duration>,
+    /// Show what would happen, and change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+    #[command(flatten)]
+    pub reason: Reason,
 }

@@ -48,6 +48,7 @@ pub async fn run(args: Tx, output: &Output) -> Result<Exit, Failure> {
         TxCommand::Cancel { gid, branch, reason } => {
             return waits::cancel(&hf.because(&reason), (&gid, &branch), output).await;
         }
+        TxCommand::Reschedule(wanted) => return waits::reschedule(&hf, wanted, output).await,
         TxCommand::Commit(Told { whom, reason }) => (Word::Commit, whom, reason),
         TxCommand::Abort(Told { whom, reason }) => (Word::Abort, whom, reason),
         TxCommand::Retry { told: Told { whom, reason }, branch, fresh_key } => {

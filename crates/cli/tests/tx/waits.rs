@@ -77,6 +77,8 @@ fn a_signal_counts_once_and_a_delayed_delivery_is_not_in_doubt() {
     let Overview { counts, .. } = serde_json::from_str(&node.run(&["status", "--json"]).1).unwrap();
     assert_eq!((counts.waiting, counts.committing, counts.running), (1, 0, 0));
 
+    says(&node, &["tx", "reschedule", "p-1", "survey", "--by", "2d"], 0, &["due in 8 d 23 h"]);
+    says(&node, &["tx", "reschedule", "p-1", "paid", "--by", "2d"], 1, &["has no time"]);
     says(&node, &["tx", "cancel", "p-1", "survey"], 0, &["the cancellation has taken effect"]);
     says(&node, &["tx", "show", "p-1"], 0, &["p-1  committed", "cancelled"]);
 }

@@ -30,15 +30,15 @@ pub(crate) fn has_key(call: &Call) -> bool {
 
 /// A command comes with what its receiver needs to reply, and with the destination for that.
 pub(super) fn outgoing(
-    call: ServiceCall,
+    mut call: ServiceCall,
     command: Option<(LaterReply, &str)>,
     broker: Option<&dyn Broker>,
 ) -> Outgoing {
-    let ServiceCall { gid, branch, verb, attempt, call, trace, trace_state, .. } = call;
+    let branch = call.take_id();
+    let ServiceCall { gid, verb, attempt, call, trace, trace_state, .. } = call;
     let Call { path: to, mut headers, body, key: edits, .. } = call;
     let mut key = headers.extract_if(.., |(name, _)| name == ORDER_KEY).next().map(|it| it.1);
     headers.retain(|(name, _)| name != "content-type");
-    let branch = branch.to_string();
     let call_key = idempotency_key(&branch, verb, edits);
     // With the gid, because run ids may come again after a loss of the log.
     let mut id = format!("{gid}/{call_key}");

@@ -9,6 +9,7 @@ mod dry_run;
 mod known;
 mod lists;
 pub(super) mod replies;
+mod reschedule;
 pub(super) mod scoped;
 mod search;
 pub(super) mod sessions;

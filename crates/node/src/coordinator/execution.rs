@@ -158,6 +158,7 @@ pub(crate) fn refuse(execution: &Execution, refused: Vec<Refused<Transaction>>) 
             Input::Voted { .. }
             | Input::Acked { .. }
             | Input::Answered { .. }
+            | Input::ItemAnswered { .. }
             | Input::AskedBack { .. }
             | Input::Checked { .. }
             | Input::Accepted { .. }

@@ -6,6 +6,7 @@ mod conditions;
 mod convert;
 mod filling;
 mod growing;
+mod items;
 mod messages;
 mod records;
 mod replies;
@@ -21,7 +22,7 @@ pub(crate) use self::{
     growing::{GROWTHS_MAX, Growing},
     messages::{Values, is_keyless, is_published, is_wanted, messages_of, publishes, users},
     records::{first_run_id, known_from, marked_run, parse_run, replay},
-    replies::{fault, refusal, reply_input, unasked, unfilled},
+    replies::{SERVICE_REFUSED, fault, refusal, reply_input, unasked, unfilled},
     requests::{Begin, Present, Rejected, WantedLocks, bad_query, check_outcome, command_input},
     responses::Received,
     trace_id::is_made_for,

@@ -66,6 +66,9 @@ impl Hide for wire::Transaction {
         for branch in &mut self.branches {
             branch.waits_for.hide(scope);
             branch.last_answer.hide(scope);
+            branch.refusal.iter_mut().for_each(|refusal| refusal.message.hide(scope));
+            let failures = branch.items.iter_mut().flat_map(|items| &mut items.failures);
+            failures.for_each(|failure| failure.last_answer.hide(scope));
         }
         for entry in &mut self.timeline {
             entry.detail.hide(scope);

@@ -84,7 +84,11 @@ fn follow<'a>(fields: &Fields<'a>, whole: &'a RawValue, path: &[&str]) -> (usize
 
 /// Whether a value lacks parts that were in the answer.
 pub(super) fn is_partial(value: &RawValue) -> bool {
-    value.get().starts_with(OMITTED.trim_end_matches('}'))
+    is_partial_text(value.get())
+}
+
+pub(super) fn is_partial_text(json: &str) -> bool {
+    json.starts_with(OMITTED.trim_end_matches('}'))
 }
 
 pub(super) fn not_kept(name: &Name<'_>) -> String {

@@ -235,3 +235,14 @@ fn a_parameter_has_the_type_of_its_value() {
     fill(as_text, "", &half, true).unwrap();
     assert_eq!(as_text.statements[0].params, [text("-0.5"), Param::Int(1)]);
 }
+
+#[test]
+fn a_long_input_gives_its_own_values_beside_one_of_the_same_length() {
+    let body = r#"["{{input.order.id}}","{{input.n + 1}}","{{input.order.no?}}"]"#;
+    let call = Call { body: body.into(), ..Call::default() };
+    for id in [1, 2, 1] {
+        let input = serde_json::json!({ "n": id, "order": { "lines": vec![0; 5_000], "id": id } });
+        let body = render(&call, &input.to_string(), &[]).unwrap().body;
+        assert_eq!(body, format!("[{id},{}]", id + 1));
+    }
+}

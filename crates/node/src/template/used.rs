@@ -45,7 +45,8 @@ impl Used {
                 texts.push(time.clone());
             }
             let conditions = rules.only_if.iter().chain(rules.require.iter().map(|it| &it.that));
-            expressions.extend(conditions.filter_map(|text| Expression::compile(text).ok()));
+            let all = conditions.chain(rules.for_each.iter().map(|it| &it.list));
+            expressions.extend(all.filter_map(|text| Expression::compile_value(text).ok()));
         }
         all.extend(texts.iter().flat_map(|text| placeholders(text)).map(|it| it.0.to_owned()));
         expressions.extend(all.iter().filter_map(|text| Placeholder(text).expression().ok()?));

@@ -29,6 +29,12 @@ impl<'a> Values<'a> {
         Self { input, outputs, unknown: None, fields: Fields::default() }
     }
 
+    /// With one digit in place of each output that does not exist yet.
+    pub(super) fn foreseen(input: &'a str, outputs: &'a [(String, Proof)]) -> Self {
+        let something = serde_json::from_str("0").expect("a digit is JSON");
+        Self { unknown: Some(something), ..Self::of(input, outputs) }
+    }
+
     /// The value of a placeholder; `None` if it is optional and missing.
     pub(super) fn value(
         &self,
@@ -98,9 +104,10 @@ impl<'a> Values<'a> {
                 }
             }
         };
+        let Some((text, path)) = self.fields.skip_long(text, &name.path) else { return Ok(None) };
         let Some(whole) = self.fields.whole(text) else { return Ok(None) };
         let step = |at, part: &&'_ str| self.fields.get(at, part).ok_or((at, part.to_string()));
-        match name.path.iter().try_fold(whole, step) {
+        match path.iter().try_fold(whole, step) {
             Err((object, field)) if self.is_known_absent(object, &field) => Ok(None),
             Ok(last) | Err((last, _)) if shorten::is_partial(last) => Err(shorten::not_kept(name)),
             value => Ok(value.ok()),

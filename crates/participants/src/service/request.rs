@@ -1,6 +1,6 @@
 //! The HTTP request of a call, and its checks.
 
-use std::time::SystemTime;
+use std::{fmt::Display, time::SystemTime};
 
 use bytes::Bytes;
 use handfast_core::plan::{Call, Verb};
@@ -24,6 +24,8 @@ const REPLY_WITHIN: HeaderName = HeaderName::from_static("handfast-reply-within-
 const FENCE: &str = "handfast-fence";
 /// How long a service must remember the call. The node adds it; [`check_call`] refuses it.
 const KEEP: &str = "handfast-keep-ms";
+/// The place of an item in its list. The node adds it too. It becomes a part of the id.
+const ITEM: &str = "handfast-item";
 const KEY: HeaderName = HeaderName::from_static("idempotency-key");
 const TRACE: HeaderName = HeaderName::from_static("traceparent");
 const TRACE_STATE: HeaderName = HeaderName::from_static("tracestate");
@@ -48,6 +50,7 @@ impl Service {
         options: &CallOptions,
         authorization: Option<HeaderValue>,
     ) -> Result<Request<Full<Bytes>>, String> {
+        let branch = call.take_id();
         let keep = call.call.headers.iter().position(|(name, _)| name == KEEP);
         let keep = keep.map(|place| call.call.headers.remove(place).1);
         let (method, mut headers) = checked(&call.call, &call.call.path)?;
@@ -56,7 +59,6 @@ impl Service {
         // Configured headers win over those of the transaction's caller.
         headers.extend(configured);
         headers.extend(authorization.map(|token| (AUTHORIZATION, token)));
-        let branch = call.branch.to_string();
         let verb = if options.is_poll { "poll" } else { call.verb.name() };
         // With a key, a service may repeat its first response for ever.
         if !options.is_poll {
@@ -88,6 +90,29 @@ impl Service {
         }
         Ok(request)
     }
+}
+
+impl ServiceCall {
+    /// Makes this the call for one item of its branch.
+    #[doc(hidden)]
+    pub fn set_item(&mut self, item: u16) {
+        self.call.headers.push((ITEM.into(), item.to_string()));
+    }
+
+    /// The id of the branch or item, which is no longer among the headers afterwards.
+    #[doc(hidden)]
+    pub fn take_id(&mut self) -> String {
+        let item = self.call.headers.extract_if(.., |(name, _)| name == ITEM).last();
+        match item {
+            Some((_, item)) => item_id(&self.branch, item),
+            None => self.branch.to_string(),
+        }
+    }
+}
+
+/// The id of an item. To its participant, each item is a branch of its own.
+pub fn item_id(branch: &impl Display, item: impl Display) -> String {
+    format!("{branch}.{item}")
 }
 
 /// The `Idempotency-Key` of a call whose key an operator has changed `edits` times.

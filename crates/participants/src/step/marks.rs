@@ -11,10 +11,10 @@
 //! The output has a row of its own, since an update would read: serializable steps would then
 //! conflict over the pages of this table.
 
-use handfast_core::{id::BranchId, vote::Refusal};
+use handfast_core::vote::Refusal;
 
 use super::Texts;
-use crate::Branch;
+use crate::{Branch, service::item_id};
 
 pub(super) const DO: &str = "do";
 pub(super) const UNDO: &str = "undo";
@@ -36,7 +36,7 @@ pub(crate) struct Dialect {
     /// The server's time, in seconds since 1970.
     pub(crate) now_s: &'static str,
     /// The condition for rows behind this `ended_s` and branch, in a form that uses the index.
-    pub(crate) behind: fn(i64, &BranchId) -> String,
+    pub(crate) behind: fn(i64, &str) -> String,
 }
 
 /// The rows of one branch.
@@ -44,6 +44,7 @@ pub(super) struct Marks<'a> {
     pub(super) table: &'a str,
     pub(super) dialect: &'a Dialect,
     pub(super) branch: &'a Branch,
+    pub(super) item: Option<u16>,
 }
 
 /// What they say.
@@ -63,10 +64,15 @@ impl Marks<'_> {
     }
 
     fn insert_as(&self, op: &str, value: &str) -> String {
-        let (table, id, gid) = (self.table, &self.branch.id, self.gid());
+        let (table, id, gid) = (self.table, self.id(), self.gid());
         format!(
             "INSERT INTO {table} (branch, op, gid, value) VALUES ('{id}', {op}, '{gid}', {value})"
         )
+    }
+
+    fn id(&self) -> String {
+        let branch = &self.branch.id;
+        self.item.map_or_else(|| branch.to_string(), |item| item_id(branch, item))
     }
 
     fn gid(&self) -> String {
@@ -79,7 +85,7 @@ impl Marks<'_> {
     /// the commit of a later write waits for both.
     pub(super) fn look(&self, bar: Option<&Refusal>) -> String {
         let Dialect { value_as_hex, unless_there, session, .. } = self.dialect;
-        let (table, id) = (self.table, &self.branch.id);
+        let (table, id) = (self.table, self.id());
         let bar = bar.map(|why| serde_json::to_string(why).expect("texts can be written as JSON"));
         let bar = bar.map(|why| format!("{} {unless_there}; ", self.insert(DO, Some(&why))));
         let ours = format!("CONCAT('by ', {session})");
@@ -93,7 +99,7 @@ impl Marks<'_> {
 
     /// Reads the answer to [`Marks::look`]. The error says why the rows are not this branch's.
     pub(super) fn found(&self, rows: Texts) -> Result<Found, String> {
-        let (mut found, id) = (Found::default(), &self.branch.id);
+        let (mut found, id) = (Found::default(), self.id());
         let odd = || format!("the mark of {id} in {} was not written by Handfast", self.table);
         for row in rows {
             let [Some(op), Some(gid), value] = &row[..] else { return Err(odd()) };

@@ -12,6 +12,12 @@ use crate::marks::KEPT_HOURS;
 /// How many rows are looked at together.
 const PAGE: usize = 1000;
 
+/// The branch in the id of a branch or an item. Nothing else may be written into a statement.
+fn branch_of(id: &str) -> Option<BranchId> {
+    let (branch, item) = id.split_once('.').unwrap_or((id, "0"));
+    item.parse::<u16>().ok().and(BranchId::parse(branch))
+}
+
 /// One pass. Where no step has ever run, there is no table, and none is made.
 pub(crate) async fn prune<D: Database>(db: &D, is_open: IsOpen) -> Result<(), Refusal> {
     let Some(table) = table(db, false).await? else { return Ok(()) };
@@ -27,7 +33,9 @@ pub(crate) async fn prune<D: Database>(db: &D, is_open: IsOpen) -> Result<(), Re
         );
         let rows = steps.ask(db.run_own(&page)).await?;
         let read = |row: &Vec<Option<String>>| match &row[..] {
-            [Some(ended_s), Some(id)] => ended_s.parse::<i64>().ok().zip(BranchId::parse(id)),
+            [Some(ended_s), Some(id)] => {
+                Some((ended_s.parse::<i64>().ok()?, id.clone(), branch_of(id)?))
+            }
             _ => None,
         };
         let marks: Vec<_> = rows.iter().filter_map(read).collect();
@@ -35,8 +43,8 @@ pub(crate) async fn prune<D: Database>(db: &D, is_open: IsOpen) -> Result<(), Re
         // Of the runs of a later start, this one knows nothing.
         let last = steps.starts.last().number;
         let is_known = |id: &BranchId| id.cluster == steps.cluster && id.run.epoch <= last;
-        for (ended_s, id) in marks.iter().filter(|(_, id)| is_known(id)) {
-            match (is_open(id.run), *ended_s == 0) {
+        for (ended_s, id, branch) in marks.iter().filter(|(.., branch)| is_known(branch)) {
+            match (is_open(branch.run), *ended_s == 0) {
                 (true, true) => {}
                 (true, false) => reopened.push(format!("'{id}'")),
                 (false, true) => ended.push(format!("'{id}'")),
@@ -54,7 +62,7 @@ pub(crate) async fn prune<D: Database>(db: &D, is_open: IsOpen) -> Result<(), Re
             }
         }
         match marks.last().filter(|_| rows.len() == PAGE) {
-            Some((ended_s, id)) => behind = (D::DIALECT.behind)(*ended_s, id),
+            Some((ended_s, id, _)) => behind = (D::DIALECT.behind)(*ended_s, id),
             None => return Ok(()),
         }
     }

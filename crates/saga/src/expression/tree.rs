@@ -13,7 +13,7 @@ use super::{
     functions::Function,
     number::{Number, TOO_LONG},
     pattern::Pattern,
-    response_name, step_of_response,
+    refusal_name, response_name, step_of_refusal, step_of_response,
     syntax::place,
     value::Value,
 };
@@ -101,16 +101,30 @@ pub(super) fn build(parsed: &IdedExpr, source: &SourceInfo) -> Result<Expression
     let root = builder.node(parsed)?;
     let bytes = source.source.len() * BYTES_PER_BYTE + builder.patterns.iter().sum::<usize>();
     let Builder { mut reads, key_tests, .. } = builder;
-    let mut response_reads = Vec::new();
+    let (mut response_reads, mut refusal_reads) = (Vec::new(), Vec::new());
     for read in &mut reads {
-        let Some(step) = step_of_response(&read.root).map(String::from) else { continue };
-        read.root = step;
-        check_response_read(read)?;
-        response_reads.push(read.clone());
+        if let Some(step) = step_of_response(&read.root).map(String::from) {
+            read.root = step;
+            check_response_read(read)?;
+            response_reads.push(read.clone());
+        } else if let Some(step) = step_of_refusal(&read.root).map(String::from) {
+            read.root = step;
+            check_refusal_read(read)?;
+            refusal_reads.push(read.clone());
+        } else {
+            continue;
+        }
         // The step must come before, but nothing of its output is needed.
         (read.path, read.is_test) = (Vec::new(), true);
     }
-    Ok(Expression { root, reads, key_tests, response_reads, bytes })
+    Ok(Expression { root, reads, key_tests, response_reads, refusal_reads, bytes })
+}
+
+fn check_refusal_read(Read { path, place, .. }: &Read) -> Result<(), String> {
+    match path.first().map(String::as_str) {
+        None | Some("code" | "message" | "body") => Ok(()),
+        Some(_) => Err(format!("{place}: a refusal has `code`, `message` and `body`")),
+    }
 }
 
 /// Only what is named is kept of a response, because its headers may be secrets.
@@ -258,13 +272,18 @@ impl<'a> Builder<'a> {
                 let (of, at) = (self.node(of)?, self.node(at)?);
                 Ok(self.at(of, at))
             }
-            ("response", [step]) => match self.node(step)? {
-                Node::Root(name) if name != Name::INPUT && step_of_response(&name).is_none() => {
-                    self.reads.pop();
-                    Ok(self.root(step, &response_name(&name)))
-                }
-                _ => Err(self.wrong(part, "`response` takes a step: `response(ship).status`")),
-            },
+            ("response", [step]) => self.about_step(step, response_name)?.ok_or_else(|| {
+                self.wrong(part, "`response` takes a step: `response(ship).status`")
+            }),
+            ("refusal", [step]) => self
+                .about_step(step, refusal_name)?
+                .ok_or_else(|| self.wrong(part, "`refusal` takes a step: `refusal(card).body`")),
+            ("refused", [step]) => {
+                let refusal = self.about_step(step, refusal_name)?;
+                let wrong = || self.wrong(part, "`refused` takes a step: `refused(card)`");
+                let args = vec![refusal.ok_or_else(wrong)?, Node::Value(Value::Null)];
+                self.applied(part, Function::Equal(false), args)
+            }
             ("matches", [text, pattern]) => {
                 Ok(Node::Matches(self.node(text)?.into(), self.pattern(pattern)?))
             }
@@ -275,6 +294,21 @@ impl<'a> Builder<'a> {
                 self.applied(part, function, args)
             }
         }
+    }
+
+    /// The value that `name_of` names for a step; `None` if the part is not a step.
+    fn about_step(
+        &mut self,
+        step: &'a IdedExpr,
+        name_of: fn(&str) -> String,
+    ) -> Result<Option<Node>, String> {
+        Ok(match self.node(step)? {
+            Node::Root(name) if name != Name::INPUT && !name.contains('(') => {
+                self.reads.pop();
+                Some(self.root(step, &name_of(&name)))
+            }
+            _ => None,
+        })
     }
 
     fn applied(&mut self, at: &IdedExpr, it: Function, args: Vec<Node>) -> Result<Node, String> {

@@ -27,8 +27,8 @@ pub(super) fn warnings(definition: &SagaDefinition, order: &Order) -> Vec<SagaFi
 
 /// Whether a branch waits for a time, a signal or a reply.
 pub(super) fn waits(branch: &Branch) -> bool {
-    let Branch { delay_ms, until, signal, .. } = branch;
-    delay_ms.is_some() || until.is_some() || signal.is_some() || reply_within_ms(branch).is_some()
+    let has_time = branch.delay_ms.is_some() || branch.until.is_some();
+    has_time || !branch.signal_names().is_empty() || reply_within_ms(branch).is_some()
 }
 
 /// The point of no return, if a branch comes after it.
@@ -101,7 +101,7 @@ fn holds_locks(definition: &SagaDefinition, branch: &Branch) -> Option<SagaFindi
 
 fn endless(definition: &SagaDefinition, order: &Order, index: usize) -> Option<SagaFinding> {
     let branch = &definition.branches[index];
-    let signal = branch.signal.as_ref()?;
+    let signal = branch.signal_names().first()?;
     let is_final = behind(&definition.branches, order, index).is_some();
     let ends = definition.deadline_ms.is_some() && !is_final;
     (branch.within_ms.is_none() && branch.until.is_none() && !ends).then(|| {
@@ -145,7 +145,8 @@ fn past_no_return(branches: &[Branch], order: &Order, index: usize) -> Option<Sa
 /// What happens at the timeout of a signal, if there is one.
 pub(super) fn times_out(branch: &Branch) -> Option<OnTimeout> {
     let has_timeout = branch.within_ms.is_some() || branch.until.is_some();
-    (branch.signal.is_some() && has_timeout).then(|| branch.on_timeout.unwrap_or_default())
+    (!branch.signal_names().is_empty() && has_timeout)
+        .then(|| branch.on_timeout.unwrap_or_default())
 }
 
 /// Warns if a branch needs a field of an output that may be null, and does not ask.
@@ -159,6 +160,8 @@ fn may_be_null(branches: &[Branch], branch: &Branch) -> Option<SagaFinding> {
         let why = match &other.only_if {
             _ if is_asked_for(branch, used.field, &other.name, &[]) => return None,
             _ if times_out(other) == Some(OnTimeout::Continue) => "times out",
+            _ if other.continues_on_refusal() => "is refused",
+            _ if branch.is_on_abort() => "has not come before the abort",
             Some(its) if !repeats(its) => "is skipped",
             _ => return None,
         };

@@ -7,7 +7,12 @@ use std::sync::Arc;
 
 use handfast_wire::template::{Name, Piece, pieces};
 
-use crate::{Expression, check::is_name, quoted};
+use crate::{
+    Expression,
+    check::is_name,
+    items::{INDEX, ITEM},
+    quoted,
+};
 
 /// The name of the run's gid, unless a branch has it.
 pub const GID: &str = "gid";
@@ -61,7 +66,10 @@ impl<'a> Placeholder<'a> {
         let expression = self.0.contains(OPERATORS).then(|| Expression::compile_value(self.0).ok());
         // In `{{file.content/type}}`, `type` is no branch.
         let is_meant = |expression: &Arc<Expression>| {
-            expression.reads().iter().all(|read| [name.root, Name::INPUT].contains(&&*read.root))
+            let is_named = |root: &str| [name.root, Name::INPUT].contains(&root);
+            let is_of_item = |root: &str| [ITEM, INDEX].contains(&root);
+            let mut roots = expression.reads().iter().map(|read| &*read.root);
+            roots.all(|root| is_named(root) || is_of_item(root) && is_of_item(name.root))
         };
         Ok(expression.flatten().filter(is_meant))
     }

@@ -43,6 +43,7 @@ const VERBS: &[(&str, Role)] = &[
     ("edit", Operate),
     ("resolve", Operate),
     ("rerun", Operate),
+    ("reschedule", Operate),
 ];
 
 /// The routes, and the roles that they need.
@@ -88,6 +89,7 @@ where
         waits::signal,
         waits::reply,
         waits::cancel,
+        waits::reschedule,
         bulk::commit,
         bulk::abort,
         bulk::retry,
@@ -283,7 +285,7 @@ async fn tell(
     let (gid, verb) = gid_and_verb.rsplit_once(':').unwrap_or((&gid_and_verb, ""));
     if !VERBS.iter().any(|(known, _)| *known == verb) {
         let detail = "a transaction accepts `:commit`, `:abort`, `:signal`, `:reply`, \
-                      `:cancel`, `:retry`, `:edit`, `:resolve` or `:rerun`";
+                      `:cancel`, `:retry`, `:edit`, `:resolve`, `:rerun` or `:reschedule`";
         return Err(Problem::new(&codes::NO_SUCH_ROUTE, detail));
     }
     let (dry_run, anyway) = (how.is_dry(None)?, how.is_anyway(verb)?);
@@ -303,6 +305,7 @@ async fn tell(
         "retry" => retry(to, request).await,
         "edit" => edit(to, request).await,
         "rerun" => rerun(to, request).await,
+        "reschedule" => waits::reschedule(to, request).await,
         _ => resolve(to, request).await,
     }
 }

@@ -4,8 +4,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
 use crate::{
     BranchKind, Call, Compensation, EventCheck, Expect, Fence, Isolation, KeyOp, Message, NewEvent,
-    OnTimeout, Poll, ReadEvents, Require, Responses, Retry, Scan, ShardOp, Statement,
-    WithoutOutput, not_null,
+    OnRefusal, OnTimeout, Poll, ReadEvents, Require, Responses, Retry, Scan, ShardOp, Statement,
+    When, WithoutOutput, not_null,
 };
 
 /// What a branch does before and after the decision, as requests and definitions write it.
@@ -307,4 +307,25 @@ branch! {
     /// `lock_timeout_ms` with a unit, such as `5s`, or a template over the input.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub lock_timeout: Option<String>,
+    /// An expression in CEL that gives a list of at most 2000 items. The calls of the step,
+    /// reservation or delivery are made once for each, and can use `item` and `index`.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub for_each: Option<String>,
+    /// How many items of `for_each` are called at once, from 1 to 64; 1 if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at_once: Option<u32>,
+    /// What happens if the service refuses the step or reservation; `abort` if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_refusal: Option<OnRefusal>,
+    /// After which decision a delivery is made; `committed` if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub when: Option<When>,
+    /// The names of up to 16 signals, the first of which ends the wait. The output of the branch is
+    /// `{"signal": NAME, "data": DATA}`.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub signals: Option<Vec<String>>,
+    /// An expression in CEL over `signal`, `data` and `input`. The wait ignores signals for which
+    /// it is false.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub accept: Option<String>,
 }

@@ -1,6 +1,7 @@
 //! The page of one transaction, written for somebody who was just woken up. First it says what the
 //! state means, then what happens next and which commands apply, then it shows the details.
 
+mod items;
 mod next;
 mod rows;
 mod values;
@@ -56,6 +57,7 @@ pub fn page(t: &Transaction, now_ms: u64) -> String {
         let _ = write!(text, "\n{}", branches(t, now_ms));
         let _ = write!(text, "\n{}", there(&t.branches));
     }
+    text.push_str(&items::lines(t));
     text.push_str(&waits::terms(t));
     text.push_str(&values::lines(t));
     text.push_str(&rows::tables(t));

@@ -1,12 +1,16 @@
-//! Commands that end a wait: a signal, a reply, and the cancellation of a delayed delivery.
+//! Commands that end a wait: a signal, a reply, a cancellation, and a new time.
 
+use chrono::{DateTime, SecondsFormat};
 use handfast_client::{
     Error, Handfast,
-    wire::{RawJson, Receipt, ReceiptStatus, ReplyOp, ReplyResult, SendReply},
+    wire::{
+        RawJson, Receipt, ReceiptStatus, ReplyOp, ReplyResult, Reschedule, SendReply, whole_ms,
+    },
 };
 
+use super::word::say_or_look;
 use crate::{
-    args::Reply,
+    args::{self, Reply},
     cmd::file,
     exit::{Exit, Failure},
     output::Output,
@@ -41,6 +45,37 @@ pub async fn cancel(
     tell("cancellation", hf.cancel(gid, branch).await, output)
 }
 
+pub async fn reschedule(
+    hf: &Handfast,
+    args::Reschedule { gid, branch, until, by, dry_run, reason, .. }: args::Reschedule,
+    output: &Output,
+) -> Result<Exit, Failure> {
+    let until = match by {
+        // The node gets a time, so that a request that is sent again does not extend twice.
+        Some(by) => time_text(end_ms(hf, &gid, &branch).await?.saturating_add(whole_ms(by))),
+        None => until.unwrap_or_else(|| Reschedule::NOW.into()),
+    };
+    let wanted = Reschedule::new(&branch, &until, &reason);
+    say_or_look(dry_run, hf.reschedule(&gid, &wanted), hf.dry_reschedule(&gid, &wanted), output)
+        .await
+}
+
+/// The time until which a branch waits now.
+async fn end_ms(hf: &Handfast, gid: &str, branch: &str) -> Result<u64, Failure> {
+    let found = hf.get(gid).await?.branches.into_iter().find(|it| it.name == branch);
+    let found = found
+        .ok_or_else(|| Failure::new(Exit::NotFound, format!("{gid} has no branch {branch}")))?;
+    found.waiting.and_then(|waiting| waiting.until_ms).ok_or_else(|| {
+        Failure::new(Exit::No, format!("branch {branch} has no time that could be extended"))
+            .cure("see `handfast tx show`; a wait without a timeout gets one with --until")
+    })
+}
+
+fn time_text(at_ms: u64) -> String {
+    let at = i64::try_from(at_ms).ok().and_then(DateTime::from_timestamp_millis);
+    at.unwrap_or_default().to_rfc3339_opts(SecondsFormat::Millis, true)
+}
+
 fn json(flag: &str, given: Option<&str>) -> Result<RawJson, Failure> {
     given.map_or_else(|| Ok(RawJson::default()), |given| file::given_exactly(flag, given))
 }
@@ -50,8 +85,9 @@ fn tell(what: &str, answer: Result<Receipt, Error>, output: &Output) -> Result<E
         let whether = format!("the {what} has arrived");
         Failure::of_change(error, &whether, "repeat the command: it counts once")
     })?;
-    output.data(&receipt, |Receipt { gid, branch, status, differs }| {
+    output.data(&receipt, |Receipt { gid, branch, status, differs, ignored }| {
         let became = match status {
+            _ if *ignored => "is ignored: the wait's `accept` is false for it",
             ReceiptStatus::Taken => "has taken effect",
             ReceiptStatus::Kept => "is kept until the branch's turn",
             ReceiptStatus::Repeated if *differs => {

@@ -85,7 +85,7 @@ pub async fn tell(
 }
 
 /// Sends a command that is not among [`Command`], or asks what it would do; shows the answer.
-async fn say_or_look(
+pub(super) async fn say_or_look(
     dry: bool,
     said: impl Future<Output = Result<Transaction, Error>>,
     looked: impl Future<Output = Result<DryRun, Error>>,

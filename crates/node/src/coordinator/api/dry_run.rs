@@ -71,7 +71,8 @@ impl Api {
             }
             for effect in effects {
                 if let Effect::Check { run, branch, context } = effect {
-                    let filling = Filling::of(gid, saved.known.as_ref(), context);
+                    let known = saved.known.as_ref();
+                    let filling = Filling::of(gid, known, context).at(known, branch, None);
                     let mut verdict = verdict(&filling, branch, self.runs.now_ms());
                     let kept = saved.known.as_ref().and_then(|known| known.signal_data(branch));
                     if let (Verdict::Go { until_ms, .. }, Some(_)) = (&mut verdict, kept) {

@@ -2,7 +2,7 @@
 
 mod same_json;
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use handfast_core::{
     id::BranchId,
@@ -10,8 +10,9 @@ use handfast_core::{
     transaction::{AckWhen, Answer, Command, Fate, Index, Known, Late, Receipt, Voted},
     vote::Proof,
 };
-use handfast_saga::template::strings_in;
+use handfast_saga::{signals::accepts, template::strings_in};
 use handfast_wire::{self as wire, RawJson, ReceiptStatus, ReplyOp, ReplyResult};
+use serde_json::value::RawValue;
 use tokio::time::{Instant, sleep};
 
 use self::same_json::is_same_json;
@@ -62,12 +63,19 @@ impl Scoped<'_> {
     ) -> Result<wire::Receipt, Problem> {
         let (data, now_ms) = (bounded("data", compact(&signal.data))?, self.arrival_ms(gid));
         let known = self.api.runs.known(gid).await?;
+        if let Some(known) = &known
+            && let Some(branch) = ignoring_wait(known, &signal.name, &data)?
+        {
+            tracing::debug!(gid, by, branch, "a signal is ignored");
+            let ignored = receipt(gid, branch, Receipt::Repeated { differs: false });
+            return Ok(wire::Receipt { ignored: true, ..ignored });
+        }
         if known.is_some_and(|known| misses_its_wait(&known, &signal.name, now_ms)) {
             return Err(Problem::new(&codes::TOO_LATE, Late::TimedOut.to_string()));
         }
         let command = Command::Signal { name: signal.name, data: Proof(data.clone()), now_ms };
         let receipt = self.tell(gid, command, ("", by)).await?;
-        self.compare_repeat(receipt, &data, |known, at| Some(&known.signal_data(at)?.0)).await
+        self.compare_repeat(receipt, &data, data_of_signal).await
     }
 
     /// The machine compares the data of a repeat as text. This compares them as JSON, with those
@@ -271,10 +279,44 @@ fn output_of_step(known: &Known, step: Index) -> Option<&str> {
     Some(&output?.0)
 }
 
-/// Whether a first signal comes before the turn of its wait, and after that wait's `until`.
+/// The data of the signal that a wait has got, without its name.
+fn data_of_signal(known: &Known, wait: Index) -> Option<&str> {
+    let Proof(value) = known.signal_data(wait)?;
+    if known.rules(wait)?.signals.is_empty() {
+        return Some(value);
+    }
+    Some(serde_json::from_str::<BTreeMap<&str, &RawValue>>(value).ok()?.get("data")?.get())
+}
+
+/// The waits that a signal ends.
+fn waits_for<'a>(known: &'a Known, signal: &'a str) -> impl Iterator<Item = Index> + 'a {
+    let signals = known.plan.iter().flat_map(|plan| plan.signals());
+    signals.filter(move |(_, name)| *name == signal).map(|(at, _)| at)
+}
+
+/// The name of the wait whose `accept` is false for a signal. All its waits have the same.
+fn ignoring_wait(known: &Known, signal: &str, data: &str) -> Result<Option<String>, Problem> {
+    let Some((at, plan)) = waits_for(known, signal).next().zip(known.plan.as_ref()) else {
+        return Ok(None);
+    };
+    let Some(accept) = plan.rules(at).and_then(|it| it.accepts.as_ref()) else { return Ok(None) };
+    let name = &known.branches[usize::from(at)].name;
+    // To ignore a signal that cannot be judged could lose a payment.
+    let is_accepted = accepts(accept, signal, data, &plan.terms.input).map_err(|why| {
+        let detail = format!("`accept`, `{accept}`, fails with this `data`: {why}");
+        let cure = "Send the field, or let `accept` ask first: `has(data.a) && …`.";
+        Problem::new(&codes::BAD_EXPRESSION, detail).cure(cure).branch(name)
+    })?;
+    Ok((!is_accepted).then(|| name.clone()))
+}
+
+/// Whether a first signal comes before the turn of its waits, and after their `until`.
 fn misses_its_wait(known: &Known, signal: &str, now_ms: u64) -> bool {
-    let mut signals = known.plan.iter().flat_map(|plan| plan.signals());
-    let Some((at, _)) = signals.find(|(_, name)| *name == signal) else { return false };
+    let mut waits = waits_for(known, signal).peekable();
+    waits.peek().is_some() && waits.all(|at| is_missed(known, at, now_ms))
+}
+
+fn is_missed(known: &Known, at: Index, now_ms: u64) -> bool {
     let wait = &known.branches[usize::from(at)];
     // A wait that is stuck after its timeout still takes its signal.
     let is_ahead = matches!(wait.vote, Voted::No | Voted::Unknown) && wait.fate == Fate::Open;
@@ -291,7 +333,7 @@ fn receipt(gid: &str, branch: String, status: Receipt) -> wire::Receipt {
         Receipt::Kept => (ReceiptStatus::Kept, false),
         Receipt::Repeated { differs } => (ReceiptStatus::Repeated, differs),
     };
-    wire::Receipt { gid: gid.into(), branch, status, differs }
+    wire::Receipt { gid: gid.into(), branch, status, differs, ignored: false }
 }
 
 fn unknown_signal(signal: &str, names: &[String]) -> Problem {

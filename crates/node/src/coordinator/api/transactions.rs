@@ -46,6 +46,8 @@ pub enum OperatorCommand {
     },
     /// Repeats the work of committed branches that their databases have lost.
     Rerun(wire::Rerun),
+    /// Moves the time until which a branch waits.
+    Reschedule(wire::Reschedule),
 }
 
 impl Scoped<'_> {
@@ -255,6 +257,7 @@ impl Scoped<'_> {
             OperatorCommand::Rerun(wire::Rerun { branch, reason }) => {
                 (Command::Rerun { branch }, needed_reason(reason)?)
             }
+            OperatorCommand::Reschedule(wanted) => self.checked_reschedule(gid, wanted).await?,
         })
     }
 

@@ -183,16 +183,14 @@ impl ReplyOnce<'_> {
         let (reply, status) = self.send(resource, call, left, &mut span).await;
         span.replied(reply.as_ref());
         stop_point::reach(format_args!("after_{}.{branch}", kind.name()));
+        if let Some(item) = filling.item() {
+            stop_point::reach(format_args!("after_{}.{branch}.{item}", kind.name()));
+        }
         let fault = reply.as_ref().and_then(fault);
-        self.execution.runs.table().answered(
-            *run,
-            *branch,
-            shown,
-            calling.took(),
-            fault.as_deref(),
-        );
+        let (runs, took) = (&self.execution.runs, calling.took());
+        runs.table().answered(*run, *branch, shown, took, fault.as_deref());
         if let Some(status) = status.filter(|_| fault.is_some()) {
-            self.execution.runs.table().note_status(*run, *branch, status);
+            runs.table().note_status(*run, *branch, status);
         }
         resource.replied(reply.as_ref().unwrap_or(&Reply::InProgress(0)));
         if let Some(Reply::Done(answer)) = &reply
@@ -268,7 +266,7 @@ impl ReplyOnce<'_> {
         }
         let received = Received { response: &response, branch, filling };
         let meant = received.interpret(&resource.responses, options.later.is_some());
-        if let Some(response) = meant.record {
+        if let Some(response) = meant.record.filter(|_| filling.item().is_none()) {
             self.execution.runs.send(gid, Input::Responded { run, branch, response });
         }
         (meant.reply, Some(status))
@@ -303,7 +301,7 @@ impl ReplyOnce<'_> {
             (_, Reply::Done(answer)) => Reply::Done(filling.output(branch, answer)),
             (_, reply) => reply,
         };
-        let input = reply_input(*verb, run, branch, reply, took_ms);
+        let input = reply_input(*verb, run, (branch, filling.item()), reply, took_ms);
         let is_finished = matches!(input, Input::Acked { ack: Ack::Finished, .. });
         self.execution.runs.send(gid, input);
         if let (true, Some(resource), Some(key)) = (is_finished, self.resource, self.request.lane())

@@ -14,7 +14,7 @@ use handfast_core::{
     id::{RequestId, RunId},
     machine::Machine as _,
     plan::{CallContext, Verb},
-    transaction::{Answer, Decision, Effect, Index, Input, Transaction},
+    transaction::{Answer, Decision, Effect, Index, Input, Item, Known, Transaction},
     vote::{Ack, Proof},
 };
 use handfast_log::Position;
@@ -135,10 +135,13 @@ impl Turn<'_> {
                 self.tell_branch(gid, effect);
             }
             Effect::Call { run, branch, resource, verb, within_ms, context } => {
-                self.call((gid, run, branch), &resource, verb, within_ms, context);
+                self.call((gid, run, branch, None), &resource, verb, within_ms, context);
+            }
+            Effect::CallItem { run, branch, item, resource, verb, within_ms, context } => {
+                self.call((gid, run, branch, Some(item)), &resource, verb, within_ms, context);
             }
             Effect::Ask { run, resource, within_ms, context } => {
-                self.call((gid, run, 0), &resource, Verb::Ask, within_ms, context);
+                self.call((gid, run, 0, None), &resource, Verb::Ask, within_ms, context);
             }
             Effect::Check { run, branch, context } => self.check(gid, run, branch, context),
             Effect::Send { to, message } => self.execution.tell(to, message),
@@ -171,16 +174,18 @@ impl Turn<'_> {
         self.execution.reply(request, answer, known);
     }
 
+    fn known(&self, gid: &str) -> Option<&Known> {
+        self.partition.machine(gid)?.0.known.as_ref()
+    }
+
     /// Whether the log may lack newer records of this transaction.
     fn is_held(&self, gid: &str) -> bool {
-        let known = self.partition.machine(gid).and_then(|(saved, _)| saved.known.as_ref());
-        known.is_some_and(|known| self.execution.runs.loss().holds(gid, known.run))
+        self.known(gid).is_some_and(|known| self.execution.runs.loss().holds(gid, known.run))
     }
 
     /// Whether the transaction was begun with `open`.
     fn was_opened(&self, gid: &str) -> bool {
-        let known = self.partition.machine(gid).and_then(|(saved, _)| saved.known.as_ref());
-        known.and_then(|known| known.plan.as_ref()).is_some_and(|plan| plan.terms.open)
+        self.known(gid).and_then(|known| known.plan.as_ref()).is_some_and(|plan| plan.terms.open)
     }
 
     /// The current state of a transaction with a plan: its caller gets the branches, too.
@@ -307,21 +312,22 @@ impl Turn<'_> {
 
     fn call(
         &self,
-        (gid, run, branch): (Arc<str>, RunId, Index),
+        (gid, run, branch, item): (Arc<str>, RunId, Index, Option<Item>),
         resource: &str,
         verb: Verb,
         within_ms: u64,
         context: CallContext,
     ) {
+        let mut filling = Filling::new(self.partition, &gid, context);
+        let is_on_abort = filling.rules(branch).is_some_and(|rules| rules.on_abort);
         match verb {
             Verb::Undo | Verb::Cancel => self.decided(run, Outcome::Aborted),
+            Verb::Deliver if is_on_abort => self.decided(run, Outcome::Aborted),
             Verb::Deliver | Verb::Confirm => self.decided(run, Outcome::Committed),
             Verb::Do | Verb::Ask | Verb::Try => {}
         }
-        let mut filling = Filling::new(self.partition, &gid, context);
-        if verb == Verb::Undo {
-            let known = self.partition.machine(&gid).and_then(|(saved, _)| saved.known.as_ref());
-            filling = filling.undoing(branch, known);
+        if verb == Verb::Undo || verb != Verb::Ask && is_on_abort || item.is_some() {
+            filling = filling.at(self.known(&gid), branch, item);
         }
         let within = Duration::from_millis(within_ms);
         let request = CallRequest { gid, run, branch, verb, within, filling };
@@ -340,7 +346,8 @@ impl Turn<'_> {
     /// Checks the conditions and the time of a branch. An ordered delivery that is not delayed
     /// takes its place now, so that none of a later decision overtakes it meanwhile.
     fn check(&self, gid: Arc<str>, run: RunId, branch: Index, context: CallContext) {
-        let filling = Filling::new(self.partition, &gid, context);
+        let filling =
+            Filling::new(self.partition, &gid, context).at(self.known(&gid), branch, None);
         let is_delayed = filling.rules(branch).is_some_and(|rules| rules.time.is_some());
         let is_due = !is_delayed && !filling.is_delivery_before_commit(branch);
         let key = filling.calls(branch).and_then(ordered::key).filter(|_| is_due);

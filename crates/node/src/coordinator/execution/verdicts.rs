@@ -96,5 +96,6 @@ impl Check {
 }
 
 fn has_texts(rules: &Rules) -> bool {
-    rules.only_if.is_some() || rules.require.is_some() || matches!(rules.time, Some(Time::Until(_)))
+    let has_condition = rules.only_if.is_some() || rules.require.is_some();
+    has_condition || rules.for_each.is_some() || matches!(rules.time, Some(Time::Until(_)))
 }

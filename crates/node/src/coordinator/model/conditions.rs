@@ -1,13 +1,16 @@
 //! Evaluates the conditions and the time of a branch.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+};
 
 use handfast_core::{
     limits::REASON_BYTES_MAX,
     plan::CallContext,
     rules::{Require, Rules, Time, Verdict},
     transaction::{Index, Known},
-    vote::{Cause, Refusal},
+    vote::{Cause, Proof, Refusal},
 };
 use handfast_saga::{WAIT_MS_MAX, time_ms};
 
@@ -18,9 +21,10 @@ use crate::problem::codes::{self, Code};
 pub(crate) fn verdict(filling: &Filling, branch: Index, now_ms: u64) -> Verdict {
     if filling.is_delivery_before_commit(branch) {
         let go = |()| Verdict::Go { now_ms, until_ms: None };
-        return filling.check_ahead(branch).map_or_else(Verdict::Refuse, go);
+        let checked = filling.check_ahead(branch).and_then(|()| check_list(filling, branch));
+        return checked.map_or_else(Verdict::Refuse, go);
     }
-    let Some(Rules { only_if, require, time, .. }) = filling.rules(branch) else {
+    let Some(Rules { only_if, require, time, for_each, .. }) = filling.rules(branch) else {
         return Verdict::Go { now_ms, until_ms: None };
     };
     let checked = || {
@@ -39,7 +43,10 @@ pub(crate) fn verdict(filling: &Filling, branch: Index, now_ms: u64) -> Verdict 
             Some(Time::Until(time)) => Some(until_ms(filling, time, now_ms)?),
             Some(Time::AfterMs(_)) | None => None,
         };
-        Ok(Verdict::Go { now_ms, until_ms })
+        Ok(match for_each {
+            Some(_) => Verdict::GoWithItems { now_ms, until_ms, items: items(filling, branch)? },
+            None => Verdict::Go { now_ms, until_ms },
+        })
     };
     checked().unwrap_or_else(Verdict::Refuse)
 }
@@ -57,6 +64,24 @@ pub(crate) fn is_over_before_turn(known: &Known, branch: Index, now_ms: u64) -> 
     // No time depends on the gid.
     let filling = Filling::of("", Some(known), context);
     until_ms(&filling, time, now_ms).is_ok_and(|at_ms| at_ms <= now_ms)
+}
+
+fn items(filling: &Filling, branch: Index) -> Result<Arc<[Proof]>, Refusal> {
+    let items = filling.items(branch).and_then(|items| {
+        items.ok_or_else(|| "`for_each` needs an output that has not come".into())
+    });
+    items.map_err(|why| refusal(&codes::LIST_FAILED, Cause::Request, why))
+}
+
+/// Checks the list of a delivery that will be made, while the run can still abort.
+fn check_list(filling: &Filling, branch: Index) -> Result<(), Refusal> {
+    let Some(Rules { only_if, for_each: Some(_), .. }) = filling.rules(branch) else {
+        return Ok(());
+    };
+    match only_if.as_ref().map_or(Ok(true), |expression| holds(filling, "if", expression))? {
+        true => items(filling, branch).map(drop),
+        false => Ok(()),
+    }
 }
 
 fn holds(filling: &Filling, field: &str, expression: &str) -> Result<bool, Refusal> {

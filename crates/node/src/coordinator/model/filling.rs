@@ -1,5 +1,6 @@
 //! The values for a call: the plan, and the outputs of earlier branches.
 
+mod fallbacks;
 mod null_outputs;
 mod responses;
 
@@ -10,7 +11,7 @@ use handfast_core::{
     limits::OUTPUT_BYTES_MAX,
     plan::{self, Ask, CallContext, Calls, Kind, Plan, Verb},
     rules::{Rules, Time},
-    transaction::{Index, Known, Transaction, Voted},
+    transaction::{Index, Item, ItemIndex, Known, Transaction, Voted},
     vote::{Proof, Refusal},
     work::{Sql, Work},
 };
@@ -18,7 +19,7 @@ use handfast_participants::{Absent, Branch, LaterReply, ServiceCall, SqlStep};
 use handfast_saga::WAIT_MS_MAX;
 
 pub(crate) use self::responses::{other_values, with_first_response};
-use super::{messages, replies::missing_output, trace_id::traceparent};
+use super::{items, messages, replies::missing_output, trace_id::traceparent};
 use crate::{events::BranchWork, host::Partition, template};
 
 /// The least time for which a service is asked to remember a step. It does so that long anyway.
@@ -28,7 +29,7 @@ const KEEP_MS_MIN: u64 = 3_600_000;
 #[derive(Default)]
 pub(crate) struct Filling {
     plan: Arc<Plan>,
-    /// Outputs, by the names of their branches; then the responses, and the gid.
+    /// Outputs, by the names of their branches; then the other values that templates can name.
     outputs: Vec<(String, Proof)>,
     /// The steps whose results are polled, each with the body of its first response.
     polled: Box<[(Index, String)]>,
@@ -39,6 +40,8 @@ pub(crate) struct Filling {
     is_undecided: bool,
     /// The call undoes a SQL step that is recorded as done.
     is_known_done: bool,
+    /// The item that is called, if the branch has a list.
+    item: Option<ItemIndex>,
     attempt: u32,
     is_early: bool,
     is_repeated: bool,
@@ -85,6 +88,7 @@ impl Filling {
             null_outputs,
             is_undecided,
             is_known_done: false,
+            item: None,
             attempt,
             is_early,
             is_repeated,
@@ -96,12 +100,34 @@ impl Filling {
         Self { plan: Arc::new(plan), outputs, ..Self::default() }
     }
 
-    /// Notes whether the SQL step that is undone is done, also if an operator declared that. An
-    /// undo that finds no mark must not pass for done then.
-    pub(crate) fn undoing(mut self, branch: Index, known: Option<&Known>) -> Self {
-        let step = known.and_then(|known| known.branches.get(usize::from(branch)));
-        self.is_known_done = step.is_some_and(|step| step.vote == Voted::Yes);
+    /// Adds what only the calls and rules of one branch see, or of one of its items.
+    pub(crate) fn at(mut self, known: Option<&Known>, branch: Index, item: Option<Item>) -> Self {
+        let Some(known) = known else { return self };
+        let step = &known.branches[usize::from(branch)];
+        // Also if an operator declared it. An undo that finds no mark must not pass for done then.
+        self.is_known_done = step.vote == Voted::Yes;
+        if known.is_on_abort(branch) {
+            fallbacks::add_nulls(&mut self.outputs, known);
+        }
+        if let Some(Item { index, value, output, .. }) = item {
+            (self.item, self.is_known_done) = (Some(index), output.is_some());
+            self.outputs.retain(|(name, _)| *name != step.name);
+            self.outputs.extend(output.map(|output| (step.name.clone(), output)));
+            self.outputs.extend(items::values(index.into(), value));
+        }
         self
+    }
+
+    pub(crate) fn item(&self) -> Option<ItemIndex> {
+        self.item
+    }
+
+    /// The items of a branch; `None` if it has no list, or that needs an output that is not there.
+    pub(super) fn items(&self, branch: Index) -> Result<Option<Arc<[Proof]>>, String> {
+        let Some(for_each) = self.rules(branch).and_then(|rules| rules.for_each.as_ref()) else {
+            return Ok(None);
+        };
+        items::of(&for_each.list, self.calls(branch), (&self.plan.terms.input, &self.outputs))
     }
 
     pub(crate) fn rules(&self, branch: Index) -> Option<&Rules> {
@@ -120,7 +146,7 @@ impl Filling {
 
     /// Whether a delivery publishes something of this branch's output.
     pub(crate) fn is_published(&self, branch: Index) -> bool {
-        messages::is_published(&self.plan, branch)
+        self.item.is_none() && messages::is_published(&self.plan, branch)
     }
 
     /// A short text, with its templates filled in.
@@ -271,7 +297,7 @@ impl Filling {
         let is_repeated = self.is_repeated || run.epoch < epoch;
         let mut step = SqlStep::new(branch, verb, sql, within);
         step.refusal_is_final = verb == Verb::Do && is_repeated && is_last_word;
-        step.is_known_done = self.is_known_done;
+        (step.is_known_done, step.item) = (verb == Verb::Undo && self.is_known_done, self.item);
         step
     }
 
@@ -295,7 +321,7 @@ impl Filling {
         // This process does not know which calls an earlier start of the node has made.
         let is_act = matches!(verb, Verb::Do | Verb::Try);
         let is_repeated = self.is_repeated || !is_act && branch.run.epoch < epoch;
-        ServiceCall {
+        let mut call = ServiceCall {
             gid: gid.into(),
             branch,
             verb,
@@ -306,7 +332,9 @@ impl Filling {
             within,
             absent,
             is_repeated,
-        }
+        };
+        self.item.into_iter().for_each(|item| call.set_item(item));
+        call
     }
 }
 

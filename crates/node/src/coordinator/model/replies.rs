@@ -4,26 +4,32 @@ use handfast_core::{
     id::RunId,
     limits::REASON_BYTES_MAX,
     plan::Verb,
-    transaction::{Index, Input},
+    transaction::{Index, Input, ItemIndex},
     vote::{Ack, Cause, Refusal, Reply, Vote},
     work::Work,
 };
 
 use crate::legacy::{FailureKind, IN_PROGRESS};
 
+/// The code of a refusal whose message is the answer of the service, as JSON.
+pub(crate) const SERVICE_REFUSED: &str = "service_refused";
+
 /// The machine's input for an answer.
 pub(crate) fn reply_input(
     verb: Verb,
     run: RunId,
-    branch: Index,
+    (branch, item): (Index, Option<ItemIndex>),
     reply: Reply,
     took_ms: u64,
 ) -> Input {
+    if let Some(item) = item {
+        return Input::ItemAnswered { run, branch, item, reply, took_ms };
+    }
     match verb {
         Verb::Do | Verb::Try => Input::Answered { run, branch, reply, took_ms },
         Verb::Ask => Input::AskedBack { run, reply },
         Verb::Undo | Verb::Deliver | Verb::Confirm | Verb::Cancel => {
-            Input::Acked { run, branch, ack: ack(reply), took_ms }
+            Input::Acked { run, branch, ack: Ack::from(reply), took_ms }
         }
     }
 }
@@ -37,17 +43,10 @@ pub(crate) fn unfilled(verb: Verb, is_polled: bool, missing: Refusal) -> Reply {
     }
 }
 
-/// The meaning of a service's answer after the decision. A refusal is not possible then.
-pub(crate) fn ack(reply: Reply) -> Ack {
-    match reply {
-        Reply::Done(_) => Ack::Finished,
-        Reply::InProgress(after_ms) => Ack::InProgress(after_ms),
-        Reply::Unsent(detail) => Ack::Unsent(detail),
-        Reply::RetryAfter(later) => Ack::RetryAfter(later),
-        Reply::Unknown(detail) => Ack::Unknown(detail),
-        Reply::Refused(refusal) => Ack::Broken(format!("it refused: {}", refusal.message)),
-        Reply::Broken(detail) => Ack::Broken(detail),
-    }
+/// The message of a refusal as text, without the quotes of JSON.
+pub(crate) fn refusal_text(code: &str, message: &str) -> String {
+    let text = (code == SERVICE_REFUSED).then(|| serde_json::from_str::<String>(message).ok());
+    text.flatten().unwrap_or_else(|| message.into())
 }
 
 /// Why an answer is not a success; `None` if it is.
@@ -107,7 +106,7 @@ mod tests {
             (Reply::Broken("404".into()), Ack::Broken("404".into())),
         ];
         for (reply, wanted) in table {
-            assert_eq!(ack(reply), wanted);
+            assert_eq!(Ack::from(reply), wanted);
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Converts the states and records of machines into the types of the API.
 
 mod branch;
+mod items;
 mod later;
 pub(crate) mod rules;
 pub(crate) mod stuck;
@@ -19,7 +20,10 @@ use handfast_core::{
 };
 use handfast_wire as wire;
 
-use super::requests::Rejected;
+use super::{
+    replies::{SERVICE_REFUSED, refusal_text},
+    requests::Rejected,
+};
 pub(crate) use branch::add_calls;
 pub(crate) use later::later;
 pub(crate) use timeline::{add_attempts, add_timeline, dry_record};
@@ -125,7 +129,7 @@ pub(crate) fn answered(
     }
 }
 
-fn abort_reason(reason: &Reason) -> wire::AbortReason {
+pub(crate) fn abort_reason(reason: &Reason) -> wire::AbortReason {
     wire::AbortReason {
         branch: reason.branch.clone(),
         code: reason.refusal.code.clone(),
@@ -138,16 +142,13 @@ fn abort_reason(reason: &Reason) -> wire::AbortReason {
 
 /// The answer of a service that refused, if there was one.
 fn service_said(reason: &Reason) -> Option<serde_json::Value> {
-    let refused = reason.refusal.code == "service_refused";
+    let refused = reason.refusal.code == SERVICE_REFUSED;
     serde_json::from_str(Some(&reason.refusal.message).filter(|_| refused)?).ok()
 }
 
 /// The reason of an abort as text, not too long.
 fn message(reason: &Reason) -> String {
-    match service_said(reason) {
-        Some(serde_json::Value::String(text)) => shortened(text, REASON_BYTES_MAX),
-        _ => shortened(reason.refusal.message.clone(), REASON_BYTES_MAX),
-    }
+    shortened(refusal_text(&reason.refusal.code, &reason.refusal.message), REASON_BYTES_MAX)
 }
 
 /// The beginning of the reason of an abort, for a list.
@@ -304,7 +305,7 @@ pub(crate) fn result_set(rows: Rows) -> wire::ResultSet {
     wire::ResultSet { columns: rows.columns, rows: rows.rows.into_iter().map(values).collect() }
 }
 
-fn value(param: Param) -> serde_json::Value {
+pub(crate) fn value(param: Param) -> serde_json::Value {
     match param {
         Param::Null => serde_json::Value::Null,
         Param::Bool(truth) => truth.into(),

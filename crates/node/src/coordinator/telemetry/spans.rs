@@ -249,6 +249,7 @@ impl Spans {
             | Effect::Abort { run, .. }
             | Effect::Rerun { run, .. }
             | Effect::Call { run, .. }
+            | Effect::CallItem { run, .. }
             | Effect::Ask { run, .. }
             | Effect::Close { run }) = effect
             else {

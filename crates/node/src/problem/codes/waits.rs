@@ -5,10 +5,10 @@ use super::{Code, codes};
 codes! {
     OF_WAITS:
     BAD_WAIT "bad_wait" 422 "Invalid combination of wait fields"
-        "A wait has no `resource`. It has one of `delay_ms`, `until` and `signal`, or only \
-         `require`. A wait for a signal may have `within_ms` or `until` as its timeout, and no \
-         other wait may use the same signal name. A delivery may have `delay_ms` or `until`, and a \
-         step may have `reply_within_ms`."
+        "A wait has no `resource`. It has one of `delay_ms`, `until`, `signal` and `signals`, or \
+         only `require`. A wait for a signal may have `within_ms` or `until` as its timeout. Waits \
+         may share a signal only if the first can end without it, and the second comes after it. \
+         A delivery may have `delay_ms` or `until`, and a step may have `reply_within_ms`."
         "Use the fields that the message names.";
     BAD_TIME "bad_time" 422 "A time or duration is invalid"
         "`until` is not an RFC 3339 time with a zone, is in the past, or is more than 366 days \
@@ -16,9 +16,14 @@ codes! {
          starts; if that time has passed, the wait ends immediately."
         "Give a time within the next 366 days, as `YYYY-MM-DDThh:mm:ss+02:00` or with `Z`.";
     BAD_EXPRESSION "bad_expression" 422 "A condition is invalid"
-        "`if` or `require` is not a CEL expression, exceeds the limits on expressions, or fails \
-         with this input."
+        "`if`, `require`, `accept` or `for_each` is not a CEL expression, exceeds the limits on \
+         expressions, or fails with this input or signal."
         "Correct the expression at the position that the message names.";
+    BAD_LIST "bad_list" 422 "`for_each` is invalid"
+        "`for_each` does not give a list of at most 2000 items and 1 MiB, an item lacks a value \
+         that a call uses, or the branch cannot have items. Nothing was run."
+        "Correct the item or the field that the message names, or split the list among several \
+         transactions.";
     BAD_NO_RETURN "bad_no_return" 422 "The point of no return is invalid"
         "Only one step of a transaction may have `no_return`, and that step must have no `undo`. \
          The transaction may have no branch that prepares, because its vote could still cause an \
@@ -41,6 +46,10 @@ codes! {
         "The service accepted a step with 202, and sent no reply within `reply_within_ms`. The \
          step's outcome is unknown, so it is undone."
         "See the service's log. Send it again" [new_gid] ", perhaps with a longer timeout.";
+    LIST_FAILED "list_failed" 409 "The list of `for_each` cannot be used"
+        "When the branch was due to start, `for_each` failed, did not give a list of at most 2000 \
+         items and 1 MiB, or gave an item that lacks a value which a call uses. No item was called."
+        "Correct the expression or the call that the message names.";
     REQUIRE_FAILED "require_failed" 409 "A requirement is not met"
         "A branch's `require` was false when the branch was due to start. The message is its \
          `reason` if it has one, and otherwise the expression."

@@ -1,12 +1,13 @@
-//! Signals, replies and cancellations.
+//! Signals, replies, cancellations, and new times for waits.
 
 use axum::{
     extract::Request,
     response::{IntoResponse, Response},
 };
 use handfast_client::wire;
+use handfast_node::coordinator::OperatorCommand;
 
-use super::ToOne;
+use super::{ToOne, as_known};
 use crate::http::{
     Problem,
     body::{self, Json},
@@ -15,7 +16,7 @@ use crate::http::{
 /// Sends a signal to the wait that has its name.
 ///
 /// Its data is the output of the wait. A signal that comes before the wait's turn is kept, and a
-/// repeated one counts once.
+/// repeated one counts once. One for which the wait's `accept` is false is `ignored`.
 #[cfg_attr(feature = "openapi", utoipa::path(
     post, path = "/v1/transactions/{gid}:signal", tag = "transactions",
     params(("gid" = String, Path, description = "The transaction's gid.")),
@@ -66,4 +67,21 @@ pub(super) async fn reply(to: ToOne<'_>, body: Request) -> Result<Response, Prob
 pub(super) async fn cancel(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     let cancel: wire::CancelDelivery = body::json(body).await?;
     Ok(Json(to.transactions.cancel(to.gid, cancel, &to.by.0).await?).into_response())
+}
+
+/// Moves the time at which a wait ends or times out, or at which a delayed delivery leaves.
+///
+/// With `now`, that happens at once. The transaction's deadline does not move.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    post, path = "/v1/transactions/{gid}:reschedule", tag = "transactions",
+    params(("gid" = String, Path, description = "The transaction's gid."), super::How),
+    request_body = wire::Reschedule,
+    responses(
+        (status = 200, description = "The new time is recorded.", body = wire::Transaction),
+        (status = 409, description = "The branch does not wait now.",
+            body = wire::Problem, content_type = "application/problem+json"),
+    )
+))]
+pub(super) async fn reschedule(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
+    to.give(OperatorCommand::Reschedule(body::json(body).await?), as_known).await
 }

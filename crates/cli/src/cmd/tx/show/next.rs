@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use handfast_client::wire::{
-    BranchKind, BranchState, BranchView, CallView, Decide, State, Transaction,
+    BranchKind, BranchState, BranchView, CallView, Decide, State, Transaction, When,
 };
 
 use super::{against, call_lines, clean, is_rerun, soon, waiting, waits, was};
@@ -107,14 +107,15 @@ fn by_itself(t: &Transaction, b: &BranchView, now_ms: u64) -> Option<String> {
         (BranchState::InDoubt, BranchKind::Prepare) => "told the decision",
         _ => return None,
     };
+    let is_on_abort = b.when == Some(When::Aborted);
     let undone_first = |other: &&BranchView| {
         let is_open = matches!(other.state, BranchState::InDoubt | BranchState::Stuck);
         is_open
             && other.without_output.is_none()
             && other.kind == BranchKind::Step
-            && other.after.contains(name)
+            && (other.after.contains(name) || is_on_abort)
     };
-    let first = t.branches.iter().find(undone_first).filter(|_| doing == "undone");
+    let first = t.branches.iter().find(undone_first).filter(|_| doing == "undone" || is_on_abort);
     let again = b.next_attempt_at_ms.filter(|at| *at > now_ms);
     if let Some(why) = not_called(b) {
         return Some(format!(
@@ -123,7 +124,7 @@ fn by_itself(t: &Transaction, b: &BranchView, now_ms: u64) -> Option<String> {
         ));
     }
     Some(match (first, &b.waits_for, again) {
-        (Some(first), ..) => format!("branch {name} is undone after {}.", first.name),
+        (Some(first), ..) => format!("branch {name} is {doing} after {}.", first.name),
         (None, Some(first), _) => format!("branch {name} is {doing} after {}.", clean(first)),
         (None, None, Some(at)) => format!("branch {name} is tried again {}.", relative(at, now_ms)),
         (None, None, None) => format!("branch {name} is being {doing} at {resource}."),
@@ -132,7 +133,8 @@ fn by_itself(t: &Transaction, b: &BranchView, now_ms: u64) -> Option<String> {
 
 /// The branches that have not started.
 fn later(t: &Transaction) -> Option<String> {
-    let mut waiting: Vec<_> = waiting(t).collect();
+    let is_for_this_end = |b: &&BranchView| b.when != Some(When::Aborted) || t.reason.is_some();
+    let mut waiting: Vec<_> = waiting(t).filter(is_for_this_end).collect();
     // `after` lists all predecessors, so a later branch has more of them.
     waiting.sort_by_key(|b| b.after.len());
     let (last, before): (Vec<&BranchView>, Vec<_>) =
@@ -140,7 +142,7 @@ fn later(t: &Transaction) -> Option<String> {
     let names = |branches: &[&BranchView]| {
         branches.iter().map(|b| b.name.as_str()).collect::<Vec<_>>().join(", ")
     };
-    let is_decided = t.state == State::Committing;
+    let is_decided = matches!(t.state, State::Committing | State::Aborting);
     match (before.is_empty(), last.is_empty()) {
         (true, true) => None,
         (true, false) if is_decided => Some(format!("still to come: {}.", names(&last))),
@@ -230,6 +232,12 @@ fn stuck_branch(t: &Transaction, b: &BranchView, now_ms: u64) -> String {
     }
     match b.kind {
         BranchKind::Step if b.wait => word("go on without it", resolve("--done")),
+        _ if b.items.is_some() => {
+            word("call something else", whole);
+            ends_of_items(t, b, is_decided)
+                .into_iter()
+                .for_each(|(when, flags)| word(when, resolve(flags)));
+        }
         BranchKind::Step => {
             edits_of_step(gid, b, is_decided, whole).for_each(|(when, what)| word(when, what));
             let (undone, done) = match is_decided {
@@ -267,6 +275,23 @@ fn stuck_branch(t: &Transaction, b: &BranchView, now_ms: u64) -> String {
         word("abort the whole transaction", format!("abort {gid} --reason '…'"));
     }
     why_stuck(b, now_ms) + &aligned(&words)
+}
+
+/// What an operator can declare about the items of a branch, each with its flags.
+fn ends_of_items(
+    t: &Transaction,
+    b: &BranchView,
+    is_decided: bool,
+) -> [(&'static str, &'static str); 2] {
+    let done = ("its stuck items are done there", "--done");
+    match t.reason.is_some() && b.kind != BranchKind::Deliver {
+        true => [
+            ("its stuck items are undone there", "--undone"),
+            ("all that are left should stay done", "--done --anyway"),
+        ],
+        false if is_decided => [done, ("give up all that are left", "--undone --anyway")],
+        false => [done, ("they are not done there", "--undone")],
+    }
 }
 
 /// The edits that apply to a stuck step, each with its case. `whole` replaces the whole branch.

@@ -1,7 +1,7 @@
 //! Waits, conditions and the point of no return.
 
 use handfast_client::wire::{
-    BranchKind, BranchState, BranchView, Skipped, Transaction, Waiting, WaitingFor,
+    BranchKind, BranchState, BranchView, Skipped, Transaction, Waiting, WaitingFor, When,
 };
 
 use super::{soon, was};
@@ -17,14 +17,19 @@ pub fn only_waits(t: &Transaction) -> bool {
 /// What is waited for, and until when: `signal payment, times out in 5 min 0 s`.
 pub fn awaited(waiting: &Waiting, now_ms: u64) -> String {
     let (what, ends) = match waiting.what {
-        WaitingFor::Signal => {
-            (format!("signal {}", waiting.signal.as_deref().unwrap_or_default()), "times out")
-        }
+        WaitingFor::Signal => (format!("signal {}", signals(waiting)), "times out"),
         WaitingFor::Reply => ("reply".into(), "times out"),
         WaitingFor::Time => ("time".into(), "due"),
     };
     let until = waiting.until_ms.map(|at| format!(", {ends} {}", soon(at, now_ms)));
     clean(&(what + &until.unwrap_or_default()))
+}
+
+fn signals(waiting: &Waiting) -> String {
+    match &waiting.signals[..] {
+        [] => waiting.signal.clone().unwrap_or_default(),
+        names => names.join(" or "),
+    }
 }
 
 /// The state of a branch, where the API's word would mislead: in a run with waits or conditions,
@@ -57,8 +62,9 @@ pub fn next(gid: &str, b: &BranchView, now_ms: u64) -> Option<String> {
         WaitingFor::Signal => {
             let signal = clean(waiting.signal.as_deref().unwrap_or_default());
             format!(
-                "branch {name} waits for the signal {signal}{timeout}; `handfast tx signal {gid} \
-                 {signal}` sends it."
+                "branch {name} waits for the signal {}{timeout}; `handfast tx signal {gid} \
+                 {signal}` sends it.",
+                clean(&signals(waiting))
             )
         }
         WaitingFor::Reply => {
@@ -79,6 +85,10 @@ pub fn terms(t: &Transaction) -> String {
             b.only_if.as_ref().map(|it| format!("only if {it}{was_false}")),
             b.require.as_ref().map(|it| format!("requires {it}")),
             b.no_return.then(|| "the point of no return".into()),
+            b.accept.as_ref().map(|it| format!("accepts a signal if {it}")),
+            b.for_each.as_ref().map(|it| format!("for each of {it}")),
+            (b.when == Some(When::Aborted)).then(|| "only after an abort".into()),
+            b.refusal.as_ref().map(|it| format!("refused, and the run went on: {}", it.message)),
         ];
         let lines = terms.into_iter().flatten();
         lines.map(|term| format!("  {}: {}\n", b.name, clean(&term))).collect::<String>()

@@ -38,16 +38,14 @@ impl PredictedEffect {
         let of_no_branch = |step| Self { branch: None, step, instead: None };
         Some(match effect {
             Effect::Call { run, branch, resource, verb, context, .. } => {
+                let filling = Filling::of(gid, known, context).at(known, branch, None);
+                to(CallKind::from(verb).name(), branch, resource).call(&filling, run, branch, verb)
+            }
+            Effect::CallItem { run, branch, item, resource, verb, context, .. } => {
                 let leaving = to(CallKind::from(verb).name(), branch, resource);
-                match Filling::of(gid, known, context).call(verb, branch, false) {
-                    Ok(plan::Call { sql: Some(sql), .. }) => leaving.detail(counted(&sql)),
-                    Ok(call) => leaving.calls(format!("{} {}", call.method, call.path)),
-                    Err(missing) => leaving.not_called(missing, |missing| {
-                        let is_polled = known.is_some_and(|it| it.polling(branch).is_some());
-                        let reply = unfilled(verb, is_polled, missing);
-                        reply_input(verb, run, branch, reply, 0)
-                    }),
-                }
+                let detail = format!("item {} and those that follow", item.index);
+                let filling = Filling::of(gid, known, context).at(known, branch, Some(item));
+                leaving.call(&filling, run, branch, verb).detail(detail)
             }
             Effect::Prepare { run, branch, resource, work, context, .. } => {
                 let away = down(&resource).map(|fault| refusal("resource_down", &fault));
@@ -81,6 +79,17 @@ impl PredictedEffect {
             | Effect::Alarm { .. }
             | Effect::Close { .. } => return None,
         })
+    }
+
+    fn call(self, filling: &Filling, run: RunId, branch: Index, verb: plan::Verb) -> Self {
+        match filling.call(verb, branch, false) {
+            Ok(plan::Call { sql: Some(sql), .. }) => self.detail(counted(&sql)),
+            Ok(call) => self.calls(format!("{} {}", call.method, call.path)),
+            Err(missing) => self.not_called(missing, |missing| {
+                let reply = unfilled(verb, filling.is_polled(branch), missing);
+                reply_input(verb, run, (branch, filling.item()), reply, 0)
+            }),
+        }
     }
 
     fn detail(mut self, detail: String) -> Self {

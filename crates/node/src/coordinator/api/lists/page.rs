@@ -132,7 +132,9 @@ impl List {
         scans: &Scans,
         mut query: ListQuery,
     ) -> Result<Page, LogError> {
-        if self.scope.is_all() {
+        // The log finds `order@31` for `order@3`, too.
+        let version = self.filter.saga.as_deref().filter(|saga| saga.contains('@'));
+        if self.scope.is_all() && version.is_none() {
             return scans.page(reader, &query);
         }
         let (limit, mut lines) = (query.limit, Vec::new());
@@ -143,7 +145,8 @@ impl List {
                 let words = || line.label.split(' ');
                 let saga = words().find_map(|word| word.strip_prefix(SAGA));
                 let resources = words().filter(|word| !word.starts_with('!'));
-                self.scope.has_transaction(&line.name, saga, resources)
+                version.is_none_or(|version| saga == Some(version))
+                    && self.scope.has_transaction(&line.name, saga, resources)
             }));
             if lines.len() > limit {
                 lines.truncate(limit);
@@ -217,7 +220,7 @@ impl List {
             Some(After::Position(_)) | None => true,
         };
         let is_of = |name: &String| {
-            saga_of(voting).and_then(|saga| saga.rsplit_once('@')).is_some_and(|(of, _)| of == name)
+            saga_of(voting).is_some_and(|saga| saga == name || saga.split('@').next() == Some(name))
         };
         let prefix_fits = prefix.as_ref().is_none_or(|prefix| gid.starts_with(prefix.as_str()));
         let work_fits = resource.as_ref().is_none_or(is_at) && saga.as_ref().is_none_or(is_of);
@@ -313,7 +316,10 @@ fn in_log(filter: &wire::ListFilter) -> Result<Option<ListQuery>, Rejected> {
     let mut query = ListQuery {
         prefix: filter.prefix.clone(),
         label: filter.resource.clone(),
-        starts: filter.saga.as_ref().map(|name| format!("{SAGA}{name}@")),
+        starts: filter.saga.as_ref().map(|name| match name.contains('@') {
+            true => format!("{SAGA}{name}"),
+            false => format!("{SAGA}{name}@"),
+        }),
         ..ListQuery::default()
     };
     match filter.state.as_deref() {

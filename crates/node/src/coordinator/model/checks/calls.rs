@@ -144,7 +144,7 @@ impl Rules {
             call.as_ref().map(|call| self.call(field, call)).transpose()
         };
         let act = match &branch.message {
-            Some(message) => Some(self.message(gid, &branch.name, message, now_ms)?),
+            Some(message) => Some(self.message(message_id(gid, branch), message, now_ms)?),
             None => call("do", &branch.act)?.or(call("try", &branch.attempt)?),
         };
         if let Some(key) = &branch.order_key {
@@ -206,19 +206,13 @@ impl Rules {
     }
 
     /// The call that posts a message to a service.
-    fn message(
-        &self,
-        gid: &str,
-        branch: &str,
-        message: &wire::Message,
-        now_ms: u64,
-    ) -> Result<Call, Problem> {
+    fn message(&self, id: String, message: &wire::Message, now_ms: u64) -> Result<Call, Problem> {
         if message.to.is_some() {
             let cure = "Give a `path`, or use a resource that is a broker or the event store.";
             return wrong("`message` has `to`, and its resource is a service", cure);
         }
         check_no_form("message", message)?;
-        let event = self.cloud_event("message", format!("{gid}/{branch}"), message, now_ms)?;
+        let event = self.cloud_event("message", id, message, now_ms)?;
         request("message", "POST", message.path.as_deref().unwrap_or("/"), event)
     }
 
@@ -262,6 +256,12 @@ impl Rules {
         let headers = vec![("content-type".to_owned(), EVENT_TYPE.to_owned())];
         self.bounded(field, headers, event.to_string())
     }
+}
+
+/// The id of a branch's message. Receivers drop repeats by it, so each item has its own.
+pub(super) fn message_id(gid: &str, branch: &wire::Branch) -> String {
+    let item = if branch.for_each.is_some() { "/{{index}}" } else { "" };
+    format!("{gid}/{}{item}", branch.name)
 }
 
 /// Checks that a message which is not for a broker has nothing that only brokers take.

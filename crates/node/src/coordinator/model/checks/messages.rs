@@ -6,7 +6,7 @@ use handfast_wire::{self as wire, BranchKind};
 
 use super::{
     Rules,
-    calls::{check_kind, check_no_form, check_word, of_prepared, wrong},
+    calls::{check_kind, check_no_form, check_word, message_id, of_prepared, wrong},
 };
 use crate::{problem::Problem, template::PUBLISH};
 
@@ -27,7 +27,7 @@ impl Rules {
         now_ms: u64,
     ) -> Result<Calls, Problem> {
         self.check_publishes(branch)?;
-        let id = format!("{gid}/{}", branch.name);
+        let id = message_id(gid, branch);
         let (act, undo) = match &branch.message {
             Some(message) => (self.publish("message", id, message, now_ms)?, None),
             None => {

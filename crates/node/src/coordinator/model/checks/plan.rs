@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use handfast_core::{
     limits::OUTPUT_BYTES_MAX,
-    plan::{Ask, Call, Kind, Planned, Terms},
+    plan::{Ask, Call, Calls, Kind, Planned, Terms},
     transaction::Index,
     vote::Proof,
     work::Work,
@@ -19,14 +19,18 @@ use serde_json::Value as Json;
 use super::{Rules, Trace, retry, rules, sql_steps, within};
 use crate::{
     config::Speaks,
+    coordinator::model::items,
     problem::{Problem, codes},
-    template::check,
+    template::{check, evaluate},
 };
 
 /// The maximum time in which a transaction must be decided.
 pub(super) const DEADLINE_MS_MAX: u64 = WAIT_MS_MAX;
 /// The default deadline of a transaction that waits for `:commit` or `:abort`.
 const DEADLINE_MS: u64 = 60_000;
+
+/// The longest input of a transaction with `for_each`: 1,000 long lines of an order.
+const INPUT_WITH_LIST_BYTES_MAX: usize = 512 * 1024;
 
 /// Whether a request has more than branches that prepare, so that it needs a plan.
 pub(super) fn is_needed(request: &BeginTransaction) -> bool {
@@ -170,10 +174,10 @@ pub(super) fn check_outputs(
     let named = template::uses(branch).unwrap_or_default();
     // A condition may ask whether a field is there, and decides whether the others are needed.
     let is_needed = |used: &&Use<'_>| {
-        let is_own_of_poll = branch.poll.is_some() && used.name.root == branch.name;
+        let has_other_output = branch.poll.is_some() || branch.for_each.is_some();
         used.name.root != Name::INPUT
             && !used.is_optional
-            && !is_own_of_poll
+            && !(has_other_output && used.name.root == branch.name)
             && branch.only_if.is_none()
     };
     for Use { field, name, .. } in named.iter().filter(is_needed) {
@@ -196,11 +200,12 @@ pub(super) fn check_calls(
     outputs: &[(String, Proof)],
 ) -> Result<(), Problem> {
     let (Work::Calls(calls), Some(input)) = (work, input) else { return Ok(()) };
+    check_list(branch, calls, input)?;
     if branch.wait || calls.act.sql.is_some() {
         return Ok(());
     }
-    // Its condition may be there to skip it if the outputs do not fit.
-    let outputs = if branch.only_if.is_some() { &[] } else { outputs };
+    // Its condition may be there to skip it if the outputs do not fit. Each item has its own.
+    let outputs = if branch.only_if.is_some() || branch.for_each.is_some() { &[] } else { outputs };
     let act = match (&branch.message, &branch.attempt) {
         (Some(_), _) => "message",
         (None, Some(_)) => "try",
@@ -212,6 +217,16 @@ pub(super) fn check_calls(
     let poll = calls.poll.as_ref().map(|poll| ("poll", &poll.call));
     let mut all = [Some((act, &calls.act)), confirm, undo, poll].into_iter().flatten();
     all.try_for_each(|(field, call)| check_call(field, call, input, outputs))
+}
+
+/// Checks a list that comes from the input, unless an output may skip its branch.
+fn check_list(branch: &wire::Branch, calls: &Calls, input: &str) -> Result<(), Problem> {
+    let Some(list) = &branch.for_each else { return Ok(()) };
+    let is_wanted = branch.only_if.as_ref().is_none_or(|it| evaluate(it, input, &[]) == Ok(true));
+    match is_wanted.then(|| items::of(list, Some(calls), (input, &[]))) {
+        Some(Err(why)) => Err(Problem::new(&codes::BAD_LIST, why)),
+        Some(Ok(_)) | None => Ok(()),
+    }
 }
 
 fn check_call(
@@ -261,7 +276,7 @@ impl Rules {
             timeout_ms,
             deadline_ms: deadline_ms.map(|ms| now_ms.saturating_add(ms)),
             ask: request.ask.as_ref().map(|ask| self.ask(ask, request)).transpose()?,
-            input: request.input.as_ref().map(input).transpose()?.unwrap_or_default(),
+            input: input(request)?,
             saga: None,
             trace: trace.parent.clone(),
             trace_state: trace.state.clone(),
@@ -314,14 +329,17 @@ pub(super) fn check_asking(branches: &[wire::Branch]) -> Result<(), Problem> {
 }
 
 /// Checks the input, and returns it as JSON.
-fn input(input: &Json) -> Result<String, Problem> {
+fn input(request: &BeginTransaction) -> Result<String, Problem> {
+    let Some(input) = &request.input else { return Ok(String::new()) };
+    let has_list = request.branches.iter().any(|branch| branch.for_each.is_some());
+    let bytes_max = if has_list { INPUT_WITH_LIST_BYTES_MAX } else { OUTPUT_BYTES_MAX };
     let bad = |detail: String| Err(Problem::new(&codes::BAD_INPUT, detail));
     if !input.is_object() {
         return bad("`input` is not an object".into());
     }
     let text = input.to_string();
     match text.len() {
-        ..=OUTPUT_BYTES_MAX => Ok(text),
-        length => bad(format!("`input` has {length} bytes; the limit is {OUTPUT_BYTES_MAX}")),
+        length if length <= bytes_max => Ok(text),
+        length => bad(format!("`input` has {length} bytes; the limit is {bytes_max}")),
     }
 }

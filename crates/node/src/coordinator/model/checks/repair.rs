@@ -19,6 +19,11 @@ pub(super) fn new_rules(present: &Present, at: Index, edit: &wire::Branch) -> Op
     let given = rules::rules_of(&wire::Branch { act: None, ..edit.clone() })?;
     let keeps_the_rest = (!given.wait || old.wait)
         && (given.signal.is_none() || given.signal == old.signal)
+        && (given.signals.is_empty() || given.signals == old.signals)
+        && (given.accepts.is_none() || given.accepts == old.accepts)
+        && (given.for_each.is_none() || given.for_each == old.for_each)
+        && (!given.continues_on_refusal || old.continues_on_refusal)
+        && (!given.on_abort || old.on_abort)
         && (!given.continues || old.continues)
         && (given.reply_within_ms.is_none() || given.reply_within_ms == old.reply_within_ms)
         && (!given.no_return || old.no_return)
@@ -66,7 +71,8 @@ pub(super) fn check_result(
     plan.terms.rules = vec![(at, new.clone())];
     let filling = Filling::for_rules(plan, present.put_out());
     let Verdict::Refuse(refusal) = verdict(&filling, at, now_ms) else { return Ok(()) };
-    let of_conditions = [codes::CONDITION_FAILED.name, codes::REQUIRE_FAILED.name];
+    let of_conditions = [&codes::CONDITION_FAILED, &codes::REQUIRE_FAILED, &codes::LIST_FAILED];
+    let of_conditions = of_conditions.map(|code| code.name);
     let (code, cure) = match of_conditions.contains(&&*refusal.code) {
         true => (codes::BAD_EXPRESSION, "Give a condition that fits the outputs, or `true`."),
         false => (codes::BAD_TIME, "Give `until` as a time in RFC 3339; a past one means now."),

@@ -4,11 +4,11 @@
 
 use handfast_core::{
     plan::Terms,
-    rules::{Require, Rules, Time},
+    rules::{ForEach, Require, Rules, Time},
     transaction::Index,
 };
 use handfast_saga::{Fault, check_until, foresee, is_plain};
-use handfast_wire::{self as wire, BeginTransaction, OnTimeout};
+use handfast_wire::{self as wire, BeginTransaction, OnRefusal, OnTimeout, When};
 
 use crate::{
     coordinator::model::requests::Begin,
@@ -28,11 +28,17 @@ pub fn rules_of(branch: &wire::Branch) -> Option<Rules> {
     }
     let after = branch.delay_ms.or(branch.within_ms).map(Time::AfterMs);
     let require = |wire::Require { that, reason }| Require { that, reason };
+    let at_once = branch.at_once.map_or(1, |items| items.try_into().unwrap_or(u16::MAX));
     let rules = Rules {
         only_if: branch.only_if.clone(),
         require: branch.require.clone().map(require),
         wait: branch.wait,
-        signal: branch.signal.clone(),
+        signal: branch.signal_names().first().cloned(),
+        signals: branch.signals.clone().unwrap_or_default(),
+        accepts: branch.accept.clone(),
+        continues_on_refusal: branch.continues_on_refusal(),
+        on_abort: branch.is_on_abort(),
+        for_each: branch.for_each.clone().map(|list| ForEach::new(list, at_once)),
         time: after.or_else(|| branch.until.clone().map(Time::Until)),
         continues: branch.on_timeout == Some(OnTimeout::Continue),
         reply_within_ms: handfast_saga::reply_within_ms(branch),
@@ -54,7 +60,13 @@ pub(super) fn described(mut branch: wire::Branch, rules: Option<&Rules>) -> wire
         only_if: rules.only_if,
         require: rules.require.map(|Require { that, reason }| wire::Require { that, reason }),
         wait: rules.wait,
-        signal: rules.signal,
+        signal: rules.signal.filter(|_| rules.signals.is_empty()),
+        signals: Some(rules.signals).filter(|names| !names.is_empty()),
+        accept: rules.accepts,
+        on_refusal: rules.continues_on_refusal.then_some(OnRefusal::Continue),
+        when: rules.on_abort.then_some(When::Aborted),
+        at_once: rules.for_each.as_ref().map(|it| it.at_once.into()),
+        for_each: rules.for_each.map(|it| it.list),
         on_timeout: rules.continues.then_some(OnTimeout::Continue),
         reply_within_ms: rules.reply_within_ms,
         no_return: rules.no_return,

@@ -41,6 +41,7 @@ impl Filling {
         match self.plan.no_return() {
             Some(point) if point == branch => {
                 let all = (0..).zip(&self.plan.branches);
+                let all = all.filter(|(at, _)| self.rules(*at).is_none_or(|it| !it.on_abort));
                 let mut later =
                     all.filter(|(at, it)| it.kind == Kind::Deliver || follows(point, *at));
                 later.try_for_each(|(at, _)| self.check_ahead(at))
@@ -133,7 +134,7 @@ impl Filling {
         let (name, nulls) = (name(&branch), nulls.join(" and "));
         let mut message = format!(
             "the {part} of {name} could never work: {why}; the output of {nulls} is null, because \
-             it was skipped or got no signal; test for that in the `if` of {name}"
+             it was skipped, was refused or got no signal; test for that in the `if` of {name}"
         );
         message.truncate(message.floor_char_boundary(REASON_BYTES_MAX));
         missing_output(message)

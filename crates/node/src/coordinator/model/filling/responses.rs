@@ -33,6 +33,7 @@ pub(crate) fn other_values(
     });
     let is_taken = branches().any(|(_, branch)| branch.name == GID);
     // A gid has no character that JSON escapes.
+    let responses = responses.chain(known.into_iter().flat_map(super::fallbacks::values));
     responses.chain((!is_taken).then(|| (GID.into(), Proof(["\"", gid, "\""].concat()))))
 }
 
@@ -128,7 +129,8 @@ impl Filling {
         response: &ServiceResponse<'_>,
         begins_polling: bool,
     ) -> Proof {
-        let is_used = || self.is_used(branch) && may_use_responses(&self.plan);
+        let is_used =
+            || self.item.is_none() && self.is_used(branch) && may_use_responses(&self.plan);
         let Some(name) =
             self.names.get(usize::from(branch)).filter(|_| is_used() || begins_polling)
         else {

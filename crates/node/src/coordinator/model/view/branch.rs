@@ -34,12 +34,13 @@ pub(super) fn known(known: &Known, live: &Live, at: Index, id: String) -> Branch
         place(&mut view, known, plan, at);
         if let Some(rules) = plan.rules(at) {
             super::rules::add(&mut view, known, at, rules);
+            view.items = super::items::view(known, live, at, &view.id);
             let answer = answer.filter(|_| view.state == wire::BranchState::Stuck);
             let rule = answer.and_then(|it| legacy::failed_rule(it, view.only_if.is_some()));
             view.failed_rule = rule.map(String::from);
         }
         let proof = voted.unwrap_or(&branch.proof);
-        if let Some(text) = output(known, at, proof).filter(|_| view.skipped.is_none()) {
+        if let Some(text) = output(known, at, proof).filter(|_| known.skipped(at).is_none()) {
             view.output = serde_json::from_str(text).ok();
             let is_kept = view.output.is_some() && handfast_saga::is_kept(text);
             view.output_json = (!is_kept).then(|| text.into());
@@ -115,6 +116,13 @@ pub(super) fn bare(name: &str, resource: &str, id: String, state: BranchState) -
         wait: false,
         no_return: false,
         signal: None,
+        signals: Vec::new(),
+        accept: None,
+        for_each: None,
+        items: None,
+        on_refusal: None,
+        refusal: None,
+        when: None,
         only_if: None,
         require: None,
         waiting: None,

@@ -2,7 +2,7 @@
 
 use handfast_core::transaction::Index;
 use handfast_wire::{
-    BranchKind, BranchState, BranchView, DryStep, DryWhen, Outcome, State, Transaction,
+    BranchKind, BranchState, BranchView, DryStep, DryWhen, Outcome, State, Transaction, When,
 };
 
 /// The steps that follow those of the branches in `now`. `t` must contain the calls of its
@@ -12,13 +12,18 @@ pub(crate) fn later(t: &Transaction, now: &[Index]) -> Vec<DryStep> {
     let all = || t.branches.iter().enumerate();
     let others = || all().filter(|(at, _)| !is_now(*at)).map(|(_, branch)| branch);
     match t.state {
-        State::Aborting | State::Aborted => others().rev().filter_map(undone).collect(),
-        State::Committing => others().filter_map(delivered).collect(),
+        State::Aborting | State::Aborted => {
+            others().rev().filter_map(undone).chain(others().filter_map(after_abort)).collect()
+        }
+        State::Committing => others().filter_map(after_commit).collect(),
         State::Preparing | State::Running | State::Held => {
             let only_if = |outcome| move |step| DryStep { only_if: Some(outcome), ..step };
             let branches = t.branches.iter();
-            let delivered = branches.clone().filter_map(delivered).map(only_if(Outcome::Committed));
-            let undone = branches.rev().filter_map(undone).map(only_if(Outcome::Aborted));
+            let delivered = branches.clone().filter_map(after_commit);
+            let delivered = delivered.map(only_if(Outcome::Committed));
+            let undone = branches.clone().rev().filter_map(undone);
+            let undone =
+                undone.chain(branches.filter_map(after_abort)).map(only_if(Outcome::Aborted));
             [decision(t, others())].into_iter().chain(delivered).chain(undone).collect()
         }
         State::Deciding | State::Committed | State::Mixed => Vec::new(),
@@ -42,6 +47,14 @@ fn decision<'b>(t: &Transaction, others: impl Iterator<Item = &'b BranchView>) -
     };
     let detail = format!("{first}the decision{when}");
     DryStep { action: "decide".into(), when: DryWhen::Later, detail, ..DryStep::default() }
+}
+
+fn after_commit(b: &BranchView) -> Option<DryStep> {
+    delivered(b).filter(|_| b.when != Some(When::Aborted))
+}
+
+fn after_abort(b: &BranchView) -> Option<DryStep> {
+    delivered(b).filter(|_| b.when == Some(When::Aborted))
 }
 
 fn delivered(b: &BranchView) -> Option<DryStep> {

@@ -2,26 +2,35 @@
 
 use handfast_core::{
     rules::Rules,
-    transaction::{Index, Known, Skip, Wait, WaitsFor},
+    transaction::{Index, Known, Reason, Skip, Wait, WaitsFor},
+    vote::{Cause, Refusal},
 };
-use handfast_wire::{self as wire, BranchState, BranchView, Skipped, WaitingFor};
+use handfast_wire::{self as wire, BranchState, BranchView, OnRefusal, Skipped, WaitingFor, When};
 
 /// The branches that wait now.
 pub(crate) fn waiting(known: &Known) -> Vec<wire::Waiting> {
     let named = |(at, wait): (Index, Wait)| {
         let branch = known.branches.get(usize::from(at)).map(|branch| branch.name.clone());
-        wire::Waiting { branch, ..waits(wait) }
+        wire::Waiting { branch, ..waits(wait, known.rules(at)) }
     };
     known.waiting().map(named).collect()
 }
 
-fn waits(Wait { what, signal, since_ms, until_ms }: Wait) -> wire::Waiting {
+fn waits(Wait { what, signal, since_ms, until_ms }: Wait, rules: Option<&Rules>) -> wire::Waiting {
     let what = match what {
         WaitsFor::Signal => WaitingFor::Signal,
         WaitsFor::Time => WaitingFor::Time,
         WaitsFor::Reply => WaitingFor::Reply,
     };
-    wire::Waiting { branch: None, what, signal: signal.map(String::from), since_ms, until_ms }
+    let (signal, signals) = (signal.map(String::from), rules.map(|rules| rules.signals.clone()));
+    wire::Waiting {
+        branch: None,
+        what,
+        signal,
+        signals: signals.unwrap_or_default(),
+        since_ms,
+        until_ms,
+    }
 }
 
 /// Adds the rules of a branch, and what has come of them.
@@ -30,10 +39,21 @@ pub(crate) fn add(view: &mut BranchView, known: &Known, at: Index, rules: &Rules
     view.signal.clone_from(&rules.signal);
     view.only_if.clone_from(&rules.only_if);
     view.require = rules.require.as_ref().map(|require| require.that.clone());
-    view.waiting = known.waits(at).map(waits);
-    view.skipped = known.skipped(at).map(|skip| match skip {
-        Skip::If => Skipped::If,
-        Skip::Cancelled => Skipped::Cancelled,
+    view.signals.clone_from(&rules.signals);
+    view.accept.clone_from(&rules.accepts);
+    view.for_each = rules.for_each.as_ref().map(|for_each| for_each.list.clone());
+    view.on_refusal = rules.continues_on_refusal.then_some(OnRefusal::Continue);
+    view.when = rules.on_abort.then_some(When::Aborted);
+    view.refusal = known.refusal(at).map(|(code, message)| {
+        let refusal =
+            Refusal { code: code.into(), message: message.into(), cause: Cause::Business };
+        super::abort_reason(&Reason { branch: Some(view.name.clone()), refusal })
+    });
+    view.waiting = known.waits(at).map(|wait| waits(wait, Some(rules)));
+    view.skipped = known.skipped(at).and_then(|skip| match skip {
+        Skip::If => Some(Skipped::If),
+        Skip::Cancelled => Some(Skipped::Cancelled),
+        Skip::Refused => None,
     });
     if view.waiting.is_some() {
         view.state = BranchState::Waiting;

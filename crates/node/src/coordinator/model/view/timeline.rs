@@ -1,5 +1,6 @@
 //! The timeline of a transaction: its records, and the calls that this process made.
 
+mod items;
 mod waits;
 
 use handfast_core::{
@@ -14,7 +15,7 @@ use handfast_wire::{self as wire, BranchKind, BranchState};
 use super::message;
 use crate::{
     coordinator::model::attempts::{Attempt, CallKind},
-    legacy::{IN_PROGRESS, timeline_kind::SIGNAL},
+    legacy::IN_PROGRESS,
 };
 
 /// Most characters of an output that a timeline shows.
@@ -22,10 +23,16 @@ const OUTPUT_CHARS_MAX: usize = 256;
 
 /// Adds the records. `view` must already contain the branches, with their calls.
 pub(crate) fn add_timeline(view: &mut wire::Transaction, entries: &[Entry]) {
+    let mut item_lines = items::ItemLines::default();
     for entry in entries {
         let Ok(record) = serde_json::from_str::<Record>(&entry.body) else { continue };
         let mut facts = wire::TimelineEntry::default();
         match &record {
+            Record::ItemEnded { branch, item, end, declared: None, .. } => {
+                let is_first = item_lines.add((*branch, *end), *item, view.timeline.len());
+                view.timeline.extend(is_first.then(|| told(view, record).at(entry)));
+                continue;
+            }
             Record::Decided { decision, case } => {
                 let reason = because(decision);
                 let results = case.iter().flat_map(|case| results(view, case, reason));
@@ -36,6 +43,8 @@ pub(crate) fn add_timeline(view: &mut wire::Transaction, entries: &[Entry]) {
                 view.timeline.extend(reason.and_then(declared).map(|it| it.with(undone, entry)));
                 view.decided_at_ms = Some(entry.at_ms);
             }
+            // The line of its list says that its turn has come.
+            Record::Reached { branch } if has_only_list(view, *branch) => continue,
             Record::Done { declared: Some(_), .. } => facts.committed = Some(true),
             Record::Resolved { committed, .. } => facts.committed = Some(*committed),
             Record::Responded { response, .. } => facts.begins_polling = response.begins_polling,
@@ -43,11 +52,25 @@ pub(crate) fn add_timeline(view: &mut wire::Transaction, entries: &[Entry]) {
         }
         view.timeline.push(told(view, record).with(facts, entry));
     }
+    // The tries and the time of a branch with items are those of no single call.
+    for branch in view.branches.iter().filter(|branch| branch.for_each.is_some()) {
+        let lines = view.timeline.iter_mut();
+        let lines = lines.filter(|line| line.branch.as_ref() == Some(&branch.name));
+        lines.for_each(|line| (line.call, line.tries, line.took_ms) = (None, None, None));
+    }
+    item_lines.write(&mut view.timeline);
     for branch in view.branches.iter_mut().filter(|branch| is_settled(branch.state)) {
         let of_branch = |line: &&wire::TimelineEntry| line.branch.as_ref() == Some(&branch.name);
         let tries = view.timeline.iter().rev().filter(of_branch).find_map(|line| line.tries);
         branch.attempts = tries.unwrap_or_default();
     }
+}
+
+fn has_only_list(view: &wire::Transaction, at: Index) -> bool {
+    view.branches.get(usize::from(at)).is_some_and(|branch| {
+        let has_condition = branch.only_if.is_some() || branch.require.is_some();
+        branch.for_each.is_some() && !has_condition && branch.kind != BranchKind::Deliver
+    })
 }
 
 /// Whether the branch makes no more calls, or only calls for another purpose.
@@ -174,24 +197,17 @@ fn told(view: &wire::Transaction, record: Record) -> Line {
         Record::Promised { ballot } => Line::of("promised", None, ballot.to_string()),
         Record::Accepted { proposal } => Line::of("accepted", None, proposal.to_string()),
         Record::Finished => Line::of("finished", None, ""),
-        Record::Reached { branch } => about(view, branch, waits::reached),
-        Record::Skipped { branch, cancelled } => {
-            about(view, branch, |it| waits::skipped(it, cancelled))
-        }
-        Record::Waiting { branch, undo, until_ms, .. } => {
-            about(view, branch, |it| waits::waiting(it, undo, until_ms))
-        }
-        Record::TimedOut { branch } => Line::of("timed out", name(branch), ""),
-        Record::Signalled { branch, data } => Line::of(SIGNAL, name(branch), bounded(data.0)),
-        Record::Replied { branch, undo, refused, late } => {
-            about(view, branch, |_| waits::replied(undo, refused.map(bounded), late))
-        }
-        Record::Returned { branch, output } => {
-            Line::of("returned", name(branch), bounded(output.0))
-        }
-        Record::Responded { branch, response } => {
-            about(view, branch, |_| waits::responded(response))
-        }
+        Record::Listed { .. } | Record::ItemEnded { .. } => items::told(view, record),
+        Record::Reached { branch }
+        | Record::Skipped { branch, .. }
+        | Record::Waiting { branch, .. }
+        | Record::TimedOut { branch }
+        | Record::Signalled { branch, .. }
+        | Record::Replied { branch, .. }
+        | Record::Returned { branch, .. }
+        | Record::Responded { branch, .. }
+        | Record::Refused { branch, .. }
+        | Record::Rescheduled { branch, .. } => about(view, branch, |it| waits::said(it, record)),
     }
 }
 
@@ -282,6 +298,8 @@ fn fate(
     Some(match (told.vote, not_done(branch, told, reason)) {
         _ if branch.kind == BranchKind::Deliver => return None,
         _ if branch.skipped.is_some() => "skipped",
+        _ if branch.refusal.is_some() => "refused",
+        (Voted::Unknown, _) if branch.items.is_some() => "begun for some items",
         (_, Some(NotDone::NotBegun)) if branch.wait => "not begun",
         (Voted::No | Voted::Unknown, _) if branch.wait => "not done",
         (_, Some(NotDone::Refused)) if !is_step => "voted no",

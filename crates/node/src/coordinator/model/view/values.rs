@@ -2,16 +2,16 @@
 
 use handfast_core::{
     plan::{Call, Plan, Verb},
-    transaction::{Index, Known, Live},
+    transaction::{Index, ItemIndex, Items, Known, Live},
     vote::{Proof, Vote},
     work::{Statement, Work},
 };
-use handfast_participants::service::idempotency_key;
+use handfast_participants::service::{idempotency_key, item_id};
 use handfast_wire::{BranchState, BranchView, SentCall, Transaction};
 
 use super::branch::{each_call, line, output, verb_word};
 use crate::{
-    coordinator::model::filling,
+    coordinator::model::{filling, items},
     template::{self, TemplateError},
 };
 
@@ -31,6 +31,7 @@ pub(crate) fn add_values(view: &mut Transaction, known: &Known, live: &Live) {
         let mut outputs = outputs(known, live, &planned.uses);
         outputs.extend(filling::other_values(&view.gid, Some(known)));
         filling::with_first_response(&mut outputs, known, at as Index);
+        let item = shown_item(&mut view.branches[at], known.items(at as Index), &mut outputs);
         for (verb, call) in each_call(planned.kind, calls) {
             let sent = match bytes < BODIES_BYTES_MAX {
                 true => filled(plan, call, &outputs).map_err(|it| explained(it, &view.branches)),
@@ -40,12 +41,33 @@ pub(crate) fn add_values(view: &mut Transaction, known: &Known, live: &Live) {
             let Some(BranchView { id, calls, .. }) = view.branches.get_mut(at) else { return };
             if let Some(shown) = calls.iter_mut().find(|shown| shown.verb == verb_word(verb)) {
                 match sent {
-                    Ok(call) => shown.sent = Some(sent_call(id, verb, call)),
+                    Ok(call) => {
+                        let id = item.map_or_else(|| id.clone(), |item| item_id(id, item));
+                        shown.sent = Some(sent_call(&id, verb, call));
+                    }
                     Err(why) => shown.missing = Some(why),
                 }
             }
         }
     }
+}
+
+/// The calls of a branch with items are shown for the first that has failed, or else for the first.
+/// Adds its values, and returns its place.
+fn shown_item(
+    branch: &mut BranchView,
+    items: Option<&Items>,
+    outputs: &mut Vec<(String, Proof)>,
+) -> Option<ItemIndex> {
+    let (view, items) = branch.items.as_mut().zip(items)?;
+    super::items::add_values(view, items);
+    let first = view.failures.iter().min_by_key(|failure| failure.refused);
+    let index = ItemIndex::try_from(first.map_or(0, |failure| failure.index)).ok()?;
+    let output = items.state(index)?.output.as_deref();
+    outputs.retain(|(name, _)| *name != branch.name);
+    outputs.extend(output.map(|output| (branch.name.clone(), Proof(output.into()))));
+    outputs.extend(items::values(index.into(), items.values()[usize::from(index)].clone()));
+    Some(index)
 }
 
 /// The outputs that exist of these branches, by their names.

@@ -1,16 +1,39 @@
 //! The lines of a timeline about waits, conditions and replies.
 
 use chrono::{DateTime, SecondsFormat};
-use handfast_core::transaction::Response;
+use handfast_core::transaction::{Record, Response};
 use handfast_wire::{BranchKind, BranchView};
 
-use crate::legacy::timeline_kind::{ACCEPTED_FOR_LATER, WAITS};
+use super::bounded;
+use crate::{
+    coordinator::model::replies::refusal_text,
+    legacy::timeline_kind::{ACCEPTED_FOR_LATER, SIGNAL, WAITS},
+};
 
 /// What happened, and its detail.
 pub(super) type Said = (&'static str, String);
 
+/// What a record about the rules of a branch means; nothing for any other record.
+pub(super) fn said(branch: &BranchView, record: Record) -> Said {
+    match record {
+        Record::Reached { .. } => reached(branch),
+        Record::Skipped { cancelled, .. } => skipped(branch, cancelled),
+        Record::Waiting { undo, until_ms, .. } => waiting(branch, undo, until_ms),
+        Record::TimedOut { .. } => ("timed out", String::new()),
+        Record::Signalled { data, .. } => (SIGNAL, bounded(data.0)),
+        Record::Replied { undo, refused, late, .. } => replied(undo, refused.map(bounded), late),
+        Record::Returned { output, .. } => ("returned", bounded(output.0)),
+        Record::Responded { response, .. } => responded(response),
+        Record::Refused { code, message, .. } => {
+            ("refused", bounded(refusal_text(&code, &message)))
+        }
+        Record::Rescheduled { until_ms, reason, .. } => rescheduled(until_ms, &reason),
+        _ => Said::default(),
+    }
+}
+
 /// A branch's turn has come, and its rules let it go on.
-pub(super) fn reached(branch: &BranchView) -> Said {
+fn reached(branch: &BranchView) -> Said {
     let conditions = [&branch.only_if, &branch.require].into_iter().flatten();
     let conditions = conditions.map(String::as_str).collect::<Vec<_>>().join("; ");
     match branch.kind {
@@ -24,7 +47,7 @@ pub(super) fn reached(branch: &BranchView) -> Said {
 }
 
 /// `cancelled` is the note of a cancellation.
-pub(super) fn skipped(branch: &BranchView, cancelled: Option<String>) -> Said {
+fn skipped(branch: &BranchView, cancelled: Option<String>) -> Said {
     match (cancelled, &branch.only_if) {
         (Some(note), _) => ("cancelled", note),
         (None, only_if) => {
@@ -33,24 +56,35 @@ pub(super) fn skipped(branch: &BranchView, cancelled: Option<String>) -> Said {
     }
 }
 
-pub(super) fn waiting(branch: &BranchView, undo: bool, until_ms: Option<u64>) -> Said {
-    let until = until_ms.and_then(|ms| DateTime::from_timestamp_millis(ms.try_into().ok()?));
-    let until = until.map(|at| format!("until {}", at.to_rfc3339_opts(SecondsFormat::Secs, true)));
-    let until = until.unwrap_or_else(|| "without a timeout".into());
+fn waiting(branch: &BranchView, undo: bool, until_ms: Option<u64>) -> Said {
+    let until = until(until_ms);
     match &branch.signal {
+        Some(_) if !branch.signals.is_empty() => {
+            (WAITS, format!("for the signal {}, {until}", branch.signals.join(" or ")))
+        }
         Some(signal) => (WAITS, format!("for the signal {signal}, {until}")),
         None if branch.wait || branch.kind == BranchKind::Deliver => (WAITS, until),
         None => (ACCEPTED_FOR_LATER, format!("its {} gets a reply, {until}", call(undo))),
     }
 }
 
+fn rescheduled(until_ms: u64, reason: &str) -> Said {
+    ("rescheduled", format!("{}: {reason}", until(Some(until_ms))))
+}
+
+fn until(at_ms: Option<u64>) -> String {
+    let at = at_ms.and_then(|ms| DateTime::from_timestamp_millis(ms.try_into().ok()?));
+    let until = at.map(|at| format!("until {}", at.to_rfc3339_opts(SecondsFormat::Secs, true)));
+    until.unwrap_or_else(|| "without a timeout".into())
+}
+
 /// `refused` is the message of a refusal.
-pub(super) fn replied(undo: bool, refused: Option<String>, late: bool) -> Said {
+fn replied(undo: bool, refused: Option<String>, late: bool) -> Said {
     let result = refused.map_or("is done".into(), |why| format!("is refused: {why}"));
     (if late { "replied too late" } else { "replied" }, format!("its {} {result}", call(undo)))
 }
 
-pub(super) fn responded(Response { status, rule, begins_polling, .. }: Response) -> Said {
+fn responded(Response { status, rule, begins_polling, .. }: Response) -> Said {
     let rule = rule.map(|rule| format!(", which matches `{rule}`")).unwrap_or_default();
     let polled = if begins_polling { "; its result is polled" } else { "" };
     ("responded", format!("{status}{rule}{polled}"))

@@ -1,0 +1,63 @@
+//! The list of a branch with `for_each`, and the values of its items.
+
+use std::sync::Arc;
+
+use handfast_core::{
+    limits::{ITEM_LIST_BYTES_MAX, ITEMS_MAX},
+    plan::{Call, Calls},
+    vote::Proof,
+};
+use handfast_saga::items::{AT_ONCE_MAX, INDEX, ITEM};
+use serde_json::value::RawValue;
+
+use super::messages::Values;
+use crate::template;
+
+const _: () = assert!(AT_ONCE_MAX as usize == handfast_core::limits::ITEMS_AT_ONCE_MAX as usize);
+
+/// The items that an expression gives; `None` if it needs an output that is not there. Each must
+/// fit the `calls`, so that the last one does not turn out to be impossible after all others.
+///
+/// # Errors
+/// Says what is wrong with the list, or with which item.
+pub(crate) fn of(
+    list: &str,
+    calls: Option<&Calls>,
+    (input, outputs): Values<'_>,
+) -> Result<Option<Arc<[Proof]>>, String> {
+    let wrong = |why: String| format!("`for_each`, `{list}`, {why}");
+    let json = template::value_of(list, input, outputs);
+    let Some(json) = json.map_err(|why| wrong(format!("cannot be evaluated: {why}")))? else {
+        return Ok(None);
+    };
+    if json.len() > ITEM_LIST_BYTES_MAX {
+        return Err(wrong(format!("has {} bytes; the limit is {ITEM_LIST_BYTES_MAX}", json.len())));
+    }
+    let items: Vec<&RawValue> = serde_json::from_str(&json).map_err(|_| match &*json {
+        "null" => wrong("is null, and not a list".into()),
+        _ => wrong("is not a list".into()),
+    })?;
+    if items.len() > ITEMS_MAX {
+        return Err(wrong(format!("has {} items; the limit is {ITEMS_MAX}", items.len())));
+    }
+    let items: Arc<[Proof]> = items.into_iter().map(|item| Proof(item.get().into())).collect();
+    for (index, item) in items.iter().enumerate() {
+        let values = values(index, item.clone());
+        let mut calls = calls.into_iter().flat_map(Calls::all);
+        let checked = calls.try_for_each(|call| check(call, input, &values));
+        checked.map_err(|why| format!("item {index} of `{list}` cannot be called: {why}"))?;
+    }
+    Ok(Some(items))
+}
+
+/// `item` and `index`, as templates name them.
+pub(crate) fn values(index: usize, item: Proof) -> [(String, Proof); 2] {
+    [(ITEM.into(), item), (INDEX.into(), Proof(index.to_string()))]
+}
+
+fn check(call: &Call, input: &str, values: &[(String, Proof)]) -> Result<(), String> {
+    match &call.sql {
+        Some(sql) => template::check_parameters(sql, input, values),
+        None => template::check(call, input, values),
+    }
+}
