@@ -53,7 +53,7 @@ pub use self::{
     loss::{Loss, LossCommand},
     projection::{Projection, ProjectionCommand},
     proxy::Proxy,
-    saga::{Saga, SagaCommand},
+    saga::{Saga, SagaCommand, TestSaga},
     schema::{Schema, SchemaCommand},
     service::{CheckCommand, CheckKey, CheckService, Checks},
     stream::{Append, Change, Retain, Stream, StreamCommand, Which},

@@ -29,6 +29,7 @@ mod proof;
 mod released;
 mod restore;
 mod saga;
+mod saga_test;
 mod schema;
 mod search;
 mod serve;

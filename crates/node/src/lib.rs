@@ -45,6 +45,8 @@ mod brokers;
 
 pub mod coordinator;
 
+#[doc(hidden)]
+pub mod saga_test;
 pub mod sagas;
 
 mod retried_runs;

@@ -46,6 +46,8 @@ pub enum SagaCommand {
         #[arg(long)]
         strict: bool,
     },
+    /// Run a definition without a node or services, and print its calls and its outcome.
+    Test(TestSaga),
     /// Delete all versions of a saga. Its runs go on and stay readable.
     #[command(alias = "delete")]
     Rm {
@@ -89,4 +91,37 @@ pub enum SagaCommand {
         #[arg(long, short, alias = "out", value_name = "FILE")]
         output: Option<PathBuf>,
     },
+}
+
+/// A STEP is the name of a branch, or of one of its items: `stock.3`.
+#[derive(Args)]
+pub struct TestSaga {
+    /// The definition: YAML or JSON; `-` for stdin.
+    pub file: PathBuf,
+    /// The input: a JSON object, or `@` and a file that holds one. What it lacks is made up.
+    #[arg(long, value_name = "JSON|@FILE")]
+    pub input: Option<String>,
+    /// The service refuses this step, or this item of a list: `stock.3`. JSON is its response.
+    #[arg(long, value_name = "STEP[=JSON]")]
+    pub refuse: Vec<String>,
+    /// The service never responds to this step, and does nothing. A wait gets no signal.
+    #[arg(long, value_name = "STEP")]
+    pub timeout: Vec<String>,
+    /// The service does this step, but its responses are lost.
+    #[arg(long, value_name = "STEP")]
+    pub lose: Vec<String>,
+    /// The service responds to this step with 200 and this body; by default with a made-up one.
+    #[arg(long, value_name = "STEP=JSON")]
+    pub output: Vec<String>,
+    /// Send this signal when a wait wants it, or that long after the run began: `approved@2d`.
+    #[arg(long, value_name = "NAME[@TIME][=JSON]")]
+    pub signal: Vec<String>,
+    /// Run the cases in this file, and compare them with what they expect.
+    #[arg(long, value_name = "FILE")]
+    #[arg(conflicts_with_all = ["input", "refuse", "timeout", "lose", "output", "signal"])]
+    pub cases: Option<PathBuf>,
+    /// Try a refusal, a timeout and a lost response at each step, and report each path that ends
+    /// stuck or leaves an effect without its undo.
+    #[arg(long, conflicts_with = "cases")]
+    pub every_failure: bool,
 }

@@ -2,6 +2,7 @@
 
 pub(super) mod page;
 mod status;
+mod test;
 
 use std::{
     path::Path,
@@ -48,6 +49,7 @@ pub async fn run(args: Saga, output: &Output) -> Result<Exit, Failure> {
         }
         SagaCommand::Rm { name, destroy } => delete(&hf()?, &name, &destroy, output).await,
         SagaCommand::Lint { file, strict } => lint(hf().ok(), &file, strict, output).await,
+        SagaCommand::Test(wanted) => test::run(wanted, output),
         SagaCommand::Run { name, input, gid, version, wait } => {
             let given = input.map(|input| file::given_object("--input", &input)).transpose()?;
             let hf = hf()?;

@@ -1,0 +1,105 @@
+//! `handfast saga test`.
+
+mod page;
+
+use std::path::Path;
+
+use handfast_client::wire::SagaDefinition;
+use handfast_node::saga_test::{Cases, End, Given, Report, SagaTest, Scenario, Signal};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::cannot_run;
+use crate::{
+    args::TestSaga,
+    cmd::file,
+    exit::{Exit, Failure},
+    output::{Output, now_ms},
+};
+
+/// What has come of a case.
+#[derive(Serialize)]
+struct CaseResult {
+    name: String,
+    /// How it differs from what it expects; empty if it has passed.
+    differences: Vec<String>,
+    /// Absent if it could not begin.
+    report: Option<Report>,
+}
+
+pub fn run(args: TestSaga, output: &Output) -> Result<Exit, Failure> {
+    let definition: SagaDefinition = file::parsed(&args.file)?;
+    let scenario = scenario(&args, &definition)?;
+    let test = SagaTest::new(definition, now_ms()).map_err(|errors| cannot_run(&errors))?;
+    let is_well = if let Some(file) = &args.cases {
+        let results = run_cases(&test, file)?;
+        output.data(&results, |results| page::cases(results));
+        results.iter().all(|result| result.differences.is_empty())
+    } else if args.every_failure {
+        let found = test.every_failure(&scenario).map_err(cannot_begin)?;
+        output.data(&found, page::failures);
+        found.flawed.is_empty() && found.is_complete
+    } else {
+        let report = test.run(&scenario).map_err(cannot_begin)?;
+        output.data(&report, page::report);
+        let has_ended = matches!(report.outcome, End::Committed | End::Aborted);
+        has_ended && !report.has_flaw() && report.not_reached.is_empty()
+    };
+    Ok(if is_well { Exit::Ok } else { Exit::No })
+}
+
+fn cannot_begin(why: String) -> Failure {
+    Failure::new(Exit::Usage, format!("the run cannot begin: {why}"))
+        .cure("`handfast saga test --help` has the flags")
+}
+
+fn run_cases(test: &SagaTest, file: &Path) -> Result<Vec<CaseResult>, Failure> {
+    let Cases { input, cases } = file::parsed(file)?;
+    if cases.is_empty() {
+        return Err(Failure::new(Exit::Usage, format!("{} has no case", file.display())));
+    }
+    let results = cases.into_iter().map(|case| {
+        let (differences, report) = match test.run(&case.scenario(input.as_ref())) {
+            Ok(report) => (case.differences(&report), Some(report)),
+            Err(why) => (vec![format!("it cannot begin: {why}")], None),
+        };
+        CaseResult { name: case.name, differences, report }
+    });
+    Ok(results.collect())
+}
+
+fn scenario(args: &TestSaga, definition: &SagaDefinition) -> Result<Scenario, Failure> {
+    let mut scenario = Scenario::default();
+    if let Some(given) = &args.input {
+        let (mut input, yaml) = file::given_object("--input", given)?;
+        if let Some((yaml, schema)) = yaml.zip(definition.input.as_ref()) {
+            handfast_saga::texts_by_schema(&mut input, &yaml, schema);
+        }
+        scenario.input = Some(input);
+    }
+    for given in &args.refuse {
+        let (step, body) = with_json("--refuse", given)?;
+        scenario.results.push((step.into(), Given::Refusal(body.unwrap_or(json!({})))));
+    }
+    for given in &args.output {
+        let (step, body) = with_json("--output", given)?;
+        let lacks_json =
+            || Failure::new(Exit::Usage, format!("--output {step}: write {step}=JSON"));
+        scenario.results.push((step.into(), Given::Output(body.ok_or_else(lacks_json)?)));
+    }
+    scenario.results.extend(args.timeout.iter().map(|step| (step.clone(), Given::Timeout)));
+    scenario.results.extend(args.lose.iter().map(|step| (step.clone(), Given::LostResponse)));
+    for given in &args.signal {
+        let (name, data) = with_json("--signal", given)?;
+        let (name, after) =
+            name.split_once('@').map_or((name, None), |(it, at)| (it, Some(at.into())));
+        scenario.signals.push(Signal { name: name.into(), after, data });
+    }
+    Ok(scenario)
+}
+
+/// Splits `NAME=JSON`.
+fn with_json<'a>(flag: &str, given: &'a str) -> Result<(&'a str, Option<Value>), Failure> {
+    let Some((name, json)) = given.split_once('=') else { return Ok((given, None)) };
+    Ok((name, Some(file::given(flag, json)?)))
+}

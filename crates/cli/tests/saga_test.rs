@@ -1,0 +1,115 @@
+//! `saga test`, with the files of the manual.
+
+use serde_json::{Value, json};
+
+use crate::run;
+
+const REFERENCE: &str = include_str!("../../../docs/reference/lists-and-fallbacks.md");
+const GUIDE: &str = include_str!("../../../docs/how-to/test-a-saga.md");
+const INPUT: &str = r#"{"lines": [{"sku": "a", "count": 2}], "price": 7}"#;
+
+fn block<'a>(page: &'a str, language: &str) -> &'a str {
+    let (_, rest) = page.split_once(&format!("```{language}\n")).unwrap();
+    rest.split_once("```").unwrap().0
+}
+
+/// The exit code, and all that was printed. `cases` is the file `CASES`.
+fn test(saga: &str, cases: &str, flags: &[&str]) -> (i32, String) {
+    let directory = tempfile::tempdir().unwrap();
+    let [saga, cases] = [("order.yaml", saga), ("cases.yaml", cases)].map(|(name, text)| {
+        std::fs::write(directory.path().join(name), text).unwrap();
+        directory.path().join(name).to_str().unwrap().to_owned()
+    });
+    let flags = flags.iter().map(|flag| if *flag == "CASES" { &cases } else { *flag });
+    let (code, out, err) = run(&Vec::from_iter(["saga", "test", &saga].into_iter().chain(flags)));
+    (code, out + &err)
+}
+
+fn order(flags: &[&str]) -> (i32, String) {
+    test(block(REFERENCE, "yaml"), "", flags)
+}
+
+#[test]
+fn a_run_prints_its_calls_with_their_bodies() {
+    let (code, out) =
+        order(&["--input", INPUT, "--refuse", "card", "--signal", "approved", "--json"]);
+    let report: Value = serde_json::from_str(&out).unwrap();
+    let entries = report["entries"].as_array().unwrap().iter();
+    let calls = entries.filter(|it| it["attempts"] != 0).map(|it| json!([it["call"], it["body"]]));
+    let expected = json!([
+        ["POST /reservations", { "sku": "a", "count": 2 }],
+        ["POST /v1/charges", { "amount": 21, "reference": "test" }],
+        ["POST /invoices", null],
+        ["POST /shipments", null],
+    ]);
+    assert_eq!(
+        (code, Value::from_iter(calls), &report["outcome"]),
+        (0, expected, &json!("committed"))
+    );
+}
+
+#[test]
+fn flags_choose_what_happens() {
+    let lacking = r#"{"lines": [{"sku": "a"}], "price": 7}"#;
+    for (flags, code, words) in [
+        (&["--input", lacking, "--refuse", "card"][..], 0, "without: lines.0.count"),
+        (&["--signal", "approved@4d"], 0, "[wait_timeout]"),
+        (&["--refuse", "stock.1"], 0, "DELETE /reservations/stock-0-id"),
+        (&["--signal", "approved", "--lose", "ship"], 1, "ship needs an operator"),
+        (&["--timeout", "card"], 1, "[step_timeout]"),
+        (&["--refuse", "stock.9"], 1, "stock.9 was to fail, but is not reached"),
+        (&["--refuse", "crad"], 2, "did you mean `card`?"),
+        (&["--signal", "aproved"], 2, "did you mean `approved`?"),
+        (&["--output", "card"], 2, "write card=JSON"),
+        (&["--input", r#"{"lines": 1, "price": 1}"#], 2, "is not a list"),
+    ] {
+        let (ended, out) = order(flags);
+        assert!(ended == code && out.contains(words), "{flags:?}: {ended}\n{out}");
+    }
+}
+
+#[test]
+fn every_failure_finds_an_undo_that_lacks_its_output_and_a_step_without_undo() {
+    let (saga, flags) = (block(REFERENCE, "yaml"), ["--every-failure"]);
+    let (code, out) = test(saga, "", &flags);
+    assert!(code == 0 && out.contains(" 0 with a flaw") && !out.contains("Not reached"), "{out}");
+    let (code, out) =
+        test(&saga.replace("{{ship.id}}\n    without_output: continue", "{{ship.id}}"), "", &flags);
+    assert!(code == 1 && out.contains(block(GUIDE, "text")), "{out}");
+    let undo = "    undo: DELETE /invoices/{{invoice.id}}\n    without_output: continue\n";
+    let (code, out) = test(&saga.replace(undo, ""), "", &flags);
+    let flaw = "FLAW  --refuse card --signal rejected\n  not undone: invoice\n";
+    assert!(code == 1 && out.contains(flaw), "{out}");
+}
+
+#[test]
+fn cases_fail_where_the_run_differs() {
+    let (saga, cases) = (block(REFERENCE, "yaml"), block(GUIDE, "yaml"));
+    for (old, new, code, words) in [
+        ("", "", 0, "2 passed, 0 failed"),
+        ("body: { sku: a }", "body: { sku: b }", 1, "the body of call 1"),
+        ("        - POST /shipments\n", "", 1, "there is another call: `POST /shipments`"),
+        ("after: 2d", "after: 4d", 1, "the reason is wait_timeout"),
+        ("outcome: committed", "outcome: aborted", 1, "it is committed, and not aborted"),
+        (", count: 2", "", 1, "it cannot begin"),
+        ("expect:", "expects:", 2, "`cases[0].expects` is unknown"),
+    ] {
+        let (ended, out) = test(saga, &cases.replacen(old, new, 1), &["--cases", "CASES"]);
+        assert!(ended == code && out.contains(words), "{new}: {ended}\n{out}");
+    }
+}
+
+#[test]
+fn statements_and_messages_are_played_too() {
+    let pages = [
+        (include_str!("../../../docs/reference/waiting.md"), "RETURNING price [1]"),
+        (include_str!("../../../docs/reference/sagas.md"), "INSERT INTO trip"),
+    ];
+    let trip = r#"{"from": "2027-01-01", "to": "2027-01-02"}"#;
+    for ((page, words), flags) in
+        pages.into_iter().zip([["--signal", "payment"], ["--input", trip]])
+    {
+        let (code, out) = test(block(page, "yaml"), "", &flags);
+        assert!(code == 0 && out.contains(words) && out.ends_with("committed\n"), "{out}");
+    }
+}

@@ -1,0 +1,175 @@
+//! A file of cases: scenarios, and what is expected of them.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{End, Entry, Given, Report, Scenario, Signal};
+
+/// A file of cases.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Cases {
+    /// The input of each case that has none.
+    #[serde(default)]
+    pub input: Option<Value>,
+    /// The cases.
+    pub cases: Vec<Case>,
+}
+
+/// A scenario, and what is expected of it.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Case {
+    /// What it shows.
+    pub name: String,
+    #[serde(default)]
+    input: Option<Value>,
+    #[serde(default)]
+    outputs: BTreeMap<String, Value>,
+    #[serde(default)]
+    refuse: Refusals,
+    #[serde(default)]
+    timeout: Vec<String>,
+    #[serde(default)]
+    lose: Vec<String>,
+    #[serde(default)]
+    signals: Vec<TextOr<Signal>>,
+    expect: Expected,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "a list of steps, or an object with the body of each step's refusal")]
+enum Refusals {
+    Names(Vec<String>),
+    Bodies(BTreeMap<String, Value>),
+}
+
+impl Default for Refusals {
+    fn default() -> Self {
+        Self::Names(Vec::new())
+    }
+}
+
+#[derive(Clone, Deserialize)]
+#[serde(
+    untagged,
+    expecting = "a text; or a signal with `name`, `after` and `data`, or a `call` with its `body`"
+)]
+enum TextOr<T> {
+    Text(String),
+    Object(T),
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Expected {
+    outcome: End,
+    /// The code of the abort.
+    #[serde(default)]
+    reason: Option<String>,
+    /// All calls, in their order.
+    #[serde(default)]
+    calls: Option<Vec<TextOr<ExpectedCall>>>,
+    /// The steps that may stay done after an abort.
+    #[serde(default)]
+    not_undone: Vec<String>,
+}
+
+#[derive(Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ExpectedCall {
+    /// As `POST /invoices`, or as `undo stock.0`.
+    call: String,
+    /// Fields that its body has, among others.
+    #[serde(default)]
+    body: Option<Value>,
+}
+
+impl Case {
+    /// `input` is that of the file.
+    pub fn scenario(&self, input: Option<&Value>) -> Scenario {
+        let each = |names: &[String], given: Given| {
+            Vec::from_iter(names.iter().map(|name| (name.clone(), given.clone())))
+        };
+        let with = |bodies: &BTreeMap<String, Value>, given: fn(Value) -> Given| {
+            Vec::from_iter(bodies.iter().map(|(name, body)| (name.clone(), given(body.clone()))))
+        };
+        let refusals = match &self.refuse {
+            Refusals::Names(names) => each(names, Given::Refusal(json!({}))),
+            Refusals::Bodies(bodies) => with(bodies, Given::Refusal),
+        };
+        let (timeouts, losses) =
+            (each(&self.timeout, Given::Timeout), each(&self.lose, Given::LostResponse));
+        let signal = |signal| match signal {
+            TextOr::Text(name) => Signal { name, ..Signal::default() },
+            TextOr::Object(signal) => signal,
+        };
+        Scenario {
+            input: self.input.as_ref().or(input).cloned(),
+            has_exact_input: true,
+            results: [with(&self.outputs, Given::Output), refusals, timeouts, losses].concat(),
+            signals: self.signals.iter().cloned().map(signal).collect(),
+        }
+    }
+
+    /// How a report differs from what is expected.
+    pub fn differences(&self, report: &Report) -> Vec<String> {
+        let Expected { outcome, reason, calls, not_undone } = &self.expect;
+        let mut differences = Vec::new();
+        if report.outcome != *outcome {
+            let (found, expected) = (report.outcome.name(), outcome.name());
+            differences.push(format!("it is {found}, and not {expected}"));
+        }
+        let code = report.reason.as_ref().map_or("none", |reason| &reason.code);
+        if let Some(reason) = reason.as_ref().filter(|reason| *reason != code) {
+            differences.push(format!("the reason is {code}, and not {reason}"));
+        }
+        differences.extend(report.not_reached.iter().map(|name| format!("{name} is not reached")));
+        let is_expected = |name: &&String| not_undone.contains(name) || *outcome == End::Stuck;
+        let left = report.not_undone.iter().filter(|name| !is_expected(name));
+        differences.extend(left.map(|name| format!("{name} is not undone")));
+        differences.extend(calls.as_ref().and_then(|calls| first_other_call(calls, report)));
+        differences
+    }
+}
+
+fn first_other_call(expected: &[TextOr<ExpectedCall>], report: &Report) -> Option<String> {
+    let short = |entry: &Entry| format!("{} {}", entry.action, entry.branch);
+    let named = |entry: &Entry| match &entry.call {
+        Some(call) => format!("`{call}` ({})", short(entry)),
+        None => format!("`{}`", short(entry)),
+    };
+    let mut made = report.calls();
+    for (number, expected) in (1..).zip(expected.iter().cloned()) {
+        let ExpectedCall { call, body } = match expected {
+            TextOr::Text(call) => ExpectedCall { call, body: None },
+            TextOr::Object(call) => call,
+        };
+        let Some(entry) = made.next() else {
+            return Some(format!("call {number}, `{call}`, is not made"));
+        };
+        if entry.call.as_ref() != Some(&call) && short(entry) != call {
+            return Some(format!("call {number} is {}, and not `{call}`", named(entry)));
+        }
+        let sent = entry.body.as_ref().unwrap_or(&Value::Null);
+        if let Some(body) = body.filter(|body| !contains(sent, body)) {
+            return Some(format!("the body of call {number} is {sent}, which lacks {body}"));
+        }
+    }
+    made.next().map(|entry| format!("there is another call: {}", named(entry)))
+}
+
+/// Whether a value has all that `part` has. Its objects may have more fields.
+fn contains(value: &Value, part: &Value) -> bool {
+    match (value, part) {
+        (Value::Object(all), Value::Object(some)) => {
+            some.iter().all(|(name, part)| all.get(name).is_some_and(|it| contains(it, part)))
+        }
+        (Value::Array(all), Value::Array(same)) => {
+            all.len() == same.len() && all.iter().zip(same).all(|(it, part)| contains(it, part))
+        }
+        _ => value == part,
+    }
+}
