@@ -4,7 +4,7 @@ from decimal import Decimal
 import pytest
 from recorder import ended, eventually
 
-from handfast import Aborted, Branches, Call, Fence, TooLate, Unknown, sql
+from handfast import Aborted, Branches, Call, Fence, Handfast, Template, TooLate, Unknown, sql
 
 YEAR = timedelta(days=365)
 
@@ -76,3 +76,37 @@ def test_builders_check_their_values():
 def test_a_call_can_be_stored():
     call = Call("g", "b", "undo", 2, "key", Fence("lock", 7), '{"a": "ü"}'.encode())
     assert Call.loads(call.dumps()) == call
+
+
+def test_a_list_a_fallback_several_signals_and_a_message_after_the_abort(handfast_node, recorder):
+    recorder.answer = lambda request: (422 if request.path == "/card" else 200, request.body or {})
+    put = Template("PUT /stock/{{index}}/{{item.sku}}")
+    # These braces would no longer match if the expressions were escaped like text.
+    lines, accept = "input.lines.filter(it, it.sku != '{{')", "data == '{{'"
+    branches = (
+        Branches()
+        .step("stock", "shop", put, for_each=lines, at_once=1)
+        .step("card", "shop", "POST /card", on_refusal="continue")
+        .wait("review", signals=("approved", "rejected"), accept=accept)
+        .wait("check", require="review.signal == 'approved'")
+        .deliver("shop", Template("POST /sorry/{{reason.code}}"), when="aborted")
+    )
+    with Handfast(handfast_node.url, literal_strings=True) as hf:
+        gid = hf.start(branches, input={"lines": [{"sku": "a"}, {"sku": "{{"}, {"sku": "b"}]}).gid
+        assert waits(hf, gid) == ["signal"]
+        stock, card, review, *_ = hf.get(gid)["branches"]
+        assert (stock["items"]["done"], card["refusal"]["code"]) == (2, "service_refused")
+        assert review["signals"] == ["approved", "rejected"]
+        assert hf.signal(gid, "approved", "other")["status"] == "ignored"
+        assert hf.signal(gid, "rejected", "{{")["status"] == "taken"
+        assert ended(hf, gid) == "aborted"
+    assert recorder.paths() == ["/stock/0/a", "/stock/1/b", "/card", "/sorry/require_failed"]
+
+
+def test_a_block_gets_the_outputs_of_a_list_and_none_after_a_refusal(hf, recorder):
+    recorder.answer = lambda request: (422 if request.path == "/card" else 200, request.body or {})
+    with hf.transaction(input={"lines": [7, 8]}) as tx:
+        body = {"n": Template("{{item}}")}
+        stock = tx.step("stock", "shop", "POST /stock", body=body, for_each="input.lines")
+        assert stock == [{"n": 7}, {"n": 8}]
+        assert tx.step("card", "shop", "POST /card", on_refusal="continue") is None

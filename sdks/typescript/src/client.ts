@@ -168,7 +168,7 @@ export class Handfast {
 
   /**
    * Sends a signal, whose `data` becomes the output of its wait. A signal that comes early is kept,
-   * and a repeated one counts once.
+   * and a repeated one counts once. One that the wait does not `accept` is `ignored`.
    *
    * @throws TooLateError if the run no longer waits for it.
    */

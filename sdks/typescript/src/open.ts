@@ -29,7 +29,8 @@ function reached(seen: Outcome, { name, kind }: wire.Branch): wire.BranchView | 
   const view = named(name);
   // The turn of a step behind a branch that prepares comes after the commit request.
   const isLater = view?.after?.some((other) => (named(other)?.kind ?? "prepare") === "prepare");
-  const isDone = view?.state === "done" || view?.state === "resolved" || !!view?.skipped;
+  const isPassed = !!view?.skipped || !!view?.refusal;
+  const isDone = view?.state === "done" || view?.state === "resolved" || isPassed;
   return (kind !== "step" && kind !== "wait") || isLater || isDone ? view : undefined;
 }
 

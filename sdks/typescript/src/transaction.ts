@@ -39,15 +39,23 @@ type Fields<Required extends keyof Branch, Optional extends keyof Branch> = {
 } & Pick<Branch, Optional | "after" | "if">;
 /** A duration in both forms: with a unit, such as `"10m"`, and in milliseconds. */
 type Duration<Name extends string> = Name | `${Name}_ms`;
-type Calls = "retry" | "undo_retry" | "absent_is_undone" | "fence" | "require" | "responses";
+type Items = "for_each" | "at_once";
+type Answers = "responses" | "on_refusal";
+type Calls = "retry" | "undo_retry" | "absent_is_undone" | "fence" | "require" | Answers | Items;
 type Local = "isolation" | Duration<"statement_timeout" | "lock_timeout">;
 type Later = "poll" | Duration<"reply_within">;
 type Step = Fields<"do", "undo" | "without_output" | Later | "no_return" | Calls | Local>;
 type Wait = Fields<
   never,
-  "signal" | Duration<"within" | "delay"> | "on_timeout" | "until" | "require"
+  | "signal"
+  | "signals"
+  | "accept"
+  | Duration<"within" | "delay">
+  | "on_timeout"
+  | "until"
+  | "require"
 >;
-type Delivery = "retry" | "order_key" | Duration<"delay"> | "until" | "responses";
+type Delivery = "retry" | "order_key" | Duration<"delay"> | "until" | "responses" | "when" | Items;
 
 /**
  * What a block adds branches with. Their fields are those of the HTTP API. If one of these calls
@@ -68,7 +76,10 @@ export interface Transaction {
    * database, `do` and `undo` are `{ sql: […] }`, and at a broker `{ message: … }`.
    */
   step<T = unknown>(name: string, resource: string, step: Step): Promise<T>;
-  /** Waits now, at most until the deadline. Returns the data of its signal. */
+  /**
+   * Waits now, at most until the deadline. Returns the data of its signal;
+   * with `signals`, `{ signal, data }`.
+   */
   wait<T = unknown>(name: string, wait: Wait): Promise<T>;
   /** Adds statements that the node runs after the block. */
   sql(name: string, resource: string, ...statements: wire.Statement[]): Promise<void>;
@@ -78,7 +89,10 @@ export interface Transaction {
     resource: string,
     calls: Fields<"try" | "confirm" | "cancel", Calls>,
   ): Promise<void>;
-  /** Adds a call or message that is sent after the commit, and repeated until it arrives. */
+  /**
+   * Adds a call or message that is sent after the commit, and repeated until it arrives. With
+   * `when: "aborted"`, it is sent after an abort instead.
+   */
   deliver(
     name: string,
     resource: string,

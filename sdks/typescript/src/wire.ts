@@ -290,11 +290,18 @@ export type Branch = {
   /** Whether 404 or 410 as the answer to `undo` or `cancel` means that there is nothing to undo. */
   absent_is_undone?: boolean;
   /**
+   * An expression in CEL over `signal`, `data` and `input`. The wait ignores signals for which
+   * it is false.
+   */
+  accept?: string;
+  /**
    * The branches that run before this one. If absent, a step runs after the step
    * before it in the list, a branch that prepares after all steps, and a delivery after
    * none.
    */
   after?: Array<string>;
+  /** How many items of `for_each` are called at once, from 1 to 64; 1 if absent. */
+  at_once?: number;
   /** The call that gives the reservation back. */
   cancel?: Call;
   /**
@@ -328,6 +335,11 @@ export type Branch = {
   expect?: Expect;
   /** Refuses the branch (`fenced_off`) if its resource has seen a newer token of this lock. */
   fence?: Fence;
+  /**
+   * An expression in CEL that gives a list of at most 2000 items. The calls of the step,
+   * reservation or delivery are made once for each, and can use `item` and `index`.
+   */
+  for_each?: string;
   /** An expression in CEL. If it is false when the branch's turn comes, the branch is skipped. */
   if?: string;
   /** The isolation level, for a database. */
@@ -349,6 +361,8 @@ export type Branch = {
    * transaction: this step and later ones are retried until they succeed.
    */
   no_return?: boolean;
+  /** What happens if the service refuses the step or reservation; `abort` if absent. */
+  on_refusal?: OnRefusal;
   /** What happens if the signal does not come in time; `abort` if absent. */
   on_timeout?: OnTimeout;
   /** Deliveries with the same key to the same resource arrive in the order of their decisions. */
@@ -380,6 +394,11 @@ export type Branch = {
   retry?: Retry;
   /** The name of the signal that ends a wait. Its data is the output of the branch. */
   signal?: string;
+  /**
+   * The names of up to 16 signals, the first of which ends the wait. The output of the branch is
+   * `{"signal": NAME, "data": DATA}`.
+   */
+  signals?: Array<string>;
   /** The statements, for a database. */
   sql?: Array<Statement>;
   /** `statement_timeout_ms` with a unit, such as `30s`, or a template over the input. */
@@ -397,6 +416,8 @@ export type Branch = {
    * With `signal`, it is the timeout.
    */
   until?: string;
+  /** After which decision a delivery is made; `committed` if absent. */
+  when?: When;
   /** `within_ms` with a unit, such as `3d`, or a template over the input. */
   within?: string;
   /** How long a wait waits for its signal, from its turn on. */
@@ -430,6 +451,8 @@ export type BranchState = "waiting" | "working" | "done" | "undone" | "skipped" 
 
 /** The current state of a branch. */
 export type BranchView = {
+  /** The expression of its `accept`. */
+  accept?: string;
   /** The branches that run before this one. */
   after?: Array<string>;
   /**
@@ -446,10 +469,14 @@ export type BranchView = {
   cure?: string;
   /** `if`, `require` or `until`, if the branch is stuck because of that field. */
   failed_rule?: string;
+  /** The expression of its `for_each`. */
+  for_each?: string;
   /** The id of the branch at its participant. */
   id: string;
   /** The expression of its `if`. */
   if?: string;
+  /** The items of `for_each`, once its turn has come. */
+  items?: ItemsView;
   /** What the branch does before and after the decision. */
   kind?: BranchKind;
   /** The last answer of the participant that was not a success. */
@@ -464,6 +491,8 @@ export type BranchView = {
   no_return?: boolean;
   /** Why the call could not be made, if it uses a missing value. A retry does not help then. */
   not_called?: string;
+  /** `continue` if the transaction goes on after a refusal of this branch. */
+  on_refusal?: OnRefusal;
   /**
    * The output of a step or reservation. Of a committed branch of the event store: the position
    * and versions of its events, as after an append.
@@ -474,6 +503,8 @@ export type BranchView = {
    * number with more than 15 digits that is no 64-bit integer, or a key that comes twice.
    */
   output_json?: string;
+  /** The refusal after which the transaction went on. `state` is `refused` then. */
+  refusal?: AbortReason;
   /** The expression of its `require`. */
   require?: string;
   /** The resource of the branch. */
@@ -482,6 +513,8 @@ export type BranchView = {
   session?: boolean;
   /** The name of the signal that ends the wait, also before its turn. */
   signal?: string;
+  /** The names of the signals, if the first of several ends the wait. `signal` is the first name. */
+  signals?: Array<string>;
   /** Why `state` is `skipped`; absent if the transaction aborted before the branch's turn. */
   skipped?: Skipped;
   /** The state of the branch. */
@@ -494,6 +527,8 @@ export type BranchView = {
   waits_for?: string;
   /** Why the branch does not run as it was asked to: its resource has a lower time limit. */
   warning?: string;
+  /** `aborted` for a delivery that is made after an abort. */
+  when?: When;
   /** `continue` if the step's undo lacks its output, and the steps before it do not wait for it. */
   without_output?: WithoutOutput;
 };
@@ -1059,6 +1094,26 @@ export type FailedCheck = {
   stream?: StreamState;
 };
 
+/** An item that was refused, or whose last attempt has failed. */
+export type FailedItem = {
+  /** The number of attempts of its current call, since the node started. */
+  attempts?: number;
+  /** Its id at the participant. */
+  id: string;
+  /** Its place in the list, from 0. */
+  index: number;
+  /** The item itself. Only the role `operate` sees it, as it does the input. */
+  item?: RawJson;
+  /** The last answer of the participant. */
+  last_answer?: string;
+  /** The output of its `do` or `try`, if that has come. */
+  output?: RawJson;
+  /** Whether its service has refused it. Otherwise it is tried again. */
+  refused?: boolean;
+  /** Whether it needs an operator. `:resolve` of its branch declares exactly these items. */
+  stuck?: boolean;
+};
+
 /** A key with an event whose handler failed. */
 export type FailingKey = {
   /** Whether the node has stopped the event because its chain of causes repeats. */
@@ -1422,6 +1477,22 @@ export type Inquiry = "commit" | "abort" | "pending";
 /** An isolation level. */
 export type Isolation = "read_committed" | "repeatable_read" | "serializable";
 
+/** How far the items of a branch have come. */
+export type ItemsView = {
+  /** How many have followed the decision: they are undone, confirmed, cancelled or delivered. */
+  applied: number;
+  /** The length of the list. */
+  count: number;
+  /** How many have been done or reserved, also if they are undone since. */
+  done: number;
+  /** How many were refused, or have failed in their last attempt. */
+  failed: number;
+  /** The first 100 of those. */
+  failures?: Array<FailedItem>;
+  /** How many are certainly not done, because the transaction has aborted before. */
+  not_done: number;
+};
+
 /** A run of a request, for people. */
 export type KeyAttempt = {
   /** Its number, from 1. */
@@ -1567,7 +1638,7 @@ export type ListFilter = {
    * stuck there.
    */
   resource?: string;
-  /** Only runs of this saga, in any version. */
+  /** Only runs of this saga: `order` for all versions, or `order@3` for one. */
   saga?: string;
   /**
    * The name of a state, or `open` (not finished), `in-doubt` (decided or being decided, but not
@@ -1843,6 +1914,9 @@ export type OnOverdue = {
   run?: string;
 };
 
+/** What happens if a service refuses a step or a reservation. */
+export type OnRefusal = "abort" | "continue";
+
 /** What happens if a signal does not come in time. */
 export type OnTimeout = "abort" | "continue";
 
@@ -2059,7 +2133,7 @@ export type Receipt = {
 };
 
 /** What became of a signal, a reply or a cancellation. */
-export type ReceiptStatus = "taken" | "kept" | "repeated";
+export type ReceiptStatus = "taken" | "kept" | "repeated" | "ignored";
 
 /** Selects a page of the transactions that ended at a resource, to compare them with its data. */
 export type Reconcile = {
@@ -2198,6 +2272,16 @@ export type Rerun = {
   branch?: string;
   /** Why; kept with the transaction. */
   reason: string;
+};
+
+/** Moves the time at which a wait ends or times out, or at which a delayed delivery leaves. */
+export type Reschedule = {
+  /** The name of the branch that waits. */
+  branch: string;
+  /** Why; kept with the transaction. */
+  reason?: string;
+  /** The new time, in RFC 3339 with its zone; or `now`. */
+  until: string;
 };
 
 /** Sets the clock of the event store back to the clock of its machine. */
@@ -3165,6 +3249,8 @@ export type Waiting = {
   for: WaitingFor;
   /** The name of the signal. */
   signal?: string;
+  /** The names of the signals, if the first of several ends the wait. `signal` is the first name. */
+  signals?: Array<string>;
   /** When it began to wait, in milliseconds since 1970. */
   since_ms: number;
   /** When it stops waiting at the latest, in milliseconds since 1970; absent without a timeout. */
@@ -3173,6 +3259,9 @@ export type Waiting = {
 
 /** What can be waited for. */
 export type WaitingFor = "signal" | "time" | "reply";
+
+/** The decision after which a delivery is made. */
+export type When = "committed" | "aborted";
 
 /** What happens if the undo of a step needs the step's output, and that never came. */
 export type WithoutOutput = "wait" | "continue";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 
-import { Decimal, TooLateError } from "../src/index.js";
+import { Decimal, Handfast, template, TooLateError, type Transaction } from "../src/index.js";
 import { exactBranch } from "../src/request.js";
 import { startNode } from "../src/testing.js";
 import { until } from "./support/http.js";
@@ -44,4 +44,34 @@ test("a block waits for a signal, skips and requires", async () => {
 test("the parameters of a SQL step keep their digits", () => {
   const sent = exactBranch({ name: "a", undo: { sql: [["SELECT $1", [2n ** 70n], {}]] } });
   assert.deepEqual(sent.undo, { sql: [["SELECT $1", ["1180591620717411303424"], {}]] });
+});
+
+test("a block has a list, a fallback, several signals and a message after its abort", async () => {
+  const literal = new Handfast(node.url, { literalStrings: true });
+  const input = { lines: [{ sku: "a" }, { sku: "{{" }, { sku: "b" }] };
+  // These braces would no longer match if the expressions were escaped like text.
+  const [for_each, accept] = ["input.lines.filter(it, it.sku != '{{')", "data == '{{'"];
+  const block = async (tx: Transaction) => {
+    const sorry = template("POST /sorry/{{reason.code}}");
+    await tx.deliver("sorry", "shop", { do: sorry, when: "aborted" });
+    const put = { call: template("PUT /stock/{{index}}"), body: template("{{item}}") };
+    const stock = await tx.step("stock", "shop", { do: put, for_each, at_once: 1 });
+    assert.deepEqual(stock, [{ sku: "a" }, { sku: "b" }]);
+    assert.equal(
+      await tx.step("card", "shop", { do: "POST /refuse", on_refusal: "continue" }),
+      null,
+    );
+    const signalled = waits(tx.gid).then(async () => {
+      const { status } = await hf.signal(tx.gid, "approved", "other");
+      await hf.signal(tx.gid, "rejected", "{{");
+      return status;
+    });
+    const review = await tx.wait("review", { signals: ["approved", "rejected"], accept });
+    assert.deepEqual([await signalled, review], ["ignored", { signal: "rejected", data: "{{" }]);
+    throw new Error("no order");
+  };
+  await assert.rejects(literal.transaction("lines", block, { input }), { message: "no order" });
+  await until(async () => (await hf.get("lines")).state === "aborted");
+  const paths = ["/stock/0", "/stock/1", "/refuse", "/sorry/caller_abort"];
+  assert.deepEqual(service.paths("lines"), paths);
 });

@@ -376,7 +376,7 @@ def _ready(seen: wire.Transaction, name: str) -> wire.BranchView | None:
     """The branch, once it is as far as it gets before `:commit`."""
     views = {view["name"]: view for view in seen.get("branches", [])}
     view = views.get(name)
-    if view is None or view["state"] in ("done", "resolved", "skipped"):
+    if view is None or view["state"] in ("done", "resolved", "skipped") or "refusal" in view:
         return view
     # A step behind a branch that prepares has its turn after `:commit`.
     before, todo = set[str](), [name]

@@ -61,6 +61,9 @@ class Adds(Generic[R]):
     keywords are the API's fields of a branch, such as `after`, `retry`, `require` and `no_return`.
     `only_if` stands for `if`, and `until` takes a `datetime`. A duration without its `_ms`, such
     as `delay` or the `call` of `retry`, takes a `Time`.
+
+    `for_each` is an expression that gives a list. The calls are made for each `item`, `at_once` at
+    a time. Expressions are plain strings, never a `Template`.
     """
 
     _deliveries = 0
@@ -84,15 +87,20 @@ class Adds(Generic[R]):
         responses: wire.Responses | None = None,
         poll: PollOptions | wire.Poll | None = None,
         without_output: wire.WithoutOutput | None = None,
+        for_each: str | None = None,
+        at_once: int | None = None,
+        on_refusal: wire.OnRefusal | None = None,
         **fields: Any,
     ) -> R:
         """A call to a service, `sql(…)` at a database, or `{"message": …}` at a broker.
 
         An abort takes it back with `undo`. `responses` says what the service's responses to `do`
         mean, and `poll` how the result is fetched after a 202. With `without_output="continue"`,
-        the earlier steps are undone even if `undo` needs an output that never came.
+        the earlier steps are undone even if `undo` needs an output that never came. With
+        `on_refusal="continue"`, a refusal aborts nothing, and the output is `None`.
         """
         fields.update(responses=responses, poll=poll, without_output=without_output)
+        fields.update(for_each=for_each, at_once=at_once, on_refusal=on_refusal)
         return self._add(name, resource, kind="step", do=_with(do, body), undo=undo, **fields)
 
     @_reports_failure
@@ -106,9 +114,13 @@ class Adds(Generic[R]):
         cancel: AnyCall,
         body: Any = None,
         responses: wire.Responses | None = None,
+        for_each: str | None = None,
+        at_once: int | None = None,
+        on_refusal: wire.OnRefusal | None = None,
         **fields: Any,
     ) -> R:
         """A reservation at a service: made before the decision, then confirmed or cancelled."""
+        fields.update(for_each=for_each, at_once=at_once, on_refusal=on_refusal)
         calls = {"try": _with(attempt, body), "confirm": confirm, "cancel": cancel}
         return self._add(name, resource, **calls, responses=responses, **fields)
 
@@ -134,6 +146,8 @@ class Adds(Generic[R]):
         name: str,
         *,
         signal: str | None = None,
+        signals: Sequence[str] | None = None,
+        accept: str | None = None,
         within: Time | None = None,
         delay: Time | None = None,
         until: datetime | str | Template | None = None,
@@ -142,8 +156,12 @@ class Adds(Generic[R]):
         """Waits for a `delay`, `until` a time, or for a `signal`, whose data is the output.
 
         If the signal does not come `within` that time, or `until` then, the transaction aborts,
-        unless `on_timeout="continue"`.
+        unless `on_timeout="continue"`. The first of several `signals` gives the output
+        `{"signal": …, "data": …}`. Signals for which the expression `accept` is false are ignored.
         """
+        if isinstance(signals, str):
+            raise TypeError("`signals` is a list of names: for one, use `signal`")
+        fields.update(signals=None if signals is None else list(signals), accept=accept)
         times = {"within": within, "delay": delay, "until": until}
         return self._add(name, None, kind="wait", signal=signal, **times, **fields)
 
@@ -175,12 +193,17 @@ class Adds(Generic[R]):
         *,
         name: str | None = None,
         responses: wire.Responses | None = None,
+        for_each: str | None = None,
+        at_once: int | None = None,
+        when: wire.When | None = None,
         **fields: Any,
     ) -> R:
         """Sent after the commit, until it is accepted: a call, or a message of the type `what`.
 
         `data` is its body or data. Without `name`, deliveries are numbered: `delivery-1`.
+        With `when="aborted"`, it is sent after an abort and its undos instead.
         """
+        fields.update(for_each=for_each, at_once=at_once, when=when)
         sent: Any = what
         text = what.outline if isinstance(what, Template) else what
         if isinstance(text, str) and " " not in text and "/" not in text:

@@ -198,7 +198,8 @@ class Handfast:
     def signal(self, gid: str, name: str, data: Any = None) -> wire.Receipt:
         """Sends a signal, whose `data` becomes the output of its wait. Raises `TooLate`.
 
-        A signal that comes early is kept, and a repeated one counts once.
+        A signal that comes early is kept, and a repeated one counts once. One that the wait does
+        not `accept` is `ignored`.
         """
         return block(_waiting.tell(self._link, gid, "signal", name=name, data=data))
 

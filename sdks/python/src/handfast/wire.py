@@ -156,6 +156,8 @@ class Retry(TypedDict, total=False):
 
 WrittenKind = Literal["prepare", "step", "deliver", "wait"]
 OnTimeout = Literal["abort", "continue"]
+OnRefusal = Literal["abort", "continue"]
+When = Literal["committed", "aborted"]
 Require = str | dict[str, Any]
 _BranchKeywords = TypedDict("_BranchKeywords", {"if": str, "try": Call}, total=False)
 
@@ -166,7 +168,9 @@ class _Branch(TypedDict):
 
 class Branch(_Branch, _BranchKeywords, total=False):
     absent_is_undone: bool
+    accept: str
     after: list[str]
+    at_once: int
     cancel: Call
     checks: list[EventCheck]
     compensation: Compensation
@@ -177,6 +181,7 @@ class Branch(_Branch, _BranchKeywords, total=False):
     events: list[NewEvent]
     expect: Expect
     fence: Fence
+    for_each: str
     isolation: Isolation
     keys: list[KeyOp | Scan]
     kind: WrittenKind
@@ -184,6 +189,7 @@ class Branch(_Branch, _BranchKeywords, total=False):
     lock_timeout_ms: int
     message: Message
     no_return: bool
+    on_refusal: OnRefusal
     on_timeout: OnTimeout
     order_key: str
     poll: Poll
@@ -195,12 +201,14 @@ class Branch(_Branch, _BranchKeywords, total=False):
     responses: Responses
     retry: Retry
     signal: str
+    signals: list[str]
     sql: list[Statement]
     statement_timeout: str
     statement_timeout_ms: int
     undo: Call
     undo_retry: Retry
     until: str
+    when: When
     within: str
     within_ms: int
     without_output: WithoutOutput
@@ -307,7 +315,46 @@ _Waiting = TypedDict("_Waiting", {"for": WaitingFor, "since_ms": int})
 class Waiting(_Waiting, total=False):
     branch: str
     signal: str
+    signals: list[str]
     until_ms: int
+
+
+class _AbortReason(TypedDict):
+    code: str
+    message: str
+    retryable: bool
+
+
+class AbortReason(_AbortReason, total=False):
+    body: Any
+    branch: str
+    cure: str
+
+
+class _FailedItem(TypedDict):
+    id: str
+    index: int
+
+
+class FailedItem(_FailedItem, total=False):
+    attempts: int
+    item: Any
+    last_answer: str
+    output: Any
+    refused: bool
+    stuck: bool
+
+
+class _ItemsView(TypedDict):
+    applied: int
+    count: int
+    done: int
+    failed: int
+    not_done: int
+
+
+class ItemsView(_ItemsView, total=False):
+    failures: list[FailedItem]
 
 
 Skipped = Literal["if", "cancelled"]
@@ -322,41 +369,38 @@ class _BranchView(TypedDict):
 
 
 class BranchView(_BranchView, _BranchViewKeywords, total=False):
+    accept: str
     after: list[str]
     attempts: int
     calls: list[CallView]
     cure: str
+    failed_rule: str
+    for_each: str
+    items: ItemsView
     kind: BranchKind
     last_answer: str
     last_status: int
     next_attempt_at_ms: int
     no_return: bool
+    not_called: str
+    on_refusal: OnRefusal
     output: Any
     output_json: str
+    refusal: AbortReason
     require: str
     session: bool
     signal: str
+    signals: list[str]
     skipped: Skipped
     wait: bool
     waiting: Waiting
     waits_for: str
     warning: str
+    when: When
     without_output: WithoutOutput
 
 
 Outcome = Literal["committed", "aborted", "unknown"]
-
-
-class _AbortReason(TypedDict):
-    code: str
-    message: str
-    retryable: bool
-
-
-class AbortReason(_AbortReason, total=False):
-    body: Any
-    branch: str
-    cure: str
 
 
 class ResultSet(TypedDict):
@@ -377,16 +421,30 @@ State = Literal[
 ]
 
 
+class _CallAttempt(TypedDict):
+    call: str
+
+
+class CallAttempt(_CallAttempt, total=False):
+    answer: str
+    in_progress: bool
+    took_ms: int
+
+
 class _TimelineEntry(TypedDict):
     at_ms: int
     what: str
 
 
 class TimelineEntry(_TimelineEntry, total=False):
+    attempt: CallAttempt
+    begins_polling: bool
     branch: str
     call: str
+    committed: bool
     detail: str
     position: int
+    results: dict[str, str]
     took_ms: int
     tries: int
 
@@ -415,7 +473,7 @@ class Transaction(_Transaction, total=False):
     waiting: list[Waiting]
 
 
-ReceiptStatus = Literal["taken", "kept", "repeated"]
+ReceiptStatus = Literal["taken", "kept", "repeated", "ignored"]
 
 
 class _Receipt(TypedDict):
@@ -474,6 +532,15 @@ class LockHeld(_LockHeld, total=False):
     expires_in_ms: int
 
 
+class _FieldError(TypedDict):
+    message: str
+    pointer: str
+
+
+class FieldError(_FieldError, total=False):
+    missing: str
+
+
 class _Problem(TypedDict):
     code: str
     detail: str
@@ -487,6 +554,7 @@ class Problem(_Problem, total=False):
     cure: str
     differs: list[str]
     failed_checks: list[FailedCheck]
+    field_errors: list[FieldError]
     lock: LockHeld
     prefixes: list[str]
     retryable: bool
