@@ -19,6 +19,7 @@ import { useDraft } from "./DraftForm";
 import { BranchChoice, Check, EndingChoice, type Options } from "./forms";
 import { openDialog } from "./open";
 import { Plan } from "./Plan";
+import { RescheduleAction } from "./Reschedule";
 import { canEndWait, WaitAction } from "./WaitActions";
 import { LABELS, mannerOf, MEANINGS, warningsOf } from "./wording";
 
@@ -63,7 +64,8 @@ function stepsOf(
 function useResolve(branch: BranchView | undefined) {
   const [chosen, setChosen] = useState<{ name?: string; outcome?: Ending; anyway?: boolean }>({});
   if (!branch) return { command: "Choose a branch." };
-  const { name, state, calls, id } = branch;
+  const { name, state, calls, id, items } = branch;
+  const stuck = items?.failures?.filter((one) => one.stuck) ?? [];
   const { outcome, anyway = false } = chosen.name === name ? chosen : {};
   const command: Command | string = outcome
     ? { verb: "resolve", branch: name, outcome, anyway }
@@ -75,10 +77,30 @@ function useResolve(branch: BranchView | undefined) {
         value={outcome}
         onChange={(next) => setChosen({ name, outcome: next, anyway })}
       >
-        <div class="muted small">
-          Its id there: <Code text={id} />
-        </div>
+        {items ? (
+          <div class="muted small">
+            {anyway
+              ? "This declares all items that are left."
+              : "This declares the stuck items only."}{" "}
+            {stuck.map((one) => (
+              <Code key={one.id} text={one.id} />
+            ))}
+          </div>
+        ) : (
+          <div class="muted small">
+            Its id there: <Code text={id} />
+          </div>
+        )}
       </EndingChoice>
+      {items && (
+        <Check
+          checked={anyway}
+          onChange={(next) => setChosen({ name, outcome, anyway: next })}
+          hint="Also those that are not stuck, or were not called yet."
+        >
+          Declare all items that are left.
+        </Check>
+      )}
       {state === "in-doubt" && !calls?.length && (
         <Check
           checked={anyway}
@@ -174,11 +196,17 @@ export function TransactionActions(props: Props) {
   const waits = (transaction.branches ?? []).filter(
     (one) => canWrite && (name ?? one.name) === one.name && canEndWait(one),
   );
-  if (verbs.length + waits.length === 0) return null;
+  const timed = (transaction.branches ?? []).filter(
+    (one) => canOperate && (name ?? one.name) === one.name && one.waiting,
+  );
+  if (verbs.length + waits.length + timed.length === 0) return null;
   return (
     <div class="row" role="group" aria-label={`Actions for ${name ?? transaction.gid}`}>
       {waits.map((one) => (
         <WaitAction key={one.name} {...props} branch={one} small={name !== undefined} />
+      ))}
+      {timed.map((one) => (
+        <RescheduleAction key={one.name} {...props} branch={one} small={name !== undefined} />
       ))}
       {verbs.map((verb) => (
         <Button

@@ -11,10 +11,12 @@ import {
   type Transaction,
   useCan,
 } from "../api";
+import { signalsOf } from "../api/calls";
 import { parseExact } from "../api/json";
-import { Button, Field, Notice } from "../ui";
+import { Button, Code, Field, Notice } from "../ui";
 import { type Action, messageOf, waitingFor } from "./action";
 import { ActionDialog } from "./ActionDialog";
+import { Choice } from "./forms";
 import { openAction, openDialog } from "./open";
 import { words } from "./shell";
 
@@ -27,6 +29,13 @@ interface Props {
 function signalled({ status, branch, differs }: Receipt) {
   if (status === "taken") return `The signal is recorded, and ${branch} waits no longer.`;
   if (status === "kept") return `The signal is kept until the turn of ${branch} comes.`;
+  if (status === "ignored") {
+    return (
+      <Notice tone="warn" title="The signal was ignored">
+        The wait {branch} does not accept it, and nothing is stored.
+      </Notice>
+    );
+  }
   return (
     <Notice tone="warn" title="This signal had come before">
       {differs ? "The first one had other data, and only it counts." : "It counts once."}
@@ -36,16 +45,30 @@ function signalled({ status, branch, differs }: Receipt) {
 
 function signalSteps(
   gid: string,
-  { name: branch, signal: name }: BranchView,
+  { name: branch, signals, accept }: BranchView,
+  name: string | undefined,
   text: string,
 ): Pick<Action, "preview" | "run" | "command"> {
+  if (name === undefined) return waitingFor("Choose a signal.");
   let data: unknown;
   try {
     data = text ? parseExact(text) : undefined;
   } catch (error) {
     return waitingFor(`The data is not JSON: ${messageOf(error)}`);
   }
-  const body = <p>The wait {branch} ends, with the data as its output. The run goes on.</p>;
+  const body = (
+    <>
+      <p>
+        The wait {branch} ends, with {signals && "the signal's name and "}the data as its output.
+        The run goes on.
+      </p>
+      {accept && (
+        <p>
+          The signal is ignored unless this holds: <Code text={accept} />
+        </p>
+      )}
+    </>
+  );
   return {
     command: () => words("tx signal", [gid, name], { data: text }),
     preview: () => Promise.resolve({ body, warning: "A signal cannot be taken back." }),
@@ -55,15 +78,26 @@ function signalSteps(
 
 function SignalDialog({ transaction, branch, onDone, onClose }: Props & { onClose: () => void }) {
   const [text, setText] = useState("");
+  const names = signalsOf(branch);
+  // Of several, none is chosen at first: they may mean the opposite of each other.
+  const [name, setName] = useState(names.length === 1 ? names[0] : undefined);
   const action: Action = {
-    title: `Send ${branch.signal} to ${transaction.gid}`,
+    title: `Send ${name ?? "a signal"} to ${transaction.gid}`,
     confirm: "Send",
     reason: "none",
     onDone,
-    ...signalSteps(transaction.gid, branch, text.trim()),
+    ...signalSteps(transaction.gid, branch, name, text.trim()),
   };
   return (
-    <ActionDialog action={action} options={text} onClose={onClose}>
+    <ActionDialog action={action} options={`${name} ${text}`} onClose={onClose}>
+      {names.length > 1 && (
+        <Choice
+          legend="Signal"
+          options={names.map((one) => [one, one] as const)}
+          value={name}
+          onChange={setName}
+        />
+      )}
       <Field label="Data (optional)" hint="JSON. Later branches may use it.">
         <textarea
           class="mono"
@@ -101,14 +135,16 @@ export const canEndWait = ({ waiting, kind }: BranchView): boolean =>
 /** The button for a branch of which `canEndWait` holds. */
 export function WaitAction({ small, ...props }: Props & { small: boolean }) {
   if (!useCan("write")) return null;
-  const { kind, name, signal } = props.branch;
+  const { kind, name } = props.branch;
+  const names = signalsOf(props.branch);
+  const what = names.length > 2 ? `a signal to ${name}` : names.join(" or ");
   const open = () =>
     kind === "deliver"
       ? openAction(cancelling(props))
       : openDialog((close) => <SignalDialog {...props} onClose={close} />);
   return (
     <Button small={small} onClick={open}>
-      {kind === "deliver" ? `Cancel ${name}` : `Send ${signal}`}
+      {kind === "deliver" ? `Cancel ${name}` : `Send ${what}`}
     </Button>
   );
 }

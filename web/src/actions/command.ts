@@ -30,7 +30,7 @@ export type Filter = Pick<
 >;
 
 /** Stands for the reason in a dry run, which comes before the operator has given one. */
-const YOUR_REASON = "(your reason)";
+export const YOUR_REASON = "(your reason)";
 
 /** The parts of a filter that select something. */
 export function selecting({ state, resource, saga, prefix, error, waiting }: Filter): Filter {

@@ -10,6 +10,7 @@ import {
   stringifyJson,
   type Transaction,
 } from "../api";
+import { messageIdOf } from "../api/calls";
 import { isStuckAtRules } from "./applies";
 
 export interface DraftHeader {
@@ -102,9 +103,10 @@ export function draftOf(gid: string, branch: BranchView): Draft | undefined {
     return { ...draft, rules: { if: branch.if ?? "", require: branch.require ?? "", until: "" } };
   }
   if (!branch.calls?.length) return undefined;
-  // The node keeps the poll, and the rules for responses, if an edit leaves them out.
+  // The node keeps the poll, the rules for responses and fields such as `for_each`, if an edit
+  // leaves them out.
   const calls = branch.calls.filter(({ verb }) => verb !== "poll");
-  return { ...draft, calls: calls.map((view) => draftCall(view, `${gid}/${name}`)) };
+  return { ...draft, calls: calls.map((view) => draftCall(view, messageIdOf(gid, branch))) };
 }
 
 export function isSameDraft(one: Draft | undefined, other: Draft | undefined): boolean {

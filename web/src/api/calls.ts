@@ -14,6 +14,24 @@ export const hasCall = (branch: BranchView, verb: string): boolean =>
 
 export const isReservation = (branch: BranchView): boolean => hasCall(branch, "try");
 
+/** Whether this is a delivery that is made after an abort, and never after a commit. */
+export const isOnAbort = ({ when }: Pick<BranchView, "when">): boolean => when === "aborted";
+
+/** The names of the signals, the first of which ends a wait. */
+export const signalsOf = ({ signal, signals }: Pick<BranchView, "signal" | "signals">): string[] =>
+  signals ?? (signal === undefined ? [] : [signal]);
+
+/** The item whose values the calls of a branch show. The node picks it in the same way. */
+export function shownIndex({ items }: BranchView): number | undefined {
+  if (!items?.count) return undefined;
+  const { failures = [] } = items;
+  return (failures.find((one) => !one.refused) ?? failures[0])?.index ?? 0;
+}
+
+/** The id of the message that the node makes for a delivery, as its stored call has it. */
+export const messageIdOf = (gid: string, branch: BranchView): string =>
+  `${gid}/${branch.name}${branch.for_each === undefined ? "" : "/{{index}}"}`;
+
 /** Whether the history has this entry for the branch. */
 export const was = (tx: Transaction, branch: BranchView, what: string): boolean =>
   tx.timeline?.some((entry) => entry.what === what && entry.branch === branch.name) ?? false;

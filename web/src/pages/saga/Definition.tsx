@@ -1,5 +1,6 @@
 /** A version of a saga as it was applied. */
 import type { Branch, Saga } from "../../api";
+import { isOnAbort } from "../../api/calls";
 import { Card, type Column, Json, KeyValues, Notice, ruleLines, Table, Time } from "../../ui";
 import { durationOf, kindOf, retryLine, termsOf, undoOf, undoTermsOf, workOf } from "./branches";
 
@@ -18,7 +19,7 @@ function Undo({ branch }: { branch: Branch }) {
   const words = {
     step: "none: it stays done",
     prepare: "rolled back",
-    deliver: "never made",
+    deliver: isOnAbort(branch) ? "made after the undos" : "never made",
     wait: "nothing to undo",
   };
   return <span class="muted">{words[branch.kind ?? "prepare"]}</span>;

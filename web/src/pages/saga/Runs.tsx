@@ -10,6 +10,7 @@ import type {
   SomeRuns,
   VersionRuns,
 } from "../../api";
+import { isOnAbort } from "../../api/calls";
 import { href } from "../../router";
 import {
   Badge,
@@ -54,6 +55,9 @@ function placesAt(branch: Branch, at?: BranchRuns): Place[] {
     return runs?.count ? [{ branch, doing, runs }] : [];
   });
 }
+
+/** The filter for the runs of one version. */
+const versionOf = ({ name, version }: SagaDefinition): string => `${name}@${version}`;
 
 function listOf(saga: string, state: string, resource?: string): string {
   if (state === "waiting") return href("transactions", "", { saga, waiting: "true" });
@@ -136,8 +140,9 @@ function Drawing({ definition, runs }: { definition: SagaDefinition; runs?: Vers
       id: branch.name,
       lines: places.length + Math.min(failed, 1),
       after: order.get(branch.name) ?? [],
+      dashed: isOnAbort(branch),
       class: places[0] && `saga-busy tone-${places[0].doing.tone}`,
-      content: <Box saga={definition.name} branch={branch} places={places} failed={failed} />,
+      content: <Box saga={versionOf(definition)} branch={branch} places={places} failed={failed} />,
     };
   });
   const height = HEAD_PX + LINE_PX * Math.max(1, ...boxes.map(({ lines }) => lines));
@@ -210,7 +215,7 @@ function OpenRuns({ definition, runs }: { definition: SagaDefinition; runs: Vers
     { title: "Runs", align: "right", cell: (place) => count(place.runs.count) },
     {
       title: "Which",
-      cell: (place) => <Gids runs={place.runs} list={listAt(definition.name, place)} />,
+      cell: (place) => <Gids runs={place.runs} list={listAt(versionOf(definition), place)} />,
     },
   ];
   return (
@@ -313,6 +318,7 @@ function OtherVersions({ all, shown }: { all: SagaRuns; shown: number }) {
 export function Runs({ definition, live }: { definition: SagaDefinition; live: Live<SagaRuns> }) {
   const { name, version } = definition;
   const runs = live.data?.versions.find((one) => one.version === version);
+  const but = definition.branches.some(isOnAbort) ? ", except the dashed ones: after an abort" : "";
   return (
     <>
       {!runs && (
@@ -326,17 +332,19 @@ export function Runs({ definition, live }: { definition: SagaDefinition; live: L
         </Notice>
       )}
       {live.data && <OtherVersions all={live.data} shown={version} />}
-      {runs && <Figures saga={name} runs={runs} />}
+      {runs && <Figures saga={versionOf(definition)} runs={runs} />}
       <Card
         title="Branches"
-        description="Deliveries are made after the decision to commit."
+        description={`Deliveries are made after the decision to commit${but}.`}
         flush
         actions={<a href={href("transactions", "", { saga: name })}>All runs</a>}
       >
         <Drawing definition={definition} runs={runs} />
       </Card>
       {runs && <OpenRuns definition={definition} runs={runs} />}
-      {runs && live.data && <Failures saga={name} runs={runs} window={live.data.window} />}
+      {runs && live.data && (
+        <Failures saga={versionOf(definition)} runs={runs} window={live.data.window} />
+      )}
     </>
   );
 }

@@ -1,5 +1,6 @@
 /** What a definition says about its branches. */
 import type { Branch, Call, Message, Poll, Retry } from "../../api";
+import { isOnAbort, signalsOf } from "../../api/calls";
 import { duration, plural, ruleLines } from "../../ui";
 
 /** The branches that run before each branch, with the defaults that the node fills in. */
@@ -83,14 +84,19 @@ function rulesOf(call?: Call): string[] {
 
 /** The conditions, times and rules of a branch, each in a few words. */
 export function termsOf(branch: Branch): string[] {
-  const { signal, until, require, poll } = branch;
+  const { until, require, poll, at_once: atOnce = 1 } = branch;
+  const signal = signalsOf(branch).join(" or ");
   const delay = durationOf(branch.delay_ms, branch.delay);
   const within = durationOf(branch.within_ms, branch.within);
   const replyWithin = durationOf(branch.reply_within_ms, branch.reply_within);
   const terms = [
+    isOnAbort(branch) && "only after an abort",
+    branch.for_each && `for each of ${branch.for_each}`,
+    atOnce > 1 && `${atOnce} at once`,
     branch.if && `if ${branch.if}`,
     require && `requires ${typeof require === "string" ? require : require.that}`,
     signal && `signal ${signal}`,
+    branch.accept && `accepts ${branch.accept}`,
     delay && `after ${delay}`,
     until && `${signal ? "until" : "at"} ${until}`,
     within && `within ${within}`,
@@ -99,9 +105,10 @@ export function termsOf(branch: Branch): string[] {
     ...rulesOf(branch.do ?? branch.try),
     ...rulesOf(branch.confirm).map((line) => `confirm ${line}`),
     poll && pollLine(poll),
+    branch.on_refusal === "continue" && "goes on if refused",
     branch.no_return && "point of no return",
   ];
-  return terms.filter((term) => typeof term === "string");
+  return terms.filter((term) => typeof term === "string").filter((term) => term !== "");
 }
 
 /** The rules of the call that takes a branch back, each in a few words. */

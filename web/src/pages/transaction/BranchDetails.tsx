@@ -7,7 +7,8 @@ import { directPredecessors } from "../../ui/graphLayout";
 import { clock, Code, duration, Json, KeyValues, timestamp } from "../../ui";
 import { type Attempt, isSameAnswer, runsOf } from "./attempts";
 import { Calls } from "./Calls";
-import { bareAnswer, branchesOf } from "./facts";
+import { bareAnswer, branchesOf, isOnAbort, signalsOf } from "./facts";
+import { FailedItems, sumOf } from "./Items";
 import { LongText } from "./LongText";
 import { MarkBadge } from "./Mark";
 import { waitsFor } from "./next";
@@ -51,7 +52,7 @@ function Facts({ tx, branch }: { tx: Transaction; branch: BranchView }) {
   const order = branchesOf(tx).map(({ name, after = [] }) => ({ id: name, after }));
   const { resource, id, output, output_json: exact, last_answer: answer } = branch;
   const first = waitsFor(tx, branch);
-  const refusal = tx.reason?.branch === branch.name ? tx.reason.body : undefined;
+  const refusal = branch.refusal ?? (tx.reason?.branch === branch.name ? tx.reason : undefined);
   return (
     <KeyValues
       items={[
@@ -64,7 +65,12 @@ function Facts({ tx, branch }: { tx: Transaction; branch: BranchView }) {
         ["Only if", branch.if && <Code text={branch.if} />],
         ["Requires", branch.require && <Code text={branch.require} />],
         ["No return", branch.no_return && "Once it may be done, nothing aborts the run."],
-        ["Signal", branch.signal],
+        ["For each", branch.for_each && <Code text={branch.for_each} />],
+        ["Items", sumOf(tx, branch)],
+        ["If refused", branch.on_refusal === "continue" && "The run goes on without it."],
+        ["Delivered", isOnAbort(branch) && "Only after an abort and its undos."],
+        ["Signal", signalsOf(branch).join(" or ") || undefined],
+        ["Accepts", branch.accept && <Code text={branch.accept} />],
         ["Waits for", first && <Sentence text={first} />],
         ["Since", branch.waiting && timestamp(branch.waiting.since_ms)],
         ["Until", branch.waiting?.until_ms && timestamp(branch.waiting.until_ms)],
@@ -79,7 +85,14 @@ function Facts({ tx, branch }: { tx: Transaction; branch: BranchView }) {
           "Without output",
           branch.without_output === "continue" && "The earlier steps do not wait for its undo.",
         ],
-        ["Refusal", refusal !== undefined && <Json value={refusal} />],
+        [
+          "Refusal",
+          refusal?.body === undefined ? (
+            branch.refusal && <LongText text={bareAnswer(branch.refusal.message)} />
+          ) : (
+            <Json value={refusal.body} />
+          ),
+        ],
         [
           "Output",
           exact ? <Code block text={exact} /> : output !== undefined && <Json value={output} />,
@@ -98,13 +111,16 @@ interface Props {
 
 export function BranchDetails({ tx, branch, attempts, onDone }: Props) {
   return (
-    <div class="tx-details">
-      <div class="stack">
-        <TransactionActions transaction={tx} branch={branch.name} onDone={onDone} />
-        <Facts tx={tx} branch={branch} />
-        {attempts.length > 0 && <Attempts attempts={attempts} />}
+    <>
+      <FailedItems tx={tx} branch={branch} />
+      <div class="tx-details">
+        <div class="stack">
+          <TransactionActions transaction={tx} branch={branch.name} onDone={onDone} />
+          <Facts tx={tx} branch={branch} />
+          {attempts.length > 0 && <Attempts attempts={attempts} />}
+        </div>
+        <Calls tx={tx} branch={branch} />
       </div>
-      <Calls tx={tx} branch={branch} />
-    </div>
+    </>
   );
 }

@@ -8,6 +8,7 @@ import { BranchDetails } from "./BranchDetails";
 import { BranchGraph } from "./BranchGraph";
 import { Countdown } from "./Countdown";
 import { branchesOf, dueVerb, isAgainst, isOver, kindOf, placeOf, stays } from "./facts";
+import { sumOf } from "./Items";
 import { MarkBadge } from "./Mark";
 import { waitsFor } from "./next";
 import { scaleOf } from "./scale";
@@ -21,6 +22,7 @@ const LINES = 8;
 function urgency(tx: Transaction, branch: BranchView): number {
   if (branch.state === "stuck" || isAgainst(tx, branch)) return 0;
   if (stays(tx, branch) || (dueVerb(tx, branch) && branch.last_answer)) return 1;
+  if (branch.items?.failed) return 1;
   if (tx.reason?.branch === branch.name) return 2;
   return dueVerb(tx, branch) || branch.waiting ? 3 : 4;
 }
@@ -58,6 +60,8 @@ function Note({ tx, branch }: { tx: Transaction; branch: BranchView }) {
       </span>
     );
   }
+  const sum = sumOf(tx, branch);
+  if (sum) return <span title={sum}>{sum}</span>;
   return (branch.attempts ?? 0) > 1 ? <span>{plural(branch.attempts ?? 0, "attempt")}</span> : null;
 }
 

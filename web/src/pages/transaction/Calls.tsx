@@ -3,7 +3,7 @@
 import { type BranchView, type CallView, destinationOf, type Transaction } from "../../api";
 import { Badge, Code, Json, ruleLines } from "../../ui";
 import { curlOf } from "./curl";
-import { dueVerb } from "./facts";
+import { dueVerb, shownIndex } from "./facts";
 
 interface Props {
   tx: Transaction;
@@ -34,11 +34,13 @@ function Call({ tx, branch, call }: Props) {
   const { verb, sent, missing, headers, body, sql } = call;
   const to = destinationOf(sent ?? call);
   const isOfLocation = verb === "poll" && call.call === locationPoll(branch);
+  const index = shownIndex(branch);
   return (
     <div class="tx-request">
       <div class="row">
         <h3>{verb}</h3>
         {dueVerb(tx, branch) === verb && <Badge tone="info">Due</Badge>}
+        {sent && index !== undefined && <span class="muted small">of item {index}</span>}
         {!sent && !isOfLocation && <span class="muted small">as stored, without values</span>}
       </div>
       {isOfLocation ? (

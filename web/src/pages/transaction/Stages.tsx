@@ -3,14 +3,18 @@
 import type { ComponentChildren } from "preact";
 import type { Transaction } from "../../api";
 import { Icon, plural, Time } from "../../ui";
-import { branchesOf, decisionOf, isAgainst, isOver, stays } from "./facts";
+import { branchesOf, decisionOf, isAgainst, isOver, isUndone, stays } from "./facts";
 import { type Mark, MARKS, toneClass } from "./Mark";
 
 type Stage = [mark: Mark, text: ComponentChildren];
 
 function votes(tx: Transaction): Stage {
-  const voters = branchesOf(tx).filter((one) => one.kind !== "deliver" && !one.skipped);
+  const asked = branchesOf(tx).filter((one) => one.kind !== "deliver" && !one.skipped);
+  // A refusal that the run has gone on from is no vote.
+  const voters = asked.filter((one) => !one.refusal);
+  const passed = asked.length - voters.length;
   const decision = decisionOf(tx);
+  if (decision === "commit" && passed > 0) return ["voted", `Yes, without ${passed} refused`];
   if (voters.length === 0) return ["idle", decision ? "None needed" : "None yet"];
   if (decision === "commit") return ["voted", "All yes"];
   if (tx.state === "deciding") return ["unknown", "Not final"];
@@ -41,8 +45,9 @@ function applied(tx: Transaction): Stage {
   const against = branches.filter((branch) => isAgainst(tx, branch)).length;
   if (against > 0) return ["danger", `${against} against the decision`];
   const left = branches.filter((branch) => stays(tx, branch));
-  if (isOver(tx) && left.length > 0) return ["warning", `${left.length} without an undo`];
-  if (isOver(tx)) return [decided === "commit" ? "applied" : "undone", "Everywhere"];
+  const isEnded = isOver(tx) || isUndone(tx);
+  if (isEnded && left.length > 0) return ["warning", `${left.length} without an undo`];
+  if (isEnded) return [decided === "commit" ? "applied" : "undone", "Everywhere"];
   const open = branches.filter(
     (one) => ["waiting", "working", "in-doubt", "stuck"].includes(one.state) && !left.includes(one),
   );

@@ -6,6 +6,7 @@ import { Icon, lookOf } from "../../ui";
 import { runsOf } from "./attempts";
 import { Countdown } from "./Countdown";
 import { bareAnswer, branchesOf, dueVerb, named, nameList, stays } from "./facts";
+import { sumOf } from "./Items";
 import { LongText } from "./LongText";
 import { nextOf } from "./next";
 import { Sentence } from "./Sentence";
@@ -66,6 +67,7 @@ function Trouble({ tx, branches }: { tx: Transaction; branches: [BranchView, ...
           </a>
         )}
       </p>
+      {branches.length === 1 && first.items && <p class="muted">It has {sumOf(tx, first)}.</p>}
       {first.cure && <Cure text={first.cure} />}
     </>
   );
@@ -134,11 +136,18 @@ function Next({ tx }: { tx: Transaction }) {
 
 function Warnings({ tx }: { tx: Transaction }) {
   const warned = branchesOf(tx).filter((branch) => branch.warning);
-  if (warned.length === 0) return null;
+  const refused = branchesOf(tx).flatMap(({ refusal }) => refusal ?? []);
+  if (warned.length + refused.length === 0) return null;
   return (
     <div>
       <dt>Note</dt>
       <dd>
+        {refused.map(({ branch = "", message }) => (
+          <p key={branch}>
+            <Sentence text={`${named(branch)} was refused, and the run went on: `} />
+            <LongText text={bareAnswer(message)} />
+          </p>
+        ))}
         {runsOf(warned, (branch) => branch.warning).map((alike) => (
           <p key={alike[0].name}>
             <Sentence text={`${nameList(alike)}: ${alike[0].warning}.`} />

@@ -21,11 +21,14 @@ export interface Attempt {
 
 const WORDS: readonly (readonly [Mark, readonly string[]])[] = [
   ["voted", ["voted yes", "precommitted"]],
-  ["waiting", ["waits", "accepted for later"]],
+  ["waiting", ["waits", "accepted for later", "rescheduled"]],
   ["decided", ["decided to commit", "decided to abort"]],
   ["applied", ["done", "committed", "confirmed", "delivered", "found committed", "declared done"]],
   ["undone", ["undone", "cancelled", "rolled back", "declared undone"]],
   ["refused", ["voted no", "not done", "not called", "not reached"]],
+  ["applied", ["items done", "items confirmed", "items delivered"]],
+  ["undone", ["items undone", "items cancelled"]],
+  ["refused", ["refused", "item refused", "items not done"]],
   ["unknown", ["vote not known", "not known to be done"]],
   ["danger", ["stuck", "asking back is stuck", "found missing"]],
   ["danger", ["found finished against the decision"]],

@@ -2,6 +2,7 @@
 
 import { shellCommand } from "../../actions/shell";
 import type { BranchView, CallView, SentCall } from "../../api";
+import { messageIdOf, shownIndex } from "./facts";
 
 const quoted = (word: string): string => shellCommand([word]).slice("handfast ".length);
 
@@ -11,7 +12,7 @@ const variable = (name: string): string => `"\${${name.toUpperCase().replace(/\W
 /** Whether the body is a message that Handfast has made. */
 function isMessage(gid: string, branch: BranchView, call: CallView): boolean {
   const body = call.body as { specversion?: unknown; id?: unknown } | null | undefined;
-  return body?.specversion !== undefined && body.id === `${gid}/${branch.name}`;
+  return body?.specversion !== undefined && body.id === messageIdOf(gid, branch);
 }
 
 /** It has the headers by which a service recognises the call, if Handfast makes it again. */
@@ -22,9 +23,10 @@ export function curlOf(gid: string, branch: BranchView, call: CallView, sent: Se
   const own = (call.headers ?? []).filter((name) => !(message && isType(name)));
   const type = message ? "application/cloudevents+json" : "application/json";
   const isTypeKnown = sent.body !== undefined && !own.some(isType);
+  const index = shownIndex(branch);
   const headers = [
     `Handfast-Transaction: ${gid}`,
-    `Handfast-Branch: ${branch.id}`,
+    `Handfast-Branch: ${branch.id}${index === undefined ? "" : `.${index}`}`,
     `Handfast-Call: ${call.verb === "deliver" ? "do" : call.verb}`,
     `Idempotency-Key: ${sent.idempotency_key}`,
     ...(isTypeKnown ? [`Content-Type: ${type}`] : []),

@@ -1,7 +1,7 @@
 // Questions about a transaction that the API answers only indirectly.
 
 import { type BranchView, publishesTo, type Transaction } from "../../api";
-import { decisionOf, dueVerb, isReservation, was } from "../../api/calls";
+import { decisionOf, dueVerb, isOnAbort, isReservation, was } from "../../api/calls";
 
 export * from "../../api/calls";
 
@@ -17,7 +17,7 @@ export function kindOf(branch: BranchView): string {
   if (branch.session) return "session";
   if (branch.wait) return "wait";
   if (branch.kind === "step") return "step";
-  if (branch.kind === "deliver") return "delivery";
+  if (branch.kind === "deliver") return isOnAbort(branch) ? "delivery on abort" : "delivery";
   return isReservation(branch) ? "reservation" : "prepare";
 }
 
@@ -28,6 +28,12 @@ export const placeOf = (tx: Transaction, branch: BranchView): string =>
 /** Whether the branch's turn has not come. */
 export const isToCome = (branch: BranchView): boolean =>
   branch.state === "waiting" && !branch.waiting;
+
+/** Whether an abort has undone all that it can, so that only its deliveries are left. */
+export const isUndone = (tx: Transaction): boolean =>
+  tx.state === "aborting" &&
+  branchesOf(tx).some(isOnAbort) &&
+  branchesOf(tx).every((one) => isOnAbort(one) || !(dueVerb(tx, one) ?? one.waiting));
 
 /** Whether a branch that its database has lost is being run again. */
 export const isRerun = (tx: Transaction, branch: BranchView): boolean =>
@@ -47,7 +53,7 @@ export const isAgainst = (tx: Transaction, branch: BranchView): boolean =>
   branch.state === "heuristic" ||
   (branch.state === "resolved" &&
     tx.state === "mixed" &&
-    declaredDone(tx, branch) === (decisionOf(tx) === "abort"));
+    declaredDone(tx, branch) === (decisionOf(tx) === (isOnAbort(branch) ? "commit" : "abort")));
 
 /** An answer without the words that a label beside it already says. */
 export const bareAnswer = (answer: string): string => answer.replace(/^it answered /, "");

@@ -6,9 +6,11 @@ import {
   decidesWithShards,
   decisionOf,
   dueVerb,
+  isOnAbort,
   isOver,
   isRerun,
   isToCome,
+  isUndone,
   named,
   nameList,
   was,
@@ -52,7 +54,10 @@ export function waitsFor(tx: Transaction, branch: BranchView): string | undefine
   if (branch.waits_for) return branch.waits_for;
   if (branch.session && branch.state === "working" && tx.state === "held") return APPLICATION;
   if (branch.state !== "waiting") return undefined;
-  if (branch.kind === "deliver" && !decisionOf(tx)) return "a decision to commit";
+  if (branch.kind === "deliver" && !decisionOf(tx)) {
+    return `a decision to ${isOnAbort(branch) ? "abort" : "commit"}`;
+  }
+  if (isOnAbort(branch) && !isUndone(tx)) return "the undos";
   const open = branchesOf(tx).filter(
     (other) =>
       branch.after?.includes(other.name) &&
@@ -133,9 +138,14 @@ function later(tx: Transaction): Next[] {
   // `after` lists all predecessors, so a later branch has more of them.
   waiting.sort((a, b) => (a.after?.length ?? 0) - (b.after?.length ?? 0));
   const before = nameList(waiting.filter((branch) => branch.kind !== "deliver"));
-  const last = nameList(waiting.filter((branch) => branch.kind === "deliver"));
-  const when = decisionOf(tx) ? "Still to be delivered" : "To deliver after a decision to commit";
-  return [before && `Still to run before the decision: ${before}`, last && `${when}: ${last}`]
+  const deliveries = (["commit", "abort"] as const).map((decision) => {
+    const names = nameList(
+      waiting.filter((one) => one.kind === "deliver" && isOnAbort(one) === (decision === "abort")),
+    );
+    if (!decisionOf(tx)) return names && `To deliver after a decision to ${decision}: ${names}`;
+    return decisionOf(tx) === decision ? names && `Still to be delivered: ${names}` : "";
+  });
+  return [before && `Still to run before the decision: ${before}`, ...deliveries]
     .filter((text) => text !== "")
     .map((text) => ({ text }));
 }

@@ -6,6 +6,7 @@ import {
   decisionOf,
   declaredDone,
   isAgainst,
+  isOnAbort,
   isPolled,
   isRerun,
   isReservation,
@@ -72,6 +73,7 @@ export function standingOf(tx: Transaction, branch: BranchView): Standing {
     case "undone":
       return ["Undone", "undone"];
     case "skipped":
+      if (isOnAbort(branch) && !branch.skipped) return ["Not needed", "idle"];
       return [branch.skipped === "cancelled" ? "Cancelled" : "Skipped", "idle"];
     case "not-done":
       return ["Not done", "undone"];
@@ -79,6 +81,7 @@ export function standingOf(tx: Transaction, branch: BranchView): Standing {
       return ["Only read", "idle"];
     case "refused":
       if (branch.wait) return ["Not met", "refused"];
+      if (branch.refusal) return ["Refused, went on", "refused"];
       return [branch.kind === "step" ? "Refused" : "Voted no", "refused"];
     case "in-doubt":
       return inDoubt(tx, branch);

@@ -7,7 +7,9 @@ import {
   decisionOf,
   dueVerb,
   isAgainst,
+  isOnAbort,
   isRerun,
+  isUndone,
   named,
   nameList,
   stays,
@@ -29,7 +31,7 @@ function held(tx: Transaction): Verdict {
   if (branches.some((branch) => branch.session)) {
     return [UNDECIDED, "Its application prepares its sessions, and then asks to commit."];
   }
-  if (branches.some((branch) => branch.state === "waiting")) {
+  if (branches.some((branch) => branch.state === "waiting" && !isOnAbort(branch))) {
     return [UNDECIDED, "It waits for a commit or an abort. A commit runs more branches."];
   }
   return [UNDECIDED, "Every branch is done or voted yes, but it can still be aborted."];
@@ -39,7 +41,7 @@ function mixed(tx: Transaction): Verdict {
   const branches = branchesOf(tx);
   const against = branches.filter((branch) => isAgainst(tx, branch));
   let headline = "Part of it happened.";
-  if (against.length === branches.length) {
+  if (against.length > 0 && branches.every((one) => against.includes(one) !== isOnAbort(one))) {
     headline = tx.reason
       ? "All of it happened, though abort was decided."
       : "Nothing of it happened, though commit was decided.";
@@ -66,7 +68,9 @@ function aborted(tx: Transaction): Verdict {
   const left = branchesOf(tx).filter((branch) => stays(tx, branch));
   const noUndo = `Nothing undoes ${nameList(left)}.`;
   if (tx.state === "aborting") {
-    const detail = "Abort is decided, but not yet undone everywhere.";
+    const detail = isUndone(tx)
+      ? "Abort is decided. Only the deliveries that follow it are left."
+      : "Abort is decided, but not yet undone everywhere.";
     return ["It will not happen.", left.length > 0 ? `${detail} ${noUndo}` : detail];
   }
   if (left.length === 0) return ["It did not happen.", "It is aborted, and nothing of it is left."];

@@ -1,14 +1,14 @@
 // What a branch waits for: a signal, a time, or a service's reply.
 
 import type { BranchView, Transaction } from "../../api";
-import { branchesOf, named } from "./facts";
+import { branchesOf, named, signalsOf } from "./facts";
 import type { Next } from "./next";
 
 type Waiting = NonNullable<BranchView["waiting"]>;
 
 /** "the signal `payment`", for a `Sentence`. */
 export function awaited(waiting: Waiting): string {
-  if (waiting.for === "signal") return `the signal ${named(waiting.signal ?? "")}`;
+  if (waiting.for === "signal") return `the signal ${signalsOf(waiting).map(named).join(" or ")}`;
   return waiting.for === "reply" ? "its service's reply" : "its time";
 }
 
