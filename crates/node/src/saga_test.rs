@@ -15,10 +15,10 @@ use handfast_wire::{Branch, SagaDefinition, SagaFinding, fence::Dialect};
 use serde_json::Value;
 
 pub use self::{
-    cases::{Case, Cases},
+    cases::{CaseFile, TestCase},
     failures::{FailurePath, FailureReport},
-    report::{End, Entry, Report, StuckBranch},
-    scenario::{Given, Scenario, Signal},
+    report::{Report, ReportLine, RunEnd, StuckBranch},
+    scenario::{Scenario, Signal, StepResult},
 };
 use self::{run::Run, scenario::Script};
 use crate::{

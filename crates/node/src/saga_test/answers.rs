@@ -9,18 +9,20 @@ use handfast_core::{
     work::{Sql, Work},
 };
 use handfast_saga::{
-    responses::{self, Match, Meaning, matching, rules_in},
+    responses::{self, Match, Meaning, matching},
     template,
 };
 use handfast_wire::{Branch, Compensation};
 use serde_json::{Value, json};
 
 use super::{
-    GID, Given, examples,
+    GID, StepResult, examples,
     run::{RUN, Run},
     scenario::{Target, name_of},
 };
-use crate::coordinator::{CallKind, Filling, SERVICE_REFUSED, param_value, reply_input, unfilled};
+use crate::coordinator::{
+    CallKind, Filling, SERVICE_REFUSED, param_value, reply_input, response_rules, unfilled,
+};
 
 /// A response with 200 and this body.
 struct Success<'a>(&'a Value);
@@ -86,11 +88,12 @@ impl Run<'_> {
         };
         let given = self.script.result(target).filter(|_| is_act || verb == Verb::Deliver);
         let (reply, result) = match given {
-            Some(Given::Output(body)) => by_rules(filling, (verb, branch), body),
+            Some(StepResult::Output(body)) => by_rules(filling, (verb, branch), body),
             _ if is_act || given.is_some() => self.reply(target, given),
             _ => (Reply::Done(Proof::default()), "done".into()),
         };
-        let has_effect = matches!(reply, Reply::Done(_)) || given == Some(&Given::LostResponse);
+        let has_effect =
+            matches!(reply, Reply::Done(_)) || given == Some(&StepResult::LostResponse);
         if is_act && has_effect && changes_something(&self.branches()[usize::from(branch)]) {
             self.effects.insert(target);
         } else if matches!(verb, Verb::Undo | Verb::Cancel) {
@@ -105,7 +108,7 @@ impl Run<'_> {
     }
 
     /// The reply to a do or try, and a few words about it.
-    fn reply(&self, target: Target, given: Option<&Given>) -> (Reply, String) {
+    fn reply(&self, target: Target, given: Option<&StepResult>) -> (Reply, String) {
         let unknown = |why: &str| (Reply::Unknown("no response".into()), why.into());
         let branches = self.branches();
         let made_up = || {
@@ -113,11 +116,11 @@ impl Run<'_> {
             examples::output(branches, branch, &name, self.now_ms)
         };
         match given {
-            Some(Given::Refusal(body)) => refused(body),
-            Some(Given::Timeout) => unknown("no response"),
-            Some(Given::LostResponse) => unknown("done, but the response is lost"),
-            Some(Given::Output(body)) => done(body),
-            Some(Given::Signal(_)) | None => done(&made_up()),
+            Some(StepResult::Refusal(body)) => refused(body),
+            Some(StepResult::Timeout) => unknown("no response"),
+            Some(StepResult::LostResponse) => unknown("done, but the response is lost"),
+            Some(StepResult::Output(body)) => done(body),
+            Some(StepResult::Signal(_)) | None => done(&made_up()),
         }
     }
 
@@ -231,8 +234,7 @@ fn refused(body: &Value) -> (Reply, String) {
 /// What the `responses` of a call make of 200 with this body.
 fn by_rules(filling: &Filling, (verb, branch): (Verb, Index), body: &Value) -> (Reply, String) {
     let Some(all) = filling.responses(verb, branch) else { return done(body) };
-    let rules =
-        rules_in([&all.in_progress, &all.retry, &all.refused, &all.done].map(Vec::as_slice));
+    let rules = response_rules(all);
     let unknown = |why: String| (Reply::Unknown(why.clone()), why);
     match matching(&rules, &Success(body), filling.input()) {
         None => done(body),

@@ -5,23 +5,23 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{End, Entry, Given, Report, Scenario, Signal};
+use super::{Report, ReportLine, RunEnd, Scenario, Signal, StepResult};
 
 /// A file of cases.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Cases {
+pub struct CaseFile {
     /// The input of each case that has none.
     #[serde(default)]
     pub input: Option<Value>,
     /// The cases.
-    pub cases: Vec<Case>,
+    pub cases: Vec<TestCase>,
 }
 
 /// A scenario, and what is expected of it.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Case {
+pub struct TestCase {
     /// What it shows.
     pub name: String,
     #[serde(default)]
@@ -65,7 +65,7 @@ enum TextOr<T> {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Expected {
-    outcome: End,
+    outcome: RunEnd,
     /// The code of the abort.
     #[serde(default)]
     reason: Option<String>,
@@ -87,21 +87,21 @@ struct ExpectedCall {
     body: Option<Value>,
 }
 
-impl Case {
+impl TestCase {
     /// `input` is that of the file.
     pub fn scenario(&self, input: Option<&Value>) -> Scenario {
-        let each = |names: &[String], given: Given| {
+        let each = |names: &[String], given: StepResult| {
             Vec::from_iter(names.iter().map(|name| (name.clone(), given.clone())))
         };
-        let with = |bodies: &BTreeMap<String, Value>, given: fn(Value) -> Given| {
+        let with = |bodies: &BTreeMap<String, Value>, given: fn(Value) -> StepResult| {
             Vec::from_iter(bodies.iter().map(|(name, body)| (name.clone(), given(body.clone()))))
         };
         let refusals = match &self.refuse {
-            Refusals::Names(names) => each(names, Given::Refusal(json!({}))),
-            Refusals::Bodies(bodies) => with(bodies, Given::Refusal),
+            Refusals::Names(names) => each(names, StepResult::Refusal(json!({}))),
+            Refusals::Bodies(bodies) => with(bodies, StepResult::Refusal),
         };
         let (timeouts, losses) =
-            (each(&self.timeout, Given::Timeout), each(&self.lose, Given::LostResponse));
+            (each(&self.timeout, StepResult::Timeout), each(&self.lose, StepResult::LostResponse));
         let signal = |signal| match signal {
             TextOr::Text(name) => Signal { name, ..Signal::default() },
             TextOr::Object(signal) => signal,
@@ -109,7 +109,7 @@ impl Case {
         Scenario {
             input: self.input.as_ref().or(input).cloned(),
             has_exact_input: true,
-            results: [with(&self.outputs, Given::Output), refusals, timeouts, losses].concat(),
+            results: [with(&self.outputs, StepResult::Output), refusals, timeouts, losses].concat(),
             signals: self.signals.iter().cloned().map(signal).collect(),
         }
     }
@@ -127,7 +127,7 @@ impl Case {
             differences.push(format!("the reason is {code}, and not {reason}"));
         }
         differences.extend(report.not_reached.iter().map(|name| format!("{name} is not reached")));
-        let is_expected = |name: &&String| not_undone.contains(name) || *outcome == End::Stuck;
+        let is_expected = |name: &&String| not_undone.contains(name) || *outcome == RunEnd::Stuck;
         let left = report.not_undone.iter().filter(|name| !is_expected(name));
         differences.extend(left.map(|name| format!("{name} is not undone")));
         differences.extend(calls.as_ref().and_then(|calls| first_other_call(calls, report)));
@@ -136,8 +136,8 @@ impl Case {
 }
 
 fn first_other_call(expected: &[TextOr<ExpectedCall>], report: &Report) -> Option<String> {
-    let short = |entry: &Entry| format!("{} {}", entry.action, entry.branch);
-    let named = |entry: &Entry| match &entry.call {
+    let short = |entry: &ReportLine| format!("{} {}", entry.action, entry.branch);
+    let named = |entry: &ReportLine| match &entry.call {
         Some(call) => format!("`{call}` ({})", short(entry)),
         None => format!("`{}`", short(entry)),
     };

@@ -18,7 +18,7 @@ const POSITION_MAX: usize = 100;
 const DAY_MS: u64 = 86_400_000;
 
 /// A value that a definition uses.
-struct Needed {
+struct NeededValue {
     path: Vec<String>,
     /// The field of the branch that uses it.
     field: &'static str,
@@ -97,7 +97,7 @@ pub(super) fn output(branches: &[Branch], branch: &Branch, name: &str, now_ms: u
 }
 
 /// What the branches use of the input or an output, the longest paths first.
-fn needs(branches: &[Branch], root: &str) -> Vec<Needed> {
+fn needs(branches: &[Branch], root: &str) -> Vec<NeededValue> {
     let mut all = Vec::new();
     for branch in branches {
         let list = branch.for_each.as_ref().and_then(|list| Expression::compile_value(list).ok());
@@ -110,22 +110,26 @@ fn needs(branches: &[Branch], root: &str) -> Vec<Needed> {
         let uses = template::uses_in_definition(branch).unwrap_or_default();
         for Use { field, name, .. } in uses.into_iter().filter(|used| !used.is_optional) {
             let path = path_of(name.root, name.path.into_iter().map(String::from).collect());
-            all.extend(path.map(|path| Needed { path, field, is_in_expression: false }));
+            all.extend(path.map(|path| NeededValue { path, field, is_in_expression: false }));
         }
         for (field, expression) in template::expressions(branch) {
             let reads = expression.reads();
             let is_asked = |path: &[String]| reads.iter().any(|it| it.is_test && it.path == path);
             let reads = reads.iter().filter(|read| !is_asked(&read.path));
             let paths = reads.filter_map(|read| path_of(&read.root, read.path.clone()));
-            all.extend(paths.map(|path| Needed { path, field, is_in_expression: true }));
+            all.extend(paths.map(|path| NeededValue { path, field, is_in_expression: true }));
         }
-        all.extend(list.map(|path| Needed { path, field: "for_each", is_in_expression: false }));
+        all.extend(list.map(|path| NeededValue {
+            path,
+            field: "for_each",
+            is_in_expression: false,
+        }));
     }
     all.sort_by_key(|needed| (std::cmp::Reverse(needed.path.len()), !needed.is_in_expression));
     all
 }
 
-impl Needed {
+impl NeededValue {
     fn example(&self, place: &str, now_ms: u64) -> Value {
         let tomorrow = DateTime::from_timestamp_millis((now_ms + DAY_MS).cast_signed());
         match tomorrow.filter(|_| self.field == "until") {

@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::{
-    Given, Report, SagaTest, Scenario,
+    Report, SagaTest, Scenario, StepResult,
     run::Run,
     scenario::{Script, Target, name_of},
 };
@@ -43,7 +43,7 @@ pub struct FailurePath {
 }
 
 /// A script that is still to be played.
-struct Path {
+struct UnplayedPath {
     script: Script,
     /// How many of its first steps and waits have had their failures tried.
     passed: usize,
@@ -60,9 +60,9 @@ impl SagaTest {
         let given = Script { ends_waits: true, ..Script::of(scenario, &self.definition)? };
         let branches = &self.definition.branches;
         let (mut found, mut reached) = (FailureReport { notes, ..<_>::default() }, BTreeSet::new());
-        let mut paths = VecDeque::from([Path { script: given.clone(), passed: 0 }]);
+        let mut paths = VecDeque::from([UnplayedPath { script: given.clone(), passed: 0 }]);
         while found.tried < PATHS_MAX
-            && let Some(Path { script, passed }) = paths.pop_front()
+            && let Some(UnplayedPath { script, passed }) = paths.pop_front()
         {
             let (report, begun) = Run::new(self, &script).play(begin.clone());
             found.tried += 1;
@@ -70,12 +70,12 @@ impl SagaTest {
             for (at, target) in begun.iter().enumerate().skip(passed) {
                 let branch = &branches[usize::from(target.0)];
                 let is_fixed =
-                    given.result(*target).is_some_and(|it| !matches!(it, Given::Output(_)));
+                    given.result(*target).is_some_and(|it| !matches!(it, StepResult::Output(_)));
                 let others = (!is_fixed && is_edge(&begun, *target)).then(|| others(branch));
                 for (result, goes_on) in others.into_iter().flatten() {
                     let mut script = script.clone();
                     script.results.insert(*target, result);
-                    paths.push_back(Path {
+                    paths.push_back(UnplayedPath {
                         script,
                         passed: if goes_on { at + 1 } else { usize::MAX },
                     });
@@ -106,24 +106,24 @@ fn is_edge(begun: &[Target], (branch, item): Target) -> bool {
 }
 
 /// The results of a branch other than success, each with whether the run may go on after it.
-fn others(branch: &Branch) -> Vec<(Given, bool)> {
+fn others(branch: &Branch) -> Vec<(StepResult, bool)> {
     if branch.wait {
-        let signals = branch.signal_names().iter().skip(1).cloned().map(Given::Signal);
-        return signals.chain([Given::Timeout]).map(|result| (result, true)).collect();
+        let signals = branch.signal_names().iter().skip(1).cloned().map(StepResult::Signal);
+        return signals.chain([StepResult::Timeout]).map(|result| (result, true)).collect();
     }
-    let refusal = (Given::Refusal(json!({})), branch.continues_on_refusal());
-    vec![refusal, (Given::Timeout, false), (Given::LostResponse, false)]
+    let refusal = (StepResult::Refusal(json!({})), branch.continues_on_refusal());
+    vec![refusal, (StepResult::Timeout, false), (StepResult::LostResponse, false)]
 }
 
 fn flags(branches: &[Branch], script: &Script, begun: &[Target]) -> Vec<String> {
     let flag = |target: &Target| {
         let name = name_of(branches, *target);
         Some(match script.results.get(target) {
-            Some(Given::Refusal(_)) => format!("--refuse {name}"),
-            Some(Given::Timeout) => format!("--timeout {name}"),
-            Some(Given::LostResponse) => format!("--lose {name}"),
-            Some(Given::Signal(signal)) => format!("--signal {signal}"),
-            Some(Given::Output(_)) => return None,
+            Some(StepResult::Refusal(_)) => format!("--refuse {name}"),
+            Some(StepResult::Timeout) => format!("--timeout {name}"),
+            Some(StepResult::LostResponse) => format!("--lose {name}"),
+            Some(StepResult::Signal(signal)) => format!("--signal {signal}"),
+            Some(StepResult::Output(_)) => return None,
             None => format!("--signal {}", branches[usize::from(target.0)].signal_names().first()?),
         })
     };

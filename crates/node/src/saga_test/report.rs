@@ -8,9 +8,9 @@ use serde_json::Value;
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Report {
     /// Its calls, waits and signals, in their order.
-    pub entries: Vec<Entry>,
+    pub entries: Vec<ReportLine>,
     /// How it has ended.
-    pub outcome: End,
+    pub outcome: RunEnd,
     /// Why it has aborted, if it has.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<AbortReason>,
@@ -28,7 +28,7 @@ pub struct Report {
 /// How a run has ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum End {
+pub enum RunEnd {
     /// It has committed, and all its deliveries are made.
     Committed,
     /// It has aborted, and all its undos are made.
@@ -40,7 +40,7 @@ pub enum End {
     Waiting,
 }
 
-impl End {
+impl RunEnd {
     /// Its name in a file of cases.
     pub fn name(self) -> &'static str {
         match self {
@@ -54,7 +54,7 @@ impl End {
 
 /// One thing that has happened.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Entry {
+pub struct ReportLine {
     /// The time since the run began.
     pub after_ms: u64,
     /// The kind of call, such as `do` or `undo`; or `wait`, `signal`, `skip` or `decide`.
@@ -92,7 +92,7 @@ impl Report {
     }
 
     /// The calls that were made.
-    pub fn calls(&self) -> impl Iterator<Item = &Entry> {
+    pub fn calls(&self) -> impl Iterator<Item = &ReportLine> {
         self.entries.iter().filter(|entry| entry.attempts > 0)
     }
 }

@@ -15,7 +15,7 @@ use handfast_saga::{signals::accepts, span};
 use handfast_wire::Branch;
 
 use super::{
-    End, Entry, GID, Given, Report, SagaTest, Signal, StuckBranch, examples,
+    GID, Report, ReportLine, RunEnd, SagaTest, Signal, StepResult, StuckBranch, examples,
     scenario::{Script, Target, name_of},
 };
 use crate::coordinator::{Begin, Filling, abort_reason, verdict};
@@ -24,7 +24,7 @@ pub(super) const RUN: RunId = RunId { epoch: 1, number: 0 };
 /// A call that is not stuck after so many attempts would be tried for ever.
 const ATTEMPTS_MAX: u32 = 1_000;
 
-enum Event {
+enum PlannedEvent {
     Input(Box<Input>),
     Signal(Signal),
 }
@@ -37,7 +37,7 @@ pub(super) struct Run<'a> {
     live: Live,
     pub(super) now_ms: u64,
     /// By their times, and then in the order in which they were planned.
-    events: BTreeMap<(u64, usize), Event>,
+    events: BTreeMap<(u64, usize), PlannedEvent>,
     planned: usize,
     /// The signals that are sent when a wait wants them.
     unsent: Vec<Signal>,
@@ -68,7 +68,7 @@ impl<'a> Run<'a> {
         };
         for (after_ms, signal) in script.signals.iter().cloned() {
             match after_ms {
-                Some(after_ms) => run.plan(after_ms, Event::Signal(signal)),
+                Some(after_ms) => run.plan(after_ms, PlannedEvent::Signal(signal)),
                 None => run.unsent.push(signal),
             }
         }
@@ -97,15 +97,15 @@ impl<'a> Run<'a> {
                 continue;
             }
             let Some(((at_ms, _), event)) = self.events.pop_first() else { break };
-            if let Event::Input(input) = &event
+            if let PlannedEvent::Input(input) = &event
                 && matches!(**input, Input::Fired(Timer::Retry(_, at)) if self.is_stuck(at))
             {
                 continue;
             }
             self.now_ms = at_ms;
             match event {
-                Event::Input(input) => self.step(*input),
-                Event::Signal(signal) => self.send(signal, false),
+                PlannedEvent::Input(input) => self.step(*input),
+                PlannedEvent::Signal(signal) => self.send(signal, false),
             }
         }
         self.conclude();
@@ -118,17 +118,23 @@ impl<'a> Run<'a> {
 
     /// Gives the machine an input after this time.
     pub(super) fn answer(&mut self, after_ms: u64, input: Input) {
-        self.plan(after_ms, Event::Input(input.into()));
+        self.plan(after_ms, PlannedEvent::Input(input.into()));
     }
 
-    fn plan(&mut self, after_ms: u64, event: Event) {
+    fn plan(&mut self, after_ms: u64, event: PlannedEvent) {
         self.planned += 1;
         self.events.insert((self.now_ms.saturating_add(after_ms), self.planned), event);
     }
 
     pub(super) fn note(&mut self, action: &'static str, branch: String, result: String) {
         let after_ms = self.now_ms - self.test.start_ms;
-        self.report.entries.push(Entry { after_ms, action, branch, result, ..Entry::default() });
+        self.report.entries.push(ReportLine {
+            after_ms,
+            action,
+            branch,
+            result,
+            ..ReportLine::default()
+        });
     }
 
     fn step(&mut self, input: Input) {
@@ -195,7 +201,7 @@ impl<'a> Run<'a> {
             let made_up = |name: &String| Signal { name: name.clone(), ..Signal::default() };
             let given = self.unsent.iter().position(|signal| names.contains(&signal.name));
             let (signal, is_accepted) = match (self.script.result((at, None)), given) {
-                (Some(Given::Signal(name)), _) => (made_up(name), true),
+                (Some(StepResult::Signal(name)), _) => (made_up(name), true),
                 (Some(_), _) => continue,
                 (None, Some(given)) => (self.unsent.remove(given), false),
                 (None, None) if self.script.ends_waits => (made_up(&names[0]), true),
@@ -249,13 +255,15 @@ impl<'a> Run<'a> {
         let is_reached = |(at, item): &Target| {
             reached().any(|it| it.0 == *at && (item.is_none() || it.1 == *item))
         };
-        let failures = self.script.results.iter().filter(|(_, it)| !matches!(it, Given::Output(_)));
+        let failures =
+            self.script.results.iter().filter(|(_, it)| !matches!(it, StepResult::Output(_)));
         let missed = failures.map(|(target, _)| target).filter(|target| !is_reached(target));
         self.report.not_reached = missed.map(|target| name_of(self.branches(), *target)).collect();
         let Some(known) = self.saved.known.clone() else {
             // Only reads were prepared, or the first vote was no: nothing is recorded then.
-            let is_refused = self.script.results.values().any(|it| !matches!(it, Given::Output(_)));
-            self.report.outcome = if is_refused { End::Aborted } else { End::Committed };
+            let is_refused =
+                self.script.results.values().any(|it| !matches!(it, StepResult::Output(_)));
+            self.report.outcome = if is_refused { RunEnd::Aborted } else { RunEnd::Committed };
             return;
         };
         let stuck =
@@ -267,16 +275,16 @@ impl<'a> Run<'a> {
             self.report.not_undone = left.map(|it| name_of(self.branches(), *it)).collect();
         }
         self.report.outcome = match known.decision {
-            _ if !stuck.is_empty() => End::Stuck,
-            Some(Decision::Commit) => End::Committed,
-            Some(Decision::Abort(_)) => End::Aborted,
-            None => End::Waiting,
+            _ if !stuck.is_empty() => RunEnd::Stuck,
+            Some(Decision::Commit) => RunEnd::Committed,
+            Some(Decision::Abort(_)) => RunEnd::Aborted,
+            None => RunEnd::Waiting,
         };
     }
 
     fn stuck_branch(&self, known: &Known, at: Index) -> StuckBranch {
         let given = self.script.results.iter().find(|((branch, _), _)| *branch == at);
-        let is_silent = matches!(given, Some((_, Given::Timeout | Given::LostResponse)));
+        let is_silent = matches!(given, Some((_, StepResult::Timeout | StepResult::LostResponse)));
         let must_succeed = known.decision.is_none() && known.is_past_no_return();
         StuckBranch {
             branch: name_of(self.branches(), (at, None)),

@@ -17,14 +17,14 @@ pub struct Scenario {
     /// Otherwise fields that the input lacks are made up.
     pub has_exact_input: bool,
     /// By the name of a branch, or of an item: `stock.3`.
-    pub results: Vec<(String, Given)>,
+    pub results: Vec<(String, StepResult)>,
     /// In the order in which they are sent.
     pub signals: Vec<Signal>,
 }
 
 /// The result of a step or a wait.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Given {
+pub enum StepResult {
     /// The service responds with 200 and this body.
     Output(Value),
     /// It refuses, with this body.
@@ -57,7 +57,7 @@ pub(super) type Target = (Index, Option<ItemIndex>);
 /// A scenario whose names are checked.
 #[derive(Clone, Default)]
 pub(super) struct Script {
-    pub(super) results: BTreeMap<Target, Given>,
+    pub(super) results: BTreeMap<Target, StepResult>,
     /// Each with its time since the run began, in ms.
     pub(super) signals: Vec<(Option<u64>, Signal)>,
     /// Whether a wait for which there is no signal gets the first of its own.
@@ -69,7 +69,7 @@ impl Script {
         let (branches, mut script) = (&definition.branches, Self::default());
         for (name, given) in &scenario.results {
             let target = target(branches, name)?;
-            if branches[usize::from(target.0)].wait && *given != Given::Timeout {
+            if branches[usize::from(target.0)].wait && *given != StepResult::Timeout {
                 return Err(format!("{name} is a wait: send it a signal, or let it time out"));
             }
             if script.results.insert(target, given.clone()).is_some() {
@@ -89,7 +89,7 @@ impl Script {
     }
 
     /// The result for an item, or else that for its whole branch.
-    pub(super) fn result(&self, (branch, item): Target) -> Option<&Given> {
+    pub(super) fn result(&self, (branch, item): Target) -> Option<&StepResult> {
         self.results.get(&(branch, item)).or_else(|| self.results.get(&(branch, None)))
     }
 }

@@ -5,7 +5,7 @@ mod page;
 use std::path::Path;
 
 use handfast_client::wire::SagaDefinition;
-use handfast_node::saga_test::{Cases, End, Given, Report, SagaTest, Scenario, Signal};
+use handfast_node::saga_test::{CaseFile, Report, RunEnd, SagaTest, Scenario, Signal, StepResult};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -42,7 +42,7 @@ pub fn run(args: TestSaga, output: &Output) -> Result<Exit, Failure> {
     } else {
         let report = test.run(&scenario).map_err(cannot_begin)?;
         output.data(&report, page::report);
-        let has_ended = matches!(report.outcome, End::Committed | End::Aborted);
+        let has_ended = matches!(report.outcome, RunEnd::Committed | RunEnd::Aborted);
         has_ended && !report.has_flaw() && report.not_reached.is_empty()
     };
     Ok(if is_well { Exit::Ok } else { Exit::No })
@@ -54,7 +54,7 @@ fn cannot_begin(why: String) -> Failure {
 }
 
 fn run_cases(test: &SagaTest, file: &Path) -> Result<Vec<CaseResult>, Failure> {
-    let Cases { input, cases } = file::parsed(file)?;
+    let CaseFile { input, cases } = file::parsed(file)?;
     if cases.is_empty() {
         return Err(Failure::new(Exit::Usage, format!("{} has no case", file.display())));
     }
@@ -79,16 +79,16 @@ fn scenario(args: &TestSaga, definition: &SagaDefinition) -> Result<Scenario, Fa
     }
     for given in &args.refuse {
         let (step, body) = with_json("--refuse", given)?;
-        scenario.results.push((step.into(), Given::Refusal(body.unwrap_or(json!({})))));
+        scenario.results.push((step.into(), StepResult::Refusal(body.unwrap_or(json!({})))));
     }
     for given in &args.output {
         let (step, body) = with_json("--output", given)?;
         let lacks_json =
             || Failure::new(Exit::Usage, format!("--output {step}: write {step}=JSON"));
-        scenario.results.push((step.into(), Given::Output(body.ok_or_else(lacks_json)?)));
+        scenario.results.push((step.into(), StepResult::Output(body.ok_or_else(lacks_json)?)));
     }
-    scenario.results.extend(args.timeout.iter().map(|step| (step.clone(), Given::Timeout)));
-    scenario.results.extend(args.lose.iter().map(|step| (step.clone(), Given::LostResponse)));
+    scenario.results.extend(args.timeout.iter().map(|step| (step.clone(), StepResult::Timeout)));
+    scenario.results.extend(args.lose.iter().map(|step| (step.clone(), StepResult::LostResponse)));
     for given in &args.signal {
         let (name, data) = with_json("--signal", given)?;
         let (name, after) =

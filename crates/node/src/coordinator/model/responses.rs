@@ -43,7 +43,8 @@ impl rules::Response for Received<'_> {
     }
 }
 
-fn rules_of(all: &Responses) -> Vec<Rule<'_>> {
+/// The rules of all four lists.
+pub(crate) fn rules_of(all: &Responses) -> Vec<Rule<'_>> {
     rules_in([&all.in_progress, &all.retry, &all.refused, &all.done].map(Vec::as_slice))
 }
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use handfast_node::saga_test::{End, Entry, FailurePath, FailureReport, Report};
+use handfast_node::saga_test::{FailurePath, FailureReport, Report, ReportLine, RunEnd};
 use handfast_saga::span;
 
 use super::CaseResult;
@@ -19,9 +19,9 @@ pub fn report(report: &Report) -> String {
         format!("{branch}{} [{}]", clean(&reason.message), reason.code)
     });
     let _ = match (report.outcome, because) {
-        (End::Stuck, Some(because)) => writeln!(text, "\nSTUCK while it aborts: {because}"),
-        (End::Stuck, None) => writeln!(text, "\nSTUCK"),
-        (End::Waiting, _) => writeln!(text, "\nwaiting for ever: send its signal with --signal"),
+        (RunEnd::Stuck, Some(because)) => writeln!(text, "\nSTUCK while it aborts: {because}"),
+        (RunEnd::Stuck, None) => writeln!(text, "\nSTUCK"),
+        (RunEnd::Waiting, _) => writeln!(text, "\nwaiting for ever: send its signal with --signal"),
         (_, Some(because)) => writeln!(text, "\naborted: {because}"),
         (outcome, None) => writeln!(text, "\n{}", outcome.name()),
     };
@@ -31,7 +31,9 @@ pub fn report(report: &Report) -> String {
     text + &problems(report)
 }
 
-fn row(Entry { after_ms, action, branch, call, body, result, attempts }: &Entry) -> Vec<String> {
+fn row(
+    ReportLine { after_ms, action, branch, call, body, result, attempts }: &ReportLine,
+) -> Vec<String> {
     let body = body.as_ref().map(|body| format!(" {body}")).unwrap_or_default();
     let times = if *attempts > 1 { format!(" ({attempts} attempts)") } else { String::new() };
     let details = match call {
