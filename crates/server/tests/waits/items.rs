@@ -122,7 +122,8 @@ async fn a_stuck_undo_is_shown_and_resolved_by_itself_also_after_a_restart() {
     let (world, service) = over(answers).await;
     order(&world, "t", lines(3), json!([stock(), step("pay")])).await;
     let is_stuck = |shown: &Json| shown["branches"][0]["items"]["failures"][0]["stuck"] == true;
-    shows(&world, "t", is_stuck).await;
+    // An undo that is under way at the restart would be made again.
+    shows(&world, "t", |it| is_stuck(it) && it["branches"][0]["items"]["applied"] == 2).await;
     let world = world.restart().await;
     expect(&tell(&world, "t", "retry", json!({})).await, 200, "");
     let shown = shows(&world, "t", |shown| is_stuck(shown) && shown["stuck"] == true).await;
@@ -133,7 +134,12 @@ async fn a_stuck_undo_is_shown_and_resolved_by_itself_also_after_a_restart() {
     );
     assert_eq!(branch["calls"][1]["sent"]["call"], "DELETE /1");
     let resolve = json!({ "branch": "stock", "outcome": "aborted", "reason": "freed by hand" });
-    expect(&tell(&world, "t", "resolve", resolve).await, 200, "");
+    let mut resolved = tell(&world, "t", "resolve", resolve.clone()).await;
+    // A stuck undo is still retried.
+    while resolved.code() == "call_under_way" {
+        resolved = tell(&world, "t", "resolve", resolve.clone()).await;
+    }
+    expect(&resolved, 200, "");
     ended(&world, "t", "aborted").await;
     let others =
         service.calls().into_iter().filter(|it| it.starts_with("undo") && !it.ends_with('1'));
