@@ -1,5 +1,6 @@
 """The commands for sagas in code."""
 
+import contextlib
 import dataclasses
 import inspect
 from decimal import Decimal
@@ -23,6 +24,8 @@ import handfast
 from handfast import barrier, json
 from handfast.template import map_strings
 
+NOT_OK = {"ok": False}
+
 
 @dataclasses.dataclass
 class Order:
@@ -32,29 +35,47 @@ class Order:
     lines: list[str]
 
 
+def error_of(told: Json) -> Exception:
+    """With a `status`, an error to which the web framework would respond with it."""
+    if "status" not in told:
+        return OwnError()
+    if IS_ASYNC:
+        from fastapi import HTTPException
+
+        return HTTPException(told["status"])
+    from werkzeug.exceptions import default_exceptions
+
+    return default_exceptions[told["status"]]()
+
+
 def function(hook: str, place: Json, branch: Json) -> Any:
     """A function whose parameters are those that this branch needs."""
 
     needs = branch.get("needs", [])
 
     async def work(given: Json) -> Any:
-        db, input = given.pop("db"), given["input"]
+        db, input = given.pop("db", None), given["input"]
         given["input"] = vars(input) | {"price": str(input.price)}
         given["outputs"] = {name: given.pop(name) for name in needs}
         told = json.loads((await done(http().post(hook, content=json.dumps(place | given)))).text)
-        await execute(db, told.get("sql", []))
+        for statement in told.get("sql", []):
+            with contextlib.suppress(*[Exception] * told.get("swallow", False)):
+                await execute(db, [statement])
+        if "end" in told:
+            with contextlib.suppress(Exception):
+                await done(getattr(db, told["end"])())
         if "pause" in told:
             await done(http().get(told["pause"]))
         if "refuse" in told:
             raise handfast.Refused(told["refuse"])
         if told.get("fail"):
-            raise OwnError
-        return told.get("output")
+            raise error_of(told)
+        return handfast.LATER if told.get("later") else told.get("output")
 
     async def awaited(**given: Any) -> Any:
         return await work(given)
 
-    names = ["input", "db", "gid", "key", *needs]
+    names = ["input", "gid", "key", *needs] + ["db"] * (branch["function"] != "external")
     names += ["item", "index"] * ("for_each" in branch) + ["output"] * (place["call"] == "undo")
     names += ["reason"] * (branch["function"] == "after_abort")
     result = awaited if IS_ASYNC else lambda **given: callback(work)(given)
@@ -90,17 +111,23 @@ def declare(command: Json, declared: Json) -> handfast.Saga:
 
 def mounted(command: Json) -> tuple[Any, Any]:
     if IS_ASYNC:
-        from fastapi import FastAPI
+        from fastapi import FastAPI, HTTPException
+        from fastapi.responses import JSONResponse
 
         from handfast.fastapi import Steps
 
         app: Any = FastAPI()
+        for kind in (Exception, OwnError, HTTPException):
+            app.add_exception_handler(
+                kind, lambda _, error: JSONResponse(NOT_OK, getattr(error, "status_code", 200))
+            )
     else:
         from flask import Flask
 
         from handfast.flask import Steps
 
         app = Flask("conformance")
+        app.register_error_handler(Exception, lambda error: (NOT_OK, getattr(error, "code", 200)))
     steps = Steps(sessions(command["database"]), secret=command.get("secret"))
     steps.mount(app, *(declare(command, saga) for saga in command["sagas"]))
     return app, steps

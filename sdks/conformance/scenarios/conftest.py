@@ -3,7 +3,9 @@ import secrets
 
 import pytest
 from harness import SECRET
+from harness.application import Application
 from harness.databases import MySql, Postgres
+from harness.functions import Functions
 from harness.node import Node
 from harness.program import LANGUAGES, Program
 from harness.relay import Relay
@@ -130,3 +132,24 @@ def served(servers, database, service):
 @pytest.fixture
 def name():
     return f"n{secrets.token_hex(6)}"
+
+
+@pytest.fixture(scope="session")
+def any_functions():
+    functions = Functions()
+    yield functions
+    functions.relay.close()
+
+
+@pytest.fixture
+def functions(any_functions):
+    any_functions.reset()
+    return any_functions
+
+
+@pytest.fixture
+def app(request, program, node, service, functions, ledger, name):
+    """On both databases if the scenario names `database`."""
+    is_named = "database" in request.fixturenames
+    database = request.getfixturevalue("database") if is_named else ledger
+    return Application(program, node, service, functions, database, name)

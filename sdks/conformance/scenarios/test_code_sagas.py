@@ -7,101 +7,10 @@ from decimal import Decimal
 
 import httpx
 import pytest
-from harness import PATIENCE, SECRET, WRITE_TOKEN, eventually
-from harness.functions import Functions
+from harness import PATIENCE, WRITE_TOKEN, eventually
+from harness.application import ABORT, HOUR_MS, ONCE, ORDER, PAID, QUICK, external, step
 
 pytestmark = pytest.mark.part("code_sagas")
-
-HOUR_MS = 3_600_000
-ORDER = {"note": "{{gid}} :-{{", "count": 2, "price": "12345678901234567890.10", "lines": []}
-PAID = {"name": "paid", "kind": "wait", "signal": "payment", "within_ms": HOUR_MS}
-ABORT = {"name": "never", "kind": "wait", "require": "input.count < 0"}
-QUICK = {"retry": {"first_ms": 10}, "undo_retry": {"first_ms": 10}}
-ONCE = QUICK | {"retry": {"attempts": 1}}
-
-
-def step(name, **fields):
-    return {"name": name, "function": "transaction", "undo": True, **fields}
-
-
-def external(name, **fields):
-    return step(name, function="external", **fields)
-
-
-class Application:
-    """Each has a prefix of its own, so that it meets no runs of other scenarios."""
-
-    def __init__(self, program, node, service, functions, database, name):
-        self.program, self.node, self.service = program, node, service
-        self.functions, self.database, self.name = functions, database, name
-
-    def saga(self, *branches, version=1):
-        fields = {"name": self.name, "version": version, "deadline_ms": 24 * HOUR_MS}
-        return fields | {"branches": branches}
-
-    def run(self, op, *sagas, program=None, **fields):
-        return (program or self.program).run(op, prefix=f"/{self.name}", sagas=sagas, **fields)
-
-    def serve(self, *sagas, program=None):
-        fields = {"database": self.database.url, "hook": self.functions.relay.url}
-        served = self.run("code_serve", *sagas, program=program, secret=SECRET, **fields)
-        self.service.target = f"http://127.0.0.1:{served['port']}"
-        return self.service.target
-
-    def register(self, *sagas, **fields):
-        return self.run("code_register", *sagas, database=self.database.url, **fields)
-
-    def deploy(self, *sagas):
-        assert self.register(*sagas) == {"newer": []}
-        return self.serve(*sagas)
-
-    def start(self, saga, gid=None, **input):
-        gid = gid or self.name
-        assert self.run("code_start", saga, gid=gid, input=ORDER | input) == {"started": gid}
-
-    def begin(self, *branches, **input):
-        self.deploy(self.saga(*branches))
-        self.start(self.saga(*branches), **input)
-
-    def play(self, *branches, **input):
-        self.begin(*branches, **input)
-        return self.node.ended(self.name)
-
-    def await_no_open_runs(self):
-        """The list can show a run as open for a moment after it has ended."""
-        path = f"/v1/transactions?saga={self.name}&state=open"
-        eventually(lambda: not self.node.http.get(path).json()["transactions"])
-
-    def pay(self, gid=None, data=None):
-        path = f"/v1/transactions/{gid or self.name}:signal"
-        self.node.http.post(path, json={"name": "payment", "data": data}).raise_for_status()
-
-    def write(self, amount, **response):
-        return {"sql": [f"INSERT INTO entry VALUES ('{self.name}', {amount})"], **response}
-
-    def entries(self):
-        return self.database.entries(self.name)
-
-
-@pytest.fixture(scope="session")
-def any_functions():
-    functions = Functions()
-    yield functions
-    functions.relay.close()
-
-
-@pytest.fixture
-def functions(any_functions):
-    any_functions.reset()
-    return any_functions
-
-
-@pytest.fixture
-def app(request, program, node, service, functions, ledger, name):
-    """On both databases if the scenario names `database`."""
-    is_named = "database" in request.fixturenames
-    database = request.getfixturevalue("database") if is_named else ledger
-    return Application(program, node, service, functions, database, name)
 
 
 def test_the_definition_is_that_of_the_contract_and_passes_the_tools(app, node, name):
@@ -142,8 +51,9 @@ def test_input_of_another_type_starts_no_run(app, node, functions, name):
     assert node.http.get(f"/v1/transactions/{name}").status_code == 404
 
 
-def test_a_body_that_does_not_fit_is_refused_and_not_retried(app, node, service, functions, name):
-    app.deploy(app.saga(step("a")))
+@pytest.mark.parametrize("kind", [step, external])
+def test_a_body_that_does_not_fit_is_refused_at_once(app, node, service, functions, name, kind):
+    app.deploy(app.saga(kind("a")))
     wrong = ORDER | {"note": "", "count": "two"}
     call = {"call": f"POST /{name}/{name}/1/a", "body": {"input": wrong}}
     branch = {"name": "a", "resource": "service", "kind": "step", "do": call}
@@ -241,11 +151,12 @@ def test_writes_happen_once_through_kills_of_the_service(app, start, service, fu
 
 
 def test_a_call_that_is_not_signed_as_sent_runs_nothing(app, service, functions, name):
-    service.rule = lambda _: httpx.Response(200, json={})
+    service.rule = lambda _: httpx.Response(200, headers={"handfast-answer": "done"}, json={})
     app.play(step("a"), step("b"))
     call = service.of(name)[0]
     for path in (call.path.removesuffix("a") + "b", f"/{name}/{name}/9/a"):
-        assert replace(call, path=path).send(service.target).status_code == 401
+        response = replace(call, path=path).send(service.target)
+        assert (response.status_code, response.headers["handfast-answer"]) == (401, "rejected")
     assert functions.calls == []
 
 
@@ -294,8 +205,8 @@ def test_a_fallback_follows_a_refusal_also_during_a_deployment(app, service, fun
     functions.on("do", "card", {"refuse": "declined"})
     invoice = step("invoice", needs=["card"], **{"if": "refused(card)"})
     assert app.play(external("card", on_refusal="continue"), invoice)["state"] == "committed"
-    assert functions.order() == ["do card", "do invoice"]
-    assert functions.calls[1]["outputs"] == {"card": None}
+    assert functions.order() == ["do card", "undo card", "do invoice"]
+    assert functions.calls[2]["outputs"] == {"card": None}
 
 
 def test_nothing_is_undone_after_the_point_of_no_return(app, functions):

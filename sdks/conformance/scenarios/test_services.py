@@ -55,6 +55,19 @@ def test_a_refusal_keeps_none_of_its_work(node, served, database, name):
     assert database.entries(name) == []
 
 
+def test_an_error_with_a_status_is_no_refusal(node, service, served, database, name):
+    submit(node, name, step(name, fail=True, status=422) | {"retry": {"attempts": 1}})
+    assert node.ended(name)["reason"]["code"] == "step_timeout"
+    assert service.of(name)[-1].send(served).headers["handfast-answer"] == "done"
+
+    # The undo has barred that branch, so the response to an error needs another one.
+    service.rule = lambda _: httpx.Response(200, json={})
+    submit(node, f"{name}-2", step(name, fail=True, status=422))
+    failed = service.of(f"{name}-2")[0].send(served)
+    assert (failed.status_code, failed.headers["handfast-answer"]) == (500, "failed")
+    assert (failed.json()["code"], database.entries(name)) == ("step_failed", [])
+
+
 def test_a_call_that_is_not_signed_as_sent_does_nothing(node, service, served, database, name):
     service.rule = lambda _: httpx.Response(200, json={})
     submit(node, name, step(name))
