@@ -65,6 +65,28 @@ class Transfer:
         sql = [f"UPDATE account SET balance = balance + {amount} WHERE name = '{self.gid}'"]
         return {"resource": database.resource, "database": database.url, "sql": sql}
 
+    def call_first(self, **body):
+        """Adds an earlier call, which goes to `/first`. Its service gets this body."""
+        url = f"{self.world.network.to_callee.url}/first"
+        first = {"id": "first", "do": "call", "url": url, "body": {"joins": []} | body}
+        self.fields["actions"].insert(0, first)
+        return first
+
+    def route(self, first=None, second=None):
+        """Sets the gateway's rules for the two calls. By default it passes them on."""
+
+        def rule(request):
+            chosen = (first if request.path == "/first" else second) or passed
+            return chosen(replace(request, path="/joined"))
+
+        passed = self.world.network.pass_to_callee
+        self.world.network.to_callee.rule = rule
+
+    def savepoint(self, *actions, **more):
+        """An action that is rolled back in the caller's database."""
+        own = {"id": "savepoint", "do": "savepoint", "join": self.source.resource, "fail": True}
+        return own | {"actions": list(actions)} | more
+
     def run(self, caller, **more):
         return caller.run("session", **self.fields | more)
 
@@ -265,11 +287,25 @@ def test_a_third_service_joins_and_has_the_trace(world, language, caller, transf
     assert [one["traceparent"].split("-")[1] for one in calls] == [trace, trace]
 
 
-def test_a_repeated_call_works_once_and_aborts_nothing(caller, transfer):
+def test_a_repeated_call_works_once_and_aborts_nothing(world, caller, transfer):
+    responses = []
+
+    def repeat(request):
+        responses.extend(world.network.pass_to_callee(request) for _ in range(2))
+        return responses[0]
+
+    transfer.route(second=repeat)
+    assert told(transfer.run(caller)) == transfer.outcome() == "committed"
+    found = [(one.status_code, "handfast-joined" in one.headers) for one in responses]
+    assert found == [(200, True), (409, False)]
+
+
+def test_a_tolerated_refusal_of_a_repeated_call_aborts(caller, transfer):
+    """The second request may have asked for other work, with the headers of the first."""
     transfer.call["times"] = 2
     ended = transfer.run(caller)
-    assert (told(ended), ended["statuses"]) == ("committed", [200, 409]), ended
-    assert transfer.outcome() == "committed"
+    assert (told(ended), ended["statuses"]) == ("aborted", [200, 409]), ended
+    assert transfer.outcome() == "aborted"
 
 
 def test_a_call_after_the_commit_does_nothing(world, caller, transfer):
@@ -308,20 +344,121 @@ def test_a_call_without_the_right_ticket_does_nothing(world, caller, transfer, n
     assert told(caller.read()) == transfer.outcome() == "committed"
 
 
-@pytest.mark.parametrize("gateway", [None, 502, 200])
-def test_a_lost_response_aborts(world, caller, transfer, gateway):
+@pytest.mark.parametrize("status", [None, 502, 200])
+def test_a_lost_response_aborts(world, caller, transfer, status):
     """The caller gets no response, or that of a gateway without `Handfast-Joined`."""
 
     def lose(request):
         world.network.pass_to_callee(request)
-        return gateway and httpx.Response(gateway, json={})
+        return gateway(status)(request)
 
     world.network.to_callee.rule = lose
     ended = transfer.run(caller)
     assert world.network.responses[transfer.gid].status_code == 200
     assert told(ended) == transfer.outcome() == "aborted"
-    if gateway == 502:
-        assert ended["code"] == "unreported_branch"
+
+
+def gateway(status, joined=None):
+    """A rule that responds in place of the service. Without a status it hangs up."""
+    headers = {"Handfast-Joined": joined} if joined else {}
+    return lambda _: status and httpx.Response(status, headers=headers, json={})
+
+
+@pytest.mark.parametrize("status", [None, 307, 404, 503])
+def test_a_call_that_never_arrives_aborts_although_another_has_joined(caller, transfer, status):
+    transfer.call_first()
+    transfer.route(first=gateway(status))
+    assert told(transfer.run(caller)) == transfer.outcome() == "aborted"
+
+
+def test_two_responses_to_one_call_do_not_count_for_another(caller, transfer):
+    transfer.call_first()["times"] = 2
+    transfer.route(second=gateway(None))
+    assert told(transfer.run(caller)) == transfer.outcome() == "aborted"
+
+
+@pytest.mark.parametrize("status", [None, 200, 307])
+def test_a_savepoint_does_not_clear_a_call_that_has_not_joined(caller, transfer, status):
+    transfer.fields["actions"][0] = transfer.savepoint(transfer.call_first())
+    transfer.route(first=gateway(status))
+    assert told(transfer.run(caller)) == transfer.outcome() == "aborted"
+
+
+@pytest.mark.parametrize(("status", "expected"), [(503, "committed"), (200, "aborted")])
+def test_a_repeat_with_the_same_headers_makes_up_for_an_error(
+    world, caller, transfer, status, expected
+):
+    rules = iter([gateway(status), world.network.pass_to_callee])
+    transfer.call["times"] = 2
+    transfer.call_first()
+    transfer.route(second=lambda request: next(rules)(request))
+    assert told(transfer.run(caller)) == transfer.outcome() == expected
+
+
+@pytest.mark.parametrize(
+    ("status", "joined", "expected"),
+    [(200, "none", "committed"), (404, "none", "committed")]
+    + [(307, None, "aborted"), (500, None, "aborted")],
+)
+def test_a_service_without_branches_may_say_no(world, caller, transfer, status, joined, expected):
+    responses = []
+
+    def record(request):
+        responses.append(world.network.pass_to_callee(request))
+        return responses[0]
+
+    transfer.call_first(status=status)
+    transfer.route(first=record)
+    assert told(transfer.run(caller)) == transfer.outcome() == expected
+    assert (responses[0].status_code, responses[0].headers.get("handfast-joined")) == (
+        status,
+        joined,
+    )
+
+
+def test_a_redirect_without_branches_has_not_joined(caller, transfer):
+    transfer.call_first()
+    transfer.route(first=gateway(307, "none"))
+    assert told(transfer.run(caller)) == transfer.outcome() == "aborted"
+
+
+def test_branches_under_the_status_of_an_error_abort(world, caller, transfer):
+    def fail(request):
+        return gateway(422, world.network.pass_to_callee(request).headers["handfast-joined"])(None)
+
+    transfer.route(second=fail)
+    assert told(transfer.run(caller)) == transfer.outcome() == "aborted"
+
+
+@pytest.mark.parametrize("status", [200, 404])
+def test_a_service_accounts_for_its_own_calls(world, caller, transfer, status):
+    url = f"{world.network.to_callee.url}/first"
+    third = {"id": "third", "do": "call", "url": url, "body": {"joins": []}}
+    transfer.call_first(actions=[third], status=status)
+    passed = world.network.pass_to_callee
+    transfer.route(first=lambda one: passed(one) if "actions" in json.loads(one.body) else None)
+    assert told(transfer.run(caller)) == transfer.outcome() == "aborted"
+
+
+def test_a_delivery_in_a_streamed_body_joins_or_aborts(caller, transfer):
+    transfer.body["streamed"] = transfer.body.pop("actions")
+    assert told(transfer.run(caller)) == transfer.outcome()
+
+
+@pytest.mark.parametrize("caller_fails", [False, True])
+def test_a_write_in_a_streamed_body_joins_or_aborts(language, caller, transfer, caller_fails):
+    # In Rust, `prepare` consumes the connection.
+    if NEXT[language] != "rust":
+        [join] = transfer.body["joins"]
+        write = {"id": "late", "do": "sql", "join": join["resource"]}
+        transfer.body["streamed"] = [write | {"statement": join["sql"].pop()}]
+    assert told(transfer.run(caller, fail=caller_fails)) == transfer.outcome()
+
+
+def test_a_savepoint_does_not_drop_the_delivery_of_another_thread(caller, transfer):
+    tell = transfer.body["actions"].pop()
+    transfer.fields["actions"].append(transfer.savepoint(beside=[tell]))
+    assert told(transfer.run(caller)) == transfer.outcome()
 
 
 def test_a_response_that_the_sdk_does_not_see_aborts(caller, transfer):
