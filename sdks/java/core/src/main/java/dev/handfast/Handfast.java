@@ -3,6 +3,7 @@ package dev.handfast;
 import dev.handfast.internal.Backoff;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Response;
 import dev.handfast.internal.Trace;
 import dev.handfast.internal.Transport;
@@ -10,6 +11,7 @@ import java.net.http.HttpClient;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.function.Supplier;
@@ -31,7 +33,8 @@ import java.util.function.Supplier;
  * wait, and stays set.
  */
 public final class Handfast {
-  private static final int TRIES_MAX = 32;
+  // After so many tries of others, the latest one is looked up.
+  private static final int SKIP_EVERY = 8;
   private static final Duration RETRIES_WITHIN = Duration.ofDays(1);
 
   final NodeCalls calls;
@@ -73,7 +76,8 @@ public final class Handfast {
 
   /**
    * Is {@link #transaction}, but runs the block again after a retryable abort, such as a deadlock,
-   * as {@code GID:try2} and so on. At most one try commits, whatever the number of callers.
+   * as {@code GID:try2} and so on. At most one try commits, whatever the number of callers, and
+   * each begins after the undos of earlier ones.
    *
    * @param attempts how often this caller runs the block at most
    */
@@ -84,19 +88,42 @@ public final class Handfast {
     }
     Backoff backoff = new Backoff(Duration.ofMillis(20), RETRIES_WITHIN);
     int left = attempts;
-    for (int number = 1; ; number++) {
+    for (int number = 1; ; ) {
       Opener opener = new Opener(this, request.gid(Names.gidOfTry(key, number)));
       try {
         return runBlock(opener, block);
       } catch (AbortedException aborted) {
         // Two tries could commit if one were opened before the abort of the last is certain.
-        if (!opener.isAborted() || number == TRIES_MAX) {
+        if (!opener.isAborted()) {
           throw aborted;
         } else if (!opener.isTaken() && (!aborted.retryable() || --left == 0 || !backoff.pause())) {
           throw aborted;
         }
       }
+      number++;
+      if (opener.isTaken() && number % SKIP_EVERY == 0) {
+        number = latestTry(key, number);
+      }
     }
+  }
+
+  /** The highest try that the node lists, from a number on. All tries before that have aborted. */
+  private int latestTry(String key, int from) {
+    String prefix = Names.gidOfTry(key, from).replaceFirst("[0-9]+$", "");
+    String path = NodeCalls.TRANSACTIONS + "?prefix=" + Transport.escape(prefix);
+    Response response = calls.transport.send(NodeRequest.of("GET", path, null));
+    JsonObject page = response.isSuccess() ? JsonObject.parse(response.body()) : null;
+    int latest = from;
+    // Without the list, the caller only takes longer.
+    for (JsonObject line : page == null ? List.<JsonObject>of() : page.objects("transactions")) {
+      String gid = line.text("gid");
+      String digits = gid.substring(Math.min(prefix.length(), gid.length()));
+      if (digits.matches("[0-9]{1,4}")
+          && Names.gidOfTry(key, Integer.parseInt(digits)).equals(gid)) {
+        latest = Math.max(latest, Integer.parseInt(digits));
+      }
+    }
+    return latest;
   }
 
   private Result runBlock(Opener opener, Block block) {

@@ -27,12 +27,14 @@ final class Names {
       return key;
     }
     String suffix = ":try" + number;
-    if (key.length() + suffix.length() <= GID_BYTES_MAX) {
+    int room = GID_BYTES_MAX - suffix.length();
+    if (key.length() <= room) {
       return key + suffix;
     }
     try {
       byte[] digest = MessageDigest.getInstance("SHA-256").digest(key.getBytes(UTF_8));
-      return key.substring(0, 33) + "-" + HexFormat.of().formatHex(digest, 0, 12) + suffix;
+      String shortened = key.substring(0, 33) + "-" + HexFormat.of().formatHex(digest, 0, 12);
+      return shortened.substring(0, Math.min(shortened.length(), room)) + suffix;
     } catch (NoSuchAlgorithmException e) {
       throw new IllegalStateException("every JVM has SHA-256", e);
     }
