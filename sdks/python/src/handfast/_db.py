@@ -26,11 +26,11 @@ _DRIVERS = {
 _VENDORS = {"postgresql": "postgres", "mysql": "mysql", "mariadb": "mysql", "sqlite": "sqlite"}
 _PARAMETER = re.compile(r"\$\d+|\?")
 _IN_TRANSACTION = 1  # A flag of MySQL's protocol.
-_ENDS_EARLY = (
+ENDS_EARLY = (
     "the work commits together with the record that it is done: "
     "call `flush()` instead of `commit()`, and use a savepoint instead of `rollback()`"
 )
-_USE_ASYNC = "this needs asyncio: use the function whose name ends in `_async`"
+USE_ASYNC = "this needs asyncio: use the function whose name ends in `_async`"
 
 
 def finish(flow: Coroutine[Any, Any, T]) -> T:
@@ -41,7 +41,7 @@ def finish(flow: Coroutine[Any, Any, T]) -> T:
         result: T = end.value
         return result
     flow.close()
-    raise TypeError(_USE_ASYNC)
+    raise TypeError(USE_ASYNC)
 
 
 async def resolved(value: Any) -> Any:
@@ -56,7 +56,7 @@ def blocking(function: Callable[..., Any]) -> Callable[..., Any]:
         result = function(*args)
         if inspect.iscoroutine(result):
             result.close()
-            raise TypeError(_USE_ASYNC)
+            raise TypeError(USE_ASYNC)
         return result
 
     return call
@@ -120,11 +120,13 @@ class Db:
             )
 
     @contextmanager
-    def refusing(self, *methods: str) -> Iterator[None]:
+    def refusing(
+        self, *methods: str, error: Callable[[], Exception] = lambda: RuntimeError(ENDS_EARLY)
+    ) -> Iterator[None]:
         """In this block these methods raise, unless the driver's class is written in C."""
 
         def refuse(*_: object) -> None:
-            raise RuntimeError(_ENDS_EARLY)
+            raise error()
 
         attributes = getattr(self.connection, "__dict__", {})
         added = [name for name in methods if name not in attributes]
@@ -144,6 +146,14 @@ class Db:
         except Exception:
             await self.run(BARRIER[self.dialect]["take_back"])
             raise
+
+    async def require_savepoint(self) -> None:
+        """Raises if the transaction has ended since `savepoint`, as after a deadlock in MySQL."""
+        await self.run(["RELEASE SAVEPOINT handfast_barrier"])
+
+    async def blocking_objects(self) -> Any:
+        """What the library's hooks attach to."""
+        return self.connection
 
 
 def _in_transaction(driver: Any) -> bool:
@@ -167,7 +177,7 @@ class _Django(Db):
         return bool(self.connection.in_atomic_block or not self.connection.get_autocommit())
 
     @contextmanager
-    def refusing(self, *methods: str) -> Iterator[None]:
+    def refusing(self, *methods: str, error: object = None) -> Iterator[None]:
         # `atomic` refuses them already, and all threads share `django.db.connection`.
         yield
 
@@ -178,6 +188,9 @@ class _Django(Db):
         # Django's own savepoint also drops the block's `on_commit` callbacks.
         with atomic(using=self.connection.alias):
             yield
+
+    async def require_savepoint(self) -> None:
+        """The end of `savepoint` releases it."""
 
 
 class _Alchemy(Db):
@@ -211,6 +224,16 @@ class _Alchemy(Db):
             await _enter(stack, self.connection.begin_nested())
             yield
 
+    async def require_savepoint(self) -> None:
+        """The end of `savepoint` releases it."""
+
+    async def blocking_objects(self) -> Any:
+        """The session or connection, and its connection."""
+        core = await self._core()
+        core = getattr(core, "sync_connection", core)
+        session = getattr(self.connection, "sync_session", self.connection)
+        return session if self._is_session else core, core
+
 
 def _vendor(name: str) -> str:
     if name not in _VENDORS:
@@ -239,7 +262,7 @@ def adapt_blocking(connection: Any) -> Db:
     """As `adapt`, for a flow that `finish` runs."""
     db = adapt(connection)
     if db.is_async:
-        raise TypeError(_USE_ASYNC)
+        raise TypeError(USE_ASYNC)
     return db
 
 
@@ -260,8 +283,8 @@ async def _enter(stack: AsyncExitStack, manager: Any) -> Any:
 async def transaction_async(source: Any) -> AsyncIterator[Any]:
     """A new transaction, which commits unless the block raises.
 
-    `source` is an engine or session maker of SQLAlchemy, the alias of a Django database, a pool
-    of psycopg, or a function that opens a connection.
+    `source` is an engine, session maker or scoped session of SQLAlchemy, the alias of a Django
+    database, a pool of psycopg, or a function that opens a connection.
     """
     async with AsyncExitStack() as stack:
         if isinstance(source, str):
@@ -271,7 +294,9 @@ async def transaction_async(source: Any) -> AsyncIterator[Any]:
             stack.enter_context(atomic(using=source))
             yield connections[source]
         elif "sqlalchemy" in _libraries(source):
-            yield await _enter(stack, source.begin())
+            db = await _enter(stack, getattr(source, "session_factory", source).begin())
+            stack.enter_context(_lent(db, source))
+            yield db
         elif "psycopg_pool" in _libraries(source):
             connection = await _enter(stack, source.connection())
             await _enter(stack, connection.transaction())
@@ -281,6 +306,49 @@ async def transaction_async(source: Any) -> AsyncIterator[Any]:
             stack.push_async_callback(_close, connection)
             yield connection
             await resolved(connection.commit())
+
+
+@contextmanager
+def _lent(db: Any, source: Any) -> Iterator[None]:
+    """A scoped session stands for the new session meanwhile, which later begins no more work."""
+    with ExitStack() as stack:
+        if hasattr(source, "session_factory"):
+            registry = source.registry
+            stack.callback(*[registry.set, registry()] if registry.has() else [registry.clear])
+            registry.set(db)
+        if hasattr(db, "get_bind"):
+            stack.callback(setattr, getattr(db, "sync_session", db), "autobegin", False)
+        yield
+
+
+@asynccontextmanager
+async def connection_async(source: Any) -> AsyncIterator[Any]:
+    """A connection whose user may commit and roll back. What is left open commits at the end."""
+    async with AsyncExitStack() as stack:
+        if isinstance(source, str):
+            from django.db import connections
+
+            yield connections[source]
+        elif "psycopg_pool" in _libraries(source):
+            yield await _enter(stack, source.connection())
+        elif "sqlalchemy" in _libraries(source):
+            maker = getattr(source, "session_factory", source)
+            db = await _enter(stack, maker() if callable(maker) else maker.connect())
+            stack.enter_context(_lent(db, source))
+            yield db
+            await resolved(db.commit())
+        else:
+            yield await _enter(stack, transaction_async(source))
+
+
+def release(source: Any) -> None:
+    """Django keeps a connection for each thread, also a broken one, until a request ends."""
+    if isinstance(source, str):
+        from django.db import connections
+
+        if not connections[source].in_atomic_block:
+            with suppress(Exception):
+                connections[source].close()
 
 
 async def _close(connection: Any) -> None:
@@ -293,7 +361,7 @@ async def _close(connection: Any) -> None:
 def transaction(source: Any) -> Iterator[Any]:
     """As `transaction_async`, for a blocking source."""
     if is_async_source(source):
-        raise TypeError(_USE_ASYNC)
+        raise TypeError(USE_ASYNC)
     manager = transaction_async(source)
     with ExitStack() as stack:
         connection = finish(manager.__aenter__())

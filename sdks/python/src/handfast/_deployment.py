@@ -42,7 +42,8 @@ async def register(link: Link, sagas: Sequence[Saga], ignore: Sequence[str]) -> 
 
 
 async def _store(link: Link, saga: Saga) -> None:
-    await link.json("PUT", f"/v1/sagas/{escape(saga.name)}", saga.definition())
+    path = f"/v1/sagas/{escape(saga.name)}"
+    await link.json("PUT", path, saga.definition(), headers=saga._headers())
 
 
 async def _stored(link: Link, name: str, version: int) -> Any:

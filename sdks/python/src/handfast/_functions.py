@@ -12,11 +12,16 @@ from typing import Any
 from . import _types, json
 from ._call import Call
 from ._db import resolved
-from .barrier import Refused
+from ._local.watch import Misuse
+from .barrier import LATER, Refused
 from .template import Template
 
 OWN_PARAMETERS = ("input", "db", "key", "gid", "call", "item", "index", "output", "reason")
 _UNTYPED = ("db", "key", "gid", "call")
+
+
+class BadInput(Refused):
+    """The body does not fit the function's types, so the function has not run."""
 
 
 @dataclass(frozen=True)
@@ -46,6 +51,10 @@ class Function:
                     f"output. It can take these, by keyword: {', '.join(sources)}"
                 )
             self._hints[one.name] = self._parameter_hint(one, sources[one.name])
+
+    @property
+    def takes_db(self) -> bool:
+        return "db" in self._hints
 
     def _parameter_hint(self, parameter: inspect.Parameter, source: Source) -> Any:
         if parameter.name in _UNTYPED:
@@ -89,8 +98,13 @@ class Function:
             arguments = self._arguments(call, db, output)
         except _types.Misfit as misfit:
             # The same body would come with every retry.
-            raise Refused({"code": "bad_input", "detail": str(misfit)[:1000]}) from misfit
+            raise BadInput({"code": "bad_input", "detail": str(misfit)[:1000]}) from misfit
         result = await resolved(self.work(**arguments))
+        if result is LATER:
+            raise Misuse(
+                f"`{self.name}` has returned LATER, which a function of a saga cannot do: return "
+                "an output, and let the saga `wait` for a signal that the job sends when it ends"
+            )
         # An empty body is no output, and null would look like a step that was skipped.
         if result is None and not _types.names_none(self.returns):
             _types.load(self.returns, None, f"the result of {self.name}")

@@ -49,6 +49,13 @@ def problem(status: int, code: str, title: str, detail: str, cure: str, **more: 
     return Response(status, [("content-type", "application/problem+json")], body.encode())
 
 
+def declared_length(headers: Mapping[str, str] | Any) -> int | None:
+    """The length of a request's body, if the server holds it to that. Names ignore case."""
+    text = headers.get("content-length") or ""
+    is_number = text.isascii() and text.isdigit()
+    return int(text) if is_number and "transfer-encoding" not in headers else None
+
+
 def of_asgi(scope: Mapping[str, Any], body: bytes = b"") -> Request:
     raw = scope.get("raw_path")
     path = raw.decode("latin-1").partition("?")[0] if raw else quote(scope["path"], _PLAIN_IN_PATH)

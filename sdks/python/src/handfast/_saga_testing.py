@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import logging
+import copy
 import math
 import threading
 import time
@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 from . import _durations, wire
 from ._call import Call
-from ._db import finish, is_async_source
+from ._db import finish, is_async_source, release
 from ._functions import Function
 from ._http import Request, Response
 from ._steps import BaseSteps
@@ -26,8 +26,6 @@ from .saga import Step
 if TYPE_CHECKING:
     from .testing import Node
 
-_log = logging.getLogger("handfast")
-
 
 @dataclass
 class _Failure:
@@ -36,16 +34,12 @@ class _Failure:
     is_after_work: bool
 
 
-class _FailingSteps(BaseSteps):
-    def __init__(self, steps: BaseSteps) -> None:
-        super().__init__(steps._database, secret=None)
-        self._sagas = steps._sagas
+class _FailingFunctions:
+    def __init__(self) -> None:
         self.failures: dict[Function, _Failure] = {}
         self.calls: list[str] = []
 
-    async def _run_function(
-        self, function: Function, call: Call, db: Any, output: bytes | None
-    ) -> bytes:
+    async def run(self, function: Function, call: Call, db: Any, output: bytes | None) -> bytes:
         self.calls.append(getattr(function.work, "__name__", function.name))
         failure = self.failures.get(function)
         if failure is None or failure.times <= 0:
@@ -71,8 +65,10 @@ class SagaTest:
     ) -> None:
         from .testing import Node
 
-        self._steps = _FailingSteps(steps)
-        self.calls = self._steps.calls
+        # A copy responds as the framework's own class does.
+        self._steps, self._functions = copy.copy(steps), _FailingFunctions()
+        vars(self._steps).update(_verifier=None, _run_function=self._functions.run)
+        self.calls = self._functions.calls
         with ExitStack() as stack:
             self._loop = _start_loop(stack) if is_async_source(steps._database) else None
             address = f"service+{_start_server(stack, self._respond)}"
@@ -101,7 +97,7 @@ class SagaTest:
         if not found:
             raise ValueError(f"{function!r} is no function of a mounted saga")
         failure = _Failure(error, math.inf if times is None else times, after_work)
-        self._steps.failures.update(dict.fromkeys(found, failure))
+        self._functions.failures.update(dict.fromkeys(found, failure))
 
     def settle(self, gid: str, timeout: float = 60) -> wire.Transaction:
         """Returns the run once it has ended, is stuck, or only waits. Skips the delays of retries.
@@ -135,13 +131,13 @@ class SagaTest:
 
     def _respond(self, request: Request) -> Response:
         flow = self._steps._respond_saga(request, request.path)
-        try:
-            if self._loop is None:
-                return finish(flow)
+        if self._loop:
             return asyncio.run_coroutine_threadsafe(flow, self._loop).result()
-        except Exception as error:
-            _log.exception("%s has failed", request.path)
-            return Response(500, body=repr(error).encode())
+        try:
+            with self._steps._new_scope():
+                return finish(flow)
+        finally:
+            release(self._steps._database)
 
     def close(self) -> None:
         """Stops the node and the server."""

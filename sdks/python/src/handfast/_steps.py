@@ -2,65 +2,89 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import functools
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from . import _deployment, barrier
-from ._call import BadCall, Call
-from ._db import adapt, finish, is_async_source, resolved, transaction, transaction_async
+from . import _deployment, _responses, barrier
+from ._call import BadCall, Call, Kind
+from ._db import (
+    USE_ASYNC,
+    adapt,
+    blocking,
+    connection_async,
+    finish,
+    is_async_source,
+    resolved,
+    transaction_async,
+)
+from ._external import ExternalCall
 from ._functions import Function
-from ._http import Request, Response, problem
+from ._guarded import guarded, watch_other_connections
+from ._http import Request, Response
 from ._io import block
+from ._row_lease import InProgress, RowLease, spawn
 from ._waiting import reply_of
 from .errors import OpenRuns, TooLate
-from .saga import Saga
+from .saga import Saga, Step
 from .signature import BadSignature, Secrets, Verifier
 
 if TYPE_CHECKING:
     from .client import AsyncHandfast, Handfast
 
 Work = Callable[[Call, Any], Any]
+GuardedWork = Callable[[Any, bytes | None], object]
+"""Takes `db`, and the output of the branch's do."""
 
-_PROBLEMS = {
-    "late": ("late_call", "The call is too late.", "it came after its undo or cancel"),
-    "missing": ("no_try", "There is nothing to confirm.", "no try of this branch was done"),
-    "contradicted": (
-        "contradicted",
-        "The branch has ended the other way.",
-        "confirm and cancel came for the same branch",
-    ),
-}
+BODY_BYTES_MAX = 2 << 20
 
 
 class BaseSteps:
     """Checks a call, runs its work behind the barrier in a new transaction, and commits."""
 
-    def __init__(self, database: Any, *, secret: Secrets | Verifier | None) -> None:
-        """`database` is an engine or session maker of SQLAlchemy, the alias of a Django database,
-        a pool of psycopg, or a function that opens a connection.
+    def __init__(
+        self,
+        database: Any,
+        *,
+        secret: Secrets | Verifier | None,
+        body_bytes_max: int = BODY_BYTES_MAX,
+    ) -> None:
+        """`database` is an engine, session maker or scoped session of SQLAlchemy, the alias of a
+        Django database, a pool of psycopg, or a function that opens a connection.
 
         `secret` is the resource's signing secret. With `None`, anybody can call the handlers.
+        A body above `body_bytes_max` is not read, and gets 413.
         """
-        self._database = database
+        self._database, self._body_bytes_max = database, body_bytes_max
         self._verifier = (
             secret if secret is None or isinstance(secret, Verifier) else Verifier(secret)
         )
         self._sagas: dict[str, Saga] = {}
+        # Adding a listener is not safe while other threads run queries.
+        watch_other_connections(database)
 
     def respond(self, request: Request, work: Work | None) -> Response:
-        """Without `work`, only `ask` is answered. Errors of the work and the database pass."""
+        """Without `work`, only `ask` is answered. Errors are logged, and get 500."""
         call = self._read(request, only_ask=work is None)
         if isinstance(call, Response):
             return call
-        return _response(self._run(call, work))
+        try:
+            return _responses.of_result(self._run(call, work))
+        except Exception as error:
+            return _responses.failed(call, request.path, error)
 
     async def respond_async(self, request: Request, work: Work | None) -> Response:
         """As `respond`, for asyncio."""
         call = self._read(request, only_ask=work is None)
         if isinstance(call, Response):
             return call
-        return _response(await self._run_async(call, work))
+        try:
+            return _responses.of_result(await self._run_async(call, work))
+        except Exception as error:
+            return _responses.failed(call, request.path, error)
 
     def finish(self, hf: Handfast, call: Call, work: Work) -> barrier.Settled:
         """Runs `work(call, db)` for a call whose handler returned `LATER`, commits, and replies.
@@ -132,17 +156,47 @@ class BaseSteps:
         version, _, name = path.rpartition("/")
         step = self._sagas[version]._steps.get(name) if version in self._sagas else None
         if step is None or call.kind not in step._functions:
-            return _missing_handler(path, call)
-        async with transaction_async(step._database or self._database) as db:
-
-            def work(output: bytes | None) -> object:
-                return self._run_function(step._functions[call.kind], call, db, output)
-
-            settled = await barrier._run_step(call, adapt(db), work, is_external=step._is_external)
-        return _response(settled)
+            return _responses.missing_handler(call, path)
+        flow = self._respond_step(call, step, path)
+        if step._is_external and is_async_source(self._database):
+            # A server may cancel the request when the node disconnects, but the effect goes on.
+            return await asyncio.shield(spawn(flow))
+        return await flow
 
     def _respond_saga_blocking(self, request: Request, path: str) -> Response:
         return finish(self._respond_saga(request, path))
+
+    async def _respond_step(self, call: Call, step: Step[..., Any], path: str) -> Response:
+        def work(db: Any, output: bytes | None) -> object:
+            return self._run_function(step._functions[call.kind], call, db, output)
+
+        source = step._database or self._database
+        try:
+            if step._is_external:
+                return _responses.of_result(await self._run_external(call, source, step))
+            return _responses.of_result(await self._run_guarded(call, source, work))
+        except InProgress:
+            return _responses.in_progress()
+        except Exception as error:
+            return _responses.failed(call, path, error)
+
+    async def _run_external(self, call: Call, source: Any, step: Step[..., Any]) -> barrier.Settled:
+        async def run(kind: Kind, output: bytes | None) -> bytes:
+            function = step._functions[kind]
+            # A provider would take an undo with the key of its do for a repeated request.
+            own = call if kind == call.kind else replace(call, kind=kind, key="")
+            if not function.takes_db:
+                return await self._run_function(function, own, None, output)
+            async with connection_async(source) as db:
+                return await self._run_function(function, own, db, output)
+
+        undo = functools.partial(run, "undo") if "undo" in step._functions else None
+        lease = RowLease(call, source, self._new_scope)
+        return await ExternalCall(call, lease, functools.partial(run, "do", None), undo).run()
+
+    def _new_scope(self) -> contextlib.AbstractContextManager[object]:
+        """The framework's context for work that shares no connection with the request."""
+        return contextlib.nullcontext()
 
     async def _run_function(
         self, function: Function, call: Call, db: Any, output: bytes | None
@@ -150,14 +204,32 @@ class BaseSteps:
         return await function.run(call, db, output)
 
     def _run(self, call: Call, work: Work | None) -> barrier.Settled:
-        with transaction(self._database) as db:
-            return barrier.run(call, db, lambda: work and work(call, db))
+        if is_async_source(self._database):
+            raise TypeError(USE_ASYNC)
+        run = blocking(lambda db, _: work and work(call, db))
+        return finish(self._run_guarded(call, self._database, run))
 
     async def _run_async(self, call: Call, work: Work | None) -> barrier.Settled:
-        async with transaction_async(self._database) as db:
-            return await barrier.run_async(call, db, lambda: resolved(work and work(call, db)))
+        return await self._run_guarded(call, self._database, lambda db, _: work and work(call, db))
+
+    async def _run_guarded(self, call: Call, source: Any, work: GuardedWork) -> barrier.Settled:
+        async def run(output: bytes | None) -> object:
+            async with guarded(db):
+                return await resolved(work(connection, output))
+
+        watch_other_connections(source)
+        async with transaction_async(source) as connection:
+            db = adapt(connection)
+            return await barrier._run_step(call, db, run)
+
+    def _too_long(self) -> Response:
+        detail = f"it has more than {self._body_bytes_max} bytes, or than the framework allows"
+        cure = "Send less, or raise `body_bytes_max` of Steps."
+        return _responses.rejected(413, "body_too_long", "The body was not read.", detail, cure)
 
     def _read(self, request: Request, only_ask: bool) -> Call | Response:
+        if len(request.body) > self._body_bytes_max:
+            return self._too_long()
         try:
             if self._verifier:
                 self._verifier.verify(request.method, request.target, request.headers, request.body)
@@ -165,30 +237,10 @@ class BaseSteps:
             if only_ask and call.kind != "ask":
                 raise BadCall(f"the call is `{call.kind}`, and this route answers only `ask`")
         except BadSignature as bad:
+            title = "The call is not signed."
             cure = "Give both sides the same signing secret and the right time."
-            return problem(401, "bad_signature", "The call is not signed.", str(bad), cure)
+            return _responses.rejected(401, "bad_signature", title, str(bad), cure)
         except BadCall as bad:
             cure = "Let Handfast make the call; docs/reference/services.md lists its headers."
-            return problem(400, "bad_call", "The headers are no call.", str(bad), cure)
+            return _responses.rejected(400, "bad_call", "The headers are no call.", str(bad), cure)
         return call
-
-
-def _missing_handler(path: str, call: Call) -> Response:
-    # 404 would make the branch stuck, 429 slow down all calls, and 503 use up an attempt.
-    detail = f"this instance has no function for the {call.kind} of {path}"
-    cure = "Wait for the deployment to end, or mount this version again."
-    response = problem(425, "missing_handler", "No such function.", detail, cure, retryable=True)
-    response.headers += [("retry-after", "0.5"), ("handfast-answer", "not-started")]
-    return response
-
-
-def _response(settled: barrier.Settled) -> Response:
-    if settled.state in _PROBLEMS:
-        response = problem(settled.status, *_PROBLEMS[settled.state], cure="")
-    else:
-        headers = [("content-type", "application/json")] if settled.body else []
-        response = Response(settled.status, headers, settled.body)
-    if response.status == 409:
-        # Otherwise it could mean that an earlier attempt is still running.
-        response.headers.append(("handfast-answer", "refused"))
-    return response

@@ -106,7 +106,7 @@ class _Row:
     ended: str | None = None
     ended_answer: bytes | None = None
 
-    def meet(self, kind: Kind, is_external: bool) -> Settled | None:
+    def meet(self, kind: Kind) -> Settled | None:
         """Applies the rules, which may change the row. `None` means that the work must run."""
         if kind == "ask" and self.begun is None:
             self.begun = "barred"
@@ -127,11 +127,7 @@ class _Row:
             return None
         if kind == "confirm":
             return Settled("missing")
-        self.begun = self.begun or "barred"
-        if is_external:
-            # A rollback has not taken back what the do did outside the database.
-            return None
-        self.ended = "empty"
+        self.begun, self.ended = self.begun or "barred", "empty"
         return Settled("empty")
 
     def record(self, kind: Kind, settled: Settled) -> None:
@@ -215,32 +211,43 @@ async def _install(db: Db) -> None:
 
 
 async def _run(call: Call, db: Db, work: Callable[[], object]) -> Settled:
-    return await _run_step(call, db, lambda _: work(), is_external=False)
+    async def run(_: bytes | None) -> object:
+        # Work that is committed without its record would run again.
+        with db.refusing("commit"):
+            return await resolved(work())
+
+    return await _run_step(call, db, run)
 
 
 async def _run_step(
-    call: Call, db: Db, work: Callable[[bytes | None], object], *, is_external: bool
+    call: Call, db: Db, work: Callable[[bytes | None], Awaitable[object]]
 ) -> Settled:
     """The work gets the recorded response of the branch's do, if that is done."""
+
+    async def run() -> object:
+        async with db.savepoint():
+            answer = await work(row.begun_answer if row.begun == "done" else None)
+            return answer if answer is LATER else _encoded(answer)
+
     row = await _claim(call, db)
     before = astuple(row)
-    settled = row.meet(call.kind, is_external)
+    settled = row.meet(call.kind)
     if settled is None:
-        try:
-            async with db.savepoint():
-                # Work that is committed without its record would run again.
-                with db.refusing("commit"):
-                    answer = await resolved(work(row.begun_answer if row.begun == "done" else None))
-                is_later = answer is LATER
-                settled = Settled("accepted") if is_later else Settled("done", _encoded(answer))
-        except Refused as refused:
-            settled = Settled("refused", _encoded(refused.body))
-        except FencedOff as old:
-            settled = Settled("refused", _encoded({"code": "fenced_off", "detail": str(old)}))
+        settled = await _settle(run)
         row.record(call.kind, settled)
     if astuple(row) != before:
         await _write(call, db, row)
     return settled
+
+
+async def _settle(work: Callable[[], Awaitable[object]]) -> Settled:
+    try:
+        answer = await work()
+    except Refused as refused:
+        return Settled("refused", _encoded(refused.body))
+    except FencedOff as old:
+        return Settled("refused", _encoded({"code": "fenced_off", "detail": str(old)}))
+    return Settled("accepted") if answer is LATER else Settled("done", _encoded(answer))
 
 
 async def _mark(gid: str, db: Db) -> None:

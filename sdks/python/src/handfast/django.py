@@ -4,16 +4,22 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Callable
+from contextlib import ExitStack
 from typing import Any
 
-from django.db.transaction import non_atomic_requests
+from django.conf import settings
+from django.core.exceptions import RequestDataTooBig
+from django.db import connections
+from django.db.transaction import atomic, non_atomic_requests
 from django.http import HttpRequest, HttpResponse
 from django.urls import path
 from django.views.decorators.csrf import csrf_exempt
 
-from ._http import Request, Response, of_asgi, of_wsgi
+from ._call import Call
+from ._http import Request, Response, declared_length, of_asgi, of_wsgi
 from ._io import block
-from ._steps import BaseSteps, Work
+from ._steps import BODY_BYTES_MAX, BaseSteps, GuardedWork, Work
+from .barrier import Settled
 from .client import Handfast
 from .joining import require_kind, respond
 from .saga import Saga
@@ -27,12 +33,19 @@ View = Callable[..., HttpResponse]
 class Steps(BaseSteps):
     """Makes views with the signature check, a transaction and the barrier."""
 
-    def __init__(self, database: str = "default", *, secret: Secrets | Verifier | None) -> None:
+    def __init__(
+        self,
+        database: str = "default",
+        *,
+        secret: Secrets | Verifier | None,
+        body_bytes_max: int = BODY_BYTES_MAX,
+    ) -> None:
         """`database` is the alias of the database that the handlers change.
 
         `secret` is the resource's signing secret. With `None`, anybody can call the handlers.
+        A body above `body_bytes_max` is not read, and gets 413.
         """
-        super().__init__(database, secret=secret)
+        super().__init__(database, secret=secret, body_bytes_max=body_bytes_max)
 
     def handler(self, work: Callable[..., object]) -> View:
         """Makes a view of `work(call, db, **path_parameters)`; `db` is Django's connection.
@@ -50,7 +63,8 @@ class Steps(BaseSteps):
         """Serves the functions of these sagas, behind one pattern at their prefix."""
 
         def view(request: HttpRequest, prefix: str, rest: str) -> HttpResponse:
-            return _response(self._respond_saga_blocking(_request(request), f"{prefix}/{rest}"))
+            respond = functools.partial(self._respond_saga_blocking, path=f"{prefix}/{rest}")
+            return self._serve(request, respond)
 
         names = self._add_sagas(sagas, [getattr(one, "name", None) for one in urlpatterns])
         for prefix, name in names.items():
@@ -64,17 +78,42 @@ class Steps(BaseSteps):
 
     def _exempt(self, view: View) -> View:
         # Handfast has neither a session nor a form, and the view commits by itself.
-        exempt: View = csrf_exempt(non_atomic_requests(self._database)(view))
+        for alias in {self._database, *(connections if settings.configured else [])}:
+            view = non_atomic_requests(alias)(view)
+        exempt: View = csrf_exempt(view)
         vars(exempt)["login_required"] = False
         return exempt
 
+    async def _run_guarded(self, call: Call, source: Any, work: GuardedWork) -> Settled:
+        # `ATOMIC_REQUESTS` of other databases would see no error, and would hold external steps.
+        with ExitStack() as stack:
+            for alias, database in connections.settings.items():
+                if database["ATOMIC_REQUESTS"] and alias != source:
+                    stack.enter_context(atomic(alias))
+            return await super()._run_guarded(call, source, work)
+
     def _view(self, request: HttpRequest, work: Work | None) -> HttpResponse:
-        return _response(self.respond(_request(request), work))
+        return self._serve(request, lambda read: self.respond(read, work))
+
+    def _serve(self, request: HttpRequest, respond: Callable[[Request], Response]) -> HttpResponse:
+        body = _body(request, self._body_bytes_max)
+        if body is None:
+            return _response(self._too_long())
+        scope = getattr(request, "scope", None)
+        read = of_asgi(scope, body) if scope else of_wsgi(request.META, body, request.path)
+        return _response(respond(read))
 
 
-def _request(request: HttpRequest) -> Request:
-    scope, body = getattr(request, "scope", None), request.body
-    return of_asgi(scope, body) if scope else of_wsgi(request.META, body, request.path)
+def _body(request: HttpRequest, limit: int) -> bytes | None:
+    """`None` if it is too long."""
+    length = declared_length(request.headers)
+    try:
+        if length is None:
+            body = request.read(limit + 1)
+            return body if len(body) <= limit else None
+        return request.body if length <= limit else None
+    except RequestDataTooBig:
+        return None
 
 
 def joins(hf: Handfast, database: str = "default") -> Callable[[View], View]:

@@ -13,7 +13,7 @@ from pydantic import BaseModel
 from . import _http
 from ._call import Call
 from ._db import is_async_source
-from ._http import of_asgi
+from ._http import declared_length, of_asgi
 from ._io import block
 from ._steps import BaseSteps, Work
 from .client import AsyncHandfast, Handfast
@@ -65,7 +65,9 @@ class Steps(BaseSteps):
 
     def _saga_endpoint(self, prefix: str) -> Endpoint:
         async def endpoint(request: Request, rest: str) -> Response:
-            read, path = of_asgi(request.scope, await request.body()), f"{prefix}/{rest}"
+            if (body := await _body(request, self._body_bytes_max)) is None:
+                return _response(self._too_long())
+            read, path = of_asgi(request.scope, body), f"{prefix}/{rest}"
             if is_async_source(self._database):
                 return _response(await self._respond_saga(read, path))
             return _response(await run_in_threadpool(self._respond_saga_blocking, read, path))
@@ -77,12 +79,26 @@ class Steps(BaseSteps):
         return await self._endpoint(request, None)
 
     async def _endpoint(self, request: Request, work: Work | None) -> Response:
-        read = of_asgi(request.scope, await request.body())
+        if (body := await _body(request, self._body_bytes_max)) is None:
+            return _response(self._too_long())
+        read = of_asgi(request.scope, body)
         if is_async_source(self._database):
             response = await self.respond_async(read, work)
         else:
             response = await run_in_threadpool(self.respond, read, work)
         return _response(response)
+
+
+async def _body(request: Request, limit: int) -> bytes | None:
+    """`None` if it is too long."""
+    if (length := declared_length(request.headers)) is not None:
+        return await request.body() if length <= limit else None
+    body = bytearray()
+    async for chunk in request.stream():
+        body += chunk
+        if len(body) > limit:
+            return None
+    return bytes(body)
 
 
 def joins(hf: Handfast | AsyncHandfast) -> Callable[[Callable[..., Any]], Callable[..., Any]]:

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import functools
+import io
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from typing import Any
 
 import flask
+from werkzeug.exceptions import RequestEntityTooLarge
 
-from ._http import Response, of_wsgi
+from ._http import Request, Response, declared_length, of_wsgi
 from ._io import block
 from ._steps import BaseSteps, Work
 from .client import Handfast
@@ -20,6 +23,8 @@ __all__ = ["Steps", "joins"]
 
 class Steps(BaseSteps):
     """Makes views with the signature check, a transaction and the barrier."""
+
+    _app: flask.Flask
 
     def handler(self, work: Callable[..., object]) -> Callable[..., flask.Response]:
         """Makes a view of `work(call, db, **path_parameters)`.
@@ -37,9 +42,9 @@ class Steps(BaseSteps):
         """Serves the functions of these sagas, behind one route at their prefix."""
 
         def view(prefix: str, rest: str) -> flask.Response:
-            request = of_wsgi(flask.request.environ, flask.request.get_data())
-            return _response(self._respond_saga_blocking(request, f"{prefix}/{rest}"))
+            return self._serve(lambda read: self._respond_saga_blocking(read, f"{prefix}/{rest}"))
 
+        self._app = app
         for prefix, name in self._add_sagas(sagas, [*app.view_functions]).items():
             route = functools.partial(view, prefix)
             app.add_url_rule(f"{prefix}/<path:rest>", name, route, methods=["POST"])
@@ -49,8 +54,31 @@ class Steps(BaseSteps):
         return self._view(None)
 
     def _view(self, work: Work | None) -> flask.Response:
-        request = of_wsgi(flask.request.environ, flask.request.get_data())
-        return _response(self.respond(request, work))
+        return self._serve(lambda read: self.respond(read, work))
+
+    def _serve(self, respond: Callable[[Request], Response]) -> flask.Response:
+        body = _body(self._body_bytes_max)
+        if body is None:
+            return _response(self._too_long())
+        return _response(respond(of_wsgi(flask.request.environ, body)))
+
+    def _new_scope(self) -> AbstractContextManager[object]:
+        return (flask.current_app if flask.has_app_context() else self._app).app_context()
+
+
+def _body(limit: int) -> bytes | None:
+    """`None` if it is too long."""
+    request, body = flask.request, bytearray()
+    try:
+        length = declared_length(request.headers)
+        if length is None:
+            while len(body) <= limit and (chunk := request.stream.read(1 << 16)):
+                body += chunk
+            # The work may read `flask.request` too.
+            request.stream, length = io.BytesIO(body), len(body)
+        return request.get_data() if length <= limit else None
+    except RequestEntityTooLarge:
+        return None
 
 
 def joins(hf: Handfast) -> Callable[[Callable[..., Any]], Callable[..., flask.Response]]:

@@ -209,18 +209,25 @@ async def run_saga(
 ) -> wire.Transaction:
     if isinstance(name, Saga):
         return await _run_own_version(link, name, within, traceparent, name._run_fields(fields))
+    return await _run_stored(link, name, within, trace(traceparent), fields)
+
+
+async def _run_stored(
+    link: Link, name: str, within: float, headers: dict[str, str], fields: dict[str, Any]
+) -> wire.Transaction:
     refuse_rounded(fields["input"], "input")
     gid, is_made = gid_or_new(link, fields["gid"]), fields["gid"] is None
     body, path = {**present(**fields), "gid": gid}, f"/v1/sagas/{escape(name)}:run"
-    gid, call = await begin(link, path, body, is_made, headers=trace(traceparent), own=within)
+    gid, call = await begin(link, path, body, is_made, headers=headers, own=within)
     return seen_in(link, gid, call)
 
 
 async def _run_own_version(
     link: Link, saga: Saga, within: float, traceparent: str | None, fields: dict[str, Any]
 ) -> wire.Transaction:
+    headers = trace(traceparent) | saga._headers()
     try:
-        return await run_saga(link, saga.name, within, traceparent, **fields)
+        return await _run_stored(link, saga.name, within, headers, fields)
     except BadRequest as error:
         if error.code != "other_content" or fields["gid"] is None:
             raise
@@ -229,7 +236,7 @@ async def _run_own_version(
         name, _, version = run.get("saga", "").partition("@")
         if name != saga.name or int(version) == saga.version:
             raise
-    return await run_saga(link, name, within, traceparent, **{**fields, "version": int(version)})
+    return await _run_stored(link, name, within, headers, {**fields, "version": int(version)})
 
 
 async def delete_saga(link: Link, name: str) -> None:

@@ -140,7 +140,8 @@ class Saga(Adds[None]):
     def external(self) -> _Declares:
         """Declares a step with any other effect. It may run again, always with the same `key`.
 
-        Its undo runs whenever the step may have begun, with `output=None` if it never returned.
+        It runs outside any transaction of the SDK. Its undo runs whenever the step may have begun,
+        also after a refusal, with `output=None` if it never returned.
         """
         return _Declares(self, "external")
 
@@ -225,6 +226,10 @@ class Saga(Adds[None]):
             # The function's own condition may have ruled that out.
             sources[branch["name"]] = Source(hint, None if has_if else null_if)
         return sources
+
+    def _headers(self) -> dict[str, str]:
+        """Tells the node that only responses with `Handfast-Answer` are those of its functions."""
+        return {"handfast-marked-route": self.prefix}
 
     def _run_fields(self, fields: dict[str, Any]) -> dict[str, Any]:
         """The fields of a request that starts a run of this version."""

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from django.db import DEFAULT_DB_ALIAS, connection, connections, transaction
@@ -11,6 +12,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 
 from .. import wire
 from . import AskOutcome, Local, as_one_query, begin_statements, has_reset, in_use
+from .running import RunningStep, address
 from .watch import ENDED, Watch
 
 
@@ -20,6 +22,22 @@ def find(db: Any) -> tuple[Local, bool] | None:
     if isinstance(db, str):
         db = connections[db]
     return (_Django(db), False) if isinstance(db, BaseDatabaseWrapper) else None
+
+
+@contextlib.contextmanager
+def guard(db: Any, step: RunningStep) -> Iterator[None]:
+    """For a function behind the barrier, whose transaction has begun."""
+    local, settings = _Django(db), db.settings_dict
+    local.watch, local._driver = step.watch, db.connection
+    step.address = address(local.database, settings["HOST"], settings["PORT"], settings["NAME"])
+    db.execute_wrappers.insert(0, local._execute)
+    try:
+        yield
+        # The barrier's `atomic` would roll back without a word.
+        if db.needs_rollback or db.connection is not local._driver:
+            step.watch.refuse(ENDED)
+    finally:
+        db.execute_wrappers.remove(local._execute)
 
 
 class _Django:

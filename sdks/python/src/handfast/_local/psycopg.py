@@ -17,6 +17,7 @@ from psycopg.pq import TransactionStatus
 
 from .. import wire
 from . import AskOutcome, Local, as_one_query, begin_statements, in_use
+from .running import RunningStep, address, running_step
 from .watch import ENDED, Watch
 
 _watches: weakref.WeakKeyDictionary[Any, Watch] = weakref.WeakKeyDictionary()
@@ -36,31 +37,78 @@ async def _done(result: Any) -> None:
 @contextlib.contextmanager
 def _statement(connection: Any, query: Any) -> Iterator[None]:
     # A cursor can outlive its block.
-    watch = _watches.get(connection) or Watch("postgres")
+    watch, step = _watches.get(connection), running_step()
     if isinstance(query, psycopg.sql.Composable):
         query = query.as_string(connection)
     elif isinstance(query, bytes):
         query = query.decode(errors="replace")
     text = query if isinstance(query, str) else ""
-    watch.before_statement(text)
+    if step and step.is_at(_address(connection)):
+        step.refuse_write(connection, text, is_mysql=False)
+    if watch:
+        watch.before_statement(text)
     yield
-    watch.after_statement(text)
+    if watch:
+        watch.after_statement(text)
+
+
+def _address(connection: Any) -> object:
+    info = connection.info
+    return address("postgres", info.host, info.port, info.dbname)
 
 
 # Tracing libraries make a class for each connection.
 @functools.lru_cache(maxsize=64)
 def _watched_cursor(base: type, is_async: bool) -> type:
-    original: Any = base
+    if hasattr(base, "_handfast_watches"):
+        return base
 
-    def execute(self: Any, query: Any, *arguments: Any, **options: Any) -> Any:
-        with _statement(self.connection, query):
-            return original.execute(self, query, *arguments, **options)
+    def watched(name: str) -> Any:
+        original = getattr(base, name)
 
-    async def execute_async(self: Any, query: Any, *arguments: Any, **options: Any) -> Any:
-        with _statement(self.connection, query):
-            return await original.execute(self, query, *arguments, **options)
+        def run(self: Any, query: Any, *arguments: Any, **options: Any) -> Any:
+            with _statement(self.connection, query):
+                return original(self, query, *arguments, **options)
 
-    return type(base.__name__, (base,), {"execute": execute_async if is_async else execute})
+        async def run_async(self: Any, query: Any, *arguments: Any, **options: Any) -> Any:
+            with _statement(self.connection, query):
+                return await original(self, query, *arguments, **options)
+
+        return run_async if is_async else run
+
+    methods = {name: watched(name) for name in ("execute", "executemany")}
+    return type(base.__name__, (base,), {**methods, "_handfast_watches": True})
+
+
+@contextlib.contextmanager
+def guard(db: Any, step: RunningStep) -> Iterator[None]:
+    """For a function behind the barrier, whose transaction has begun."""
+    local = _Psycopg(db)
+    local.watch, step.connection, step.address = step.watch, db, _address(db)
+    with local._hooks:
+        local._add_hooks()
+        yield
+
+
+def watch_pool(pool: Any) -> None:
+    """Shows the statements of the further connections that a function takes from its pool."""
+    if "getconn" in vars(pool):
+        return
+    original = pool.getconn
+    is_async = inspect.iscoroutinefunction(original)
+
+    def watched(db: Any) -> Any:
+        if running_step():
+            db.cursor_factory = _watched_cursor(db.cursor_factory, is_async)
+        return db
+
+    def getconn(*arguments: Any, **options: Any) -> Any:
+        return watched(original(*arguments, **options))
+
+    async def getconn_async(*arguments: Any, **options: Any) -> Any:
+        return watched(await original(*arguments, **options))
+
+    pool.getconn = getconn_async if is_async else getconn
 
 
 @contextlib.contextmanager

@@ -12,19 +12,23 @@ from dataclasses import dataclass, field
 from .statements import Statement, parse
 
 ENDED = (
-    "the local transaction ended inside the block, so its work is lost: "
-    "close the session only after the block, leave commit and rollback to it, "
+    "the local transaction ended inside the block or step, so its work is lost: "
+    "close the session only afterwards, leave commit and rollback to the SDK, "
     "and use a savepoint around what may fail"
 )
 COMMITS = "the block commits when it ends: call `flush()` instead of `commit()`"
 _ENDS_BY_SQL = (
-    "this statement would end the local transaction: leave commit and rollback to the block, "
-    "and on MariaDB and MySQL change tables outside it"
+    "this statement would end the local transaction: leave commit and rollback to the SDK, "
+    "and on MariaDB and MySQL change tables outside the block or step"
 )
 _SAVEPOINTS_UNKNOWN = (
     "a string of several statements has failed, so the state of its savepoints is not known: "
     "send each statement about a savepoint by itself"
 )
+
+
+class Misuse(RuntimeError):
+    """The application's code breaks a rule of the SDK. The message holds none of its data."""
 
 
 def caller() -> object:
@@ -65,16 +69,16 @@ class Watch:
         finally:
             self._is_paused = False
 
-    def refuse(self, why: str) -> RuntimeError:
+    def refuse(self, why: str) -> Misuse:
         """Ends the transaction's work, and returns the error to raise."""
         self.refusal = self.refusal or why
-        return RuntimeError(why)
+        return Misuse(why)
 
     def check(self) -> None:
         if self._are_savepoints_unknown:
             self.refuse(_SAVEPOINTS_UNKNOWN)
         if self.refusal:
-            raise RuntimeError(self.refusal)
+            raise Misuse(self.refusal)
 
     def before_statement(self, sql: str) -> None:
         """Raises if the string would end the transaction, or run outside it."""

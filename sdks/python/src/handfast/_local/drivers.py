@@ -1,0 +1,72 @@
+"""Guards for a function whose `db` is a connection of PyMySQL, mysqlclient or sqlite3."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from typing import Any
+
+from .._db import ENDS_EARLY
+from .running import RunningStep, address
+
+# Constants of SQLite's authorizer. Python can be built without the module sqlite3.
+_SQLITE_OK, _SQLITE_DENY, _SQLITE_TRANSACTION = 0, 1, 22
+
+
+def guard(db: Any, step: RunningStep) -> contextlib.AbstractContextManager[None]:
+    if hasattr(db, "set_authorizer"):
+        return _guard_sqlite(db, step)
+    return _guard_mysql(db, step) if hasattr(db, "query") else contextlib.nullcontext()
+
+
+@contextlib.contextmanager
+def _guard_sqlite(db: Any, step: RunningStep) -> Iterator[None]:
+    """Its class is written in C, but `commit()` too must pass the authorizer."""
+
+    def authorize(action: int, *_: object) -> int:
+        if action == _SQLITE_TRANSACTION:
+            step.watch.refuse(ENDS_EARLY)
+            return _SQLITE_DENY
+        return _SQLITE_OK
+
+    with contextlib.closing(db.cursor()) as cursor:
+        cursor.row_factory = None
+        _, _, path = cursor.execute("PRAGMA database_list").fetchall()[0]
+    step.address = address("sqlite", None, None, path)
+    db.set_authorizer(authorize)
+    try:
+        yield
+    except db.DatabaseError:
+        # SQLite itself says only "not authorized".
+        step.watch.check()
+        raise
+    finally:
+        db.set_authorizer(lambda *_: _SQLITE_OK)
+
+
+@contextlib.contextmanager
+def _guard_mysql(db: Any, step: RunningStep) -> Iterator[None]:
+    """Every cursor sends its statements through the connection's `query`."""
+    original = db.query
+
+    def query(sql: Any, *arguments: Any, **options: Any) -> Any:
+        text = sql if isinstance(sql, str) else bytes(sql).decode(errors="replace")
+        step.watch.before_statement(text)
+        result = original(sql, *arguments, **options)
+        step.watch.after_statement(text)
+        return result
+
+    def refuse(*_: object) -> None:
+        raise step.watch.refuse(ENDS_EARLY)
+
+    name = getattr(db, "db", None)
+    name = name.decode() if isinstance(name, bytes) else name
+    step.address = address("mysql", getattr(db, "host", None), db.port, name)
+    # Both of the others commit the open transaction.
+    hooks = {"query": query, "begin": refuse, "autocommit": refuse}
+    vars(db).update(hooks)
+    try:
+        yield
+    finally:
+        for hook in hooks:
+            del vars(db)[hook]
