@@ -2,13 +2,11 @@
 
 import { type CalledTransaction, type Connection, type Outbox, template } from "handfast";
 
-import { type Action, type Command, poolOf, runAll } from "./command.js";
-
-type Session = Connection & Partial<Record<"commit" | "rollback", () => Promise<unknown>>>;
+import { type Action, type Command, endSession, poolOf, runAll } from "./command.js";
 
 export class Actions {
   /** The joined sessions by their resources; that of an outbox has none. */
-  readonly connections = new Map<string | undefined, Session>();
+  readonly connections = new Map<string | undefined, Connection>();
   readonly raised: string[] = [];
   readonly #statuses: (number | null)[] = [];
   readonly #responses: unknown[] = [];
@@ -46,10 +44,14 @@ export class Actions {
     const db = this.connections.get(action.join);
     if (!db) throw new Error(`\`${action.join}\` has not joined`);
     if (action.do === "sql") return db.query(action.statement);
-    if (action.do !== "savepoint") return db[action.do]?.() ?? db.query(action.do.toUpperCase());
+    if (action.do !== "savepoint") return endSession(db, action.do);
     const name = `s${(this.#savepoints += 1)}`;
+    let start = (): void => undefined;
+    const beside = new Promise<void>((go) => (start = go)).then(() => this.run(action.beside, tx));
     await db.query(`SAVEPOINT ${name}`);
     await this.run(action.actions, tx);
+    start();
+    await beside;
     if (action.fail) await db.query(`ROLLBACK TO SAVEPOINT ${name}`);
     await db.query(`RELEASE SAVEPOINT ${name}`);
     if (action.fail) throw new Error("the savepoint fails");

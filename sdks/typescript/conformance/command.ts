@@ -17,6 +17,7 @@ export interface Action {
   data: object;
   templates?: Record<string, [string, string]>;
   actions: Action[];
+  beside?: Action[];
   fail?: boolean;
   url: string;
   body: unknown;
@@ -132,6 +133,17 @@ export function poolOf(url: string): Pool {
       : new pg.Pool({ connectionString: url }).on("error", () => undefined));
   pools.set(url, pool);
   return pool;
+}
+
+/** The application's own error. Express responds with its `status`. */
+export function failure(status?: number): Error {
+  return Object.assign(new Error("the application fails"), { status });
+}
+
+/** Calls the session's own method, or else sends the statement. */
+export function endSession(db: Connection, end: "commit" | "rollback"): Promise<unknown> {
+  const methods = db as Partial<Record<typeof end, () => Promise<unknown>>>;
+  return methods[end]?.() ?? db.query(end.toUpperCase());
 }
 
 export async function runAll(db: Connection, statements: string[], swallow = false): Promise<void> {

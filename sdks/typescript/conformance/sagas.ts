@@ -8,6 +8,7 @@ import {
   type AnySaga,
   type Connection,
   type Handfast,
+  LATER,
   type Pool,
   Refusal,
   type SagaCall,
@@ -19,7 +20,7 @@ import { steps } from "handfast/express";
 import pg from "pg";
 import { z } from "zod";
 
-import { type CodeSaga, type Command, poolOf, runAll } from "./command.js";
+import { type CodeSaga, type Command, endSession, failure, poolOf, runAll } from "./command.js";
 
 const Order = z.object({
   note: z.string(),
@@ -33,9 +34,13 @@ const Order = z.object({
 
 interface Instruction {
   sql?: string[];
+  swallow?: boolean;
+  end?: "commit" | "rollback";
   pause?: string;
   refuse?: unknown;
   fail?: boolean;
+  status?: number;
+  later?: boolean;
   output?: unknown;
 }
 
@@ -45,18 +50,19 @@ function hooked(hook: string, about: object) {
     const body = stringifyJson({ ...about, ...given });
     const response = await fetch(hook, { method: "POST", body });
     const told = parseJson(await response.text()) as Instruction;
-    if (db) await runAll(db, told.sql ?? []);
+    if (db) await runAll(db, told.sql ?? [], told.swallow);
+    if (db && told.end) await endSession(db, told.end).catch(() => undefined);
     if (told.pause) await (await fetch(told.pause)).text();
     if ("refuse" in told) throw new Refusal(told.refuse);
-    if (told.fail) throw new Error("the function fails");
-    return told.output;
+    if (told.fail) throw failure(told.status);
+    return told.later ? LATER : told.output;
   };
 }
 
 function declare(command: Command) {
   const { database, secret = false, prefix: sagaPrefix, hook } = command;
   const pool: Pool = database ? poolOf(database) : new pg.Pool();
-  const step = steps({ pool, secret, sagaPrefix });
+  const step = steps({ pool, secret, sagaPrefix, onError: () => undefined });
   const one = ({ name, branches, ...settings }: CodeSaga): AnySaga => {
     const saga = step.saga(name, { ...settings, resource: "service", input: Order });
     for (const { name, function: kind, ...fields } of branches) {
@@ -87,8 +93,9 @@ export async function code_definition(_: Handfast, command: Command): Promise<ob
 export async function code_serve(_: Handfast, command: Command): Promise<object> {
   const { pool, handler } = declare(command);
   await barrier.createTable(pool);
-  // In this mode Express does not print the errors that the scenarios ask for.
-  const server = express().set("env", "test").use(handler).listen(0, "127.0.0.1");
+  const catchAll: express.ErrorRequestHandler = (error, _request, response, next) =>
+    response.headersSent ? next(error) : response.status(error.status ?? 200).json({ ok: false });
+  const server = express().use(handler, catchAll).listen(0, "127.0.0.1");
   await once(server, "listening");
   return { port: (server.address() as AddressInfo).port };
 }

@@ -17,7 +17,7 @@ import {
 import { idempotency, joining, steps } from "handfast/express";
 
 import { Actions } from "./actions.js";
-import { type Command, poolOf, runAll, stop } from "./command.js";
+import { type Action, type Command, failure, poolOf, runAll, stop } from "./command.js";
 
 export async function append(hf: Handfast, { stream, events }: Command): Promise<object> {
   await hf.events.append(events.map((event) => ({ ...event, stream })));
@@ -74,17 +74,21 @@ export async function project(hf: Handfast, command: Command): Promise<object> {
 interface Body {
   sql: string[];
   refuse?: boolean;
+  fail?: boolean;
+  status?: number;
   output: unknown;
 }
 
 async function work(db: Connection, body: Body): Promise<unknown> {
   await runAll(db, body.sql);
   if (body.refuse) throw new Refusal({ refused: true });
+  if (body.fail) throw failure(body.status);
   return body.output;
 }
 
 type JoinedBody = Pick<Command, "joins" | "actions" | "fail"> & {
   status?: number;
+  streamed?: Action[];
   stops_url?: string;
 };
 
@@ -102,7 +106,10 @@ async function joined(
   if (body.fail) throw new Error("the handler fails");
   await pause("worked");
   const traceparent = request.get("traceparent") ?? null;
-  response.status(body.status ?? 200).json({ ...actions.result, traceparent });
+  response.status(body.status ?? 200).type("json");
+  if (body.streamed) response.write(" ");
+  await actions.run(body.streamed, tx);
+  response.end(JSON.stringify({ ...actions.result, traceparent }));
 }
 
 export async function serve(hf: Handfast, { database, secret }: Command): Promise<object> {

@@ -1,11 +1,14 @@
 /** The branches that a block adds, and what a rollback to a savepoint means for them. */
 
+import { setImmediate } from "node:timers/promises";
+
 import { Decimal, parseJson, stringifyJson } from "./json.js";
 import type { Member } from "./member.js";
 import { exactBranch } from "./request.js";
 import type { Block } from "./session/block.js";
 import type { Savepoint } from "./session/savepoints.js";
 import type { Scope } from "./session/scope.js";
+import { followTrails } from "./session/trail.js";
 import type { Branch, Strings } from "./strings.js";
 import type * as wire from "./wire.js";
 
@@ -14,19 +17,27 @@ const ENDED = "the transaction has ended: add branches inside its block";
 /** A connection that the block works on. */
 export interface BlockConnection {
   savepointsAround(scope: Scope | undefined): Savepoint[];
+  /** Waits for the statements that were not awaited. */
+  idle(): Promise<void>;
+  /** Told of each statement that it refuses after `seal`. */
+  onLateWork: ((error: Error) => void) | undefined;
   /** Ends the application's use of it. Statements that it has sent run first. */
   seal(): Promise<void>;
 }
 
 /** The calls of one block. If any of them fails, the transaction must abort. */
 export class Additions {
-  readonly connections: BlockConnection[] = [];
+  /** The refusal of the first call or statement that came after the block had ended. */
+  lateWork: Error | undefined;
+  readonly #connections: BlockConnection[] = [];
   readonly #pending = new Set<Promise<unknown>>();
   /** The node cannot take a branch back, so one that is added in a savepoint waits here. */
   readonly #held = new Map<wire.Branch, Savepoint[]>();
   #sending: Promise<unknown> = Promise.resolve();
   #failure: { error: unknown } | undefined;
   #isOver = false;
+  #onLateWork: (() => void) | undefined;
+  #stopTrails: (() => void) | undefined;
 
   constructor(
     private readonly member: Member,
@@ -34,9 +45,27 @@ export class Additions {
     private readonly strings: Strings,
   ) {}
 
+  /** Whether a call has failed, or has come too late. */
+  get hasFailed(): boolean {
+    return this.#failure !== undefined || this.lateWork !== undefined;
+  }
+
+  /** Adds a connection that the block works on. The block must then reach {@link seal}. */
+  addConnection(connection: BlockConnection): void {
+    this.#connections.push(connection);
+    connection.onLateWork = (error) => void this.#noteLateWork(error);
+    this.#stopTrails ??= followTrails();
+  }
+
+  /** Calls `listener` once, as soon as there is {@link lateWork}. */
+  onLateWork(listener: () => void): void {
+    if (this.lateWork) listener();
+    else this.#onLateWork = listener;
+  }
+
   /** Runs a call of the block, and remembers its failure. */
   track(call: () => Promise<unknown>): Promise<unknown> {
-    if (this.#isOver) return Promise.reject(new Error(ENDED));
+    if (this.#isOver) return Promise.reject(this.#noteLateWork(new Error(ENDED)));
     const result = call();
     const settled: Promise<unknown> = result
       .catch((error: unknown) => (this.#failure ??= { error }))
@@ -47,7 +76,7 @@ export class Additions {
 
   /** As {@link track}, for a call that does not wait. */
   trackNow<T>(call: () => T): T {
-    if (this.#isOver) throw new Error(ENDED);
+    if (this.#isOver) throw this.#noteLateWork(new Error(ENDED));
     try {
       return call();
     } catch (error) {
@@ -74,6 +103,8 @@ export class Additions {
   async finish(): Promise<void> {
     do {
       await Promise.all(this.#pending);
+      // Work that was not awaited belongs to the block, for as long as it goes on without a pause.
+      await Promise.all([setImmediate(), ...this.#connections.map((one) => one.idle())]);
       if (!this.#failure) await this.block.runBeforeCommit();
     } while (this.#pending.size > 0);
     await this.seal();
@@ -85,7 +116,16 @@ export class Additions {
   async seal(): Promise<void> {
     while (this.#pending.size > 0) await Promise.all(this.#pending);
     this.#isOver = true;
-    await Promise.all(this.connections.map((connection) => connection.seal()));
+    this.#stopTrails?.();
+    this.#stopTrails = undefined;
+    await Promise.all(this.#connections.map((connection) => connection.seal()));
+  }
+
+  #noteLateWork(error: Error): Error {
+    if (!this.#isOver || this.lateWork) return error;
+    this.lateWork = error;
+    this.#onLateWork?.();
+    return error;
   }
 
   async #add(given: Branch): Promise<unknown> {
@@ -102,7 +142,7 @@ export class Additions {
 
   #savepointsAround(): Savepoint[] {
     const scope = this.block.callerScope;
-    return this.connections.flatMap((one) => one.savepointsAround(scope));
+    return this.#connections.flatMap((one) => one.savepointsAround(scope));
   }
 
   #hold(branch: wire.Branch, savepoints: Savepoint[]): null {

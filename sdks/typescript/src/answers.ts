@@ -1,10 +1,13 @@
 /** Accepts a call of Handfast, and turns the result of its work into a response. */
 
+import { BarrierError } from "./barrier-row.js";
 import type * as barrier from "./barrier.js";
 import { BadCall, readCall, type ServiceCall } from "./call.js";
+import { UsageError } from "./errors.js";
 import { FencedOff } from "./fence.js";
-import { BadBody, type Incoming, problem } from "./incoming.js";
+import { BadBody, type Incoming, type ProblemParts, problem } from "./incoming.js";
 import { parseJson, stringifyJson } from "./json.js";
+import { logFailure } from "./log.js";
 import { BadSignature, type Secrets, verifySignature } from "./signature.js";
 
 /** Which calls are accepted. */
@@ -15,6 +18,8 @@ export interface CallSettings {
   readonly toleranceMs?: number;
   /** The longest body of a call. Default 2 MiB. */
   readonly bodyBytesMax?: number;
+  /** Gets each error that fails a call with 500. By default, its stack is printed. */
+  readonly onError?: (error: unknown, call: ServiceCall | undefined) => unknown;
 }
 
 /** Return it from a work that has only stored a job. The call gets 202, and counts as not done. */
@@ -32,26 +37,60 @@ export class Refusal extends Error {
 /** A handler, whichever framework calls it. */
 export type Answer<R extends object> = (incoming: Incoming<R>) => Promise<Response>;
 
-/** Lets only calls of Handfast through to `answer`. */
+/** The values of `Handfast-Answer`. Without it, a response may be a framework's or a gateway's. */
+type Mark = "done" | "refused" | "in-progress" | "not-started" | "failed" | "rejected";
+
+/** Checks a call, and returns its work. Only the check can reject the call, with `BadCall`. */
+export type CallCheck<R extends object> = (
+  call: ServiceCall,
+  body: Uint8Array,
+  incoming: Incoming<R>,
+) => () => Promise<Response>;
+
+/**
+ * Lets only calls of Handfast through, and answers them itself. No error reaches the framework,
+ * whose status for it could pass for a refusal or a success.
+ */
 export function accepting<R extends object>(
-  { secret, toleranceMs = 300_000, bodyBytesMax = 2 << 20 }: CallSettings,
-  answer: (call: ServiceCall, body: Uint8Array, incoming: Incoming<R>) => Promise<Response>,
+  { secret, toleranceMs = 300_000, bodyBytesMax = 2 << 20, onError = logFailure }: CallSettings,
+  check: CallCheck<R>,
 ): Answer<R> {
   return async (incoming) => {
+    let [call, work]: [ServiceCall?, (() => Promise<Response>)?] = [];
     try {
       const body = await incoming.read(bodyBytesMax);
       if (secret !== false) verifySignature(secret, { ...incoming, body }, { toleranceMs });
-      const response = await answer(readCall(incoming.headers), body, incoming);
-      // Otherwise a 409 could mean that an earlier attempt is still being processed.
-      if (response.status === 409) response.headers.set("handfast-answer", "refused");
-      return response;
+      call = readCall(incoming.headers);
+      work = check(call, body, incoming);
+      return await work();
     } catch (error) {
-      return rejection(error);
+      const rejected = work ? undefined : rejection(error);
+      if (rejected) return marked("rejected", rejected);
+      void (async () => await onError(error, call))().catch(() => logFailure(error, call));
+      return marked("failed", failure(error));
     }
   };
 }
 
-function rejection(error: unknown): Response {
+function marked(mark: Mark, response: Response): Response {
+  response.headers.set("handfast-answer", mark);
+  return response;
+}
+
+/** The text of the application's errors may hold its secrets, so the node gets none of it. */
+function failure(error: unknown): Response {
+  const isOwn = error instanceof UsageError || error instanceof BarrierError;
+  const name = error instanceof Error ? error.name : "an error";
+  return problem({
+    status: 500,
+    code: "step_failed",
+    title: "The call has failed.",
+    detail: isOwn ? error.message : `it has thrown ${name}`,
+    cure: "Read the stack in the service's log. To refuse a call, throw `Refusal`.",
+  });
+}
+
+function rejection(error: unknown): Response | undefined {
   if (error instanceof BadSignature) {
     const cure = "Give both sides the same signing secret and the right time.";
     const title = "The call is not signed.";
@@ -66,7 +105,7 @@ function rejection(error: unknown): Response {
     const [status, title] = [isLong ? 413 : 408, "The body was not read."];
     return problem({ status, code: error.code, title, detail: error.message, cure });
   }
-  throw error;
+  return undefined;
 }
 
 /** The JSON of a body; `undefined` if it is empty. */
@@ -94,22 +133,33 @@ export async function verdict(
   }
 }
 
+/** After 425 the node calls again, without counting an attempt or slowing other calls. */
+export function respondLater(
+  mark: "in-progress" | "not-started",
+  parts: Omit<ProblemParts, "status">,
+): Response {
+  const response = problem({ ...parts, status: 425, retryable: true });
+  response.headers.set("retry-after", "0.5");
+  return marked(mark, response);
+}
+
 /** The response for a result of the barrier. */
 export function respond(settled: barrier.Settled): Response {
   const refuse = (status: number, code: string, title: string, detail: string): Response =>
-    problem({ status, code, title, detail });
+    marked(status === 409 ? "refused" : "failed", problem({ status, code, title, detail }));
   switch (settled.result) {
     case "done":
     case "refused": {
-      const status = settled.result === "done" ? 200 : 409;
-      if (settled.answer.length === 0) return new Response(null, { status });
+      const { result, answer } = settled;
+      const status = result === "done" ? 200 : 409;
+      if (answer.length === 0) return marked(result, new Response(null, { status }));
       const headers = { "content-type": "application/json" };
-      return new Response(Buffer.from(settled.answer), { status, headers });
+      return marked(result, new Response(Buffer.from(answer), { status, headers }));
     }
     case "accepted":
-      return new Response(null, { status: 202 });
+      return marked("done", new Response(null, { status: 202 }));
     case "empty":
-      return new Response(null);
+      return marked("done", new Response(null));
     case "late":
       return refuse(409, "late_call", "The call is too late.", "it came after its undo or cancel");
     case "missing":

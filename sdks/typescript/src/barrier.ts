@@ -4,7 +4,16 @@
  * exists if and only if the work was done.
  */
 
-import { type CallKind, checkName, LOCAL, type ServiceCall } from "./call.js";
+import {
+  type BarrierCall,
+  BarrierError,
+  NOTHING,
+  type Row,
+  checkAnswer,
+  claim,
+  write,
+} from "./barrier-row.js";
+import { type CallKind, LOCAL } from "./call.js";
 import {
   type Connection,
   dialectOf,
@@ -17,15 +26,20 @@ import {
 } from "./database.js";
 import { BARRIER } from "./sql.js";
 
-/** The maximum length of an answer, in bytes. */
-export const ANSWER_BYTES_MAX = 64 * 1024;
+export { ANSWER_BYTES_MAX, type BarrierCall, BarrierError } from "./barrier-row.js";
+
 /** The maximum number of branches that one {@link prune} deletes. */
 export const PRUNE_MAX = 1000;
 
-const NOTHING = new Uint8Array();
-
-/** What the barrier needs to know of a call. */
-export type BarrierCall = Pick<ServiceCall, "gid" | "branch" | "kind" | "keepMs">;
+/**
+ * In `ended_answer` while a work runs in MySQL, where a procedure can commit. It is stored only if
+ * that has happened, and then keeps the work from running twice, and its undo from being skipped.
+ */
+const UNFINISHED = "unfinished";
+const COMMITTED_EARLY =
+  "an earlier attempt committed a part of its work, perhaps in a stored procedure: remove that " +
+  "commit, take the work back by hand, and set `ended_answer` of its row in `handfast_barrier` " +
+  "to NULL";
 
 /** The result of the work. What a refused work has changed is rolled back. */
 export interface Verdict {
@@ -52,25 +66,6 @@ export type Settled =
   /** A confirm after a cancel, or the reverse. */
   | { readonly result: "contradicted" };
 
-/** The transaction must be rolled back. */
-export class BarrierError extends Error {
-  override readonly name = "BarrierError";
-
-  constructor(
-    readonly code: "late" | "marked" | "ended" | "answer_too_long" | "unknown_state",
-    message: string,
-  ) {
-    super(message);
-  }
-}
-
-interface Row {
-  begun: "done" | "refused" | "barred" | null;
-  begunAnswer: Uint8Array | null;
-  ended: "undone" | "empty" | "confirmed" | null;
-  endedAnswer: Uint8Array | null;
-}
-
 /** Creates the table `handfast_barrier`, unless it exists. */
 export function createTable(pool: Pool): Promise<void> {
   return install(pool, BARRIER[dialectOf(pool)].schema);
@@ -91,6 +86,10 @@ export async function run(
   { alwaysUndo = false }: { alwaysUndo?: boolean } = {},
 ): Promise<Settled> {
   const row = await claim(db, call);
+  if (!row.ended && text(row.endedAnswer) === UNFINISHED) {
+    throw new BarrierError("ended", COMMITTED_EARLY);
+  }
+  const isMysql = dialectOf(db) === "mysql";
   const isForced = alwaysUndo && call.kind === "undo" && !row.ended;
   if (isForced) row.begun ??= "barred";
   const known = isForced ? undefined : meet(row, call.kind);
@@ -101,17 +100,17 @@ export async function run(
   await db.query(BARRIER[dialectOf(db)].mark[0]);
   const takeBack = (): Promise<unknown> => db.query(BARRIER[dialectOf(db)].take_back[0]);
   try {
+    if (isMysql) await write(db, call, { ...row, endedAnswer: Buffer.from(UNFINISHED) });
     const verdict = await work(row.begun === "done" ? (row.begunAnswer ?? NOTHING) : null);
     const { result } = verdict;
-    const answer = "answer" in verdict ? verdict.answer : NOTHING;
-    if (answer.length > ANSWER_BYTES_MAX) {
-      const message = `the answer has ${String(answer.length)} bytes, more than 65536`;
-      throw new BarrierError("answer_too_long", message);
-    }
+    const answer = "answer" in verdict ? checkAnswer(verdict).answer : NOTHING;
     // After a deadlock that the work has swallowed, MySQL would write outside a transaction.
     if (result === "refused") await takeBack();
-    else if (dialectOf(db) === "mysql") await requireTransaction(db, "the barrier");
-    if (result === "accepted") return { result };
+    else if (isMysql) await requireTransaction(db, "the barrier");
+    if (result === "accepted") {
+      if (isMysql) await write(db, call, row);
+      return { result };
+    }
     if (call.kind === "do" || call.kind === "try") {
       await write(db, call, { ...row, begun: result, begunAnswer: answer });
     } else if (result === "done") {
@@ -199,46 +198,4 @@ function meet(row: Row, kind: CallKind): { settled: Settled; changed?: Row } | u
         changed: { ...row, begun: "barred" },
       };
   }
-}
-
-/** Inserts or locks the row of a branch, and returns its newest state. */
-async function claim(db: Connection, { gid, branch, keepMs = 0 }: BarrierCall): Promise<Row> {
-  const key = [checkName("gid", gid), checkName("branch", branch)];
-  // The row ages only from the end of the run's waits, because an undo may need it then.
-  const now = Date.now() + keepMs;
-  await requireTransaction(db, "the barrier");
-  let columns: unknown[] | undefined;
-  if (dialectOf(db) === "postgres") {
-    [columns] = (await execute(db, BARRIER.postgres.claim[0], [...key, now])).rows;
-  } else {
-    // The count is 1 for an insert, and 2 for an update.
-    const { count } = await execute(db, BARRIER.mysql.claim[0], [...key, now, now]);
-    if (count === 1) return { begun: null, begunAnswer: null, ended: null, endedAnswer: null };
-    [columns] = (await execute(db, BARRIER.mysql.read[0], key)).rows;
-  }
-  if (!columns) throw ended();
-  return {
-    begun: state(columns[0], ["done", "refused", "barred"]),
-    begunAnswer: columns[1] as Uint8Array | null,
-    ended: state(columns[2], ["undone", "empty", "confirmed"]),
-    endedAnswer: columns[3] as Uint8Array | null,
-  };
-}
-
-async function write(db: Connection, { gid, branch }: BarrierCall, row: Row): Promise<void> {
-  const values = [row.begun, row.begunAnswer, row.ended, row.endedAnswer, gid, branch];
-  const { count } = await execute(db, BARRIER[dialectOf(db)].write[0], values);
-  if (count !== 1) throw ended();
-}
-
-function state<S extends string>(column: unknown, known: readonly S[]): S | null {
-  if (column === null) return null;
-  const found = known.find((name) => name === text(column));
-  if (found) return found;
-  const message = `the barrier's table holds an unknown state \`${text(column)}\``;
-  throw new BarrierError("unknown_state", message);
-}
-
-function ended(): BarrierError {
-  return new BarrierError("ended", "the transaction ended while the work ran");
 }

@@ -293,9 +293,10 @@ export class Handfast {
     options: RunOptions & { ownMs: number },
   ): Promise<Outcome> {
     const { transport } = this;
+    const headers = typeof saga === "string" ? undefined : saga.declaration.headers;
     const send = (name: string, run: wire.RunSaga) => {
       const path = `/v1/sagas/${escape(name)}:run`;
-      return submit(transport, path, exactRequest(run, transport.strings), options);
+      return submit(transport, path, exactRequest(run, transport.strings), { ...options, headers });
     };
     return typeof saga === "string" ? send(saga, given) : startInCode(transport, saga, given, send);
   }

@@ -1,5 +1,7 @@
 /** Local transactions on node-postgres and mysql2. Neither library is imported. */
 
+import type { DriverConnection } from "./session/drivers/driver.js";
+import { MariadbConnection } from "./session/drivers/mariadb.js";
 import { Mysql2Connection } from "./session/drivers/mysql2.js";
 import { PostgresConnection } from "./session/drivers/postgres.js";
 import { outsideTransaction } from "./session/scope.js";
@@ -126,15 +128,20 @@ export async function borrow<P extends Pool, T>(
   }
 }
 
+function driverOf(db: Connection): DriverConnection {
+  if (dialectOf(db) === "postgres") return new PostgresConnection(db);
+  return isMariadb(db) ? new MariadbConnection(db) : new Mysql2Connection(db);
+}
+
 /** Gives `work` a connection on which it cannot end the transaction, nor go on afterwards. */
 export async function confine<C extends Connection, T>(
   db: C,
   work: (db: C, shared: SharedConnection) => T,
 ): Promise<T> {
-  const driver = dialectOf(db) === "mysql" ? new Mysql2Connection(db) : new PostgresConnection(db);
-  const shared = new SharedConnection(driver);
+  const shared = new SharedConnection(driverOf(db));
   try {
     const value = await work(shared.join() as C, shared);
+    await shared.idle();
     await shared.finish();
     return value;
   } finally {

@@ -9,6 +9,9 @@ export class HandfastError extends Error {
   override name = "HandfastError";
 }
 
+/** A mistake in the use of the SDK. The message holds no data of the application. */
+export class UsageError extends TypeError {}
+
 /** No node could be reached, or a read got no response. Nothing has changed. */
 export class UnreachableError extends HandfastError {
   override name = "UnreachableError";

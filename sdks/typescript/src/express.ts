@@ -4,10 +4,13 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 
 import type { Handfast } from "./client.js";
 import type { Pool } from "./database.js";
-import { buffered, respondJoined } from "./joining/join.js";
+import { isRefusal } from "./joining/calls.js";
+import { JOINED_NONE, buffered, respondJoined } from "./joining/join.js";
 import { type KeyOptions, Keys } from "./keys/keys.js";
+import { collectEndListeners } from "./node/end-listeners.js";
 import { incoming, pathOf } from "./node/request.js";
 import { Outgoing } from "./node/response.js";
+import { replaceMethod } from "./session/drivers/driver.js";
 import { makeSteps, type StepOptions, type Steps } from "./steps.js";
 import type { CalledTransaction } from "./transaction.js";
 
@@ -25,7 +28,7 @@ export type Handler = (
   next: (error?: unknown) => void,
 ) => void;
 
-/** The handlers for Handfast's calls. An error of the work goes to Express's error handlers. */
+/** The handlers for Handfast's calls. No error of the work reaches Express's error handlers. */
 export function steps<P extends Pool>(options: StepOptions<P>): Steps<P, Request, Handler> {
   return makeSteps<P, Request, Handler>(options, (answer, isOwn) => (request, response, next) => {
     if (isOwn && !isOwn(pathOf(request))) return next();
@@ -57,17 +60,31 @@ export function joining<R extends IncomingMessage, S extends ServerResponse>(
   return (request, response, next) => {
     const outgoing = new Outgoing(response);
     const work = async (tx: CalledTransaction): Promise<Response> => {
-      const written = outgoing.capture(() => undefined).then(buffered);
+      const runEndListeners = collectEndListeners(response);
+      const written = outgoing
+        .capture(() => undefined)
+        .then(buffered)
+        .then((whole) => (runEndListeners(), whole));
       // Both, because a handler may go on working after its response, or respond in a callback.
       const running = (async () => await handler(tx, request, response))();
       return (await Promise.all([written, running]))[0];
     };
-    respondJoined(hf, request.headers, work)
+    let isUntouched = false;
+    respondJoined(hf.transport, request.headers, work, () => (isUntouched = true))
       .then((answered) => outgoing.send(answered))
       .catch((error: unknown) => {
         outgoing.discard();
+        if (isUntouched) reportNoBranches(response);
         // Express would take a falsy value for success.
         next(error || new Error("the handler has failed"));
       });
   };
+}
+
+/** A handler can also say no by throwing, and then an error handler chooses the status. */
+function reportNoBranches(response: ServerResponse): void {
+  replaceMethod(response, "writeHead", (writeHead, args) => {
+    if (isRefusal(Number(args[0]))) response.setHeader(...JOINED_NONE);
+    return writeHead(...args);
+  });
 }

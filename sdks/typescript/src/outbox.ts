@@ -44,7 +44,7 @@ async function commitLocally<T>(
 ): Promise<void> {
   const { block } = additions;
   const borrowed = await Borrowed.from(target.pool);
-  additions.connections.push(borrowed.shared);
+  additions.addConnection(borrowed.shared);
   try {
     await borrowed.send(["BEGIN"]);
     // First, so that the mark ends with the work, whatever ends the transaction.
@@ -55,6 +55,7 @@ async function commitLocally<T>(
     const value = await block.run(async () => await work(db));
     await additions.finish();
     await borrowed.shared.finish();
+    if (additions.lateWork) throw additions.lateWork;
     progress.worked = { value };
     await borrowed.send(["COMMIT"]);
   } catch (error) {

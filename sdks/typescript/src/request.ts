@@ -118,7 +118,7 @@ export async function submit(
   transport: Transport,
   path: string,
   body: wire.BeginTransaction,
-  options: RunOptions & { ownMs: number },
+  options: RunOptions & { ownMs: number; headers?: Record<string, string> },
 ): Promise<Outcome> {
   const end = performance.now() + options.ownMs + (options.timeoutMs ?? transport.timeoutMs);
   const { gid, call } = await sendNamed(transport, body.gid, (named) =>

@@ -2,10 +2,10 @@
 
 import { Additions } from "./additions.js";
 import { AbortedError, HandfastError, UnknownError, isConflict } from "./errors.js";
-import { Calls } from "./joining/calls.js";
+import { Calls, UnaccountedCall } from "./joining/calls.js";
 import type { Member } from "./member.js";
 import { Block, type Ending } from "./session/block.js";
-import { targetOf } from "./session/joinable.js";
+import { type JoinTarget, targetOf } from "./session/joinable.js";
 import { Session } from "./session/session.js";
 import type { CalledTransaction } from "./transaction.js";
 import type * as wire from "./wire.js";
@@ -28,6 +28,12 @@ export class Run {
     this.#calls = new Calls(member, this.additions);
   }
 
+  /** Whether a block that has failed has certainly added nothing, also through its calls. */
+  get isUntouched(): boolean {
+    const { member, additions } = this;
+    return member.joinedBranches.size === 0 && !additions.hasFailed && !this.#calls.failure();
+  }
+
   /** The methods that every block has. */
   calledTransaction(): CalledTransaction {
     return {
@@ -48,20 +54,24 @@ export class Run {
       // Awaited in the block's scope, because the queries of ORMs start only then.
       value = await this.#block.run(async () => await block());
       await this.additions.finish();
-      this.#calls.finish();
       this.#requireNamed();
     } catch (error) {
       // The error's text may hold the application's secrets, so the node gets none of it.
       throw await this.#abort("the application's block failed", error, true);
     }
+    const unaccounted = this.#calls.failure();
+    if (unaccounted) throw await this.#abort(unaccounted.message, unaccounted, true);
     const prepares = await Promise.allSettled([...this.#sessions.values()].map((s) => s.prepare()));
     const refused = prepares.find((prepare) => prepare.status === "rejected");
     if (refused) throw await this.#abort("a session failed to prepare", refused.reason, false);
+    const { lateWork } = this.additions;
+    if (lateWork) throw await this.#abort("work went on after the block's end", lateWork, false);
     return value;
   }
 
   /** Runs the hooks for the outcome. */
   end(): Promise<void> {
+    this.#calls.end();
     return this.#block.end(this.ending);
   }
 
@@ -72,7 +82,8 @@ export class Run {
     const sessions = [...this.#sessions.values()];
     await Promise.all(sessions.map((session) => session.giveUp()));
     const hasConflict = isConflict(error) || sessions.some((session) => session.hasConflict);
-    const seen = await member.abort(reason, hasConflict);
+    const isOfCall = error instanceof UnaccountedCall;
+    const seen = await member.abort(reason, hasConflict || (isOfCall && error.retryable));
     // Before the prepare, the sessions are rolled back whatever the node says.
     if (isOwn || seen.outcome === "aborted") this.ending = "aborted";
     if (seen.outcome === "committed") {
@@ -84,7 +95,7 @@ export class Run {
     // a deadlock in a called service, the application knows only that the call has failed.
     const wasCutOff =
       seen.outcome === "aborted" &&
-      (seen.code !== "caller_abort" || (seen.retryable && !hasConflict));
+      (seen.code !== "caller_abort" || isOfCall || (seen.retryable && !hasConflict));
     if (isOwn && !isOfThis && (!wasCutOff || error instanceof AbortedError)) return error;
     if (seen.outcome === "aborted") return new AbortedError(seen.transaction, { cause: error });
     return member.unknown("the node did not confirm the abort", error);
@@ -99,11 +110,17 @@ export class Run {
 
   async #join(name: string, resource: string, source: object): Promise<unknown> {
     const found = targetOf(source);
-    const target = found instanceof Promise ? await found : found;
-    const session = this.#sessions.get(name) ?? this.#begin(name, resource, target.pool);
-    if (session.pool.core !== target.pool.core || session.resource !== resource) {
+    const capture = (target: JoinTarget): [JoinTarget, Session] => {
+      const session = this.#sessions.get(name) ?? this.#begin(name, resource, target.pool);
+      if (session.pool.core === target.pool.core && session.resource === resource) {
+        return [target, session];
+      }
       throw new TypeError(`\`${name}\` has joined with another pool: give this branch a name`);
-    }
+    };
+    const [target, session] =
+      found instanceof Promise
+        ? await this.#block.holdBackUntil(found.then(capture))
+        : capture(found);
     const handle =
       session.handles.get(source) ??
       session.begun.then((borrowed) => target.handle(this.#block, borrowed));
@@ -116,7 +133,7 @@ export class Run {
     this.#block.capture(pool, async () => (await session.begun).shared);
     const session: Session = new Session(resource, pool, () => this.#add(name, resource));
     this.#sessions.set(name, session);
-    this.additions.connections.push(session);
+    this.additions.addConnection(session);
     return session;
   }
 

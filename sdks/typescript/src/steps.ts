@@ -1,6 +1,7 @@
 /** Answers Handfast's calls: checks the signature, and runs the work behind the barrier. */
 
 import { type Answer, type CallSettings, accepting, decode, respond, verdict } from "./answers.js";
+import { NOTHING } from "./barrier-row.js";
 import * as barrier from "./barrier.js";
 import { BadCall, type ServiceCall } from "./call.js";
 import type { Handfast } from "./client.js";
@@ -86,25 +87,25 @@ export function makeSteps<P extends Pool, R extends object, H>(
     saga: (name, settings) => new Saga(new Declaration(name, settings, mounted.prefix)),
     mount(...sagas) {
       for (const { declaration } of sagas) mounted.add(declaration);
-      const answer = accepting(options, (call, body, { path }) => mounted.answer(call, body, path));
+      const answer = accepting(options, (call, body, { path }) => mounted.check(call, body, path));
       return adapt(answer, (path) => mounted.route(path) !== undefined);
     },
     register: (hf) => register(hf.transport, [...mounted.sagas.values()]),
     handler: (work, { fenced = false } = {}) =>
       adapt(
-        accepting(options, async (call, bytes, { request, headers }) => {
+        accepting(options, (call, bytes, { request, headers }) => {
           if (call.kind === "ask") throw new BadCall("the call is `ask`, and the route is a step");
           const body = decode(bytes) as never;
           const fence = fenced && ["do", "try"].includes(call.kind) && readFence(headers);
-          const settled = await transaction(options.pool, (db) =>
-            barrier.run(db, call, () =>
-              verdict(async () => {
-                if (fence) await guard(db, fence);
-                return confine(db, (db) => work({ db, body, call, request }));
-              }),
-            ),
-          );
-          return respond(settled);
+          return () =>
+            transaction(options.pool, (db) =>
+              barrier.run(db, call, () =>
+                verdict(async () => {
+                  if (fence) await guard(db, fence);
+                  return confine(db, (db) => work({ db, body, call, request }));
+                }),
+              ),
+            ).then(respond);
         }),
       ),
     async finish(hf, call, work) {
@@ -120,11 +121,12 @@ export function makeSteps<P extends Pool, R extends object, H>(
       return settled;
     },
     ask: adapt(
-      accepting(options, async ({ kind, gid }) => {
+      accepting(options, ({ kind, gid }) => {
         if (kind !== "ask") throw new BadCall(`the call is \`${kind}\` and not \`ask\``);
-        return new Response(null, {
-          status: (await barrier.committed(options.pool, gid)) ? 200 : 409,
-        });
+        return async () => {
+          const result = (await barrier.committed(options.pool, gid)) ? "done" : "refused";
+          return respond({ result, answer: NOTHING, repeated: false });
+        };
       }),
     ),
   };

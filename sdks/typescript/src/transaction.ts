@@ -112,6 +112,7 @@ export interface Transaction {
   headers(): Record<string, string>;
   /**
    * Notes the branches that a called service reports in its response, and returns the response.
+   * The transaction commits only if each call has had a response with `Handfast-Joined`.
    *
    * @throws HandfastError if a successful response shows that the service has not joined.
    */

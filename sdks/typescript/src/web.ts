@@ -2,6 +2,7 @@
 
 import type { Handfast } from "./client.js";
 import type { Pool } from "./database.js";
+import { UsageError } from "./errors.js";
 import { BadBody, type Incoming } from "./incoming.js";
 import { buffered, respondJoined } from "./joining/join.js";
 import { type KeyOptions, Keys } from "./keys/keys.js";
@@ -14,7 +15,7 @@ export { runOf } from "./keys/keys.js";
 /** A handler of requests. */
 export type Handler = (request: Request) => Promise<Response>;
 
-/** The handlers for Handfast's calls. An error of the work is thrown on to the framework. */
+/** The handlers for Handfast's calls. They respond to an error of the work themselves. */
 export function steps<P extends Pool>(options: StepOptions<P>): Steps<P, Request, Handler> {
   return makeSteps<P, Request, Handler>(
     options,
@@ -44,7 +45,9 @@ export function joining<R extends Request, Rest extends unknown[]>(
   handler: (tx: CalledTransaction, request: R, ...rest: Rest) => Response | Promise<Response>,
 ): (request: R, ...rest: Rest) => Promise<Response> {
   return (request, ...rest) =>
-    respondJoined(hf, request.headers, async (tx) => buffered(await handler(tx, request, ...rest)));
+    respondJoined(hf.transport, request.headers, async (tx) =>
+      buffered(await handler(tx, request, ...rest)),
+    );
 }
 
 function incoming(request: Request): Incoming<Request> {
@@ -60,7 +63,7 @@ function incoming(request: Request): Incoming<Request> {
 
 async function read(request: Request, bytesMax: number): Promise<Uint8Array> {
   if (Number(request.headers.get("content-length")) > bytesMax) throw new BadBody("body_too_long");
-  if (request.bodyUsed) throw new TypeError("the body was read already: let Handfast come first");
+  if (request.bodyUsed) throw new UsageError("the body was read already: let Handfast come first");
   const reader: ReadableStreamDefaultReader<Uint8Array> | undefined = request
     .clone()
     .body?.getReader();

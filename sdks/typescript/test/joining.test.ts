@@ -1,5 +1,7 @@
 import assert from "node:assert/strict";
 import { type IncomingMessage, request as httpRequest } from "node:http";
+import { Readable } from "node:stream";
+import { pipeline } from "node:stream/promises";
 import { after, before, describe, test } from "node:test";
 import { inspect } from "node:util";
 
@@ -16,7 +18,7 @@ import {
 } from "../src/index.js";
 import { type TestNode, startNode } from "../src/testing.js";
 import * as web from "../src/web.js";
-import { listener } from "./service/support.js";
+import { gate, listener } from "./service/support.js";
 import { needsMysql, needsPostgres, newMysql, newPostgres } from "./support/databases.js";
 import { type TestServer, serve, until } from "./support/http.js";
 import { echoService } from "./support/service.js";
@@ -147,10 +149,10 @@ describe("joins", { skip: needsPostgres.skip || needsMysql.skip }, () => {
       const { value: late } = await order(newId(), async (tx) => {
         const headers = tx.headers();
         tx.joined(await post(url, headers));
-        assert.deepEqual(await codeOf(tx.joined(await post(url, headers))), [409, "repeated_call"]);
+        assert.deepEqual(await codeOf(await post(url, headers)), [409, "repeated_call"]);
         const forged = { "handfast-join": `${tx.gid}/${"0".repeat(32)}/call9` };
         assert.deepEqual(await codeOf(await post(url, forged)), [403, "bad_ticket"]);
-        return tx.headers();
+        return { "handfast-join": `${headers["handfast-join"]}0` };
       });
       assert.deepEqual(await codeOf(await post(url, late!)), [409, "late_call"]);
       for (const headers of [{}, { "handfast-join": "a/b" }] as Record<string, string>[]) {
@@ -247,6 +249,166 @@ describe("joins", { skip: needsPostgres.skip || needsMysql.skip }, () => {
         why,
       );
       assert.deepEqual(await stored(id), [0, 0]);
+    }
+  });
+
+  test("a call that times out, still runs or is redirected aborts beside one that joins", async () => {
+    const [arrived, redirects] = [{ now: gate() }, route(() => Promise.resolve(307))];
+    await using silent = await serve(() => arrived.now.open());
+    const calls: ((tx: Transaction) => Promise<unknown>)[] = [
+      async (tx) => {
+        const timeout = new AbortController();
+        void arrived.now.opened.then(() => timeout.abort());
+        tx.joined(await fetch(silent.url, { headers: tx.headers(), signal: timeout.signal }));
+      },
+      (tx) => Promise.race([post(silent.url, tx.headers()).then(tx.joined), arrived.now.opened]),
+      async (tx) => tx.joined(await post(redirects, tx.headers())),
+    ];
+    for (const call of calls) {
+      const id = newId();
+      arrived.now = gate();
+      const failing = order(id, (tx) =>
+        Promise.allSettled([post(route(debit(id)), tx.headers()).then(tx.joined), call(tx)]),
+      );
+      await assert.rejects(failing, { name: "AbortedError", message: /`call2`/ });
+      assert.deepEqual(await stored(id), [0, 0]);
+    }
+  });
+
+  test("two responses without branches to one call do not count for another", async () => {
+    await using hangsUp = await serve((request) => request.destroy());
+    const busy = route(() => Promise.resolve(429));
+    const options = { proxy: false as const, validateStatus: null };
+    const clients = [
+      post,
+      (url: string, headers: Record<string, string>) =>
+        axios.post(url, {}, { ...options, headers }),
+    ];
+    for (const client of clients) {
+      const failing = order(newId(), async (tx) => {
+        await client(hangsUp.url, tx.headers()).catch(() => null);
+        const headers = tx.headers();
+        tx.joined(await client(busy, headers));
+        tx.joined(await client(busy, headers));
+      });
+      await assert.rejects(failing, { name: "AbortedError", message: /`call1`/ });
+    }
+  });
+
+  test("in Express, a thrown 4xx without branches leaves the transaction open", async () => {
+    const [id, error] = [newId(), Object.assign(new Error("no such account"), { status: 404 })];
+    await order(id, async (tx) =>
+      tx.joined(
+        await post(
+          route(() => Promise.reject(error)),
+          tx.headers(),
+        ),
+      ),
+    );
+    assert.deepEqual(await stored(id), [1, 0]);
+  });
+
+  test("writes in a streamed body, after its end, or not awaited are in the transaction", async () => {
+    async function* body(tx: CalledTransaction, id: number) {
+      yield Buffer.from("[");
+      await debit(id)(tx);
+      yield Buffer.from("]");
+    }
+    type Handler = (tx: CalledTransaction, id: number, response: express.Response) => unknown;
+    const handlers: Handler[] = [
+      (tx, id, response) => pipeline(Readable.from(body(tx, id)), response),
+      async (tx, id, response) => {
+        await tx.join("ledger", ledger.pool);
+        response.on("finish", () => void put(ledger.pool, id)).end();
+      },
+      (tx, id, response) => {
+        void tx
+          .join("ledger", ledger.pool)
+          .then((db) => db.query("SELECT 1").then(() => put(db, id)));
+        response.end();
+      },
+    ];
+    const idOf = (url: string) => Number(url.split("/").at(-1));
+    const urls = handlers.map((handler, at) => {
+      const path = `/streams/${at}`;
+      app.post(
+        `${path}/:id`,
+        joining(hf, (tx, request: express.Request, response: express.Response) =>
+          handler(tx, idOf(request.url), response),
+        ),
+      );
+      return servers.express.url + path;
+    });
+    await using streaming = await serve(
+      listener(web.joining(hf, (tx, { url }) => new Response(body(tx, idOf(url))))),
+    );
+    for (const url of [...urls, streaming.url]) {
+      const id = newId();
+      const call = async (tx: Transaction) =>
+        assert.ok(tx.joined(await post(`${url}/${id}`, tx.headers())).ok);
+      await assert.rejects(
+        order(id, (tx) => call(tx).then(() => assert.fail("no credit"))),
+        /no credit/,
+      );
+      assert.deepEqual(await stored(id), [0, 0]);
+      await order(id, call);
+      assert.deepEqual(await stored(id), [1, 1]);
+    }
+  });
+
+  test("work after the response aborts the transaction, even if its error is caught", async () => {
+    for (const joinsFirst of [true, false]) {
+      const [id, responded] = [newId(), gate()];
+      const url = route(async (tx) => {
+        if (joinsFirst) await tx.join("ledger", ledger.pool);
+        const work = () => (joinsFirst ? put(ledger.pool, id) : debit(id)(tx));
+        responded.opened.then(work).catch(() => null);
+      });
+      const failing = order(id, async (tx) => {
+        tx.joined(await post(url, tx.headers()));
+        responded.open();
+        await hf.wait(tx.gid, { timeoutMs: 30_000 });
+      });
+      await assert.rejects(failing, /went on working after its response/);
+      assert.deepEqual(await stored(id), [0, 0]);
+    }
+  });
+
+  test("a savepoint drops the deliveries of its own task, and never those of another", async () => {
+    const tell = (tx: Transaction) => tx.deliver("tell", "mailer", { do: "POST /tell" });
+    const helper = async (db: Connection) => {
+      await db.query("SELECT 1");
+      await db.query("SAVEPOINT s");
+    };
+    for (const pool of ["orders", "ledger"] as const) {
+      for (const begin of [(db: Connection) => db.query("SAVEPOINT s"), helper]) {
+        const run = (isBeside: boolean) =>
+          hf.transaction(undefined, async (tx) => {
+            const [db, begun, told] = [
+              await tx.join(pool, { orders, ledger }[pool].pool),
+              gate(),
+              gate(),
+            ];
+            const holder = async () => {
+              await begin(db);
+              begun.open();
+              await told.opened;
+              if (!isBeside) await Promise.all([tell(tx)]);
+              await db.query("ROLLBACK TO SAVEPOINT s");
+            };
+            const other = async () => {
+              await begun.opened;
+              if (isBeside) await tell(tx);
+              told.open();
+            };
+            await Promise.all([holder(), other()]);
+          });
+        assert.deepEqual(
+          (await run(false)).transaction?.branches?.map(({ name }) => name),
+          [pool],
+        );
+        await assert.rejects(run(true), /would be lost/);
+      }
     }
   });
 

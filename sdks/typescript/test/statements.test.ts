@@ -27,6 +27,14 @@ const CASES: Record<Dialect, [string, string][]> = {
     ["BEGIN NOT ATOMIC SELECT 1; END; COMMIT", "forbidden"],
     ["IF 1 THEN COMMIT; END IF", "forbidden"],
     ["CREATE TEMPORARY TABLE t (begin int); COMMIT", "work commit"],
+    ["CREATE TABLE t (n int); truncate t; LOCK TABLES t WRITE", "forbidden forbidden forbidden"],
+    [
+      "SET @a = 1, @@autocommit = 1; SET autocommit = 0; SET @autocommit = 1",
+      "forbidden work work",
+    ],
+    ["DROP TEMPORARY TABLE t; CHECKSUM TABLE t; ANALYZE SELECT 1", "work work work"],
+    ["IF 1 THEN SELECT TRUNCATE(1.5, 0); END IF", "work"],
+    ["IF 1 THEN DROP TABLE t; END IF", "forbidden"],
   ],
 };
 

@@ -80,6 +80,11 @@ export class Callee extends Member {
     // Otherwise a duplicate of a call would abort the work of its first run.
     const mayAbort = this.joinedBranches.size > 0 && this.refusal?.code !== "repeated_call";
     if (!mayAbort) return this.unknown("this call has no part in it");
+    return this.abortAlways(reason, retryable);
+  }
+
+  /** Asks for the abort, also if this run has added no branch. Never throws. */
+  abortAlways(reason: string, retryable = false): Promise<Outcome> {
     return this.decide("abort", { reason, retryable } satisfies wire.AbortTransaction, 0);
   }
 

@@ -1,10 +1,11 @@
-/** The calls of one block to other services, and the branches that those have reported. */
+/** The calls of one block to other services. Each needs a response of its own that has joined. */
 
 import type { Additions } from "../additions.js";
 import { HandfastError } from "../errors.js";
 import type { Member } from "../member.js";
 import { traceHeaders } from "../transport.js";
-import { type AnyHeaders, JOIN, JOINED, headerOf, parseJoined } from "./headers.js";
+import { type FetchProgress, forgetFetches, watchFetches } from "./fetches.js";
+import { type AnyHeaders, JOIN, JOINED, headerOf, parseJoin, parseJoined } from "./headers.js";
 
 /** A response of `fetch`, axios, got, undici or `node:http`; or only its headers. */
 export type CallResponse =
@@ -12,24 +13,63 @@ export type CallResponse =
   | { headers: AnyHeaders; statusCode?: number | undefined }
   | AnyHeaders;
 
+/** The most calls that a message names. */
+const NAMES_MAX = 4;
 const NOT_JOINED =
   "the response lacks `Handfast-Joined`, so the service may have committed by itself: send " +
   "`tx.headers()` with the call, and put its handler behind Handfast's middleware for joins";
 const NOT_REPORTED =
-  "the block called `tx.headers()` but never `tx.joined()`: pass the response of each call to " +
-  "`tx.joined(response)`";
+  "await each call inside the block, and pass its response to `tx.joined(response)`; after a " +
+  "timeout, retry the whole transaction";
 
-function partsOf(response: CallResponse): { headers: AnyHeaders; status?: number } {
+/** The block has returned, but a call may lack its work. The message holds no secret. */
+export class UnaccountedCall extends HandfastError {
+  constructor(
+    message: string,
+    readonly retryable = false,
+  ) {
+    super(message);
+  }
+}
+
+/** What the responses of axios, got and `node:http` keep of their request. */
+interface WithRequest {
+  config?: { headers?: AnyHeaders };
+  req?: { getHeader?(name: string): unknown };
+}
+
+function partsOf(response: CallResponse | undefined): { headers: AnyHeaders; status?: number } {
+  if (!response) throw new TypeError("the call has no response: retry the whole transaction");
   const { headers, status, statusCode, then } = response as Record<string, unknown>;
   if (typeof then === "function") throw new TypeError("await the response before `tx.joined`");
   if (typeof headers !== "object" || headers === null) return { headers: response };
   return { headers, status: [status, statusCode].find((one) => typeof one === "number") };
 }
 
+/** The call whose headers were sent, if the response shows that. One of `fetch` does not. */
+function sentCall({ config, req }: WithRequest): string | undefined {
+  const value = config?.headers ? headerOf(config.headers, JOIN) : req?.getHeader?.(JOIN);
+  return typeof value === "string" ? parseJoin(value)?.call : undefined;
+}
+
+/** Whether the called service, or one that it has called, has added this branch. */
+function belongsTo(call: string, name: string): boolean {
+  return name.startsWith(`${call}:`) || name.startsWith(`${call}.`);
+}
+
 /** See `headers` and `joined` of a transaction. */
 export class Calls {
-  #count = 0;
-  #hasResponse = false;
+  /** The names of all calls, and of those that a response has named as joined. */
+  readonly #calls: string[] = [];
+  readonly #joined = new Set<string>();
+  readonly #fetches = new Map<string, FetchProgress>();
+  /** For each `none` that names no call, the number of calls that had been made by then. */
+  readonly #unnamed: number[] = [];
+  /** The headers of the responses, so that none counts twice. */
+  readonly #seen = new WeakSet<object>();
+  /** The last response without the header, which a repeat of its call can make up for. */
+  #lastStatus: number | undefined;
+  #failure: UnaccountedCall | undefined;
 
   constructor(
     private readonly member: Member,
@@ -39,8 +79,11 @@ export class Calls {
   headers(): Record<string, string> {
     return this.additions.trackNow(() => {
       this.additions.forbidRollback("a call to another service");
-      this.#count += 1;
-      return { [JOIN]: this.member.joinHeader(this.#count), ...traceHeaders(this.member.trace()) };
+      const value = this.member.joinHeader(this.#calls.length + 1);
+      const call = value.slice(value.lastIndexOf("/") + 1);
+      this.#calls.push(call);
+      this.#fetches.set(call, watchFetches(value));
+      return { [JOIN]: value, ...traceHeaders(this.member.trace()) };
     });
   }
 
@@ -48,19 +91,89 @@ export class Calls {
     return this.additions.trackNow(() => {
       const { headers, status = 200 } = partsOf(response);
       const value = headerOf(headers, JOINED);
-      this.#hasResponse = true;
-      // After any other status the node aborts, if the service had joined.
-      if (!value && status >= 200 && status < 300) throw new HandfastError(NOT_JOINED);
-      const names = parseJoined(value ?? "");
-      // The headers may have been made before the savepoint.
-      if (names.length > 0) this.additions.forbidRollback("a call to another service");
-      for (const name of names) this.member.joinedBranches.add(name);
+      const isSuccess = status >= 200 && status < 300;
+      if (!value && isSuccess) throw new HandfastError(NOT_JOINED);
+      if (this.#seen.has(headers)) return response;
+      this.#seen.add(headers);
+      const [names, call] = [parseJoined(value ?? ""), sentCall(response as WithRequest)];
+      if (names.length > 0) this.#noteBranches(names, status);
+      else if (!value || !(isSuccess || isRefusal(status))) this.#noteNotJoined(call, status);
+      else if (call !== undefined) this.#joined.add(call);
+      else this.#unnamed.push(this.#calls.length);
       return response;
     });
   }
 
-  /** Throws if the block has ignored the responses of its calls. */
-  finish(): void {
-    if (this.#count > 0 && !this.#hasResponse) throw new HandfastError(NOT_REPORTED);
+  /** Call it when the block has ended. */
+  end(): void {
+    this.#calls.forEach((_, index) => forgetFetches(this.member.joinHeader(index + 1)));
   }
+
+  /** Why the transaction must not commit, if a call is the reason. */
+  failure(): UnaccountedCall | undefined {
+    const open = this.#open();
+    if (this.#failure || open.length === 0) return this.#failure;
+    const status = this.#lastStatus;
+    // Which call a `none` was for is not known, so each call without branches may be the one.
+    const certain = open.find((call) => this.#isUnanswered(call));
+    const suspects = certain ? [certain] : this.#calls.filter((call) => !this.#joined.has(call));
+    const subject = suspects
+      .slice(0, NAMES_MAX)
+      .map((call) => `\`${call}\``)
+      .join(" or ");
+    if (status !== undefined) return notJoined(`the call ${subject}`, status);
+    const why = `the block called \`tx.headers()\` for ${subject}, but never \`tx.joined()\``;
+    return new UnaccountedCall(`${why}: ${NOT_REPORTED}`);
+  }
+
+  #noteBranches(names: string[], status: number): void {
+    // The headers may have been made before the savepoint.
+    this.additions.forbidRollback("a call to another service");
+    for (const name of names) {
+      this.member.joinedBranches.add(name);
+      const call = this.#calls.find((one) => belongsTo(one, name));
+      if (call !== undefined) this.#joined.add(call);
+    }
+    if (status < 400) return;
+    const why = `a response with the status ${status} reports the branch \`${names[0]}\``;
+    this.#failure ??= new UnaccountedCall(`${why}: a service that fails must abort its work`);
+  }
+
+  #noteNotJoined(call: string | undefined, status: number): void {
+    this.#lastStatus = status;
+    const awaitsRepeat = call === undefined ? this.#open().length > 0 : !this.#joined.has(call);
+    // After 409 `repeated_call`, the headers may have been used for other work.
+    if (awaitsRepeat && status !== 409) return;
+    const known = call ?? (this.#calls.length === 1 ? this.#calls[0] : undefined);
+    this.#failure ??= notJoined(known === undefined ? "a call" : `the call \`${known}\``, status);
+  }
+
+  #isUnanswered(call: string): boolean {
+    const { isSent = false, hasJoined = false } = this.#fetches.get(call) ?? {};
+    return isSent && !hasJoined;
+  }
+
+  /** The calls without a response that has joined. A `none` counts only for an earlier call. */
+  #open(): string[] {
+    let used = 0;
+    return this.#calls.filter((call, index) => {
+      if (this.#joined.has(call)) return false;
+      if (this.#isUnanswered(call)) return true;
+      while (used < this.#unnamed.length) {
+        if ((this.#unnamed[used++] ?? 0) > index) return false;
+      }
+      return true;
+    });
+  }
+}
+
+/** Whether a handler can say no with this status, and leave its caller's transaction open. */
+export function isRefusal(status: number): boolean {
+  return status >= 400 && status < 500;
+}
+
+function notJoined(subject: string, status: number): UnaccountedCall {
+  const why = `${subject} has not joined: a response with the status ${status} lacks`;
+  const cure = "take new headers for each call, and send it to a handler behind the middleware";
+  return new UnaccountedCall(`${why} \`Handfast-Joined\`; ${cure}`, status >= 500);
 }

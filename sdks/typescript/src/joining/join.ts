@@ -1,12 +1,13 @@
 /** The block of a called service: it is prepared, and the caller commits. */
 
-import type { Handfast } from "../client.js";
 import { problem } from "../incoming.js";
+import { warn } from "../log.js";
 import type { RunOptions } from "../request.js";
 import { Run } from "../run.js";
 import type { CalledTransaction } from "../transaction.js";
 import type { Transport } from "../transport.js";
 import { Callee, JoinRefused } from "./callee.js";
+import { isRefusal } from "./calls.js";
 import { type AnyHeaders, JOINED, formatJoined } from "./headers.js";
 
 /** The result of a called service's block. Its work commits if and only if the caller's does. */
@@ -16,23 +17,41 @@ export interface Prepared<T> {
   readonly headers: Record<string, string>;
 }
 
-/** See `Handfast.join`. */
+/** The header of a handler that has said no, and has left the transaction as it was. */
+export const JOINED_NONE = [JOINED, formatJoined([])] as const;
+
+/** See `Handfast.join`. `onUntouched` is called if the block fails without any branch or doubt. */
 export async function runCalled<T>(
   transport: Transport,
   headers: AnyHeaders,
   block: (tx: CalledTransaction) => T | Promise<T>,
   options: RunOptions,
+  onUntouched?: () => void,
 ): Promise<Prepared<T>> {
   const callee = new Callee(transport, headers, options);
   const run = new Run(callee);
   try {
     const value = await run.prepare(() => block(run.calledTransaction()));
+    run.additions.onLateWork(() => void abortForLateWork(callee));
     return { value, headers: { [JOINED]: formatJoined(callee.joinedBranches) } };
   } catch (error) {
+    if (onUntouched && !callee.refusal && run.isUntouched) {
+      run.additions.onLateWork(() => void abortForLateWork(callee));
+      onUntouched();
+    }
     throw callee.refusal ?? error;
   } finally {
     await run.end();
   }
+}
+
+/** The response has told the caller that all work is prepared, which was not true. */
+async function abortForLateWork(callee: Callee): Promise<void> {
+  const why = "a called service went on working after its response";
+  const { outcome } = await callee.abortAlways(why);
+  const end = outcome === "aborted" ? "has aborted" : "may have committed without that work";
+  const cure = "Await all work before the handler returns, or start it in `outsideTransaction`.";
+  warn("HANDFAST_LATE_WORK", `${why}, and transaction ${callee.gid} ${end}. ${cure}`);
 }
 
 /** The response with its whole body, because a stream may still do work, or fail. */
@@ -40,27 +59,42 @@ export async function buffered(response: Response): Promise<Response> {
   return new Response(response.body && (await response.arrayBuffer()), response);
 }
 
-/** Runs a handler in its caller's transaction. `work` returns a {@link buffered} response. */
+/**
+ * Runs a handler in its caller's transaction. `work` returns a {@link buffered} response.
+ * `onUntouched` is called before an error is thrown on, if a 4xx for it may have {@link JOINED_NONE}.
+ */
 export async function respondJoined(
-  hf: Handfast,
+  transport: Transport,
   headers: AnyHeaders,
   work: (tx: CalledTransaction) => Promise<Response>,
+  onUntouched?: () => void,
 ): Promise<Response> {
-  let refused: Response | undefined;
+  let [refused, isUntouched]: [Response | undefined, boolean] = [undefined, false];
+  const block = async (tx: CalledTransaction): Promise<Response> => {
+    const response = await work(tx);
+    // The handler may pass on the response of a call of its own.
+    response.headers.delete(JOINED);
+    if (response.status < 400) return response;
+    refused = response;
+    throw new Error(`the handler has responded with ${response.status}`);
+  };
   try {
-    const prepared = await hf.join(headers, async (tx) => {
-      const response = await work(tx);
-      // The handler may pass on the response of a call of its own.
-      response.headers.delete(JOINED);
-      if (response.status < 400) return response;
-      refused = response;
-      throw new Error(`the handler has responded with ${response.status}`);
-    });
-    for (const header of Object.entries(prepared.headers)) prepared.value.headers.set(...header);
-    return prepared.value;
+    const prepared = await runCalled(transport, headers, block, {}, () => (isUntouched = true));
+    const { value: response } = prepared;
+    // The work is at the redirect's target, and the caller may not follow it.
+    const isRedirect = response.status >= 300 && prepared.headers[JOINED] === JOINED_NONE[1];
+    if (isRedirect) return response;
+    for (const header of Object.entries(prepared.headers)) response.headers.set(...header);
+    return response;
   } catch (error) {
     if (error instanceof JoinRefused) return problem(error.problem);
-    if (refused) return refused;
+    if (refused) return isUntouched ? withoutBranches(refused) : refused;
+    if (isUntouched) onUntouched?.();
     throw error;
   }
+}
+
+function withoutBranches(response: Response): Response {
+  if (isRefusal(response.status)) response.headers.set(...JOINED_NONE);
+  return response;
 }

@@ -2,6 +2,7 @@
 
 import type { IncomingMessage } from "node:http";
 
+import { UsageError } from "../errors.js";
 import { BadBody, type Incoming } from "../incoming.js";
 
 const bodies = new WeakMap<IncomingMessage, Uint8Array>();
@@ -41,7 +42,7 @@ async function read(request: IncomingMessage, bytesMax: number): Promise<Uint8Ar
   if (kept) return kept;
   if (length === 0 && !request.headers["transfer-encoding"]) return new Uint8Array();
   if (request.readableDidRead || request.readableEnded) {
-    throw new TypeError(
+    throw new UsageError(
       "a parser has consumed the body: add Handfast's handlers before it, or use " +
         "express.json({ verify: keepBody })",
     );

@@ -46,6 +46,11 @@ export class Declaration {
     return `${this.name}@${this.settings.version}`;
   }
 
+  /** Tells the node that only a response with `Handfast-Answer` is the result of a function. */
+  get headers(): Record<string, string> {
+    return { "handfast-marked-route": this.prefix };
+  }
+
   definition(): wire.SagaDefinition {
     const input = jsonSchemaOf(this.settings.input);
     const head = { name: this.name, ...this.settings, resource: undefined, input, branches: [] };

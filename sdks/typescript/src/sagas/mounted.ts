@@ -1,15 +1,18 @@
 /** Answers the node's calls of the functions of the sagas that a process has. */
 
-import { LATER, Refusal, decode, respond, verdict } from "../answers.js";
+import { LATER, Refusal, decode, respond, respondLater, verdict } from "../answers.js";
 import * as barrier from "../barrier.js";
 import { BadCall, type ServiceCall } from "../call.js";
 import { type Connection, confine, type Pool, transaction } from "../database.js";
-import { problem } from "../incoming.js";
+import { UsageError } from "../errors.js";
 import { Block, type Ending } from "../session/block.js";
 import { targetOf } from "../session/joinable.js";
 import type { Declaration } from "./declaration.js";
+import { ExternalCall } from "./external.js";
 import { SchemaMismatch, parse } from "./schema.js";
 import type { Fault, Served } from "./types.js";
+
+const NO_LATER = "a saga's function cannot return `LATER`: add a wait for a signal after its step";
 
 interface Body {
   input?: unknown;
@@ -17,6 +20,16 @@ interface Body {
   item?: unknown;
   index?: number;
   reason?: unknown;
+}
+
+type FunctionKind = "do" | "undo";
+
+/** A call, with the step that it is for. */
+interface StepCall {
+  saga: Declaration;
+  served: Served;
+  call: ServiceCall;
+  body: Body;
 }
 
 /** The sagas behind one route. */
@@ -51,58 +64,102 @@ export class Mounted {
     return { label: `${name}@${version}`, step };
   }
 
-  async answer(call: ServiceCall, bytes: Uint8Array, path: string): Promise<Response> {
+  /** Checks a call, and returns its work. */
+  check(call: ServiceCall, bytes: Uint8Array, path: string): () => Promise<Response> {
     const [route, { kind }] = [this.route(path), call];
     if (!route) throw new BadCall(`the path is not ${this.prefix}/SAGA/VERSION/STEP`);
     if (kind !== "do" && kind !== "undo") throw new BadCall(`a saga's function has no \`${kind}\``);
     const saga = this.sagas.get(route.label);
     const served = saga?.functions.get(route.step);
-    const work = served?.[kind];
-    if (!saga || !work) return missing(`the ${kind} of \`${route.step}\` in ${route.label}`);
-    const body = (decode(bytes) ?? {}) as Body;
-    const [isExternal, block] = [served.kind === "external", new Block()];
-    let ending: Ending = "aborted";
-    const invoke = async (db: Connection, done: Uint8Array | null): Promise<unknown> => {
-      const given = {
-        ...(await valuesOf(saga, served, body)),
-        gid: call.gid,
-        key: `${call.gid}/${call.branch}`,
-        ...(kind === "undo" && { output: done && decode(done) }),
-      };
-      const run = (more: object) => work({ ...given, ...more } as never);
-      const value = await withFault(served.faults[kind], () =>
-        isExternal ? run({}) : this.#joined(block, db, (db) => run({ db })),
+    if (!saga || !served?.[kind]) {
+      return () => Promise.resolve(missing(`the ${kind} of \`${route.step}\` in ${route.label}`));
+    }
+    const step = { saga, served, call, body: (decode(bytes) ?? {}) as Body };
+    return () =>
+      served.kind === "external" ? this.#external(step, kind) : this.#inTransaction(step, kind);
+  }
+
+  async #external(step: StepCall, kind: FunctionKind): Promise<Response> {
+    const run = async (which: FunctionKind, output: Uint8Array | null) => {
+      let hasRun = false;
+      const result = await invoke(
+        step,
+        which,
+        output,
+        (work) => work({}),
+        () => (hasRun = true),
       );
-      if (value === LATER) throw new TypeError("a saga's function cannot answer later: use a wait");
-      ending = "unknown";
-      const hasOutput = kind === "do" && served.kind !== "delivery" && value !== undefined;
-      // An empty body would be no output, and a step that needs it could not be called.
-      return hasOutput ? value : {};
+      return { ...result, hasRun };
     };
+    const external = new ExternalCall(this.pool, step.call, {
+      do: () => run("do", null),
+      undo: step.served.undo && ((output) => run("undo", output)),
+    });
+    const result = await external[kind]();
+    if (result !== "busy") return respond(result);
+    const [title, detail] = ["The step is running.", "another attempt has not ended yet"];
+    return respondLater("in-progress", { code: "in_progress", title, detail });
+  }
+
+  /** The pool lends `db` to all that the function calls, so no write to it escapes the barrier. */
+  async #inTransaction(step: StepCall, kind: FunctionKind): Promise<Response> {
+    const [{ pool }, block] = [await targetOf(this.pool), new Block()];
+    let ending: Ending = "aborted";
+    let refusal: Error | undefined;
+    const joined = (db: Connection, work: (more: object) => unknown) =>
+      confine(db, async (confined, shared) => {
+        shared.onForbidden = shared.onLateWork = (error) => (refusal ??= error);
+        block.capture(pool, () => Promise.resolve(shared));
+        // The queries of Prisma and Drizzle start only when they are awaited.
+        const value = await block.run(async () => await work({ db: confined }));
+        await block.runBeforeCommit();
+        return value;
+      });
     try {
-      const settled = await transaction(this.pool, (db) =>
-        barrier.run(db, call, (done) => verdict(() => invoke(db, done)), {
-          alwaysUndo: isExternal,
-        }),
-      );
+      const settled = await transaction(this.pool, async (db) => {
+        const settled = await barrier.run(db, step.call, (output) =>
+          invoke(step, kind, output, (work) => joined(db, work)),
+        );
+        if (settled.result !== "done") return settled;
+        // The function has caught the error, or has not awaited the statement.
+        if (refusal) throw refusal;
+        ending = "unknown";
+        return settled;
+      });
       if (settled.result === "done") ending = "committed";
       return respond(settled);
     } finally {
       await block.end(ending);
     }
   }
+}
 
-  /** The pool lends `db` to all that `work` calls, so no write to it can escape the barrier. */
-  async #joined(block: Block, db: Connection, work: (db: Connection) => unknown): Promise<unknown> {
-    const { pool } = await targetOf(this.pool);
-    return confine(db, async (confined, shared) => {
-      block.capture(pool, () => Promise.resolve(shared));
-      // The queries of Prisma and Drizzle start only when they are awaited.
-      const value = await block.run(async () => await work(confined));
-      await block.runBeforeCommit();
-      return value;
-    });
-  }
+/** Runs a function inside `around`, which adds to its argument. `onBegin` precedes both. */
+async function invoke(
+  { saga, served, call, body }: StepCall,
+  kind: FunctionKind,
+  output: Uint8Array | null,
+  around: (work: (more: object) => unknown) => unknown,
+  onBegin?: () => void,
+): Promise<barrier.Verdict> {
+  const result = await verdict(async () => {
+    const given = {
+      ...(await valuesOf(saga, served, body)),
+      gid: call.gid,
+      key: `${call.gid}/${call.branch}`,
+      ...(kind === "undo" && { output: output && decode(output) }),
+    };
+    onBegin?.();
+    const work = served[kind];
+    const value = await withFault(served.faults[kind], () =>
+      around((more) => work?.({ ...given, ...more } as never)),
+    );
+    const hasOutput = kind === "do" && served.kind !== "delivery" && value !== undefined;
+    // An empty body would be no output, and a step that needs it could not be called.
+    return hasOutput || value === LATER ? value : {};
+  });
+  if (result.result === "accepted") throw new UsageError(NO_LATER);
+  return result;
 }
 
 /** The body with its declared types. No retry would make it fit, so a mismatch is a refusal. */
@@ -131,17 +188,11 @@ async function withFault(fault: Fault | undefined, work: () => unknown): Promise
   throw new Error("the test makes this function fail");
 }
 
-/** After 425 the node calls again, without counting an attempt or slowing other calls. */
 function missing(what: string): Response {
-  const response = problem({
-    status: 425,
+  return respondLater("not-started", {
     code: "missing_handler",
     title: "This instance lacks the function.",
     detail: `it does not have ${what}`,
     cure: "Finish the deployment, or mount that version again.",
-    retryable: true,
   });
-  response.headers.set("retry-after", "0.5");
-  response.headers.set("handfast-answer", "not-started");
-  return response;
 }

@@ -1,6 +1,7 @@
 /** Start-up: checks a process's sagas against the node, and stores those that are missing. */
 
 import { HandfastError } from "../errors.js";
+import { warn } from "../log.js";
 import { escape, type Transport } from "../transport.js";
 import type * as wire from "../wire.js";
 import { type Declaration, pathOfVersion } from "./declaration.js";
@@ -54,7 +55,8 @@ export async function register(transport: Transport, sagas: Declaration[]): Prom
     }
   }
   if (missing.length > 0) throw new MissingHandlersError(missing);
-  for (const runs of newer) warn(`${describe(runs)}. Another instance must serve them.`);
+  for (const runs of newer)
+    warn("HANDFAST_SAGA", `${describe(runs)}. Another instance must serve them.`);
 
   const fresh = sagas.filter((saga) => !isStored(saga));
   for (const saga of fresh.sort((a, b) => a.settings.version - b.settings.version)) {
@@ -68,12 +70,9 @@ function describe({ saga, version, steps, gids }: UnservedRuns): string {
   return `${runs}, and this process lacks its functions ${steps.join(", ")}`;
 }
 
-function warn(message: string): void {
-  process.emitWarning(message, { type: "HandfastWarning", code: "HANDFAST_SAGA" });
-}
-
 function store(transport: Transport, saga: Declaration): Promise<wire.Saga> {
-  return transport.request("PUT", `/v1/sagas/${escape(saga.name)}`, { body: saga.definition() });
+  const options = { body: saga.definition(), headers: saga.headers };
+  return transport.request("PUT", `/v1/sagas/${escape(saga.name)}`, options);
 }
 
 async function read(
@@ -114,7 +113,10 @@ async function openRuns(transport: Transport, saga: string): Promise<string[]> {
     });
     if (page.transactions.length > 0) return page.transactions.map(({ gid }) => gid);
     if (page.unchecked?.length) {
-      warn(`${saga} may have open runs that were not seen: ${page.unchecked.join("; ")}`);
+      warn(
+        "HANDFAST_SAGA",
+        `${saga} may have open runs that were not seen: ${page.unchecked.join("; ")}`,
+      );
     }
     if (!page.next) return [];
     after = page.next;

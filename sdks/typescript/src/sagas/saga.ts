@@ -72,7 +72,8 @@ export class Saga<Db, S, Outputs> implements AnySaga<S> {
 
   /**
    * A step with any other effect, such as a charge. It runs at least once, always with the same
-   * `key`. Its undo runs whenever it may have begun, with `null` as output if it never returned.
+   * `key`, and outside any transaction. Its undo runs whenever it may have begun, also after a
+   * refusal, with `null` as output if it never returned.
    */
   external<
     Name extends string,

@@ -1,6 +1,7 @@
 /** The application's block: while it runs, a joined pool gives out the transaction's connection. */
 
 import { messageOf } from "../errors.js";
+import { warn } from "../log.js";
 import type { DriverPool } from "./drivers/driver.js";
 import { Scope, currentScope, outsideTransaction } from "./scope.js";
 import type { SharedConnection } from "./shared.js";
@@ -23,6 +24,8 @@ export class Block extends Scope {
   /** These run outside the transaction. */
   readonly afterEnd: ((ending: Ending) => Promise<void>)[] = [];
   readonly #pools = new Map<object, JoinedPool>();
+  /** The joins that still look for the pool of their ORM, or have failed to. */
+  readonly #lookups = new Set<Promise<unknown>>();
 
   constructor() {
     super("block");
@@ -35,6 +38,23 @@ export class Block extends Scope {
       if (joined) return joined;
     }
     return undefined;
+  }
+
+  /** Runs `work` once the blocks around the running code have captured the pools of their joins. */
+  static afterJoins(work: () => unknown): unknown {
+    const lookups: Promise<unknown>[] = [];
+    for (let scope = currentScope(); scope; scope = scope.parent) {
+      if (scope instanceof Block) lookups.push(...scope.#lookups);
+    }
+    return lookups.length > 0 ? Promise.all(lookups).then(work) : work();
+  }
+
+  /** Makes {@link afterJoins} wait, so that a write cannot overtake a `join` that is not awaited. */
+  async holdBackUntil<T>(captured: Promise<T>): Promise<T> {
+    this.#lookups.add(captured);
+    const value = await captured;
+    this.#lookups.delete(captured);
+    return value;
   }
 
   /** From now on, code in this block gets `connection` from the pool. */
@@ -73,7 +93,7 @@ export class Block extends Scope {
     for (const hook of this.afterEnd.splice(0)) {
       await outsideTransaction(() => hook(ending)).catch((error: unknown) => {
         const warning = `a hook failed after the transaction had ended: ${messageOf(error)}`;
-        process.emitWarning(warning, { type: "HandfastWarning", code: "HANDFAST_HOOK" });
+        warn("HANDFAST_HOOK", warning);
       });
     }
   }

@@ -1,11 +1,15 @@
 /** The open savepoints of a connection that several borrowers share. */
 
 import type { Scope } from "./scope.js";
+import { type Trail, currentTrail } from "./trail.js";
 
 /** Who sends a statement: the borrower of the connection, and the code that calls it. */
 export interface Sender {
   borrower: object;
   scope: Scope | undefined;
+  trail: Trail;
+  /** The savepoints that the statement has opened. */
+  opened: Savepoint[];
 }
 
 /** A savepoint of the application, or one that stands for a transaction of an ORM. */
@@ -13,6 +17,8 @@ export class Savepoint {
   isOpen = true;
   /** Whether a rollback would also undo work that is not its own. */
   hasOtherWork = false;
+  /** Whether code has added a branch while it was open, without having waited for it. */
+  hasBranchOffTrail = false;
   readonly onRollback: (() => void)[] = [];
   /** `undefined` after the borrower has left it open: then it is everybody's. */
   borrower: object | undefined;
@@ -32,6 +38,12 @@ export class Savepoint {
     const fits = scope?.kind === "transaction" || (scope?.kind === "operation" && !name);
     this.call = fits && !scope.hasSavepoint ? scope : undefined;
     if (this.call) this.call.hasSavepoint = true;
+  }
+
+  /** Whether a rollback by this sender would drop the work of another task. */
+  wouldLoseWork({ trail }: Sender): boolean {
+    // If the sender has lost the trail too, then it says nothing about the branch.
+    return this.hasOtherWork || (this.hasBranchOffTrail && trail.includes(this));
   }
 
   contains({ borrower, scope }: Sender): boolean {
@@ -74,13 +86,16 @@ export class Savepoints {
 
   /**
    * The savepoints around code that sends no statement. Where no call of an ORM is known, that is a
-   * guess from the time, which does not hold while other work is in progress.
+   * guess from the time, which does not hold for another task, or while other work is in progress.
    */
   around(scope: Scope | undefined, isBusy: boolean): Savepoint[] {
     const all = this.#stack.filter(({ call }) => !call || !scope || scope.isWithin(call));
     const guessed = all.filter(({ call }) => !call || !scope);
     const borrowers = new Set(guessed.flatMap(({ borrower }) => borrower ?? []));
-    for (const one of guessed) one.hasOtherWork ||= isBusy || borrowers.size > 1;
+    for (const one of guessed) {
+      one.hasOtherWork ||= isBusy || borrowers.size > 1;
+      one.hasBranchOffTrail ||= !currentTrail().includes(one);
+    }
     return all;
   }
 

@@ -13,6 +13,8 @@ export class Session {
   readonly begun: Promise<Borrowed>;
   /** What `join` has returned for each pool or ORM. */
   readonly handles = new Map<object, Promise<unknown>>();
+  /** Told of each statement that comes after {@link seal}. */
+  onLateWork: ((error: Error) => void) | undefined;
   #shared: SharedConnection | undefined;
   #active: { borrowed: Borrowed; statements: wire.Session } | undefined;
 
@@ -32,6 +34,11 @@ export class Session {
   /** The open savepoints around code in this scope. */
   savepointsAround(scope: Scope | undefined): Savepoint[] {
     return this.#active?.borrowed.shared.savepointsAround(scope) ?? [];
+  }
+
+  /** Waits for the statements that were not awaited. */
+  async idle(): Promise<void> {
+    await this.#shared?.idle();
   }
 
   /** Ends the application's use of the connection. Statements that it has sent run first. */
@@ -68,6 +75,7 @@ export class Session {
     }
     const borrowed = await Borrowed.from(this.pool);
     this.#shared = borrowed.shared;
+    borrowed.shared.onLateWork = (error) => this.onLateWork?.(error);
     this.#active = { borrowed, statements };
     await this.#send(statements.begin);
     return borrowed;

@@ -4,7 +4,9 @@
  * attacks.
  */
 
-import { isConflict } from "../errors.js";
+import { setImmediate } from "node:timers/promises";
+
+import { UsageError, isConflict } from "../errors.js";
 import {
   CURE,
   type DriverConnection,
@@ -15,25 +17,38 @@ import {
 import { type Savepoint, Savepoints, type Sender } from "./savepoints.js";
 import { type Scope, currentScope } from "./scope.js";
 import { split } from "./split.js";
-import { type Control, LEVELS, controlOf } from "./statements.js";
+import { type Control, LEVELS, controlOf, hidesStatements } from "./statements.js";
+import { currentTrail, withTrail } from "./trail.js";
 
 const ENDED =
   "the transaction has ended: await every statement inside its block, and start work that " +
   "continues after the block in `outsideTransaction`";
 const OVERLAP =
-  "a nested transaction or savepoint was rolled back while other work used the same database, " +
-  "which would be lost with it: run them one after another, and join the ORM, not its pool";
+  "a nested transaction or savepoint was rolled back while other work used the same database or " +
+  "added a branch, which would be lost with it: run them one after another, and join the ORM, " +
+  "not its pool";
 const UNFINISHED = "a nested transaction is still open: await it inside the block";
+const ENDED_BY_STATEMENT =
+  "a stored procedure or a prepared text has ended the transaction: remove its COMMIT, " +
+  "ROLLBACK, START TRANSACTION or DDL";
 /** PostgreSQL's code for every statement after the one that has failed. */
 const IN_FAILED_TRANSACTION = "25P02";
+
+function senderOf(borrower: Loan): Sender {
+  return { borrower, scope: currentScope(), trail: currentTrail(), opened: [] };
+}
 
 /** Each statement waits for the one before it, so that the savepoints are always known. */
 export class SharedConnection {
   /** Whether a statement has met a deadlock or a serialization failure, even a caught one. */
   hasConflict = false;
+  /** Told of each statement that would have ended the transaction, or has come after its end. */
+  onForbidden: ((error: Error) => void) | undefined;
+  onLateWork: ((error: Error) => void) | undefined;
   readonly #savepoints = new Savepoints();
   #queue: Promise<unknown> = Promise.resolve();
   #unfinishedStatements = 0;
+  #acceptedStatements = 0;
   /** Why no more statements are accepted. */
   #refusal: Error | undefined;
   /** Why the transaction must not commit. */
@@ -58,9 +73,18 @@ export class SharedConnection {
     return this.#savepoints.around(scope, this.#unfinishedStatements > 0);
   }
 
+  /** Waits for statements that were not awaited, and for those that follow them at once. */
+  async idle(): Promise<void> {
+    for (let seen = -1; seen !== this.#acceptedStatements;) {
+      seen = this.#acceptedStatements;
+      await this.#queue;
+      await setImmediate();
+    }
+  }
+
   /** Refuses all further statements, and waits for those that were accepted. Never throws. */
   async seal(refusal?: Error): Promise<void> {
-    this.#refusal ??= refusal ?? new Error(ENDED);
+    this.#refusal ??= refusal ?? new UsageError(ENDED);
     await this.#queue;
   }
 
@@ -69,18 +93,23 @@ export class SharedConnection {
     await this.seal();
     if (this.#failure) throw this.#failure;
     if (this.#statementError) throw new Error(ROLLED_BACK, { cause: this.#statementError });
-    if (this.#savepoints.hasTransaction) throw new Error(UNFINISHED);
+    if (this.#savepoints.hasTransaction) throw new UsageError(UNFINISHED);
   }
 
   #loan(isFromPool: boolean): Loan {
     const loan: Loan = {
       run: (sql, send) => {
-        if (this.#refusal) return Promise.reject(this.#refusal);
-        const sender = { borrower: loan, scope: currentScope() };
+        if (this.#refusal) {
+          this.onLateWork?.(this.#refusal);
+          return Promise.reject(this.#refusal);
+        }
+        const sender = senderOf(loan);
         this.#unfinishedStatements += 1;
-        return this.#inTurn(() =>
+        this.#acceptedStatements += 1;
+        const result = this.#inTurn(() =>
           this.#text(sql, sender, send).finally(() => (this.#unfinishedStatements -= 1)),
         );
+        return withTrail(result, sender.opened);
       },
       release: isFromPool ? () => this.#takeBack(loan) : undefined,
     };
@@ -90,7 +119,7 @@ export class SharedConnection {
   /** As a real pool would, this rolls back a transaction that the borrower has left open. */
   #takeBack(borrower: Loan): void {
     if (this.#refusal) return;
-    const sender = { borrower, scope: currentScope() };
+    const sender = senderOf(borrower);
     const returned = this.#inTurn(async () => {
       const open = this.#savepoints.find(undefined, borrower);
       if (open) await this.#rollBack(open, sender, (sql = "") => this.driver.query(sql));
@@ -117,8 +146,17 @@ export class SharedConnection {
     const statements = split(sql, dialect);
     const controls = statements.map(({ code }) => controlOf(code, dialect));
     const control = controls.find((one) => one !== undefined);
-    if (!control || statements.length === 1) return this.#statement(control, sender, send);
-    if (dialect === "mysql") throw new Error(`send \`${control.words}\` as a statement of its own`);
+    if (!control) {
+      const result = await this.#work(sender, send);
+      const mayHaveEnded = dialect === "mysql" && statements.some((s) => hidesStatements(s.code));
+      if (!mayHaveEnded || (await this.driver.isInTransaction())) return result;
+      throw (this.#failure = new UsageError(ENDED_BY_STATEMENT));
+    }
+    if (statements.length === 1) return this.#statement(control, sender, send);
+    if (dialect === "mysql") {
+      if (control.kind === "forbidden") throw this.#forbid(control);
+      throw this.#forbid(control, "Send it as a statement of its own");
+    }
     // As node-postgres does, this returns a list of results.
     const results: T[] = [];
     for (const [at, { text }] of statements.entries()) {
@@ -129,7 +167,7 @@ export class SharedConnection {
 
   async #statement<T>(control: Control | undefined, sender: Sender, send: Send<T>): Promise<T> {
     if (!control) return this.#work(sender, send);
-    const refusal = () => new Error(`\`${control.words}\` is not allowed here. ${CURE}`);
+    const refusal = () => this.#forbid(control);
     const find = (name?: string) => this.#savepoints.find(name, sender.borrower);
     switch (control.kind) {
       case "forbidden":
@@ -157,6 +195,12 @@ export class SharedConnection {
     return result;
   }
 
+  #forbid({ words }: Control, cure = CURE): Error {
+    const error = new UsageError(`\`${words}\` is not allowed here. ${cure}`);
+    this.onForbidden?.(error);
+    return error;
+  }
+
   async #work<T>(sender: Sender, send: () => Promise<T>): Promise<T> {
     this.#savepoints.noteStatement(sender);
     try {
@@ -173,6 +217,7 @@ export class SharedConnection {
     const savepoint = this.#savepoints.create(name, sender);
     const result = await this.#work(sender, () => send(`SAVEPOINT ${savepoint.id}`));
     this.#savepoints.push(savepoint);
+    sender.opened.push(savepoint);
     return result;
   }
 
@@ -180,9 +225,11 @@ export class SharedConnection {
     try {
       const others = this.#savepoints.othersAbove(savepoint);
       const endsOthers = others.some(({ name }) => name === undefined);
-      if (savepoint.hasOtherWork || endsOthers) throw new Error(OVERLAP);
+      if (savepoint.wouldLoseWork(sender) || endsOthers) throw new UsageError(OVERLAP);
       this.#savepoints.noteStatement(sender, savepoint);
       const result = await send(`ROLLBACK TO SAVEPOINT ${savepoint.id}`);
+      // A delivery may have been added meanwhile.
+      if (savepoint.wouldLoseWork(sender)) throw new UsageError(OVERLAP);
       this.#statementError = undefined;
       this.#savepoints.rolledBack(savepoint);
       if (savepoint.name !== undefined) return result;

@@ -22,13 +22,33 @@ const FIRST_WORDS = new RegExp(
 );
 const LEVEL = new RegExp(`isolation level (${LEVELS.join("|")})`);
 const NAMED = /^(savepoint|release|rollback(?: work| transaction)? to)(?: savepoint\b)? ?(.+)$/i;
-const ENDS_IN_COMPOUND = /(?<![\w$@.`])(?:commit|rollback|start\s+transaction)(?![\w$])/i;
+/** MySQL commits before these statements. Only in an XA branch does it refuse them itself. */
+const DDL =
+  String.raw`(?:create|drop)(?!\s+(?:or\s+replace\s+)?temporary\b|\s+prepare\b)|` +
+  String.raw`alter|rename|grant|revoke|truncate(?!\s*\()`;
+const COMMITS_IMPLICITLY = new RegExp(
+  String.raw`^(?:${DDL}|lock|optimize|repair|check|flush|reset|(?:un)?install|` +
+    String.raw`analyze\s+(?:\w+\s+)?tables?|set\s+password|` +
+    String.raw`set(?=\b[^]*(?<![^@]@)\bautocommit\s*:?=(?!\s*(?:0|off)\b)))\b`,
+  "i",
+);
+const ENDS_IN_COMPOUND = new RegExp(
+  String.raw`(?<![\w$@.\`])(?:commit|rollback|start\s+transaction|${DDL})(?![\w$])`,
+  "i",
+);
+
+/** Whether MySQL runs further statements for this `code`, which the SDK cannot see. */
+export function hidesStatements(code: string): boolean {
+  return /^(?:call|execute|set\s+statement)\b/i.test(code) || COMPOUND.test(code);
+}
 
 /** What the `code` of one statement does to the transaction; `undefined` for ordinary work. */
 export function controlOf(code: string, dialect: Dialect): Control | undefined {
-  if (dialect === "mysql" && (COMPOUND.test(code) || /^create\b[^]*;/i.test(code))) {
-    const [words] = ENDS_IN_COMPOUND.exec(code) ?? [];
-    return words === undefined ? undefined : { words, kind: "forbidden" };
+  if (dialect === "mysql") {
+    const hasBody = COMPOUND.test(code) || /^create\b[^]*;/i.test(code);
+    const [words] = (hasBody ? ENDS_IN_COMPOUND : COMMITS_IMPLICITLY).exec(code) ?? [];
+    if (words !== undefined) return { words, kind: "forbidden" };
+    if (hasBody) return undefined;
   }
   const [words] = FIRST_WORDS.exec(code) ?? [];
   if (words === undefined) return undefined;

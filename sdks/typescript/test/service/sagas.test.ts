@@ -133,7 +133,7 @@ suite("with a node", needsPostgres, () => {
     };
     const refusing = failStep(saga, "a.b", { refuse: "no" });
     await assert.rejects(hf.saga(saga, { gid: "refused", input: {} }), { body: "no" });
-    assert.deepEqual(await ended("refused"), ["sorry"]);
+    assert.deepEqual(await ended("refused"), ["undo", "sorry"]);
     refusing[Symbol.dispose]();
     await hf.startSaga(saga, { gid: "fine", input: {} });
     assert.deepEqual([(await node.settle("fine")).state, calls.splice(0)], ["running", ["do"]]);

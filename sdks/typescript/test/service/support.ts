@@ -47,6 +47,19 @@ export function listener(handler: (request: Request) => Promise<Response>): Requ
   };
 }
 
+/** The node's unsigned call of the function at a path such as `order/1/charge`. */
+export function sagaCall(
+  path: string,
+  { gid = "g", kind = "do", input = {} as unknown, base = "http://127.0.0.1" } = {},
+): Request {
+  const headers = {
+    ...{ "handfast-transaction": gid, "handfast-branch": "a", "handfast-call": kind },
+    ...{ "handfast-attempt": "1", "idempotency-key": "k" },
+  };
+  const body = JSON.stringify({ input });
+  return new Request(`${base}/handfast/sagas/${path}`, { method: "POST", headers, body });
+}
+
 /** A promise, and the function that resolves it. */
 export function gate(): { opened: Promise<void>; open: () => void } {
   let open!: () => void;

@@ -30,11 +30,16 @@ function noStream(): never {
   throw new Error("the `mariadb` driver cannot stream inside a transaction's block: use `query`");
 }
 
-class MariadbConnection implements DriverConnection {
+/** A connection of the `mariadb` driver. */
+export class MariadbConnection implements DriverConnection {
   readonly dialect = "mysql";
   #onError = (error: Error): unknown => error;
 
-  constructor(private readonly client: Client) {}
+  private readonly client: Client;
+
+  constructor(client: object) {
+    this.client = client as Client;
+  }
 
   query(sql: string): Promise<unknown> {
     return this.client.query(sql);

@@ -1,5 +1,6 @@
 /** Prisma, with a driver adapter and without its native engine. */
 
+import { Block } from "../block.js";
 import { type Method, replaceMethod } from "../drivers/driver.js";
 import { Scope, currentScope, outsideTransaction, runCall, withoutScope } from "../scope.js";
 import { type Orm, oncePerObject } from "./orm.js";
@@ -83,13 +84,13 @@ const separateBatches = oncePerObject((shared: Loader) => {
     if (!scope) return request(...args);
     const loader = loaders.get(scope) ?? new shared.constructor(options);
     loaders.set(scope, loader);
-    return loader.request(...args);
+    return Block.afterJoins(() => loader.request(...args));
   });
 });
 
 const scopeTransactions = oncePerObject((clientClass: object) =>
   replaceMethod(clientClass, "_transactionWithCallback", (run, args) =>
-    runCall("transaction", () => run(...args)),
+    Block.afterJoins(() => runCall("transaction", () => run(...args))),
   ),
 );
 
@@ -107,6 +108,9 @@ export const prisma: Orm = {
           'and, in Prisma 6, with `engineType = "client"`',
       );
     }
+    separateBatches(client._requestHandler.dataloader);
+    // The client is a proxy, which may hide its prototype.
+    scopeTransactions(client.constructor.prototype as object);
     return outsideTransaction(() => findPool(client, factory));
   },
 
@@ -114,9 +118,6 @@ export const prisma: Orm = {
 
   handle(source, block) {
     const client = source as Client;
-    separateBatches(client._requestHandler.dataloader);
-    // The client is a proxy, which may hide its prototype.
-    scopeTransactions(client.constructor.prototype as object);
     const $allOperations = ({ args, query }: { args: unknown; query: Method }) =>
       block.enter(async () => await query(args));
     const joined = client.$extends({ name: "handfast", query: { $allOperations } });

@@ -1,0 +1,93 @@
+/**
+ * Tells the task that has opened a savepoint from the tasks beside it. AsyncLocalStorage cannot,
+ * because they share the block's scope, and a SAVEPOINT statement encloses no function.
+ *
+ * The *trail* of running code is the open savepoints whose statement it has waited for: directly, in
+ * a caller, or in a function that has returned since. Callbacks lose it, so it can only be a reason
+ * to abort, never to commit.
+ */
+
+import v8 from "node:v8";
+
+/** The savepoints of a trail. */
+export type Trail = readonly { readonly isOpen: boolean }[];
+
+/** The promise that a promise waits for. A WeakMap would be slow for all promises of a process. */
+const AWAITED = Symbol("handfast.awaited");
+const NONE: Trail = [];
+
+type Continuation = Promise<unknown> & { [AWAITED]?: Promise<unknown> | undefined };
+
+/** The trail of the code that has made a promise, and the trail that its waiters gain. */
+const trailsAtCreation = new WeakMap<object, Trail>();
+const trailsPassedOn = new WeakMap<object, Trail>();
+/** The results of statements, which must not pass on the trail of the statement before them. */
+const statementResults = new WeakSet<object>();
+
+let current = NONE;
+/** What the running code has settled since it last made a promise. */
+let settledLast: object[] = [];
+let users = 0;
+let stopHooks: (() => void) | undefined;
+
+function union(first = NONE, second = NONE): Trail {
+  if (first.length + second.length === 0) return NONE;
+  return [...new Set([...first, ...second])].filter(({ isOpen }) => isOpen);
+}
+
+const HOOKS: v8.HookCallbacks = {
+  init(promise, awaited: Promise<unknown> | undefined) {
+    if (awaited) Reflect.set(promise, AWAITED, awaited);
+    if (current.length === 0) return;
+    trailsAtCreation.set(promise, current);
+    // The code goes on, so it has woken other tasks, and has not returned to its caller.
+    settledLast = [];
+  },
+  before(promise: Continuation) {
+    const awaited = promise[AWAITED];
+    // Otherwise a chain of promises would stay in memory.
+    if (awaited) Reflect.set(promise, AWAITED, undefined);
+    current = union(trailsAtCreation.get(promise), awaited && trailsPassedOn.get(awaited));
+  },
+  settled(promise) {
+    if (current.length > 0 && !statementResults.has(promise)) settledLast.push(promise);
+  },
+  after() {
+    if (current.length === 0) return;
+    for (const promise of settledLast.splice(0)) {
+      trailsPassedOn.set(promise, union(trailsPassedOn.get(promise), current));
+    }
+    current = NONE;
+  },
+};
+
+/** Follows trails until the result is called, once. The hooks cost time in the whole process. */
+export function followTrails(): () => void {
+  users += 1;
+  try {
+    stopHooks ??= v8.promiseHooks.createHook(HOOKS) as () => void;
+  } catch {
+    // Some runtimes lack the hooks, and then all trails are empty.
+  }
+  return () => {
+    users -= 1;
+    if (users > 0) return;
+    stopHooks?.();
+    [stopHooks, current, settledLast] = [undefined, NONE, []];
+  };
+}
+
+/** The trail of the running code. */
+export function currentTrail(): Trail {
+  return current;
+}
+
+/** The result of a statement. Code that waits for it gains the savepoints that it has `opened`. */
+export function withTrail<T>(result: Promise<T>, opened: Trail): Promise<T> {
+  const passed = result.then((value) => value);
+  // The connection has noted the error, so a statement that is not awaited ends no process.
+  passed.catch(() => undefined);
+  statementResults.add(passed);
+  trailsPassedOn.set(passed, opened);
+  return passed;
+}
