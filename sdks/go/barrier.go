@@ -21,6 +21,8 @@ const (
 	pruneRowsMax   = 1000
 	// The branch that stands for the local transaction of an outbox.
 	localBranch = "local"
+	// It is in `ended_answer` while work runs that could commit by itself, as a procedure in MySQL.
+	unfinishedMark = "unfinished"
 )
 
 type verdict string
@@ -55,6 +57,8 @@ type barrierRow struct {
 
 	begun, ended             string
 	begunAnswer, endedAnswer []byte
+	// Whether this transaction has written the unfinishedMark.
+	isMarked bool
 }
 
 func (r *barrierRow) statement(name string) string {
@@ -84,17 +88,45 @@ func (l *local[T]) claim(ctx context.Context, call *ServiceCall) (*barrierRow, e
 		!slices.Contains([]string{"", "undone", "empty", "confirmed"}, r.ended) {
 		return nil, mistake("the barrier's table has an unknown state `%s`, `%s`", r.begun, r.ended)
 	}
+	// Another run would repeat that part, and an empty undo would leave it.
+	if r.ended == "" && string(r.endedAnswer) == unfinishedMark {
+		return nil, mistake("an earlier attempt has committed a part of its work by itself, as a "+
+			"procedure with COMMIT does: remove that commit, take that part back, and set "+
+			"`ended_answer` to NULL in `handfast_barrier` for the gid `%s` and the branch `%s`",
+			r.gid, r.branch)
+	}
 	return r, nil
 }
 
 func (r *barrierRow) write(ctx context.Context) error {
-	begun := sql.NullString{String: r.begun, Valid: r.begun != ""}
-	ended := sql.NullString{String: r.ended, Valid: r.ended != ""}
-	count, err := r.raw.Exec(ctx, r.statement("write"),
-		begun, r.begunAnswer, ended, r.endedAnswer, r.gid, r.branch)
+	count, err := r.writeWith(ctx, r.endedAnswer)
 	if err == nil && count != 1 {
 		return mistake("the transaction ended while the work ran")
 	}
+	return err
+}
+
+func (r *barrierRow) writeWith(ctx context.Context, endedAnswer []byte) (count int64, _ error) {
+	begun := sql.NullString{String: r.begun, Valid: r.begun != ""}
+	ended := sql.NullString{String: r.ended, Valid: r.ended != ""}
+	return r.raw.Exec(ctx, r.statement("write"),
+		begun, r.begunAnswer, ended, endedAnswer, r.gid, r.branch)
+}
+
+// markUnfinished writes a mark that later calls see only if the work commits by itself. MySQL would
+// refuse that commit in an XA transaction, but many of its clusters and proxies lack those.
+func (r *barrierRow) markUnfinished(ctx context.Context) error {
+	r.isMarked = true
+	_, err := r.writeWith(ctx, []byte(unfinishedMark))
+	return err
+}
+
+func (r *barrierRow) unmarkUnfinished(ctx context.Context) error {
+	// The savepoint of `mark` is gone if the work has ended the transaction, and begun another.
+	if _, err := r.raw.Exec(ctx, "RELEASE SAVEPOINT handfast_barrier"); err != nil {
+		return mistake("the work has ended its transaction by itself: %w", err)
+	}
+	_, err := r.writeWith(ctx, r.endedAnswer)
 	return err
 }
 
@@ -131,10 +163,8 @@ func (r *barrierRow) meet(kind string) (known settled, isChanged bool) {
 type barrierWork[T any] func(l *local[T], begunAnswer []byte) (answer []byte, err error)
 
 // settle runs the work of a call if that is the first of its kind and is not too late, and commits.
-// With alwaysUndo, an undo runs although its do was not done, because a rollback does not take back
-// effects outside the database.
 func (d *Database[T]) settle(
-	ctx context.Context, call *ServiceCall, alwaysUndo bool, work barrierWork[T],
+	ctx context.Context, call *ServiceCall, work barrierWork[T],
 ) (result settled, _ error) {
 	err := d.inLocal(ctx, func(l *local[T]) error {
 		row, err := l.claim(ctx, call)
@@ -142,9 +172,7 @@ func (d *Database[T]) settle(
 			return err
 		}
 		var isChanged bool
-		if alwaysUndo && call.Kind == "undo" && row.ended == "" {
-			row.begun = cmp.Or(row.begun, "barred")
-		} else if result, isChanged = row.meet(call.Kind); isChanged {
+		if result, isChanged = row.meet(call.Kind); isChanged {
 			return row.write(ctx)
 		} else if result.verdict != "" {
 			return nil
@@ -152,6 +180,7 @@ func (d *Database[T]) settle(
 		if _, err := row.raw.Exec(ctx, row.statement("mark")); err != nil {
 			return err
 		}
+		l.guard.BeforeOpaque = func() error { return row.markUnfinished(ctx) }
 		var begunAnswer []byte
 		if row.begun == "done" {
 			begunAnswer = row.begunAnswer
@@ -187,6 +216,10 @@ func verdictOf(answer []byte, err error) (settled, error) {
 func (r *barrierRow) record(ctx context.Context, kind string, result settled) error {
 	if result.verdict == refused {
 		if _, err := r.raw.Exec(ctx, r.statement("take_back")); err != nil {
+			return err
+		}
+	} else if r.isMarked {
+		if err := r.unmarkUnfinished(ctx); err != nil {
 			return err
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"handfast/internal/transport"
 	"handfast/internal/wire"
@@ -23,13 +24,18 @@ import (
 var (
 	joinForm        = regexp.MustCompile(`^([\w.:-]{1,64})/[\w.:-]{1,64}/([\w.:-]{1,32})$`)
 	errHandlerFails = errors.New("the handler has responded with an error")
+	errLateStatus   = errors.New("the handler has set an error status after its response had begun")
+	errLateWork     = errors.New("a goroutine has used the transaction after the handler had " +
+		"returned: wait for it in the handler")
 )
 
 // Joining returns a handler that runs next in the transaction of the calling service. [TxFrom]
 // gives that transaction, which takes sessions and deliveries, and further calls.
 //
-// The response is held back until the sessions are prepared, so it cannot be streamed. A status of
-// 400 or more, or a panic, aborts the transaction. A request without a valid ticket is refused.
+// The response is held back until the handler has returned and the sessions are prepared, so Flush
+// sends nothing. A panic or a status of 400 or more aborts the transaction, except a 4xx of a
+// handler that has added no branch. So does work in a goroutine after the handler has returned.
+// A request without a valid ticket is refused.
 func (c *Client) Joining(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ticket := r.Header.Get(headerJoin)
@@ -40,36 +46,71 @@ func (c *Client) Joining(next http.Handler) http.Handler {
 		}
 		header := http.Header{headerJoin: {ticket}, "Handfast-Owner": {rand.Text()}}
 		called := &callee{client: c, gid: parts[1], call: parts[2], header: header}
-		ctx, tx := traceOf(r), &Tx{gid: called.gid, member: called}
 		held := &heldResponse{header: w.Header().Clone()}
-		err := tx.prepare(ctx, func(ctx context.Context, _ *Tx) error {
-			if next.ServeHTTP(held, r.WithContext(ctx)); held.status >= 400 {
-				return errHandlerFails
-			}
-			return nil
-		}, func(cause error, hasConflict bool) error {
-			// Otherwise a duplicate of a call would abort the work of its first run.
-			isDuplicate := called.refusal != nil && called.refusal.Code == "repeated_call"
-			if len(called.added)+len(tx.joined)+tx.calls > 0 && !isDuplicate {
-				c.askForAbort(ctx, called.gid, header, hasConflict)
-			}
-			return cause
-		})
+		report, err := called.serve(next, held, r)
 		// The handler may have passed on the response to a call of its own.
-		held.header.Del(headerJoined)
+		if held.header.Del(headerJoined); report != "" {
+			held.header.Set(headerJoined, report)
+		}
 		switch {
-		case err == nil:
-			names := strings.Join(slices.Concat(called.added, tx.joined), ", ")
-			held.header.Set(headerJoined, cmp.Or(names, noBranches))
-			held.send(w)
 		case called.refusal != nil:
 			called.refusal.write(w)
-		case err == errHandlerFails:
+		case err == nil || err == errHandlerFails:
 			held.send(w)
 		default:
 			slog.Error("handfast: a call's work was not prepared", "gid", called.gid, "error", err)
 			reject(500, "not_prepared", "The work was not prepared.", seeLog).write(w)
 		}
+	})
+}
+
+// serve runs the handler and prepares its work. It returns Handfast-Joined, or nothing.
+func (c *callee) serve(next http.Handler, held *heldResponse, r *http.Request) (string, error) {
+	ctx, tx := traceOf(r), &Tx{gid: c.gid, member: c}
+	tx.onLateWork = func() { c.noteLateWork(ctx) }
+	branches := func() []string { return slices.Concat(c.added, tx.joined) }
+	isDeclined := false
+	err := tx.prepare(ctx, func(ctx context.Context, _ *Tx) error {
+		r = r.WithContext(ctx)
+		next.ServeHTTP(held, r)
+		return held.failure()
+	}, func(cause error, hasConflict bool) error {
+		// With its own "no", a handler leaves the decision to the caller.
+		isDeclined = cause == errHandlerFails && held.status < 500 &&
+			len(branches()) == 0 && tx.seal() == nil
+		// Otherwise a duplicate of a call would abort the work of its first run.
+		isDuplicate := c.refusal != nil && c.refusal.Code == "repeated_call"
+		if len(branches())+len(tx.calls) > 0 && !isDuplicate && !isDeclined {
+			c.client.askForAbort(ctx, c.gid, c.header, hasConflict)
+		}
+		return cause
+	})
+	// These are a router's responses, which do not show that any handler has seen the call.
+	_, isMux := next.(*http.ServeMux)
+	isUnrouted := held.status/100 == 3 || (isMux && r.Pattern == "" && isDeclined)
+	if (err != nil && !isDeclined) || (isUnrouted && len(branches()) == 0) {
+		return "", err
+	}
+	if c.isReported.Store(true); c.hasLateWork.Load() {
+		c.abortForLateWork(ctx)
+		return "", errLateWork
+	}
+	return cmp.Or(strings.Join(branches(), ", "), noBranches), err
+}
+
+// noteLateWork learns that a goroutine has tried to work after the handler's end. Before the report
+// it only leaves a note, because the abort for a failed handler knows whether a retry can help.
+func (c *callee) noteLateWork(ctx context.Context) {
+	if c.hasLateWork.Store(true); c.isReported.Load() {
+		c.abortForLateWork(ctx)
+	}
+}
+
+func (c *callee) abortForLateWork(ctx context.Context) {
+	c.lateAbort.Do(func() {
+		isAborted := c.client.askForAbort(ctx, c.gid, c.header, false).isAborted()
+		slog.Error("handfast: work was refused, and is missing unless the transaction has aborted",
+			"gid", c.gid, "aborted", isAborted, "error", errLateWork)
 	})
 }
 
@@ -82,6 +123,8 @@ type heldResponse struct {
 	header http.Header
 	status int
 	body   bytes.Buffer
+	// Whether any status of failure was set, even if it came too late to be sent.
+	hasFailed bool
 }
 
 func (h *heldResponse) Header() http.Header { return h.header }
@@ -90,6 +133,20 @@ func (h *heldResponse) WriteHeader(status int) {
 	if h.status == 0 && status >= 200 {
 		h.status = status
 	}
+	h.hasFailed = h.hasFailed || status >= 400
+}
+
+// Flush lets a handler that streams run to its end.
+func (h *heldResponse) Flush() { h.WriteHeader(http.StatusOK) }
+
+func (h *heldResponse) failure() error {
+	switch {
+	case h.status >= 400:
+		return errHandlerFails
+	case h.hasFailed:
+		return errLateStatus
+	}
+	return nil
 }
 
 func (h *heldResponse) Write(part []byte) (int, error) {
@@ -110,6 +167,10 @@ type callee struct {
 	client    *Client
 	gid, call string
 	header    http.Header
+
+	// Whether the response has Handfast-Joined, and whether work came after the handler's end.
+	isReported, hasLateWork atomic.Bool
+	lateAbort               sync.Once
 
 	mu sync.Mutex
 	// The branches that it may have added.

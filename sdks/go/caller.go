@@ -10,19 +10,16 @@ import (
 	"handfast/internal/transport"
 )
 
-const (
-	headerJoin   = "Handfast-Join"
-	headerJoined = "Handfast-Joined"
-	noBranches   = "none"
-)
-
 // JoinTransport returns a RoundTripper with which the listed services join your transactions. Each
 // is an address such as http://ledger:8001 or https://shop/ledger. If base is nil, it uses
 // [http.DefaultTransport].
 //
 // A request to one of them with the context of a block gets the transaction's ticket, which is a
-// secret. If it gets no response, or a successful one from a handler that is not behind
-// [Client.Joining], it fails, and the transaction aborts. All other requests pass unchanged.
+// secret. The transaction aborts unless the response of a handler behind [Client.Joining] has come
+// when the block returns. Any other 2xx is an error at once. After a redirect, or an error such
+// as a gateway's 503, it may come to the redirected request, or to the same Request sent again.
+//
+// All other requests pass unchanged.
 func JoinTransport(base http.RoundTripper, services ...string) (http.RoundTripper, error) {
 	t := &joinTransport{base: base}
 	if base == nil {
@@ -57,57 +54,35 @@ func (t *joinTransport) isListed(target *url.URL) bool {
 	})
 }
 
-func (t *joinTransport) RoundTrip(request *http.Request) (response *http.Response, _ error) {
+func (t *joinTransport) RoundTrip(request *http.Request) (*http.Response, error) {
 	tx := TxFrom(request.Context())
 	if tx == nil || !t.isListed(request.URL) {
 		return t.base.RoundTrip(request)
 	}
-	isSent := false
-	err := tx.track(func() error {
-		tx.mu.Lock()
-		tx.calls++
-		ticket, err := tx.member.joinHeader(tx.calls)
-		tx.mu.Unlock()
-		if err != nil {
-			return err
+	call, err := tx.beginCall(request)
+	if err != nil {
+		if request.Body != nil {
+			_ = request.Body.Close()
 		}
-		tx.forbidRollback()
-		sent := request.Clone(request.Context())
-		sent.Header.Set(headerJoin, ticket)
-		transport.AddTrace(sent.Context(), sent.Header)
-		isSent = true
-		if response, err = t.base.RoundTrip(sent); err != nil {
-			return err
+		if err == ErrEnded {
+			err = tx.refuseLateWork()
 		}
-		// The application may log the response's request.
-		response.Request = request
-		return tx.noteResponse(response)
-	})
-	if err == nil {
-		return response, nil
+		return nil, err
 	}
-	if response != nil {
+	tx.forbidRollback()
+	sent := request.Clone(request.Context())
+	sent.Header.Set(headerJoin, call.ticket)
+	transport.AddTrace(sent.Context(), sent.Header)
+	response, err := t.base.RoundTrip(sent)
+	if err != nil {
+		tx.fail(call.mistake("has had no response: %w", err))
+		return nil, err
+	}
+	// The application may log the response's request.
+	response.Request = request
+	if err := tx.noteResponse(call, response); err != nil {
 		_ = response.Body.Close()
-	} else if !isSent && request.Body != nil {
-		_ = request.Body.Close()
+		return nil, err
 	}
-	return nil, err
-}
-
-func (tx *Tx) noteResponse(response *http.Response) error {
-	reported := strings.Join(response.Header.Values(headerJoined), ",")
-	// After any other status the node aborts, if the service had joined.
-	if reported == "" && response.StatusCode/100 == 2 {
-		return mistake("the response lacks `Handfast-Joined`, so the service may have committed " +
-			"by itself: put its handler behind Handfast's middleware for joins")
-	}
-	tx.mu.Lock()
-	defer tx.mu.Unlock()
-	for name := range strings.SplitSeq(reported, ",") {
-		name = strings.TrimSpace(name)
-		if name != "" && name != noBranches && !slices.Contains(tx.joined, name) {
-			tx.joined = append(tx.joined, name)
-		}
-	}
-	return nil
+	return response, nil
 }

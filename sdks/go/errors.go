@@ -21,7 +21,7 @@ var (
 	// ErrLockHeld matches a [ProblemError] for a lock that others hold.
 	ErrLockHeld = errors.New("handfast: the lock is held")
 	// ErrEnded is the error for using a transaction after its block has returned. The methods of a
-	// [database/sql.Tx] return their own ErrTxDone.
+	// [database/sql.Tx] may return their own ErrTxDone.
 	ErrEnded = conn.ErrEnded
 )
 

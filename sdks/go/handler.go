@@ -22,8 +22,8 @@ func (*refusal) Error() string { return "handfast: the call is refused" }
 func Refuse(body any) error { return &refusal{body} }
 
 // Work is what a service does for a call, in a local transaction that it must not end. Its output
-// is sent as JSON, unless it is nil. After an error that is no refusal, nothing of it remains, and
-// the node calls again.
+// is sent as JSON, unless it is nil. After a panic, or an error that is no refusal, nothing of it
+// remains, and the node calls again.
 type Work[T any] func(ctx context.Context, db T, call *ServiceCall) (output any, err error)
 
 // Handler serves a step, an undo, a part of a reservation or a delivery. It runs work once for each
@@ -40,7 +40,7 @@ func (d *Database[T]) FencedHandler(service *Service, work Work[T]) http.Handler
 }
 
 func (d *Database[T]) handler(service *Service, isFenced bool, work Work[T]) http.Handler {
-	return service.accept(func(_ http.ResponseWriter, call *ServiceCall) (_ settled, err error) {
+	return service.accept(func(call *ServiceCall) (_ settled, err error) {
 		if call.Kind == "ask" {
 			return settled{}, badCall("the call is `ask`, and the route is that of a step")
 		}
@@ -57,7 +57,7 @@ func (d *Database[T]) handler(service *Service, isFenced bool, work Work[T]) htt
 func (d *Database[T]) settleWork(
 	ctx context.Context, call *ServiceCall, fence Fence, work Work[T],
 ) (settled, error) {
-	return d.settle(ctx, call, false, func(l *local[T], _ []byte) ([]byte, error) {
+	return d.settle(ctx, call, func(l *local[T], _ []byte) ([]byte, error) {
 		// Behind the barrier, so that a repeated call gets its answer whoever holds the lock.
 		if fence != (Fence{}) {
 			if err := passFence(ctx, l.conn, l.dialect, fence); err != nil {
@@ -72,18 +72,31 @@ func (d *Database[T]) settleWork(
 		if err != nil || output == nil {
 			return nil, err
 		}
+		if err := checkOutput(output); err != nil {
+			return nil, err
+		}
 		return plainJSON(output)
 	})
 }
 
+// checkOutput finds a verdict in the place of an output, where it would count as done.
+func checkOutput(output any) error {
+	err, _ := output.(error)
+	if _, isRefusal := err.(*refusal); isRefusal || err == ErrLater {
+		return mistake("ErrLater and Refuse are no outputs: return Refuse as the error, and " +
+			"ErrLater as that of a Handler. A saga's function cannot answer later: use a wait")
+	}
+	return nil
+}
+
 // AskHandler serves the Ask of [Database.Outbox], on the same database.
 func (d *Database[T]) AskHandler(service *Service) http.Handler {
-	return service.accept(func(_ http.ResponseWriter, call *ServiceCall) (settled, error) {
+	return service.accept(func(call *ServiceCall) (settled, error) {
 		if call.Kind != "ask" {
 			return settled{}, badCall("the call is `%s`, and not `ask`", call.Kind)
 		}
 		call.Branch = localBranch
-		return d.settle(call.Request.Context(), call, false, nil)
+		return d.settle(call.Request.Context(), call, nil)
 	})
 }
 

@@ -53,7 +53,7 @@ func (o *opener) open(ctx context.Context) (isOpen bool, _ Result, _ error) {
 	}
 	o.hasWrites.Store(slices.ContainsFunc(o.request.Branches, hasSQL))
 	var response transport.Response
-	o.gid, response = o.client.postNamed(ctx, "/v1/transactions", body, o.request.stepsTime())
+	o.gid, response = o.client.postNamed(ctx, "/v1/transactions", body, nil, o.request.stepsTime())
 	if response.Err != nil && response.MayHaveArrived {
 		// It may hold locks. Only the response shows whether it is this run's to abort.
 		response = o.client.postDetached(ctx, "/v1/transactions", body, nil)

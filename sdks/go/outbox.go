@@ -110,6 +110,6 @@ func (b *outbox[T]) finish(ctx context.Context, failure error) (Result, error) {
 // hasCommitted waits for an outbox's local transaction. If that has not committed, it never will.
 func (d *Database[T]) hasCommitted(ctx context.Context, gid string) (bool, error) {
 	ask := &ServiceCall{GID: gid, Branch: localBranch, Kind: "ask"}
-	result, err := d.settle(ctx, ask, false, nil)
+	result, err := d.settle(ctx, ask, nil)
 	return result.verdict == done, err
 }

@@ -3,6 +3,7 @@ package handfast
 import (
 	"context"
 	"crypto/rand"
+	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -19,7 +20,7 @@ func (c *Client) Run(ctx context.Context, request Request) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	return c.run(ctx, "/v1/transactions", body, request.stepsTime()+request.votesTime())
+	return c.run(ctx, "/v1/transactions", body, nil, request.stepsTime()+request.votesTime())
 }
 
 // Start is [Client.Run], but returns the gid as soon as the node has the transaction.
@@ -29,7 +30,7 @@ func (c *Client) Start(ctx context.Context, request Request) (gid string, err er
 	if err != nil {
 		return "", err
 	}
-	return c.start(ctx, "/v1/transactions", body, request.locksTime())
+	return c.start(ctx, "/v1/transactions", body, nil, request.locksTime())
 }
 
 func encodeWhole(request Request) (object, error) {
@@ -54,20 +55,28 @@ func (r SagaRun) path() string { return "/v1/sagas/" + url.PathEscape(r.Name) + 
 // RunSaga runs a stored saga, and waits for its outcome: for 30 s, and then the client's timeout.
 // The same gid with the same input is the same run.
 func (c *Client) RunSaga(ctx context.Context, run SagaRun) (Result, error) {
+	return c.runSaga(ctx, run, nil)
+}
+
+func (c *Client) runSaga(ctx context.Context, run SagaRun, header http.Header) (Result, error) {
 	body, err := encoder{}.encode(run)
 	if err != nil {
 		return Result{}, err
 	}
-	return c.run(ctx, run.path(), body, defaultStep)
+	return c.run(ctx, run.path(), body, header, defaultStep)
 }
 
 // StartSaga is [Client.RunSaga], but returns the gid as soon as the node has the run.
 func (c *Client) StartSaga(ctx context.Context, run SagaRun) (gid string, err error) {
+	return c.startSaga(ctx, run, nil)
+}
+
+func (c *Client) startSaga(ctx context.Context, run SagaRun, header http.Header) (string, error) {
 	body, err := encoder{}.encode(run)
 	if err != nil {
 		return "", err
 	}
-	return c.start(ctx, run.path(), body, 0)
+	return c.start(ctx, run.path(), body, header, 0)
 }
 
 // Wait waits for a transaction's outcome, also while the node is away. When the context is done,
@@ -108,10 +117,10 @@ func (c *Client) CancelDelivery(ctx context.Context, gid, branch string) (r Rece
 }
 
 func (c *Client) run(
-	ctx context.Context, path string, body object, nodeTime time.Duration,
+	ctx context.Context, path string, body object, header http.Header, nodeTime time.Duration,
 ) (Result, error) {
 	began := time.Now()
-	gid, response := c.postNamed(ctx, path, body, nodeTime)
+	gid, response := c.postNamed(ctx, path, body, header, nodeTime)
 	seen, err := outcomeOf(gid, response)
 	// A snapshot read is not recorded: without its response it has failed, as a GET has.
 	if body["isolation"] == "snapshot" && seen.view == nil {
@@ -127,10 +136,10 @@ func (c *Client) run(
 }
 
 func (c *Client) start(
-	ctx context.Context, path string, body object, nodeTime time.Duration,
+	ctx context.Context, path string, body object, header http.Header, nodeTime time.Duration,
 ) (string, error) {
 	body["wait"] = "none"
-	gid, response := c.postNamed(ctx, path, body, nodeTime)
+	gid, response := c.postNamed(ctx, path, body, header, nodeTime)
 	seen, err := outcomeOf(gid, response)
 	if err == nil && !seen.isRunning() {
 		_, err = seen.result()
@@ -141,17 +150,20 @@ func (c *Client) start(
 // postNamed sends a request that starts a transaction. Without a gid it gets one before the first
 // attempt, and another with the token's prefix if the node refuses that.
 func (c *Client) postNamed(
-	ctx context.Context, path string, body object, nodeTime time.Duration,
+	ctx context.Context, path string, body object, header http.Header, nodeTime time.Duration,
 ) (string, transport.Response) {
+	request := transport.Request{
+		Method: "POST", Path: path, Body: body, Header: header, NodeTime: nodeTime,
+	}
 	if gid, ok := body["gid"].(string); ok {
-		return gid, c.post(ctx, path, body, nodeTime)
+		return gid, c.transport.Do(ctx, request)
 	}
 	gid := rand.Text()
 	if prefix := c.gidPrefix.Load(); prefix != nil {
 		gid = *prefix + gid
 	}
 	body["gid"] = gid
-	response := c.post(ctx, path, body, nodeTime)
+	response := c.transport.Do(ctx, request)
 	if response.Code() != "out_of_scope" || response.MayHaveArrived {
 		return gid, response
 	}
@@ -162,5 +174,5 @@ func (c *Client) postNamed(
 	}
 	c.gidPrefix.Store(&prefixes[0])
 	body["gid"] = prefixes[0] + rand.Text()
-	return c.postNamed(ctx, path, body, nodeTime)
+	return c.postNamed(ctx, path, body, header, nodeTime)
 }

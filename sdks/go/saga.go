@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
+	"net/http"
 	"reflect"
 	"regexp"
 	"slices"
@@ -20,6 +22,9 @@ import (
 
 // SagaPrefix is the path below which the functions of sagas are served by default.
 const SagaPrefix = "/handfast/sagas"
+
+// The default time for all attempts of a step.
+const functionWithin = 15 * time.Minute
 
 var (
 	sagaName   = regexp.MustCompile(`^[\w.-]{1,64}$`)
@@ -67,7 +72,7 @@ type declaration struct {
 
 // function answers the calls of one branch.
 type function struct {
-	answer  func(ctx context.Context, call *ServiceCall) (settled, error)
+	answer  func(*ServiceCall, *slog.Logger) (settled, error)
 	hasUndo bool
 }
 
@@ -92,6 +97,12 @@ func (d *declaration) declared() *declaration { return d }
 
 func (d *declaration) label() string {
 	return fmt.Sprintf("%s@%d", d.config.Name, d.config.Version)
+}
+
+// markedRoute tells the node that only responses with Handfast-Answer are results of the functions.
+// It is no part of the definition, so that an upgrade of the SDK needs no new version of the saga.
+func (d *declaration) markedRoute() http.Header {
+	return http.Header{"Handfast-Marked-Route": {d.config.Prefix}}
 }
 
 func (d *declaration) mistake(format string, args ...any) {
@@ -140,7 +151,7 @@ func (d *declaration) addFunction(branch Branch, kind Kind, needs []Need, served
 	if kind == Step {
 		// Long enough for a restart or a rolling deployment, which the node's 30 s are not.
 		branch.Retry.Attempts = cmp.Or(branch.Retry.Attempts, 10)
-		branch.Retry.Within = cmp.Or(branch.Retry.Within, 15*time.Minute)
+		branch.Retry.Within = cmp.Or(branch.Retry.Within, functionWithin)
 	}
 	d.add(branch)
 	d.functions[branch.Name] = served
@@ -196,7 +207,7 @@ func (d *declaration) definition() (json.RawMessage, error) {
 // that exists, whatever its version.
 func (s *Saga[In]) Run(ctx context.Context, c *Client, gid string, input In) (r Result, _ error) {
 	err := s.begin(ctx, c, gid, input, func(run SagaRun) (err error) {
-		r, err = c.RunSaga(ctx, run)
+		r, err = c.runSaga(ctx, run, s.markedRoute())
 		return err
 	})
 	return r, err
@@ -206,7 +217,7 @@ func (s *Saga[In]) Run(ctx context.Context, c *Client, gid string, input In) (r 
 func (s *Saga[In]) Start(ctx context.Context, c *Client, gid string, input In) (string, error) {
 	started := gid
 	err := s.begin(ctx, c, gid, input, func(run SagaRun) (err error) {
-		started, err = c.StartSaga(ctx, run)
+		started, err = c.startSaga(ctx, run, s.markedRoute())
 		return err
 	})
 	return started, err

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"handfast/internal/transport"
 	"handfast/internal/wire"
 )
 
@@ -53,7 +54,7 @@ func (s *Sagas) find(label string) *declaration {
 	return nil
 }
 
-func (s *Sagas) answer(w http.ResponseWriter, call *ServiceCall) (settled, error) {
+func (s *Sagas) answer(call *ServiceCall) (settled, error) {
 	parts := functionPath.FindStringSubmatch(call.Request.URL.Path)
 	if parts == nil || (call.Kind != "do" && call.Kind != "undo") {
 		return settled{}, badCall("it is no do or undo at PREFIX/SAGA/VERSION/STEP")
@@ -61,12 +62,9 @@ func (s *Sagas) answer(w http.ResponseWriter, call *ServiceCall) (settled, error
 	label, step := parts[1]+"@"+parts[2], parts[3]
 	if saga := s.find(label); saga != nil {
 		if served, ok := saga.functions[step]; ok && (call.Kind == "do" || served.hasUndo) {
-			return served.answer(call.Request.Context(), call)
+			return served.answer(call, s.service.logger())
 		}
 	}
-	// The node calls again, without counting an attempt or slowing other calls.
-	w.Header().Set("Retry-After", "0.5")
-	w.Header().Set("Handfast-Answer", "not-started")
 	detail := fmt.Sprintf("it does not have the %s of `%s` in %s", call.Kind, step, label)
 	rejected := reject(425, "missing_handler", "This instance lacks the function.", detail)
 	rejected.Cure, rejected.Retryable = "Finish the deployment, or serve that version again.", true
@@ -200,5 +198,9 @@ func (d *declaration) send(ctx context.Context, c *Client, method, suffix string
 	if err != nil {
 		return err
 	}
-	return c.send(ctx, method, "/v1/sagas/"+d.config.Name+suffix, definition, new(any))
+	request := transport.Request{Method: method, Path: "/v1/sagas/" + d.config.Name + suffix}
+	if request.Body = definition; method == "PUT" {
+		request.Header = d.markedRoute()
+	}
+	return decodeResponse(c.transport.Do(ctx, request), method, new(any))
 }

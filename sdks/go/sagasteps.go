@@ -1,9 +1,13 @@
 package handfast
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"log/slog"
+	"time"
 
 	"handfast/internal/wire"
 )
@@ -134,10 +138,12 @@ func TransactionStep[In, Out, T any](
 }
 
 // ExternalStep adds a step with any other effect, such as a charge. It runs at least once, always
-// with the same Key; the database only keeps its row of the barrier.
+// with the same Key; the database only keeps its row of the barrier, and no connection is held.
+// Its context outlasts the node's call: it ends after 15 minutes, or a longer Within of the branch.
 //
-// Its undo runs whenever it may have begun. If no attempt has returned, the output is nil: the undo
-// must then look for the effect by the Key, and accept that there is none.
+// Its undo runs whenever it may have begun, also after a refusal. If no attempt has returned an
+// output, that is nil: the undo must then look for the effect by the Key, and accept that there is
+// none.
 func ExternalStep[In, Out, T any](
 	saga *Saga[In], database *Database[T], branch Branch,
 	do func(ctx context.Context, call *SagaCall[In]) (Out, error),
@@ -180,6 +186,11 @@ type functions[In, Out, T any] struct {
 	do         func(context.Context, T, *SagaCall[In]) (Out, error)
 	undo       func(context.Context, T, *SagaCall[In], *Out) error
 	isExternal bool
+
+	database *Database[T]
+	needs    []Need
+	// How long the context of an external function lasts.
+	within time.Duration
 }
 
 func (f functions[In, Out, T]) addTo(
@@ -188,47 +199,88 @@ func (f functions[In, Out, T]) addTo(
 	if f.do == nil || database == nil {
 		saga.mistake("`%s` needs a function and a Database", branch.Name)
 	}
-	answer := func(ctx context.Context, call *ServiceCall) (settled, error) {
-		work := func(l *local[T], begunAnswer []byte) ([]byte, error) {
-			return f.invoke(ctx, l, call, needs, begunAnswer)
-		}
-		return database.settle(ctx, call, f.isExternal, work)
+	f.database, f.needs = database, needs
+	f.within = max(branch.Retry.Within, branch.UndoRetry.Within, functionWithin)
+	answer := f.answerInTransaction
+	if f.isExternal {
+		answer = f.answerUnderLease
 	}
 	saga.addFunction(branch, kind, needs, function{answer, f.undo != nil})
 	return newOutput[In, Out](saga, branch)
 }
 
+func (f functions[In, Out, T]) answerInTransaction(
+	received *ServiceCall, _ *slog.Logger,
+) (settled, error) {
+	ctx := received.Request.Context()
+	work := func(l *local[T], doAnswer []byte) (answer []byte, _ error) {
+		err := l.use(ctx, func(ctx context.Context, db T) (err error) {
+			answer, err = f.invoke(ctx, db, received, received.Kind, doAnswer)
+			return err
+		})
+		return answer, err
+	}
+	return f.database.settle(ctx, received, work)
+}
+
+func (f functions[In, Out, T]) answerUnderLease(
+	received *ServiceCall, logger *slog.Logger,
+) (settled, error) {
+	invoke := func(kind string, doAnswer []byte) ([]byte, error) {
+		// The node hangs up after some seconds, and its next call finds the result. Without any
+		// limit, a function that hangs would keep the undo waiting for ever.
+		ctx := context.WithoutCancel(received.Request.Context())
+		ctx, cancel := context.WithTimeout(ctx, f.within)
+		defer cancel()
+		var noDatabase T
+		return f.invoke(ctx, noDatabase, received, kind, doAnswer)
+	}
+	return externalCall[T]{newAttempt(f.database, received), logger, invoke}.settle()
+}
+
+// invoke runs the do, or the undo if there is one, which gets the answer of a do that has returned.
 func (f functions[In, Out, T]) invoke(
-	ctx context.Context, l *local[T], received *ServiceCall, needs []Need, begunAnswer []byte,
-) (answer []byte, _ error) {
-	call, err := sagaCallOf[In](received, needs)
+	ctx context.Context, db T, received *ServiceCall, kind string, doAnswer []byte,
+) ([]byte, error) {
+	call, err := sagaCallOf[In](received, f.needs)
 	if err != nil {
 		return nil, err
 	}
 	// An empty body would be no output, and a step that needs it could not be called.
-	answer = []byte("{}")
-	err = l.use(ctx, func(ctx context.Context, db T) error {
-		if received.Kind == "undo" {
-			output, err := decodeAs[Out](begunAnswer)
-			if err != nil {
-				return badInput("the step's output", err)
-			}
-			if output == any((*Out)(nil)) && begunAnswer != nil {
-				// The step has returned, although its output is null.
-				output = new(Out)
-			}
-			return f.undo(ctx, db, call, output.(*Out))
-		}
-		output, err := f.do(ctx, db, call)
-		if err == nil {
-			answer, err = plainJSON(&output)
-		}
-		return err
-	})
-	if err == ErrLater {
+	answer := []byte("{}")
+	if kind == "do" {
+		answer, err = f.invokeDo(ctx, db, call)
+	} else if f.undo != nil {
+		err = f.invokeUndo(ctx, db, call, doAnswer)
+	}
+	if errors.Is(err, ErrLater) {
 		return nil, mistake("a saga's function cannot answer later: use a wait")
 	}
 	return answer, err
+}
+
+func (f functions[In, Out, T]) invokeDo(
+	ctx context.Context, db T, call *SagaCall[In],
+) ([]byte, error) {
+	output, err := f.do(ctx, db, call)
+	if err = cmp.Or(err, checkOutput(output)); err != nil {
+		return nil, err
+	}
+	return plainJSON(&output)
+}
+
+func (f functions[In, Out, T]) invokeUndo(
+	ctx context.Context, db T, call *SagaCall[In], doAnswer []byte,
+) error {
+	output, err := decodeAs[Out](doAnswer)
+	if err != nil {
+		return badInput("the step's output", err)
+	}
+	if output == any((*Out)(nil)) && doAnswer != nil {
+		// The step has returned, although its output is null.
+		output = new(Out)
+	}
+	return f.undo(ctx, db, call, output.(*Out))
 }
 
 // sagaCallOf reads a body with its declared types.
@@ -266,4 +318,9 @@ func badInput(place string, err error) error {
 		return nil
 	}
 	return Refuse(object{"code": "bad_input", "detail": fmt.Sprintf("%s: %v", place, err)})
+}
+
+func isBadInput(refusalBody []byte) bool {
+	var body struct{ Code string }
+	return wire.Decode(refusalBody, &body) == nil && body.Code == "bad_input"
 }

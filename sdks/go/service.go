@@ -21,6 +21,7 @@ import (
 )
 
 const (
+	headerAnswer   = "Handfast-Answer"
 	secretBytesMin = 16
 	seeLog         = "see the service's log"
 	// No run waits for longer.
@@ -42,7 +43,7 @@ type ServiceConfig struct {
 	Tolerance time.Duration
 	// BodyBytesMax limits the body of a call. The default is 2 MiB.
 	BodyBytesMax int64
-	// Logger gets the errors of handlers. The default is [slog.Default].
+	// Logger gets the errors and panics of handlers. The default is [slog.Default].
 	Logger *slog.Logger
 }
 
@@ -108,22 +109,46 @@ func (r *rejection) write(w http.ResponseWriter) {
 	_ = json.NewEncoder(w).Encode((*wire.Problem)(r))
 }
 
+// writeMarked adds Handfast-Answer, which tells the SDK's responses from those of a framework.
+func (r *rejection) writeMarked(w http.ResponseWriter) {
+	mark := "failed"
+	switch r.Status {
+	case 400, 401, 413:
+		mark = "rejected"
+	case 409:
+		mark = "refused"
+	case 425:
+		// The node calls again, without counting an attempt or slowing other calls.
+		w.Header().Set("Retry-After", "0.5")
+		if mark = "not-started"; r.Code == "in_progress" {
+			mark = "in-progress"
+		}
+	}
+	w.Header().Set(headerAnswer, mark)
+	r.write(w)
+}
+
 // accept returns a handler that checks each call before `answer` sees it.
-func (s *Service) accept(
-	answer func(http.ResponseWriter, *ServiceCall) (settled, error),
-) http.Handler {
+func (s *Service) accept(answer func(*ServiceCall) (settled, error)) http.Handler {
+	recovering := func(call *ServiceCall) (_ settled, err error) {
+		defer recoverInto(&err)
+		return answer(call)
+	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var result settled
 		call, err := s.read(w, r)
 		if err == nil {
-			result, err = answer(w, call)
+			result, err = recovering(call)
 		}
 		if rejected, ok := errors.AsType[*rejection](err); ok {
-			rejected.write(w)
+			rejected.writeMarked(w)
+		} else if err == errInProgress {
+			const detail = "another attempt of this step has not ended"
+			reject(425, "in_progress", "The step is running.", detail).writeMarked(w)
 		} else if err != nil {
 			// The node stores and shows the body, so the error's text stays here.
-			s.logger().Error("handfast: a handler has failed", "gid", call.GID, "error", err)
-			reject(500, "handler_failed", "The handler has failed.", seeLog).write(w)
+			logFailure(s.logger(), call, err)
+			reject(500, "step_failed", "The handler has failed.", seeLog).writeMarked(w)
 		} else {
 			result.write(w)
 		}
@@ -192,27 +217,27 @@ func (s *Service) checkSignature(r *http.Request, body []byte, now time.Time) st
 }
 
 func (s settled) write(w http.ResponseWriter) {
-	status := http.StatusOK
-	if s.verdict == refused || s.verdict == late {
-		// Otherwise a 409 could mean that an earlier attempt is still being processed.
-		w.Header().Set("Handfast-Answer", "refused")
-		status = http.StatusConflict
-	}
+	status, mark := http.StatusOK, "done"
 	switch s.verdict {
 	case late:
-		reject(status, "late_call", "The call is too late.", "it came after its undo").write(w)
+		reject(409, "late_call", "The call is too late.", "it came after its undo").writeMarked(w)
+		return
 	case missing:
-		reject(412, "no_try", "There is nothing to confirm.", "no try was done").write(w)
+		reject(412, "no_try", "There is nothing to confirm.", "no try was done").writeMarked(w)
+		return
 	case contradicted:
 		const title = "The branch has ended the other way."
-		reject(412, "contradicted", title, "both confirm and cancel came").write(w)
+		reject(412, "contradicted", title, "both confirm and cancel came").writeMarked(w)
+		return
 	case accepted:
-		w.WriteHeader(http.StatusAccepted)
-	default:
-		if len(s.answer) > 0 {
-			w.Header().Set("Content-Type", "application/json")
-		}
-		w.WriteHeader(status)
-		_, _ = w.Write(s.answer)
+		status = http.StatusAccepted
+	case refused:
+		status, mark = http.StatusConflict, "refused"
 	}
+	if len(s.answer) > 0 {
+		w.Header().Set("Content-Type", "application/json")
+	}
+	w.Header().Set(headerAnswer, mark)
+	w.WriteHeader(status)
+	_, _ = w.Write(s.answer)
 }

@@ -80,6 +80,7 @@ func (d *Database[T]) beginSession(ctx context.Context, tx *Tx, s *session) (db 
 			s.resource, s.statements.Database, err)
 	}
 	guard := conn.NewGuard(taken, s.dialect())
+	guard.OnLateStatement = tx.onLateWork
 	tx.mu.Lock()
 	tx.guards = append(tx.guards, guard)
 	tx.mu.Unlock()

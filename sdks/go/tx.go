@@ -7,18 +7,13 @@ import (
 	"errors"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"handfast/internal/conn"
 	"handfast/internal/transport"
 	"handfast/internal/wire"
 )
 
-var (
-	errPanic  = errors.New("the block has panicked")
-	errUndone = mistake("a step or a call to another service ran in a savepoint that was rolled " +
-		"back: only an abort undoes it, so run it before or after the savepoint")
-)
+var errPanic = errors.New("the block has panicked")
 
 // member makes the requests of a block: as the opener of the transaction, or as a called service.
 type member interface {
@@ -33,14 +28,15 @@ type member interface {
 //
 // If one of its methods or a Join fails, the transaction aborts, even if the block ignores the
 // error. A branch that runs after the block is dropped if a savepoint around it is rolled back.
+// If another goroutine than the branch's rolls it back, the transaction aborts.
 type Tx struct {
 	gid    string
 	member member
 	// The sessions that the transaction was opened with.
 	named   []string
 	pending sync.WaitGroup
-	// Whether a savepoint was rolled back around work that only an abort undoes.
-	isUndone atomic.Bool
+	// If it is not nil, it learns of each attempt to work after the block.
+	onLateWork func()
 
 	// It keeps the order of held branches, on which `after` and `order_key` depend.
 	heldMu sync.Mutex
@@ -51,16 +47,9 @@ type Tx struct {
 	failure  error
 	sessions []*session
 	guards   []*conn.Guard
-	calls    int
+	calls    []*joinCall
 	// The branches that called services have reported.
 	joined []string
-}
-
-// heldBranch was added in a savepoint. The node cannot take a branch back, so it waits here.
-type heldBranch struct {
-	branch    Branch
-	body      object
-	isDropped atomic.Bool
 }
 
 type txKey struct{}
@@ -109,20 +98,32 @@ func (tx *Tx) track(call func() error) error {
 	tx.mu.Lock()
 	if tx.isOver {
 		tx.mu.Unlock()
-		return ErrEnded
+		return tx.refuseLateWork()
 	}
 	tx.pending.Add(1)
 	tx.mu.Unlock()
 	// The block may recover from a panic, too.
 	err := errPanic
 	defer func() {
-		tx.mu.Lock()
-		tx.failure = cmp.Or(tx.failure, err)
-		tx.mu.Unlock()
+		tx.fail(err)
 		tx.pending.Done()
 	}()
 	err = call()
 	return err
+}
+
+// fail keeps the transaction from committing, unless err is nil.
+func (tx *Tx) fail(err error) {
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	tx.failure = cmp.Or(tx.failure, err)
+}
+
+func (tx *Tx) refuseLateWork() error {
+	if tx.onLateWork != nil {
+		tx.onLateWork()
+	}
+	return ErrEnded
 }
 
 func (tx *Tx) add(ctx context.Context, branch Branch) (json.RawMessage, error) {
@@ -133,30 +134,10 @@ func (tx *Tx) add(ctx context.Context, branch Branch) (json.RawMessage, error) {
 	if branch.Kind == Step {
 		tx.forbidRollback()
 	}
-	tx.heldMu.Lock()
-	held := &heldBranch{branch: branch, body: body}
-	isHeld := !branch.runsAtOnce() && tx.onRollback(func() { held.isDropped.Store(true) })
-	if isHeld {
-		tx.held = append(tx.held, held)
-	} else if !slices.ContainsFunc(tx.allGuards(), (*conn.Guard).HasSavepoint) {
-		err = tx.sendHeld(ctx)
-	}
-	tx.heldMu.Unlock()
-	if isHeld || err != nil {
+	if isHeld, err := tx.hold(ctx, branch, body); isHeld || err != nil {
 		return nil, err
 	}
 	return tx.member.add(ctx, branch, body)
-}
-
-func (tx *Tx) sendHeld(ctx context.Context) error {
-	for ; len(tx.held) > 0; tx.held = tx.held[1:] {
-		if first := tx.held[0]; !first.isDropped.Load() {
-			if _, err := tx.member.add(ctx, first.branch, first.body); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
 }
 
 func (tx *Tx) allGuards() []*conn.Guard {
@@ -164,16 +145,6 @@ func (tx *Tx) allGuards() []*conn.Guard {
 	defer tx.mu.Unlock()
 	return tx.guards
 }
-
-// onRollback calls the hook if a savepoint that is open now is rolled back, on any connection.
-func (tx *Tx) onRollback(hook func()) (hasSavepoint bool) {
-	for _, guard := range tx.allGuards() {
-		hasSavepoint = guard.OnRollback(hook) || hasSavepoint
-	}
-	return hasSavepoint
-}
-
-func (tx *Tx) forbidRollback() { tx.onRollback(func() { tx.isUndone.Store(true) }) }
 
 // work runs the block, and completes what it has left. Afterwards, also after a panic, nothing of
 // the block uses the transaction or its connections any more.
@@ -197,20 +168,19 @@ func (tx *Tx) work(ctx context.Context, block func(context.Context, *Tx) error) 
 	return cmp.Or(err, transport.Cause(ctx))
 }
 
-// seal waits for running calls and statements, refuses later ones, and returns the first failure.
+// seal waits for running methods and statements, refuses later ones, and returns the first failure.
 func (tx *Tx) seal() error {
 	tx.mu.Lock()
 	tx.isOver = true
 	tx.mu.Unlock()
 	tx.pending.Wait()
-	err := tx.failure
+	var guardsFailure error
 	for _, guard := range tx.guards {
-		err = cmp.Or(err, guard.Seal())
+		guardsFailure = cmp.Or(guardsFailure, guard.Seal())
 	}
-	if err == nil && tx.isUndone.Load() {
-		return errUndone
-	}
-	return err
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	return cmp.Or(tx.failure, guardsFailure, tx.unaccountedCall())
 }
 
 // prepare runs the block, and prepares its sessions. After any failure it rolls back what is not

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"net/http"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -159,6 +160,30 @@ func TestAStepInASavepointThatIsRolledBackAborts(t *testing.T) {
 	_, err := postgres.inSession(t.Context(), gid, block)
 	check(t, is[*handfast.AbortedError](err), err)
 	postgres.expect(t, gid, "aborted")
+}
+
+func TestASavepointDropsOnlyTheDeliveriesOfItsOwnGoroutine(t *testing.T) {
+	inEveryBlock(t, func(t *testing.T, s *server, run runner, gid string) {
+		for _, end := range []string{"ROLLBACK TO", "RELEASE"} {
+			gid := gid + end[:2]
+			block := func(ctx context.Context, db *sql.Tx, tx *handfast.Tx) error {
+				must(db.Exec(insert(gid, 1)))
+				must(db.Exec("SAVEPOINT a"))
+				var other sync.WaitGroup
+				other.Go(func() { must(0, deliver(ctx, tx, "beside")) })
+				other.Wait()
+				must(db.Exec(end + " SAVEPOINT a"))
+				return nil
+			}
+			if _, err := run(t.Context(), gid, block); end == "RELEASE" {
+				s.expect(t, gid, "committed", 1)
+				check(t, slices.Contains(mailOf(gid), "beside"), mailOf(gid))
+			} else {
+				check(t, abortsFor(err, "`beside`"), err)
+				s.expect(t, gid, "aborted")
+			}
+		}
+	})
 }
 
 func TestOnlyMariaDBCostsAConnection(t *testing.T) {

@@ -188,11 +188,20 @@ func (s *server) expect(t *testing.T, gid, state string, balances ...int) {
 	}
 }
 
-func expectMail(t *testing.T, gid string, types ...string) {
-	t.Helper()
+func mailOf(gid string) []string {
 	mailMu.Lock()
 	defer mailMu.Unlock()
-	if found := slices.Sorted(slices.Values(mail[gid])); !slices.Equal(found, types) {
+	return slices.Sorted(slices.Values(mail[gid]))
+}
+
+// abortsFor reports whether err is an abort whose message names the culprit.
+func abortsFor(err error, culprit string) bool {
+	return is[*handfast.AbortedError](err) && strings.Contains(err.Error(), culprit)
+}
+
+func expectMail(t *testing.T, gid string, types ...string) {
+	t.Helper()
+	if found := mailOf(gid); !slices.Equal(found, types) {
 		t.Errorf("the messages are %v, and not %v", found, types)
 	}
 }

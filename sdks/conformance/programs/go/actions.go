@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"sync"
 
 	"handfast"
 )
@@ -24,6 +25,7 @@ type action struct {
 	Data      object
 	Templates map[string][2]string
 	Actions   []action
+	Beside    []action
 	Fail      bool
 	Body      json.RawMessage
 	Times     int
@@ -95,32 +97,43 @@ func (a *actions) runOne(ctx context.Context, one action) error {
 	if err := db.exec(ctx, "SAVEPOINT s_"+one.ID); err != nil {
 		return err
 	}
+	a.run(ctx, one.Actions)
+	var other sync.WaitGroup
+	other.Go(func() { a.run(ctx, one.Beside) })
 	var err error
-	if a.run(ctx, one.Actions); one.Fail {
+	if other.Wait(); one.Fail {
 		err = errors.Join(errOwn, db.exec(ctx, "ROLLBACK TO SAVEPOINT s_"+one.ID))
 	}
 	return errors.Join(err, db.exec(ctx, "RELEASE SAVEPOINT s_"+one.ID))
 }
 
-// call repeats the request, and hides the report, below the SDK, as a proxy might.
+// call hides the report below the SDK, as a proxy might. It repeats the request above the SDK,
+// which keeps the ticket until a response has joined, and from then on below it.
 func (a *actions) call(ctx context.Context, one action) error {
 	var failure error
+	left := cmp.Or(one.Times, 1)
 	proxy := roundTripper(func(r *http.Request) (*http.Response, error) {
-		first, err := a.send(r, one.Body, &failure)
-		for range cmp.Or(one.Times, 1) - 1 {
-			_, _ = a.send(r, one.Body, &failure)
+		for {
+			response, err := a.send(r, one.Body, &failure)
+			if left--; err != nil {
+				return nil, err
+			}
+			if one.Report != nil && !*one.Report {
+				response.Header.Del("Handfast-Joined")
+			}
+			if left == 0 || response.Header.Get("Handfast-Joined") == "" {
+				return response, nil
+			}
 		}
-		if err == nil && one.Report != nil && !*one.Report {
-			first.Header.Del("Handfast-Joined")
-		}
-		return first, err
 	})
 	transport, err := handfast.JoinTransport(proxy, one.URL)
 	must(err)
 	request, err := http.NewRequestWithContext(ctx, "POST", one.URL, nil)
 	must(err)
 	request.Header.Set("Content-Type", "application/json")
-	_, err = (&http.Client{Transport: transport}).Do(request)
+	for left > 0 && err == nil {
+		_, err = transport.RoundTrip(request)
+	}
 	return cmp.Or(err, failure)
 }
 

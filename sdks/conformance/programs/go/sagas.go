@@ -157,13 +157,21 @@ func (f hookedFunction) run(
 	defer response.Body.Close()
 	var told struct {
 		SQL            []string
-		Pause          string
+		Pause, End     string
 		Refuse, Output json.RawMessage
-		Fail           bool
+		Status         int
+		Fail, Later    bool
+		Swallow        bool
 	}
 	must(json.NewDecoder(response.Body).Decode(&told))
 	if db.exec != nil {
-		err = db.execAll(ctx, told.SQL, false)
+		err = db.execAll(ctx, told.SQL, told.Swallow)
+	}
+	switch told.End {
+	case "commit":
+		_ = db.commit(ctx)
+	case "rollback":
+		_ = db.rollback(ctx)
 	}
 	if err == nil && told.Pause != "" {
 		err = get(told.Pause)
@@ -174,7 +182,9 @@ func (f hookedFunction) run(
 	case told.Refuse != nil:
 		return nil, handfast.Refuse(told.Refuse)
 	case told.Fail:
-		return nil, errOwn
+		return nil, fail(told.Status)
+	case told.Later:
+		return nil, handfast.ErrLater
 	case told.Output == nil:
 		return struct{}{}, nil
 	}
@@ -205,7 +215,7 @@ func (c *command) codeServe(ctx context.Context, _ *handfast.Client) (any, error
 	if err != nil {
 		return nil, err
 	}
-	return c.listen(ctx, sagas)
+	return c.listen(ctx, recovering(sagas, http.StatusOK))
 }
 
 func (c *command) codeRegister(ctx context.Context, hf *handfast.Client) (any, error) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"io"
 	"net"
 	"net/http"
 	"sync"
@@ -24,8 +25,8 @@ func (c *command) serve(ctx context.Context, hf *handfast.Client) (any, error) {
 	}
 	all := &routes{http.NewServeMux(), hf, service}
 	databaseAt(c.Database).serveSteps(all)
-	all.Handle("POST /joined", recovering(hf.Joining(http.HandlerFunc(joined))))
-	return c.listen(ctx, all)
+	all.Handle("POST /joined", hf.Joining(http.HandlerFunc(joined)))
+	return c.listen(ctx, recovering(all, http.StatusInternalServerError))
 }
 
 func (c *command) listen(ctx context.Context, handler http.Handler) (any, error) {
@@ -43,17 +44,23 @@ func (c *command) listen(ctx context.Context, handler http.Handler) (any, error)
 func (d typedDatabase[T]) serveSteps(all *routes) {
 	work := func(ctx context.Context, db T, call *handfast.ServiceCall) (any, error) {
 		var body struct {
-			SQL    []string
-			Refuse bool
-			Output any
+			SQL          []string
+			Refuse, Fail bool
+			Status       int
+			Output       any
 		}
 		if err := call.Decode(&body); err != nil {
 			return nil, err
 		}
-		if err := d.sessionOf(db).execAll(ctx, body.SQL, false); err != nil || !body.Refuse {
-			return body.Output, err
+		switch err := d.sessionOf(db).execAll(ctx, body.SQL, false); {
+		case err != nil:
+			return nil, err
+		case body.Refuse:
+			return nil, handfast.Refuse(object{"refused": true})
+		case body.Fail:
+			return nil, fail(body.Status)
 		}
-		return nil, handfast.Refuse(object{"refused": true})
+		return body.Output, nil
 	}
 	var jobs sync.Map
 	accept := func(_ context.Context, _ T, call *handfast.ServiceCall) (any, error) {
@@ -74,6 +81,7 @@ func joined(w http.ResponseWriter, r *http.Request) {
 	var body struct {
 		Joins    []join
 		Actions  []action
+		Streamed []action
 		Status   int
 		Fail     bool
 		StopsURL string `json:"stops_url"`
@@ -100,15 +108,30 @@ func joined(w http.ResponseWriter, r *http.Request) {
 		result["traceparent"] = trace
 	}
 	w.WriteHeader(cmp.Or(body.Status, http.StatusOK))
+	if body.Streamed != nil {
+		_, _ = io.WriteString(w, " ")
+		must(http.NewResponseController(w).Flush())
+		done.run(ctx, body.Streamed)
+	}
 	must(json.NewEncoder(w).Encode(done.addTo(result)))
 }
 
-// recovering responds to a panic, as most frameworks do.
-func recovering(next http.Handler) http.Handler {
+// fail returns the application's own error, or panics with a status for `recovering`.
+func fail(status int) error {
+	if status != 0 {
+		panic(status)
+	}
+	return errOwn
+}
+
+// recovering responds to a panic, as most frameworks do: with its status, or else the usual one.
+func recovering(next http.Handler, usual int) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		defer func() {
-			if recover() != nil {
-				w.WriteHeader(http.StatusInternalServerError)
+			if value := recover(); value != nil {
+				status, _ := value.(int)
+				w.WriteHeader(cmp.Or(status, usual))
+				_, _ = io.WriteString(w, `{"ok": false}`)
 			}
 		}()
 		next.ServeHTTP(w, r)

@@ -4,12 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"sync"
 	"sync/atomic"
 )
 
 // ErrEnded is the error for a statement that comes after its block.
 var ErrEnded = errors.New("handfast: the transaction has ended: finish all work inside its block")
+
+// Such a statement commits nothing, and may read the ROW_COUNT() of the statement before it.
+var setsUserVariable = regexp.MustCompile(`(?i)^\s*set\s+@\w[^;]*;?\s*$`)
 
 type savepoint struct {
 	name string
@@ -19,6 +23,11 @@ type savepoint struct {
 
 // Guard sees each statement of the application on one connection, one at a time.
 type Guard struct {
+	// OnLateStatement, unless it is nil, learns of each statement that comes after Seal.
+	OnLateStatement func()
+	// BeforeOpaque, unless it is nil, runs before each statement that could commit unseen.
+	BeforeOpaque func() error
+
 	raw     Raw
 	dialect Dialect
 	// It may have been a rollback to a savepoint.
@@ -44,6 +53,14 @@ func NewGuard(raw Raw, dialect Dialect) *Guard {
 
 // Run calls send, which sends the statement, unless that would write outside the transaction.
 func (g *Guard) Run(ctx context.Context, sql string, send func() error) error {
+	err := g.run(ctx, sql, send)
+	if err == ErrEnded && g.OnLateStatement != nil {
+		g.OnLateStatement()
+	}
+	return err
+}
+
+func (g *Guard) run(ctx context.Context, sql string, send func() error) error {
 	select {
 	case g.turn <- struct{}{}:
 	default:
@@ -66,6 +83,10 @@ func (g *Guard) Run(ctx context.Context, sql string, send func() error) error {
 		// It could be one of the SDK's own.
 		g.failure = fmt.Errorf("handfast: the block has no savepoint `%s`", statement.name)
 		return g.failure
+	case statement.kind == opaque && g.BeforeOpaque != nil && !setsUserVariable.MatchString(sql):
+		if g.failure = g.BeforeOpaque(); g.failure != nil {
+			return g.failure
+		}
 	}
 	if err := send(); err != nil {
 		g.hasConflict = g.hasConflict || IsConflict(err)
@@ -146,7 +167,7 @@ func (g *Guard) Forbid(action string) error {
 }
 
 // OnRollback calls the hook if a savepoint that is open now is rolled back, and reports whether
-// there is one. The hook must not block.
+// there is one. The hook runs in the goroutine that rolls back, and must not block.
 func (g *Guard) OnRollback(hook func()) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -9,9 +9,14 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
+	"time"
 
 	"handfast/internal/conn"
 )
+
+// How long a guard that wants to know of late statements sees them. A Tx that has ended shows
+// nothing to its driver, and one that has not holds a goroutine.
+const watchLateFor = 5 * time.Second
 
 // Pool takes connections from db.
 func Pool(db *sql.DB) conn.Pool[*sql.Tx] {
@@ -28,6 +33,7 @@ type pinned struct {
 	real  *sql.Conn
 	proxy *sql.DB
 	tx    *sql.Tx
+	guard *conn.Guard
 }
 
 func (p *pinned) Exec(ctx context.Context, query string, args ...any) (int64, error) {
@@ -44,15 +50,20 @@ func (p *pinned) Scan(ctx context.Context, query string, args []any, into ...any
 }
 
 func (p *pinned) Handle(_ context.Context, guard *conn.Guard) (tx *sql.Tx, err error) {
+	p.guard = guard
 	p.proxy = sql.OpenDB(&proxy{real: p.real, guard: guard})
 	p.tx, err = p.proxy.Begin()
 	return p.tx, err
 }
 
 func (p *pinned) EndHandle() {
-	if p.tx != nil {
+	if tx := p.tx; tx != nil {
 		// The guard is sealed, so this reaches no database. It ends the goroutines of the handle.
-		_ = p.tx.Rollback()
+		if end := func() { _ = tx.Rollback() }; p.guard.OnLateStatement == nil {
+			end()
+		} else {
+			time.AfterFunc(watchLateFor, end)
+		}
 	}
 	if p.proxy != nil {
 		_ = p.proxy.Close()
